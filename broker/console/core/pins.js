@@ -1,6 +1,6 @@
 /** Pages that the user has pinned. An address holds the whole state of a page, so a pin also keeps a search. */
 
-import { keep, kept } from './kept.js';
+import { preference, savePreference } from './preferences.js';
 import { redraw } from './redraw.js';
 import { h } from './view.js';
 import { t } from './words.js';
@@ -11,7 +11,7 @@ const MOST = 30;
 /** @typedef {{href: string, name: string}} Pin */
 
 /** @type {Pin[]} */
-let pins = (Array.isArray(kept('pins')) ? kept('pins') : []).filter((/** @type {any} */ pin) =>
+let pins = (Array.isArray(preference('pins')) ? preference('pins') : []).filter((/** @type {any} */ pin) =>
   String(pin?.href).startsWith('#/'),
 );
 
@@ -36,7 +36,7 @@ export function pinButton(name) {
       class: on && 'on',
       onclick: () => {
         pins = on ? pins.filter(pin => pin.href !== href) : [...pins, { href, name }].slice(-MOST);
-        keep('pins', pins);
+        savePreference('pins', pins);
         redraw();
       },
     },

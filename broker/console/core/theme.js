@@ -1,18 +1,18 @@
 /** Light, dark, or as the system. `early.js` sets the chosen one before the first paint. */
 
-import { keep, kept } from './kept.js';
+import { preference, savePreference } from './preferences.js';
 import { redraw } from './redraw.js';
 
 export const themes = /** @type {const} */ (['system', 'light', 'dark']);
 
 /** @returns {typeof themes[number]} */
 export function theme() {
-  return kept('theme') ?? 'system';
+  return preference('theme') ?? 'system';
 }
 
 /** @param {string} name */
 export function setTheme(name) {
-  keep('theme', name);
+  savePreference('theme', name);
   document.documentElement.dataset.theme = name;
   redraw();
 }

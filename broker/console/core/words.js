@@ -4,7 +4,7 @@
  * In a text, `{name}` stands for a value, and `{count|message|messages}` is the form that fits the number `count`.
  */
 
-import { kept, keep } from './kept.js';
+import { preference, savePreference } from './preferences.js';
 
 /** @typedef {keyof Words} Key */
 /** @typedef {import('./view.js').Child} Child */
@@ -13,7 +13,7 @@ export const languages = /** @type {const} */ ({ en: 'English', zh: '中文' });
 
 /** @returns {keyof typeof languages} */
 function wanted() {
-  const chosen = kept('language');
+  const chosen = preference('language');
   if (chosen === 'en' || chosen === 'zh') return chosen;
   return navigator.language.startsWith('zh') ? 'zh' : 'en';
 }
@@ -77,6 +77,6 @@ function fill(text, values) {
 
 /** @param {string} to */
 export function speak(to) {
-  keep('language', to);
+  savePreference('language', to);
   location.reload();
 }

@@ -54,18 +54,18 @@ fn is_zero(n: &u64) -> bool {
 pub struct Audit {
     is_stored: bool,
     limit: LogLimit,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<UnwrittenRecords>,
     /// For the console.
     latest: Mutex<VecDeque<Record>>,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct UnwrittenRecords {
     records: VecDeque<Record>,
     lost: u64,
 }
 
-fn shown(text: &str) -> String {
+fn shortened(text: &str) -> String {
     let mut end = text.len().min(MAX_SHOWN);
     while !text.is_char_boundary(end) {
         end -= 1;
@@ -87,7 +87,7 @@ impl Audit {
     pub fn refused(&self, requester: &Requester, request: &str, why: &str) {
         if let Some(more) = self.limit.allow() {
             let (user, from) = (requester.user.as_deref().unwrap_or("-"), requester.from);
-            let why = shown(why);
+            let why = shortened(why);
             tracing::warn!(target: "audit", user, %from, request, why, not_logged = more, "refused");
             self.keep(requester, request, "refused", why, more);
         }
@@ -96,14 +96,14 @@ impl Audit {
     /// Records a permitted request that changes more than messages and offsets.
     pub fn allowed(&self, requester: &Requester, request: &str, fields: &str) {
         let (user, from) = (requester.user.as_deref().unwrap_or("-"), requester.from);
-        let fields = shown(fields);
+        let fields = shortened(fields);
         tracing::info!(target: "audit", user, %from, request, fields, "allowed");
         self.keep(requester, request, "allowed", fields, 0);
     }
 
     /// As [`Self::allowed`], without a line in the log: where everybody may change topics, everybody could fill it.
     pub fn noted(&self, requester: &Requester, request: &str, fields: &str) {
-        self.keep(requester, request, "allowed", shown(fields), 0);
+        self.keep(requester, request, "allowed", shortened(fields), 0);
     }
 
     /// The latest records, the newest first.
@@ -138,7 +138,7 @@ impl Audit {
     }
 }
 
-impl Waiting {
+impl UnwrittenRecords {
     fn add(&mut self, record: Record) {
         if self.records.len() >= MAX_WAITING {
             self.records.pop_front();

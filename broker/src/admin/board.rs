@@ -187,14 +187,14 @@ impl Speeds {
 
 /// The last answer, and what speeds are measured with.
 #[derive(Default)]
-struct Kept {
+struct LastBoard {
     answer: Option<(Instant, Bytes)>,
     speeds: Speeds,
 }
 
 /// Answers [`AskBoard`].
 #[derive(Default)]
-pub struct Boards(Mutex<Kept>);
+pub struct Boards(Mutex<LastBoard>);
 
 impl Boards {
     /// The answer as JSON. It takes milliseconds for thousands of groups: not for async threads.
@@ -214,7 +214,7 @@ impl Boards {
     }
 }
 
-impl Kept {
+impl LastBoard {
     fn board(&mut self, set: &Arc<BrokerSet>, clients: &Clients) -> Board {
         let leads = set.leads();
         let now = Instant::now();

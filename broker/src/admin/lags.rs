@@ -48,7 +48,7 @@ struct Moment {
 }
 
 #[derive(Default)]
-struct Kept {
+struct LagSamples {
     moments: VecDeque<Moment>,
     /// The lag at each moment; not a number: it was not known.
     rows: HashMap<Name, VecDeque<f32>>,
@@ -56,9 +56,9 @@ struct Kept {
 
 /// See the module's text.
 #[derive(Default)]
-pub struct Lags(Mutex<Kept>);
+pub struct Lags(Mutex<LagSamples>);
 
-impl Kept {
+impl LagSamples {
     /// Adds a sample of all lags that are not 0.
     fn add(&mut self, at: i64, mut found: HashMap<Name, f32>) {
         if self.moments.len() == POINTS {
@@ -165,7 +165,7 @@ mod tests {
             .collect()
     }
 
-    fn course(kept: &Kept, group: Option<&str>, topic: Option<&str>) -> Vec<Option<i64>> {
+    fn course(kept: &LagSamples, group: Option<&str>, topic: Option<&str>) -> Vec<Option<i64>> {
         let (group, topic) = (group.map(str::to_owned), topic.map(str::to_owned));
         let course = kept.course(&AskLags { group, topic });
         course.iter().map(|point| point.lag).collect()
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn groups_and_topics_have_a_course() {
-        let mut kept = Kept::default();
+        let mut kept = LagSamples::default();
         kept.add(1, sample(&[("a", "T", 5.0)]));
         kept.add(
             2,
@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn what_has_no_room_is_not_shown_as_zero() {
-        let mut kept = Kept::default();
+        let mut kept = LagSamples::default();
         let many = |n: usize| (0..n).map(|n| ((n.to_string(), "T".to_owned()), 1.0));
         kept.add(1, many(MAX_ROWS + 1).collect());
         assert_eq!(kept.rows.len(), MAX_ROWS);

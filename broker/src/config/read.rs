@@ -55,7 +55,7 @@ fn is_built_in(key: &str, value: &str) -> bool {
     part && own
 }
 
-fn shown(text: &str) -> String {
+fn shortened(text: &str) -> String {
     text.chars().take(SHOWN).collect()
 }
 
@@ -229,14 +229,14 @@ impl Config {
         // For Java the first blank separates key and value, so every sentence is a setting.
         let is_known = Self::has(key) || is_unused(key) || asks;
         if pair.is_doubtful && (!is_known || value.is_empty()) {
-            let begins = shown(key);
+            let begins = shortened(key);
             notes.warnings.push(format!(
                 "{at}a line that is not key=value is ignored: it begins with {begins:?}"
             ));
             return Ok(());
         }
         if pair.is_guessed {
-            let read = shown(value);
+            let read = shortened(value);
             notes.warnings.push(format!(
                 "{at}{key} is not written in UTF-8 and was read as {read:?}; save the file as UTF-8"
             ));

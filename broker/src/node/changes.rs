@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::{Node, Start, State, Wish};
+use super::{Node, SetState, Start, Wish};
 use crate::container::Container;
 use crate::failure::{Reason, Refusal};
 use crate::process::{LostLogEnd, prospect};
@@ -56,10 +56,10 @@ impl Node {
             },
         );
         match self
-            .state_after(&name, |state| matches!(state, State::Starts))
+            .state_after(&name, |state| matches!(state, SetState::Starts))
             .await
         {
-            State::Failed(error) | State::Ended(error) | State::Refused(error) => {
+            SetState::Failed(error) | SetState::Ended(error) | SetState::Refused(error) => {
                 // It does not run, so this takes no time.
                 let _ = self.forget(&name)?.await;
                 Err(refused(error))
@@ -94,7 +94,7 @@ impl Node {
             .map(|door| door.set.replica.role());
         let is_member = match (&role, &state) {
             (Some(role), _) => role.me.node_id != 0 && !role.removed,
-            (None, State::Ended(_)) => false,
+            (None, SetState::Ended(_)) => false,
             (None, _) => true,
         };
         if is_member {
@@ -125,7 +125,7 @@ impl Node {
         Ok(tokio::spawn(async move {
             let mut states = node.states.0.subscribe();
             let runs =
-                |states: &BTreeMap<String, State>| states.get(&name).is_some_and(State::runs);
+                |states: &BTreeMap<String, SetState>| states.get(&name).is_some_and(SetState::runs);
             let _ = states.wait_for(|states| !runs(states)).await;
             drop(states);
             node.wishes.lock().remove(&name);
@@ -136,12 +136,12 @@ impl Node {
     }
 
     /// Waits until a set has left a state, but not for ever.
-    async fn state_after(&self, name: &str, before: impl Fn(&State) -> bool) -> State {
+    async fn state_after(&self, name: &str, before: impl Fn(&SetState) -> bool) -> SetState {
         let mut states = self.states.0.subscribe();
         let left = states.wait_for(|states| !states.get(name).is_some_and(&before));
         let _ = timeout(CHANGE, left).await;
         let state = self.states.0.borrow().get(name).cloned();
-        state.unwrap_or(State::Stopped)
+        state.unwrap_or(SetState::Stopped)
     }
 }
 
@@ -156,7 +156,7 @@ impl Container for Node {
     fn stopped(&self) -> Vec<(String, String)> {
         let states = self.states.0.borrow();
         let stopped = states.iter().filter_map(|(name, state)| match state {
-            State::Failed(error) | State::Ended(error) | State::Refused(error) => {
+            SetState::Failed(error) | SetState::Ended(error) | SetState::Refused(error) => {
                 Some((name.clone(), error.to_string()))
             }
             _ => None,

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{Instrument, Span};
 
 use super::settings::SetSettings;
-use super::{Say, Start, State, States, Wish};
+use super::{Say, SetState, Start, States, Wish};
 use crate::error::BrokerError;
 use crate::process::{LostLogEnd, Service, Shared, exit};
 use crate::set::Place;
@@ -58,7 +58,7 @@ impl Life {
         &self.settings.config.name
     }
 
-    fn enter(&self, state: State) {
+    fn enter(&self, state: SetState) {
         self.states.set(self.name(), state);
     }
 
@@ -82,7 +82,7 @@ impl Life {
         loop {
             let began = Instant::now();
             let Err(error) = self.once().await else {
-                return self.enter(State::Stopped);
+                return self.enter(SetState::Stopped);
             };
             let is_over = exit::code(&error) != exit::FAILED || *self.wish.borrow() > Wish::Serve;
             if is_over || !self.states.several() {
@@ -90,7 +90,7 @@ impl Life {
             }
             tokio::select! {
                 () = sleep(pauses.next(began.elapsed())) => {}
-                () = self.wished(Wish::Drain) => return self.enter(State::Stopped),
+                () = self.wished(Wish::Drain) => return self.enter(SetState::Stopped),
             }
             self.start.is_first = false;
             // An operator has decided for one start.
@@ -113,21 +113,21 @@ impl Life {
             ));
         }
         self.enter(match exit::code(&error) {
-            exit::FAILED => State::Failed(error.clone()),
-            exit::CONFIG if self.start.is_first => State::Refused(error.clone()),
-            _ => State::Ended(error.clone()),
+            exit::FAILED => SetState::Failed(error.clone()),
+            exit::CONFIG if self.start.is_first => SetState::Refused(error.clone()),
+            _ => SetState::Ended(error.clone()),
         });
         error
     }
 
     /// Runs the set once. An error says why it does not run any more.
     async fn once(&self) -> Result<(), Arc<BrokerError>> {
-        self.enter(State::Starts);
+        self.enter(SetState::Starts);
         let service = tokio::select! {
             service = self.open() => service.map_err(|error| self.failed(error))?,
             () = self.wished(Wish::Drain) => return Ok(()),
         };
-        self.enter(State::Open);
+        self.enter(SetState::Open);
         if self.start.switch_bootstrap
             && let Some(reason) = service.is_no_set_of_one().await
         {
@@ -150,7 +150,7 @@ impl Life {
         if serves {
             (self.say)(&service.boot_line());
             let set = service.set();
-            self.enter(State::Serves(
+            self.enter(SetState::Serves(
                 set.config().name.clone(),
                 set.client_addr.clone(),
             ));
@@ -164,7 +164,7 @@ impl Life {
             () = self.wished(Wish::Stop) => {}
             reason = service.failed() => return Err(self.ended(service, reason.into()).await),
         }
-        self.enter(State::Stops);
+        self.enter(SetState::Stops);
         service.stop().await.map_err(|error| self.failed(error))
     }
 

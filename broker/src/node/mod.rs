@@ -71,7 +71,7 @@ enum Wish {
 
 /// The state of a set.
 #[derive(Clone, Debug)]
-enum State {
+enum SetState {
     Starts,
     /// Its ports are open, and it may wait for other replicas.
     Open,
@@ -88,7 +88,7 @@ enum State {
     Stopped,
 }
 
-impl State {
+impl SetState {
     /// Whether the set has to be waited for when the process stops.
     fn runs(&self) -> bool {
         matches!(
@@ -100,16 +100,16 @@ impl State {
 
 /// The states of all sets, by name.
 #[derive(Clone)]
-struct States(Arc<watch::Sender<BTreeMap<String, State>>>);
+struct States(Arc<watch::Sender<BTreeMap<String, SetState>>>);
 
 impl States {
     fn add(&self, name: &str) {
         self.0
-            .send_modify(|states| drop(states.insert(name.to_owned(), State::Starts)));
+            .send_modify(|states| drop(states.insert(name.to_owned(), SetState::Starts)));
     }
 
     /// Notes the state of a set, unless the process holds it no more.
-    fn set(&self, name: &str, state: State) {
+    fn set(&self, name: &str, state: SetState) {
         self.0.send_if_modified(|states| {
             let known = states.get_mut(name).map(|known| *known = state);
             known.is_some()
@@ -123,10 +123,10 @@ impl States {
 }
 
 /// Why the process cannot go on. None: it can.
-fn end(states: &BTreeMap<String, State>) -> Option<Arc<BrokerError>> {
+fn end(states: &BTreeMap<String, SetState>) -> Option<Arc<BrokerError>> {
     let (mut again, mut never) = (None, None);
-    let failed = |state: &State| match state {
-        State::Failed(error) => Some(error.clone()),
+    let failed = |state: &SetState| match state {
+        SetState::Failed(error) => Some(error.clone()),
         _ => None,
     };
     if sabotage::on(Sabotage::EndTogether) {
@@ -134,9 +134,9 @@ fn end(states: &BTreeMap<String, State>) -> Option<Arc<BrokerError>> {
     }
     for state in states.values() {
         match state {
-            State::Refused(error) => return Some(error.clone()),
-            State::Failed(error) => again = Some(error),
-            State::Ended(error) => never = Some(error),
+            SetState::Refused(error) => return Some(error.clone()),
+            SetState::Failed(error) => again = Some(error),
+            SetState::Ended(error) => never = Some(error),
             _ => return None,
         }
     }
@@ -168,7 +168,7 @@ impl Node {
         settings.write()?;
         let sets = settings.sets.clone();
         let names = sets.iter().map(|set| set.config.name.clone());
-        let states: BTreeMap<_, _> = names.map(|name| (name, State::Starts)).collect();
+        let states: BTreeMap<_, _> = names.map(|name| (name, SetState::Starts)).collect();
         let first = sets.first().map(|set| set.config.name.clone());
         let node = Arc::new(Self {
             settings: Mutex::new(settings),
@@ -233,12 +233,12 @@ impl Node {
     /// Resolves when all sets serve, or know which other replicas they wait for. Returns the line that says so if there are
     /// several.
     pub async fn serves(&self) -> Option<String> {
-        let serves = |state: &State| matches!(state, State::Serves(..));
+        let serves = |state: &SetState| matches!(state, SetState::Serves(..));
         let mut states = self.states.0.subscribe();
         let all = states.wait_for(|states| states.values().all(serves)).await;
         let all = all.ok().filter(|all| all.len() > 1)?;
         let at = all.values().filter_map(|state| match state {
-            State::Serves(name, addr) => Some(format!("{name}, {addr}")),
+            SetState::Serves(name, addr) => Some(format!("{name}, {addr}")),
             _ => None,
         });
         let at: Vec<String> = at.collect();
@@ -280,7 +280,7 @@ impl Node {
     pub async fn stopped(&self) -> Result<(), Arc<BrokerError>> {
         let mut states = self.states.0.subscribe();
         let stopped = states
-            .wait_for(|states| !states.values().any(State::runs))
+            .wait_for(|states| !states.values().any(SetState::runs))
             .await;
         match stopped.ok().and_then(|states| end(&states)) {
             Some(error) => Err(error),
@@ -290,7 +290,7 @@ impl Node {
 
     /// Lets no set wait for its clients any longer. False: none of them does.
     pub fn hurry(&self) -> bool {
-        let waits = |state: &State| state.runs() && !matches!(state, State::Stops);
+        let waits = |state: &SetState| state.runs() && !matches!(state, SetState::Stops);
         let wishes = self.wishes.lock();
         let mut is_new = false;
         for wish in wishes.values() {
@@ -313,6 +313,6 @@ async fn first_is_open(states: States, first: Option<String>) {
         return;
     };
     let mut states = states.0.subscribe();
-    let opened = states.wait_for(|states| !matches!(states.get(&first), Some(State::Starts)));
+    let opened = states.wait_for(|states| !matches!(states.get(&first), Some(SetState::Starts)));
     let _ = timeout(FIRST_ALONE, opened).await;
 }

@@ -150,7 +150,7 @@ struct Held {
 }
 
 #[derive(Default)]
-struct State {
+struct MockState {
     addr: Option<SocketAddr>,
     log_end: i64,
     queues: HashMap<(String, i32), Vec<Bytes>>,
@@ -165,7 +165,7 @@ struct State {
 /// A broker in memory.
 #[derive(Default)]
 pub struct FakeBroker {
-    state: Mutex<State>,
+    state: Mutex<MockState>,
 }
 
 impl FakeBroker {
@@ -248,7 +248,7 @@ impl FakeBroker {
     }
 }
 
-impl State {
+impl MockState {
     fn store(
         &mut self,
         topic: &str,

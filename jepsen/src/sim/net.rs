@@ -112,7 +112,7 @@ struct LinkQuality {
     loss: u64,
 }
 
-struct State {
+struct NetworkState {
     now: Micros,
     sequence: u64,
     random: SimRandom,
@@ -138,7 +138,7 @@ struct State {
 
 /// See the module's text.
 pub struct Net {
-    state: Mutex<State>,
+    state: Mutex<NetworkState>,
 }
 
 /// A request that has arrived at a host.
@@ -158,7 +158,7 @@ impl Net {
     /// process runs yet.
     pub fn new(seed: u64, hosts: usize, addresses: Vec<String>) -> Arc<Self> {
         Arc::new(Self {
-            state: Mutex::new(State {
+            state: Mutex::new(NetworkState {
                 now: 0,
                 sequence: 0,
                 random: SimRandom::new(seed, 0x2e7),

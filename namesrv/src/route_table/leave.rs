@@ -6,7 +6,7 @@ use raftmq_remoting::body::DataVersion;
 use raftmq_remoting::message::perm;
 
 use super::queues::topic_bytes;
-use super::{MASTER_ID, MinIdChange, RouteTable, State};
+use super::{MASTER_ID, MinIdChange, Registrations, RouteTable};
 
 impl RouteTable {
     /// Removes an address from a set. With its last member the set loses its topics.
@@ -16,7 +16,7 @@ impl RouteTable {
 
     /// Removes every broker whose last registration came on this connection.
     pub fn connection_closed(&self, connection: u64) -> Vec<MinIdChange> {
-        let registered = |s: &State| {
+        let registered = |s: &Registrations| {
             s.sets
                 .values()
                 .any(|set| set.members.values().any(|m| m.connection == connection))
@@ -72,7 +72,7 @@ impl RouteTable {
     }
 }
 
-impl State {
+impl Registrations {
     fn leave(&mut self, broker_name: &str, addr: &str, why: &str) -> Option<MinIdChange> {
         let min_before = self.sets.get(broker_name)?.min_id();
         let (id, ha_addr) = self.remove_member(broker_name, addr)?;

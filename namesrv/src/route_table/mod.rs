@@ -3,7 +3,7 @@
 //! One lock over plain maps. No code waits or does I/O under it. The time is a parameter, so tests check every rule without a network.
 //! [`register`] adds brokers, [`leave`] removes them, [`query`] reads, [`topics`] edits topics.
 //!
-//! Invariants, checked by `State::check` in tests:
+//! Invariants, checked by `Registrations::check` in tests:
 //! - a broker set has at least one member, and an address in it has one id;
 //! - a topic has queues at one broker set or more, and each of those sets exists.
 
@@ -39,11 +39,11 @@ pub const MAX_BYTES: usize = 256 << 20;
 /// All routes. Every method takes the lock once.
 #[derive(Default)]
 pub struct RouteTable {
-    state: RwLock<State>,
+    state: RwLock<Registrations>,
 }
 
 #[derive(Default)]
-struct State {
+struct Registrations {
     /// Broker sets by broker name.
     sets: BTreeMap<String, BrokerSet>,
     /// The queues of each topic, by broker set.
@@ -143,7 +143,7 @@ impl BrokerSet {
     }
 }
 
-impl State {
+impl Registrations {
     fn member_count(&self) -> usize {
         self.sets.values().map(|s| s.members.len()).sum()
     }

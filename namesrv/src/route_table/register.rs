@@ -9,7 +9,7 @@ use raftmq_remoting::message::perm;
 
 use super::{
     BrokerSet, DEFAULT_HEARTBEAT_TIMEOUT, MASTER_ID, MAX_BYTES, MAX_MEMBERS, Member, MinIdChange,
-    RouteTable, State, TopicQueues, queues,
+    Registrations, RouteTable, TopicQueues, queues,
 };
 
 /// One registration.
@@ -123,7 +123,7 @@ impl RouteTable {
     }
 }
 
-impl State {
+impl Registrations {
     fn register(
         &mut self,
         mut r: Registration,

@@ -19,13 +19,13 @@ pub type Beat = Box<dyn Fn() + Send + Sync>;
 pub struct Heartbeats {
     /// When the first leader came. Leaders with the same interval send at the same times, which are counted from here.
     began: OnceLock<Instant>,
-    state: Mutex<State>,
+    state: Mutex<TimedLeaders>,
     /// A leader came or left.
     changed: Notify,
 }
 
 #[derive(Default)]
-struct State {
+struct TimedLeaders {
     leaders: Vec<Arc<Leader>>,
     /// The task with the timer runs. It ends when no leader is left.
     runs: bool,

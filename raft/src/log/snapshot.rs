@@ -49,7 +49,7 @@ impl Drop for ReceivedFile {
 
 impl SnapshotFile {
     /// A snapshot that is not deleted.
-    pub fn kept(fs: Arc<dyn FileSystem>, path: PathBuf) -> Self {
+    pub fn permanent(fs: Arc<dyn FileSystem>, path: PathBuf) -> Self {
         Self {
             path,
             fs,

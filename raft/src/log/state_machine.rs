@@ -145,7 +145,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 fn open(snapshots: &Snapshots, stored: &Stored) -> raftmq_store::Result<Snapshot> {
     Ok(Snapshot {
         meta: meta_of(stored)?,
-        snapshot: SnapshotFile::kept(snapshots.fs().clone(), stored.path.clone()),
+        snapshot: SnapshotFile::permanent(snapshots.fs().clone(), stored.path.clone()),
     })
 }
 

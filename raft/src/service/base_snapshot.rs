@@ -43,7 +43,7 @@ pub fn chunks_of(
         head: Some(head),
         ..Default::default()
     };
-    let file = base.map(|base| SnapshotFile::kept(snapshots.fs().clone(), base.path));
+    let file = base.map(|base| SnapshotFile::permanent(snapshots.fs().clone(), base.path));
     let data = futures_util::stream::iter(file).flat_map(|file| Box::pin(chunks(file)));
     let data = data.map(|data| pb::BaseChunk { head: None, data });
     Ok(futures_util::stream::iter([head]).chain(data))

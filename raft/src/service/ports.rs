@@ -21,10 +21,10 @@ use crate::wire::in_ascii;
 
 /// See the module's text.
 #[derive(Default)]
-pub struct Ports(Mutex<State>);
+pub struct Ports(Mutex<PortTable>);
 
 #[derive(Default)]
-struct State {
+struct PortTable {
     /// In the order in which they came.
     sets: Vec<Arc<PortSet>>,
     listeners: Vec<(Port, Listener)>,

@@ -92,7 +92,7 @@ impl LaterSnapshots {
         let opened = found.and_then(|stored| {
             Ok(Snapshot {
                 meta: meta_of(&stored)?,
-                snapshot: SnapshotFile::kept(self.snapshots.fs().clone(), stored.path),
+                snapshot: SnapshotFile::permanent(self.snapshots.fs().clone(), stored.path),
             })
         });
         opened

@@ -9,7 +9,7 @@ const LISTED: usize = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-enum State {
+enum Finding {
     Good,
     /// No damage: the next start handles it.
     Note,
@@ -18,7 +18,7 @@ enum State {
 
 #[derive(Debug, Serialize)]
 struct Line {
-    state: State,
+    state: Finding,
     about: &'static str,
     says: String,
 }
@@ -31,7 +31,7 @@ pub struct Report {
 }
 
 impl Report {
-    fn add(&mut self, state: State, about: &'static str, says: String) {
+    fn add(&mut self, state: Finding, about: &'static str, says: String) {
         let same = |line: &&Line| (line.state, line.about) == (state, about);
         if self.lines.iter().filter(same).count() < LISTED {
             self.lines.push(Line { state, about, says });
@@ -40,23 +40,23 @@ impl Report {
 
     /// Reports that something is good, unless damage of the same kind was found.
     pub fn good(&mut self, about: &'static str, says: impl Into<String>) {
-        let damaged = |line: &Line| line.about == about && line.state == State::Damage;
+        let damaged = |line: &Line| line.about == about && line.state == Finding::Damage;
         let state = match self.lines.iter().any(damaged) {
-            true => State::Note,
-            false => State::Good,
+            true => Finding::Note,
+            false => Finding::Good,
         };
         self.add(state, about, says.into());
     }
 
     /// Reports a fact that is not damage.
     pub fn note(&mut self, about: &'static str, says: impl Into<String>) {
-        self.add(State::Note, about, says.into());
+        self.add(Finding::Note, about, says.into());
     }
 
     /// Reports damage.
     pub fn damage(&mut self, about: &'static str, says: impl Into<String>) {
         self.damaged += 1;
-        self.add(State::Damage, about, says.into());
+        self.add(Finding::Damage, about, says.into());
     }
 
     /// Whether no damage was found.
@@ -77,9 +77,9 @@ impl Report {
         let mut text = format!("{}\n", dir.display());
         for line in &self.lines {
             let state = match line.state {
-                State::Good => "good",
-                State::Note => "-",
-                State::Damage => "DAMAGE",
+                Finding::Good => "good",
+                Finding::Note => "-",
+                Finding::Damage => "DAMAGE",
             };
             text += &format!("{state:7} {:14} {}\n", line.about, line.says);
         }

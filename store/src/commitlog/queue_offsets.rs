@@ -16,11 +16,11 @@ use crate::stored::{MAX_QUEUE_ID, queued_view};
 struct Changed {
     /// Index of the entry.
     index: u64,
-    what: Change,
+    what: QueueUndo,
 }
 
 #[derive(Debug)]
-enum Change {
+enum QueueUndo {
     /// A topic was deleted. It had these offsets.
     Deleted(String, Vec<i64>),
     /// A queue went on at another offset than the one after its last message.
@@ -88,7 +88,7 @@ impl QueueOffsets {
         match change {
             QueueChange::Delete(topic) => {
                 if let Some(queues) = self.next.remove(topic) {
-                    let what = Change::Deleted(topic.clone(), queues);
+                    let what = QueueUndo::Deleted(topic.clone(), queues);
                     self.changes.push_back(Changed { index, what });
                 }
             }
@@ -112,7 +112,7 @@ impl QueueOffsets {
         let before = std::mem::replace(slot, next);
         if before != next {
             let to = QueueEnd { next, ..end };
-            let what = Change::Moved { to, before };
+            let what = QueueUndo::Moved { to, before };
             self.changes.push_back(Changed { index, what });
         }
     }
@@ -249,11 +249,11 @@ impl QueueOffsets {
             QueueChange::Delete(topic) => {
                 let is_it = |changed: &Changed| {
                     changed.index == index
-                        && matches!(&changed.what, Change::Deleted(name, _) if name == topic)
+                        && matches!(&changed.what, QueueUndo::Deleted(name, _) if name == topic)
                 };
                 if self.changes.back().is_some_and(is_it)
                     && let Some(Changed { what, .. }) = self.changes.pop_back()
-                    && let Change::Deleted(topic, queues) = what
+                    && let QueueUndo::Deleted(topic, queues) = what
                 {
                     self.next.insert(topic, queues);
                 }
@@ -271,7 +271,7 @@ impl QueueOffsets {
     fn undo_move(&mut self, index: u64, topic: &str, queue_id: i32) {
         let next = self.get(topic, queue_id);
         if let Some(Changed { index: at, what }) = self.changes.back()
-            && let Change::Moved { to, before } = what
+            && let QueueUndo::Moved { to, before } = what
             && (*at, to.next, to.queue_id, to.topic.as_str()) == (index, next, queue_id, topic)
         {
             let before = *before;

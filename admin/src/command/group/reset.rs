@@ -94,14 +94,14 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
 }
 
 /// A queue before its offset is changed.
-struct Change {
+struct OffsetChange {
     queue: MessageQueue,
     now: OffsetWrapper,
     then: i64,
 }
 
 /// What would change at one set.
-async fn look(admin: &Admin, set: &BrokerSet, args: &Args) -> anyhow::Result<Vec<Change>> {
+async fn look(admin: &Admin, set: &BrokerSet, args: &Args) -> anyhow::Result<Vec<OffsetChange>> {
     let (group, topic) = (&args.group, &args.topic);
     let ask = async |addr: &str| {
         let known = admin.groups_at(addr).await?.contains_key(group);
@@ -122,7 +122,7 @@ async fn look(admin: &Admin, set: &BrokerSet, args: &Args) -> anyhow::Result<Vec
                 None if args.timestamp < 0 => now.broker_offset,
                 None => admin.search_offset(&queue, args.timestamp).await?,
             };
-            changes.push(Change { queue, now, then });
+            changes.push(OffsetChange { queue, now, then });
         }
     }
     match changes.is_empty() {
@@ -131,8 +131,8 @@ async fn look(admin: &Admin, set: &BrokerSet, args: &Args) -> anyhow::Result<Vec
     }
 }
 
-fn question(args: &Args, preview: &[Change]) -> String {
-    let sum = |by: fn(&Change) -> i64| preview.iter().map(|c| by(c).max(0)).sum::<i64>();
+fn question(args: &Args, preview: &[OffsetChange]) -> String {
+    let sum = |by: fn(&OffsetChange) -> i64| preview.iter().map(|c| by(c).max(0)).sum::<i64>();
     format!(
         "Reset {} in {}? {} messages come again, {} are skipped.",
         args.group,
@@ -142,7 +142,7 @@ fn question(args: &Args, preview: &[Change]) -> String {
     )
 }
 
-fn render_preview(preview: &[Change]) -> String {
+fn render_preview(preview: &[OffsetChange]) -> String {
     let rows: Vec<_> = preview
         .iter()
         .map(|change| {
@@ -208,7 +208,7 @@ mod tests {
 
     #[test]
     fn the_question_counts_both_ways() {
-        let change = |queue_id, consumer_offset, then| Change {
+        let change = |queue_id, consumer_offset, then| OffsetChange {
             queue: MessageQueue::new("orders", "broker-a", queue_id),
             now: OffsetWrapper {
                 broker_offset: 20,

@@ -20,7 +20,7 @@ pub struct Args {
 }
 
 /// The permission of a topic at one broker, before and after.
-struct Change {
+struct PermChange {
     before: i32,
     after: TopicConfig,
 }
@@ -41,7 +41,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
             admin.create_topic_at(addr, &config).await?;
         }
         let after = config;
-        Ok(Some(Change { before, after }))
+        Ok(Some(PermChange { before, after }))
     };
     let answers = brokers::ask_each(&sets, change).await;
     if answers.found.iter().all(|answer| answer.found.is_none()) {
@@ -49,7 +49,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         return Err(anyhow!("there is no topic {topic}"));
     }
     for answer in &answers.found {
-        let Some(Change { before, after }) = &answer.found else {
+        let Some(PermChange { before, after }) = &answer.found else {
             bail!("{} has no topic {topic}", answer.addr);
         };
         output::print(&match before == perm {

@@ -301,7 +301,11 @@ impl<'a> RunningCases<'a> {
             true => MOST_KEPT_JAVA,
             false => MOST_KEPT,
         };
-        if self.running.get(&case).is_some_and(|r| kept(&r.dir) > most) {
+        if self
+            .running
+            .get(&case)
+            .is_some_and(|r| disk_bytes(&r.dir) > most)
+        {
             self.end(case);
             self.start_warm(case).await?;
         }
@@ -353,10 +357,10 @@ impl<'a> RunningCases<'a> {
 }
 
 /// Bytes on the disk of all files below `dir`. Files may disappear meanwhile.
-fn kept(dir: &Path) -> u64 {
+fn disk_bytes(dir: &Path) -> u64 {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     let of = |path: PathBuf| match std::fs::symlink_metadata(&path) {
-        Ok(meta) if meta.is_dir() => kept(&path),
+        Ok(meta) if meta.is_dir() => disk_bytes(&path),
         Ok(meta) => meta.blocks() * 512,
         Err(_) => 0,
     };

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::access::{PolicyView, policies_of_all};
 use super::asked::{Asked, Reply};
-use super::changes::{self, Change, Undo, difference};
+use super::changes::{self, ChangedValue, Undo, difference};
 use super::reply::Problem;
 use super::{SLOW_ANSWER, encoded};
 use crate::access::policy::{Policies, ResourcePattern};
@@ -55,7 +55,7 @@ struct WantedUser {
 
 impl WantedUser {
     /// The change of a user in a set.
-    fn compare(&self, set: &str, name: &str, known: Option<&UserInfo>) -> Vec<Change> {
+    fn compare(&self, set: &str, name: &str, known: Option<&UserInfo>) -> Vec<ChangedValue> {
         let status = |on| if on { "enable" } else { "disable" }.to_owned();
         let stays = |told: &Option<String>, old: fn(&UserInfo) -> Option<String>, usual: &str| {
             let (old, usual) = (
@@ -202,7 +202,12 @@ async fn policies(asked: &Asked, resource: Option<&str>) -> Result<Vec<PolicyVie
 }
 
 /// The change of policies in each set. `to` is the new one for all of them.
-fn compare(sets: &[String], old: &[PolicyView], resource: &str, to: Option<&str>) -> Vec<Change> {
+fn compare(
+    sets: &[String],
+    old: &[PolicyView],
+    resource: &str,
+    to: Option<&str>,
+) -> Vec<ChangedValue> {
     let of_set = |set: &String| {
         let old = old.iter().filter(|one| one.sets.contains(set));
         let mut old: Vec<(&str, Option<String>)> = old
@@ -217,7 +222,7 @@ fn compare(sets: &[String], old: &[PolicyView], resource: &str, to: Option<&str>
         let changes = old.into_iter();
         let changes =
             changes.filter_map(|(what, from)| difference(set, what, from, to.map(str::to_owned)));
-        changes.collect::<Vec<Change>>()
+        changes.collect::<Vec<ChangedValue>>()
     };
     sets.iter().flat_map(of_set).collect()
 }

@@ -18,7 +18,7 @@ pub const CHANGE_TIME: Duration = Duration::from_secs(10);
 
 answers! {
     /// One thing that changes.
-    pub struct Change {
+    pub struct ChangedValue {
         set: String,
         /// A field, or a thing like `queue 3`.
         what: String,
@@ -29,7 +29,7 @@ answers! {
     /// What a change would do.
     pub struct Preview {
         preview: bool,
-        changes: Vec<Change>,
+        changes: Vec<ChangedValue>,
         warnings: Vec<Text>,
     }
 
@@ -54,8 +54,8 @@ pub fn difference(
     what: &str,
     from: Option<String>,
     to: Option<String>,
-) -> Option<Change> {
-    (from != to).then(|| Change {
+) -> Option<ChangedValue> {
+    (from != to).then(|| ChangedValue {
         set: set.to_owned(),
         what: what.to_owned(),
         from,
@@ -68,7 +68,7 @@ pub fn differences(
     set: &str,
     old: &BTreeMap<String, String>,
     new: &BTreeMap<String, String>,
-) -> Vec<Change> {
+) -> Vec<ChangedValue> {
     let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
     let changed = names
         .into_iter()
@@ -118,7 +118,7 @@ impl Undo {
 }
 
 /// Answers with a preview.
-pub fn preview(changes: Vec<Change>, warnings: Vec<Text>) -> Result<Reply, Problem> {
+pub fn preview(changes: Vec<ChangedValue>, warnings: Vec<Text>) -> Result<Reply, Problem> {
     Reply::json(&Preview {
         preview: true,
         changes,

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use super::ANSWER;
 use super::asked::{Asked, Reply};
-use super::changes::{self, Change, difference};
+use super::changes::{self, ChangedValue, difference};
 use super::cluster::status;
 use super::reply::Problem;
 use super::sets::SetLine;
@@ -57,7 +57,7 @@ fn find<'a>(status: &'a RaftStatus, replica: &str) -> Result<&'a RaftReplica, Pr
 async fn make(
     asked: &Asked,
     line: &SetLine,
-    (change, warnings): (Option<Change>, Vec<Text>),
+    (change, warnings): (Option<ChangedValue>, Vec<Text>),
     request: RemotingCommand,
 ) -> Result<Reply, Problem> {
     if asked.is_preview() {
@@ -194,7 +194,7 @@ pub async fn drain(asked: Asked) -> Result<Reply, Problem> {
         }
     }
     let led = places.iter().filter(|(_, leads, _)| *leads && !undo);
-    let changes: Vec<Change> = led
+    let changes: Vec<ChangedValue> = led
         .filter_map(|(line, _, own)| {
             difference(
                 &line.name,

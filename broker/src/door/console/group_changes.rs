@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::asked::{Asked, Reply};
-use super::changes::{self, CHANGE_TIME, Change, Undo, difference, differences};
+use super::changes::{self, CHANGE_TIME, ChangedValue, Undo, difference, differences};
 use super::reply::Problem;
 use super::sets::{At, SetLine};
 use crate::admin::group_view::AskGroup;
@@ -74,7 +74,7 @@ fn compare(
     set: &str,
     before: Option<&SubscriptionGroupConfig>,
     after: &SubscriptionGroupConfig,
-) -> Vec<Change> {
+) -> Vec<ChangedValue> {
     let texts = |config: &SubscriptionGroupConfig| {
         let values = values(config).into_iter();
         let values = values.map(|(name, value)| (name, value.to_string()));
@@ -174,7 +174,7 @@ answers! {
     /// What a reset would do.
     pub struct ResetPreview {
         preview: bool,
-        changes: Vec<Change>,
+        changes: Vec<ChangedValue>,
         warnings: Vec<Text>,
         queues: Vec<QueueReset>,
         /// Messages that are delivered again, and that are skipped.

@@ -96,7 +96,7 @@ fn times(query: &Query) -> Result<(i64, i64), Problem> {
     Ok((begin, query.number("end")?.unwrap_or(i64::MAX)))
 }
 
-fn shown(time: i64) -> Maybe<Big> {
+fn known_time(time: i64) -> Maybe<Big> {
     Some(time)
         .filter(|time| (1..i64::MAX).contains(time))
         .map(Big)
@@ -145,8 +145,8 @@ async fn keyed(
     items.truncate(MAX_MESSAGES);
     Ok(Found {
         searched: Searched {
-            begin: shown(begin),
-            end: shown(end),
+            begin: known_time(begin),
+            end: known_time(end),
             messages: Big(items.len() as i64),
             complete,
         },
@@ -228,8 +228,8 @@ pub async fn browse(asked: &Asked, topic: &str) -> Result<Found, Problem> {
         items,
         next: (!is_over).then(|| token(&cursors)),
         searched: Searched {
-            begin: shown(begin),
-            end: shown(end),
+            begin: known_time(begin),
+            end: known_time(end),
             messages: parts.iter().map(|(_, part)| Big(part.looked_at)).sum(),
             complete: is_over && missing.is_empty(),
         },

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::asked::{Asked, Reply};
-use super::changes::{self, Change, Undo, difference, differences};
+use super::changes::{self, ChangedValue, Undo, difference, differences};
 use super::merged::OF_LISTS;
 use super::reply::Problem;
 use crate::admin::topic_view::{AskTopic, TopicHere, perm_name, type_of};
@@ -75,7 +75,7 @@ impl Wanted {
 }
 
 /// The settings of a topic that differ.
-fn compare(set: &str, before: Option<&TopicConfig>, after: &TopicConfig) -> Vec<Change> {
+fn compare(set: &str, before: Option<&TopicConfig>, after: &TopicConfig) -> Vec<ChangedValue> {
     let values = |config: &TopicConfig| {
         let mut all = vec![
             ("readQueues".to_owned(), config.read_queue_nums.to_string()),

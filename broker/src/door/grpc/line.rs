@@ -16,7 +16,7 @@ use raftmq_remoting::channel::next_id;
 use raftmq_remoting::json;
 use tokio::sync::{Notify, mpsc, oneshot};
 
-use super::message::{Shown, resource, show};
+use super::message::{DeliveryFields, resource, show};
 use super::{codes, transaction};
 use crate::access::Rights;
 use crate::access::policy::{Action, Resource};
@@ -150,14 +150,14 @@ impl Line for GrpcLine {
             // the offsets.
             return;
         };
-        let shown = Shown {
+        let fields = DeliveryFields {
             topic: &resource(&half.topic),
             handle: None,
             invisible_ms: 0,
             tries: 0,
             max_body: self.max_body,
         };
-        let Some(message) = show(&half.record, shown) else {
+        let Some(message) = show(&half.record, fields) else {
             return;
         };
         let unique = half.unique_id.as_deref().unwrap_or_default();
@@ -184,7 +184,7 @@ impl Line for GrpcLine {
                 })
             }
             ClientQuestion::Consume { topic, record } => {
-                let shown = Shown {
+                let fields = DeliveryFields {
                     topic: &resource(&topic),
                     handle: None,
                     invisible_ms: 0,
@@ -193,7 +193,7 @@ impl Line for GrpcLine {
                 };
                 Command::VerifyMessageCommand(VerifyMessageCommand {
                     nonce: nonce.clone(),
-                    message: Some(show(&record, shown)?),
+                    message: Some(show(&record, fields)?),
                 })
             }
         };

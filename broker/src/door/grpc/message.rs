@@ -45,7 +45,7 @@ pub fn resource(topic: &str) -> Resource {
 }
 
 /// What a delivered message says besides its stored properties.
-pub struct Shown<'a> {
+pub struct DeliveryFields<'a> {
     /// The topic to which the consumer has subscribed.
     pub topic: &'a Resource,
     pub handle: Option<String>,
@@ -57,18 +57,18 @@ pub struct Shown<'a> {
 }
 
 /// A stored message as its consumer gets it. None: it cannot be read.
-pub fn show(bytes: &Bytes, shown: Shown<'_>) -> Option<Message> {
+pub fn show(bytes: &Bytes, fields: DeliveryFields<'_>) -> Option<Message> {
     let record = StoredRecord::parse(bytes).ok()?;
     let mut own = SystemProperties {
         message_type: MessageType::Normal.into(),
         born_timestamp: Some(timestamp(record.born_timestamp())),
         store_timestamp: Some(timestamp(record.store_timestamp())),
         store_host: record.store_host().to_string(),
-        receipt_handle: shown.handle,
+        receipt_handle: fields.handle,
         queue_id: record.queue_id(),
         queue_offset: Some(record.queue_offset()),
-        invisible_duration: (shown.invisible_ms > 0).then(|| duration(shown.invisible_ms)),
-        delivery_attempt: Some(1 + shown.tries.saturating_add(record.reconsume_times())),
+        invisible_duration: (fields.invisible_ms > 0).then(|| duration(fields.invisible_ms)),
+        delivery_attempt: Some(1 + fields.tries.saturating_add(record.reconsume_times())),
         ..Default::default()
     };
     let mut user = std::collections::HashMap::new();
@@ -116,14 +116,14 @@ pub fn show(bytes: &Bytes, shown: Shown<'_>) -> Option<Message> {
     if let (Some(topic), Some(message_id)) = dead {
         own.dead_letter_queue = Some(DeadLetterQueue { topic, message_id });
     }
-    let (body, encoding) = body(bytes, &record, shown.max_body);
+    let (body, encoding) = body(bytes, &record, fields.max_body);
     own.body_encoding = encoding.into();
     own.body_digest = Some(Digest {
         r#type: DigestType::Md5.into(),
         checksum: checksum(&body),
     });
     Some(Message {
-        topic: Some(shown.topic.clone()),
+        topic: Some(fields.topic.clone()),
         user_properties: user,
         system_properties: Some(own),
         body,

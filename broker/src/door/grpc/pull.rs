@@ -21,7 +21,7 @@ use super::GrpcDoor;
 use super::call::{Listed, Unary, outcome};
 use super::caller::Caller;
 use super::codes::{self, Refused};
-use super::message::{Shown, length, millis, show};
+use super::message::{DeliveryFields, length, millis, show};
 use super::receive::{MAX_ANSWER, WAY_BACK};
 use super::route::{group_of, topic_of};
 use crate::consume::account::Account;
@@ -158,14 +158,14 @@ fn answer(topic: &Resource, max_body: usize, pulled: &PullResult) -> Vec<PullMes
             next = offset.unwrap_or(next);
             break;
         }
-        let shown = Shown {
+        let fields = DeliveryFields {
             topic,
             handle: None,
             invisible_ms: 0,
             tries: 0,
             max_body,
         };
-        let message = show(record, shown);
+        let message = show(record, fields);
         bytes += message.as_ref().map_or(0, |message| message.body.len());
         messages.extend(message.map(Content::Message));
     }

@@ -17,7 +17,7 @@ use super::GrpcDoor;
 use super::call::Listed;
 use super::caller::Caller;
 use super::codes::{self, Refused};
-use super::message::{Shown, length, show, timestamp};
+use super::message::{DeliveryFields, length, show, timestamp};
 use super::route::{group_of, topic_of};
 use crate::consume::account::Account;
 use crate::consume::pop::delivery::{BadInvisibleTime, grpc_invisible_ms};
@@ -131,7 +131,7 @@ async fn hand_out(
                 resource: &queue.and_then(|q| q.topic.clone()).unwrap_or_default(),
                 config: &config,
             };
-            Ok(consumer.shown(door, messages))
+            Ok(consumer.deliverable(door, messages))
         }
         PopOutcome::Full => Err(Refused::new(Code::TooManyRequests, "polling full")),
         PopOutcome::Available | PopOutcome::Nothing => {
@@ -209,7 +209,7 @@ struct Consumer<'a> {
 
 impl Consumer<'_> {
     /// Messages as their consumer gets them, without dead letters.
-    fn shown(&self, door: &Arc<GrpcDoor>, messages: PoppedMessages) -> Vec<Message> {
+    fn deliverable(&self, door: &Arc<GrpcDoor>, messages: PoppedMessages) -> Vec<Message> {
         let (broker, max_body) = {
             let config = door.set.config();
             (config.name.clone(), config.max_message_size)
@@ -233,14 +233,14 @@ impl Consumer<'_> {
                     door.pops.give_back(id, *offset);
                     continue;
                 }
-                let shown = Shown {
+                let fields = DeliveryFields {
                     topic: self.resource,
                     handle: Some(handle.to_string()),
                     invisible_ms: messages.invisible_ms,
                     tries: part.tries as i32,
                     max_body,
                 };
-                let message = show(record, shown);
+                let message = show(record, fields);
                 bytes += message.as_ref().map_or(0, |message| message.body.len());
                 let own = message.as_ref().and_then(|m| m.system_properties.as_ref());
                 let attempt = own.map_or(0, |own| own.delivery_attempt());

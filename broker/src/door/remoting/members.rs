@@ -34,7 +34,7 @@ pub fn status(door: &Arc<Door>, call: Call) {
 }
 
 /// A change of the set.
-enum Change {
+enum MemberChange {
     Transfer(Option<String>),
     Add(String),
     Remove(String, bool),
@@ -46,7 +46,7 @@ pub fn transfer(door: &Arc<Door>, call: Call) {
     match call.cmd.header::<RaftTransferLeaderRequestHeader>() {
         Ok(header) => {
             let to = Some(header.replica).filter(|name| !name.is_empty());
-            execute(door, call, Change::Transfer(to))
+            execute(door, call, MemberChange::Transfer(to))
         }
         Err(e) => call.bad_header(e),
     }
@@ -55,7 +55,7 @@ pub fn transfer(door: &Arc<Door>, call: Call) {
 /// RAFT_ADD_REPLICA.
 pub fn add(door: &Arc<Door>, call: Call) {
     match call.cmd.header::<RaftAddReplicaRequestHeader>() {
-        Ok(header) => execute(door, call, Change::Add(header.replica)),
+        Ok(header) => execute(door, call, MemberChange::Add(header.replica)),
         Err(e) => call.bad_header(e),
     }
 }
@@ -63,14 +63,18 @@ pub fn add(door: &Arc<Door>, call: Call) {
 /// RAFT_REMOVE_REPLICA.
 pub fn remove(door: &Arc<Door>, call: Call) {
     match call.cmd.header::<RaftRemoveReplicaRequestHeader>() {
-        Ok(header) => execute(door, call, Change::Remove(header.replica, header.force)),
+        Ok(header) => execute(
+            door,
+            call,
+            MemberChange::Remove(header.replica, header.force),
+        ),
         Err(e) => call.bad_header(e),
     }
 }
 
 /// RAFT_FINALIZE_UPGRADE.
 pub fn finalize(door: &Arc<Door>, call: Call) {
-    execute(door, call, Change::Finalize);
+    execute(door, call, MemberChange::Finalize);
 }
 
 /// RAFT_DRAIN.
@@ -93,7 +97,7 @@ pub fn drain(door: &Arc<Door>, call: Call) {
     });
 }
 
-fn execute(door: &Arc<Door>, mut call: Call, change: Change) {
+fn execute(door: &Arc<Door>, mut call: Call, change: MemberChange) {
     if !door.set.leads() {
         return forward::to_leader_within(door, call, CHANGE_TIME);
     }
@@ -101,10 +105,10 @@ fn execute(door: &Arc<Door>, mut call: Call, change: Change) {
     door.set.runtime.clone().spawn(async move {
         let replica = &door.set.replica;
         let done = match &change {
-            Change::Transfer(to) => replica.transfer_leader(to.as_deref()).await.map(|_| ()),
-            Change::Add(name) => replica.add_voter(name).await,
-            Change::Remove(name, force) => replica.remove_replica(name, *force).await,
-            Change::Finalize => replica.finalize_upgrade().await,
+            MemberChange::Transfer(to) => replica.transfer_leader(to.as_deref()).await.map(|_| ()),
+            MemberChange::Add(name) => replica.add_voter(name).await,
+            MemberChange::Remove(name, force) => replica.remove_replica(name, *force).await,
+            MemberChange::Finalize => replica.finalize_upgrade().await,
         };
         match done {
             Ok(()) => {

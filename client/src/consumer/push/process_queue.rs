@@ -10,7 +10,7 @@ use crate::message::ReceivedMessage;
 
 /// An offset is done when its message is consumed or given back.
 pub(super) struct ProcessQueue {
-    state: Mutex<State>,
+    state: Mutex<QueueProgress>,
     /// There may be room again.
     room: Notify,
     /// The consumer has lost the queue.
@@ -19,7 +19,7 @@ pub(super) struct ProcessQueue {
     max_bytes: usize,
 }
 
-struct State {
+struct QueueProgress {
     /// Bytes by offset of messages that are not done.
     waiting: BTreeMap<i64, usize>,
     bytes: usize,
@@ -36,7 +36,7 @@ impl ProcessQueue {
         max_bytes: usize,
         stop: CancellationToken,
     ) -> Self {
-        let state = State {
+        let state = QueueProgress {
             waiting: BTreeMap::new(),
             bytes: 0,
             next: begin,

@@ -6,10 +6,11 @@ use tokio::task::AbortHandle;
 use tonic::Status;
 
 use super::{
-    Call, Direction, KEEP_ALIVE, Micros, Packet, PacketContent, Request, SHORTEST, ServerEnd, State,
+    Call, Direction, KEEP_ALIVE, Micros, NetworkState, Packet, PacketContent, Request, SHORTEST,
+    ServerEnd,
 };
 
-impl State {
+impl NetworkState {
     pub(super) fn send(&mut self, id: u64, direction: Direction, content: PacketContent) {
         let Some(call) = self.calls.get_mut(&id) else {
             return;

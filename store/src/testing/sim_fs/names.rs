@@ -14,7 +14,7 @@ pub(super) type Ino = u64;
 const ROOT: Ino = 0;
 
 #[derive(Clone)]
-enum Change {
+enum NameChange {
     Set(String, Ino),
     Clear(String),
     Move(String, String, Ino),
@@ -23,7 +23,7 @@ enum Change {
 #[derive(Clone)]
 struct NameOp {
     seq: u64,
-    change: Change,
+    change: NameChange,
     /// The other directory of a rename between two directories.
     partner: Option<Ino>,
 }
@@ -35,15 +35,15 @@ struct Directory {
     journal: Vec<NameOp>,
 }
 
-fn apply(names: &mut BTreeMap<String, Ino>, change: &Change) {
+fn apply(names: &mut BTreeMap<String, Ino>, change: &NameChange) {
     match change {
-        Change::Set(name, ino) => {
+        NameChange::Set(name, ino) => {
             names.insert(name.clone(), *ino);
         }
-        Change::Clear(name) => {
+        NameChange::Clear(name) => {
             names.remove(name);
         }
-        Change::Move(from, to, ino) => {
+        NameChange::Move(from, to, ino) => {
             names.remove(from);
             names.insert(to.clone(), *ino);
         }
@@ -133,7 +133,7 @@ impl Tree {
         self.seq
     }
 
-    fn note(&mut self, dir: Ino, seq: u64, change: Change, partner: Option<Ino>) {
+    fn note(&mut self, dir: Ino, seq: u64, change: NameChange, partner: Option<Ino>) {
         if let Some(directory) = self.dirs.get_mut(&dir) {
             apply(&mut directory.names, &change);
             let op = NameOp {
@@ -149,7 +149,7 @@ impl Tree {
         let ino = self.next;
         self.next += 1;
         let seq = self.next_seq();
-        self.note(dir, seq, Change::Set(name.to_owned(), ino), None);
+        self.note(dir, seq, NameChange::Set(name.to_owned(), ino), None);
         ino
     }
 
@@ -191,7 +191,7 @@ impl Tree {
         let ino = self.find_file(path)?;
         let (dir, name) = self.place(path)?;
         let seq = self.next_seq();
-        self.note(dir, seq, Change::Clear(name.to_owned()), None);
+        self.note(dir, seq, NameChange::Clear(name.to_owned()), None);
         Ok(ino)
     }
 
@@ -202,7 +202,7 @@ impl Tree {
         let mut files = Vec::new();
         self.empty(dir, &mut files);
         let seq = self.next_seq();
-        self.note(above, seq, Change::Clear(name.to_owned()), None);
+        self.note(above, seq, NameChange::Clear(name.to_owned()), None);
         Ok(files)
     }
 
@@ -215,7 +215,7 @@ impl Tree {
                 files.push(ino);
             }
             let seq = self.next_seq();
-            self.note(dir, seq, Change::Clear(name), None);
+            self.note(dir, seq, NameChange::Clear(name), None);
         }
     }
 
@@ -246,10 +246,15 @@ impl Tree {
         let (old_name, new_name) = (old_name.to_owned(), new_name.to_owned());
         let seq = self.next_seq();
         if old_dir == new_dir {
-            self.note(old_dir, seq, Change::Move(old_name, new_name, ino), None);
+            self.note(
+                old_dir,
+                seq,
+                NameChange::Move(old_name, new_name, ino),
+                None,
+            );
         } else {
-            self.note(new_dir, seq, Change::Set(new_name, ino), Some(old_dir));
-            self.note(old_dir, seq, Change::Clear(old_name), Some(new_dir));
+            self.note(new_dir, seq, NameChange::Set(new_name, ino), Some(old_dir));
+            self.note(old_dir, seq, NameChange::Clear(old_name), Some(new_dir));
         }
         Ok(replaced.filter(|r| !self.dirs.contains_key(r)))
     }
@@ -314,8 +319,8 @@ impl Tree {
         let mut work = vec![ROOT];
         while let Some(directory) = work.pop().and_then(|ino| self.dirs.get(&ino)) {
             let set = directory.journal.iter().filter_map(|op| match op.change {
-                Change::Set(_, ino) | Change::Move(_, _, ino) => Some(ino),
-                Change::Clear(_) => None,
+                NameChange::Set(_, ino) | NameChange::Move(_, _, ino) => Some(ino),
+                NameChange::Clear(_) => None,
             });
             let names = directory.names.values().chain(directory.durable.values());
             for ino in names.copied().chain(set) {

@@ -4,7 +4,7 @@
  * @param {string} name
  * @returns {any}
  */
-export function kept(name) {
+export function preference(name) {
   try {
     return JSON.parse(localStorage.getItem(`raftmq.${name}`) ?? 'null');
   } catch {
@@ -16,7 +16,7 @@ export function kept(name) {
  * @param {string} name
  * @param {unknown} value
  */
-export function keep(name, value) {
+export function savePreference(name, value) {
   try {
     localStorage.setItem(`raftmq.${name}`, JSON.stringify(value));
   } catch {
