@@ -22,7 +22,7 @@ async fn main() -> common::Outcome {
     }
     println!("waited for: {EACH} stored");
 
-    // By callback: returns at once, and costs no task. What failed is sent again.
+    // By callback: returns at once, and costs no task. Failed messages are sent again.
     let (answers, mut failed) = mpsc::unbounded_channel();
     for text in common::texts("by callback", EACH) {
         let message = Message::new(TOPIC, text.clone());
@@ -43,7 +43,7 @@ async fn main() -> common::Outcome {
     }
     println!("by callback: {EACH} stored, sent again: {retried}");
 
-    // One-way: nobody answers. What is sent while there is no master is lost.
+    // One-way: nobody answers. Messages are lost while there is no master.
     for text in common::texts("one-way", EACH) {
         producer
             .send_oneway(Message::new(TOPIC, text.clone()))

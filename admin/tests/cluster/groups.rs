@@ -131,7 +131,7 @@ async fn a_group_is_created_changed_and_deleted() {
         out.contains("consumeEnable=true, consumeFromMinEnable=false"),
         "{out}"
     );
-    // What is not said stays.
+    // Options that are left out keep their values.
     let out = cluster.out(&format!("updateSubGroup -b {addr} -g billing -s false"));
     assert!(out.contains("consumeEnable=false"), "{out}");
     assert!(out.contains("retryQueueNums=2, retryMaxTimes=5"), "{out}");

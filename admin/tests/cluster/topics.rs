@@ -17,7 +17,7 @@ async fn a_topic_is_created_changed_listed_and_deleted() {
     assert!(out.contains("message.type=FIFO"), "{out}");
     cluster.until("topicRoute -t orders", |told| told.code == 0);
 
-    // What is not said stays.
+    // Options that are left out keep their values.
     let out = cluster.out(&format!("updateTopic -b {addr} -t orders -p 4"));
     assert!(
         out.contains("readQueueNums=4, writeQueueNums=4, perm=R--"),

@@ -1,7 +1,7 @@
 //! The values of answers to administrators, and their description for `/api/v1/openapi.json`.
 //!
 //! An answer travels between replicas and to browsers as JSON. Browsers read numbers as floats, so a 64-bit number is a
-//! string ([`Big`]). What could not be learned is [`Known::Unknown`] with the reason, and never 0.
+//! string ([`Big`]). A missing value is [`Known::Unknown`] with the reason, and never 0.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

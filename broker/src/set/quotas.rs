@@ -377,7 +377,7 @@ mod tests {
         assert_eq!(send("T", None, 12, 0, 3_000), Ok(0));
         assert_eq!(send("T", None, 5, 0, 3_000), Ok(200));
         assert_eq!(send("T", None, 1, 0, 3_000), Ok(700));
-        // Who would wait too long takes nothing.
+        // A refused send uses none of the quota.
         assert!(send("T", None, 1, 0, 500).is_err());
         assert_eq!(send("T", None, 1, 0, 3_000), Ok(800));
         assert_eq!(send("T", None, 1, 5_000, 3_000), Ok(0));

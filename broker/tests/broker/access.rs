@@ -514,7 +514,7 @@ async fn a_certificate_is_as_good_as_a_signature() {
     assert_eq!(alice.invoke(send()).await.code, response::NO_PERMISSION);
     assert_eq!(allow(&root, "alice", "Topic:T", r#"["Pub"]"#).await.code, 0);
     assert_eq!(alice.invoke(send()).await.code, 0);
-    // Who signs is who he signs as.
+    // A signed request acts as the user in its signature.
     let other = send()
         .with_ext("AccessKey", "root")
         .with_ext("Signature", "AAAA");

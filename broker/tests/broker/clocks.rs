@@ -48,7 +48,7 @@ impl Machine {
     }
 }
 
-/// What is older than three days is deleted, at any hour.
+/// Messages older than three days are deleted, at any hour.
 fn deletes_at_any_hour(config: &mut Config) {
     small(config);
     config.file_reserved_hours = 72;

@@ -156,7 +156,7 @@ async fn offsets_are_cloned() {
     assert_eq!(clone(&all).await, 0);
     assert_eq!(offset("All", "T").await.as_deref(), Some("3"));
     assert_eq!(offset("All", "U").await.as_deref(), Some("1"));
-    // Who is online and does not subscribe to U has only old offsets there, which count only when asked for.
+    // This group is online and does not subscribe to U. Its old offsets there are copied only on request.
     let _consumer = Answering::start(&broker.addr(), "c1", NEW, silent).await;
     let mut some = vec![("srcGroup", "G"), ("destGroup", "Some"), ("topic", "")];
     assert_eq!(clone(&some).await, 0);

@@ -878,7 +878,7 @@ async fn a_load_balancer_says_for_whom_it_speaks_when_it_is_trusted() {
     let code = request::GET_PRODUCER_CONNECTION_LIST;
     let known = text(&broker.client.ask(code, &asked).await);
     assert!(known.contains("10.9.8.7:4711"), "{known}");
-    // Who says nothing speaks for himself, over gRPC as well.
+    // A client without a proxy header keeps its own address, over gRPC as well.
     let mut client = Client::new(&broker.addr(), "c").await;
     let sent = client.send(message("T", "01", "x")).await;
     assert_eq!(sent.status.unwrap().code(), Code::Ok);

@@ -167,7 +167,7 @@ async fn a_message_is_one_consumers_until_its_time_is_over() {
     assert!(got(&client.invoke(pop(&[])).await).is_empty());
     for one in first.iter().filter(|one| one.message.body != "c") {
         one.ack(client).await;
-        // Who is not sure asks twice.
+        // A consumer may repeat an acknowledgement.
         one.ack(client).await;
     }
     let waited = Instant::now();

@@ -157,7 +157,7 @@ async fn bad_recalls_are_refused_with_rocketmqs_codes() {
         let answer = recall(&broker.client, topic, &handle).await;
         assert_eq!((answer.code, remark(&answer)), (code, text), "{name}");
     }
-    // What is not there is taken back without a word, as with RocketMQ.
+    // The recall of an unknown message succeeds, as with RocketMQ.
     let answer = recall(&broker.client, "T", &good).await;
     assert_eq!((answer.code, answer.ext.get("msgId")), (0, Some("id")));
     let answer = broker

@@ -148,7 +148,7 @@ async fn expired_messages_go_on_every_replica_and_timers_stay() {
         asked.elapsed()
     );
 
-    // What is too old has moved; the rest is whole.
+    // The offsets of expired messages are answered as moved. The other messages are there.
     let answer = client.invoke(Pull::of("T").command()).await;
     let head: PullMessageResponseHeader = header(&answer);
     assert_eq!((answer.code, remark(&answer)), (21, "OFFSET_TOO_SMALL"));

@@ -252,7 +252,7 @@ async fn a_dead_letter_can_be_given_back() {
     broker.bodies("%DLQ%G", 0, 1).await;
     let dead = records(&broker.pull("%DLQ%G", 0).await).remove(0);
     let position = dead.physical_offset.to_string();
-    // Whoever reads it may have it tried again, and gets it for his own group.
+    // Any group may give a dead letter back. The retry goes to that group.
     for group in ["G", "H"] {
         let retry = format!("%RETRY%{group}");
         back(&position, group, "1", "16").await;

@@ -185,7 +185,7 @@ async fn check_address(
     Ok(())
 }
 
-/// Who answers at a peer address.
+/// The replica that answers at a peer address.
 async fn replica_at(shared: &Shared, addr: &str) -> Result<pb::HelloResponse, String> {
     let hello = pb::HelloRequest {
         set: shared.options.set.clone(),

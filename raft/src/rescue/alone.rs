@@ -95,7 +95,7 @@ pub fn go_alone(
         store.log.close();
         return done;
     }
-    // What is missing is lost: no other replica can have more.
+    // Missing entries are lost: no other replica can have more.
     Store::settle(&env, dir, &options)?;
     let quarantine = dir.join("quarantine");
     if env.fs.exists(&quarantine) {

@@ -530,7 +530,7 @@ mod tests {
             popped.left_by(&client, 49, 9).is_empty(),
             "its time is not over"
         );
-        // Who gives one another time means it.
+        // A new invisible time replaces the old one.
         let change = PopChange {
             id: id(7, 1),
             offset: 8,

@@ -42,7 +42,7 @@ pub struct Args {
 }
 
 /// # Errors
-/// A process or the set refuses, or the copy makes no progress. What is done stays done.
+/// A process or the set refuses, or the copy makes no progress. Finished steps are not undone.
 pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let set = &args.set;
     let to = process_at(admin, &args.to).await?;

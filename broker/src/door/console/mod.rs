@@ -1,7 +1,7 @@
 //! The console: its pages and its JSON API, for people with a browser and for scripts.
 //!
 //! A process has one port for all its sets. Any process answers for the whole cluster: it asks the other replicas
-//! ([`sets`]), in parallel and with a deadline, and puts the answers together. What nobody has told is `{"unknown": why}`.
+//! ([`sets`]), in parallel and with a deadline, and puts the answers together. A missing value is `{"unknown": why}`.
 //!
 //! | file | what it does |
 //! |---|---|
@@ -73,7 +73,7 @@ use crate::config::Config;
 use crate::door::siblings::Siblings;
 use crate::error::BrokerError;
 
-/// Time for the answer of a replica. What comes later is not known.
+/// Time for the answer of a replica. A later answer counts as unknown.
 const ANSWER: Duration = Duration::from_millis(1_500);
 
 /// Time for an answer that needs reads of the disk.
@@ -223,7 +223,7 @@ impl Console {
         Err(Problem::not_logged_in("the name or the password is wrong"))
     }
 
-    /// Who sends a request.
+    /// The user of a request.
     fn viewer(&self, headers: &HeaderMap, from: SocketAddr) -> Result<Viewer, Problem> {
         let user = match basic(headers) {
             None => self.sessions.of(headers),

@@ -31,7 +31,7 @@ const PIPE: usize = 256 << 10;
 /// Time for the way back of an answer, beside the time that the replica gets.
 const WAY_BACK: Duration = Duration::from_millis(200);
 
-/// Who answers a question.
+/// The replica that answers a question.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum At {
     /// The leader; another replica forwards the question.

@@ -193,7 +193,7 @@ impl ConsumerRequest<PullResult> for Waits {
     }
 
     fn answer(self: Box<Self>, outcome: Result<PullResult, Failure>) {
-        // Who has left asks for the same again.
+        // A consumer that has left pulls the same messages again.
         let _ = self.told.send(outcome);
     }
 }
