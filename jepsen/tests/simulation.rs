@@ -35,6 +35,22 @@ fn a_seed_is_the_same_run_each_time() {
     assert_eq!(different.len(), 12, "each seed is another run");
 }
 
+/// A leader that cannot open a connection for entries uses gRPC, and nothing else would show that.
+#[test]
+fn entries_travel_as_between_real_replicas() {
+    let (good, printed) = simulate(&["--seeds", "4"]);
+    let figure = |name: &str| -> u64 {
+        let mut words = printed.split_whitespace();
+        let value = words.find_map(|word| word.strip_prefix(name));
+        value.expect(name).parse().expect(name)
+    };
+    assert!(good, "{printed}");
+    assert!(
+        figure("entry_answers=") > figure("entries=") / 2,
+        "{printed}"
+    );
+}
+
 #[cfg(feature = "sabotage")]
 #[test]
 fn every_promise_that_is_broken_on_purpose_is_noticed() {

@@ -84,6 +84,8 @@ pub struct Outcome {
     pub faults: u64,
     /// Packets sent.
     pub packets: u64,
+    /// Packets with answers on connections for entries.
+    pub entry_answers: u64,
     /// Length of the run, simulated milliseconds.
     pub simulated_ms: u64,
 }

@@ -26,6 +26,9 @@ const KEEP_ALIVE: Micros = 4_000_000;
 /// Shortest time between two hosts. A packet arrives in a later tick than it was sent.
 const SHORTEST: Micros = 1_000;
 
+/// The path of the calls that carry connections for entries.
+pub const ENTRIES: &str = "/entries";
+
 /// The frames of a body, for its reader.
 pub type Frames = mpsc::UnboundedReceiver<Result<Frame<Bytes>, Status>>;
 type Feed = mpsc::UnboundedSender<Result<Frame<Bytes>, Status>>;
@@ -100,6 +103,8 @@ struct Call {
     /// The packets of a request that may be repeated.
     repeatable: Option<Vec<PacketContent>>,
     stuck_since: Option<Micros>,
+    /// The call is a connection for entries.
+    has_entries: bool,
 }
 
 /// The quality of a link from one host to another.
@@ -134,6 +139,8 @@ struct NetworkState {
     /// Votes of a thousand that arrive twice.
     repeated_votes: u64,
     packets: u64,
+    /// Packets with answers on connections for entries.
+    entry_answers: u64,
 }
 
 /// See the module's text.
@@ -174,6 +181,7 @@ impl Net {
                 next_call: 1,
                 repeated_votes: 0,
                 packets: 0,
+                entry_answers: 0,
             }),
         })
     }
@@ -189,6 +197,11 @@ impl Net {
     pub fn summary(&self) -> (u64, Digest) {
         let state = self.state.lock();
         (state.packets, state.digest)
+    }
+
+    /// The number of packets with answers on connections for entries.
+    pub fn entry_answers(&self) -> u64 {
+        self.state.lock().entry_answers
     }
 
     /// Cuts or repairs the link from one host to another.
@@ -299,6 +312,7 @@ impl Net {
             server: None,
             repeatable: votes.then(Vec::new),
             stuck_since: None,
+            has_entries: head.uri.path() == ENTRIES,
         };
         state.calls.insert(id, call);
         state.digest.add_bytes(head.uri.path().as_bytes());

@@ -104,7 +104,7 @@ pub fn simulate(args: SimulateArgs) -> ExitCode {
     let healed = outcomes.iter().map(|o| o.healed_ms).max().unwrap_or(0);
     let minutes = began.elapsed().as_secs_f64() / 60.0;
     println!(
-        "sent={} unknown={} refused={} entries={} purged={} terms={} faults={} packets={} simulated_s={} slowest_healing_ms={healed}",
+        "sent={} unknown={} refused={} entries={} purged={} terms={} faults={} packets={} entry_answers={} simulated_s={} slowest_healing_ms={healed}",
         sum(|o| o.sent),
         sum(|o| o.unknown),
         sum(|o| o.refused),
@@ -113,6 +113,7 @@ pub fn simulate(args: SimulateArgs) -> ExitCode {
         sum(|o| o.terms),
         sum(|o| o.faults),
         sum(|o| o.packets),
+        sum(|o| o.entry_answers),
         sum(|o| o.simulated_ms) / 1_000,
     );
     println!(

@@ -1,13 +1,24 @@
-//! Connects a host to the simulated network: converts gRPC's requests and responses to packets and back.
+//! Connects a host to the simulated network: converts gRPC's requests and responses to packets and back. A connection
+//! for entries travels as a call, too: the request's body has the leader's bytes, the response's the follower's.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::BytesMut;
+use futures_util::future::BoxFuture;
+use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
-use raftmq_raft::environment::{Body, PeerPort, PeerResponse, SimulatedNetwork, http};
+use raftmq_raft::environment::{Body, EntriesPort, PeerPort, PeerResponse, SimulatedNetwork, http};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
 use tonic::Status;
 
-use super::net::{Direction, Frames, Net, PacketContent, Request};
+use super::net::{Direction, ENTRIES, Frames, Net, PacketContent, Request};
+
+/// Bytes that a socket buffers.
+const SOCKET_BUFFER: usize = 64 << 10;
+/// Most bytes in a packet of a connection. Longer messages arrive in pieces, and a connection may break between them.
+const PACKET: usize = 1_400;
 
 /// The network interface of a host, for one of its replicas.
 pub struct HostWire {
@@ -60,9 +71,57 @@ impl SimulatedNetwork for HostWire {
         })
     }
 
-    fn listen(&self, port: PeerPort) {
+    fn connect(&self, to: &str) -> BoxFuture<'static, io::Result<DuplexStream>> {
+        let (socket, sent, received) = socket();
+        let mut request = http::Request::new(sent);
+        *request.uri_mut() = http::Uri::from_static(ENTRIES);
+        let response = self.call(to, request);
+        Box::pin(async move {
+            let response = response.await.map_err(io::Error::other)?;
+            tokio::spawn(receive(response.into_body(), received));
+            Ok(socket)
+        })
+    }
+
+    fn listen(&self, calls: PeerPort, entries: EntriesPort) {
+        let port: PeerPort = Arc::new(move |request| {
+            if request.uri().path() != ENTRIES {
+                return calls(request);
+            }
+            let (socket, sent, received) = socket();
+            tokio::spawn(receive(request.into_body(), received));
+            entries(socket);
+            Box::pin(async { Ok(http::Response::new(sent)) })
+        });
         self.net.listen(self.host, self.set, port);
     }
+}
+
+/// A socket for a replica, the packets that the replica sends, and the place for the bytes that it receives.
+fn socket() -> (DuplexStream, Body, WriteHalf<DuplexStream>) {
+    let (socket, network) = tokio::io::duplex(SOCKET_BUFFER);
+    let (sent, received) = tokio::io::split(network);
+    let packets = futures_util::stream::unfold(sent, next_packet);
+    (socket, Body::new(StreamBody::new(packets)), received)
+}
+
+type Packet = Result<Frame<bytes::Bytes>, Status>;
+
+async fn next_packet(mut sent: ReadHalf<DuplexStream>) -> Option<(Packet, ReadHalf<DuplexStream>)> {
+    let mut packet = BytesMut::with_capacity(PACKET);
+    sent.read_buf(&mut packet).await.ok().filter(|n| *n > 0)?;
+    Some((Ok(Frame::data(packet.freeze())), sent))
+}
+
+/// Gives the bytes of a body to a socket, until one of them ends.
+async fn receive(mut body: Body, mut socket: WriteHalf<DuplexStream>) {
+    while let Some(Ok(frame)) = body.frame().await {
+        let bytes = frame.into_data().unwrap_or_default();
+        if socket.write_all(&bytes).await.is_err() {
+            return;
+        }
+    }
+    let _ = socket.shutdown().await;
 }
 
 /// Delivers the packets that have arrived at a host. Call it on the host's runtime.

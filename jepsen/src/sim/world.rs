@@ -192,6 +192,7 @@ impl World {
             terms: sum(|set| set.oracle.terms() as u64),
             faults: self.faults,
             packets,
+            entry_answers: self.net.entry_answers(),
             simulated_ms: self.now,
         }
     }

@@ -15,15 +15,18 @@ pub mod take_overs;
 pub mod tasks;
 
 use std::future::Future;
+use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use futures_util::future::BoxFuture;
 use raftmq_proto::raft::peer_client;
 use raftmq_store::commitlog::Drive;
 use raftmq_store::commitlog::marks::boot_id;
 use raftmq_store::{Env, version};
+use tokio::io::DuplexStream;
 pub use tonic::body::Body;
 pub use tonic::codegen::http;
 use tonic::codegen::{Service, StdError};
@@ -82,7 +85,7 @@ impl Environment {
 pub enum Net {
     /// gRPC over TCP. With a secret, over TLS on which both sides prove that they know it.
     Tcp(Option<PeerSecret>),
-    /// The same requests and responses, carried by a simulation.
+    /// The same calls and connections, carried by a simulation.
     Simulated(Arc<dyn SimulatedNetwork>),
 }
 
@@ -91,13 +94,17 @@ pub type PeerResponse =
     Pin<Box<dyn Future<Output = Result<http::Response<Body>, StdError>> + Send>>;
 /// A peer port.
 pub type PeerPort = Arc<dyn Fn(http::Request<Body>) -> PeerResponse + Send + Sync>;
+/// Takes the connections for entries that leaders open to a peer port.
+pub type EntriesPort = Arc<dyn Fn(DuplexStream) + Send + Sync>;
 
 /// A simulated network, as one replica sees it.
 pub trait SimulatedNetwork: Send + Sync {
     /// Sends a request to a peer address.
     fn call(&self, to: &str, request: http::Request<Body>) -> PeerResponse;
+    /// Opens a connection for entries to a peer address.
+    fn connect(&self, to: &str) -> BoxFuture<'static, io::Result<DuplexStream>>;
     /// Opens this replica's own peer port.
-    fn listen(&self, port: PeerPort);
+    fn listen(&self, calls: PeerPort, entries: EntriesPort);
 }
 
 /// A client for one peer.

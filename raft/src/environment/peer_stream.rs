@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
@@ -89,13 +89,16 @@ pub enum PeerStream {
     Plain(TcpStream),
     /// Encrypted; both sides know the secret.
     Encrypted(Box<TlsStream<TcpStream>>),
+    /// Carried by a simulated network.
+    Simulated(DuplexStream),
 }
 
 impl PeerStream {
-    fn tcp(&self) -> &TcpStream {
+    fn tcp(&self) -> Option<&TcpStream> {
         match self {
-            Self::Plain(tcp) => tcp,
-            Self::Encrypted(tls) => tls.get_ref().0,
+            Self::Plain(tcp) => Some(tcp),
+            Self::Encrypted(tls) => Some(tls.get_ref().0),
+            Self::Simulated(_) => None,
         }
     }
 
@@ -104,8 +107,9 @@ impl PeerStream {
     /// # Errors
     /// The connection has ended.
     pub(crate) fn impatient(self) -> io::Result<Self> {
-        let socket = socket2::SockRef::from(self.tcp());
-        socket.set_tcp_user_timeout(Some(2 * KEEP_ALIVE))?;
+        if let Some(tcp) = self.tcp() {
+            socket2::SockRef::from(tcp).set_tcp_user_timeout(Some(2 * KEEP_ALIVE))?;
+        }
         Ok(self)
     }
 
@@ -114,8 +118,10 @@ impl PeerStream {
     /// # Errors
     /// No file descriptors are left.
     pub(crate) fn until_dropped(&self) -> io::Result<UntilDropped> {
-        let socket = socket2::SockRef::from(self.tcp()).try_clone()?;
-        Ok(UntilDropped(socket))
+        let socket = self
+            .tcp()
+            .map(|tcp| socket2::SockRef::from(tcp).try_clone());
+        Ok(UntilDropped(socket.transpose()?))
     }
 
     /// The own address and the address of the other side.
@@ -123,26 +129,30 @@ impl PeerStream {
     /// # Errors
     /// The connection has ended.
     pub fn addresses(&self) -> io::Result<(SocketAddr, SocketAddr)> {
-        Ok((self.tcp().local_addr()?, self.tcp().peer_addr()?))
+        let tcp = self.tcp().ok_or(io::ErrorKind::Unsupported)?;
+        Ok((tcp.local_addr()?, tcp.peer_addr()?))
     }
 }
 
 /// See [`PeerStream::until_dropped`].
-pub(crate) struct UntilDropped(socket2::Socket);
+pub(crate) struct UntilDropped(Option<socket2::Socket>);
 
 impl Drop for UntilDropped {
     fn drop(&mut self) {
-        // It may have ended before.
-        let _ = self.0.shutdown(Shutdown::Both);
+        if let Some(socket) = &self.0 {
+            // It may have ended before.
+            let _ = socket.shutdown(Shutdown::Both);
+        }
     }
 }
 
-/// Does the same with either kind of connection.
+/// Does the same with each kind of connection.
 macro_rules! with {
     ($stream:ident, $io:ident => $do:expr) => {
         match $stream.get_mut() {
             Self::Plain($io) => $do,
             Self::Encrypted($io) => $do,
+            Self::Simulated($io) => $do,
         }
     };
 }
@@ -178,6 +188,7 @@ impl AsyncWrite for PeerStream {
         match self {
             Self::Plain(io) => io.is_write_vectored(),
             Self::Encrypted(io) => io.is_write_vectored(),
+            Self::Simulated(io) => io.is_write_vectored(),
         }
     }
 

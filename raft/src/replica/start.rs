@@ -7,7 +7,8 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tonic::codegen::Service;
 
-use crate::environment::Net;
+use crate::environment::peer_stream::PeerStream;
+use crate::environment::{EntriesPort, Net, PeerPort};
 use crate::error::RaftError;
 use crate::identity::{OwnMembership, new_id};
 use crate::log::Raft;
@@ -17,9 +18,9 @@ use crate::members::{founding, join};
 use crate::options::{Node, Peer};
 use crate::replica::former_port::{self, FormerPort};
 use crate::replica::raft_core::{self, CoreParts};
-use crate::service::listener;
 use crate::service::peer_server::PeerService;
 use crate::service::ports::{Entered, PortSet, Ports};
+use crate::service::{entries, listener};
 use crate::shared::Shared;
 
 /// Starts everything. `hints` are peer addresses at which the set may be found. Returns the places at the peer port and at
@@ -85,11 +86,16 @@ fn listen(
 ) -> Result<Option<Entered>, RaftError> {
     let peers = PeerService::new(shared);
     if let Net::Simulated(wire) = &shared.environment.net {
-        let service = listener::calls_to(peers);
-        wire.listen(Arc::new(move |request| {
+        let service = listener::calls_to(peers.clone());
+        let calls: PeerPort = Arc::new(move |request| {
             let answer = service.clone().call(request);
             Box::pin(async { answer.await.map_err(Into::into) })
-        }));
+        });
+        let entries: EntriesPort = Arc::new(move |stream| {
+            let peers = peers.clone();
+            tokio::spawn(entries::serve(PeerStream::Simulated(stream), |_| Ok(peers)));
+        });
+        wire.listen(calls, entries);
         return Ok(None);
     }
     let options = &shared.options;

@@ -12,12 +12,10 @@ use tonic::Status;
 use crate::environment::peer_secret::HANDSHAKE;
 use crate::environment::peer_stream::PeerStream;
 use crate::service::peer_server::PeerService;
-use crate::service::ports::Port;
 use crate::service::replication::replicate;
 use crate::shared::Shared;
 use crate::wire::dial::MAX_MESSAGE;
 use crate::wire::framing::{Reader, SHORT_MESSAGE, framed, send};
-use crate::wire::in_ascii;
 
 /// A follower gives up a connection after so long without an answer to a request that it has received.
 const SILENCE: Duration = Duration::from_secs(300);
@@ -25,8 +23,9 @@ const SILENCE: Duration = Duration::from_secs(300);
 type Requests = Reader<ReadHalf<PeerStream>>;
 type Answers = WriteHalf<PeerStream>;
 
-/// Gives a connection of a leader to its set, which serves it until one of them ends.
-pub async fn serve(port: Port, stream: PeerStream) {
+/// Gives a connection of a leader to its set, which serves it until one of them ends. `find` returns the set
+/// with a name.
+pub async fn serve(stream: PeerStream, find: impl FnOnce(&str) -> Result<PeerService, Status>) {
     let stream = stream.impatient();
     let Ok((connected, stream)) = stream.and_then(|s| Ok((s.until_dropped()?, s))) else {
         return;
@@ -37,10 +36,9 @@ pub async fn serve(port: Port, stream: PeerStream) {
     let Ok(Ok(Some(opening))) = opening else {
         return;
     };
-    let found = port.find(Some(&in_ascii(&opening.set)));
-    let found = found.and_then(|set| Ok((set.peers.clone(), set.peers.shared()?)));
+    let found = find(&opening.set).and_then(|service| Ok((service.shared()?, service)));
     match found {
-        Ok((service, shared)) => {
+        Ok((shared, service)) => {
             let ends_with = shared.clone();
             ends_with.tasks.spawn(async move {
                 // openraft holds the requests. Without this it would wait for more after the end of the replica.

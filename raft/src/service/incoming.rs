@@ -87,7 +87,10 @@ async fn accept(
 async fn serve(accepted: Accepted, port: Port, ready: mpsc::Sender<PeerStream>) {
     match accepted.purpose {
         Purpose::Calls => drop(ready.send(accepted.stream).await),
-        Purpose::Entries => entries::serve(port, accepted.stream).await,
+        Purpose::Entries => {
+            let find = |set: &str| Ok(port.find(Some(&in_ascii(set)))?.peers.clone());
+            entries::serve(accepted.stream, find).await;
+        }
         Purpose::Clients => {
             let set = accepted.set.as_deref().map(in_ascii);
             match port.find(set.as_deref()) {

@@ -1,7 +1,7 @@
 //! The leader's connection for entries to one follower. It carries the messages of the gRPC call `Append` without
 //! HTTP/2. For few requests at a time, HTTP/2 costs as much as appending the entries: further frames, windows, and one
-//! more task on each side that every request has to wake. A simulated network and replicas with an older program
-//! support only gRPC: they get the same messages by `Append`.
+//! more task on each side that every request has to wake. Replicas with an older program support only gRPC: they
+//! get the same messages by `Append`.
 //!
 //! ```text
 //! leader:   Opening, AppendRequest ...
@@ -16,7 +16,7 @@ use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::task::JoinSet;
 use tonic::{Code, Status};
 
-use crate::environment::peer_secret::PeerSecret;
+use crate::environment::Net;
 use crate::environment::peer_stream::{self, PeerStream, Purpose};
 use crate::wire::Call;
 use crate::wire::compatibility::Compatibility;
@@ -35,14 +35,11 @@ impl Connection {
     ///
     /// # Errors
     /// The follower refuses.
-    pub async fn open(
-        peer_secret: Option<&PeerSecret>,
-        addr: &str,
-        call: &Call,
-    ) -> Result<Option<Self>, Status> {
-        let connected = match peer_secret {
-            Some(peer_secret) => peer_secret.connect(addr, Purpose::Entries, &call.set).await,
-            None => peer_stream::dial(addr).await.map(PeerStream::Plain),
+    pub async fn open(net: &Net, addr: &str, call: &Call) -> Result<Option<Self>, Status> {
+        let connected = match net {
+            Net::Tcp(Some(secret)) => secret.connect(addr, Purpose::Entries, &call.set).await,
+            Net::Tcp(None) => peer_stream::dial(addr).await.map(PeerStream::Plain),
+            Net::Simulated(network) => network.connect(addr).await.map(PeerStream::Simulated),
         };
         let Ok(stream) = connected.and_then(PeerStream::impatient) else {
             return Ok(None);

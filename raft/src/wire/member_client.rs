@@ -183,9 +183,7 @@ impl MemberClient {
         let mut client = self.connected()?;
         let addr = self.client.as_ref().map_or("", |(addr, _)| addr);
         if !self.heartbeats
-            && let Net::Tcp(peer_secret) = &self.network.net
-            && let Some(connection) =
-                Connection::open(peer_secret.as_ref(), addr, &self.call).await?
+            && let Some(connection) = Connection::open(&self.network.net, addr, &self.call).await?
         {
             let about = connection.about.clone();
             return Ok((about, Box::pin(connection.exchange(requests))));

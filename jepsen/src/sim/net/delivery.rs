@@ -38,6 +38,7 @@ impl NetworkState {
         ]);
         if let PacketContent::Data(bytes) = &content {
             self.digest.add_bytes(bytes);
+            self.entry_answers += u64::from(call.has_entries && direction == Direction::Response);
         }
         let packet = Packet {
             call: id,
@@ -113,6 +114,7 @@ impl NetworkState {
             server: None,
             repeatable: None,
             stuck_since: None,
+            has_entries: false,
         };
         self.calls.insert(copy, call);
         let delay = self.random.below(3_000_000);
