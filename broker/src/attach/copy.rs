@@ -182,8 +182,11 @@ async fn piece_stored(storing: &mut Option<Storing<'_>>) -> Result<u64, String> 
     }
 }
 
+/// Does not wait for a time that has passed. The runtime's timer would wait for its next millisecond, for each frame of 32 KiB.
 async fn sleep_until(at: Instant) {
-    tokio::time::sleep_until(at.into()).await;
+    if at > Instant::now() {
+        tokio::time::sleep_until(at.into()).await;
+    }
 }
 
 /// When to read on after so many bytes.
@@ -282,6 +285,13 @@ async fn make_anew(attach: &Attach, term: u64, topic: String, stored: u64) -> Re
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn without_a_rate_the_next_frame_is_read_at_once() {
+        use futures_util::FutureExt;
+        let read_at = pace(Instant::now(), 32 << 10, 0);
+        assert!(sleep_until(read_at).now_or_never().is_some());
+    }
 
     #[test]
     fn a_rate_delays_what_comes_next() {
