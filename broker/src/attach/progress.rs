@@ -4,7 +4,7 @@
 //! Each round asks for all of it, then for the end of the log, and stores it when the log is copied up to there. So no
 //! group is ever beyond the messages.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
@@ -72,9 +72,9 @@ pub fn delivered(attach: &Attach) -> Result<Progress, String> {
 /// The last copied settings. This set may keep a setting in another form, so the copies are compared with each other.
 #[derive(Default)]
 struct Copied {
-    topics: HashMap<String, TopicConfig>,
-    groups: HashMap<String, SubscriptionGroupConfig>,
-    /// When queues without messages were looked for.
+    topics: BTreeMap<String, TopicConfig>,
+    groups: BTreeMap<String, SubscriptionGroupConfig>,
+    /// When the ends of the queues without messages were stored.
     queues_at: Option<Instant>,
 }
 
@@ -83,19 +83,28 @@ pub async fn run(attach: &Attach, term: u64, source: &Source, about: &About) -> 
     let mut copied = Copied::default();
     let mut last = String::new();
     loop {
-        match round(attach, term, source, about, &mut copied).await {
-            Ok(()) => last.clear(),
-            Err(why) if why != last => {
-                tracing::warn!(%why, "the progress of the other broker is not copied at the moment");
-                last = why;
+        let turn = async {
+            match round(attach, term, source, about, &mut copied).await {
+                Ok(()) => last.clear(),
+                Err(why) if why != last => {
+                    tracing::warn!(%why, "the progress of the other broker is not copied at the moment");
+                    last = why;
+                }
+                Err(_) => {}
             }
-            Err(_) => {}
+            tokio::time::sleep(ROUND).await;
+        };
+        tokio::select! {
+            () = turn => {}
+            // Senders wait for the next round. It begins at once, and does not repeat the search for queues.
+            () = attach.progress_now.notified() => {
+                copied.queues_at = copied.queues_at.map(|_| Instant::now());
+            }
         }
-        // Without a wish for it now, it has its turn.
-        let _ = tokio::time::timeout(ROUND, attach.progress_now.notified()).await;
     }
 }
 
+/// May be cancelled: `copied` notes only what is stored.
 async fn round(
     attach: &Attach,
     term: u64,
@@ -104,17 +113,29 @@ async fn round(
     copied: &mut Copied,
 ) -> Result<(), String> {
     let (set, asked_at) = (&attach.set, Instant::now());
-    let offsets = source.consumer_offsets().await?;
-    let delivered = Delivered {
-        delays: source.delay_offsets().await?,
-        levels: about.setting("messageDelayLevel").to_owned(),
-        timers: match about.is_on("timerWheelEnable") {
-            true => source.timers_read().await?,
-            false => TimersRead::default(),
-        },
+    let timers = async {
+        match about.is_on("timerWheelEnable") {
+            true => source.timers_read().await,
+            false => Ok(TimersRead::default()),
+        }
     };
-    copy_settings(attach, term, source, about, copied).await?;
-    let ends = queues_without_messages(attach, source, copied).await?;
+    let (offsets, delays, timers, ()) = tokio::try_join!(
+        source.consumer_offsets(),
+        source.delay_offsets(),
+        timers,
+        copy_settings(attach, term, source, about, copied),
+    )?;
+    let delivered = Delivered {
+        delays,
+        levels: about.setting("messageDelayLevel").to_owned(),
+        timers,
+    };
+    let is_due = |at: Instant| at.elapsed() >= LOOK_FOR_QUEUES;
+    let searches = copied.queues_at.is_none_or(is_due);
+    let ends = match searches {
+        true => queues_without_messages(attach, source, &copied.topics).await?,
+        false => Vec::new(),
+    };
     let log = source.log().await?;
     {
         let mut seen = attach.seen.lock();
@@ -145,6 +166,9 @@ async fn round(
         offsets: some.to_vec(),
     }));
     propose_all(attach, term, commands).await?;
+    if searches {
+        copied.queues_at = Some(Instant::now());
+    }
     attach.seen.lock().progress_at = Some(asked_at);
     Ok(())
 }
@@ -177,68 +201,64 @@ async fn copy_settings(
     copied: &mut Copied,
 ) -> Result<(), String> {
     let set = &attach.set;
+    let modes = async {
+        Ok(match about.setting("defaultMessageRequestMode") {
+            "" => Vec::new(),
+            // Some brokers do not know this request.
+            _ => source.consume_modes().await.unwrap_or_default(),
+        })
+    };
+    let (topics, groups, modes) = tokio::try_join!(source.topics(), source.groups(), modes)?;
+    let topics: BTreeMap<_, _> = topics.topic_config_table.into_iter().collect();
+    let mut groups: BTreeMap<_, _> = groups.subscription_group_table.into_iter().collect();
     let (state, now_ms) = (set.state(), set.now_ms());
     let mut commands = Vec::new();
-    for (name, config) in source.topics().await?.topic_config_table {
-        let known = copied.topics.get(&name) == Some(&config);
-        let ours = state.topic(&name);
+    for (name, config) in &topics {
+        let known = copied.topics.get(name) == Some(config);
+        let ours = state.topic(name);
         // This set has its own system topics. They may have more queues there.
         let enough = ours.as_ref().is_some_and(|ours| {
-            names::is_system_topic(&set.config(), &name)
+            names::is_system_topic(&set.config(), name)
                 && ours.write_queue_nums >= config.write_queue_nums
         });
-        if !(known && ours.is_some() || enough || ours.as_deref() == Some(&config)) {
+        if !(known && ours.is_some() || enough || ours.as_deref() == Some(config)) {
             commands.push(Command::PutTopic {
                 config: config.clone(),
                 now_ms,
             });
         }
-        copied.topics.insert(name, config);
     }
-    for (name, theirs) in source.groups().await?.subscription_group_table {
+    for (name, config) in &mut groups {
         // `mqadmin cutover` sends the other broker's consumers here with this field.
-        let config = SubscriptionGroupConfig {
-            broker_id: 0,
-            ..theirs
-        };
-        let known = copied.groups.get(&name) == Some(&config);
-        let ours = state.group(&name);
-        if !(known && ours.is_some() || ours.as_deref() == Some(&config)) {
+        config.broker_id = 0;
+        let config = &*config;
+        let known = copied.groups.get(name) == Some(config);
+        let ours = state.group(name);
+        if !(known && ours.is_some() || ours.as_deref() == Some(config)) {
             commands.push(Command::PutGroup {
                 config: config.clone(),
                 now_ms,
             });
         }
-        copied.groups.insert(name, config);
     }
-    if !about.setting("defaultMessageRequestMode").is_empty() {
-        // Some brokers do not know this request.
-        let modes = source.consume_modes().await.unwrap_or_default();
-        let modes = modes.into_iter();
-        let is_new = |mode: &SetMessageRequestModeRequestBody| {
-            set.consume_mode(&mode.consumer_group, &mode.topic).as_ref() != Some(mode)
-        };
-        let new = modes.filter(is_new);
-        commands.extend(new.map(|mode| consume_modes::put(&mode)));
-    }
-    propose_all(attach, term, commands).await
+    let is_new = |mode: &&SetMessageRequestModeRequestBody| {
+        set.consume_mode(&mode.consumer_group, &mode.topic).as_ref() != Some(*mode)
+    };
+    commands.extend(modes.iter().filter(is_new).map(consume_modes::put));
+    propose_all(attach, term, commands).await?;
+    (copied.topics, copied.groups) = (topics, groups);
+    Ok(())
 }
 
 /// Queues whose messages the other broker has all deleted are not in its log. They go on at their next offset.
 async fn queues_without_messages(
     attach: &Attach,
     source: &Source,
-    copied: &mut Copied,
+    topics: &BTreeMap<String, TopicConfig>,
 ) -> Result<Vec<Command>, String> {
     let set = &attach.set;
-    if copied
-        .queues_at
-        .is_some_and(|at| at.elapsed() < LOOK_FOR_QUEUES)
-    {
-        return Ok(Vec::new());
-    }
     let mut commands = Vec::new();
-    for (name, config) in &copied.topics {
+    for (name, config) in topics {
         let queues = 0..config.write_queue_nums.max(config.read_queue_nums);
         if { queues }.all(|queue| set.queue_range(name, queue).1 > 0) {
             continue;
@@ -253,7 +273,6 @@ async fn queues_without_messages(
             }
         }
     }
-    copied.queues_at = Some(Instant::now());
     Ok(commands)
 }
 

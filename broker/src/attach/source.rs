@@ -140,10 +140,11 @@ impl Source {
 
     pub async fn about(&self) -> Result<About, String> {
         let settings = self.ask(RemotingCommand::request(request::GET_BROKER_CONFIG));
-        let settings = settings_text::pairs(&settings.await?)?;
+        let (settings, figures) = tokio::try_join!(settings, self.figures())?;
+        let settings = settings_text::pairs(&settings)?;
         Ok(About {
             settings: settings.into_iter().map(|p| (p.key, p.value)).collect(),
-            figures: self.figures().await?,
+            figures,
         })
     }
 
