@@ -24,7 +24,10 @@ const ROUTES: Duration = Duration::from_secs(32);
 /// Without a new message for so long, no producer writes to the old broker any more.
 const QUIET_MS: i64 = 5_000;
 
-/// Until consumers have got an answer that sends them to another broker: their routes, and a pull that waits.
+/// Until consumers know a new slave and have sent it a heartbeat. Before that it refuses their pulls, and they pause for 3 s.
+const HEARTBEATS: Duration = Duration::from_secs(35);
+
+/// Until consumers have got an answer that sends them to another broker: a pull may wait for 30 s.
 const CONSUMERS: Duration = Duration::from_secs(35);
 
 /// Longest time without any progress in a step.
@@ -181,11 +184,13 @@ impl Cut<'_> {
             })
         };
         progress::until(PATIENCE, is_known).await?;
+        let registered = Instant::now();
         if !self.args.hard && !self.others.is_empty() {
             self.begin("Step 2: producers leave the old broker")?;
             self.old().set_writable(false).await?;
             self.producers_have_left().await?;
         }
+        tokio::time::sleep(HEARTBEATS.saturating_sub(registered.elapsed())).await;
         self.begin("Step 3: consumers read from the new set")?;
         self.old().send_consumers_to(self.id).await?;
         tokio::time::sleep(CONSUMERS).await;

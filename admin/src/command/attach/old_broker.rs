@@ -6,11 +6,6 @@ use raftmq_remoting::body::SubscriptionGroupConfig;
 use raftmq_remoting::message::perm;
 use raftmq_remoting::names;
 
-/// The settings with which consumers are sent to a slave, and their defaults.
-const READ_ELSEWHERE: [(&str, &str); 2] =
-    [("slaveReadEnable", "true"), ("longPollingEnable", "false")];
-const READ_HERE: [(&str, &str); 2] = [("slaveReadEnable", "false"), ("longPollingEnable", "true")];
-
 pub struct OldBroker<'a> {
     pub admin: &'a Admin,
     pub addr: &'a str,
@@ -49,7 +44,9 @@ impl OldBroker<'_> {
 
     /// Sends the consumers of all groups to the slave of this id. 0: they read from this broker again.
     pub async fn send_consumers_to(&self, id: i64) -> anyhow::Result<()> {
-        let settings = if id > 0 { READ_ELSEWHERE } else { READ_HERE };
+        // `longPollingEnable=false` would move waiting consumers sooner. But then the broker wakes no waiting pop, and POP
+        // consumers get their messages 15 s late.
+        let settings = [("slaveReadEnable", if id > 0 { "true" } else { "false" })];
         self.admin
             .update_broker_config(self.addr, &settings)
             .await?;
