@@ -7,7 +7,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::source::Source;
+use super::source::{About, Source};
 use super::{Attach, unavailable};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::set::following::ImportFact;
@@ -24,6 +24,19 @@ const LAST_COPY: Duration = Duration::from_secs(5);
 
 /// Pause between two looks.
 const LOOK: Duration = Duration::from_millis(5);
+
+/// Logs an error if the other log has grown beyond `end`. A broker that has stopped already does not answer.
+async fn report_later_messages(source: Source, end: u64) {
+    if let Ok(log) = source.log().await
+        && log.end > end
+    {
+        tracing::error!(
+            from = end,
+            to = log.end,
+            "the other broker has stored messages although it was to refuse them: they are missing here"
+        );
+    }
+}
 
 impl Attach {
     /// Lets the other broker refuse messages, copies its last ones, and takes over.
@@ -52,8 +65,9 @@ impl Attach {
     }
 
     async fn take_over_from(&self, source: &Source) -> Result<(), Failure> {
+        let about = source.about().await.map_err(unavailable)?;
         let began = Instant::now();
-        self.silence(source).await.map_err(unavailable)?;
+        self.silence(source, &about).await.map_err(unavailable)?;
         let end = tokio::time::timeout(LAST_COPY, self.copy_the_rest(source)).await;
         let end = end.map_err(|_| unavailable("the last messages were not copied in time"))?;
         let end = end.map_err(unavailable)?;
@@ -64,23 +78,13 @@ impl Attach {
             ms = began.elapsed().as_millis(),
             "no client could send during this time"
         );
-        match source.log().await {
-            Ok(log) if log.end > end => {
-                tracing::error!(
-                    from = end,
-                    to = log.end,
-                    "the other broker has stored messages although it was to refuse them: they are missing here"
-                );
-            }
-            // It has stopped already, or all is well.
-            _ => {}
-        }
+        // Senders wait until the other broker is stopped, and `mqadmin` stops it after this answer.
+        tokio::spawn(report_later_messages(source.clone(), end));
         Ok(())
     }
 
     /// Lets the other broker refuse every message.
-    async fn silence(&self, source: &Source) -> Result<(), String> {
-        let about = source.about().await?;
+    async fn silence(&self, source: &Source, about: &About) -> Result<(), String> {
         if about.is_on("duplicationEnable") {
             return Err(
                 "with duplicationEnable it stores messages in any role: cut without --hard"
@@ -95,7 +99,8 @@ impl Attach {
             source.change(ROLE, SILENT).await?;
         }
         // It answers with success even if it has no such setting.
-        match source.about().await?.setting(ROLE) {
+        let settings = source.settings().await?;
+        match settings.get(ROLE).map_or("", String::as_str) {
             SILENT => Ok(()),
             role => Err(format!(
                 "{} does not stop storing messages: its {ROLE} is {role}",

@@ -16,7 +16,7 @@ use raftmq_store::{Command, OffsetCommit};
 use serde::{Deserialize, Serialize};
 
 use super::Attach;
-use super::source::{About, Source, TimersRead};
+use super::source::{About, LogRange, Source, TimersRead};
 use crate::names;
 use crate::set::consume_modes;
 use crate::set::following::ImportFact;
@@ -28,7 +28,7 @@ const ROUND: Duration = Duration::from_secs(1);
 const LOG_FOLLOWS: Duration = Duration::from_secs(10);
 const LOOK: Duration = Duration::from_millis(10);
 
-/// Time between two searches for queues without messages.
+/// Time between two searches for queues without messages, and for the start of the log.
 const LOOK_FOR_QUEUES: Duration = Duration::from_secs(20);
 
 /// Changes in one entry.
@@ -136,7 +136,14 @@ async fn round(
         true => queues_without_messages(attach, source, &copied.topics).await?,
         false => Vec::new(),
     };
-    let log = source.log().await?;
+    let known = attach.seen.lock().source;
+    let log = match searches {
+        true => source.log().await?,
+        false => LogRange {
+            end: source.log_end(about).await?,
+            ..known
+        },
+    };
     {
         let mut seen = attach.seen.lock();
         seen.source.start = log.start;

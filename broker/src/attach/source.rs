@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raftmq_remoting::body::{
-    ConsumerOffsets, KVTable, SetMessageRequestModeRequestBody, SubscriptionGroupWrapper,
-    TopicConfigSerializeWrapper, TopicStatsTable,
+    ConsumerOffsets, HaRuntimeInfo, KVTable, SetMessageRequestModeRequestBody,
+    SubscriptionGroupWrapper, TopicConfigSerializeWrapper, TopicStatsTable,
 };
 use raftmq_remoting::client::RemotingClient;
 use raftmq_remoting::codes::{request, response};
@@ -139,15 +139,17 @@ impl Source {
     }
 
     pub async fn about(&self) -> Result<About, String> {
-        let settings = self.ask(RemotingCommand::request(request::GET_BROKER_CONFIG));
-        let (settings, figures) = tokio::try_join!(settings, self.figures())?;
-        let settings = settings_text::pairs(&settings)?;
-        Ok(About {
-            settings: settings.into_iter().map(|p| (p.key, p.value)).collect(),
-            figures,
-        })
+        let (settings, figures) = tokio::try_join!(self.settings(), self.figures())?;
+        Ok(About { settings, figures })
     }
 
+    pub async fn settings(&self) -> Result<HashMap<String, String>, String> {
+        let settings = self.ask(RemotingCommand::request(request::GET_BROKER_CONFIG));
+        let settings = settings_text::pairs(&settings.await?)?;
+        Ok(settings.into_iter().map(|p| (p.key, p.value)).collect())
+    }
+
+    /// RocketMQ 5 reads more than a million slots of its timer wheel for this answer.
     async fn figures(&self) -> Result<BTreeMap<String, String>, String> {
         let asked = RemotingCommand::request(request::GET_BROKER_RUNTIME_INFO);
         Ok(self.body::<KVTable>(asked).await?.table)
@@ -155,6 +157,20 @@ impl Source {
 
     pub async fn log(&self) -> Result<LogRange, String> {
         log_range(&self.figures().await?)
+    }
+
+    /// Where the log ends. It costs a master of RocketMQ 5 much less than [`Self::log`].
+    pub async fn log_end(&self, about: &About) -> Result<u64, String> {
+        if !about.version().starts_with("V4") {
+            let asked = RemotingCommand::request(request::GET_BROKER_HA_STATUS);
+            // A master whose role was changed to SLAVE answers with an error.
+            if let Ok(status) = self.body::<HaRuntimeInfo>(asked).await
+                && status.master
+            {
+                return Ok(status.master_commit_log_max_offset.max(0) as u64);
+            }
+        }
+        Ok(self.log().await?.end)
     }
 
     pub async fn topics(&self) -> Result<TopicConfigSerializeWrapper, String> {

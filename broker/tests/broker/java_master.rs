@@ -70,7 +70,12 @@ impl Requests {
                 found(String::new())
             }
             request::GET_BROKER_RUNTIME_INFO => found(format!(
-                r#"{{"table":{{"commitLogMinOffset":"0","commitLogMaxOffset":"{}","brokerVersionDesc":"V4_9_8","earliestMessageTimeStamp":"{STORED_MS}"}}}}"#,
+                r#"{{"table":{{"commitLogMinOffset":"0","commitLogMaxOffset":"{}","brokerVersionDesc":"V5_3_3","earliestMessageTimeStamp":"{STORED_MS}"}}}}"#,
+                data.log.len()
+            )),
+            // A master with the role of a slave fails here.
+            request::GET_BROKER_HA_STATUS if data.role.0 != "SLAVE" => found(format!(
+                r#"{{"master":true,"masterCommitLogMaxOffset":{}}}"#,
                 data.log.len()
             )),
             request::GET_ALL_TOPIC_CONFIG => {
