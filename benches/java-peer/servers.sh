@@ -28,8 +28,8 @@ java_server() {
   JAVA_PIDS+=("$LAST_PID")
 }
 
-java_namesrv() { # NAME PORT
-  java_server "$1" org.apache.rocketmq.namesrv.NamesrvStartup "listenPort=$2" bindAddress=127.0.0.1
+java_namesrv() { # NAME PORT SETTINGS...
+  java_server "$1" org.apache.rocketmq.namesrv.NamesrvStartup "listenPort=$2" bindAddress=127.0.0.1 "${@:3}"
 }
 
 java_broker() { # NAME PORT NAMESRV_PORT SETTINGS...

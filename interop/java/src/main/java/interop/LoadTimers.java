@@ -14,6 +14,8 @@ import org.apache.rocketmq.common.message.MessageExt;
 final class LoadTimers extends Load {
     /** How much later than asked a message may be stored to be consumed, ms, beside the time without a leader. */
     private static final long LATE_MS = 10_000;
+    /** How much earlier than asked a timer may come, ms. RocketMQ's broker rounds its time down to timerPrecisionMs. */
+    private static final long EARLY_MS = Long.parseLong(System.getenv().getOrDefault("INTEROP_TIMER_PRECISION_MS", "0"));
     private static final int LEVEL = 2;
     /** The default delay of the level, ms. */
     private static final long LEVEL_MS = 5_000;
@@ -69,7 +71,7 @@ final class LoadTimers extends Load {
         } else {
             MessageAccessor.putProperty(m, "TIMER_DELIVER_MS", String.valueOf(at));
         }
-        earliest.merge(body, at, Math::min);
+        earliest.merge(body, byLevel ? at : at - EARLY_MS, Math::min);
         boolean done = acknowledged(producer.send(m), body);
         if (done) {
             due.put(body, at);
