@@ -39,6 +39,7 @@ use crate::shared::Shared;
 use crate::wire::address_book::AddressBook;
 use crate::wire::later_snapshot::LaterSnapshots;
 use crate::wire::member_client::Network;
+use crate::wire::pace::Pacing;
 use crate::wire::{Call, MAX_REQUEST_ENTRIES};
 
 /// openraft's configuration.
@@ -189,7 +190,12 @@ async fn core(
             book: book.clone(),
             configured: options.peers.clone(),
             log: store.log.clone(),
-            appended: log.appended(),
+            pacing: Pacing {
+                appended: log.appended(),
+                applied: shared.applied.clone(),
+                proposer: shared.proposer.clone(),
+                flush: options.flush,
+            },
             log_ends: Arc::default(),
             state: store.state.clone(),
             name: me.name.clone(),

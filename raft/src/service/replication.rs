@@ -3,19 +3,24 @@
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 use futures_util::{Stream, StreamExt};
-use openraft::raft::StreamAppendResult;
+use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use raftmq_proto::raft as pb;
 use raftmq_store::commitlog::CommitLog;
 use tonic::Status;
 
 use crate::agreed_time::AgreedTime;
+use crate::environment::clock;
 use crate::log::Raft;
-use crate::log::types::TypeConfig;
+use crate::log::types::{LogId, TypeConfig};
 use crate::log::vote::decode_vote;
 use crate::shared::Shared;
+use crate::wire::pace::DELAY;
 use crate::wire::{self, AppendStream};
+
+type Append = AppendEntriesRequest<TypeConfig>;
 
 /// Appends what a leader sends, and answers in the order of the requests. The stream ends at the first damaged request; the
 /// leader opens another one.
@@ -28,6 +33,7 @@ pub fn replicate(
     let (time, own_time) = (shared.time.clone(), shared.time.clone());
     let (own_log, leaders_term) = (log.clone(), Arc::new(AtomicU64::new(0)));
     let term = leaders_term.clone();
+    let mut commits = CommitBatches::default();
     let requests = requests.scan(0, move |checked, item| {
         let agreed_ms = item.as_ref().ok().and_then(|request| request.agreed_ms);
         let request = item.and_then(wire::append_from).and_then(|request| {
@@ -43,11 +49,35 @@ pub fn replicate(
             eligibility.note_leader(&request.vote, request.leader_commit.as_ref());
             time.told(agreed_ms);
         }
+        let request = request.map(|request| commits.gather(request, clock::now()));
         let ended = |status| tracing::debug!(%status, "a replication stream ends");
         std::future::ready(request.map_err(ended).ok())
     });
     let results = raft.stream_append(requests);
     responses(results, own_log, leaders_term, own_time)
+}
+
+/// Lets a follower apply several entries at once. Each request has the commit of the entry before its own. Applying that entry
+/// would delay the answer, for which a sender waits.
+#[derive(Default)]
+struct CommitBatches {
+    /// The last commit that openraft was given, and when.
+    passed: Option<(Option<LogId>, Instant)>,
+}
+
+impl CommitBatches {
+    /// Holds the commit of a request back for up to [`DELAY`], if the request has an entry that is not committed: then a later
+    /// request has a newer commit.
+    fn gather(&mut self, mut request: Append, now: Instant) -> Append {
+        let more_follows = request.entries.last().map(|entry| entry.log_id) > request.leader_commit;
+        match self.passed {
+            Some((commit, at)) if more_follows && now < at + DELAY => {
+                request.leader_commit = request.leader_commit.min(commit);
+            }
+            _ => self.passed = Some((request.leader_commit, now)),
+        }
+        request
+    }
 }
 
 /// The responses for the leader of a term.
@@ -96,8 +126,33 @@ mod tests {
 
     use super::*;
     use crate::environment::Environment;
-    use crate::log::types::{LeaderId, Vote, log_id};
+    use crate::log::types::{EntryBody, LeaderId, LogEntry, Vote, log_id};
     use crate::log::vote::encode_vote;
+
+    #[test]
+    fn a_commit_is_held_back_only_for_a_moment_and_only_while_another_one_follows() {
+        let (mut commits, began) = (CommitBatches::default(), Instant::now());
+        let mut passed = |entry: Option<u64>, commit, at| {
+            let blank = |index| LogEntry {
+                log_id: log_id(1, index),
+                body: EntryBody::Blank,
+            };
+            let request = Append {
+                vote: Vote::new_committed(1, 2),
+                prev_log_id: None,
+                entries: entry.map(blank).into_iter().collect(),
+                leader_commit: Some(log_id(1, commit)),
+            };
+            commits.gather(request, at).leader_commit.map(|id| id.index)
+        };
+        assert_eq!(passed(Some(2), 1, began), Some(1));
+        assert_eq!(passed(Some(3), 2, began + DELAY / 2), Some(1));
+        let later = began + DELAY;
+        assert_eq!(passed(Some(4), 3, later), Some(3));
+        assert_eq!(passed(Some(5), 5, later), Some(5), "no request may follow");
+        assert_eq!(passed(Some(6), 5, later), Some(5));
+        assert_eq!(passed(None, 6, later), Some(6), "a commit alone");
+    }
 
     #[tokio::test]
     async fn after_a_later_vote_nothing_is_confirmed_to_an_earlier_leader() {

@@ -9,7 +9,6 @@ use openraft::raft::{VoteRequest, VoteResponse};
 use raftmq_proto::raft as pb;
 use raftmq_store::AppliedState;
 use raftmq_store::commitlog::CommitLog;
-use tokio::sync::watch;
 
 use crate::agreed_time::AgreedTime;
 use crate::environment::{Net, PeerChannel, PeerClient, clock};
@@ -23,6 +22,7 @@ use crate::wire::dial::{MAX_MESSAGE, endpoint};
 use crate::wire::entries::Connection;
 use crate::wire::later_snapshot::LaterSnapshots;
 use crate::wire::log_ends::LogEnds;
+use crate::wire::pace::Pacing;
 use crate::wire::{self, AppendStream, Call};
 
 /// What the clients of all members share.
@@ -38,9 +38,10 @@ pub struct Network {
     pub book: Arc<AddressBook>,
     /// The peer list of this replica's settings.
     pub configured: Vec<Configured>,
-    /// The own log, and the index of its last entry.
+    /// The own log.
     pub log: CommitLog,
-    pub appended: watch::Receiver<u64>,
+    /// Decides when a follower gets its next request.
+    pub pacing: Pacing,
     /// Where the logs of the voters end.
     pub log_ends: Arc<LogEnds>,
     /// The applied state, for the set's version.

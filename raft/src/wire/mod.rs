@@ -10,6 +10,7 @@ pub mod later_snapshot;
 pub mod log_ends;
 pub mod member_client;
 pub mod network;
+pub mod pace;
 pub mod replication;
 
 use std::pin::Pin;

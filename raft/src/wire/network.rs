@@ -81,7 +81,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
             let Network { log, log_ends, .. } = &self.network;
             let first = log_ends.skip_search(log, self.target, first).await;
             let input = futures_util::stream::iter([first]).chain(input);
-            let (requests, answers) = replication::halves(input, self.network.appended.clone());
+            let (requests, answers) = replication::halves(input, &self.network.pacing);
             // Heartbeats carry the agreed time, and their answers the clocks of the other members.
             let beats = self
                 .heartbeats

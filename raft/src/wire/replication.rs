@@ -13,18 +13,14 @@ use tokio::sync::{Semaphore, watch};
 use tonic::Status;
 
 use crate::environment::clock;
-use crate::environment::coarse_timer::CoarseTimer;
 use crate::log::types::{TypeConfig, Vote};
 use crate::wire;
 use crate::wire::AppendStream;
 use crate::wire::member_client::{Error, MemberClient, unreachable};
+use crate::wire::pace::{Pace, Pacing};
 
 /// Requests in flight to one follower.
 const WINDOW: usize = 8;
-/// Followers learn of a commit with the next entries. After so long without new entries, the commit gets a request of
-/// its own. So consumers on followers see a message later by this time at most. Without this delay every batch would
-/// cost two requests and two answers for each follower.
-const COMMIT_WAITS: Duration = Duration::from_millis(2);
 /// A replication stream that answers nothing for so long, with requests in flight, is replaced.
 const STALL: Duration = Duration::from_secs(5);
 
@@ -32,7 +28,8 @@ const STALL: Duration = Duration::from_secs(5);
 struct Unanswered {
     vote: Vote,
     sent: Instant,
-    has_entries: bool,
+    /// Index of its last entry.
+    last: Option<u64>,
 }
 
 /// What both halves of a stream share.
@@ -41,6 +38,8 @@ struct Window {
     permits: Semaphore,
     /// Oldest first.
     unanswered: Mutex<VecDeque<Unanswered>>,
+    /// See [`super::pace`].
+    is_spare: watch::Sender<bool>,
 }
 
 /// The answers of a stream.
@@ -52,45 +51,42 @@ impl Drop for StreamAnswers {
     }
 }
 
-/// Splits a stream into requests and answers. At most [`WINDOW`] requests are in flight, and a commit alone waits for
-/// [`COMMIT_WAITS`]. `appended` is the index of the last entry of the own log.
+/// Splits a stream into requests and answers. At most [`WINDOW`] requests are in flight.
 pub fn halves<S>(
     input: S,
-    appended: watch::Receiver<u64>,
-) -> (impl Stream<Item = pb::AppendRequest>, StreamAnswers)
+    pacing: &Pacing,
+) -> (
+    impl Stream<Item = pb::AppendRequest> + use<S>,
+    StreamAnswers,
+)
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
     let shared = Arc::new(Window {
         permits: Semaphore::new(WINDOW),
         unanswered: Mutex::default(),
+        is_spare: watch::Sender::new(false),
     });
     let answers = StreamAnswers(shared.clone());
-    let state = (input, shared, appended, u64::MAX, CoarseTimer::default());
-    let requests = futures_util::stream::unfold(state, |state| async move {
-        let (mut input, shared, mut appended, newest, mut timer) = state;
+    let pace = Pace::new(pacing.appended.clone(), shared.is_spare.subscribe());
+    let requests = futures_util::stream::unfold((input, shared, pace), |state| async move {
+        let (mut input, shared, mut pace) = state;
         shared.permits.acquire().await.ok()?.forget();
-        if newest != u64::MAX {
-            // Meanwhile openraft is not asked for a request: it would return one with the commit alone.
-            tokio::select! {
-                biased;
-                _ = appended.wait_for(|last| *last > newest) => {}
-                () = timer.until(Some(clock::now() + COMMIT_WAITS)) => {}
-            }
-            if shared.permits.is_closed() {
-                // The next stream continues.
-                return None;
-            }
+        pace.ready().await;
+        if shared.permits.is_closed() {
+            // The next stream continues.
+            return None;
         }
         let request = input.next().await?;
-        let newest = request.entries.last().map_or(u64::MAX, |e| e.log_id.index);
+        let last = request.entries.last().map(|entry| entry.log_id.index);
         shared.unanswered.lock().push_back(Unanswered {
             vote: request.vote,
             sent: clock::now(),
-            has_entries: !request.entries.is_empty(),
+            last,
         });
-        let state = (input, shared, appended, newest, timer);
-        Some((wire::append_to(request), state))
+        let request = wire::append_to(request);
+        pace.sent(last, request.entries.iter().map(|entry| entry.len()).sum());
+        Some((request, (input, shared, pace)))
     });
     (requests, answers)
 }
@@ -152,7 +148,13 @@ impl StreamAnswers {
                 .acks
                 .note(term, client.target, asked.sent);
         }
-        let has = result.as_ref().ok().filter(|_| !asked.has_entries)?;
+        if let Some(last) = asked.last {
+            let now = client.network.pacing.is_spare(last);
+            let changes = |is_spare: &mut bool| std::mem::replace(is_spare, now) != now;
+            self.0.is_spare.send_if_modified(changes);
+            return None;
+        }
+        let has = result.as_ref().ok()?;
         let next = has.map_or(0, |id| id.index + 1);
         let beyond = client.beyond_damage(asked.vote, next).await?;
         Some(beyond.map(Some).map_err(StreamAppendError::HigherVote))
