@@ -619,7 +619,10 @@ async fn a_client_is_told_addresses_that_it_reaches() {
     let leader = cluster.wait_for_leader().await;
     let sent = cluster.client(leader).invoke(Send::to("T").command()).await;
     assert_eq!(sent.code, 0);
-    let addr = cluster.service((leader + 1) % 3).addr();
+    let follower = cluster.service((leader + 1) % 3);
+    let knows_topic = || async { follower.set().state().topic("T").is_some() };
+    eventually("the follower has applied the topic", knows_topic).await;
+    let addr = follower.addr();
     let mut client = Client::new(&addr.to_string(), "c").await;
     let port = i32::from(addr.port());
     // By a replica's own address it reaches all of them.

@@ -378,10 +378,17 @@ async fn a_set_of_another_process_is_reached_over_a_proved_connection() {
         Client::new(&stranger.addr("c"), "p").await,
     ];
     let [client, lost] = &mut clients;
+    // A set that has just started may not be registered yet.
+    let deadline = Instant::now() + PATIENCE;
+    while !route(client, "Tx").await.contains_key("d") {
+        assert!(Instant::now() < deadline, "the topic has no route");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
     let queues = queues(client, "Tx").await;
     let mut stream = client.present(producer("Tx")).await;
     assert!(matches!(stream.hear().await, Command::Settings(_)));
-    client.send(half("Tx", "01", "forgotten")).await;
+    let sent = client.send(half("Tx", "01", "forgotten")).await;
+    assert_eq!(sent.status.unwrap().code(), Code::Ok);
     let known = asked(&mut stream, "forgotten").await;
     commit(client, "Tx", "01", known).await;
     let (_, got) = receive(client, &queues["d"]).await;
