@@ -7,7 +7,7 @@
 //!   this follower, so it gets several entries at once, writes them with one call and answers once. When another
 //!   follower becomes slow or dies, the spare one answers before the commit, and is not spare any more.
 //!
-//! A delay is never unsafe: openraft counts only the answers that have come.
+//! A delay cannot lose a message: openraft counts only the answers that have come.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub const DELAY: Duration = Duration::from_millis(2);
 /// After a request with so many bytes of entries the next one does not wait. A follower that catches up gets such requests.
 const FULL: usize = 256 << 10;
 
-/// What the pace of all followers depends on.
+/// The state of the leader that sets the pace of all its followers.
 #[derive(Clone)]
 pub struct Pacing {
     /// Index of the last entry of the own log.
