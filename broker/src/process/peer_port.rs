@@ -1,7 +1,8 @@
 //! The port for the other replicas: where it listens, and who may reach it.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
+use std::time::Duration;
 
 use raftmq_raft::rescue::Identity;
 use raftmq_store::vfs::ReadOnlyFs;
@@ -10,6 +11,9 @@ use super::founding::{Founding, is_empty, no_set};
 use crate::config::{Config, PeerAuth};
 use crate::error::BrokerError;
 use raftmq_remoting::settings_text::host_and_port;
+
+/// Longest wait for the connection that holds a free port.
+const HOLD_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The address that the peer port listens on; `told` is what the other replicas are told.
 ///
@@ -74,14 +78,35 @@ pub fn former(config: &Config, told: &str, client_ports: &[u16]) -> Option<Strin
     (host == new_host && is_free).then_some(own.peer_addr)
 }
 
-/// A port that nobody listens on at this moment.
+/// A free port. The broker listens on it only when its store is open. Until then a closed connection (`TIME_WAIT`) holds
+/// the port: the system gives it to no other socket, but a listener with `SO_REUSEADDR` may take it.
 pub fn free_port(ip: IpAddr) -> Result<u16, BrokerError> {
     let addr = SocketAddr::new(ip, 0);
-    TcpListener::bind(addr)
-        .and_then(|listener| listener.local_addr())
-        .map(|addr| addr.port())
-        .map_err(|source| BrokerError::Listen {
-            addr: addr.to_string(),
-            source,
-        })
+    let failed = |source| BrokerError::Listen {
+        addr: addr.to_string(),
+        source,
+    };
+    let listener = TcpListener::bind(addr).map_err(failed)?;
+    let bound = listener.local_addr().map_err(failed)?;
+    // If this fails, the port is only not held.
+    if let Ok(_caller) = TcpStream::connect_timeout(&bound, HOLD_TIMEOUT) {
+        // The side that closes first keeps its port.
+        drop(listener.accept());
+    }
+    Ok(bound.port())
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_free_port_is_held_for_the_broker() {
+        for ip in [[127, 0, 0, 1], [0, 0, 0, 0]].map(IpAddr::from) {
+            let addr = SocketAddr::new(ip, free_port(ip).unwrap());
+            let without_reuse = tokio::net::TcpSocket::new_v4().unwrap();
+            assert!(without_reuse.bind(addr).is_err(), "{addr} is not held");
+            TcpListener::bind(addr).expect("a listener takes it");
+        }
+    }
 }
