@@ -41,6 +41,7 @@ pub use log::role::{HandOver, Role};
 pub use members::log_ranges::MemberLog;
 pub use members::status::{ReplicaRole, ReplicaStatus, SetStatus};
 pub use options::{AckLevel, FlushEvery, FlushMode, Member, Node, Peer, Policy, ReplicaOptions};
+pub use raftmq_store::commitlog::LogWindow;
 pub use raftmq_store::commitlog::draft::PlacedMessage;
 pub use raftmq_store::consume_queue::QueueEntry;
 pub use raftmq_store::time_index::Boundary;

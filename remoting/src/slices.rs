@@ -31,6 +31,8 @@ impl Slices {
     /// `mapped`: it lies in a mapped file.
     pub fn push(&mut self, bytes: Bytes, mapped: bool) {
         if mapped {
+            self.mapped
+                .reserve(self.bytes.capacity() - self.mapped.len());
             self.mapped.resize(self.bytes.len(), false);
             self.mapped.push(true);
         }

@@ -1,6 +1,5 @@
 //! Reads of the store and of the applied state.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -8,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
 use raftmq_remoting::message::StoredRecord;
+use raftmq_store::commitlog::LogWindow;
 use raftmq_store::commitlog::marks::Mark;
 use raftmq_store::consume_queue::QueueEntry;
 use raftmq_store::time_index::{self, Boundary};
@@ -112,11 +112,11 @@ impl Replica {
         queue_id: i32,
         entry: &QueueEntry,
     ) -> Result<Bytes, StoreError> {
-        self.read_first_queued(topic, queue_id, entry, [], &mut (0..0))
+        self.read_first_queued(topic, queue_id, entry, [], &mut LogWindow::default())
     }
 
     /// As [`Replica::read_queued`], for a caller that will read the entries `next` after it. Near ones are read into
-    /// memory, too, and `resident` notes up to where.
+    /// `window`, too.
     ///
     /// # Errors
     /// As [`Replica::read_queued`].
@@ -126,11 +126,11 @@ impl Replica {
         queue_id: i32,
         entry: &'a QueueEntry,
         next: impl IntoIterator<Item = &'a QueueEntry>,
-        resident: &mut Range<u64>,
+        window: &mut LogWindow,
     ) -> Result<Bytes, StoreError> {
         let records = std::iter::once(entry).chain(next);
         let records = records.map(|entry| (entry.physical_offset as u64, entry.size));
-        let read = self.shared.store.log.read_first(records, resident);
+        let read = self.shared.store.log.read_first(records, window);
         match &read {
             Ok(bytes) if is_of(bytes, topic, queue_id, entry) => return read,
             Err(StoreError::OutOfRange { min, .. }) if entry.physical_offset < *min => return read,
@@ -163,7 +163,13 @@ impl Replica {
         }
     }
 
-    /// Whether a record is in memory for sure.
+    /// Whether the message of a queue entry can be read without the disk. Then `window` has it.
+    pub fn is_in_memory(&self, entry: &QueueEntry, window: &mut LogWindow) -> bool {
+        let log = &self.shared.store.log;
+        log.is_in_memory(entry.physical_offset as u64, entry.size, window)
+    }
+
+    /// Whether a record is in the newest part of the log, which stays in memory.
     pub fn is_hot(&self, physical_offset: i64) -> bool {
         self.shared.store.log.is_hot(physical_offset as u64)
     }

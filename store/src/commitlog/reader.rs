@@ -12,6 +12,8 @@ use crate::io_error::is_damage;
 
 /// Bytes read at once.
 const CHUNK: usize = 256 * 1024;
+/// Bytes read at once when the caller needs them all.
+const MAX_CHUNK: u64 = 1024 * 1024;
 
 /// The bytes at a position.
 #[derive(Debug)]
@@ -31,6 +33,8 @@ pub struct EntryReader<'a> {
     chunk_at: u64,
     /// Up to this position it reads only the bytes that it needs, because some bytes before it are unreadable.
     careful_until: u64,
+    /// The caller reads the entries before this position, and no others.
+    until: Option<u64>,
 }
 
 impl<'a> EntryReader<'a> {
@@ -43,6 +47,15 @@ impl<'a> EntryReader<'a> {
             chunk: Bytes::new(),
             chunk_at: 0,
             careful_until: 0,
+            until: None,
+        }
+    }
+
+    /// For a caller that reads all entries before `end`, and no others.
+    pub fn until(self, end: u64) -> Self {
+        Self {
+            until: Some(end),
+            ..self
         }
     }
 
@@ -104,9 +117,10 @@ impl<'a> EntryReader<'a> {
             return Ok(None);
         };
         let left = (segment.base + segment.size - self.position) as usize;
-        let ahead = match self.position < self.careful_until {
-            true => len,
-            false => len.max(CHUNK),
+        let ahead = match self.until {
+            _ if self.position < self.careful_until => len,
+            Some(end) => len.max(end.saturating_sub(self.position).min(MAX_CHUNK) as usize),
+            None => len.max(CHUNK),
         };
         let mut read = segment.read_at(self.position, ahead.min(left));
         if ahead > len && read.as_ref().is_err_and(is_damage) {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::format::segment_name;
+use super::recent_reads::RecentReads;
 use crate::error::{Result, StoreError};
 use crate::io_error::{is_damage, is_no_space};
 use crate::mapped;
@@ -35,6 +36,10 @@ pub struct Segment {
     pub(super) used: Arc<()>,
     /// One bit for each range of the sparse index: this process has verified its checksums.
     verified: Vec<AtomicU64>,
+    /// Parts that are verified and in memory.
+    pub(super) recent: RecentReads,
+    /// Locked by the reader that reads ahead.
+    pub(super) reading_ahead: Mutex<()>,
 }
 
 /// A map that counts as in use.
@@ -72,6 +77,8 @@ impl Segment {
             reserved: AtomicBool::new(false),
             used: Arc::default(),
             verified: (0..words).map(|_| AtomicU64::new(0)).collect(),
+            recent: RecentReads::default(),
+            reading_ahead: Mutex::default(),
         };
         segment.look_at_blocks();
         Arc::new(segment)
@@ -98,17 +105,6 @@ impl Segment {
         })?;
         self.look_at_blocks();
         Ok(())
-    }
-
-    /// Reads a part of the file into memory, where it stays for a while.
-    ///
-    /// # Errors
-    /// I/O.
-    pub fn make_resident(&self, from: u64, until: u64) -> Result<()> {
-        let map = self.map()?;
-        let part = (from - self.base) as usize..(until - self.base) as usize;
-        mapped::make_resident(&map[part])
-            .map_err(|e| StoreError::io(format!("read from {from} to {until}"), e))
     }
 
     /// A reference-counted slice of the file, without a copy. Reads it into memory unless it is `resident`.
@@ -205,6 +201,7 @@ impl Segment {
         self.verified
             .iter()
             .for_each(|w| w.store(0, Ordering::Relaxed));
+        self.recent.clear();
     }
 
     /// Makes `[from, to)` read as zeros, so that no byte of a truncated entry comes back.

@@ -13,7 +13,7 @@ use super::format::{ENTRY_MAGIC, Record, check_entry, records, segment_name};
 use super::marks::Mark;
 use super::options::FlushPolicy;
 use super::queue_offsets::QueueOffsets;
-use super::{CommitLog, EntryId, LogOptions};
+use super::{CommitLog, EntryId, LogOptions, LogWindow};
 use crate::command::Command;
 use crate::error::StoreError;
 use crate::testing::{Fault, FaultyFs, SimFs};
@@ -725,15 +725,74 @@ fn nothing_is_taken_to_be_in_memory_after_a_read_that_failed() {
     };
     let records: Vec<(u64, u32)> = placed[..3].iter().map(record).collect();
     let records = || records.iter().copied();
-    let mut resident = 0..0;
-    log.read_first(records(), &mut resident).expect("reads");
-    assert_eq!(resident.start, placed[0].physical_offset as u64);
+    let (position, size) = records().next().expect("three");
     let segment = Path::new("/log/segments").join(segment_name(0));
-    fs.spoil(segment, resident.start, 1).expect("spoiled");
-    resident = 0..0;
-    log.read_first(records(), &mut resident)
+    fs.spoil(segment, position, 1).expect("spoiled");
+    let mut window = LogWindow::default();
+    log.read_first(records(), &mut window)
         .expect_err("a bad sector");
-    assert_eq!(resident, 0..0);
+    assert!(!log.is_in_memory(position, size, &mut window));
+    log.close();
+}
+
+/// A log of one real file with 600 messages of 1 000 bytes, none of them in the tail, and their positions and sizes.
+fn log_in_a_file(dir: &Path) -> (CommitLog, Vec<(u64, u32)>) {
+    let mut options = LogOptions::new(1 << 20, FlushPolicy::Async);
+    options.tail_bytes = 1;
+    let log = CommitLog::open(Arc::new(RealFs), dir.to_path_buf(), &options, None).expect("opens");
+    let record = |index: u64| {
+        let message = message("T", 0, &[index as u8; 1_000]);
+        let placed = append(&log, 1, index, &message);
+        (placed.physical_offset as u64, message.encoded_len() as u32)
+    };
+    let records = (0..600).map(record).collect();
+    append(&log, 1, 600, &message("T", 0, b"the tail"));
+    log.set_committed(log.end(), 600);
+    (log, records)
+}
+
+#[test]
+fn a_reader_of_close_records_reads_ahead_for_others() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (log, records) = log_in_a_file(dir.path());
+    let mut window = LogWindow::default();
+    let has = |nth: usize, window: &mut LogWindow| {
+        log.is_in_memory(records[nth].0, records[nth].1, window)
+    };
+    log.read_record(records[0].0, records[0].1).expect("reads");
+    assert!(!has(1, &mut window), "a single record is read alone");
+    let began = Instant::now();
+    log.read_first(records[..32].iter().copied(), &mut window)
+        .expect("reads");
+    let another_reader_has_it = has(200, &mut LogWindow::default());
+    assert!(another_reader_has_it || began.elapsed() >= Duration::from_secs(1));
+    assert!(has(200, &mut window) && window.is_mapped());
+    let read = log.read_first(records[200..].iter().copied(), &mut window);
+    assert_eq!(read.ok(), log.read_record_at(records[200].0).ok());
+    assert!(!has(400, &mut window), "the stretch is bounded");
+    log.forget_verified();
+    assert!(!has(200, &mut LogWindow::default()));
+    log.close();
+}
+
+#[test]
+fn reading_ahead_ends_before_damage() {
+    use std::os::unix::fs::FileExt;
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (log, records) = log_in_a_file(dir.path());
+    let segment = dir.path().join("segments").join(segment_name(0));
+    let file = std::fs::File::options().write(true).open(segment);
+    let spoiled = file.and_then(|file| file.write_all_at(b"rot", records[100].0 + 500));
+    spoiled.expect("spoiled");
+    let mut window = LogWindow::default();
+    for nth in 0..100 {
+        let read = log.read_first(records[nth..nth + 32].iter().copied(), &mut window);
+        assert_eq!(read.expect("before the damage")[500], nth as u8);
+    }
+    let (position, size) = records[100];
+    assert!(!log.is_in_memory(position, size, &mut window));
+    let read = log.read_first(records[100..].iter().copied(), &mut window);
+    assert!(matches!(read, Err(StoreError::Corrupt { .. })), "{read:?}");
     log.close();
 }
 

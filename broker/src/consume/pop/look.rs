@@ -1,6 +1,7 @@
 //! Reading one queue for one consumer of a pop: the messages that it could get.
 
 use bytes::Bytes;
+use raftmq_raft::LogWindow;
 use raftmq_remoting::message::inner_batch;
 use raftmq_remoting::slices::Slices;
 use raftmq_store::StoreError;
@@ -326,7 +327,7 @@ impl QueueReader<'_> {
                 let (topic, queue) = (self.topic, self.queue_id);
                 tracing::error!(topic, queue, offset = found.next, %error, "a queue cannot be popped from");
             }
-            Err(None) if found.records.is_empty() => return Err(OnDisk),
+            Err(None) => return Err(OnDisk),
             // The messages before the error are good.
             _ => {}
         }
@@ -347,7 +348,7 @@ impl QueueReader<'_> {
         };
         let entries = replica.read_queue(self.topic, self.queue_id, found.next, scan);
         let entries = entries.map_err(Some)?;
-        let (mut bytes, mut messages, mut resident) = (0, 0, 0..0);
+        let (mut bytes, mut messages, mut window) = (0, 0, LogWindow::default());
         for (nth, entry) in entries.iter().enumerate() {
             if entry.queue_offset < found.next {
                 // Another offset of the batch before it.
@@ -365,15 +366,14 @@ impl QueueReader<'_> {
                 if !found.records.is_empty() && full {
                     break;
                 }
-                let hot = replica.is_hot(entry.physical_offset);
-                if !self.disk && !hot {
+                if !self.disk && !replica.is_in_memory(entry, &mut window) {
                     return Err(None);
                 }
                 let others = entries[nth + 1..].iter();
                 let others = others.filter(|entry| self.filter.may_match(entry.tags_code));
                 let others = others.take(self.count.saturating_sub(found.records.len() + 1));
                 let (topic, queue) = (self.topic, self.queue_id);
-                let read = replica.read_first_queued(topic, queue, entry, others, &mut resident);
+                let read = replica.read_first_queued(topic, queue, entry, others, &mut window);
                 match read {
                     Ok(record) => {
                         // A batch is handed out whole, and known by its first offset.
@@ -387,7 +387,7 @@ impl QueueReader<'_> {
                             bytes += size;
                             messages += count;
                             found.offsets.push(taken.start);
-                            found.records.push(record, !hot);
+                            found.records.push(record, window.is_mapped());
                         }
                     }
                     Err(StoreError::OutOfRange { .. }) => {}

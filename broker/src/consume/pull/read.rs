@@ -5,6 +5,7 @@
 
 use std::time::Instant;
 
+use raftmq_raft::LogWindow;
 use raftmq_remoting::message::inner_batch;
 use raftmq_remoting::slices::Slices;
 use raftmq_store::StoreError;
@@ -31,7 +32,7 @@ pub enum ReadOutcome {
         name: &'static str,
         position: QueuePosition,
     },
-    /// The next record may have to come from disk.
+    /// A record may have to come from disk.
     Cold,
 }
 
@@ -131,7 +132,7 @@ impl Pulls {
         let mut parts = Slices::with_capacity(entries.len().min(count_limit));
         let (mut bytes, mut next, mut last_position) = (0, offset, 0);
         let mut messages = 0;
-        let mut resident = 0..0;
+        let mut window = LogWindow::default();
         for (nth, entry) in entries.iter().enumerate() {
             if entry.queue_offset < next {
                 // Another offset of the batch before it.
@@ -144,19 +145,15 @@ impl Pulls {
                 if !parts.is_empty() && full {
                     break;
                 }
-                let hot = set.replica.is_hot(entry.physical_offset);
-                if from == ReadFrom::Memory && !hot {
-                    if parts.is_empty() {
-                        return Ok(ReadOutcome::Cold);
-                    }
-                    break;
+                if from == ReadFrom::Memory && !set.replica.is_in_memory(entry, &mut window) {
+                    return Ok(ReadOutcome::Cold);
                 }
                 let others = entries[nth + 1..].iter();
                 let others = others.filter(|entry| pull.filter.may_match(entry.tags_code));
                 let others = others.take(count_limit - parts.len() - 1);
                 let (topic, queue) = (&pull.topic, pull.queue_id);
                 let replica = &set.replica;
-                match replica.read_first_queued(topic, queue, entry, others, &mut resident) {
+                match replica.read_first_queued(topic, queue, entry, others, &mut window) {
                     Ok(record) => {
                         let mut count = 1;
                         if let Some(batch) = inner_batch::queue_offsets(&record) {
@@ -170,7 +167,7 @@ impl Pulls {
                         if !parts.is_empty() && messages + count > count_limit as i64 {
                             break;
                         }
-                        parts.push(record, !hot);
+                        parts.push(record, window.is_mapped());
                         messages += count;
                     }
                     // The messages before the damage are good.
