@@ -89,6 +89,22 @@ async fn large_frames_come_whole_and_their_memory_goes() {
     assert_eq!(reader.buffer_capacity(), 0);
 }
 
+#[tokio::test]
+async fn a_large_frame_after_another_one_gets_at_most_twice_its_room_at_once() {
+    const FIRST: usize = 100_000;
+    for (second, room) in [(150_000, 150_004), (MAX_FRAME_LENGTH, 2 * (FIRST + 4))] {
+        let (mut peer, io) = tokio::io::duplex(1 << 20);
+        let mut reader = FrameReader::new(io);
+        peer.write_u32(FIRST as u32).await.unwrap();
+        peer.write_all(&vec![0; FIRST]).await.unwrap();
+        peer.write_u32(second as u32).await.unwrap();
+        assert_eq!(reader.next().await.unwrap().unwrap().len(), FIRST);
+        let time = std::time::Duration::from_millis(20);
+        assert!(tokio::time::timeout(time, reader.next()).await.is_err());
+        assert_eq!(reader.buffer_capacity(), room);
+    }
+}
+
 /// A frame (without total length) of the given serialize type.
 fn frame(serialize: u8, header: &[u8]) -> Bytes {
     let mut out = BytesMut::new();

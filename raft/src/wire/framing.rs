@@ -16,24 +16,18 @@ use crate::environment::peer_stream::PeerStream;
 const LENGTH: usize = 4;
 /// Longest [`pb::Opening`], and longest message of a follower, bytes.
 pub const SHORT_MESSAGE: usize = 16 << 10;
-/// Smallest buffer, bytes.
-const MIN_BUFFER: usize = SHORT_MESSAGE;
-/// A buffer is as large as the last message, up to so many bytes. A longer message gets a buffer of its own size.
-const MAX_BUFFER: usize = 1 << 20;
+/// The buffer for short messages and for the start of long ones, bytes.
+const BUFFER: usize = SHORT_MESSAGE;
 /// Entries from this length on are written without a copy.
 const LONG: usize = 4 << 10;
 /// Field number of `AppendRequest.entries`.
 const ENTRIES: u32 = 4;
 
 /// Reads messages. The log keeps entries in memory for a while, and each entry keeps the buffer that it is part of. So
-/// a message that fills most of its buffer is not copied, and a smaller one is.
+/// a long message is read into a buffer of its own size, and a short one is copied.
 pub struct Reader<R> {
     from: R,
     bytes: BytesMut,
-    /// Size of the present buffer, bytes.
-    room: usize,
-    /// Size of the next buffer: the length of the last message, within limits.
-    usual: usize,
     /// Longest message, bytes.
     pub most: usize,
 }
@@ -44,8 +38,6 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         Self {
             from,
             bytes: BytesMut::new(),
-            room: 0,
-            usual: MIN_BUFFER,
             most,
         }
     }
@@ -61,9 +53,8 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             }
             let whole = LENGTH + length;
             if self.bytes.len() >= whole {
-                self.usual = whole.clamp(MIN_BUFFER, MAX_BUFFER);
-                let message = match 2 * whole > self.room {
-                    true => self.bytes.split_to(whole).freeze(),
+                let message = match whole > BUFFER && self.bytes.len() == whole {
+                    true => std::mem::take(&mut self.bytes).freeze(),
                     false => {
                         let message = Bytes::copy_from_slice(&self.bytes[..whole]);
                         self.bytes.advance(whole);
@@ -73,14 +64,10 @@ impl<R: AsyncRead + Unpin> Reader<R> {
                 let message = message.slice(LENGTH..);
                 return M::decode(message).map(Some).map_err(|e| broken(&e));
             }
-            let wanted = match self.bytes.len() {
-                0 => MIN_BUFFER,
-                begun => whole - begun,
-            };
-            if !self.bytes.try_reclaim(wanted) {
+            let room = whole.max(BUFFER);
+            if !self.bytes.try_reclaim(room - self.bytes.len()) {
                 // A new buffer: to enlarge the old one would double its size.
-                self.room = whole.max(self.usual);
-                let mut fresh = BytesMut::with_capacity(self.room);
+                let mut fresh = BytesMut::with_capacity(room);
                 fresh.extend_from_slice(&self.bytes);
                 self.bytes = fresh;
             }
@@ -250,37 +237,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn entries_keep_little_more_than_themselves_in_memory() {
-        let mixed = |nth: usize| [100, 1 << 20, 30_000, 600_000, 3_000, 2 << 20][nth % 6];
-        /// Name, lengths, and how much may be kept for them.
-        type Load = (&'static str, fn(usize) -> usize, f64);
-        let loads: [Load; 4] = [
-            ("small", |_| 1_000, 1.1),
-            ("alike", |_| 500_000, 1.1),
-            ("nearly alike", |nth| 500_000 + nth * 7_919 % 30_000, 1.2),
-            ("large and small", mixed, 2.0),
-        ];
-        for (name, length, most) in loads {
-            let mut wire = Vec::new();
-            for nth in 0..60 {
-                wire.extend_from_slice(&framed(&request(&[length(nth)])));
-            }
-            let mut reader = Reader::new(Slow(&wire), MAX_MESSAGE);
-            let (mut entries, mut kept) = (0, 0);
-            let mut all = Vec::new();
-            while let Some(request) = reader.next::<pb::AppendRequest>().await.unwrap() {
-                let entry = &request.entries[0];
-                entries += entry.len();
-                // A copy uses its own memory only. Otherwise the entry keeps the whole buffer, which the reader shares.
-                kept += match entry.is_unique() {
-                    true => entry.len(),
-                    false => reader.room,
-                };
-                all.push(request);
-            }
-            assert_eq!(all.len(), 60);
-            let ratio = kept as f64 / entries as f64;
-            assert!((0.9..most).contains(&ratio), "{name}: {ratio}");
+    async fn an_entry_keeps_no_more_than_its_own_message_in_memory() {
+        let lengths = [100, 1 << 20, 30_000, 600_000, 3_000, BUFFER, 10_000, 10_000];
+        let wire = lengths.map(|length| framed(&request(&[length]))).concat();
+        let mut reader = Reader::new(Slow(&wire), MAX_MESSAGE);
+        for length in lengths {
+            let read = reader.next::<pb::AppendRequest>().await.unwrap();
+            let entry = read.unwrap().entries.remove(0);
+            let own = entry.try_into_mut().expect("the reader shares nothing");
+            assert_eq!(own.len(), length);
+            assert!(own.capacity() < length + 100, "{}", own.capacity());
         }
     }
 

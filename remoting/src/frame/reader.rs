@@ -1,7 +1,8 @@
 //! `FrameReader`: cuts a byte stream into frames.
 //!
 //! Runs on the reading task of the connection. Memory follows the bytes that have arrived, and not an announced length: an idle connection has
-//! no buffer, and the buffer of a frame doubles while the frame arrives.
+//! no buffer, and the buffer of a frame doubles while the frame arrives. A large frame that follows another large one gets its whole buffer at
+//! once, so that its body is read in place.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -26,6 +27,8 @@ pub struct FrameReader<R> {
     buf: BytesMut,
     /// Room for the next read. It depends on how full the last ones were.
     chunk: usize,
+    /// Length of the last frame, in bytes.
+    last_frame: usize,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
@@ -34,6 +37,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             io,
             buf: BytesMut::new(),
             chunk: INITIAL_READ_BUFFER,
+            last_frame: 0,
         }
     }
 
@@ -44,6 +48,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         };
         if self.buf.len() < 4 + length {
             return Ok(None);
+        }
+        self.last_frame = 4 + length;
+        if is_large(0, self.last_frame) {
+            // The next frame may be large, too: its first read is copied into its own buffer.
+            self.chunk = INITIAL_READ_BUFFER;
         }
         self.buf.advance(4);
         Ok(Some(self.buf.split_to(length).freeze()))
@@ -132,9 +141,10 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         if !is_large(len, missing) || self.spare() >= missing.min(self.chunk) {
             return Ok(None);
         }
-        // The buffer doubles, so the peer has sent at least half of its size. It never grows beyond the frame: otherwise a frame of 16 MiB
-        // could get a buffer of 32.
-        Ok(Some((2 * len).max(len + self.chunk).min(len + missing)))
+        // The peer has sent at least half of the buffer's size, in this frame or in the last one. The buffer never grows beyond the frame:
+        // otherwise a frame of 16 MiB could get a buffer of 32.
+        let doubled = 2 * len.max(self.last_frame);
+        Ok(Some(doubled.max(len + self.chunk).min(len + missing)))
     }
 
     /// Room for the next read.
