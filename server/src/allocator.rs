@@ -1,6 +1,20 @@
 //! The allocator of the servers: jemalloc. Their threads allocate and free each other's buffers all the time.
 
+use tikv_jemalloc_ctl::{Access, AsName};
 pub use tikv_jemallocator::Jemalloc;
+
+/// The setting that names the arena of the calling thread.
+const THREAD_ARENA: &[u8] = b"thread.arena\0";
+
+/// Lets the calling thread allocate in the first arena.
+///
+/// An arena reuses only memory that was allocated in it. The entries of the log stay in memory for a while, and their tasks change their
+/// thread. With an arena for each thread, each change would ask the kernel for 64 MiB of fresh pages, and leave as many unused.
+pub fn use_common_arena() {
+    if let Err(error) = THREAD_ARENA.name().write(0_u32) {
+        tracing::debug!(%error, "a thread keeps its own arena");
+    }
+}
 
 /// Makes jemalloc the allocator of the program, or the test, that has this line in its root.
 ///
@@ -18,4 +32,23 @@ macro_rules! allocator {
         #[unsafe(export_name = "_rjem_malloc_conf")]
         pub static MALLOC_CONF: &[u8; 27] = b"oversize_threshold:2097152\0";
     };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn threads_share_an_arena() {
+        let all_live = std::sync::Barrier::new(4);
+        let arena = || -> u32 {
+            use_common_arena();
+            all_live.wait();
+            THREAD_ARENA.name().read().expect("a setting")
+        };
+        std::thread::scope(|threads| {
+            let all = [(); 4].map(|()| threads.spawn(arena));
+            assert_eq!(all.map(|thread| thread.join().expect("ends")), [0; 4]);
+        });
+    }
 }

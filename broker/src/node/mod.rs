@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use raftmq_raft::environment::Environment;
+use raftmq_server::allocator::use_common_arena;
 use raftmq_store::sabotage::{self, Sabotage};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -170,9 +171,11 @@ impl Node {
         let names = sets.iter().map(|set| set.config.name.clone());
         let states: BTreeMap<_, _> = names.map(|name| (name, SetState::Starts)).collect();
         let first = sets.first().map(|set| set.config.name.clone());
+        let environment = Environment::for_sets(sets.len());
+        environment.process.on_thread_start(use_common_arena);
         let node = Arc::new(Self {
             settings: Mutex::new(settings),
-            shared: Shared::new(Environment::for_sets(sets.len())),
+            shared: Shared::new(environment),
             start,
             say,
             states: States(Arc::new(watch::Sender::new(states))),

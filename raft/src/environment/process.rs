@@ -18,6 +18,8 @@ use crate::environment::take_overs::TakeOvers;
 pub struct Process {
     /// Threads of the runtime.
     threads: usize,
+    /// Each new thread of the runtime calls it.
+    thread_start: OnceLock<fn()>,
     /// `None` before the first replica is opened.
     runtime: Mutex<Option<Runtime>>,
     /// The peer ports (`service/ports.rs`), a type of a higher floor.
@@ -36,12 +38,18 @@ impl Process {
         let threads = threads(sets, processors());
         Arc::new(Self {
             threads,
+            thread_start: OnceLock::new(),
             runtime: Mutex::default(),
             ports: OnceLock::new(),
             take_overs: TakeOvers::default(),
             heartbeats: Arc::default(),
             direct_writes: Arc::new(DirectWrites::new(threads)),
         })
+    }
+
+    /// Names a function that each thread of the runtime calls first. It has no effect on a runtime that runs already.
+    pub fn on_thread_start(&self, start: fn()) {
+        let _ = self.thread_start.set(start);
     }
 
     /// The Raft runtime. The first call starts it.
@@ -56,6 +64,7 @@ impl Process {
         let started = Builder::new_multi_thread()
             .worker_threads(self.threads)
             .thread_name("raft")
+            .on_thread_start(self.thread_start.get().copied().unwrap_or(|| {}))
             .enable_all()
             .build()?;
         Ok(runtime.insert(started).handle().clone())

@@ -264,9 +264,10 @@ impl WaitingCall {
         let offsets = listed(&queues, |text, all| {
             let _ = write!(text, "{} {} ", mark(all[0].retries), all[0].queue_id);
             let offsets = all.iter().flat_map(|one| &one.offsets);
+            let mut digits = itoa::Buffer::new();
             for (n, offset) in offsets.enumerate() {
-                let comma = if n > 0 { "," } else { "" };
-                let _ = write!(text, "{comma}{offset}");
+                text.push_str(if n > 0 { "," } else { "" });
+                text.push_str(digits.format(*offset));
             }
         });
         let is_counted = |all: &&[PoppedPart]| all.iter().any(|one| one.tries > 0);
@@ -291,7 +292,8 @@ impl WaitingCall {
             msg_offset_info: Some(offsets),
             order_count_info: self.in_order.then_some(counts),
         };
-        let mut parts = Slices::default();
+        let count = messages.parts.iter().map(|one| one.records.len()).sum();
+        let mut parts = Slices::with_capacity(count);
         for one in &messages.parts {
             match one.retries {
                 PopTopic::Own => parts.extend(&one.records),
