@@ -50,7 +50,7 @@ use state::RunLimits;
 
 /// Entries of a full run.
 pub const RUN_ENTRIES: usize = 32_768;
-/// Bytes of log after which a run is written even if it is not full.
+/// Bytes of log after which a run is written even if it is not full, unless another one is being written.
 pub const RUN_BYTES: u64 = 64 * 1024 * 1024;
 /// Files that queries keep open.
 pub const MAX_DESCRIPTORS: usize = 64;

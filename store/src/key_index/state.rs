@@ -148,7 +148,7 @@ impl IndexState {
         if position >= segment_end {
             return Some(segment_end);
         }
-        if self.entries.len() >= self.limits.entries || position - self.first > self.limits.bytes {
+        if self.entries.len() >= self.limits.entries || self.is_long(position) {
             return Some(position);
         }
         self.upto = position;
@@ -159,7 +159,13 @@ impl IndexState {
     pub fn fills(&self, position: u64, keys: usize) -> bool {
         position >= self.end_of(self.first)
             || self.entries.len() + keys >= self.limits.entries
-            || position.saturating_sub(self.first) > self.limits.bytes
+            || self.is_long(position)
+    }
+
+    /// Whether the run covers enough of the log. While the run before it is written, it may grow: large messages have few
+    /// keys, and their sends must not wait for the fsync of that file.
+    fn is_long(&self, position: u64) -> bool {
+        self.pending.is_none() && position.saturating_sub(self.first) > self.limits.bytes
     }
 
     /// Makes the run up to `end` the pending one.

@@ -1,4 +1,4 @@
-//! A key-value store in memory, for tests.
+//! A key-value store in memory: a frozen copy of small metadata, and the store of tests.
 
 use std::collections::BTreeMap;
 

@@ -17,9 +17,10 @@ use parking_lot::{Mutex, RwLock};
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, Env, ErrorKind, IteratorMode, Options,
-    WriteBatch, WriteBufferManager, WriteOptions,
+    ReadOptions, WriteBatch, WriteBufferManager, WriteOptions,
 };
 
+use super::memory::MemoryKv;
 use super::{Batch, Family, FrozenKv, Kv, Pair};
 use crate::error::{Result, StoreError};
 use crate::io_error::{ErrorMeaning, is_no_space, meaning_of_text};
@@ -38,6 +39,11 @@ const LOG_BYTES: u64 = 32 * 1024 * 1024;
 const REOPEN_BYTES: u64 = 512 * 1024;
 /// Number of RocksDB's own log files.
 const KEPT_INFO_LOGS: usize = 4;
+/// Up to so many keys and bytes, the content is frozen by a copy in memory. That takes some milliseconds.
+const COPY_KEYS: usize = 4096;
+const COPY_BYTES: usize = 512 * 1024;
+/// The copy is given up after so many deleted keys in a row.
+const COPY_SKIPS: u64 = 4096;
 
 /// What the metadata stores of a process share.
 pub struct RocksShared {
@@ -115,6 +121,28 @@ fn names_in(dir: &Path) -> BTreeSet<String> {
     let known = Family::ALL.map(|family| family.name().to_owned());
     let there = DB::list_cf(&Options::default(), dir).unwrap_or_default();
     known.into_iter().chain(there).collect()
+}
+
+/// The content of a small database. `None`: it is too large, or cannot be read.
+fn small_copy(db: &DB) -> Option<MemoryKv> {
+    let (mut all, mut bytes) = (Batch::default(), 0);
+    let snapshot = db.snapshot();
+    for family in Family::ALL {
+        let mut options = ReadOptions::default();
+        options.set_max_skippable_internal_keys(COPY_SKIPS);
+        let handle = handle(db, family).ok()?;
+        for pair in snapshot.iterator_cf_opt(handle, options, IteratorMode::Start) {
+            let (key, value) = pair.ok()?;
+            bytes += key.len() + value.len();
+            if bytes > COPY_BYTES || all.changes.len() >= COPY_KEYS {
+                return None;
+            }
+            all.put(family, key, value);
+        }
+    }
+    let copy = MemoryKv::default();
+    copy.write(&all).ok()?;
+    Some(copy)
 }
 
 impl RocksKv {
@@ -249,6 +277,10 @@ impl Kv for RocksKv {
     }
 
     fn freeze(&self, dir: &Path) -> Result<FrozenKv> {
+        // A checkpoint waits for several fsyncs, behind those of the commitlog, and every send waits with it.
+        if let Some(copy) = self.with(|db| Ok(small_copy(db)))? {
+            return copy.freeze(dir);
+        }
         self.with(|db| {
             let checkpoint = Checkpoint::new(db).map_err(failed)?;
             checkpoint.create_checkpoint(dir).map_err(failed)
@@ -265,5 +297,45 @@ impl Kv for RocksKv {
                 dir: dir.clone(),
             }) as Box<dyn Kv>)
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_content_is_frozen_without_files_and_large_content_with_them() {
+        let many = COPY_KEYS + COPY_SKIPS as usize;
+        // Keys, bytes of a value, keys that are deleted again, whether files are made.
+        let cases = [
+            (100, 10, 50, false),
+            (many, 10, 0, true),
+            (3, COPY_BYTES / 2, 0, true),
+            (many, 10, many - 10, true),
+        ];
+        for (keys, bytes, deleted, has_files) in cases {
+            let dir = tempfile::tempdir().expect("temp dir");
+            let shared = RocksShared::new().expect("RocksDB");
+            let kv = RocksKv::open(&dir.path().join("kv"), shared).expect("opens");
+            let mut batch = Batch::default();
+            (0..keys).for_each(|nth| batch.put(Family::Pops, nth.to_be_bytes(), vec![7; bytes]));
+            (0..deleted).for_each(|nth| batch.delete(Family::Pops, nth.to_be_bytes()));
+            batch.put(Family::Meta, "applied", "before");
+            kv.write(&batch).expect("written");
+            let files = dir.path().join("frozen");
+            let frozen = kv.freeze(&files).expect("frozen");
+            assert_eq!(files.exists(), has_files, "{keys} keys, {deleted} deleted");
+
+            let mut later = Batch::default();
+            later.put(Family::Meta, "applied", "after");
+            later.delete(Family::Pops, (keys - 1).to_be_bytes());
+            kv.write(&later).expect("written");
+            let frozen = frozen().expect("opens");
+            let applied = frozen.get(Family::Meta, b"applied").expect("reads");
+            assert_eq!(applied.as_deref(), Some(&b"before"[..]));
+            let pops = frozen.scan(Family::Pops, &[], usize::MAX).expect("reads");
+            assert_eq!(pops.len(), keys - deleted);
+        }
     }
 }

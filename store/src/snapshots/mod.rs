@@ -2,9 +2,9 @@
 //! messages; those stay in the log.
 //!
 //! The log is purged by whole segments. Each boundary between two segments has a snapshot, so that the log can begin
-//! there. The apply path only freezes RocksDB (a flush and hard links) and copies the offsets. The housekeeping thread
-//! writes the file later. A few frozen states may wait for it; further boundaries get no snapshot. There are at most
-//! [`KEPT`] files with [`KEPT_BYTES`]; where they lie closest, some are deleted.
+//! there. The apply path only freezes RocksDB (a copy if it is small, else a flush and hard links) and copies the offsets.
+//! The housekeeping thread writes the file later. A few frozen states may wait for it; further boundaries get no
+//! snapshot. There are at most [`KEPT`] files with [`KEPT_BYTES`]; where they lie closest, some are deleted.
 //!
 //! - The *base* snapshot belongs to the log's start. A new replica, or one that is far behind, gets it and then every
 //!   entry.

@@ -56,6 +56,25 @@ fn runs_that_are_written_beside_are_found_at_any_time() {
 }
 
 #[test]
+fn a_run_of_few_keys_does_not_wait_for_the_one_before_it() {
+    let mut world = World::new();
+    world.index.write_beside().expect("a thread");
+    // The thread cannot write: as on a busy disk.
+    let shared = world.index.shared.clone();
+    let writing = shared.run.lock();
+    let (done, added) = std::sync::mpsc::channel();
+    let adds = std::thread::spawn(move || {
+        (0..12).for_each(|nth| world.add("t", None, "k", LIMITS.bytes / 4, nth));
+        let _ = done.send(());
+        world
+    });
+    let added = added.recv_timeout(std::time::Duration::from_secs(20));
+    drop(writing);
+    added.expect("adding goes on");
+    adds.join().expect("ends").check("t", "k", 0, i64::MAX);
+}
+
+#[test]
 fn a_complete_segment_becomes_one_file() {
     let mut world = filled(3);
     let names = |world: &World, base: u64| {
