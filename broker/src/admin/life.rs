@@ -182,8 +182,8 @@ fn events(
             )?;
         }
     }
-    // What has no time of its own stays behind what has one.
-    events.sort_by_key(|one| {
+    // The birth stays first: its time is from the producer's clock. Events without a time come last.
+    events[1..].sort_by_key(|one| {
         one.at
             .value()
             .copied()

@@ -33,6 +33,9 @@ const MAX_STALL: Duration = Duration::from_secs(2);
 /// A message that was made so short a time before it was stored comes from a client, not from the other broker itself.
 const JUST_SENT_MS: i64 = 5_000;
 
+/// Longest wait of a new set for its version.
+const VERSION_WAIT: Duration = Duration::from_secs(5);
+
 /// A piece on its way into the log. Gives back where it ends in the other log.
 type Storing<'a> = Pin<Box<dyn Future<Output = Result<u64, String>> + Send + 'a>>;
 
@@ -76,7 +79,13 @@ fn nothing() -> Command {
 /// Begins the import of a set that has `importFrom` in its settings.
 async fn begin(attach: &Attach, term: u64, addr: &str) -> Result<(), String> {
     // A new set gets its version a moment after its founding.
-    storable::imports(attach.set.state().set_version()).map_err(|e| e.to_string())?;
+    let until = Instant::now() + VERSION_WAIT;
+    while let Err(error) = storable::imports(attach.set.state().set_version()) {
+        if Instant::now() >= until {
+            return Err(error.to_string());
+        }
+        tokio::time::sleep(VERSION_WAIT / 100).await;
+    }
     let plan = attach.plan(addr).await?;
     if !plan.refused.is_empty() {
         return Err(plan.refused.join("; "));
