@@ -35,6 +35,10 @@ struct Args {
     #[arg(long, value_enum, num_args = 1.., value_delimiter = ',')]
     only: Vec<Group>,
 
+    /// Clusters and works to leave out, by the names that --list shows.
+    #[arg(long, num_args = 1.., value_parser = known_name)]
+    without: Vec<String>,
+
     /// The whole matrix, 5 rounds of 3 s; without it what matters most, 3 rounds of 2 s.
     #[arg(long)]
     full: bool,
@@ -92,6 +96,14 @@ struct Args {
     port: Option<u16>,
 }
 
+fn known_name(name: &str) -> Result<String, &'static str> {
+    let has = |work: &works::Work| work.name == name || work.cases.iter().any(|c| c.name() == name);
+    match works::WORKS.iter().any(has) {
+        true => Ok(name.to_owned()),
+        false => Err("no cluster and no work has this name: see --list"),
+    }
+}
+
 #[tokio::main]
 async fn main() -> ExitCode {
     match run(Args::parse()).await {
@@ -134,6 +146,7 @@ async fn run(args: Args) -> Result<ExitCode, TestbedError> {
         paths: &paths,
         plan: Plan {
             groups,
+            without: args.without.clone(),
             full: args.full,
             rounds: args.rounds.unwrap_or(rounds),
             seconds: args.seconds.unwrap_or(seconds),

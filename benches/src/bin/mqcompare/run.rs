@@ -1,7 +1,7 @@
 //! Measures all works: round after round, and in each round all clusters in turn, so that the machine's changing speed
 //! affects all alike. A failed measurement is recorded, and the run continues.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::process::{Program, ServerProcess};
@@ -24,6 +24,8 @@ const FILL_BODY: u64 = 16 << 10;
 /// The works to measure, and the number of rounds.
 pub struct Plan {
     pub groups: Vec<Group>,
+    /// Names of clusters and works that are left out.
+    pub without: Vec<String>,
     pub full: bool,
     pub rounds: u32,
     /// Length of a load and of the time before it, seconds.
@@ -33,6 +35,27 @@ pub struct Plan {
     pub drained: u64,
     /// Bytes that are sent after them, before they are read from the disk.
     pub backlog: u64,
+}
+
+impl Plan {
+    fn has(&self, name: &str) -> bool {
+        self.without.iter().all(|left_out| left_out != name)
+    }
+
+    fn works(&self, group: Group) -> Vec<&'static Work> {
+        works::of(group).filter(|w| self.has(w.name)).collect()
+    }
+
+    /// The clusters of these works, each once, in the order of their turns.
+    fn cases(&self, works: &[&Work]) -> Vec<Case> {
+        let mut all = Vec::new();
+        for case in works.iter().flat_map(|work| work.cases) {
+            if self.has(case.name()) && !all.contains(case) {
+                all.push(*case);
+            }
+        }
+        all
+    }
 }
 
 /// A run in progress.
@@ -54,7 +77,8 @@ impl Run<'_> {
         for flush in [Flush::Async, Flush::Sync] {
             let mut running = RunningCases::new(self.paths, flush);
             for group in self.plan.groups.clone() {
-                let works: Vec<_> = works::of(group).filter(|w| w.flush == flush).collect();
+                let mut works = self.plan.works(group);
+                works.retain(|w| w.flush == flush);
                 if group.is_plain() && !works.is_empty() {
                     self.group(&mut running, group, &works).await?;
                 }
@@ -101,7 +125,7 @@ impl Run<'_> {
             false => self.plan.rounds.min(2),
         };
         for round in 1..=rounds {
-            for case in works::of(Group::Start).flat_map(|work| work.cases) {
+            for case in &self.plan.cases(&self.plan.works(Group::Start)) {
                 let mut running = RunningCases::new(self.paths, Flush::Async);
                 let measured = start_and_idle(&mut running, *case).await;
                 running.end(*case);
@@ -118,9 +142,7 @@ impl Run<'_> {
         group: Group,
         works: &[&Work],
     ) -> Result<(), TestbedError> {
-        let mut cases: Vec<Case> = works.iter().flat_map(|w| w.cases.iter().copied()).collect();
-        cases.sort_unstable();
-        cases.dedup();
+        let cases = self.plan.cases(works);
         running.end_others(&cases);
         let mut absent = Vec::new();
         for case in &cases {
@@ -132,7 +154,8 @@ impl Run<'_> {
         }
         for round in 1..=self.plan.rounds {
             for work in works {
-                for case in work.cases.iter().filter(|c| !absent.contains(c)) {
+                let cases = self.plan.cases(&[work]);
+                for case in cases.iter().filter(|c| !absent.contains(c)) {
                     let measured = self.load(running, work, *case).await;
                     self.note(work.group, work.name, case.name(), round, measured)?;
                 }
@@ -236,7 +259,7 @@ impl Run<'_> {
         };
         tokio::time::sleep(Duration::from_millis(500)).await;
         for round in 1..=self.plan.rounds {
-            for work in works::of(Group::Floor) {
+            for work in self.plan.works(Group::Floor) {
                 let load: Vec<_> = work.flags.split_whitespace().map(str::to_owned).collect();
                 running.make_room(case).await?;
                 let measured = self.mqbench(running, case, 1024, &load).await;
@@ -261,18 +284,18 @@ impl Run<'_> {
     /// Fills a topic and reads it from memory. Then sends more, restarts the brokers with a cold page cache, and reads
     /// the topic from the disk.
     async fn backlog(&mut self, running: &mut RunningCases<'_>) -> Result<(), TestbedError> {
-        let mut cases: Vec<Case> = works::of(Group::Backlog)
-            .flat_map(|work| work.cases.iter().copied())
-            .collect();
-        cases.sort_unstable();
-        cases.dedup();
+        let works = self.plan.works(Group::Backlog);
+        let mut cases = self.plan.cases(&works);
+        let (cold, warm): (Vec<&Work>, Vec<&Work>) =
+            works.iter().partition(|work| work.name == works::COLD);
         running.end_others(&[]);
         let mut absent = Vec::new();
         for case in &cases {
             let measured = async {
                 running.start_warm(*case).await?;
                 self.fill(running, *case, DRAIN_TOPIC, 1024, self.plan.drained)
-                    .await
+                    .await?;
+                self.warm_up_reads(running, *case, &warm).await
             };
             if let Err(e) = measured.await {
                 running.end(*case);
@@ -282,11 +305,17 @@ impl Run<'_> {
         }
         cases.retain(|c| !absent.contains(c));
         for round in 1..=self.plan.rounds {
-            for case in &cases {
-                let measured = self.drain(running, *case).await;
-                self.note(Group::Backlog, works::WARM, case.name(), round, measured)?;
+            for work in &warm {
+                for case in &cases {
+                    let measured = self.drain(running, *case, work).await;
+                    self.note(Group::Backlog, work.name, case.name(), round, measured)?;
+                }
             }
         }
+        let Some(cold) = cold.first() else {
+            running.end_others(&[]);
+            return Ok(());
+        };
         for case in &cases {
             let filled = self
                 .fill(
@@ -304,13 +333,30 @@ impl Run<'_> {
         for round in 1..=self.plan.rounds {
             for case in &cases {
                 let measured = match running.restart_cold(*case).await {
-                    Ok(()) => self.drain(running, *case).await,
+                    Ok(()) => self.drain(running, *case, cold).await,
                     Err(e) => Err(e),
                 };
                 self.note(Group::Backlog, works::COLD, case.name(), round, measured)?;
             }
         }
         running.end_others(&[]);
+        Ok(())
+    }
+
+    /// A JVM compiles its code for reading only when it reads.
+    async fn warm_up_reads(
+        &self,
+        running: &mut RunningCases<'_>,
+        case: Case,
+        works: &[&Work],
+    ) -> Result<(), TestbedError> {
+        let until = Instant::now() + Duration::from_secs(self.paths.first_load);
+        for work in works.iter().cycle() {
+            if !case.is_java() || Instant::now() >= until {
+                break;
+            }
+            self.drain(running, case, work).await?;
+        }
         Ok(())
     }
 
@@ -338,8 +384,11 @@ impl Run<'_> {
         &self,
         running: &mut RunningCases<'_>,
         case: Case,
+        work: &Work,
     ) -> Result<Value, TestbedError> {
-        let flags = format!("--mode consume -t {DRAIN_TOPIC} --seconds 60");
+        // A new group: a group pops each message once.
+        let group = raftmq_remoting::clock::machine_ms();
+        let flags = format!("{} -t {DRAIN_TOPIC} -g g{group} --seconds 60", work.flags);
         let flags: Vec<_> = flags.split(' ').map(str::to_owned).collect();
         let mut report = running.mqbench(case, &flags, ASIDE * 2).await?;
         let drained = figure(&report, "/messages")?;

@@ -69,7 +69,7 @@ fn row(results: &Results, work: &Work, figure: Figure) -> Option<String> {
             })
         });
         let ratio = Spread::of(ratios.filter(|r| r.is_finite()));
-        let ratio = ratio.map_or_else(String::new, |r| format!(" ×{}", number(r.median)));
+        let ratio = ratio.map_or_else(String::new, |r| format!(" ×{}", show(r)));
         Some(format!("{}{ratio}", show(spread)))
     };
     let cells: Vec<_> = COLUMNS.iter().map(|(_, subjects)| cell(subjects)).collect();
@@ -210,9 +210,12 @@ mod tests {
             cells.collect::<Vec<_>>()
         };
         let sends = cells("sends/s");
-        assert_eq!(sends[4], "200 (100 – 300) ×2.00");
+        assert_eq!(sends[4], "200 (100 – 300) ×2.00 (1.00 – 3.00)");
         assert_eq!(sends[6], "100 (50.0 – 200)");
-        assert_eq!(cells("p99, ms")[4], "0.20 (0.10 – 0.30) ×0.50");
+        assert_eq!(
+            cells("p99, ms")[4],
+            "0.20 (0.10 – 0.30) ×0.50 (0.33 – 1.00)"
+        );
         assert_eq!(
             last_line(&lines),
             "sync3_vs_dledger=- sync3_vs_java_async=2.00 one_vs_java_async=- cpu_us_sync3=-"

@@ -19,7 +19,7 @@ pub enum Group {
     Latency,
     /// 10 000 queues, and 1000 connections.
     Scale,
-    /// A backlog read from memory and from the disk.
+    /// A backlog read from memory, by pull and by POP, and from the disk.
     Backlog,
     /// 2 ms between the replicas.
     Delay,
@@ -134,6 +134,7 @@ pub const DEEP: &str = "1 KiB, 1024 in flight";
 /// Works that are no plain runs of mqbench.
 pub const START: &str = "from the start to the first accepted message";
 pub const WARM: &str = "a backlog read from memory";
+pub const POPPED: &str = "a backlog popped by 16 consumers";
 pub const COLD: &str = "a backlog read from disk";
 pub const FLOOR: &str = "4 connections, 64 in flight on each, beside a bare server";
 pub const FLOOR_MANY: &str = "1000 connections, 1 in flight on each, beside a bare server";
@@ -146,6 +147,7 @@ use Figure::{Consumed, Cpu, EndToEnd50, EndToEnd99, IdleMemory, P50, P99, Sends}
 const THREE: &[Case] = &[Raftmq1, JavaAsync, Raftmq3Sync];
 const OURS: &[Case] = &[Raftmq1, Raftmq3Sync];
 const ONE_EACH: &[Case] = &[Raftmq1, JavaAsync];
+const DRAIN: &str = "--mode consume";
 
 const fn work(
     group: Group,
@@ -185,8 +187,9 @@ pub const WORKS: &[Work] = &[
     },
     work(Group::Scale, "10 000 queues, 64 in flight", OURS, "-t many --topics 1250 -w 64", &[Sends]),
     work(Group::Scale, "1000 connections, 1024 in flight", OURS, "-c 1000 -w 1024", &[Sends]),
-    work(Group::Backlog, WARM, ONE_EACH, "", &[Consumed]),
-    work(Group::Backlog, COLD, ONE_EACH, "", &[Consumed]),
+    work(Group::Backlog, WARM, ONE_EACH, DRAIN, &[Consumed, Cpu]),
+    work(Group::Backlog, POPPED, ONE_EACH, "--mode pop -w 16 --warm-up 0", &[Consumed, Cpu]),
+    work(Group::Backlog, COLD, ONE_EACH, DRAIN, &[Consumed]),
     work(Group::Delay, "4096 in flight", &[Raftmq3Sync], "-w 4096", &[Sends]),
     work(Group::Delay, "4096 in flight, 2 ms between replicas", &[Raftmq3Delayed], "-w 4096", &[Sends]),
     work(Group::Floor, FLOOR, &[Raftmq1], "-c 4 -w 256", &[Sends]),
