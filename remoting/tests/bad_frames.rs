@@ -98,7 +98,11 @@ async fn a_large_frame_after_another_one_gets_at_most_twice_its_room_at_once() {
         peer.write_u32(FIRST as u32).await.unwrap();
         peer.write_all(&vec![0; FIRST]).await.unwrap();
         peer.write_u32(second as u32).await.unwrap();
-        assert_eq!(reader.next().await.unwrap().unwrap().len(), FIRST);
+        // More than the first read takes.
+        peer.write_all(&vec![0; 70_000]).await.unwrap();
+        // It is in use, so its buffer is not used again.
+        let first = reader.next().await.unwrap().unwrap();
+        assert_eq!(first.len(), FIRST);
         let time = std::time::Duration::from_millis(20);
         assert!(tokio::time::timeout(time, reader.next()).await.is_err());
         assert_eq!(reader.buffer_capacity(), room);

@@ -57,11 +57,12 @@ fn runs_that_are_written_beside_are_found_at_any_time() {
 
 #[test]
 fn a_run_of_few_keys_does_not_wait_for_the_one_before_it() {
+    let disk = Arc::new(FaultyFs::new(Arc::new(SimFs::new(3))));
     let mut world = World::new();
+    let index = KeyIndex::open_with(disk.clone(), "/index".into(), SEGMENT, LIMITS);
+    world.index = index.expect("opens");
     world.index.write_beside().expect("a thread");
-    // The thread cannot write: as on a busy disk.
-    let shared = world.index.shared.clone();
-    let writing = shared.run.lock();
+    disk.arm(Fault::Hang);
     let (done, added) = std::sync::mpsc::channel();
     let adds = std::thread::spawn(move || {
         (0..12).for_each(|nth| world.add("t", None, "k", LIMITS.bytes / 4, nth));
@@ -69,7 +70,7 @@ fn a_run_of_few_keys_does_not_wait_for_the_one_before_it() {
         world
     });
     let added = added.recv_timeout(std::time::Duration::from_secs(20));
-    drop(writing);
+    disk.heal();
     added.expect("adding goes on");
     adds.join().expect("ends").check("t", "k", 0, i64::MAX);
 }
