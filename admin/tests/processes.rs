@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 #[path = "../../raft/src/tests/free_port.rs"]
 mod free_port;
-use free_port::free_port;
+use free_port::{free_port, free_ports};
 
 /// Longest wait for something that happens by itself.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -157,10 +157,7 @@ impl Machines {
 
 /// A port with free ones around it: the second port of a set is 2 lower, and the next set listens 10 higher.
 fn client_port() -> u16 {
-    for _ in 0..30 {
-        free_port();
-    }
-    free_port()
+    free_ports(32) + 2
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
