@@ -85,7 +85,7 @@ impl Access {
             return Err(Failure::NotMaster);
         }
         let Some(commands) = decide(&self.directory())? else {
-            return Ok(());
+            return self.set.nothing_to_change();
         };
         let proposal = self.set.entry(role.term, Vec::new(), commands);
         match self.set.proposed(proposal).await {

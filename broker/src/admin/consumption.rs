@@ -300,7 +300,7 @@ pub fn copy_offsets(
         commit.group.clone_from(&asked.to);
     }
     match copied.is_empty() {
-        true => done(Ok(())),
+        true => done(offsets.set().nothing_to_change()),
         false => offsets.assign(copied, false, deadline, done),
     }
 }

@@ -103,7 +103,7 @@ pub fn delete(
 ) {
     groups.retain(|group| clean_offset || set.state().group(group).is_some());
     if groups.is_empty() {
-        return done(Ok(()));
+        return done(set.nothing_to_change());
     }
     let delete = |group| Command::DeleteGroup {
         group,

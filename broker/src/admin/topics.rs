@@ -141,7 +141,7 @@ pub fn delete(
     }
     gone.retain(|t| state.topic(t).is_some());
     if gone.is_empty() {
-        return done(Ok(()));
+        return done(set.nothing_to_change());
     }
     let now_ms = set.now_ms();
     let delete = |topic| Command::DeleteTopic { topic, now_ms };

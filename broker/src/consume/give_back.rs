@@ -67,7 +67,7 @@ where
         return done(refused(Reason::NoPermission, remark));
     }
     if group.retry_queue_nums <= 0 {
-        return done(Ok(()));
+        return done(set.nothing_to_change());
     }
     let retry = names::retry_topic(&asked.group);
     let Some(topic) = set.state().topic(&retry) else {

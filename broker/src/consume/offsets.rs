@@ -140,7 +140,7 @@ impl Offsets {
         let state = self.set.state();
         if state.reset(&own.group, &own.topic, own.queue_id).is_some() {
             drop(pending);
-            return done(Ok(false));
+            return done(self.set.nothing_to_change().map(|()| false));
         }
         let mut offsets = drain(&mut pending);
         offsets.push(own);

@@ -166,6 +166,18 @@ impl BrokerSet {
         self.replica.role().serving
     }
 
+    /// The outcome of a write that needs no entry, because the applied state has nothing to change. Without its lease this replica
+    /// may be replaced already, and the new leader may have something to change.
+    ///
+    /// # Errors
+    /// [`Failure::NoLease`]: the request starts again.
+    pub fn nothing_to_change(&self) -> Result<(), Failure> {
+        match self.replica.is_serving() {
+            true => Ok(()),
+            false => Err(Failure::NoLease),
+        }
+    }
+
     /// Whether clients may write here at all.
     pub fn writable(&self) -> bool {
         perm::is_writable(self.config().permission)

@@ -452,6 +452,47 @@ async fn what_was_acknowledged_stays_so_whoever_leads() {
     cluster.stop().await;
 }
 
+/// A leader that was cut off or paused does not know what its successor has handed out or created. It had confirmed the
+/// acknowledgements of such messages, and the messages came again.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_without_its_lease_confirms_nothing_that_it_does_not_know() {
+    let mut cluster = Cluster::start_with(|config| config.waiting_room_ms = 200).await;
+    let leader = cluster.wait_for_leader().await;
+    let client = cluster.client(leader);
+    send(&client, ["one"]).await;
+    let one = pop_all(&client, 1).await.remove(0);
+    one.ack(&client).await;
+    let without_effect = [
+        one.request(request::ACK_MESSAGE, &[]),
+        one.request(
+            request::CHANGE_MESSAGE_INVISIBLETIME,
+            &[("invisibleTime", "1000")],
+        ),
+        command(request::DELETE_TOPIC_IN_BROKER, &[("topic", "unknown")]),
+        command(
+            request::DELETE_SUBSCRIPTIONGROUP,
+            &[("groupName", "unknown")],
+        ),
+    ];
+    for asked in &without_effect {
+        let answer = client.invoke(asked.clone()).await;
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    }
+
+    let leader = cluster.wait_for_leader().await;
+    for follower in (0..3).filter(|n| *n != leader) {
+        cluster.stop_one(follower).await;
+    }
+    let (client, set) = (cluster.client(leader), cluster.service(leader).set());
+    eventually("the lease runs out", || async { !set.replica.is_serving() }).await;
+    for asked in without_effect {
+        let code = asked.code;
+        let answer = client.invoke(asked).await;
+        assert_eq!(answer.code, response::SERVICE_NOT_AVAILABLE, "{code}");
+    }
+    cluster.stop().await;
+}
+
 /// Over both protocols.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_set_is_consumed_when_one_of_its_founders_stops_at_once() {

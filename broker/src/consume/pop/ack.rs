@@ -108,7 +108,7 @@ impl Pops {
         let found: u32 = acks.iter().map(|ack| ack.bits.count_ones()).sum();
         set.stats.pop_late_acks.increment(u64::from(asked - found));
         if acks.is_empty() {
-            return done(Ok(()));
+            return done(set.nothing_to_change());
         }
         let changes_only = !changes.is_empty();
         let command = match changes.is_empty() {

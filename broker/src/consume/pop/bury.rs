@@ -35,7 +35,7 @@ impl Pops {
     ) {
         let set = &self.set;
         let Some(id) = set.state().popped().find(&dead.id, dead.offset) else {
-            return done(Ok(()));
+            return done(set.nothing_to_change());
         };
         let dlq = names::dlq_topic(&id.group);
         if set.state().topic(&dlq).is_none() {
@@ -69,7 +69,7 @@ impl Pops {
             Some(Ok(bytes)) => bytes,
             Some(Err(error)) => return done(Err(error.into())),
             // It has expired.
-            None => return done(Ok(())),
+            None => return done(set.nothing_to_change()),
         };
         let Ok(record) = StoredRecord::parse(&bytes) else {
             let remark = "the message cannot be read";
@@ -80,7 +80,7 @@ impl Pops {
         };
         if self.claims.lock().take(role.term, Side::Revival, &id, bits) == 0 {
             // Another request is ending it.
-            return done(Ok(()));
+            return done(set.nothing_to_change());
         }
         let message = dead_letter(set, &id.group, &dead.topic, &bytes, &record);
         let acks = vec![PopAck { id, bits }];
