@@ -103,6 +103,8 @@ async fn a_large_frame_after_another_one_gets_at_most_twice_its_room_at_once() {
         // It is in use, so its buffer is not used again.
         let first = reader.next().await.unwrap().unwrap();
         assert_eq!(first.len(), FIRST);
+        // Only these bytes are copied into the frame's buffer.
+        assert_eq!(reader.fill().await.unwrap(), INITIAL_READ_BUFFER);
         let time = std::time::Duration::from_millis(20);
         assert!(tokio::time::timeout(time, reader.next()).await.is_err());
         assert_eq!(reader.buffer_capacity(), room);

@@ -50,12 +50,14 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             return Ok(None);
         }
         self.last_frame = 4 + length;
-        if is_large(0, self.last_frame) {
-            // The next frame may be large, too: its first read is copied into its own buffer.
-            self.chunk = INITIAL_READ_BUFFER;
-        }
         self.buf.advance(4);
-        Ok(Some(self.buf.split_to(length).freeze()))
+        let frame = self.buf.split_to(length).freeze();
+        if is_large(0, self.last_frame) && self.buf.is_empty() {
+            // The next frame may be large, too. Its first read is copied into its own buffer, so that read must be small.
+            // `reserve` would make a buffer as large as this one.
+            (self.buf, self.chunk) = (BytesMut::new(), INITIAL_READ_BUFFER);
+        }
+        Ok(Some(frame))
     }
 
     fn announced(&self) -> Result<Option<usize>, FrameError> {
