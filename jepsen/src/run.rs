@@ -260,6 +260,9 @@ fn cluster_options(
     }
     if settings.trims {
         broker.push(("cleanResourceInterval", "1000"));
+    } else if settings.faults.iter().any(|f| f.starts_with("disk-full")) {
+        // Otherwise a broker deletes its oldest messages on the full disk, as `disk-taken` expects. Here none may be missing.
+        broker.push(("cleanFileForciblyEnable", "false"));
     }
     let majority = (settings.replicas / 2 + 1).to_string();
     if settings.servers == ServerKind::JavaMaster {
