@@ -106,9 +106,7 @@ async fn the_life_of_a_message_is_told() {
     });
     let life: Value = serde_json::from_str(&life).unwrap();
     let events = life["events"].as_array().unwrap();
-    let mut order: Vec<_> = events.iter().map(|event| &event["what"]).collect();
-    // The first two have the times of two clocks, which may differ by a millisecond.
-    order[..2].sort_by_key(|what| what.as_str());
+    let order: Vec<_> = events.iter().map(|event| &event["what"]).collect();
     assert_eq!(order, ["born", "stored", "retried", "passed"], "{life}");
     // The other id finds it, too.
     let offset_id = life["offsetMsgId"].as_str().unwrap();

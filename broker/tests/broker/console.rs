@@ -190,7 +190,9 @@ async fn messages_are_found_by_time_id_and_key() {
             ("KEYS", "same"),
             ("TAGS", if n % 2 == 0 { "even" } else { "odd" }),
         ];
+        // The producer's clock is years ahead. The life of its messages still begins with their birth.
         let sent = Send::to("Orders")
+            .with("g", "4000000000000")
             .body(format!("body {n}"))
             .properties(&properties);
         assert_eq!(broker.client.invoke(sent.command()).await.code, 0);
