@@ -209,7 +209,7 @@ impl Clients {
             let answers = transaction::answer(shared.clone(), readers, last_state_check.clone());
             tasks.spawn(answers);
         }
-        let registers = Arc::new(register::Registers::default());
+        let registers = Arc::new(register::Registers::new(threads));
         let positions = Arc::new(retry::RetryActivity::default());
         let consumers = Arc::new(pop::PopConsumers::default());
         let recalls = Arc::new(timer::PendingRecalls::default());

@@ -79,7 +79,8 @@ pub async fn run(mut thread: ClientThread, consumers: Arc<PopConsumers>) {
     }
     let mut stopped: Option<Instant> = None;
     let mut attempt = 0;
-    let forgotten = match thread.shared.settings.consumes_in_order() {
+    let in_order = thread.shared.settings.consumes_in_order();
+    let forgotten = match in_order {
         true => FORGOTTEN_IN_ORDER,
         false => FORGOTTEN,
     };
@@ -95,7 +96,9 @@ pub async fn run(mut thread: ClientThread, consumers: Arc<PopConsumers>) {
         }
         let asked = Instant::now();
         for taken in thread.pop(&mut attempt).await {
-            if !consumers.took(taken.message, forgotten) {
+            // After the run a backlog has to be read within `LIMIT`. In order, each forgotten message would stop its queue.
+            let hurries = in_order && stopped.is_some();
+            if !consumers.took(taken.message, forgotten) || hurries {
                 thread.acknowledge(&taken, asked).await;
             }
         }

@@ -8,8 +8,8 @@ use super::RateLimit;
 use super::client::ClientThread;
 use super::requests::WriteOutcome;
 
-/// Registers in use at a time.
-const ACTIVE: usize = 4;
+/// Threads for each register in use. The time to check a register doubles with each further write at the same time.
+const THREADS_EACH: u32 = 4;
 /// Most operations on one register. Threads that use it at that moment may add one each.
 const MOST_OPS: u32 = 150;
 /// Number of different values.
@@ -19,23 +19,22 @@ const LEAST: Duration = Duration::from_millis(2);
 
 /// The registers in use. Each word has a register's number and its operations so far.
 pub struct Registers {
-    used: [AtomicU32; ACTIVE],
-}
-
-impl Default for Registers {
-    fn default() -> Self {
-        Self {
-            used: std::array::from_fn(|_| AtomicU32::new(0)),
-        }
-    }
+    used: Vec<AtomicU32>,
 }
 
 impl Registers {
+    /// For so many threads.
+    pub fn new(threads: u32) -> Self {
+        let places = 0..threads.div_ceil(THREADS_EACH).max(1);
+        Self {
+            used: places.map(|_| AtomicU32::new(0)).collect(),
+        }
+    }
+
     /// The register for the next `ops` operations.
     fn take(&self, place: usize, ops: u32) -> u32 {
-        let place = place % ACTIVE;
         let used = self.used[place].fetch_add(ops, Ordering::Relaxed);
-        used / MOST_OPS * ACTIVE as u32 + place as u32
+        used / MOST_OPS * self.used.len() as u32 + place as u32
     }
 }
 
@@ -44,7 +43,7 @@ pub async fn run(mut thread: ClientThread, registers: std::sync::Arc<Registers>)
     let mut pace = RateLimit::of(&thread);
     while !thread.shared.is_stopped() {
         pace.wait().await;
-        let place = thread.random.below(ACTIVE);
+        let place = thread.random.below(registers.used.len());
         match thread.random.below(4) {
             0 => {
                 let k = registers.take(place, 1);
@@ -75,10 +74,16 @@ mod tests {
 
     #[test]
     fn a_register_is_used_up() {
-        let registers = Registers::default();
+        let registers = Registers::new(16);
         let taken: Vec<_> = (0..MOST_OPS + 1).map(|_| registers.take(1, 1)).collect();
         assert!(taken[..MOST_OPS as usize].iter().all(|k| *k == 1));
-        assert_eq!(taken[MOST_OPS as usize], 1 + ACTIVE as u32);
+        assert_eq!(taken[MOST_OPS as usize], 1 + 4);
         assert_eq!(registers.take(2, 1), 2);
+    }
+
+    /// With 40 threads on each register the search had not ended after 20 minutes.
+    #[test]
+    fn more_threads_use_more_registers() {
+        assert_eq!(Registers::new(160).used.len(), 40);
     }
 }
