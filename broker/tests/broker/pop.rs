@@ -456,7 +456,7 @@ async fn what_was_acknowledged_stays_so_whoever_leads() {
 /// acknowledgements of such messages, and the messages came again.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_without_its_lease_confirms_nothing_that_it_does_not_know() {
-    let mut cluster = Cluster::start_with(|config| config.waiting_room_ms = 200).await;
+    let mut cluster = Cluster::start().await;
     let leader = cluster.wait_for_leader().await;
     let client = cluster.client(leader);
     send(&client, ["one"]).await;
@@ -485,11 +485,10 @@ async fn a_leader_without_its_lease_confirms_nothing_that_it_does_not_know() {
     }
     let (client, set) = (cluster.client(leader), cluster.service(leader).set());
     eventually("the lease runs out", || async { !set.replica.is_serving() }).await;
-    for asked in without_effect {
-        let code = asked.code;
-        let answer = client.invoke(asked).await;
-        assert_eq!(answer.code, response::SERVICE_NOT_AVAILABLE, "{code}");
-    }
+    // Each waits for a leader in vain.
+    let answers = futures_util::future::join_all(without_effect.map(|asked| client.invoke(asked)));
+    let codes: Vec<i32> = answers.await.iter().map(|answer| answer.code).collect();
+    assert_eq!(codes, [response::SERVICE_NOT_AVAILABLE; 4]);
     cluster.stop().await;
 }
 
