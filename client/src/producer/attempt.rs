@@ -155,11 +155,14 @@ impl Attempt {
         queue: MessageQueue,
         addr: &str,
     ) {
+        // A try has all the time that is left. Its timer counts whole milliseconds, so it may end just before the deadline.
+        let is_late = matches!(answer, Err(RemotingError::Timeout { .. }));
         let result = answer
             .map_err(ClientError::from)
             .and_then(|a| self.prepared.result(addr, &queue, &a));
         match result {
             Ok(sent) => (self.done)(Ok(sent)),
+            Err(e) if is_late => self.fail(e),
             Err(e) if e.code().is_some_and(|c| !RETRIED_CODES.contains(&c)) => self.fail(e),
             Err(e @ ClientError::BadAnswer { .. }) => self.fail(e),
             Err(e) => self.retry(e, queue),
