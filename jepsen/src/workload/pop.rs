@@ -79,8 +79,7 @@ pub async fn run(mut thread: ClientThread, consumers: Arc<PopConsumers>) {
     }
     let mut stopped: Option<Instant> = None;
     let mut attempt = 0;
-    let in_order = thread.shared.settings.consumes_in_order();
-    let forgotten = match in_order {
+    let forgotten = match thread.shared.settings.consumes_in_order() {
         true => FORGOTTEN_IN_ORDER,
         false => FORGOTTEN,
     };
@@ -96,9 +95,7 @@ pub async fn run(mut thread: ClientThread, consumers: Arc<PopConsumers>) {
         }
         let asked = Instant::now();
         for taken in thread.pop(&mut attempt).await {
-            // After the run a backlog has to be read within `LIMIT`. In order, each forgotten message would stop its queue.
-            let hurries = in_order && stopped.is_some();
-            if !consumers.took(taken.message, forgotten) || hurries {
+            if !consumers.took(taken.message, forgotten) {
                 thread.acknowledge(&taken, asked).await;
             }
         }
