@@ -2,15 +2,14 @@
 
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::ExitStatusExt;
-use std::path::PathBuf;
 use std::process::{Child, Command};
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../bin/mqshutdown");
 
 /// Exit status and stdout of the script, when `found` is what runs under the name mqbroker.
-fn mqshutdown(test: &str, args: &[&str], found: &[&Child]) -> (i32, String) {
-    let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(test);
-    std::fs::create_dir_all(&dir).unwrap();
+fn mqshutdown(args: &[&str], found: &[&Child]) -> (i32, String) {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path();
     let pids: Vec<_> = found.iter().map(|c| c.id().to_string()).collect();
     let pgrep = dir.join("pgrep");
     let script = format!(
@@ -37,7 +36,7 @@ fn sleeper() -> Child {
 fn all_are_asked_and_waited_for() {
     let mut two = [sleeper(), sleeper()];
     let pids = format!("{} {}", two[0].id(), two[1].id());
-    let (code, text) = mqshutdown("asked", &["broker", "-w"], &[&two[0], &two[1]]);
+    let (code, text) = mqshutdown(&["broker", "-w"], &[&two[0], &two[1]]);
     let lines: Vec<_> = text.lines().collect();
     assert_eq!((code, lines.len()), (0, 4), "{text}");
     assert_eq!(lines[0], format!("The mqbroker({pids}) is running..."));
@@ -47,7 +46,7 @@ fn all_are_asked_and_waited_for() {
     );
     assert_eq!(lines[3], format!("The mqbroker({pids}) has ended."));
     // They ended, and nobody has waited for them yet: nothing runs any more.
-    let (code, text) = mqshutdown("asked", &["broker"], &[&two[0], &two[1]]);
+    let (code, text) = mqshutdown(&["broker"], &[&two[0], &two[1]]);
     assert_eq!((code, &text[..]), (255, "No mqbroker running.\n"));
     for child in &mut two {
         assert_eq!(child.wait().unwrap().signal(), Some(15));
@@ -57,7 +56,7 @@ fn all_are_asked_and_waited_for() {
 #[test]
 fn only_what_is_named_is_asked() {
     let mut broker = sleeper();
-    let (code, text) = mqshutdown("named", &["namesrv"], &[&broker]);
+    let (code, text) = mqshutdown(&["namesrv"], &[&broker]);
     assert_eq!((code, &text[..]), (255, "No mqnamesrv running.\n"));
     for wrong in [
         &[][..],
@@ -65,7 +64,7 @@ fn only_what_is_named_is_asked() {
         &["broker", "-x"],
         &["broker", "-w", "-w"],
     ] {
-        assert_eq!(mqshutdown("named", wrong, &[&broker]).0, 2, "{wrong:?}");
+        assert_eq!(mqshutdown(wrong, &[&broker]).0, 2, "{wrong:?}");
     }
     assert!(broker.try_wait().unwrap().is_none());
     broker.kill().unwrap();

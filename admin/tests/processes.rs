@@ -57,6 +57,7 @@ impl Machines {
                 ("bindAddress", "127.0.0.1"),
                 ("brokerIP1", "127.0.0.1"),
                 ("grpcServerPort", "0"),
+                ("consolePort", "0"),
                 (
                     "namesrvAddr",
                     &format!("127.0.0.1:{}", names.local_addr().port()),

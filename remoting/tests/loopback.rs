@@ -15,6 +15,9 @@ use raftmq_remoting::{
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+#[path = "../../raft/src/tests/free_port.rs"]
+mod free_port;
+
 const ECHO: i32 = 1;
 const PANIC: i32 = 2;
 const HOLD: i32 = 3;
@@ -75,8 +78,13 @@ impl Handler for Service {
 const SECOND: Duration = Duration::from_secs(1);
 const LONG: Duration = Duration::from_secs(20);
 
+/// Nobody else listens there, neither before a server starts nor after it has stopped.
+fn reserved_addr() -> SocketAddr {
+    ([127, 0, 0, 1], free_port::free_port()).into()
+}
+
 async fn serve(change: impl FnOnce(&mut ServerOptions)) -> (Server, Arc<Service>, String) {
-    let mut options = ServerOptions::new("127.0.0.1:0".parse::<SocketAddr>().unwrap());
+    let mut options = ServerOptions::new(reserved_addr());
     change(&mut options);
     let service = Arc::new(Service::default());
     let server = Server::bind(options, service.clone()).await.unwrap();
@@ -481,10 +489,7 @@ async fn connections_beyond_the_limit_are_closed() {
 
 #[tokio::test]
 async fn an_address_rests_after_a_failed_attempt_and_recovers() {
-    let free = std::net::TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap();
+    let free = reserved_addr();
     let client = client();
     let addr = free.to_string();
     for _ in 0..5 {

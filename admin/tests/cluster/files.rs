@@ -6,6 +6,7 @@ use raftmq_broker::Config;
 use raftmq_broker::config::MetricsExporter;
 use serde_json::{Value, json};
 
+use crate::free_port::free_port;
 use crate::harness::Cluster;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -139,9 +140,7 @@ async fn a_bundle_has_everything_but_passwords() {
         config.peer_secret_file = peer.clone();
         config.password_key_file = key.clone();
         config.metrics_exporter = MetricsExporter::Prom;
-        // It may be taken before it is used; then the broker is started again.
-        let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        config.http_port = port.local_addr().unwrap().port();
+        config.http_port = free_port();
     });
     let cluster = cluster.await;
     let archive = dir.path().join("b.tar.gz").to_string_lossy().into_owned();

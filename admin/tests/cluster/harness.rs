@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use raftmq_broker::{BrokerError, Config, Founding, Service};
+use raftmq_broker::{Config, Founding, Service};
 use raftmq_client::{Message, Producer, ProducerConfig};
 use raftmq_namesrv::{NameServer, NamesrvConfig};
 use serde_json::Value;
@@ -14,9 +14,6 @@ pub const DEAD: &str = "127.0.0.1:9";
 
 /// How long something may take that happens by itself.
 const PATIENCE: Duration = Duration::from_secs(20);
-
-/// Attempts to find a free port for a broker.
-const MOST_ATTEMPTS: u32 = 10;
 
 /// What a command said, and its exit status.
 pub struct Told {
@@ -78,30 +75,22 @@ impl Cluster {
 
     pub async fn start_with(change: impl Fn(&mut Config)) -> Self {
         let mut cluster = Self::empty().await;
-        let mut attempts = 0;
-        while cluster.broker.is_none() {
-            attempts += 1;
-            let store = cluster.dir.path().join(format!("store-{attempts}"));
-            let mut config = Config {
-                listen_port: 0,
-                bind_address: "127.0.0.1".to_owned(),
-                ip1: "127.0.0.1".to_owned(),
-                namesrv_addr: cluster.names_addr(),
-                store_dir: store.to_string_lossy().into_owned(),
-                segment_size: 32 << 20,
-                // The disk of the machine that tests may be nearly full.
-                disk_clean_forcibly: 100,
-                disk_warning: 100,
-                ..Config::default()
-            };
-            change(&mut config);
-            match Service::start(config, Founding::Bootstrap).await {
-                Ok(broker) => cluster.broker = Some(broker),
-                // Another test took the port between its choice and its use.
-                Err(BrokerError::Listen { .. }) if attempts < MOST_ATTEMPTS => {}
-                Err(e) => panic!("the broker does not start: {e}"),
-            }
-        }
+        let store = cluster.dir.path().join("store");
+        let mut config = Config {
+            listen_port: 0,
+            bind_address: "127.0.0.1".to_owned(),
+            ip1: "127.0.0.1".to_owned(),
+            namesrv_addr: cluster.names_addr(),
+            store_dir: store.to_string_lossy().into_owned(),
+            segment_size: 32 << 20,
+            // The disk of the machine that tests may be nearly full.
+            disk_clean_forcibly: 100,
+            disk_warning: 100,
+            ..Config::default()
+        };
+        change(&mut config);
+        let broker = Service::start(config, Founding::Bootstrap).await;
+        cluster.broker = Some(broker.expect("the broker starts"));
         cluster.until("clusterList", |told| told.code == 0);
         cluster
     }

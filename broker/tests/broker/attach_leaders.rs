@@ -37,7 +37,7 @@ impl FollowingSet {
     fn start(master: &JavaMaster) -> Self {
         let peers = [0, 1, 2].map(|n| format!("n{n}-127.0.0.1:{}", free_port()));
         let settings = format!(
-            "listenPort=0\nconsolePort=0\nraftPeers={}\nimportFrom={}",
+            "listenPort=0\nraftPeers={}\nimportFrom={}",
             peers.join(";"),
             master.addr()
         );

@@ -10,6 +10,7 @@ use raftmq_remoting::codes::request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::free_port::free_port;
 use crate::harness::{Client, Send, TestBroker, eventually};
 use crate::replicas::Cluster;
 
@@ -20,7 +21,8 @@ fn metrics(config: &mut Config) {
 
 fn health(config: &mut Config) {
     config.health_check = true;
-    config.http_port = 0;
+    // A test checks that nobody listens there after the stop.
+    config.http_port = free_port();
 }
 
 /// Status and body.

@@ -15,6 +15,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::free_port::free_port;
+
 /// Store time of every message.
 pub const STORED_MS: i64 = 1_700_000_000_000;
 
@@ -135,8 +137,9 @@ impl JavaMaster {
     /// With the broker name and the cluster of a test's broker.
     pub async fn start() -> Self {
         let data = Arc::new(Mutex::new(Data::default()));
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let ha_port = listener.local_addr().unwrap().port();
+        // Reserved ports: a set takes over only when nobody answers there any more.
+        let ha_port = free_port();
+        let listener = TcpListener::bind(("127.0.0.1", ha_port)).await.unwrap();
         let shared = data.clone();
         let slaves = tokio::spawn(async move {
             let mut connections = tokio::task::JoinSet::new();
@@ -151,7 +154,7 @@ impl JavaMaster {
             name: config.name,
             cluster: config.cluster,
         };
-        let bind: SocketAddr = ([127, 0, 0, 1], 0).into();
+        let bind: SocketAddr = ([127, 0, 0, 1], free_port()).into();
         let server = Server::bind(ServerOptions::new(bind), Arc::new(requests));
         Self {
             data,

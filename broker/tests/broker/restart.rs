@@ -2,7 +2,7 @@ use raftmq_broker::{BrokerError, Config, Founding, LostLogEnd, Service, exit};
 use raftmq_remoting::codes::request;
 use tempfile::TempDir;
 
-use crate::free_port::free_port;
+use crate::free_port::free_ports;
 use crate::harness::{TestBroker, config, records};
 use crate::replicas::Cluster;
 
@@ -77,12 +77,11 @@ async fn a_loopback_address_is_not_told_to_replicas_elsewhere() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_taken_port_is_named() {
     let dir = TempDir::new().unwrap();
-    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = taken.local_addr().unwrap().port();
+    // The second client port is 2 lower, and the peer port 1 higher.
+    let port = free_ports(4) + 2;
+    let _taken = std::net::TcpListener::bind(("127.0.0.1", port)).unwrap();
     let mut config = config(&dir);
     config.listen_port = port;
-    // The next one may be somebody's, too.
-    config.peer_port = free_port();
     let text = refusal(config, Founding::Bootstrap).await;
     assert!(text.contains(&port.to_string()), "{text}");
 }

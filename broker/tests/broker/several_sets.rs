@@ -15,7 +15,7 @@ use raftmq_remoting::codes::request;
 use raftmq_remoting::{ClientOptions, RemotingClient};
 use tempfile::TempDir;
 
-use crate::free_port::free_port;
+use crate::free_port::{free_port, free_ports, free_ports_at};
 use crate::harness::{Client, Pull, Send, eventually, records, remark};
 
 /// Longest wait for anything here.
@@ -69,7 +69,7 @@ impl Process {
 pub fn file(dir: &TempDir, name: &str, text: &str) -> String {
     let path = dir.path().join(name);
     let common = format!(
-        "bindAddress=127.0.0.1\nbrokerIP1=127.0.0.1\ngrpcServerPort=0\nmappedFileSizeCommitLog=4194304\ndrainTimeout=0\n{text}\n"
+        "bindAddress=127.0.0.1\nbrokerIP1=127.0.0.1\ngrpcServerPort=0\nconsolePort=0\nmappedFileSizeCommitLog=4194304\ndrainTimeout=0\n{text}\n"
     );
     fs::write(&path, common.replace("DIR", &dir.path().to_string_lossy())).expect("written");
     path.to_string_lossy().into_owned()
@@ -468,7 +468,8 @@ async fn a_set_that_could_not_be_added_leaves_no_trace() {
     let dir = TempDir::new().expect("a directory");
     let alone = "listenPort=0\nstorePathRootDir=DIR/data";
     let node = TestNode::start(&file(&dir, "broker.conf", alone)).await;
-    let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
+    // The second client port is 2 lower, and the peer port 1 higher.
+    let taken = TcpListener::bind(("127.0.0.1", free_ports(4) + 2)).expect("a port");
     let port = taken.local_addr().expect("its address").port().to_string();
     let new = settings(&[("brokerName", "b"), ("listenPort", &port)]);
     let refused = node.node.add_set(&new).await.expect_err("refused");
@@ -512,31 +513,27 @@ async fn settings_of_the_process_are_changed_at_another_set_when_the_first_is_ta
     node.stop().await;
 }
 
-/// Ports for the clients of three processes. Their further ports are free, too: for two more sets, for other replicas and for a name server.
-fn client_ports() -> [u16; 3] {
-    let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let used = |port: u16| {
-        [
-            port,
-            port - 1035,
-            port - 2,
-            port + 1,
-            port + 8,
-            port + 10,
-            port + 18,
-            port + 20,
-        ]
-    };
-    // Other tests begin with lower ones.
-    let mut blocks = (0..25).map(|n| [0, 30, 60].map(|of_one| 30_000 + 100 * n + of_one));
-    let found = blocks.find(|ports| ports.iter().flat_map(|port| used(*port)).all(is_free));
-    found.expect("free ports")
+/// A client port for a process of `--cluster`, with the ports that the process derives from it.
+fn client_port() -> u16 {
+    /// The name server listens so much lower.
+    const CLIENT: u16 = 1035;
+    // The two client ports of each of three sets, and the peer port.
+    let of_sets = [
+        CLIENT - 2,
+        CLIENT,
+        CLIENT + 1,
+        CLIENT + 8,
+        CLIENT + 10,
+        CLIENT + 18,
+        CLIENT + 20,
+    ];
+    free_ports_at(&[&[0], &of_sets[..]].concat()) + CLIENT
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_line_founds_a_cluster_that_goes_on_without_one_machine() {
     let dir = TempDir::new().expect("a directory");
-    let hosts = client_ports().map(|port| format!("127.0.0.1:{port}"));
+    let hosts = [(); 3].map(|()| format!("127.0.0.1:{}", client_port()));
     let line = hosts.join(",");
     let secret = dir.path().join("secret");
     fs::write(&secret, "for this test alone").expect("written");
@@ -549,6 +546,7 @@ async fn one_line_founds_a_cluster_that_goes_on_without_one_machine() {
         let common = [
             "bindAddress=127.0.0.1",
             "grpcServerPort=0",
+            "consolePort=0",
             "mappedFileSizeCommitLog=4194304",
             "drainTimeout=0",
         ];

@@ -2,6 +2,9 @@
 
 #![allow(dead_code)]
 
+#[path = "../../../raft/src/tests/free_port.rs"]
+mod free_port;
+
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -41,7 +44,9 @@ pub struct FakeServer {
 }
 
 pub async fn serve(handler: Arc<dyn Handler>) -> FakeServer {
-    let server = Server::bind(ServerOptions::new("127.0.0.1:0".parse().unwrap()), handler)
+    // A reserved port: after a shutdown, no server of another test may answer there.
+    let addr = SocketAddr::from(([127, 0, 0, 1], free_port::free_port()));
+    let server = Server::bind(ServerOptions::new(addr), handler)
         .await
         .unwrap();
     FakeServer {

@@ -10,6 +10,7 @@ mod hostile_peers;
 mod late_apply;
 mod membership;
 mod peer_secret;
+mod reserved_ports;
 mod several_sets;
 mod sharp_edges;
 mod storage;

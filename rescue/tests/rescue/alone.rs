@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use raftmq_broker::{Config, Founding, Service};
 use raftmq_remoting::codes::request;
 
+use crate::free_port::free_port;
 use crate::harness::{Client, Pull, Send, records, remark};
 use crate::replicas::Cluster;
 use crate::tool::{mqstore, tree};
@@ -151,9 +152,7 @@ async fn one_of_three_goes_on_and_the_others_never_come_back_into_it() {
     let newcomer = tempfile::tempdir().unwrap();
     joins.store_dir = newcomer.path().join("store").to_string_lossy().into_owned();
     joins.raft_self_id = "fresh".to_owned();
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let own = port.local_addr().unwrap();
-    drop(port);
+    let own = format!("127.0.0.1:{}", free_port());
     joins.raft_peers = format!("fresh-{own};other-{}", peer_addr(&alone));
     let joined = Service::start(joins, Founding::FromPeers)
         .await

@@ -332,6 +332,9 @@ mod tests {
     #[tokio::test]
     async fn a_port_is_taken_when_the_old_broker_leaves_it() {
         let (old, addr) = listener().await;
+        // While a connection uses the port, the system gives it to no other test that asks for any port.
+        let _client = TcpStream::connect(&addr).await.unwrap();
+        let _accepted = old.accept().await.unwrap();
         let taken = tokio::spawn(take_port(addr.parse().unwrap()));
         tokio::time::sleep(TRY_PORT * 3).await;
         assert!(!taken.is_finished());
