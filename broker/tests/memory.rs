@@ -285,7 +285,7 @@ async fn worst_frames_of_every_request_code() {
     // It still serves, and the budget is given back.
     broker.send("T", "last").await;
     let inbound = broker.service().door().request_memory.clone();
-    let limit = Instant::now() + Duration::from_secs(20);
+    let limit = Instant::now() + harness::TIMEOUT;
     while inbound.used() > 1 << 20 {
         assert!(
             Instant::now() < limit,
@@ -317,7 +317,7 @@ async fn names_that_come_and_go_leave_nothing() {
         }
     }
     let known = broker.service().door().clone();
-    let end = Instant::now() + Duration::from_secs(20);
+    let end = Instant::now() + harness::TIMEOUT;
     while known.clients.bytes() > 0 || known.request_memory.used() > 1 << 20 {
         assert!(
             Instant::now() < end,

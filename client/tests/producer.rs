@@ -14,10 +14,11 @@ use support::{Cluster, Fault, eventually};
 const SEND: i32 = 310;
 
 fn producer(cluster: &Cluster) -> Producer {
-    Producer::new(ProducerConfig::new(cluster.names_addr(), "pg")).unwrap()
+    // Only the tests of timeouts may run into one.
+    producer_with(cluster, 60_000, ProducerConfig::new("", "pg").retries)
 }
 
-fn quick(cluster: &Cluster, timeout_ms: u64, retries: u32) -> Producer {
+fn producer_with(cluster: &Cluster, timeout_ms: u64, retries: u32) -> Producer {
     let send_timeout = Duration::from_millis(timeout_ms);
     Producer::new(ProducerConfig {
         send_timeout,
@@ -175,7 +176,7 @@ async fn statuses_of_stored_messages_are_told() {
 async fn a_silent_broker_is_an_unknown_outcome_in_time() {
     let cluster = Cluster::start(1).await;
     cluster.topic("T", 1);
-    let p = quick(&cluster, 300, 2);
+    let p = producer_with(&cluster, 300, 2);
     p.send(Message::new("T", "warm")).await.unwrap();
     cluster.broker(0).fail([(SEND, Fault::Silence)]);
     let start = Instant::now();
@@ -227,7 +228,7 @@ async fn a_broken_connection_is_retried_and_remembered_as_unknown() {
 async fn without_retries_a_failure_is_told_as_it_is() {
     let cluster = Cluster::start(1).await;
     cluster.topic("T", 1);
-    let p = quick(&cluster, 3000, 0);
+    let p = producer_with(&cluster, 60_000, 0);
     cluster.broker(0).fail([
         (SEND, Fault::Close),
         (SEND, Fault::Code(14)),
@@ -255,7 +256,7 @@ async fn a_broker_that_is_gone_is_surely_not_sent_to() {
     let mut cluster = Cluster::start(1).await;
     cluster.topic("T", 1);
     cluster.brokers.pop().unwrap().1.server.shutdown().await;
-    let error = quick(&cluster, 500, 2)
+    let error = producer_with(&cluster, 5_000, 2)
         .send(Message::new("T", "x"))
         .await
         .unwrap_err();

@@ -154,7 +154,7 @@ async fn a_closed_connection_unregisters_at_once() {
     assert_eq!(send(&broker, f.server.local_addr(), cmd).await.code, 0);
     assert!(f.route("T1").await.is_some());
     broker.close();
-    tokio::time::timeout(Duration::from_secs(5), async {
+    tokio::time::timeout(support::PATIENCE, async {
         while f.route("T1").await.is_some() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -256,7 +256,7 @@ async fn members_are_told_of_a_new_lowest_id() {
     send(&follower, f.server.local_addr(), cmd).await;
     f.register("b", 0, "m:1", 0).await;
     let mut told = async || {
-        tokio::time::timeout(Duration::from_secs(5), rx.recv())
+        tokio::time::timeout(support::PATIENCE, rx.recv())
             .await
             .unwrap()
             .unwrap()

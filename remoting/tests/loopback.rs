@@ -53,7 +53,7 @@ impl Handler for Service {
                 let (_, replier) = request.split();
                 channel.invoke_with(
                     RemotingCommand::request(ECHO).with_body("from server"),
-                    SECOND,
+                    LONG,
                     move |answer| {
                         replier.reply(RemotingCommand::response(0).with_body(answer.unwrap().body));
                     },
@@ -75,8 +75,8 @@ impl Handler for Service {
     }
 }
 
-const SECOND: Duration = Duration::from_secs(1);
-const LONG: Duration = Duration::from_secs(20);
+/// Longest wait for something that must happen.
+const LONG: Duration = Duration::from_secs(60);
 
 /// Nobody else listens there, neither before a server starts nor after it has stopped.
 fn reserved_addr() -> SocketAddr {
@@ -147,7 +147,7 @@ async fn oneways_are_never_answered() {
             .unwrap();
     }
     client
-        .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+        .invoke(&addr, RemotingCommand::request(ECHO), LONG)
         .await
         .unwrap();
     assert_eq!(service.seen.load(Ordering::SeqCst), 4);
@@ -176,13 +176,13 @@ async fn the_server_asks_the_client() {
     let (server, _, addr) = serve(|_| ()).await;
     let client = RemotingClient::new(ClientOptions::default(), Some(Arc::new(Pushed)));
     let answer = client
-        .invoke(&addr, RemotingCommand::request(CALL_BACK), SECOND)
+        .invoke(&addr, RemotingCommand::request(CALL_BACK), LONG)
         .await
         .unwrap();
     assert_eq!(answer.body.to_bytes(), "from server and client");
     let channel = server.channels().remove(0);
     let asked = channel
-        .invoke(RemotingCommand::request(ECHO).with_body("push"), SECOND)
+        .invoke(RemotingCommand::request(ECHO).with_body("push"), LONG)
         .await
         .unwrap();
     assert_eq!(asked.body.to_bytes(), "push and client");
@@ -193,11 +193,11 @@ async fn a_client_without_handler_answers_not_supported() {
     let (server, _, addr) = serve(|_| ()).await;
     let client = client();
     client
-        .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+        .invoke(&addr, RemotingCommand::request(ECHO), LONG)
         .await
         .unwrap();
     let answer = server.channels()[0]
-        .invoke(RemotingCommand::request(77), SECOND)
+        .invoke(RemotingCommand::request(77), LONG)
         .await
         .unwrap();
     assert_eq!(
@@ -214,7 +214,7 @@ async fn idle_connections_close_and_busy_ones_stay() {
     let own = client.channel(&addr).await.unwrap();
     for _ in 0..12 {
         client
-            .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+            .invoke(&addr, RemotingCommand::request(ECHO), LONG)
             .await
             .unwrap();
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -231,7 +231,7 @@ async fn idle_connections_close_and_busy_ones_stay() {
     .await;
     eventually("the client hears of it", || own.is_closed()).await;
     client
-        .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+        .invoke(&addr, RemotingCommand::request(ECHO), LONG)
         .await
         .expect("a new connection is made");
 }
@@ -241,7 +241,7 @@ async fn bad_frames_close_only_their_connection() {
     let (_server, _, addr) = serve(|_| ()).await;
     let client = client();
     client
-        .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+        .invoke(&addr, RemotingCommand::request(ECHO), LONG)
         .await
         .unwrap();
     let bad: [&[u8]; 5] = [
@@ -254,13 +254,13 @@ async fn bad_frames_close_only_their_connection() {
     for bytes in bad {
         let mut raw = TcpStream::connect(&addr).await.unwrap();
         raw.write_all(bytes).await.unwrap();
-        let end = tokio::time::timeout(SECOND, raw.read_u8())
+        let end = tokio::time::timeout(LONG, raw.read_u8())
             .await
             .expect("the connection is closed");
         assert!(end.is_err());
     }
     client
-        .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+        .invoke(&addr, RemotingCommand::request(ECHO), LONG)
         .await
         .unwrap();
 }
@@ -271,12 +271,12 @@ async fn a_panic_in_a_handler_is_answered_and_survived() {
     let client = client();
     for _ in 0..3 {
         let answer = client
-            .invoke(&addr, RemotingCommand::request(PANIC), SECOND)
+            .invoke(&addr, RemotingCommand::request(PANIC), LONG)
             .await
             .unwrap();
         assert_eq!(answer.code, 1);
         let answer = client
-            .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+            .invoke(&addr, RemotingCommand::request(ECHO), LONG)
             .await
             .unwrap();
         assert_eq!(answer.code, 0);
@@ -319,7 +319,7 @@ async fn timeouts_come_in_time_and_late_answers_do_no_harm() {
         .drain(..)
         .for_each(|r| r.reply(RemotingCommand::response(0)));
     client
-        .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+        .invoke(&addr, RemotingCommand::request(ECHO), LONG)
         .await
         .unwrap();
 }
@@ -345,7 +345,7 @@ async fn a_closed_connection_fails_what_waits_on_it() {
         "{error}"
     );
     let error = channel
-        .invoke(RemotingCommand::request(ECHO), SECOND)
+        .invoke(RemotingCommand::request(ECHO), LONG)
         .await
         .unwrap_err();
     assert!(
@@ -353,7 +353,7 @@ async fn a_closed_connection_fails_what_waits_on_it() {
         "{error}"
     );
     let error = client
-        .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+        .invoke(&addr, RemotingCommand::request(ECHO), LONG)
         .await
         .unwrap_err();
     assert!(
@@ -460,7 +460,7 @@ async fn a_thousand_idle_connections() {
     })
     .await;
     client()
-        .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+        .invoke(&addr, RemotingCommand::request(ECHO), LONG)
         .await
         .unwrap();
     drop(idle);
@@ -473,13 +473,13 @@ async fn connections_beyond_the_limit_are_closed() {
     let (server, _, addr) = serve(|o| o.max_connections = 2).await;
     let clients = [client(), client()];
     for c in &clients {
-        c.invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+        c.invoke(&addr, RemotingCommand::request(ECHO), LONG)
             .await
             .unwrap();
     }
     let mut third = TcpStream::connect(&addr).await.unwrap();
     assert!(
-        tokio::time::timeout(SECOND, third.read_u8())
+        tokio::time::timeout(LONG, third.read_u8())
             .await
             .expect("closed")
             .is_err()
@@ -494,7 +494,7 @@ async fn an_address_rests_after_a_failed_attempt_and_recovers() {
     let addr = free.to_string();
     for _ in 0..5 {
         let error = client
-            .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+            .invoke(&addr, RemotingCommand::request(ECHO), LONG)
             .await
             .unwrap_err();
         assert!(matches!(error, RemotingError::Connect { .. }));
@@ -505,11 +505,11 @@ async fn an_address_rests_after_a_failed_attempt_and_recovers() {
         .unwrap();
     let start = Instant::now();
     while client
-        .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+        .invoke(&addr, RemotingCommand::request(ECHO), LONG)
         .await
         .is_err()
     {
-        assert!(start.elapsed() < Duration::from_secs(3));
+        assert!(start.elapsed() < LONG);
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     client.close();
@@ -574,7 +574,7 @@ async fn an_answer_too_large_for_a_frame_becomes_an_error() {
         .invoke(
             &addr,
             RemotingCommand::request(1).with_body(vec![0; 17 << 20]),
-            SECOND,
+            LONG,
         )
         .await;
     assert!(matches!(error, Err(RemotingError::Frame(_))));

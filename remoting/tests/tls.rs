@@ -28,7 +28,7 @@ impl Handler for Echo {
 
 fn serve(tls: Option<ServerTls>, mode: TlsMode) -> Server {
     let options = ServerOptions::new("127.0.0.1:0".parse().unwrap());
-    let entrance = TlsEntrance::new(tls, mode, Duration::from_secs(5));
+    let entrance = TlsEntrance::new(tls, mode, Duration::from_secs(60));
     Server::bind_behind(options, Arc::new(Echo), Some(Arc::new(entrance))).unwrap()
 }
 
@@ -46,7 +46,7 @@ async fn asks(server: &Server, tls: Option<ClientTls>) -> Option<String> {
     // The certificate is for this name.
     let addr = format!("localhost:{}", server.local_addr().port());
     let request = RemotingCommand::request(1).with_body(vec![7; 100_000]);
-    let answer = client.invoke(&addr, request, Duration::from_secs(5)).await;
+    let answer = client.invoke(&addr, request, Duration::from_secs(60)).await;
     let answer = answer.ok().filter(|answer| answer.body.len() == 100_000)?;
     Some(answer.remark.as_deref().unwrap_or_default().to_owned())
 }

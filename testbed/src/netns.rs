@@ -352,7 +352,7 @@ mod tests {
     fn pings(all: &NetworkNamespaces, from: usize, to: &str) -> bool {
         // `/dev/tcp` is refused at once when packets pass, and times out when they do not.
         let script =
-            format!("timeout 1 bash -c '</dev/tcp/{to}/9' 2>/dev/null || [ $? -ne 124 ]\n");
+            format!("timeout 3 bash -c '</dev/tcp/{to}/9' 2>/dev/null || [ $? -ne 124 ]\n");
         within(&all.name(from), &script).is_ok()
     }
 

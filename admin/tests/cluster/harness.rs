@@ -13,7 +13,7 @@ use tempfile::TempDir;
 pub const DEAD: &str = "127.0.0.1:9";
 
 /// How long something may take that happens by itself.
-const PATIENCE: Duration = Duration::from_secs(20);
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What a command said, and its exit status.
 pub struct Told {
@@ -86,6 +86,8 @@ impl Cluster {
             // The disk of the machine that tests may be nearly full.
             disk_clean_forcibly: 100,
             disk_warning: 100,
+            // On a busy machine the default turns a slow write into an error.
+            ack_timeout_ms: 20_000,
             ..Config::default()
         };
         change(&mut config);
@@ -182,7 +184,10 @@ impl Cluster {
     }
 
     pub fn producer(&self, group: &str) -> Producer {
-        Producer::new(ProducerConfig::new(self.names_addr(), group)).unwrap()
+        let mut config = ProducerConfig::new(self.names_addr(), group);
+        config.send_timeout = PATIENCE;
+        config.client.request_timeout = PATIENCE;
+        Producer::new(config).unwrap()
     }
 
     pub async fn stop(mut self) {

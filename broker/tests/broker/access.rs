@@ -10,7 +10,7 @@ use raftmq_remoting::RemotingCommand;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::tls::ClientCertificates;
 
-use crate::harness::{Client, Pull, Send, TestBroker, command, records, remark};
+use crate::harness::{Client, Pull, Send, TIMEOUT, TestBroker, command, records, remark};
 use crate::peer_secret::with_secret;
 use crate::replicas::Cluster;
 use crate::transactions::{half, send_half};
@@ -239,8 +239,8 @@ fn impatient_with_users(config: &mut raftmq_broker::Config) {
     config.transaction_check_max = 100;
 }
 
-/// The next question of this code that the broker asks a client; None: there is none for some time.
-async fn asked(client: &mut Client, code: i32) -> Option<RemotingCommand> {
+/// The next question of this code that the broker asks a client; None: there is none within this time.
+async fn asked(client: &mut Client, code: i32, within: Duration) -> Option<RemotingCommand> {
     let next = async {
         loop {
             let pushed = client.pushes.recv().await.expect("a connection");
@@ -249,9 +249,7 @@ async fn asked(client: &mut Client, code: i32) -> Option<RemotingCommand> {
             }
         }
     };
-    tokio::time::timeout(Duration::from_secs(2), next)
-        .await
-        .ok()
+    tokio::time::timeout(within, next).await.ok()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -275,10 +273,11 @@ async fn clients_are_told_nothing_that_is_not_for_them() {
     // An administrator's signature would do for his other requests.
     let code = request::GET_CONSUMER_RUNNING_INFO;
     let fields = [("consumerGroup", "G"), ("clientId", "e")];
-    let (_, told) = tokio::join!(
-        tokio::time::timeout(Duration::from_secs(2), root.ask(code, &fields)),
-        asked(&mut eve, code)
-    );
+    let told = tokio::select! {
+        biased;
+        told = asked(&mut eve, code, TIMEOUT) => told,
+        _ = root.ask(code, &fields) => None,
+    };
     let told = told.expect("a question");
     assert_eq!(told.ext.get("clientId"), Some("e"));
     for field in ["AccessKey", "Signature", "SecurityToken", "__RAFTMQ_USER"] {
@@ -299,10 +298,14 @@ async fn clients_are_told_nothing_that_is_not_for_them() {
     // Anybody can say that he is one of a group's producers.
     let code = request::CHECK_TRANSACTION_STATE;
     send_half(&root, &half("Salaries", "more")).await;
-    assert!(asked(&mut eve, code).await.is_none());
+    assert!(
+        asked(&mut eve, code, Duration::from_secs(2))
+            .await
+            .is_none()
+    );
     let allowed = allow(&root, "eve", "Topic:Salaries", r#"["Pub"]"#).await;
     assert_eq!(allowed.code, 0, "{}", remark(&allowed));
-    assert!(asked(&mut eve, code).await.is_some());
+    assert!(asked(&mut eve, code, TIMEOUT).await.is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,7 +1,6 @@
 //! Clients that answer what the broker asks them, as the test says.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
@@ -9,7 +8,7 @@ use raftmq_remoting::handler::{Handler, Request};
 use raftmq_remoting::{Channel, ClientOptions, RemotingClient};
 use tokio::sync::mpsc;
 
-use crate::harness::command;
+use crate::harness::{TIMEOUT, command};
 
 /// None: the client stays silent.
 type Answer = fn(&RemotingCommand) -> Option<RemotingCommand>;
@@ -67,14 +66,14 @@ impl Answering {
     }
 
     pub async fn invoke(&self, command: RemotingCommand) -> RemotingCommand {
-        let answer = self.channel.invoke(command, Duration::from_secs(20)).await;
+        let answer = self.channel.invoke(command, TIMEOUT).await;
         answer.expect("an answer")
     }
 
     /// The next request with this code; others are skipped.
     pub async fn asked(&mut self, code: i32) -> RemotingCommand {
         loop {
-            let next = tokio::time::timeout(Duration::from_secs(5), self.asked.recv());
+            let next = tokio::time::timeout(TIMEOUT, self.asked.recv());
             let command = next.await.expect("asked in time").expect("a connection");
             if command.code == code {
                 return command;

@@ -9,7 +9,7 @@ use raftmq_remoting::header::SendMessageResponseHeader;
 use raftmq_remoting::{json, message::StoredRecord};
 
 use crate::answering::{Answering, NEW, silent};
-use crate::harness::{Client, TestBroker, command, eventually, header, remark, text};
+use crate::harness::{Client, TIMEOUT, TestBroker, command, eventually, header, remark, text};
 use crate::replicas::Cluster;
 
 fn known(cmd: &RemotingCommand) -> Option<RemotingCommand> {
@@ -78,7 +78,7 @@ async fn a_consumer_that_does_not_answer_is_given_up() {
     let other = client.channel().await;
     let ask = async || {
         let ask = command(request::GET_CONSUMER_RUNNING_INFO, &asks("c1"));
-        let answer = other.invoke(ask, Duration::from_secs(20)).await;
+        let answer = other.invoke(ask, TIMEOUT).await;
         answer.expect("an answer")
     };
     let start = Instant::now();

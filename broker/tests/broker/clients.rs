@@ -4,7 +4,7 @@ use raftmq_remoting::body::{ConsumerConnection, GetConsumerListByGroupResponseBo
 use raftmq_remoting::codes::request;
 use raftmq_remoting::{RemotingCommand, json};
 
-use crate::harness::{Client, Pull, TestBroker, eventually, remark, text};
+use crate::harness::{Client, Pull, TIMEOUT, TestBroker, eventually, remark, text};
 
 fn heartbeat(client: &str, topics: &[&str], fingerprint: i32, without_sub: bool) -> String {
     let subscriptions: Vec<String> = topics
@@ -53,7 +53,7 @@ async fn ids(broker: &TestBroker) -> Option<Vec<String>> {
 }
 
 async fn told(client: &mut Client) -> bool {
-    let wait = tokio::time::timeout(Duration::from_secs(2), client.pushes.recv()).await;
+    let wait = tokio::time::timeout(TIMEOUT, client.pushes.recv()).await;
     match wait {
         Ok(Some(push)) => {
             assert_eq!(push.code, request::NOTIFY_CONSUMER_IDS_CHANGED);

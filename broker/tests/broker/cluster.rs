@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use raftmq_remoting::codes::request;
 
-use crate::harness::{Pull, Send, eventually, records, remark};
+use crate::harness::{LONG_HOLD_MS, Pull, Send, TIMEOUT, eventually, records, remark};
 use crate::replicas::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -85,7 +85,7 @@ async fn followers_pass_requests_on_and_outlive_their_master() {
     // The master goes; what was acknowledged stays, and sends go on.
     let gone = cluster.services[leader].take().unwrap();
     gone.stop().await.unwrap();
-    let end = Instant::now() + Duration::from_secs(20);
+    let end = Instant::now() + TIMEOUT;
     loop {
         let answer = client.invoke(Send::to("T").body("after").command()).await;
         if answer.code == 0 {
@@ -136,7 +136,7 @@ async fn a_held_pull_is_released_when_its_master_stops_leading() {
     assert_eq!(client.invoke(Send::to("T").command()).await.code, 0);
     let pull = tokio::spawn(async move {
         client
-            .invoke(Pull::of("T").offset(1).held(30_000).command())
+            .invoke(Pull::of("T").offset(1).held(LONG_HOLD_MS).command())
             .await
     });
     tokio::time::sleep(Duration::from_millis(300)).await;
@@ -144,7 +144,7 @@ async fn a_held_pull_is_released_when_its_master_stops_leading() {
     for n in (0..3).filter(|n| *n != leader) {
         cluster.services[n].take().unwrap().stop().await.unwrap();
     }
-    let answer = tokio::time::timeout(Duration::from_secs(10), pull)
+    let answer = tokio::time::timeout(TIMEOUT, pull)
         .await
         .expect("released")
         .unwrap();

@@ -2,7 +2,7 @@ use std::time::{Duration, Instant};
 
 use raftmq_remoting::clock::machine_ms;
 
-use crate::harness::{Pull, Send, TestBroker, eventually, records, remark};
+use crate::harness::{Pull, Send, TIMEOUT, TestBroker, eventually, records, remark};
 use crate::replicas::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -84,7 +84,7 @@ async fn many_delayed_messages_arrive_once_each() {
         assert_eq!(broker.client.invoke(send.command()).await.code, 0);
     }
     let mut bodies = Vec::new();
-    let end = Instant::now() + Duration::from_secs(15);
+    let end = Instant::now() + TIMEOUT;
     while bodies.len() < 300 && Instant::now() < end {
         let answer = broker.pull("T", 1 + bodies.len() as i64).await;
         bodies.extend(records(&answer).into_iter().map(|m| m.body));

@@ -1,7 +1,6 @@
 //! A client of RocketMQ 5 that speaks gRPC.
 
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use raftmq_proto::Duration as Length;
@@ -21,7 +20,7 @@ use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Streaming};
 
-use crate::harness::creation;
+use crate::harness::{TIMEOUT, creation};
 
 /// Hands out one connection.
 struct Connection(Option<TokioIo<TlsStream<TcpStream>>>);
@@ -69,7 +68,7 @@ impl Client {
         metadata.insert("x-mq-client-id", self.id.parse().unwrap());
         metadata.insert("x-mq-language", "JAVA".parse().unwrap());
         metadata.insert("x-mq-client-version", "5.2.0".parse().unwrap());
-        request.set_timeout(Duration::from_secs(8));
+        request.set_timeout(TIMEOUT);
         request
     }
 
@@ -201,7 +200,7 @@ impl Presented {
     }
 
     pub async fn hear(&mut self) -> Command {
-        let heard = tokio::time::timeout(Duration::from_secs(20), self.hears.message());
+        let heard = tokio::time::timeout(TIMEOUT, self.hears.message());
         heard.await.unwrap().unwrap().unwrap().command.unwrap()
     }
 }

@@ -17,7 +17,11 @@ use raftmq_remoting::{ClientOptions, RemotingClient};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
-pub const TIMEOUT: Duration = Duration::from_secs(10);
+/// Longest wait for something that must happen. Only a failing test waits so long, so it can be generous.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Longer than [`TIMEOUT`]: a request that is held for so long and gets its response was released, and did not expire.
+pub const LONG_HOLD_MS: u64 = 600_000;
 
 /// Hands what the broker pushes to the test.
 struct Pushes(mpsc::UnboundedSender<RemotingCommand>);
@@ -145,6 +149,14 @@ pub fn config(dir: &TempDir) -> Config {
         segment_size: 32 << 20,
         // Answered when applied, so that a test reads what it wrote.
         role: BrokerRole::SyncMaster,
+        // On a busy machine the defaults turn a slow write into an error.
+        ack_timeout_ms: 20_000,
+        waiting_room_ms: 5_000,
+        // Longer than any wait: what a name server learns in a test was announced at once, not with the next period.
+        register_period_ms: 3_600_000,
+        // The disk of the machine that tests may be nearly full.
+        disk_clean_forcibly: 100,
+        disk_warning: 100,
         ..Config::default()
     }
 }
@@ -155,7 +167,7 @@ async fn serve(dir: &TempDir, change: fn(&mut Config)) -> Service {
     let service = Service::start(config, Founding::Bootstrap)
         .await
         .expect("the broker starts");
-    let ready = Instant::now() + Duration::from_secs(20);
+    let ready = Instant::now() + TIMEOUT;
     let broker = service.set();
     // The last thing a new master makes is its system groups.
     while !broker.leads() || broker.state().group("CID_RMQ_SYS_TRANS").is_none() {

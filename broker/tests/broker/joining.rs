@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 
 use crate::access::with_users;
-use crate::harness::{TestBroker, config, eventually};
+use crate::harness::{TIMEOUT, TestBroker, config, eventually};
 use crate::registration::name_server;
 
 /// RocketMQ's broker, as far as it is asked here.
@@ -78,8 +78,7 @@ async fn a_java_broker_of_the_same_name_is_asked_at_its_client_port_alone() {
     };
     let registers = RemotingCommand::request_with(request::REGISTER_BROKER, &header);
     let client = RemotingClient::new(ClientOptions::default(), None);
-    let limit = Duration::from_secs(10);
-    let registered = client.invoke(&names_addr, registers.with_body(body), limit);
+    let registered = client.invoke(&names_addr, registers.with_body(body), TIMEOUT);
     assert_eq!(registered.await.expect("an answer").code, 0);
 
     let empty = Config {

@@ -12,7 +12,8 @@ use raftmq_remoting::header::{ChangeInvisibleTimeResponseHeader, PopMessageRespo
 
 use crate::grpc_client;
 use crate::harness::{
-    Client, Message, Send, TestBroker, command, creation, eventually, header, records, remark, text,
+    Client, Message, Send, TIMEOUT, TestBroker, command, creation, eventually, header, records,
+    remark, text,
 };
 use crate::replicas::Cluster;
 use crate::retention;
@@ -25,7 +26,8 @@ pub fn pop(own: &[(&str, &str)]) -> RemotingCommand {
         ("topic", "T"),
         ("queueId", "-1"),
         ("maxMsgNums", "32"),
-        ("invisibleTime", "30000"),
+        // Longer than any wait, so that no message comes again unless the test asks for that.
+        ("invisibleTime", "600000"),
         ("pollTime", "0"),
         ("bornTime", born.as_str()),
         ("initMode", "0"),
@@ -130,7 +132,7 @@ fn bodies(all: &[Got]) -> Vec<&str> {
 
 /// Pops until there are so many.
 pub async fn pop_all(client: &Client, count: usize) -> Vec<Got> {
-    let end = Instant::now() + Duration::from_secs(20);
+    let end = Instant::now() + TIMEOUT;
     let mut all = Vec::new();
     while all.len() < count {
         assert!(Instant::now() < end, "{} of {count}", all.len());

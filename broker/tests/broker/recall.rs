@@ -11,7 +11,7 @@ use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::SendMessageResponseHeader;
 
-use crate::harness::{Client, Pull, Send, TestBroker, header, records, remark};
+use crate::harness::{Client, Pull, Send, TIMEOUT, TestBroker, header, records, remark};
 use crate::replicas::Cluster;
 
 fn recalls(config: &mut Config) {
@@ -330,7 +330,7 @@ async fn recalls_and_deliveries_do_not_cross() {
     }
     assert!(!gone.is_empty() && !kept.is_empty(), "no race");
     let mut bodies = Vec::new();
-    let end = Instant::now() + Duration::from_secs(20);
+    let end = Instant::now() + TIMEOUT;
     while bodies.len() < kept.len() {
         assert!(Instant::now() < end, "{} of {}", bodies.len(), kept.len());
         let answer = broker.pull("T", 1 + bodies.len() as i64).await;
@@ -362,7 +362,7 @@ async fn a_new_master_keeps_to_what_was_taken_back() {
     }
     cluster.stop_one(leader).await;
     cluster.wait_for_leader().await;
-    let end = Instant::now() + Duration::from_secs(20);
+    let end = Instant::now() + TIMEOUT;
     let mut bodies = Vec::new();
     while bodies.len() < 10 || machine_ms() < at + 1_500 {
         assert!(Instant::now() < end, "{bodies:?}");

@@ -7,7 +7,7 @@ use raftmq_raft::environment::Environment;
 use tempfile::TempDir;
 
 use crate::free_port::free_port;
-use crate::harness::{self, Client, config};
+use crate::harness::{self, Client, TIMEOUT, config};
 
 pub struct Cluster {
     pub services: Vec<Option<Service>>,
@@ -93,7 +93,7 @@ impl Cluster {
     }
 
     pub async fn wait_for_leader(&self) -> usize {
-        let end = Instant::now() + Duration::from_secs(30);
+        let end = Instant::now() + TIMEOUT;
         loop {
             let leader = self.running().find(|(_, s)| {
                 s.set().replica.is_serving() && s.set().state().group("CID_RMQ_SYS_TRANS").is_some()

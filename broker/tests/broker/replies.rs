@@ -6,7 +6,7 @@ use raftmq_remoting::header::{ReplyMessageRequestHeader, SendMessageResponseHead
 use raftmq_remoting::message::properties;
 
 use crate::answering::{Answering, NEW, silent};
-use crate::harness::{Send, TestBroker, command, header, records, remark, text};
+use crate::harness::{Send, TIMEOUT, TestBroker, command, header, records, remark, text};
 
 const TOPIC: &str = "DefaultCluster_REPLY_TOPIC";
 
@@ -151,9 +151,7 @@ async fn a_client_that_does_not_take_a_reply_delays_nobody_else() {
     let channel = other.channel().await;
     let lost = reply("p1", "lost").command();
     let lost = tokio::spawn(async move {
-        let answer = channel
-            .invoke(lost, std::time::Duration::from_secs(20))
-            .await;
+        let answer = channel.invoke(lost, TIMEOUT).await;
         answer.unwrap()
     });
     let _waiting = Answering::start(&broker.addr(), "p2", NEW, taken).await;

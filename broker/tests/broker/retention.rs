@@ -13,7 +13,9 @@ use raftmq_remoting::codes::request;
 use raftmq_remoting::header::PullMessageResponseHeader;
 use raftmq_remoting::json;
 
-use crate::harness::{Client, Pull, Send, TestBroker, eventually, header, records, remark};
+use crate::harness::{
+    Client, Pull, Send, TIMEOUT, TestBroker, eventually, header, records, remark,
+};
 use crate::replicas::Cluster;
 
 pub const SMALL: u64 = 65_536;
@@ -55,7 +57,7 @@ async fn settled(brokers: &[&Arc<BrokerSet>]) {
         brokers.iter().map(one).collect()
     };
     let (mut seen, mut since) = (starts(), Instant::now());
-    let end = Instant::now() + Duration::from_secs(30);
+    let end = Instant::now() + TIMEOUT;
     while since.elapsed() < Duration::from_millis(2_500) {
         assert!(Instant::now() < end, "still moving: {seen:?}");
         tokio::time::sleep(Duration::from_millis(50)).await;

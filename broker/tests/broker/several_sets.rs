@@ -16,10 +16,7 @@ use raftmq_remoting::{ClientOptions, RemotingClient};
 use tempfile::TempDir;
 
 use crate::free_port::{free_port, free_ports, free_ports_at};
-use crate::harness::{Client, Pull, Send, eventually, records, remark};
-
-/// Longest wait for anything here.
-const PATIENCE: Duration = Duration::from_secs(30);
+use crate::harness::{Client, Pull, Send, TIMEOUT, eventually, records, remark};
 
 /// `mqbroker` in a process of its own, which is killed at the end.
 pub struct Process {
@@ -65,12 +62,21 @@ impl Process {
     }
 }
 
+/// Settings of every process here.
+const COMMON: &[&str] = &[
+    "bindAddress=127.0.0.1",
+    "grpcServerPort=0",
+    "consolePort=0",
+    "mappedFileSizeCommitLog=4194304",
+    "drainTimeout=0",
+    // A send that times out on a busy machine is repeated, and then stored twice.
+    "ackTimeoutMs=20000",
+];
+
 /// A settings file with these lines.
 pub fn file(dir: &TempDir, name: &str, text: &str) -> String {
     let path = dir.path().join(name);
-    let common = format!(
-        "bindAddress=127.0.0.1\nbrokerIP1=127.0.0.1\ngrpcServerPort=0\nconsolePort=0\nmappedFileSizeCommitLog=4194304\ndrainTimeout=0\n{text}\n"
-    );
+    let common = format!("{}\nbrokerIP1=127.0.0.1\n{text}\n", COMMON.join("\n"));
     fs::write(&path, common.replace("DIR", &dir.path().to_string_lossy())).expect("written");
     path.to_string_lossy().into_owned()
 }
@@ -85,7 +91,7 @@ pub fn address(said: &[String], set: &str) -> String {
 
 async fn send(addr: &str, body: &str) {
     let client = Client::new(addr);
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         let answer = client.invoke(Send::to("T").body(body).command()).await;
         if answer.code == 0 {
@@ -98,7 +104,7 @@ async fn send(addr: &str, body: &str) {
 
 async fn bodies(addr: &str) -> Vec<String> {
     let client = Client::new(addr);
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         let answer = client.invoke(Pull::of("T").offset(0).command()).await;
         if answer.code == 0 {
@@ -339,7 +345,7 @@ async fn a_set_whose_disk_has_failed_starts_again_while_the_others_serve() {
             .is_ok()
         {}
     };
-    let _ = tokio::time::timeout(PATIENCE, filling).await;
+    let _ = tokio::time::timeout(TIMEOUT, filling).await;
     let said = node.until("The set a does not run");
     assert!(
         said.last()
@@ -543,13 +549,6 @@ async fn one_line_founds_a_cluster_that_goes_on_without_one_machine() {
             dir.path().join(nth.to_string()).display()
         );
         let secret = secret.to_string_lossy();
-        let common = [
-            "bindAddress=127.0.0.1",
-            "grpcServerPort=0",
-            "consolePort=0",
-            "mappedFileSizeCommitLog=4194304",
-            "drainTimeout=0",
-        ];
         let line = [
             "--cluster",
             &line,
@@ -559,7 +558,7 @@ async fn one_line_founds_a_cluster_that_goes_on_without_one_machine() {
             &secret,
             &store,
         ];
-        Process::start(&[&line[..], &common].concat())
+        Process::start(&[&line[..], COMMON].concat())
     };
     let mut machines = [0, 1, 2].map(start);
     let said = machines

@@ -9,7 +9,7 @@ use raftmq_remoting::body::KVTable;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::json;
 
-use crate::harness::{Pull, Send, TestBroker, command, eventually, records, remark};
+use crate::harness::{Pull, Send, TIMEOUT, TestBroker, command, eventually, records, remark};
 use crate::retention::{SMALL, fill, range, small};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -19,7 +19,7 @@ async fn a_full_disk_refuses_messages_and_recovers() {
     let delayed = Send::to("T").properties(&[("DELAY", "1")]).body("later");
     assert_eq!(broker.client.invoke(delayed.command()).await.code, 0);
     // The next look at the disk, which has room, takes it back: tried until a send falls in between.
-    let end = Instant::now() + Duration::from_secs(10);
+    let end = Instant::now() + TIMEOUT;
     loop {
         broker.service().set().replica.set_full(true);
         let answer = broker.client.invoke(Send::to("T").command()).await;

@@ -9,7 +9,9 @@ use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{CheckTransactionStateRequestHeader, SendMessageResponseHeader};
 use raftmq_remoting::message::{StoredRecord, offset_msg_id, parse_offset_msg_id};
 
-use crate::harness::{Client, Pull, Send, TestBroker, eventually, header, records, remark};
+use crate::harness::{
+    Client, Pull, Send, TIMEOUT, TestBroker, eventually, header, records, remark,
+};
 use crate::replicas::Cluster;
 
 const COMMIT: &str = "8";
@@ -141,7 +143,7 @@ async fn what_is_ended_while_it_is_checked_stays_ended() {
         halves.push(send_half(&broker.client, &half("T", &n.to_string())).await);
     }
     for what in &halves {
-        let done = Instant::now() + Duration::from_secs(20);
+        let done = Instant::now() + TIMEOUT;
         while end(&broker.client, *what, COMMIT).await.code != 0 {
             assert!(Instant::now() < done, "it is always being checked");
         }
@@ -205,7 +207,7 @@ async fn a_producer_is_asked_and_its_answer_counts() {
     let mut broker = TestBroker::start_with(impatient).await;
     announce(&broker.client).await;
     let sent = send_half(&broker.client, &half("T", "asked")).await;
-    let pushed = tokio::time::timeout(Duration::from_secs(10), broker.client.pushes.recv());
+    let pushed = tokio::time::timeout(TIMEOUT, broker.client.pushes.recv());
     let question = pushed.await.expect("a question").unwrap();
     assert_eq!(question.code, request::CHECK_TRANSACTION_STATE);
     let head: CheckTransactionStateRequestHeader = header(&question);
@@ -270,7 +272,7 @@ async fn the_next_master_goes_on_with_it() {
     let next = cluster.wait_for_leader().await;
     let mut client = cluster.client(next);
     announce(&client).await;
-    let pushed = tokio::time::timeout(Duration::from_secs(20), client.pushes.recv());
+    let pushed = tokio::time::timeout(TIMEOUT, client.pushes.recv());
     let question = pushed.await.expect("a question").unwrap();
     let head: CheckTransactionStateRequestHeader = header(&question);
     assert_eq!((head.tran_state_table_offset, head.commit_log_offset), sent);
@@ -465,11 +467,11 @@ async fn one_that_was_given_up_can_be_revived() {
     assert_eq!(resume(&id).await, (0, String::new()));
     let again = resume(&id).await;
     assert_eq!(again, (1, "the transaction is pending already".into()));
-    let pushed = tokio::time::timeout(Duration::from_secs(10), broker.client.pushes.recv());
+    let pushed = tokio::time::timeout(TIMEOUT, broker.client.pushes.recv());
     let question = pushed.await.expect("a question").unwrap();
     let head: CheckTransactionStateRequestHeader = header(&question);
     let told = (head.tran_state_table_offset, head.commit_log_offset);
-    let done = Instant::now() + Duration::from_secs(10);
+    let done = Instant::now() + TIMEOUT;
     while answer_check(&broker.client, told, COMMIT).await.code != 0 {
         assert!(Instant::now() < done, "it is always being checked");
     }

@@ -547,7 +547,7 @@ impl Handler for FakeBroker {
 
 /// Polls until `done` says so.
 pub async fn eventually(what: &str, mut done: impl FnMut() -> bool) {
-    for _ in 0..1000 {
+    for _ in 0..6000 {
         if done() {
             return;
         }

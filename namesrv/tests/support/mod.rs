@@ -9,6 +9,9 @@ use raftmq_namesrv::{NameServer, NamesrvConfig};
 use raftmq_remoting::body::{DataVersion, RegisterBrokerBody, TopicConfig, TopicRouteData};
 use raftmq_remoting::{ClientOptions, RemotingClient, RemotingCommand, json};
 
+/// Longest wait for something that must happen.
+pub const PATIENCE: Duration = Duration::from_secs(60);
+
 pub struct Fixture {
     pub server: NameServer,
     pub client: RemotingClient,
@@ -53,7 +56,7 @@ pub async fn send(
 ) -> RemotingCommand {
     // The channel and not the client, which would set its own version.
     let channel = client.channel(&addr.to_string()).await.unwrap();
-    channel.invoke(cmd, Duration::from_secs(5)).await.unwrap()
+    channel.invoke(cmd, PATIENCE).await.unwrap()
 }
 
 impl Fixture {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::support::{bodies, message, open, open_all, peers, send, serving};
+use super::support::{PATIENCE, bodies, message, open, open_all, peers, send, serving};
 use crate::options::AckLevel;
 use crate::replica::Replica;
 use crate::{Command, ProposeError};
@@ -16,7 +16,7 @@ async fn close_all(replicas: Vec<Option<Replica>>) {
 
 /// Sends until it is acknowledged, wherever the leader is.
 async fn send_somewhere(replicas: &[Option<Replica>], body: &str) {
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + PATIENCE;
     loop {
         let leader = serving(replicas).await;
         let replica = replicas[leader].as_ref().expect("runs");
@@ -69,7 +69,7 @@ async fn a_killed_leader_is_replaced_and_nothing_acknowledged_is_lost() {
         sent.push(format!("{round}-after"));
         replicas[leader] = Some(open(dir.path(), &peers, leader).await);
     }
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + PATIENCE;
     for replica in replicas.iter().flatten() {
         loop {
             let found = bodies(replica, 0);
@@ -183,7 +183,7 @@ async fn commands_and_messages_of_one_proposal_reach_every_replica() {
         placed[0].queue_offset, 0,
         "a topic made again starts at offset 0"
     );
-    let deadline = Instant::now() + Duration::from_secs(5);
+    let deadline = Instant::now() + PATIENCE;
     for replica in replicas.iter().flatten() {
         while bodies(replica, 0) != ["again"] {
             assert!(Instant::now() < deadline, "applied everywhere");

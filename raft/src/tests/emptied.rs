@@ -2,10 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use super::support::{message, open, open_all, peers, send, serving};
+use super::support::{PATIENCE, message, open, open_all, peers, send, serving};
 use crate::replica::Replica;
-
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Waits until one of the replicas leads, and an emptied one only if `also` says so.
 async fn led_by(replicas: &[Option<Replica>], also: bool) -> usize {

@@ -3,23 +3,13 @@
 use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use super::support::{Counter, bodies, message, options, peers, send, serving};
+use super::support::{Counter, bodies, message, options, peers, send, serving, until};
 use crate::ReplicaOptions;
 use crate::environment::Environment;
 use crate::options::Peer;
 use crate::replica::Replica;
-
-const PATIENCE: Duration = Duration::from_secs(30);
-
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "not within 30 s: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
 
 async fn open(process: &Environment, options: ReplicaOptions) -> Replica {
     let opened = Replica::open_on(process.clone(), options, Arc::new(Counter::default()));

@@ -8,7 +8,7 @@ use std::process::Command as Program;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::support::{Counter, bodies, message, options, peers, send, serving};
+use super::support::{Counter, PATIENCE, bodies, message, options, peers, send, serving};
 use crate::error::RaftError;
 use crate::options::Peer;
 use crate::replica::Replica;
@@ -85,7 +85,7 @@ async fn open(dir: &Path, peers: &[Peer], nth: usize) -> Replica {
 }
 
 async fn open_with(segment_size: u64, dir: &Path, peers: &[Peer], nth: usize) -> Replica {
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + PATIENCE;
     loop {
         let mut options = options(dir, peers, nth);
         options.segment_size = segment_size;
@@ -109,7 +109,7 @@ async fn fill(
     sent: &mut Vec<String>,
     enough: impl Fn(&Replica) -> bool,
 ) -> bool {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + PATIENCE;
     loop {
         let leader = serving(replicas).await;
         let replica = replicas[leader].as_ref().expect("runs");
@@ -203,7 +203,7 @@ fn sent_enough(replicas: &[Option<Replica>], wanted: usize) -> bool {
 async fn check(replicas: &[Option<Replica>], sent: &[String]) {
     for replica in replicas.iter().flatten() {
         // A replica applies the last ones a little later, and its queues follow the log's start within a second or so.
-        let deadline = Instant::now() + Duration::from_secs(60);
+        let deadline = Instant::now() + PATIENCE;
         let min = loop {
             let (min, max) = replica.queue_range("T", 0).expect("a queue");
             let first = replica.read_queue("T", 0, min, 1).expect("reads");
@@ -235,7 +235,7 @@ async fn with_log(dir: &Path, peers: &[Peer]) -> (Vec<Option<Replica>>, Vec<Stri
     let enough = |r: &Replica| r.log_range().1 as u64 >= FILLED * SEGMENT;
     assert!(fill(&replicas, &mut sent, enough).await, "there is room");
     // The housekeeping writes within a second or two.
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + PATIENCE;
     let ready = |r: &Replica| r.boundaries().len() as u64 >= FILLED - 1;
     while !replicas.iter().flatten().all(ready) {
         assert!(Instant::now() < deadline, "a boundary has no snapshot");
@@ -412,7 +412,7 @@ async fn a_disk_without_any_space_left_is_survived() {
     std::fs::remove_file(&ballast).expect("removed");
     std::fs::remove_file(disk.0.path().join("rest")).expect("removed");
     let _ = waiting.await.expect("ends");
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + PATIENCE;
     while let Err(error) = send(&replica, vec![message(0, "again")], None).await {
         assert!(Instant::now() < deadline, "{error}");
         tokio::time::sleep(Duration::from_millis(100)).await;

@@ -1,14 +1,13 @@
 //! Forged messages to the peer port are refused, and the replica continues.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use raftmq_proto::raft as pb;
 use raftmq_proto::raft::peer_client::PeerClient;
 use raftmq_store::version;
 use tonic::transport::Channel;
 
-use super::support::{bodies, message, open_all, peers, send, serving};
+use super::support::{PATIENCE, bodies, message, open_all, peers, send, serving};
 use crate::replica::Replica;
 use crate::wire::Call;
 use crate::wire::compatibility::Compatibility;
@@ -24,7 +23,7 @@ struct Stranger {
 impl Stranger {
     async fn before(replica: &Replica) -> Self {
         let role = replica.role();
-        let endpoint = endpoint(&role.me.peer_addr, Duration::from_secs(1)).expect("an address");
+        let endpoint = endpoint(&role.me.peer_addr, PATIENCE).expect("an address");
         let another = role.members.iter().find(|m| m.node_id != role.me.node_id);
         let from = another.expect("three members").node_id;
         Self {

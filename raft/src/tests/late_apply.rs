@@ -1,27 +1,19 @@
 //! A leader whose metadata has no room: openraft counts entries as applied that wait for room. The replica must not.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver;
 use raftmq_store::Env;
 use raftmq_store::testing::KvDisk;
 
-use super::support::{Counter, message, options, peers, send, serving};
+use super::support::{Counter, message, options, peers, send, serving, until};
 use crate::environment::Environment;
 use crate::members::membership::applied_membership;
 use crate::members::transfer::abandon;
 use crate::replica::Replica;
 use crate::{ChangeError, Command, ProposeError};
-
-async fn until(what: &str, is_so: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !is_so() {
-        assert!(Instant::now() < deadline, "not {what} within 30 s");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
 
 /// Fills the memory for changes that wait for the disk, until a change is not applied any more.
 async fn fill(replica: &Replica) {
@@ -53,7 +45,9 @@ async fn a_leader_serves_and_changes_members_by_what_is_really_applied() {
         },
         ..real
     };
-    let options = options(dir.path(), &peers(1), 0);
+    let mut options = options(dir.path(), &peers(1), 0);
+    // `fill` ends with a proposal that times out.
+    options.ack_timeout = Duration::from_secs(5);
     let opened = Replica::open_on(environment, options, Arc::new(Counter::default())).await;
     let replica = opened.expect("opens");
     serving(&[Some(replica.clone())]).await;

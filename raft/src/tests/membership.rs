@@ -11,7 +11,8 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::oneshot;
 
 use super::support::{
-    Counter, bodies, free_port, message, open, open_all, options, peers, send, serving,
+    Counter, PATIENCE, bodies, free_port, message, open, open_all, options, peers, send, serving,
+    until,
 };
 use crate::log::proposal::Proposal;
 use crate::log::types::Membership;
@@ -20,20 +21,11 @@ use crate::options::{AckLevel, Node, Peer, Policy, ReplicaOptions};
 use crate::replica::Replica;
 use crate::{ChangeError, ProposeError, RaftError, Short, Stored};
 
-/// Waits for something to become true.
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !holds() {
-        assert!(Instant::now() < deadline, "not within 30 s: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
 /// Removes a replica. Repeats that while it is refused because a remaining replica answers late.
 async fn remove(led: &Replica, name: &str) {
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + PATIENCE;
     while let Err(error) = led.remove_replica(name, false).await {
-        assert!(Instant::now() < deadline, "not within 30 s: {error}");
+        assert!(Instant::now() < deadline, "not in time: {error}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
@@ -179,11 +171,7 @@ async fn a_set_gets_as_many_voters_as_were_noted_and_then_no_more() {
     let founder = start(options(dir.path(), &first, 0)).await;
     serving(&[Some(founder.clone())]).await;
     let shared = founder.shared();
-    let note = shared.decide(
-        voter_count::note(5),
-        founder.role().term,
-        Duration::from_secs(10),
-    );
+    let note = shared.decide(voter_count::note(5), founder.role().term, PATIENCE);
     note.await.expect("noted");
     assert_eq!(founder.set_status().await.wanted_voters, 5);
     let mut joined = Vec::new();
@@ -238,7 +226,7 @@ async fn a_replica_that_was_removed_while_it_was_down_ends_at_its_next_start() {
     drop(gone);
     remove(&led, &peers[other].name).await;
     let back = open(dir.path(), &peers, other).await;
-    let ended = tokio::time::timeout(Duration::from_secs(30), back.stopped()).await;
+    let ended = tokio::time::timeout(PATIENCE, back.stopped()).await;
     let ended = ended.expect("it ends");
     assert!(matches!(ended, RaftError::Hopeless(_)), "{ended}");
 }
@@ -454,7 +442,7 @@ async fn removed_replicas_know_it_and_ids_are_not_used_again() {
     let leader = serving(&replicas).await;
     let led = replicas[leader].clone().expect("runs");
     // The leader learns a moment later that a newcomer has caught up.
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + PATIENCE;
     while let Err(error) = led.add_voter("4").await {
         assert!(Instant::now() < deadline, "not promoted: {error}");
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -681,6 +669,14 @@ fn copy_dir(from: &Path, to: &Path) {
 
 /// Sends one message. Returns how it was stored, and how long that took.
 async fn stored(replica: &Replica, body: &str) -> (Result<Stored, ProposeError>, Duration) {
+    stored_within(PATIENCE, replica, body).await
+}
+
+async fn stored_within(
+    timeout: Duration,
+    replica: &Replica,
+    body: &str,
+) -> (Result<Stored, ProposeError>, Duration) {
     let (tx, rx) = oneshot::channel();
     let began = Instant::now();
     let proposal = Proposal {
@@ -688,7 +684,7 @@ async fn stored(replica: &Replica, body: &str) -> (Result<Stored, ProposeError>,
         commands: Vec::new(),
         ack: None,
         only_term: None,
-        deadline: began + Duration::from_secs(3),
+        deadline: began + timeout,
     };
     replica.propose(proposal, move |result| drop(tx.send(result)));
     (rx.await.expect("an answer"), began.elapsed())
@@ -775,7 +771,9 @@ async fn the_leaders_own_word_is_bounded() {
             replica.shutdown().await.expect("closes");
         }
     }
-    let (result, _) = stored(&led, "nobody else has it").await;
+    // Large enough for an entry of its own: a small proposal waits until the entries in flight are answered.
+    let large = "x".repeat(330 << 10);
+    let (result, _) = stored(&led, &large).await;
     assert!(result.is_ok(), "{result:?}");
     let strict = Policy {
         ack: AckLevel::Leader,
@@ -783,6 +781,6 @@ async fn the_leaders_own_word_is_bounded() {
         ..Policy::default()
     };
     led.set_policy(strict);
-    let (result, _) = stored(&led, "too much waits").await;
+    let (result, _) = stored_within(Duration::from_secs(3), &led, &large).await;
     assert_eq!(result, Err(ProposeError::Unknown));
 }

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use raftmq_proto::raft as pb;
 
-use super::support::{Counter, bodies, message, options, peers, send, serving};
+use super::support::{Counter, PATIENCE, bodies, message, options, peers, send, serving};
 use crate::environment::Net;
 use crate::environment::peer_secret::PeerSecret;
 use crate::environment::peer_stream::Purpose;
@@ -38,7 +38,7 @@ async fn answers(peer: &Peer, shown: Option<PeerSecret>) -> bool {
         set: "broker-t".into(),
         ..Default::default()
     };
-    let client = dial(&Net::Tcp(shown), &peer.addr, Duration::from_secs(20)).await;
+    let client = dial(&Net::Tcp(shown), &peer.addr, PATIENCE).await;
     match client {
         Ok(mut client) => client.hello(hello).await.is_ok(),
         Err(_) => false,
@@ -112,7 +112,7 @@ async fn a_secret_comes_and_is_changed_while_the_set_serves() {
             }
             replicas[nth] = Some(open(dir.path(), &peers, nth, shown.clone()).await);
             let body = format!("{step}-{nth}");
-            let deadline = Instant::now() + Duration::from_secs(20);
+            let deadline = Instant::now() + PATIENCE;
             loop {
                 let leader = serving(&replicas).await;
                 let replica = replicas[leader].as_ref().expect("runs");

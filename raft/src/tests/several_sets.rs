@@ -12,7 +12,7 @@ use raftmq_store::{Arrived, Env, version};
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
 
-use super::support::{Counter, bodies, message, options, peers, send, serving};
+use super::support::{Counter, PATIENCE, bodies, message, options, peers, send, serving, until};
 use crate::environment::peer_secret::PeerSecret;
 use crate::environment::peer_stream::{PeerStream, Purpose};
 use crate::environment::{Environment, Net};
@@ -27,7 +27,6 @@ use crate::{RaftError, ReplicaOptions};
 
 const SETS: [&str; 3] = ["broker-a", "broker-b", "broker-c"];
 const SECRET: &str = "the secret of all these sets";
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The sets and the processes that hold them.
 struct Cluster {
@@ -105,14 +104,6 @@ impl Cluster {
         for replica in self.replicas.into_iter().flatten().flatten() {
             replica.shutdown().await.expect("closes");
         }
-    }
-}
-
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "not within 30 s: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
@@ -273,9 +264,7 @@ async fn a_caller_reaches_the_set_that_it_names_and_an_older_program_the_first_o
     let doors = [(); 2].map(|()| Arc::new(Door::default()));
     let (replicas, _process, addr) = open_alone(dir.path(), &peer_secret, &doors).await;
     let net = Net::Tcp(Some(peer_secret.clone()));
-    let mut client = dial(&net, &addr, Duration::from_secs(5))
-        .await
-        .expect("answers");
+    let mut client = dial(&net, &addr, PATIENCE).await.expect("answers");
 
     // The message names the set, and the metadata do not.
     for (set, replica) in SETS.iter().zip(&replicas) {
@@ -376,9 +365,7 @@ async fn sets_with_different_secrets_do_not_share_a_port() {
     let another = at(&own, other).await.expect("opens");
     let says = async |addr: &str, secret| {
         let net = Net::Tcp(Some(peer_secret(secret)));
-        let mut client = dial(&net, addr, Duration::from_secs(5))
-            .await
-            .expect("answers");
+        let mut client = dial(&net, addr, PATIENCE).await.expect("answers");
         let hello = pb::HelloRequest {
             set: SETS[1].into(),
             ..Default::default()

@@ -10,7 +10,7 @@ use raftmq_proto::raft::peer_client::PeerClient;
 use raftmq_store::commitlog::{EntryId, FlushPolicy, LogOptions};
 use raftmq_store::{Store, version};
 
-use super::support::{bodies, message, open, options, peers, send, serving};
+use super::support::{PATIENCE, bodies, message, open, options, peers, send, serving};
 use crate::log::types::LeaderId;
 use crate::replica::raft_core::config;
 use crate::wire::Call;
@@ -59,7 +59,7 @@ async fn ask_for_vote(
     call: &Call,
     term: u64,
 ) -> Result<pb::VoteResponse, tonic::Status> {
-    let channel = endpoint(addr, Duration::from_secs(1))
+    let channel = endpoint(addr, PATIENCE)
         .expect("an address")
         .connect()
         .await

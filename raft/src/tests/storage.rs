@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::support::{bodies, message, open, options, peers, send, serving};
+use super::support::{PATIENCE, bodies, message, open, options, peers, send, serving, until};
 use crate::options::Peer;
 use crate::replica::Replica;
 use crate::{Command, FlushMode};
@@ -26,7 +26,7 @@ async fn open_small(dir: &Path, peers: &[Peer], nth: usize) -> Replica {
 async fn fill(replicas: &[Option<Replica>], sent: &mut Vec<String>, count: usize) {
     for _ in 0..count {
         let body = format!("{:06}", sent.len()).repeat(350);
-        let deadline = Instant::now() + Duration::from_secs(20);
+        let deadline = Instant::now() + PATIENCE;
         loop {
             let leader = serving(replicas).await;
             let replica = replicas[leader].as_ref().expect("runs");
@@ -36,14 +36,6 @@ async fn fill(replicas: &[Option<Replica>], sent: &mut Vec<String>, count: usize
             }
         }
         sent.push(body);
-    }
-}
-
-async fn until(what: &str, condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !condition() {
-        assert!(Instant::now() < deadline, "not within 30 s: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
@@ -117,7 +109,7 @@ async fn grows_behind_damage(segment_number: Option<u64>) {
     assert_eq!(bodies(&joins, 0), sent[min as usize..]);
 
     let name = joins.role().me.name.clone();
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + PATIENCE;
     while let Err(error) = founder.add_voter(&name).await {
         assert!(Instant::now() < deadline, "it does not vote: {error}");
         tokio::time::sleep(Duration::from_millis(50)).await;

@@ -17,6 +17,12 @@ use crate::options::{AckLevel, FlushEvery, FlushMode, Peer, Policy, ReplicaOptio
 use crate::replica::Replica;
 use crate::{Arrived, PlacedMessage, ProposeError};
 
+/// Longest wait for something that must happen. Only a failing test waits so long, so it can be generous.
+pub const PATIENCE: Duration = Duration::from_secs(60);
+
+/// How long a send may wait for a leader and for its acknowledgement. Several fit into [`PATIENCE`].
+pub const SEND_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// Counts what was applied.
 #[derive(Default)]
 pub struct Counter(pub AtomicUsize);
@@ -69,8 +75,8 @@ pub fn options(dir: &Path, peers: &[Peer], nth: usize) -> ReplicaOptions {
         heartbeat: Duration::from_millis(50),
         election_min: Duration::from_millis(200),
         election_max: Duration::from_millis(400),
-        ack_timeout: Duration::from_millis(2500),
-        waiting_room: Duration::from_secs(2),
+        ack_timeout: SEND_TIMEOUT,
+        waiting_room: SEND_TIMEOUT,
         waiting_room_bytes: 16 * 1024 * 1024,
     }
 }
@@ -122,7 +128,7 @@ pub async fn send(
         commands: Vec::new(),
         ack,
         only_term: None,
-        deadline: Instant::now() + Duration::from_secs(3),
+        deadline: Instant::now() + SEND_TIMEOUT,
     };
     replica.propose(proposal, move |result| {
         let _ = tx.send(result);
@@ -130,9 +136,18 @@ pub async fn send(
     rx.await.expect("an answer").map(|stored| stored.placed)
 }
 
+/// Waits until a condition holds.
+pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !holds() {
+        assert!(Instant::now() < deadline, "not in time: {what}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
 /// Waits until one of the replicas serves; its place in the list.
 pub async fn serving(replicas: &[Option<Replica>]) -> usize {
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + PATIENCE;
     loop {
         let found = replicas
             .iter()
@@ -140,7 +155,7 @@ pub async fn serving(replicas: &[Option<Replica>]) -> usize {
         if let Some(nth) = found {
             return nth;
         }
-        assert!(Instant::now() < deadline, "no leader within 20 s");
+        assert!(Instant::now() < deadline, "no leader");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

@@ -3,24 +3,16 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raftmq_remoting::message::{NewMessage, inner_batch, sysflag};
 use raftmq_store::version::{INNER_BATCHES, NEWEST};
 
-use super::support::{Counter, bodies, message, options, peers, send, serving};
+use super::support::{Counter, bodies, message, options, peers, send, serving, until};
 use crate::environment::Environment;
 use crate::options::{Peer, ReplicaOptions};
 use crate::replica::Replica;
 use crate::{ChangeError, ProposeError, RaftError};
-
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !holds() {
-        assert!(Instant::now() < deadline, "not within 30 s: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
 
 /// Opens a replica whose program knows set versions up to `newest`.
 async fn open_as(newest: u32, options: ReplicaOptions) -> Result<Replica, RaftError> {

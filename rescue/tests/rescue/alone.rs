@@ -6,7 +6,7 @@ use raftmq_broker::{Config, Founding, Service};
 use raftmq_remoting::codes::request;
 
 use crate::free_port::free_port;
-use crate::harness::{Client, Pull, Send, records, remark};
+use crate::harness::{Client, Pull, Send, TIMEOUT, records, remark};
 use crate::replicas::Cluster;
 use crate::tool::{mqstore, tree};
 
@@ -14,7 +14,7 @@ use crate::tool::{mqstore, tree};
 pub async fn serve(config: Config) -> Service {
     let service = Service::start(config, Founding::FromPeers).await;
     let service = service.expect("a broker starts");
-    let end = Instant::now() + Duration::from_secs(20);
+    let end = Instant::now() + TIMEOUT;
     while !service.set().replica.is_serving() {
         assert!(Instant::now() < end, "it does not lead");
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -157,7 +157,7 @@ async fn one_of_three_goes_on_and_the_others_never_come_back_into_it() {
     let joined = Service::start(joins, Founding::FromPeers)
         .await
         .expect("starts");
-    let end = Instant::now() + Duration::from_secs(30);
+    let end = Instant::now() + TIMEOUT;
     while joined.set().replica.queue_range("T", 0).map(|(_, max)| max) != Some(201) {
         assert!(Instant::now() < end, "it does not catch up");
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -11,7 +11,7 @@ use raftmq_remoting::codes::request;
 use serde_json::Value;
 
 use crate::alone::{all_bodies, serve};
-use crate::harness::{Client, Pull, Send, TestBroker, records, remark};
+use crate::harness::{Client, Pull, Send, TIMEOUT, TestBroker, records, remark};
 use crate::replicas::Cluster;
 use crate::tool::{command, file, flip, mqstore, patiently, tree};
 
@@ -126,7 +126,7 @@ async fn a_running_set_is_backed_up_under_load_and_restored_with_everything() {
     let offset = client.ask(request::QUERY_CONSUMER_OFFSET, &query).await;
     assert_eq!(offset.ext.get("offset"), Some("42"));
     // It was stored for ten seconds later, in a set that is gone.
-    let end = Instant::now() + Duration::from_secs(20);
+    let end = Instant::now() + TIMEOUT;
     let delivered = loop {
         let found = records(&client.invoke(Pull::of("D").command()).await);
         if !found.is_empty() || Instant::now() > end {
@@ -164,7 +164,7 @@ async fn a_backup_that_was_killed_goes_on_and_a_directory_in_use_is_never_overwr
     let backup = temp.path().join("backup");
     let before = tree(&dir);
     let mut killed = command(&[&"backup", &dir, &backup]).spawn().unwrap();
-    let end = Instant::now() + Duration::from_secs(20);
+    let end = Instant::now() + TIMEOUT;
     let done = || {
         backup
             .join("manifest.json")

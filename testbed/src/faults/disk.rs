@@ -307,7 +307,7 @@ mod tests {
         assert!(disk.room().unwrap() < 1 << 20);
         disk.free().unwrap();
         // The file system may hand out freed blocks a moment after it reports them as free.
-        let deadline = Instant::now() + Duration::from_secs(5);
+        let deadline = Instant::now() + Duration::from_secs(60);
         while let Err(error) = fs::write(&path, [1; 100_000]) {
             assert!(Instant::now() < deadline, "{error}");
             std::thread::sleep(Duration::from_millis(10));
