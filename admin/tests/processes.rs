@@ -65,6 +65,10 @@ impl Machines {
                 ("storePathRootDir", &store.to_string_lossy()),
                 ("mappedFileSizeCommitLog", "4194304"),
                 ("drainTimeout", "0"),
+                // A busy machine must not change the leader, or let a write time out.
+                ("electionTimeoutMinMs", "3000"),
+                ("electionTimeoutMaxMs", "4000"),
+                ("ackTimeoutMs", "20000"),
                 // The disk of the machine that tests may be nearly full.
                 ("diskSpaceCleanForciblyRatio", "100"),
                 ("diskSpaceWarningLevelRatio", "100"),

@@ -86,6 +86,9 @@ impl Cluster {
             // The disk of the machine that tests may be nearly full.
             disk_clean_forcibly: 100,
             disk_warning: 100,
+            // A write that takes longer than the lease suspends it, also in a set of one.
+            election_min_ms: 3_000,
+            election_max_ms: 4_000,
             // On a busy machine the default turns a slow write into an error.
             ack_timeout_ms: 20_000,
             ..Config::default()

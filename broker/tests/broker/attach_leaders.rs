@@ -36,8 +36,9 @@ struct FollowingSet {
 impl FollowingSet {
     fn start(master: &JavaMaster) -> Self {
         let peers = [0, 1, 2].map(|n| format!("n{n}-127.0.0.1:{}", free_port()));
+        // Short election timeouts: the test kills several leaders, and copes with any further election.
         let settings = format!(
-            "listenPort=0\nraftPeers={}\nimportFrom={}",
+            "electionTimeoutMinMs=750\nelectionTimeoutMaxMs=1500\nlistenPort=0\nraftPeers={}\nimportFrom={}",
             peers.join(";"),
             master.addr()
         );

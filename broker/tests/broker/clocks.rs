@@ -9,7 +9,7 @@ use raftmq_raft::environment::Environment;
 use tempfile::TempDir;
 
 use crate::harness::{Client, Pull, Send, config, eventually, records, remark};
-use crate::replicas::Cluster;
+use crate::replicas::{Cluster, transfer};
 use crate::retention::{fill, range, small};
 
 const SECOND: i64 = 1_000;
@@ -66,9 +66,7 @@ async fn a_master_whose_clock_is_days_ahead_deletes_nothing_until_a_majority_agr
 
     let next = (leader + 1) % 3;
     machines[next].set_clock(4 * DAY);
-    let replica = &cluster.service(leader).set().replica;
-    let handed = replica.transfer_leader(Some(&format!("n{next}"))).await;
-    handed.expect("the leadership is handed over");
+    transfer(cluster.service(leader), &format!("n{next}")).await;
     assert_eq!(cluster.wait_for_leader().await, next);
     let client = cluster.client(next);
     // Some rounds of cleaning.

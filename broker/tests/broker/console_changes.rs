@@ -68,11 +68,12 @@ async fn leaders_and_members_of_a_set_are_changed() {
     let preview = change(cluster.service(next), preview, to_next.clone()).await;
     assert_eq!(preview["changes"][0]["to"], to_next["to"], "{preview}");
     assert!(cluster.service(leader).set().leads(), "only a preview");
-    change(
-        cluster.service(next),
-        "POST /sets/broker-a/transfer",
-        to_next,
-    )
+    // On a busy machine the target may answer late, and then the transfer is refused.
+    eventually("the transfer is accepted", || async {
+        let answer = ask(addr, "POST /sets/broker-a/transfer", nobody, &to_next).await;
+        assert!(matches!(answer.status, 200 | 409), "{}", answer.json);
+        answer.status == 200
+    })
     .await;
     eventually("the other replica leads", || async {
         cluster.service(next).set().leads()

@@ -149,6 +149,10 @@ pub fn config(dir: &TempDir) -> Config {
         segment_size: 32 << 20,
         // Answered when applied, so that a test reads what it wrote.
         role: BrokerRole::SyncMaster,
+        // With the defaults, a stall of half a second ends the lease or changes the leader. Founding does not wait for
+        // these timeouts: the first founder campaigns at once. Replacing a leader takes their sum.
+        election_min_ms: 3_000,
+        election_max_ms: 4_000,
         // On a busy machine the defaults turn a slow write into an error.
         ack_timeout_ms: 20_000,
         waiting_room_ms: 5_000,

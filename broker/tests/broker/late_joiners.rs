@@ -7,6 +7,7 @@ use tempfile::TempDir;
 
 use crate::free_port::free_port;
 use crate::harness::{Client, Pull, Send, TestBroker, config, records, remark};
+use crate::replicas::transfer;
 use crate::retention::{SMALL, fill, range, small};
 use crate::transactions::{half, send_half};
 
@@ -81,8 +82,7 @@ async fn begin_later(service: &Service) -> u64 {
 }
 
 async fn lead(from: &Service, to: &Service, name: &str) {
-    let leader = &from.set().replica;
-    leader.transfer_leader(Some(name)).await.unwrap();
+    transfer(from, name).await;
     eventually("the other one serves", || async { to.set().leads() }).await;
 }
 
@@ -123,8 +123,7 @@ async fn a_replica_without_delayed_messages_hands_over_to_one_that_has_them() {
     fill(&first.client, "T", 60).await;
     let place = begin_later(&second.service).await;
     let late = second.service.set();
-    let leader = &first.service().set().replica;
-    leader.transfer_leader(Some("n1")).await.unwrap();
+    transfer(first.service(), "n1").await;
     eventually("nothing pends where it has no log", || async {
         late.state().timers().before(place).unwrap().is_empty()
     })

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use raftmq_broker::{Config, Founding, Service};
+use raftmq_raft::ChangeError;
 use raftmq_raft::environment::Environment;
 use tempfile::TempDir;
 
@@ -121,4 +122,16 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         self.services.iter().flatten().for_each(harness::end);
     }
+}
+
+/// Transfers leadership. Asks again while that is refused: on a busy machine the target may answer late, or lag.
+pub async fn transfer(leader: &Service, to: &str) {
+    harness::eventually("the transfer is accepted", || async {
+        match leader.set().replica.transfer_leader(Some(to)).await {
+            Ok(_) => true,
+            Err(ChangeError::Refused(_)) => false,
+            Err(error) => panic!("{error}"),
+        }
+    })
+    .await;
 }

@@ -71,6 +71,9 @@ const COMMON: &[&str] = &[
     "drainTimeout=0",
     // A send that times out on a busy machine is repeated, and then stored twice.
     "ackTimeoutMs=20000",
+    // As in `harness::config`.
+    "electionTimeoutMinMs=3000",
+    "electionTimeoutMaxMs=4000",
 ];
 
 /// A settings file with these lines.

@@ -2,8 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use super::support::{PATIENCE, bodies, message, open, open_all, peers, send, serving};
-use crate::options::AckLevel;
+use super::support::{
+    PATIENCE, SEND_TIMEOUT, bodies, message, open_all, open_all_with, open_with, options, peers,
+    send, send_somewhere, serving, until, with_short_elections,
+};
+use crate::options::{AckLevel, ReplicaOptions};
 use crate::replica::Replica;
 use crate::{Command, ProposeError};
 use raftmq_remoting::body::TopicConfig;
@@ -11,19 +14,6 @@ use raftmq_remoting::body::TopicConfig;
 async fn close_all(replicas: Vec<Option<Replica>>) {
     for replica in replicas.into_iter().flatten() {
         replica.shutdown().await.expect("closes");
-    }
-}
-
-/// Sends until it is acknowledged, wherever the leader is.
-async fn send_somewhere(replicas: &[Option<Replica>], body: &str) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let leader = serving(replicas).await;
-        let replica = replicas[leader].as_ref().expect("runs");
-        match send(replica, vec![message(0, body)], None).await {
-            Ok(_) => return,
-            Err(error) => assert!(Instant::now() < deadline, "{body}: {error}"),
-        }
     }
 }
 
@@ -53,7 +43,7 @@ async fn one_replica_serves_and_keeps_everything_over_restarts() {
 async fn a_killed_leader_is_replaced_and_nothing_acknowledged_is_lost() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
-    let mut replicas = open_all(dir.path(), &peers).await;
+    let mut replicas = open_all_with(dir.path(), &peers, with_short_elections).await;
     let mut sent = Vec::new();
     for round in 0..3 {
         for i in 0..30 {
@@ -67,7 +57,8 @@ async fn a_killed_leader_is_replaced_and_nothing_acknowledged_is_lost() {
         drop(gone);
         send_somewhere(&replicas, &format!("{round}-after")).await;
         sent.push(format!("{round}-after"));
-        replicas[leader] = Some(open(dir.path(), &peers, leader).await);
+        replicas[leader] =
+            Some(open_with(with_short_elections(options(dir.path(), &peers, leader))).await);
     }
     let deadline = Instant::now() + PATIENCE;
     for replica in replicas.iter().flatten() {
@@ -85,6 +76,15 @@ async fn a_killed_leader_is_replaced_and_nothing_acknowledged_is_lost() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
+    // An entry of a late election must reach all replicas before they are compared.
+    until("the logs have one end", || {
+        let ends: Vec<_> = replicas.iter().flatten().map(|r| r.log_range().1).collect();
+        ends.iter().all(|end| *end == ends[0])
+    })
+    .await;
+    // The leader last, so that the others elect nobody.
+    let leader = serving(&replicas).await;
+    replicas.swap(leader, 2);
     close_all(replicas).await;
 
     let log = |nth: usize| {
@@ -105,7 +105,11 @@ async fn a_killed_leader_is_replaced_and_nothing_acknowledged_is_lost() {
 async fn a_minority_acknowledges_nothing() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
-    let mut replicas = open_all(dir.path(), &peers).await;
+    let brief_wait = |options| ReplicaOptions {
+        waiting_room: Duration::from_secs(2),
+        ..options
+    };
+    let mut replicas = open_all_with(dir.path(), &peers, brief_wait).await;
     send_somewhere(&replicas, "before").await;
     let leader = serving(&replicas).await;
     for nth in (0..3).filter(|n| *n != leader) {
@@ -113,17 +117,17 @@ async fn a_minority_acknowledges_nothing() {
         gone.shutdown().await.expect("closes");
     }
     let replica = replicas[leader].as_ref().expect("runs");
+    // With the leader's level, a send is acknowledged while the lease holds.
+    until("the lease has run out", || !replica.is_serving()).await;
     for ack in [AckLevel::Majority, AckLevel::Leader] {
         let started = Instant::now();
-        // With the leader's level, the lease may still hold for a moment.
-        tokio::time::sleep(Duration::from_millis(600)).await;
         let result = send(replica, vec![message(0, "alone")], Some(ack)).await;
         assert!(
             matches!(result, Err(ProposeError::Unknown | ProposeError::NoLeader)),
             "{result:?}"
         );
         assert!(
-            started.elapsed() < Duration::from_secs(4),
+            started.elapsed() < SEND_TIMEOUT,
             "answered before the client gives up"
         );
     }

@@ -2,7 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use super::support::{PATIENCE, message, open, open_all, peers, send, serving};
+use super::support::{
+    PATIENCE, message, open_all, open_all_with, open_with, options, peers, send, serving,
+    with_short_elections,
+};
 use crate::replica::Replica;
 
 /// Waits until one of the replicas leads, and an emptied one only if `also` says so.
@@ -24,7 +27,7 @@ async fn led_by(replicas: &[Option<Replica>], also: bool) -> usize {
 async fn an_emptied_process_leads_only_while_no_other_voter_can() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
-    let mut replicas = open_all(dir.path(), &peers).await;
+    let mut replicas = open_all_with(dir.path(), &peers, with_short_elections).await;
     let first = led_by(&replicas, false).await;
     let emptied = replicas[first].clone().expect("runs");
     emptied.give_up_leading(true);
@@ -35,7 +38,8 @@ async fn an_emptied_process_leads_only_while_no_other_voter_can() {
     dead.shutdown().await.expect("closes");
     let third = led_by(&replicas, false).await;
     assert_eq!(third, 3 - first - second);
-    replicas[second] = Some(open(dir.path(), &peers, second).await);
+    replicas[second] =
+        Some(open_with(with_short_elections(options(dir.path(), &peers, second))).await);
 
     // Nobody else may lead: it does, a little later.
     let last = replicas[second].as_ref().expect("runs");

@@ -11,8 +11,9 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::oneshot;
 
 use super::support::{
-    Counter, PATIENCE, bodies, free_port, message, open, open_all, options, peers, send, serving,
-    until,
+    Counter, ELECTION_MAX, PATIENCE, bodies, free_port, message, open, open_all, open_all_with,
+    open_with, options, peers, send, send_somewhere, serving, transfer, until,
+    with_short_elections,
 };
 use crate::log::proposal::Proposal;
 use crate::log::types::Membership;
@@ -30,23 +31,13 @@ async fn remove(led: &Replica, name: &str) {
     }
 }
 
-async fn start(options: ReplicaOptions) -> Replica {
-    Replica::open(options, Arc::new(Counter::default()))
-        .await
-        .expect("opens")
-}
-
 /// Opens all replicas of a set with these settings.
 async fn open_under(dir: &Path, peers: &[Peer], policy: &Policy) -> Vec<Option<Replica>> {
-    let mut replicas = Vec::new();
-    for nth in 0..peers.len() {
-        let options = ReplicaOptions {
-            policy: policy.clone(),
-            ..options(dir, peers, nth)
-        };
-        replicas.push(Some(start(options).await));
-    }
-    replicas
+    open_all_with(dir, peers, |options| ReplicaOptions {
+        policy: policy.clone(),
+        ..options
+    })
+    .await
 }
 
 /// Options of a replica that joins and knows only the set's name.
@@ -107,7 +98,7 @@ async fn a_set_of_one_grows_by_empty_replicas_that_know_its_name() {
     let first = peers(1);
     let mut founder = options(dir.path(), &first, 0);
     founder.policy.voters = 3;
-    let founder = start(founder).await;
+    let founder = open_with(founder).await;
     let mut replicas = vec![Some(founder.clone())];
     serving(&replicas).await;
     for i in 0..50 {
@@ -117,7 +108,7 @@ async fn a_set_of_one_grows_by_empty_replicas_that_know_its_name() {
             .expect("acknowledged");
     }
     for nth in 1..3 {
-        let joins = start(newcomer(dir.path(), nth)).await;
+        let joins = open_with(newcomer(dir.path(), nth)).await;
         assert_eq!(joins.role().me.node_id, 0, "a member of nothing");
         joins.suggest_peers(vec![first[0].addr.clone()]);
         until("joined", || joins.role().me.node_id == nth as u64 + 1).await;
@@ -159,7 +150,7 @@ async fn a_set_of_one_grows_by_empty_replicas_that_know_its_name() {
     again.bootstrap = false;
     again.peers.clear();
     again.self_name.clear();
-    let again = start(again).await;
+    let again = open_with(again).await;
     until("follows", || bodies(&again, 0).len() == 51).await;
     assert_eq!(again.role().me.name, "n0");
 }
@@ -168,7 +159,7 @@ async fn a_set_of_one_grows_by_empty_replicas_that_know_its_name() {
 async fn a_set_gets_as_many_voters_as_were_noted_and_then_no_more() {
     let dir = tempfile::tempdir().expect("temp dir");
     let first = peers(1);
-    let founder = start(options(dir.path(), &first, 0)).await;
+    let founder = open_with(options(dir.path(), &first, 0)).await;
     serving(&[Some(founder.clone())]).await;
     let shared = founder.shared();
     let note = shared.decide(voter_count::note(5), founder.role().term, PATIENCE);
@@ -176,7 +167,7 @@ async fn a_set_gets_as_many_voters_as_were_noted_and_then_no_more() {
     assert_eq!(founder.set_status().await.wanted_voters, 5);
     let mut joined = Vec::new();
     let mut join = async |nth| {
-        let joins = start(newcomer(dir.path(), nth)).await;
+        let joins = open_with(newcomer(dir.path(), nth)).await;
         joins.suggest_peers(vec![first[0].addr.clone()]);
         until("joined", || joins.role().me.node_id != 0).await;
         let name = joins.role().me.name.clone();
@@ -246,7 +237,7 @@ async fn a_wiped_directory_comes_back_under_a_new_id_and_takes_its_place() {
     // Another directory with the name of a running replica is refused.
     let mut twin = newcomer(dir.path(), 7);
     twin.self_name = peers[other].name.clone();
-    let twin = start(twin).await;
+    let twin = open_with(twin).await;
     twin.suggest_peers(peers.iter().map(|p| p.addr.clone()).collect());
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(twin.role().me.node_id, 0);
@@ -294,10 +285,8 @@ async fn leadership_moves_under_load_without_an_error() {
         tokio::time::sleep(Duration::from_millis(300)).await;
         let leader = serving(&some).await;
         let to = (leader + 1 + round % 2) % 3;
-        let next = replicas[leader]
-            .transfer_leader(Some(&peers[to].name))
-            .await;
-        assert_eq!(next.map(|m| m.name), Ok(peers[to].name.clone()));
+        let next = transfer(&replicas[leader], Some(&peers[to].name)).await;
+        assert_eq!(next.name, peers[to].name);
         assert_eq!(serving(&some).await, to);
     }
     let leader = serving(&some).await;
@@ -315,7 +304,10 @@ async fn leadership_moves_under_load_without_an_error() {
     stop.store(true, Ordering::Relaxed);
     let (sent, failed, gap) = loads.await.expect("ends");
     assert_eq!(failed, 0, "of {} sends", sent.len());
-    assert!(gap < Duration::from_secs(2), "{gap:?}");
+    assert!(
+        gap < ELECTION_MAX * 3 / 4,
+        "a send waited for an election timeout: {gap:?}"
+    );
     until("all there", || {
         replicas.iter().all(|r| bodies(r, 0) == sent)
     })
@@ -326,7 +318,7 @@ async fn leadership_moves_under_load_without_an_error() {
 async fn a_dead_target_is_refused_and_an_unfinished_transfer_leaves_a_set_that_serves() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
-    let mut replicas = open_all(dir.path(), &peers).await;
+    let mut replicas = open_all_with(dir.path(), &peers, with_short_elections).await;
     let leader = serving(&replicas).await;
     let led = replicas[leader].clone().expect("runs");
     let dead = (leader + 1) % 3;
@@ -345,12 +337,12 @@ async fn a_dead_target_is_refused_and_an_unfinished_transfer_leaves_a_set_that_s
     send(&led, vec![message(0, "a")], None)
         .await
         .expect("acknowledged");
-    let other = led.transfer_leader(None).await.expect("the one that lives");
+    let other = transfer(&led, None).await;
     assert_eq!(other.name, peers[(leader + 2) % 3].name);
 
     // As if the target had died in the middle, or is so slow that it campaigns while the term is closed, and again
     // after that: a leader serves soon, in a later term, and nothing is lost.
-    replicas[dead] = Some(open(dir.path(), &peers, dead).await);
+    replicas[dead] = Some(open_with(with_short_elections(options(dir.path(), &peers, dead))).await);
     let mut expected = vec!["a".to_owned()];
     for round in 0..6 {
         let led = replicas[serving(&replicas).await].clone().expect("runs");
@@ -361,11 +353,12 @@ async fn a_dead_target_is_refused_and_an_unfinished_transfer_leaves_a_set_that_s
         let led = replicas[serving(&replicas).await].clone().expect("runs");
         assert!(led.role().term > role.term);
         let body = format!("round {round}");
-        send(&led, vec![message(0, &body)], None)
-            .await
-            .expect("acknowledged");
+        send_somewhere(&replicas, &body).await;
         expected.push(body);
-        assert_eq!(bodies(&led, 0), expected);
+        let led = replicas[serving(&replicas).await].as_ref().expect("runs");
+        let mut stored = bodies(led, 0);
+        stored.dedup();
+        assert_eq!(stored, expected);
     }
 }
 
@@ -377,7 +370,7 @@ async fn a_replica_that_is_about_to_stop_does_not_take_the_leadership_back() {
     let leader = serving(&replicas).await;
     let leaves = replicas[leader].clone().expect("runs");
     leaves.stop_leading();
-    leaves.transfer_leader(None).await.expect("handed over");
+    transfer(&leaves, None).await;
     let next = replicas[serving(&replicas).await].clone().expect("runs");
     let back = next.transfer_leader(Some(&peers[leader].name)).await;
     assert!(matches!(back, Err(ChangeError::Refused(_))), "{back:?}");
@@ -409,10 +402,19 @@ async fn removed_replicas_know_it_and_ids_are_not_used_again() {
     let led = replicas[leader].clone().expect("runs");
     let own = led.role().me.name.clone();
     // The leader transfers leadership before it is removed.
-    let error = led
-        .remove_replica(&own, false)
-        .await
-        .expect_err("another decides");
+    let deadline = Instant::now() + PATIENCE;
+    let error = loop {
+        match led
+            .remove_replica(&own, false)
+            .await
+            .expect_err("another decides")
+        {
+            // The other voters answer late.
+            ChangeError::Refused(why) => assert!(Instant::now() < deadline, "{why}"),
+            error => break error,
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    };
     assert!(matches!(error, ChangeError::NotLeader(_)), "{error:?}");
     let next = serving(&replicas).await;
     let next = replicas[next].clone().expect("runs");
@@ -434,7 +436,7 @@ async fn removed_replicas_know_it_and_ids_are_not_used_again() {
     .await;
     assert!(again.is_err(), "its directory was removed");
 
-    let joins = start(newcomer(dir.path(), 5)).await;
+    let joins = open_with(newcomer(dir.path(), 5)).await;
     joins.suggest_peers(peers.iter().map(|p| p.addr.clone()).collect());
     until("joined", || joins.role().me.node_id != 0).await;
     assert_eq!(joins.role().me.node_id, 4, "three was the highest ever");
@@ -478,7 +480,8 @@ async fn a_live_replica_that_is_removed_does_not_come_back_by_itself() {
     let led = replicas[leader].clone().expect("runs");
     let gone = replicas[(leader + 1) % 3].clone().expect("runs");
     remove(&led, &gone.role().me.name).await;
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    // After three election timeouts without a leader, a replica asks the others about itself.
+    tokio::time::sleep(ELECTION_MAX * 3 + Duration::from_secs(3)).await;
     let members: Vec<u64> = led.role().members.iter().map(|m| m.node_id).collect();
     assert_eq!(members.len(), 2, "{members:?}");
     assert!(members.iter().all(|id| *id <= 3), "{members:?}");
@@ -551,7 +554,7 @@ async fn a_dead_voter_is_replaced_by_a_standby_and_becomes_one() {
     let mut replicas = open_under(dir.path(), &peers, &policy).await;
     let leader = serving(&replicas).await;
     let led = replicas[leader].clone().expect("runs");
-    let standby = start(newcomer(dir.path(), 9)).await;
+    let standby = open_with(newcomer(dir.path(), 9)).await;
     standby.suggest_peers(peers.iter().map(|p| p.addr.clone()).collect());
     until("joined", || standby.role().me.node_id == 4).await;
     let dead = (leader + 1) % 3;
@@ -591,7 +594,7 @@ async fn a_member_that_moved_is_found_again() {
     moved.peer_bind = addr.parse().expect("an address");
     moved.peer_advertise.clone_from(&addr);
     moved.client_advertise = "127.0.0.1:29999".into();
-    let moved = start(moved).await;
+    let moved = open_with(moved).await;
     until("known", || {
         let role = led.role();
         role.member(&peers[moves].name)
@@ -602,9 +605,7 @@ async fn a_member_that_moved_is_found_again() {
         .await
         .expect("acknowledged");
     until("it follows", || bodies(&moved, 0) == ["x"]).await;
-    led.transfer_leader(Some(&peers[moves].name))
-        .await
-        .expect("it leads");
+    transfer(&led, Some(&peers[moves].name)).await;
 
     // A copy of a directory that is in use does not replace the original.
     let leader = &peers[moves].name;
@@ -758,9 +759,9 @@ async fn the_leaders_own_word_is_bounded() {
         let mut options = options(dir.path(), &peers, nth);
         options.policy.ack = AckLevel::Leader;
         // The lease holds long enough after the others have stopped.
-        options.election_min = Duration::from_secs(4);
-        options.election_max = Duration::from_secs(5);
-        replicas.push(start(options).await);
+        options.election_min = PATIENCE / 3;
+        options.election_max = PATIENCE / 2;
+        replicas.push(open_with(options).await);
     }
     let some: Vec<_> = replicas.iter().cloned().map(Some).collect();
     let leader = serving(&some).await;

@@ -1,16 +1,17 @@
 //! Replicas refuse callers without the set's secret, and a secret can be introduced and changed while the set serves.
 
 use std::path::Path;
-use std::sync::Arc;
-use std::time::Instant;
 
 use raftmq_proto::raft as pb;
 
-use super::support::{Counter, PATIENCE, bodies, message, options, peers, send, serving};
+use super::support::{
+    PATIENCE, bodies, message, open_with, options, peers, send, send_somewhere, serving,
+    with_short_elections,
+};
 use crate::environment::Net;
 use crate::environment::peer_secret::PeerSecret;
 use crate::environment::peer_stream::Purpose;
-use crate::options::Peer;
+use crate::options::{Peer, ReplicaOptions};
 use crate::replica::Replica;
 use crate::rescue::Source;
 use crate::wire::dial::dial;
@@ -22,14 +23,12 @@ fn secret(secrets: &[&str], required: bool) -> Option<PeerSecret> {
     Some(PeerSecret::new(secrets, required).expect("good secrets"))
 }
 
-async fn open(dir: &Path, peers: &[Peer], nth: usize, peer_secret: Option<PeerSecret>) -> Replica {
-    let options = crate::ReplicaOptions {
+async fn open(options: ReplicaOptions, peer_secret: Option<PeerSecret>) -> Replica {
+    open_with(ReplicaOptions {
         peer_secret,
-        ..options(dir, peers, nth)
-    };
-    Replica::open(options, Arc::new(Counter::default()))
-        .await
-        .expect("opens")
+        ..options
+    })
+    .await
 }
 
 /// Whether a replica answers a caller with this secret.
@@ -52,7 +51,7 @@ async fn strangers_get_nothing() {
     let mut replicas = Vec::new();
     for nth in 0..3 {
         replicas.push(Some(
-            open(dir.path(), &peers, nth, secret(&[OLD], true)).await,
+            open(options(dir.path(), &peers, nth), secret(&[OLD], true)).await,
         ));
     }
     let leader = serving(&replicas).await;
@@ -93,9 +92,10 @@ async fn strangers_get_nothing() {
 async fn a_secret_comes_and_is_changed_while_the_set_serves() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
+    let short = |nth| with_short_elections(options(dir.path(), &peers, nth));
     let mut replicas = Vec::new();
     for nth in 0..3 {
-        replicas.push(Some(open(dir.path(), &peers, nth, None).await));
+        replicas.push(Some(open(short(nth), None).await));
     }
     let steps = [
         secret(&[OLD], false),
@@ -110,17 +110,9 @@ async fn a_secret_comes_and_is_changed_while_the_set_serves() {
             if let Some(replica) = replicas[nth].take() {
                 replica.shutdown().await.expect("closes");
             }
-            replicas[nth] = Some(open(dir.path(), &peers, nth, shown.clone()).await);
+            replicas[nth] = Some(open(short(nth), shown.clone()).await);
             let body = format!("{step}-{nth}");
-            let deadline = Instant::now() + PATIENCE;
-            loop {
-                let leader = serving(&replicas).await;
-                let replica = replicas[leader].as_ref().expect("runs");
-                match send(replica, vec![message(0, &body)], None).await {
-                    Ok(_) => break,
-                    Err(error) => assert!(Instant::now() < deadline, "{body}: {error}"),
-                }
-            }
+            send_somewhere(&replicas, &body).await;
             sent.push(body);
         }
     }

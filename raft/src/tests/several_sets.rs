@@ -12,7 +12,9 @@ use raftmq_store::{Arrived, Env, version};
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
 
-use super::support::{Counter, PATIENCE, bodies, message, options, peers, send, serving, until};
+use super::support::{
+    Counter, PATIENCE, bodies, options, peers, send_somewhere, serving, until, with_short_elections,
+};
 use crate::environment::peer_secret::PeerSecret;
 use crate::environment::peer_stream::{PeerStream, Purpose};
 use crate::environment::{Environment, Net};
@@ -41,7 +43,7 @@ struct Cluster {
 fn set_options(dir: &Path, peers: &[Peer], set: usize, process: usize) -> ReplicaOptions {
     ReplicaOptions {
         set: SETS[set].into(),
-        ..options(&dir.join(SETS[set]), peers, process)
+        ..with_short_elections(options(&dir.join(SETS[set]), peers, process))
     }
 }
 
@@ -78,15 +80,7 @@ impl Cluster {
 
     /// Sends until it is acknowledged.
     async fn send(&self, set: usize, body: &str) {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            let leader = serving(&self.replicas[set]).await;
-            let leader = self.replicas[set][leader].as_ref().expect("runs");
-            match send(leader, vec![message(0, body)], None).await {
-                Ok(_) => return,
-                Err(error) => assert!(Instant::now() < deadline, "{}: {error}", SETS[set]),
-            }
-        }
+        send_somewhere(&self.replicas[set], body).await;
     }
 
     /// Waits until a replica has all of these.

@@ -10,7 +10,10 @@ use raftmq_proto::raft::peer_client::PeerClient;
 use raftmq_store::commitlog::{EntryId, FlushPolicy, LogOptions};
 use raftmq_store::{Store, version};
 
-use super::support::{PATIENCE, bodies, message, open, options, peers, send, serving};
+use super::support::{
+    ELECTION_MAX, PATIENCE, SHORT_ELECTION_MAX, bodies, message, open, open_with, options, peers,
+    send, serving, with_short_elections,
+};
 use crate::log::types::LeaderId;
 use crate::replica::raft_core::config;
 use crate::wire::Call;
@@ -127,7 +130,7 @@ async fn a_restarted_voter_gives_no_vote_while_an_old_lease_may_run() {
         let opened = Instant::now();
         let replica = open(dir.path(), &peers, 0).await;
         let early = ask_for_vote(&peers[0].addr, &call, 90).await;
-        if opened.elapsed() < Duration::from_millis(400) {
+        if opened.elapsed() < ELECTION_MAX {
             assert_eq!(early.expect_err("refused").code(), tonic::Code::Unavailable);
             break replica;
         }
@@ -136,7 +139,7 @@ async fn a_restarted_voter_gives_no_vote_while_an_old_lease_may_run() {
         assert!(tries < 50, "it takes too long to start");
         replica.shutdown().await.expect("closes");
     };
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    tokio::time::sleep(ELECTION_MAX).await;
     let late = ask_for_vote(&peers[0].addr, &call, 91)
         .await
         .expect("answered");
@@ -211,9 +214,9 @@ async fn a_wiped_directory_does_not_vote_as_its_old_self() {
     }
     let mut again = Vec::new();
     for nth in 0..3 {
-        again.push(open(dir.path(), &peers, nth).await);
+        again.push(open_with(with_short_elections(options(dir.path(), &peers, nth))).await);
     }
-    tokio::time::sleep(Duration::from_millis(2000)).await;
+    tokio::time::sleep(SHORT_ELECTION_MAX * 5).await;
     assert!(
         again.iter().all(|r| !r.is_serving()),
         "no majority of the old set is there"

@@ -4,37 +4,37 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::support::{PATIENCE, bodies, message, open, options, peers, send, serving, until};
-use crate::options::Peer;
+use super::support::{
+    PATIENCE, SHORT_ELECTION_MAX, bodies, message, open, open_with, options, peers, send,
+    send_somewhere, serving, transfer, until, with_short_elections,
+};
+use crate::options::{Peer, ReplicaOptions};
 use crate::replica::Replica;
 use crate::{Command, FlushMode};
 
 const SEGMENT: u64 = 64 * 1024;
 
+fn small(dir: &Path, peers: &[Peer], nth: usize) -> ReplicaOptions {
+    ReplicaOptions {
+        segment_size: SEGMENT,
+        ..options(dir, peers, nth)
+    }
+}
+
 async fn open_small(dir: &Path, peers: &[Peer], nth: usize) -> Replica {
-    let mut options = options(dir, peers, nth);
-    options.segment_size = SEGMENT;
-    Replica::open(
-        options,
-        std::sync::Arc::new(super::support::Counter::default()),
-    )
-    .await
-    .expect("opens")
+    open_with(small(dir, peers, nth)).await
+}
+
+/// Opens a replica after a power cut. The tests then wait for several election timeouts.
+async fn open_after_cut(dir: &Path, peers: &[Peer], nth: usize) -> Replica {
+    open_with(with_short_elections(small(dir, peers, nth))).await
 }
 
 /// Sends `count` messages of 2 KiB, each until it is acknowledged.
 async fn fill(replicas: &[Option<Replica>], sent: &mut Vec<String>, count: usize) {
     for _ in 0..count {
         let body = format!("{:06}", sent.len()).repeat(350);
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            let leader = serving(replicas).await;
-            let replica = replicas[leader].as_ref().expect("runs");
-            match send(replica, vec![message(0, &body)], None).await {
-                Ok(_) => break,
-                Err(error) => assert!(Instant::now() < deadline, "{error}"),
-            }
-        }
+        send_somewhere(replicas, &body).await;
         sent.push(body);
     }
 }
@@ -120,7 +120,7 @@ async fn grows_behind_damage(segment_number: Option<u64>) {
     replicas.push(Some(joins));
     for (leader, name) in [(1, name.as_str()), (0, "n0")] {
         let led = replicas[serving(&replicas).await].clone().expect("runs");
-        led.transfer_leader(Some(name)).await.expect("handed over");
+        transfer(&led, Some(name)).await;
         until("it leads", || {
             replicas[leader].as_ref().is_some_and(Replica::is_serving)
         })
@@ -255,16 +255,16 @@ async fn who_lost_its_end_in_a_power_cut_does_not_elect_a_leader_without_it() {
     lose_power(dir.path(), &format!("n{loser}"), before);
 
     // The replica that lost its end and the one that was down are a majority, and both lack acknowledged messages.
-    replicas[away] = Some(open_small(dir.path(), &peers, away).await);
-    replicas[loser] = Some(open_small(dir.path(), &peers, loser).await);
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    replicas[away] = Some(open_after_cut(dir.path(), &peers, away).await);
+    replicas[loser] = Some(open_after_cut(dir.path(), &peers, loser).await);
+    tokio::time::sleep(SHORT_ELECTION_MAX * 7).await;
     assert!(
         replicas.iter().flatten().all(|r| !r.is_serving()),
         "a leader without acknowledged messages"
     );
     assert!(dir.path().join(format!("n{loser}/quarantine")).exists());
     // With the third replica all messages are there again.
-    replicas[leader] = Some(open_small(dir.path(), &peers, leader).await);
+    replicas[leader] = Some(open_after_cut(dir.path(), &peers, leader).await);
     let now = serving(&replicas).await;
     assert_eq!(bodies(replicas[now].as_ref().expect("runs"), 0), sent);
     let quarantine = dir.path().join(format!("n{loser}/quarantine"));
@@ -302,14 +302,14 @@ async fn after_a_power_cut_of_all_the_most_complete_log_is_elected() {
     }
     // The two replicas that lost their end wait for the third one.
     for nth in (0..3).filter(|nth| *nth != full) {
-        replicas[nth] = Some(open_small(dir.path(), &peers, nth).await);
+        replicas[nth] = Some(open_after_cut(dir.path(), &peers, nth).await);
     }
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    tokio::time::sleep(SHORT_ELECTION_MAX * 7).await;
     assert!(
         replicas.iter().flatten().all(|r| !r.is_serving()),
         "they wait for all"
     );
-    replicas[full] = Some(open_small(dir.path(), &peers, full).await);
+    replicas[full] = Some(open_after_cut(dir.path(), &peers, full).await);
     let leader = serving(&replicas).await;
     assert_eq!(leader, full, "the most complete log");
     assert_eq!(bodies(replicas[leader].as_ref().expect("runs"), 0), sent);

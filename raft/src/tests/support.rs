@@ -13,15 +13,22 @@ use tokio::sync::oneshot;
 pub use super::free_port::free_port;
 use crate::log::applied::Observer;
 use crate::log::proposal::Proposal;
-use crate::options::{AckLevel, FlushEvery, FlushMode, Peer, Policy, ReplicaOptions};
+use crate::options::{AckLevel, FlushEvery, FlushMode, Member, Peer, Policy, ReplicaOptions};
 use crate::replica::Replica;
-use crate::{Arrived, PlacedMessage, ProposeError};
+use crate::{Arrived, ChangeError, PlacedMessage, ProposeError};
 
 /// Longest wait for something that must happen. Only a failing test waits so long, so it can be generous.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// How long a send may wait for a leader and for its acknowledgement. Several fit into [`PATIENCE`].
 pub const SEND_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The longest election timeout of [`options`]. The lease is nearly as long, so a busy machine does not change the leader.
+/// Founding does not wait for it: the first founder campaigns at once. Replacing a leader takes twice this time.
+pub const ELECTION_MAX: Duration = Duration::from_secs(4);
+
+/// The same of [`with_short_elections`].
+pub const SHORT_ELECTION_MAX: Duration = Duration::from_millis(1500);
 
 /// Counts what was applied.
 #[derive(Default)]
@@ -72,27 +79,51 @@ pub fn options(dir: &Path, peers: &[Peer], nth: usize) -> ReplicaOptions {
         former_peer: None,
         client_advertise: format!("127.0.0.1:{}", 20_000 + nth),
         policy: Policy::default(),
-        heartbeat: Duration::from_millis(50),
-        election_min: Duration::from_millis(200),
-        election_max: Duration::from_millis(400),
+        // Also the time within which a heartbeat must be answered to renew the lease.
+        heartbeat: Duration::from_millis(150),
+        election_min: ELECTION_MAX * 3 / 4,
+        election_max: ELECTION_MAX,
         ack_timeout: SEND_TIMEOUT,
         waiting_room: SEND_TIMEOUT,
         waiting_room_bytes: 16 * 1024 * 1024,
     }
 }
 
+/// For tests that wait for several elections. They must cope with one more than they cause.
+pub fn with_short_elections(options: ReplicaOptions) -> ReplicaOptions {
+    ReplicaOptions {
+        election_min: SHORT_ELECTION_MAX / 2,
+        election_max: SHORT_ELECTION_MAX,
+        ..options
+    }
+}
+
 /// Opens one replica.
 pub async fn open(dir: &Path, peers: &[Peer], nth: usize) -> Replica {
-    Replica::open(options(dir, peers, nth), Arc::new(Counter::default()))
+    open_with(options(dir, peers, nth)).await
+}
+
+/// Opens a replica with these options.
+pub async fn open_with(options: ReplicaOptions) -> Replica {
+    Replica::open(options, Arc::new(Counter::default()))
         .await
         .expect("opens")
 }
 
 /// Opens all replicas of a set.
 pub async fn open_all(dir: &Path, peers: &[Peer]) -> Vec<Option<Replica>> {
+    open_all_with(dir, peers, |options| options).await
+}
+
+/// Opens all replicas of a set with changed options.
+pub async fn open_all_with(
+    dir: &Path,
+    peers: &[Peer],
+    change: impl Fn(ReplicaOptions) -> ReplicaOptions,
+) -> Vec<Option<Replica>> {
     let mut replicas = Vec::new();
     for nth in 0..peers.len() {
-        replicas.push(Some(open(dir, peers, nth).await));
+        replicas.push(Some(open_with(change(options(dir, peers, nth))).await));
     }
     replicas
 }
@@ -157,6 +188,31 @@ pub async fn serving(replicas: &[Option<Replica>]) -> usize {
         }
         assert!(Instant::now() < deadline, "no leader");
         tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// Sends until it is acknowledged, wherever the leader is. After an election the message may be stored twice.
+pub async fn send_somewhere(replicas: &[Option<Replica>], body: &str) {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let leader = serving(replicas).await;
+        let replica = replicas[leader].as_ref().expect("runs");
+        match send(replica, vec![message(0, body)], None).await {
+            Ok(_) => return,
+            Err(error) => assert!(Instant::now() < deadline, "{body}: {error}"),
+        }
+    }
+}
+
+/// Transfers leadership. Asks again while that is refused: on a busy machine the target may answer late, or lag.
+pub async fn transfer(leader: &Replica, to: Option<&str>) -> Member {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        match leader.transfer_leader(to).await {
+            Err(ChangeError::Refused(why)) => assert!(Instant::now() < deadline, "{why}"),
+            result => return result.expect("handed over"),
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 

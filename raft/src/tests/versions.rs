@@ -8,7 +8,7 @@ use std::time::Duration;
 use raftmq_remoting::message::{NewMessage, inner_batch, sysflag};
 use raftmq_store::version::{INNER_BATCHES, NEWEST};
 
-use super::support::{Counter, bodies, message, options, peers, send, serving, until};
+use super::support::{Counter, bodies, message, options, peers, send, serving, transfer, until};
 use crate::environment::Environment;
 use crate::options::{Peer, ReplicaOptions};
 use crate::replica::Replica;
@@ -95,7 +95,7 @@ async fn the_version_is_raised_when_every_member_knows_it_and_no_older_program_c
     let mut replicas = set_of(dir.path(), &peers, [NEWEST, NEWEST, 0]).await;
     let led = replicas[serving(&replicas).await].clone().expect("runs");
     if led.role().me.name == "n2" {
-        led.transfer_leader(Some("n0")).await.expect("handed over");
+        transfer(&led, Some("n0")).await;
     }
     let led = replicas[serving(&replicas).await].clone().expect("runs");
     let refused = led.finalize_upgrade().await;
