@@ -96,6 +96,9 @@ impl Machines {
         machines
             .until("raftStatus -b x", |out| out.contains(" leader "))
             .await;
+        // Commands find the replicas through the name server.
+        let has_all = |out: &str| machines.addrs.iter().all(|addr| out.contains(addr));
+        machines.until("clusterList", has_all).await;
         machines
     }
 
@@ -176,6 +179,9 @@ async fn a_set_is_added_with_the_topics_of_all_sets() {
     machines.done(&only_a).await;
     machines
         .done("updateSubGroup -c DefaultCluster -g billing")
+        .await;
+    machines
+        .until("topicRoute -t logs", |said| said.contains("\"a\""))
         .await;
     machines.done("sendMessage -t logs -p before").await;
 

@@ -3,6 +3,7 @@
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use raftmq_broker::set::BrokerSet;
 use raftmq_broker::{Config, Founding, Service};
 use raftmq_client::{Message, Producer, ProducerConfig};
 use raftmq_namesrv::{NameServer, NamesrvConfig};
@@ -96,8 +97,29 @@ impl Cluster {
         change(&mut config);
         let broker = Service::start(config, Founding::Bootstrap).await;
         cluster.broker = Some(broker.expect("the broker starts"));
-        cluster.until("clusterList", |told| told.code == 0);
         cluster
+            .until_applied("the system groups", |set| {
+                set.leads() && set.state().group("CID_RMQ_SYS_TRANS").is_some()
+            })
+            .await;
+        // Before the set has its version, it refuses some requests.
+        cluster
+            .until_applied("the set's version", |set| set.state().set_version() > 0)
+            .await;
+        let master = format!("\"0\":\"{}\"", cluster.addr());
+        cluster.until("topicRoute -t DefaultCluster --json", |told| {
+            told.out.contains(&master)
+        });
+        cluster
+    }
+
+    /// Waits until the broker's state fulfils a condition.
+    async fn until_applied(&self, what: &str, holds: impl Fn(&BrokerSet) -> bool) {
+        let end = Instant::now() + PATIENCE;
+        while !holds(self.broker.as_ref().unwrap().set()) {
+            assert!(Instant::now() < end, "not applied: {what}");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
     }
 
     pub fn names_addr(&self) -> String {
@@ -184,6 +206,14 @@ impl Cluster {
             producer.send(message.tags("A")).await.unwrap();
         }
         producer.shutdown().await;
+        // With the default role a send is acknowledged before it is applied.
+        self.until_applied("the messages", |set| {
+            (0..2)
+                .map(|queue| set.queue_range(name, queue).1)
+                .sum::<i64>()
+                >= messages as i64
+        })
+        .await;
     }
 
     pub fn producer(&self, group: &str) -> Producer {

@@ -20,7 +20,7 @@ async fn create(client: &Client) {
 }
 
 async fn start() -> TestBroker {
-    let broker = pop::start().await;
+    let broker = TestBroker::start().await;
     create(&broker.client).await;
     broker
 }

@@ -308,6 +308,11 @@ async fn any_replica_serves_a_client() {
         (Code::Ok, &b"through a follower"[..])
     );
     assert_eq!(client.ack("T", &got[0]).await, Code::Ok);
+    let state = cluster.service(follower).set().state();
+    eventually("the follower has applied the topic", || async {
+        state.topic("T").is_some()
+    })
+    .await;
     let route = client.ask(QueryRouteRequest {
         topic: Some(named("T")),
         endpoints: None,

@@ -171,14 +171,19 @@ async fn serve(dir: &TempDir, change: fn(&mut Config)) -> Service {
     let service = Service::start(config, Founding::Bootstrap)
         .await
         .expect("the broker starts");
-    let ready = Instant::now() + TIMEOUT;
-    let broker = service.set();
-    // The last thing a new master makes is its system groups.
-    while !broker.leads() || broker.state().group("CID_RMQ_SYS_TRANS").is_none() {
-        assert!(Instant::now() < ready, "the broker does not lead");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let set = service.set();
+    eventually("the broker leads", || async {
+        set.leads() && is_founded(&service)
+    })
+    .await;
     service
+}
+
+/// Whether a replica has applied what the first leader of a new set writes by itself: the system groups and the set's version.
+pub fn is_founded(service: &Service) -> bool {
+    let state = service.set().state();
+    state.group("CID_RMQ_SYS_TRANS").is_some()
+        && state.set_version() == raftmq_store::version::NEWEST
 }
 
 /// Ends the threads of a broker whose test does not stop it. Those of a hundred tests would slow down all that follow.

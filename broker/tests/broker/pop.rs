@@ -141,15 +141,6 @@ pub async fn pop_all(client: &Client, count: usize) -> Vec<Got> {
     all
 }
 
-/// A broker whose set has come to its version, as every new one does in its first moments.
-pub async fn start() -> TestBroker {
-    let broker = TestBroker::start().await;
-    let newest = raftmq_store::version::NEWEST;
-    let set = broker.service().set().clone();
-    eventually("the version", async || set.state().set_version() == newest).await;
-    broker
-}
-
 async fn send(client: &Client, bodies: impl IntoIterator<Item = &str>) {
     for (n, body) in bodies.into_iter().enumerate() {
         let queue = (n % 4).to_string();
@@ -161,7 +152,7 @@ async fn send(client: &Client, bodies: impl IntoIterator<Item = &str>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_is_one_consumers_until_its_time_is_over() {
-    let broker = start().await;
+    let broker = TestBroker::start().await;
     let client = &broker.client;
     send(client, ["a", "b", "c", "d", "e", "f"]).await;
     let first = got(&client.invoke(pop(&[("invisibleTime", "1500")])).await);
@@ -187,7 +178,7 @@ async fn a_message_is_one_consumers_until_its_time_is_over() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pop_waits_for_a_message() {
-    let broker = start().await;
+    let broker = TestBroker::start().await;
     send(&broker.client, ["a"]).await;
     assert_eq!(pop_all(&broker.client, 1).await.len(), 1);
     let began = Instant::now();
@@ -206,7 +197,7 @@ async fn a_pop_waits_for_a_message() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_is_given_another_time() {
-    let broker = start().await;
+    let broker = TestBroker::start().await;
     let client = &broker.client;
     send(client, ["a", "b"]).await;
     let all = pop_all(client, 2).await;
@@ -237,7 +228,7 @@ async fn a_message_is_given_another_time() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_in_order_waits_for_what_was_taken() {
-    let broker = start().await;
+    let broker = TestBroker::start().await;
     let client = &broker.client;
     for body in ["a", "b", "c"] {
         broker.send("T", body).await;
@@ -277,7 +268,7 @@ async fn a_queue_in_order_waits_for_what_was_taken() {
 /// As from RocketMQ: first the messages that come again, then the next ones.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pop_in_order_goes_on_behind_what_comes_again() {
-    let broker = start().await;
+    let broker = TestBroker::start().await;
     let client = &broker.client;
     let ask = |time: &str| pop(&[("order", "true"), ("invisibleTime", time)]);
     let in_order = |all: &[Got]| -> Vec<String> {
@@ -331,7 +322,7 @@ async fn ask_often(client: &Client, count: usize, own: &[(&str, &str)]) -> Arc<M
 
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_pops_leave_room_for_messages() {
-    let broker = start().await;
+    let broker = TestBroker::start().await;
     send(&broker.client, ["first"]).await;
     let first = pop_all(&broker.client, 1).await;
     first[0].ack(&broker.client).await;
@@ -368,9 +359,6 @@ async fn waiting_pops_leave_room_for_messages() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pops_that_have_no_room_to_wait_are_told_so() {
     let broker = TestBroker::start_with(|config| config.property_filter = true).await;
-    let set = broker.service().set().clone();
-    let newest = raftmq_store::version::NEWEST;
-    eventually("the version", async || set.state().set_version() == newest).await;
     send(&broker.client, ["first"]).await;
     let filter = format!("a = '{}'", "x".repeat(60_000));
     let own = [
@@ -395,7 +383,7 @@ async fn pops_that_have_no_room_to_wait_are_told_so() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_most_urgent_comes_first_and_stays_urgent_when_it_comes_again() {
-    let broker = start().await;
+    let broker = TestBroker::start().await;
     let client = &broker.client;
     let topic = creation("T", &[("attributes", "+message.type=PRIORITY")]);
     let made = client.ask(request::UPDATE_AND_CREATE_TOPIC, &topic).await;
@@ -497,7 +485,7 @@ async fn a_leader_without_its_lease_confirms_nothing_that_it_does_not_know() {
 /// Over both protocols.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_set_is_consumed_when_one_of_its_founders_stops_at_once() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = Cluster::start_unfinished().await;
     let leader = cluster.wait_for_leader().await;
     cluster.stop_one((leader + 1) % 3).await;
     let client = cluster.client((leader + 2) % 3);
@@ -521,7 +509,7 @@ async fn a_new_set_is_consumed_when_one_of_its_founders_stops_at_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn many_consumers_share_the_queues_and_get_each_message_once() {
-    let broker = start().await;
+    let broker = TestBroker::start().await;
     let sent: Vec<String> = (0..400).map(|n| format!("{n:03}")).collect();
     send(&broker.client, sent.iter().map(String::as_str)).await;
     let consumers: Vec<_> = (0..16)
@@ -553,7 +541,7 @@ async fn many_consumers_share_the_queues_and_get_each_message_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn filters_resets_and_administration() {
-    let broker = start().await;
+    let broker = TestBroker::start().await;
     let client = &broker.client;
     for (body, tag) in [("a", "x"), ("b", "y"), ("c", "x")] {
         let send = Send::to("T").properties(&[("TAGS", tag)]).body(body);
@@ -626,7 +614,7 @@ async fn filters_resets_and_administration() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_nobody_acknowledged_comes_again_when_a_group_no_longer_consumes_in_order() {
-    let broker = start().await;
+    let broker = TestBroker::start().await;
     let client = &broker.client;
     for body in ["a", "b", "c"] {
         broker.send("T", body).await;
@@ -658,8 +646,6 @@ async fn what_nobody_acknowledged_comes_again_when_a_group_no_longer_consumes_in
 async fn a_queue_in_order_goes_on_when_what_it_waits_for_has_expired() {
     let broker = TestBroker::start_with(retention::small).await;
     let set = broker.service().set().clone();
-    let newest = raftmq_store::version::NEWEST;
-    eventually("the version", async || set.state().set_version() == newest).await;
     let client = &broker.client;
     broker.send("T", "a").await;
     let ask = pop(&[("order", "true"), ("invisibleTime", "1000")]);

@@ -31,6 +31,31 @@ impl Cluster {
 
     /// On machines of their own.
     pub async fn start_on(environments: Vec<Environment>, change: fn(&mut Config)) -> Self {
+        let cluster = Self::open(environments, change).await;
+        harness::eventually("every replica has applied the founding", || async {
+            cluster
+                .running()
+                .all(|(_, service)| harness::is_founded(service))
+        })
+        .await;
+        cluster.wait_for_leader().await;
+        cluster
+    }
+
+    /// Does not wait for the founding, for tests that disturb it.
+    pub async fn start_unfinished() -> Self {
+        Self::open(
+            vec![
+                Environment::real(),
+                Environment::real(),
+                Environment::real(),
+            ],
+            |_| {},
+        )
+        .await
+    }
+
+    async fn open(environments: Vec<Environment>, change: fn(&mut Config)) -> Self {
         let peers: Vec<String> = (0..3)
             .map(|n| format!("n{n}-127.0.0.1:{}", free_port()))
             .collect();
@@ -44,7 +69,6 @@ impl Cluster {
         for n in 0..3 {
             cluster.start_one(n).await;
         }
-        cluster.wait_for_leader().await;
         cluster
     }
 
@@ -93,14 +117,21 @@ impl Cluster {
             .filter_map(|(n, s)| s.as_ref().map(|s| (n, s)))
     }
 
+    /// Waits until a replica serves, and all that run know it as their leader.
     pub async fn wait_for_leader(&self) -> usize {
         let end = Instant::now() + TIMEOUT;
         loop {
             let leader = self.running().find(|(_, s)| {
                 s.set().replica.is_serving() && s.set().state().group("CID_RMQ_SYS_TRANS").is_some()
             });
-            if let Some((n, _)) = leader {
-                return n;
+            if let Some((n, leader)) = leader {
+                let id = leader.set().replica.role().me.node_id;
+                let knows = |s: &Service| {
+                    s.set().replica.role().leader.as_ref().map(|l| l.node_id) == Some(id)
+                };
+                if self.running().all(|(_, s)| knows(s)) {
+                    return n;
+                }
             }
             assert!(Instant::now() < end, "no leader");
             tokio::time::sleep(Duration::from_millis(20)).await;

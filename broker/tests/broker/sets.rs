@@ -68,6 +68,9 @@ impl Process {
         }
         for name in names {
             leader(&cluster, name).await;
+            for process in &cluster {
+                process.until_ready(name).await;
+            }
         }
         cluster
     }
@@ -89,6 +92,18 @@ impl Process {
     async fn start_one(&mut self, name: &'static str) {
         self.open(name, Founding::Bootstrap).await;
         eventually("the set has a master", || async { self.leads(name) }).await;
+        self.until_ready(name).await;
+    }
+
+    /// Waits until its replica has applied the founding, and is registered if there are name servers.
+    async fn until_ready(&self, name: &str) {
+        let service = &self.services[name];
+        let set = service.set();
+        let is_registered = || !set.config().has_name_servers() || !set.registrations.is_empty();
+        eventually("the replica is ready", || async {
+            harness::is_founded(service) && is_registered()
+        })
+        .await;
     }
 
     /// Whether its replica leads the set.
@@ -418,6 +433,11 @@ async fn a_message_goes_to_another_set_while_its_own_has_no_master() {
         assert_eq!(topic(&admin, "T", "NORMAL").await.code, 0);
         admin.close();
     }
+    eventually("the first process knows the topic", || async {
+        let mut services = cluster[0].services.values();
+        services.all(|service| service.set().state().topic("T").is_some())
+    })
+    .await;
     for process in &mut cluster[1..] {
         process.stop_one("a").await;
     }

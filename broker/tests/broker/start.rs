@@ -105,7 +105,10 @@ async fn register(server: &NameServer, dir: &TempDir) -> raftmq_broker::Service 
     };
     let birth = raftmq_broker::Founding::Bootstrap;
     let started = raftmq_broker::Service::start(config, birth).await;
-    started.expect("the broker starts")
+    let service = started.expect("the broker starts");
+    let is_registered = || async { !service.set().registrations.is_empty() };
+    crate::harness::eventually("it is registered", is_registered).await;
+    service
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use super::support::{
-    PATIENCE, SEND_TIMEOUT, bodies, message, open_all, open_all_with, open_with, options, peers,
-    send, send_somewhere, serving, until, with_short_elections,
+    PATIENCE, SEND_TIMEOUT, bodies, founded, message, open_all, open_all_with, open_with, options,
+    peers, send, send_somewhere, serving, until, with_short_elections,
 };
 use crate::options::{AckLevel, ReplicaOptions};
 use crate::replica::Replica;
@@ -145,7 +145,7 @@ async fn followers_hand_sends_back_for_forwarding() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
     let replicas = open_all(dir.path(), &peers).await;
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let follower = replicas[(leader + 1) % 3].as_ref().expect("runs");
     match send(follower, vec![message(0, "x")], None).await {
         Err(ProposeError::NotLeader(to)) => assert_eq!(to.name, peers[leader].name),
@@ -159,7 +159,7 @@ async fn commands_and_messages_of_one_proposal_reach_every_replica() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
     let replicas = open_all(dir.path(), &peers).await;
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let replica = replicas[leader].as_ref().expect("runs");
     let config = TopicConfig {
         topic_name: "T".into(),

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::support::{Counter, bodies, message, options, peers, send, serving, until};
+use super::support::{Counter, bodies, founded, message, options, peers, send, serving, until};
 use crate::ReplicaOptions;
 use crate::environment::Environment;
 use crate::options::Peer;
@@ -44,7 +44,7 @@ async fn a_set_is_reached_at_its_former_peer_port_until_every_member_knows_the_n
         stays.push(open(process, options(dir.path(), &common, nth)).await);
         replicas.push(Some(open(process, moved(dir.path(), &own, nth)).await));
     }
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let led = replicas[leader].clone().expect("runs");
     let [moves, sleeps] = [1, 2].map(|n| (leader + n) % 3);
     let name = own[moves].name.clone();

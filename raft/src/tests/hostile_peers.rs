@@ -7,7 +7,7 @@ use raftmq_proto::raft::peer_client::PeerClient;
 use raftmq_store::version;
 use tonic::transport::Channel;
 
-use super::support::{PATIENCE, bodies, message, open_all, peers, send, serving};
+use super::support::{PATIENCE, bodies, founded, message, open_all, peers, send, serving};
 use crate::replica::Replica;
 use crate::wire::Call;
 use crate::wire::compatibility::Compatibility;
@@ -66,7 +66,7 @@ async fn what_no_replica_sends_is_refused_and_changes_nothing() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
     let replicas = open_all(dir.path(), &peers).await;
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let led = replicas[leader].clone().expect("runs");
     for i in 0..20 {
         let body = format!("{i}");

@@ -8,7 +8,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use raftmq_store::Env;
 use raftmq_store::testing::KvDisk;
 
-use super::support::{Counter, message, options, peers, send, serving, until};
+use super::support::{Counter, founded, message, options, peers, send, until};
 use crate::environment::Environment;
 use crate::members::membership::applied_membership;
 use crate::members::transfer::abandon;
@@ -50,7 +50,7 @@ async fn a_leader_serves_and_changes_members_by_what_is_really_applied() {
     options.ack_timeout = Duration::from_secs(5);
     let opened = Replica::open_on(environment, options, Arc::new(Counter::default())).await;
     let replica = opened.expect("opens");
-    serving(&[Some(replica.clone())]).await;
+    founded(&[Some(replica.clone())]).await;
     let sent = send(&replica, vec![message(0, "before")], None).await;
     sent.expect("acknowledged");
 

@@ -11,8 +11,8 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::oneshot;
 
 use super::support::{
-    Counter, ELECTION_MAX, PATIENCE, bodies, free_port, message, open, open_all, open_all_with,
-    open_with, options, peers, send, send_somewhere, serving, transfer, until,
+    Counter, ELECTION_MAX, PATIENCE, bodies, founded, free_port, message, open, open_all,
+    open_all_with, open_with, options, peers, send, send_somewhere, serving, transfer, until,
     with_short_elections,
 };
 use crate::log::proposal::Proposal;
@@ -209,7 +209,7 @@ async fn a_replica_that_was_removed_while_it_was_down_ends_at_its_next_start() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
     let mut replicas = open_all(dir.path(), &peers).await;
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let led = replicas[leader].clone().expect("runs");
     let other = (leader + 1) % 3;
     let gone = replicas[other].take().expect("runs");
@@ -227,7 +227,7 @@ async fn a_wiped_directory_comes_back_under_a_new_id_and_takes_its_place() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
     let mut replicas = open_all(dir.path(), &peers).await;
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let other = (leader + 1) % 3;
     let led = replicas[leader].clone().expect("runs");
     send(&led, vec![message(0, "one")], None)
@@ -279,7 +279,7 @@ async fn leadership_moves_under_load_without_an_error() {
     let some = open_all(dir.path(), &peers).await;
     let replicas: Vec<Replica> = some.iter().flatten().cloned().collect();
     let stop = Arc::new(AtomicBool::new(false));
-    serving(&some).await;
+    founded(&some).await;
     let loads = load(replicas.clone(), stop.clone());
     for round in 0..6 {
         tokio::time::sleep(Duration::from_millis(300)).await;
@@ -319,7 +319,7 @@ async fn a_dead_target_is_refused_and_an_unfinished_transfer_leaves_a_set_that_s
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
     let mut replicas = open_all_with(dir.path(), &peers, with_short_elections).await;
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let led = replicas[leader].clone().expect("runs");
     let dead = (leader + 1) % 3;
     replicas[dead]
@@ -367,7 +367,7 @@ async fn a_replica_that_is_about_to_stop_does_not_take_the_leadership_back() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
     let mut replicas = open_all(dir.path(), &peers).await;
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let leaves = replicas[leader].clone().expect("runs");
     leaves.stop_leading();
     transfer(&leaves, None).await;
@@ -398,7 +398,7 @@ async fn removed_replicas_know_it_and_ids_are_not_used_again() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
     let mut replicas = open_all(dir.path(), &peers).await;
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let led = replicas[leader].clone().expect("runs");
     let own = led.role().me.name.clone();
     // The leader transfers leadership before it is removed.
@@ -476,7 +476,7 @@ async fn a_live_replica_that_is_removed_does_not_come_back_by_itself() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
     let replicas = open_all(dir.path(), &peers).await;
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let led = replicas[leader].clone().expect("runs");
     let gone = replicas[(leader + 1) % 3].clone().expect("runs");
     remove(&led, &gone.role().me.name).await;
@@ -507,7 +507,7 @@ async fn a_removal_that_was_cut_off_is_finished_and_the_removed_one_does_not_sta
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
     let replicas = open_all(dir.path(), &peers).await;
-    let led = replicas[serving(&replicas).await].clone().expect("runs");
+    let led = replicas[founded(&replicas).await].clone().expect("runs");
     let own = led.role().me.node_id;
     let goes = led
         .role()
@@ -552,7 +552,7 @@ async fn a_dead_voter_is_replaced_by_a_standby_and_becomes_one() {
         ..Policy::default()
     };
     let mut replicas = open_under(dir.path(), &peers, &policy).await;
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let led = replicas[leader].clone().expect("runs");
     let standby = open_with(newcomer(dir.path(), 9)).await;
     standby.suggest_peers(peers.iter().map(|p| p.addr.clone()).collect());
@@ -580,7 +580,7 @@ async fn a_member_that_moved_is_found_again() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
     let mut replicas = open_all(dir.path(), &peers).await;
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let led = replicas[leader].clone().expect("runs");
     let moves = (leader + 1) % 3;
     replicas[moves]
@@ -635,7 +635,7 @@ async fn a_set_whose_members_all_moved_finds_itself_by_its_settings() {
     let dir = tempfile::tempdir().expect("temp dir");
     let before = peers(3);
     let replicas = open_all(dir.path(), &before).await;
-    let led = replicas[serving(&replicas).await].clone().expect("runs");
+    let led = replicas[founded(&replicas).await].clone().expect("runs");
     send(&led, vec![message(0, "x")], None)
         .await
         .expect("acknowledged");
@@ -702,7 +702,7 @@ async fn all_means_every_in_sync_voter() {
         ..Policy::default()
     };
     let mut replicas = open_under(dir.path(), &peers, &policy).await;
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let led = replicas[leader].clone().expect("runs");
     until("everyone keeps up", || led.in_sync() == (3, 3)).await;
     let (result, _) = stored(&led, "all").await;
@@ -764,7 +764,7 @@ async fn the_leaders_own_word_is_bounded() {
         replicas.push(open_with(options).await);
     }
     let some: Vec<_> = replicas.iter().cloned().map(Some).collect();
-    let leader = serving(&some).await;
+    let leader = founded(&some).await;
     let led = replicas[leader].clone();
     drop(some);
     for (nth, replica) in replicas.iter().enumerate() {

@@ -13,7 +13,8 @@ use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
 
 use super::support::{
-    Counter, PATIENCE, bodies, options, peers, send_somewhere, serving, until, with_short_elections,
+    Counter, PATIENCE, bodies, founded, options, peers, send_somewhere, serving, until,
+    with_short_elections,
 };
 use crate::environment::peer_secret::PeerSecret;
 use crate::environment::peer_stream::{PeerStream, Purpose};
@@ -63,6 +64,9 @@ impl Cluster {
             for set in 0..3 {
                 cluster.open(set, process).await;
             }
+        }
+        for replicas in &cluster.replicas {
+            founded(replicas).await;
         }
         cluster
     }

@@ -11,8 +11,8 @@ use raftmq_store::commitlog::{EntryId, FlushPolicy, LogOptions};
 use raftmq_store::{Store, version};
 
 use super::support::{
-    ELECTION_MAX, PATIENCE, SHORT_ELECTION_MAX, bodies, message, open, open_with, options, peers,
-    send, serving, with_short_elections,
+    ELECTION_MAX, PATIENCE, SHORT_ELECTION_MAX, bodies, founded, message, open, open_with, options,
+    peers, send, serving, with_short_elections,
 };
 use crate::log::types::LeaderId;
 use crate::replica::raft_core::config;
@@ -95,7 +95,7 @@ async fn a_restarted_voter_gives_no_vote_while_an_old_lease_may_run() {
     for nth in 0..3 {
         replicas.push(Some(open(dir.path(), &peers, nth).await));
     }
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     send(
         replicas[leader].as_ref().expect("runs"),
         vec![message(0, "x")],
@@ -190,7 +190,7 @@ async fn a_wiped_directory_does_not_vote_as_its_old_self() {
     for nth in 0..3 {
         replicas.push(Some(open(dir.path(), &peers, nth).await));
     }
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     send(
         replicas[leader].as_ref().expect("runs"),
         vec![message(0, "kept")],

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::support::{
-    PATIENCE, SHORT_ELECTION_MAX, bodies, message, open, open_with, options, peers, send,
+    PATIENCE, SHORT_ELECTION_MAX, bodies, founded, message, open, open_with, options, peers, send,
     send_somewhere, serving, transfer, until, with_short_elections,
 };
 use crate::options::{Peer, ReplicaOptions};
@@ -44,12 +44,14 @@ async fn open_three(dir: &Path, peers: &[Peer]) -> Vec<Option<Replica>> {
     for nth in 0..3 {
         replicas.push(Some(open_small(dir, peers, nth).await));
     }
+    founded(&replicas).await;
     replicas
 }
 
-/// Waits until every replica has the present log of the first one. Returns the end of that log.
+/// Waits until every replica has the longest present log. Returns the end of that log.
 async fn until_all_have_it(replicas: &[Option<Replica>]) -> u64 {
-    let end = replicas[0].as_ref().map_or(0, |r| r.log_range().1);
+    let ends = replicas.iter().flatten().map(|r| r.log_range().1);
+    let end = ends.max().unwrap_or(0);
     until("all have it", || {
         replicas.iter().flatten().all(|r| r.log_range().1 >= end)
     })
@@ -159,6 +161,8 @@ async fn a_damaged_log_is_repaired_from_the_other_replicas() {
     fill(&replicas, &mut sent, 200).await;
     let follower = (serving(&replicas).await + 1) % 3;
     let name = format!("n{follower}");
+    // The segments that are damaged below must be there.
+    until_all_have_it(&replicas).await;
     close(&mut replicas[follower]).await;
     // A flipped bit, a missing file, and a file without its end.
     flip(&segment(dir.path(), &name, 1), 30_000);

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use raftmq_remoting::ByteStr;
 use raftmq_remoting::message::{NewMessage, body_crc};
+use raftmq_store::version::NEWEST;
 use tokio::sync::oneshot;
 
 pub use super::free_port::free_port;
@@ -189,6 +190,17 @@ pub async fn serving(replicas: &[Option<Replica>]) -> usize {
         assert!(Instant::now() < deadline, "no leader");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
+}
+
+/// As [`serving`], for a new set whose replicas all run: also waits until each knows the leader and has applied the set's
+/// version, which is the last entry of the founding.
+pub async fn founded(replicas: &[Option<Replica>]) -> usize {
+    let ready = |r: &Replica| r.role().leader.is_some() && r.state().set_version() == NEWEST;
+    until("the set is founded", || {
+        replicas.iter().flatten().all(ready)
+    })
+    .await;
+    serving(replicas).await
 }
 
 /// Sends until it is acknowledged, wherever the leader is. After an election the message may be stored twice.

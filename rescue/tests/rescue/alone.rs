@@ -6,7 +6,7 @@ use raftmq_broker::{Config, Founding, Service};
 use raftmq_remoting::codes::request;
 
 use crate::free_port::free_port;
-use crate::harness::{Client, Pull, Send, TIMEOUT, records, remark};
+use crate::harness::{Client, Pull, Send, TIMEOUT, eventually, records, remark};
 use crate::replicas::Cluster;
 use crate::tool::{mqstore, tree};
 
@@ -68,8 +68,13 @@ async fn one_of_three_goes_on_and_the_others_never_come_back_into_it() {
     let old_id = cluster.service(leader).set().replica.cluster_id();
     let term = cluster.service(leader).set().replica.role().term;
     let (survivor, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let state = cluster.service(survivor).set().state().clone();
+    eventually("the survivor has applied everything", || async {
+        state.offset("G", "T", 0) == Some(77)
+    })
+    .await;
+    drop(state);
     // The one that goes on may be the one that was in doubt.
-    tokio::time::sleep(Duration::from_millis(500)).await;
     cluster.stop_one(survivor).await;
     let dir = std::path::PathBuf::from(cluster.alone(survivor).store_dir);
     std::fs::write(
