@@ -5,7 +5,7 @@ mod support;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raftmq_client::{
     ClientConfig, ClientError, ConsumeFrom, ConsumeStatus, MessageModel, MessageQueue,
@@ -144,18 +144,18 @@ async fn a_held_pull_ends_with_the_message() {
     let cluster = Cluster::start(1).await;
     cluster.topic("T", 1);
     let c = Arc::new(PullConsumer::new(ClientConfig::new(cluster.names_addr()), "g").unwrap());
-    let start = Instant::now();
     let pull = tokio::spawn({
         let c = c.clone();
         async move {
-            c.pull(&queue(0), "*", 0, 32, Some(Duration::from_secs(10)))
+            c.pull(&queue(0), "*", 0, 32, Some(Duration::from_secs(600)))
                 .await
         }
     });
     eventually("pull held", || !cluster.broker(0).seen(11).is_empty()).await;
     cluster.broker(0).put("T", 0, "late", None);
-    assert_eq!(bodies(&pull.await.unwrap().unwrap().messages), ["late"]);
-    assert!(start.elapsed() < Duration::from_secs(5));
+    let pulled = tokio::time::timeout(Duration::from_secs(60), pull).await;
+    let pulled = pulled.expect("long before the hold time is over");
+    assert_eq!(bodies(&pulled.unwrap().unwrap().messages), ["late"]);
 }
 
 #[tokio::test]

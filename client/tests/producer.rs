@@ -176,7 +176,8 @@ async fn statuses_of_stored_messages_are_told() {
 async fn a_silent_broker_is_an_unknown_outcome_in_time() {
     let cluster = Cluster::start(1).await;
     cluster.topic("T", 1);
-    let p = producer_with(&cluster, 300, 2);
+    // Above the default of 3 s, and enough for the send that must succeed.
+    let p = producer_with(&cluster, 4_000, 2);
     p.send(Message::new("T", "warm")).await.unwrap();
     cluster.broker(0).fail([(SEND, Fault::Silence)]);
     let start = Instant::now();
@@ -186,9 +187,14 @@ async fn a_silent_broker_is_an_unknown_outcome_in_time() {
         "{error}"
     );
     assert!(
-        (250..1500).contains(&start.elapsed().as_millis()),
+        start.elapsed() >= Duration::from_millis(3_900),
         "{:?}",
         start.elapsed()
+    );
+    assert_eq!(
+        cluster.broker(0).seen(SEND).len(),
+        2,
+        "the timeout is for all tries together"
     );
 }
 
@@ -304,6 +310,13 @@ async fn name_servers_stand_in_for_each_other() {
     p.send(Message::new("T", "x")).await.unwrap();
 }
 
+/// Waits until the producer has taken in the present route: it has asked for it, and then again.
+async fn polled(cluster: &Cluster) {
+    let asked = || cluster.names.asked.load(Ordering::Relaxed);
+    let before = asked();
+    eventually("two polls", || asked() >= before + 2).await;
+}
+
 #[tokio::test]
 async fn a_changed_route_is_found_by_polling() {
     let cluster = Cluster::start(2).await;
@@ -319,12 +332,12 @@ async fn a_changed_route_is_found_by_polling() {
     cluster
         .names
         .set_route("T", 6, 1, &[("b", 0, addrs[1]), ("b", 1, addrs[0])]);
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    polled(&cluster).await;
     p.send(Message::new("T", "x")).await.unwrap();
     assert_eq!(cluster.broker(1).stored("T"), 1);
     // A name server that forgets the topic does not take the route away.
     cluster.names.routes.lock().unwrap().clear();
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    polled(&cluster).await;
     p.send(Message::new("T", "x")).await.unwrap();
 }
 

@@ -21,7 +21,7 @@ raftmq_server::allocator!();
 const GROWTH: usize = 384 << 20;
 const CONNECTIONS: usize = 64;
 /// Longest wait for a route meanwhile, on two processors that the enemy shares.
-const PATIENCE: Duration = Duration::from_secs(5);
+const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Anonymous memory of this process, bytes.
 fn resident() -> usize {
@@ -122,9 +122,10 @@ async fn flood(addr: String, bodies: Arc<Vec<Vec<u8>>>, n: usize, end: Instant) 
 async fn worst_frames_of_a_name_server() {
     let full = std::env::var_os("RAFTMQ_MEMORY_FULL").is_some();
     let time = Duration::from_secs(if full { 60 } else { 10 });
-    let end = Instant::now() + time;
     if let Ok(addr) = std::env::var("RAFTMQ_MEMORY_ENEMY") {
         let bodies = Arc::new(bodies());
+        // Only now: on a busy machine, making the bodies could use up the time.
+        let end = Instant::now() + time;
         let floods: Vec<_> = (0..CONNECTIONS)
             .map(|n| tokio::spawn(flood(addr.clone(), bodies.clone(), n, end)))
             .collect();
@@ -145,7 +146,7 @@ async fn worst_frames_of_a_name_server() {
         .spawn()
         .expect("the enemy starts");
     let (mut most, mut asked, mut slowest) = (0, 0, Duration::ZERO);
-    while Instant::now() < end {
+    while enemy.try_wait().expect("its state").is_none() {
         let start = Instant::now();
         let route = request(request_code::GET_ROUTEINFO_BY_TOPIC, &[("topic", "T1")]);
         let answer = f.client.invoke(&addr.to_string(), route, PATIENCE).await;
@@ -155,8 +156,6 @@ async fn worst_frames_of_a_name_server() {
         most = most.max(resident());
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let _ = enemy.kill();
-    let _ = enemy.wait();
     let grown = most.saturating_sub(before);
     println!(
         "worst frames: grew by {} MiB, {asked} routes were told meanwhile, the slowest in {slowest:?}",

@@ -170,7 +170,7 @@ async fn a_closed_connection_unregisters_at_once() {
 #[tokio::test]
 async fn a_silent_broker_is_evicted() {
     let f = start("scanNotActiveBrokerInterval=100").await;
-    let short = registration("b", 0, "m:1").with_ext("heartbeatTimeoutMillis", "400");
+    let short = registration("b", 0, "m:1").with_ext("heartbeatTimeoutMillis", "3000");
     f.call(short.with_body(table(0, &["T1", "T2"]).encode()))
         .await;
     let beat = [
@@ -178,13 +178,21 @@ async fn a_silent_broker_is_evicted() {
         ("brokerName", "b"),
         ("brokerAddr", "m:1"),
     ];
-    for _ in 0..8 {
+    // For longer than the timeout.
+    for _ in 0..40 {
         tokio::time::sleep(Duration::from_millis(100)).await;
         assert_eq!(f.ask(904, &beat).await.code, 0);
     }
     assert!(f.route("T1").await.is_some());
-    tokio::time::sleep(Duration::from_millis(1000)).await;
-    assert!(f.route("T1").await.is_none());
+    let evicted = async {
+        while f.route("T1").await.is_some() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    // The default timeout of two minutes would be too late.
+    tokio::time::timeout(support::PATIENCE, evicted)
+        .await
+        .expect("the broker stayed");
     assert_eq!(
         f.ask(904, &beat).await.code,
         0,

@@ -208,11 +208,14 @@ async fn a_client_without_handler_answers_not_supported() {
 
 #[tokio::test]
 async fn idle_connections_close_and_busy_ones_stay() {
-    let (server, service, addr) = serve(|o| o.idle = Duration::from_millis(200)).await;
+    const IDLE: Duration = Duration::from_secs(2);
+    let (server, service, addr) = serve(|o| o.idle = IDLE).await;
     let quiet = TcpStream::connect(&addr).await.unwrap();
     let client = client();
     let own = client.channel(&addr).await.unwrap();
-    for _ in 0..12 {
+    let start = Instant::now();
+    while start.elapsed() < 2 * IDLE || server.channels().len() > 1 {
+        assert!(start.elapsed() < LONG, "the quiet connection stays");
         client
             .invoke(&addr, RemotingCommand::request(ECHO), LONG)
             .await
@@ -224,6 +227,7 @@ async fn idle_connections_close_and_busy_ones_stay() {
         1,
         "only the busy connection is open"
     );
+    assert!(!own.is_closed());
     drop(quiet);
     eventually("the busy one idles out too", || {
         service.open.load(Ordering::SeqCst) == 0
@@ -288,31 +292,29 @@ async fn timeouts_come_in_time_and_late_answers_do_no_harm() {
     let (_server, service, addr) = serve(|_| ()).await;
     let client = client();
     client.channel(&addr).await.unwrap();
-    let start = Instant::now();
-    let error = client
-        .invoke(
-            &addr,
-            RemotingCommand::request(HOLD),
-            Duration::from_millis(100),
-        )
-        .await
-        .unwrap_err();
-    assert!(
-        matches!(
-            error,
-            RemotingError::Timeout {
-                timeout_ms: 90..=100,
-                ..
-            }
-        ),
-        "{error}"
-    );
-    assert!(!error.surely_not_sent());
-    assert!(
-        (80..900).contains(&start.elapsed().as_millis()),
-        "{:?}",
-        start.elapsed()
-    );
+    // A busy machine makes some timeouts late, a coarse timer all of them.
+    let end = Instant::now() + LONG;
+    let mut sent = 0;
+    loop {
+        let start = Instant::now();
+        let hold = RemotingCommand::request(HOLD);
+        let error = client
+            .invoke(&addr, hold, Duration::from_millis(100))
+            .await
+            .unwrap_err();
+        let took = start.elapsed().as_millis();
+        sent += 1;
+        let RemotingError::Timeout { timeout_ms, .. } = error else {
+            panic!("{error}");
+        };
+        assert!(!error.surely_not_sent());
+        assert!(took >= 80 && timeout_ms <= 100, "{took} ms: {error}");
+        if took < 900 && timeout_ms >= 90 {
+            break;
+        }
+        assert!(Instant::now() < end, "{took} ms: {error}");
+    }
+    eventually("the requests arrive", || service.held.lock().len() == sent).await;
     service
         .held
         .lock()
@@ -518,8 +520,9 @@ async fn an_address_rests_after_a_failed_attempt_and_recovers() {
 
 #[tokio::test]
 async fn a_dropped_request_gives_its_bytes_back() {
-    let (server, _, addr) = serve(|_| ()).await;
+    let (server, service, addr) = serve(|_| ()).await;
     let client = client();
+    client.channel(&addr).await.unwrap();
     let error = client
         .invoke(
             &addr,
@@ -529,6 +532,10 @@ async fn a_dropped_request_gives_its_bytes_back() {
         .await
         .unwrap_err();
     assert!(matches!(error, RemotingError::Timeout { .. }));
+    eventually("the request is handled", || {
+        service.seen.load(Ordering::SeqCst) == 1
+    })
+    .await;
     assert_eq!(server.channels()[0].inflight_bytes(), 0);
 }
 

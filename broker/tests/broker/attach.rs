@@ -223,7 +223,7 @@ async fn a_message_is_found_by_the_id_that_the_other_broker_gave() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_broker_lost_in_a_power_cut_is_taken_back() {
-    let mut master = JavaMaster::start().await;
+    let master = JavaMaster::start().await;
     master.store("T", &[], "kept");
     let lost = master.store("T", &[], "lost");
     master.store("T", &[], "lost too");
@@ -235,12 +235,15 @@ async fn what_a_broker_lost_in_a_power_cut_is_taken_back() {
     })
     .await;
 
+    // Nothing of the new log may go out over the old connection.
+    master.hold(Some(0));
     master.lose_after(lost, &[("T", 1)]);
     master.consumed("T", 1);
     for body in ["other", "further", "more"] {
         master.store("T", &[], body);
     }
-    master.restart_port().await;
+    master.restart_port();
+    master.hold(None);
     let wanted = copies(&[(0, "kept"), (1, "other"), (2, "further"), (3, "more")]);
     eventually("the other messages are there instead", || async {
         follower.bodies("T", 0).await == wanted

@@ -177,7 +177,7 @@ async fn a_popped_batch_is_acknowledged_as_one_and_comes_again_as_one() {
     let client = &broker.client;
     fill(client).await;
     let id = |one: &pop::Got| one.message.property("UNIQ_KEY").unwrap().to_owned();
-    let short = ("invisibleTime", "1500");
+    let short = ("invisibleTime", "4000");
     let first = got(&client.invoke(pop(&[short, ("maxMsgNums", "2")])).await);
     assert_eq!(first.iter().map(id).collect::<Vec<_>>(), ["a"]);
     let rest = got(&client.invoke(pop(&[short])).await);

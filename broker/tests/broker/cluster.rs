@@ -1,10 +1,10 @@
 //! Three replicas in one process: what a replica that does not lead does with requests.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use raftmq_remoting::codes::request;
 
-use crate::harness::{LONG_HOLD_MS, Pull, Send, TIMEOUT, eventually, records, remark};
+use crate::harness::{LONG_HOLD_MS, Pull, Send, TIMEOUT, eventually, held_pulls, records, remark};
 use crate::replicas::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -139,7 +139,7 @@ async fn a_held_pull_is_released_when_its_master_stops_leading() {
             .invoke(Pull::of("T").offset(1).held(LONG_HOLD_MS).command())
             .await
     });
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    held_pulls(cluster.service(leader), 1).await;
     // Alone, it cannot keep its lease.
     for n in (0..3).filter(|n| *n != leader) {
         cluster.services[n].take().unwrap().stop().await.unwrap();

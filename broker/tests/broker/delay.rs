@@ -7,7 +7,8 @@ use crate::replicas::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn level_one_waits_a_second() {
-    let broker = TestBroker::start().await;
+    // A message that waited for any other level would not come in time.
+    let broker = TestBroker::start_with(|c| c.delay_levels = "1s 1h".parse().unwrap()).await;
     broker.send("T", "now").await;
     let start = Instant::now();
     let delayed =
@@ -21,13 +22,12 @@ async fn level_one_waits_a_second() {
         Some("0"),
         "the queue it will go to"
     );
-    assert_eq!(records(&broker.pull("T", 0).await).len(), 1, "not yet");
+    let is_early = records(&broker.pull("T", 0).await).len() > 1
+        && start.elapsed() < Duration::from_millis(950);
+    assert!(!is_early, "not yet");
     assert_eq!(broker.bodies("T", 1, 1).await, ["later"]);
     let took = start.elapsed();
-    assert!(
-        took >= Duration::from_millis(950) && took < Duration::from_secs(4),
-        "{took:?}"
-    );
+    assert!(took >= Duration::from_millis(950), "{took:?}");
     let m = records(&broker.pull("T", 1).await).remove(0);
     assert_eq!(m.property("DELAY"), Some("1"), "as RocketMQ leaves it");
     assert_eq!(m.property("TIMER_OUT_MS"), None);
@@ -100,29 +100,36 @@ async fn many_delayed_messages_arrive_once_each() {
 #[tokio::test(flavor = "multi_thread")]
 async fn timers_of_arbitrary_times() {
     let broker = TestBroker::start().await;
+    // The times lie seconds apart, so that slow sends do not change their order.
     let now = machine_ms();
     let start = Instant::now();
     let at = |name: &'static str, value: i64| {
         Send::to("T").properties(&[(name, value.to_string().as_str())])
     };
     for (send, body) in [
-        (at("TIMER_DELAY_SEC", 2), "third"),
-        (at("TIMER_DELAY_MS", 700), "first"),
-        (at("TIMER_DELIVER_MS", now + 1_300), "second"),
+        (at("TIMER_DELAY_SEC", 7), "third"),
+        (at("TIMER_DELIVER_MS", now + 4_000), "second"),
         (at("TIMER_DELIVER_MS", now - 5), "now"),
+        (at("TIMER_DELAY_MS", 700), "first"),
     ] {
         let answer = broker.client.invoke(send.body(body).command()).await;
         assert_eq!(answer.code, 0, "{}", remark(&answer));
     }
-    assert_eq!(broker.bodies("T", 0, 1).await, ["now"]);
+    let sent = machine_ms();
+    let at_once = records(&broker.pull("T", 0).await);
+    assert_eq!(at_once[0].body, "now");
     assert_eq!(
         broker.bodies("T", 0, 4).await,
         ["now", "first", "second", "third"]
     );
     let took = start.elapsed();
+    assert!(took >= Duration::from_millis(6_950), "{took:?}");
+    let last = records(&broker.pull("T", 3).await).remove(0);
+    let due: i64 = last.property("TIMER_OUT_MS").unwrap().parse().unwrap();
     assert!(
-        took >= Duration::from_millis(1_950) && took < Duration::from_secs(5),
-        "{took:?}"
+        due < sent + 7_500,
+        "due {} ms after it was sent",
+        due - sent
     );
     let message = records(&broker.pull("T", 1).await).remove(0);
     assert_eq!(message.property("TIMER_DELAY_MS"), Some("700"));

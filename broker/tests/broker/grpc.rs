@@ -22,7 +22,7 @@ use tonic::transport::Endpoint;
 
 use crate::access;
 use crate::grpc_client::{Client, consumer, group, message, named, own, seconds, settings, topic};
-use crate::harness::{Send, TestBroker, command, eventually, text};
+use crate::harness::{Send, TestBroker, command, eventually, fast_at_least_once, text};
 use crate::replicas::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -172,7 +172,8 @@ async fn a_handle_stays_good_while_the_time_is_changed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_is_ended_or_asked_about() {
     let mut broker = TestBroker::start_with(|config| {
-        config.transaction_timeout_ms = 500;
+        // The first transaction must be committed before it is asked about.
+        config.transaction_timeout_ms = 4000;
         config.transaction_check_interval_ms = 1000;
     })
     .await;
@@ -895,6 +896,12 @@ async fn a_load_balancer_says_for_whom_it_speaks_when_it_is_trusted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn who_waits_is_let_go_when_the_broker_stops() {
+    // A stop that waits for its clients gives up on them after 2 s.
+    fast_at_least_once(Duration::from_secs(2), stop_while_a_client_waits).await;
+}
+
+/// Returns how long the stop took.
+async fn stop_while_a_client_waits() -> Duration {
     let mut broker = TestBroker::start().await;
     group(&broker.client).await;
     assert_eq!(topic(&broker.client, "T", "NORMAL").await.code, 0);
@@ -902,17 +909,15 @@ async fn who_waits_is_let_go_when_the_broker_stops() {
     let mut stream = client.present(consumer("T")).await;
     assert!(matches!(stream.hear().await, Command::Settings(_)));
     let waits = tokio::spawn(async move { client.receive("T", 30).await.0 });
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    let account = broker.service().door().pops.waiting.account.clone();
+    eventually("it waits", async || account.len() == 1).await;
     let began = std::time::Instant::now();
     broker.stop().await;
-    assert!(
-        began.elapsed() < Duration::from_secs(2),
-        "{:?}",
-        began.elapsed()
-    );
+    let took = began.elapsed();
     assert_eq!(waits.await.unwrap(), Code::MessageNotFound);
     assert!(matches!(
         stream.hear().await,
         Command::ReconnectEndpointsCommand(_)
     ));
+    took
 }

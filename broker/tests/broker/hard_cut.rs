@@ -19,7 +19,7 @@ async fn a_hard_cut_takes_every_message_that_the_running_broker_accepts() {
     let follower = Follower::start(&master, |_| {}).await;
     follower.is_level().await;
 
-    let sender = master.clone();
+    let (sender, before) = (master.clone(), master.log().len());
     let sends = tokio::spawn(async move {
         let mut accepted = 1;
         while sender.accept("T", &[], &accepted.to_string()).is_some() {
@@ -28,6 +28,7 @@ async fn a_hard_cut_takes_every_message_that_the_running_broker_accepts() {
         }
         accepted
     });
+    eventually("the sender runs", || async { master.log().len() > before }).await;
     let cut = follower.client.ask(request::ATTACH, &CUT).await;
     assert_eq!(cut.code, response::SUCCESS, "{}", remark(&cut));
     let accepted = sends.await.unwrap();

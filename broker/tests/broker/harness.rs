@@ -489,6 +489,23 @@ pub async fn eventually<F: Future<Output = bool>>(why: &str, mut what: impl FnMu
     }
 }
 
+/// Measures until one round is faster than `limit`. It is for a fast path beside a slow one with the same result, such as a wake-up
+/// beside a periodic check: a busy machine makes some rounds slow, a missing fast path all of them.
+pub async fn fast_at_least_once(limit: Duration, mut round: impl AsyncFnMut() -> Duration) {
+    let end = Instant::now() + TIMEOUT;
+    let mut fastest = round().await;
+    while fastest >= limit {
+        assert!(Instant::now() < end, "the fastest round took {fastest:?}");
+        fastest = fastest.min(round().await);
+    }
+}
+
+/// Waits until a broker holds so many pulls.
+pub async fn held_pulls(service: &Service, count: usize) {
+    let account = &service.door().pulls.waiting.account;
+    eventually("the pulls are held", || async { account.len() == count }).await;
+}
+
 /// The fields of a request that creates a topic of four queues, with some of its own.
 pub fn creation<'a>(topic: &'a str, changes: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
     let mut ext = vec![

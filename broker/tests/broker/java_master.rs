@@ -35,6 +35,8 @@ struct Data {
     role: Role,
     /// Slaves get nothing from this position on.
     held: Option<usize>,
+    /// A connection to a slave ends when this changes.
+    restarts: u32,
 }
 
 /// The setting `brokerRole`.
@@ -234,15 +236,14 @@ impl JavaMaster {
     }
 
     /// Closes the connections to slaves, as a restart does.
-    pub async fn restart_port(&mut self) {
-        self.data.lock().log.push(0xff);
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        self.data.lock().log.pop();
+    pub fn restart_port(&self) {
+        self.data.lock().restarts += 1;
     }
 }
 
-/// Sends the log from the first reported position on. A last byte of 0xff ends the connection.
+/// Sends the log from the first reported position on, until the port is restarted.
 async fn serve_slave(mut tcp: TcpStream, data: Arc<Mutex<Data>>) {
+    let restarts = data.lock().restarts;
     let mut report = [0; 8];
     if tcp.read_exact(&mut report).await.is_err() {
         return;
@@ -253,7 +254,7 @@ async fn serve_slave(mut tcp: TcpStream, data: Arc<Mutex<Data>>) {
         loop {
             let part = {
                 let data = data.lock();
-                if data.log.last() == Some(&0xff) {
+                if data.restarts != restarts {
                     return;
                 }
                 let end = data.held.unwrap_or(usize::MAX).min(data.log.len());

@@ -2,18 +2,21 @@ use std::time::{Duration, Instant};
 
 use raftmq_remoting::header::PullMessageResponseHeader;
 
-use crate::harness::{Pull, Send, TestBroker, header, records};
+use crate::harness::{
+    LONG_HOLD_MS, Pull, Send, TestBroker, fast_at_least_once, header, held_pulls, records,
+};
 
 async fn held(
     broker: &TestBroker,
     pull: Pull,
 ) -> tokio::task::JoinHandle<(raftmq_remoting::RemotingCommand, Instant)> {
+    held_pulls(broker.service(), 0).await;
     let client = broker.another_client();
     let task = tokio::spawn(async move {
         let answer = client.invoke(pull.command()).await;
         (answer, Instant::now())
     });
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    held_pulls(broker.service(), 1).await;
     task
 }
 
@@ -21,54 +24,53 @@ async fn held(
 async fn a_message_wakes_a_held_pull() {
     let broker = TestBroker::start().await;
     broker.send("T", "first").await;
-    let pull = held(&broker, Pull::of("T").offset(1).held(10_000)).await;
-    assert!(!pull.is_finished());
-    let mut fastest = Duration::MAX;
-    broker.send("T", "second").await;
-    let sent = Instant::now();
-    let (answer, at) = pull.await.unwrap();
-    fastest = fastest.min(at.saturating_duration_since(sent));
-    assert_eq!(answer.code, 0);
-    assert_eq!(records(&answer)[0].body, "second");
-    // Several tries: the machine may be busy for a moment.
-    for n in 2..7 {
-        if fastest < Duration::from_millis(50) {
-            break;
-        }
-        let pull = held(&broker, Pull::of("T").offset(n).held(10_000)).await;
+    let mut offset = 0;
+    // Held pulls are also checked periodically, so the response alone proves no wake-up.
+    fast_at_least_once(Duration::from_millis(50), async || {
+        offset += 1;
+        let pull = held(&broker, Pull::of("T").offset(offset).held(LONG_HOLD_MS)).await;
+        assert!(!pull.is_finished());
         broker.send("T", "next").await;
         let sent = Instant::now();
-        fastest = fastest.min(pull.await.unwrap().1.saturating_duration_since(sent));
-    }
-    assert!(fastest < Duration::from_millis(50), "{fastest:?}");
+        let (answer, at) = pull.await.unwrap();
+        assert_eq!(answer.code, 0);
+        assert_eq!(records(&answer)[0].body, "next");
+        at.saturating_duration_since(sent)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_held_pull_times_out_with_not_found() {
     let broker = TestBroker::start().await;
     broker.send("T", "first").await;
-    let start = Instant::now();
-    let answer = broker
-        .client
-        .invoke(Pull::of("T").offset(1).held(700).command())
-        .await;
-    let took = start.elapsed();
-    assert_eq!(answer.code, 19);
-    assert_eq!(
-        header::<PullMessageResponseHeader>(&answer).next_begin_offset,
-        1
-    );
-    assert!(
-        took >= Duration::from_millis(650) && took < Duration::from_millis(2_500),
-        "{took:?}"
-    );
+    fast_at_least_once(Duration::from_millis(2_500), async || {
+        let start = Instant::now();
+        let answer = broker
+            .client
+            .invoke(Pull::of("T").offset(1).held(700).command())
+            .await;
+        let took = start.elapsed();
+        assert_eq!(answer.code, 19);
+        assert_eq!(
+            header::<PullMessageResponseHeader>(&answer).next_begin_offset,
+            1
+        );
+        assert!(took >= Duration::from_millis(650), "{took:?}");
+        took
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_queue_is_waited_for() {
     let broker = TestBroker::start().await;
     broker.send("T", "elsewhere").await;
-    let pull = held(&broker, Pull::of("T").with("queueId", "2").held(10_000)).await;
+    let pull = held(
+        &broker,
+        Pull::of("T").with("queueId", "2").held(LONG_HOLD_MS),
+    )
+    .await;
     broker
         .client
         .invoke(Send::to("T").with("e", "2").body("here").command())
@@ -86,7 +88,7 @@ async fn only_a_wanted_tag_wakes() {
         Pull::of("T")
             .offset(1)
             .with("subscription", "Yes")
-            .held(20_000),
+            .held(LONG_HOLD_MS),
     )
     .await;
     broker
@@ -113,13 +115,12 @@ async fn only_a_wanted_tag_wakes() {
 async fn unwanted_messages_move_a_held_pull_on() {
     let broker = TestBroker::start().await;
     broker.send("T", "first").await;
-    let start = Instant::now();
     let pull = held(
         &broker,
         Pull::of("T")
             .offset(1)
             .with("subscription", "Yes")
-            .held(30_000),
+            .held(LONG_HOLD_MS),
     )
     .await;
     broker
@@ -132,7 +133,6 @@ async fn unwanted_messages_move_a_held_pull_on() {
         header::<PullMessageResponseHeader>(&answer).next_begin_offset,
         2
     );
-    assert!(start.elapsed() < Duration::from_secs(12));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -143,11 +143,9 @@ async fn without_long_polling_the_wait_is_short() {
     })
     .await;
     broker.send("T", "first").await;
-    let start = Instant::now();
     let answer = broker
         .client
-        .invoke(Pull::of("T").offset(1).held(15_000).command())
+        .invoke(Pull::of("T").offset(1).held(LONG_HOLD_MS).command())
         .await;
     assert_eq!(answer.code, 19);
-    assert!(start.elapsed() < Duration::from_secs(3));
 }

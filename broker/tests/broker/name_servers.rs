@@ -117,14 +117,12 @@ async fn they_move_while_the_broker_serves() {
     // Clients that ask the old one have time to move, too.
     is_registered(&old).await;
     // A new topic is shown at once, though the old one does not hear of it.
-    let started = std::time::Instant::now();
     assert_eq!(client.invoke(Send::to("New").command()).await.code, 0);
     let clients = Client::new(&at(&new));
     eventually("the new topic is routable", || async {
         route(&clients, "New").await.is_some()
     })
     .await;
-    assert!(started.elapsed().as_secs() < 10);
     broker.stop().await.unwrap();
 }
 

@@ -9,11 +9,12 @@ use raftmq_remoting::RemotingCommand;
 use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::{ChangeInvisibleTimeResponseHeader, PopMessageResponseHeader};
+use tokio::task::JoinHandle;
 
 use crate::grpc_client;
 use crate::harness::{
-    Client, Message, Send, TIMEOUT, TestBroker, command, creation, eventually, header, records,
-    remark, text,
+    Client, LONG_HOLD_MS, Message, Send, TIMEOUT, TestBroker, command, creation, eventually,
+    fast_at_least_once, header, records, remark, text,
 };
 use crate::replicas::Cluster;
 use crate::retention;
@@ -141,6 +142,18 @@ pub async fn pop_all(client: &Client, count: usize) -> Vec<Got> {
     all
 }
 
+/// Starts a pop that does not expire during a test, and returns when the broker holds it.
+async fn waiting_pop(broker: &TestBroker, own: &[(&str, &str)]) -> JoinHandle<RemotingCommand> {
+    let account = &broker.service().door().pops.waiting.account;
+    eventually("no pop waits", async || account.is_empty()).await;
+    let hold = LONG_HOLD_MS.to_string();
+    let request = pop(&[own, &[("pollTime", &hold)]].concat());
+    let client = broker.another_client();
+    let held = tokio::spawn(async move { client.invoke(request).await });
+    eventually("the pop waits", async || account.len() == 1).await;
+    held
+}
+
 async fn send(client: &Client, bodies: impl IntoIterator<Item = &str>) {
     for (n, body) in bodies.into_iter().enumerate() {
         let queue = (n % 4).to_string();
@@ -155,7 +168,8 @@ async fn a_message_is_one_consumers_until_its_time_is_over() {
     let broker = TestBroker::start().await;
     let client = &broker.client;
     send(client, ["a", "b", "c", "d", "e", "f"]).await;
-    let first = got(&client.invoke(pop(&[("invisibleTime", "1500")])).await);
+    let waited = Instant::now();
+    let first = got(&client.invoke(pop(&[("invisibleTime", "4000")])).await);
     assert_eq!(bodies(&first), ["a", "b", "c", "d", "e", "f"]);
     assert!(got(&client.invoke(pop(&[])).await).is_empty());
     for one in first.iter().filter(|one| one.message.body != "c") {
@@ -163,9 +177,8 @@ async fn a_message_is_one_consumers_until_its_time_is_over() {
         // A consumer may repeat an acknowledgement.
         one.ack(client).await;
     }
-    let waited = Instant::now();
     let again = pop_all(client, 1).await;
-    assert!(waited.elapsed() >= Duration::from_millis(1_000));
+    assert!(waited.elapsed() >= Duration::from_millis(3_900));
     let back = &again[0].message;
     assert_eq!((back.body.as_str(), back.topic.as_str()), ("c", "T"));
     assert_eq!(back.reconsume_times, 1);
@@ -181,13 +194,15 @@ async fn a_pop_waits_for_a_message() {
     let broker = TestBroker::start().await;
     send(&broker.client, ["a"]).await;
     assert_eq!(pop_all(&broker.client, 1).await.len(), 1);
-    let began = Instant::now();
-    let waits = broker.another_client();
-    let held = tokio::spawn(async move { waits.invoke(pop(&[("pollTime", "5000")])).await });
-    tokio::time::sleep(Duration::from_millis(300)).await;
-    send(&broker.client, ["b"]).await;
-    assert_eq!(bodies(&got(&held.await.unwrap())), ["b"]);
-    assert!(began.elapsed() < Duration::from_secs(2));
+    // Waiting pops are also checked every 5 s, so the response alone proves no wake-up.
+    fast_at_least_once(Duration::from_secs(1), async || {
+        let held = waiting_pop(&broker, &[]).await;
+        send(&broker.client, ["b"]).await;
+        let sent = Instant::now();
+        assert_eq!(bodies(&got(&held.await.unwrap())), ["b"]);
+        sent.elapsed()
+    })
+    .await;
     let answer = broker.client.invoke(pop(&[("pollTime", "300")])).await;
     assert_eq!(answer.code, response::POLLING_TIMEOUT);
     let late = (machine_ms() - 10_000).to_string();
@@ -205,11 +220,16 @@ async fn a_message_is_given_another_time() {
         request::CHANGE_MESSAGE_INVISIBLETIME,
         &[("invisibleTime", "200")],
     );
+    let asked = machine_ms();
     let answer = client.invoke(sooner).await;
     let changed: ChangeInvisibleTimeResponseHeader = header(&answer);
     // It counts from the pop, whose time names it.
-    let left = changed.pop_time + changed.invisible_time - machine_ms();
-    assert!((-5_000..=200).contains(&left), "{left}");
+    let visible_at = changed.pop_time + changed.invisible_time;
+    assert!(
+        (asked - 5_000..=machine_ms() + 200).contains(&visible_at),
+        "{}",
+        visible_at - asked
+    );
     let back = pop_all(client, 1).await;
     assert_eq!(back[0].message.body, all[0].message.body);
     // Then the old handle ends nothing any more.
@@ -218,11 +238,11 @@ async fn a_message_is_given_another_time() {
     // Until then it is as good as the new one.
     let sooner = all[1].request(
         request::CHANGE_MESSAGE_INVISIBLETIME,
-        &[("invisibleTime", "1000")],
+        &[("invisibleTime", "3000")],
     );
     assert_eq!(client.invoke(sooner).await.code, response::SUCCESS);
     all[1].ack(client).await;
-    tokio::time::sleep(Duration::from_millis(1_200)).await;
+    tokio::time::sleep(Duration::from_millis(3_200)).await;
     assert!(got(&client.invoke(pop(&[])).await).is_empty());
 }
 
@@ -241,26 +261,21 @@ async fn a_queue_in_order_waits_for_what_was_taken() {
             ("invisibleTime", time),
         ])
     };
-    let first = got(&client.invoke(ask("1", "2", "1000")).await);
+    let first = got(&client.invoke(ask("1", "2", "4000")).await);
     assert_eq!(bodies(&first), ["a", "b"]);
-    assert!(got(&client.invoke(ask("2", "2", "1000")).await).is_empty());
+    assert!(got(&client.invoke(ask("2", "2", "4000")).await).is_empty());
     // The answer was lost: the same again, at once.
-    let same = got(&client.invoke(ask("1", "2", "1000")).await);
+    let same = got(&client.invoke(ask("1", "2", "4000")).await);
     assert_eq!(bodies(&same), ["a", "b"]);
     same[0].ack(client).await;
-    assert!(got(&client.invoke(ask("3", "2", "1000")).await).is_empty());
-    tokio::time::sleep(Duration::from_millis(1_100)).await;
-    let answer = client.invoke(ask("4", "1", "30000")).await;
+    assert!(got(&client.invoke(ask("3", "2", "4000")).await).is_empty());
+    tokio::time::sleep(Duration::from_millis(4_100)).await;
+    let answer = client.invoke(ask("4", "1", "600000")).await;
     let again = got(&answer);
     assert_eq!(bodies(&again), ["b"]);
     let info: PopMessageResponseHeader = header(&answer);
     assert_eq!(info.order_count_info.as_deref(), Some("0 0 1;0 qo0%1 1"));
-    let waits = broker.another_client();
-    let held = tokio::spawn(async move {
-        let waiting = [("order", "true"), ("attemptId", "5"), ("pollTime", "5000")];
-        waits.invoke(pop(&waiting)).await
-    });
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    let held = waiting_pop(&broker, &[("order", "true"), ("attemptId", "5")]).await;
     again[0].ack(client).await;
     assert_eq!(bodies(&got(&held.await.unwrap())), ["c"]);
 }
@@ -283,7 +298,7 @@ async fn a_pop_in_order_goes_on_behind_what_comes_again() {
         broker.send("T", body).await;
     }
     tokio::time::sleep(Duration::from_millis(400)).await;
-    let answer = client.invoke(ask("1000")).await;
+    let answer = client.invoke(ask("4000")).await;
     let all = got(&answer);
     assert_eq!(in_order(&all), ["a", "b", "c", "d"]);
     let info: PopMessageResponseHeader = header(&answer);
@@ -293,15 +308,15 @@ async fn a_pop_in_order_goes_on_behind_what_comes_again() {
     all[0].ack(client).await;
     all[2].ack(client).await;
     broker.send("T", "e").await;
-    assert!(got(&client.invoke(ask("1000")).await).is_empty());
-    tokio::time::sleep(Duration::from_millis(1_100)).await;
+    assert!(got(&client.invoke(ask("4000")).await).is_empty());
+    tokio::time::sleep(Duration::from_millis(4_100)).await;
     let rest = got(&client.invoke(ask("30000")).await);
     assert_eq!(in_order(&rest), ["b", "d", "e"]);
     for one in &rest {
         one.ack(client).await;
     }
     broker.send("T", "f").await;
-    assert_eq!(in_order(&got(&client.invoke(ask("1000")).await)), ["f"]);
+    assert_eq!(in_order(&got(&client.invoke(ask("4000")).await)), ["f"]);
 }
 
 /// Asks so often over one connection, with some fields of its own; the codes of the answers, as they come.
@@ -401,9 +416,19 @@ async fn the_most_urgent_comes_first_and_stays_urgent_when_it_comes_again() {
     let first = got(&client.invoke(pop(&one)).await);
     assert_eq!(bodies(&first), ["9"]);
     assert_eq!(first[0].message.queue_id, 3);
-    tokio::time::sleep(Duration::from_millis(1_500)).await;
+    eventually("it is visible again", async || {
+        let mut in_flight = 0;
+        broker
+            .service()
+            .set()
+            .state()
+            .popped()
+            .each(|_, _, _, messages| in_flight += messages as u64);
+        in_flight == 0
+    })
+    .await;
     for expected in ["9", "2", "1", "0"] {
-        let next = got(&client.invoke(pop(&one)).await);
+        let next = got(&client.invoke(pop(&[("maxMsgNums", "1")])).await);
         assert_eq!(bodies(&next), [expected]);
         next[0].ack(client).await;
     }
@@ -422,7 +447,7 @@ async fn what_was_acknowledged_stays_so_whoever_leads() {
     send(&client, sent.iter().map(String::as_str)).await;
     let mut all = Vec::new();
     while all.len() < 20 {
-        let answer = client.invoke(pop(&[("invisibleTime", "4000")])).await;
+        let answer = client.invoke(pop(&[("invisibleTime", "10000")])).await;
         all.extend(got(&answer));
     }
     let (done, left) = all.split_at(12);
@@ -622,7 +647,7 @@ async fn what_nobody_acknowledged_comes_again_when_a_group_no_longer_consumes_in
     let ordered = [
         ("order", "true"),
         ("maxMsgNums", "2"),
-        ("invisibleTime", "1000"),
+        ("invisibleTime", "4000"),
     ];
     assert_eq!(
         bodies(&got(&client.invoke(pop(&ordered)).await)),

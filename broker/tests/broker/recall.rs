@@ -14,6 +14,9 @@ use raftmq_remoting::header::SendMessageResponseHeader;
 use crate::harness::{Client, Pull, Send, TIMEOUT, TestBroker, header, records, remark};
 use crate::replicas::Cluster;
 
+/// How far ahead a timer is due that a test wants to take back. The requests until then must fit into it on a busy machine.
+const LEAD_MS: i64 = 6_000;
+
 fn recalls(config: &mut Config) {
     config.recall = true;
 }
@@ -44,7 +47,7 @@ async fn recall(client: &Client, topic: &str, handle: &str) -> RemotingCommand {
 async fn what_is_taken_back_is_never_delivered() {
     let mut broker = TestBroker::start_with(recalls).await;
     broker.send("T", "now").await;
-    let at = machine_ms() + 1_500;
+    let at = machine_ms() + LEAD_MS;
     let mut handles = Vec::new();
     for n in 0..20 {
         let send = timer(&format!("m{n}"), at + n % 3);
@@ -180,7 +183,7 @@ async fn recalls_are_off_unless_they_are_wanted() {
     let handle = handle_of(
         &broker
             .client
-            .invoke(timer("id", machine_ms() + 600).command())
+            .invoke(timer("id", machine_ms() + LEAD_MS).command())
             .await,
     );
     let answer = recall(&broker.client, "T", &handle).await;
@@ -243,7 +246,7 @@ async fn only_timers_have_handles() {
 async fn a_message_takes_another_one_back() {
     let broker = TestBroker::start().await;
     broker.send("T", "now").await;
-    let at = machine_ms() + 1_500;
+    let at = machine_ms() + LEAD_MS;
     for id in ["a", "b", "c"] {
         handle_of(&broker.client.invoke(timer(id, at).command()).await);
     }
@@ -283,11 +286,11 @@ async fn a_message_takes_another_one_back() {
 async fn all_copies_go() {
     let broker = TestBroker::start_with(recalls).await;
     broker.send("T", "now").await;
-    let at = machine_ms() + 4_500;
+    let at = machine_ms() + LEAD_MS + 3_000;
     broker.client.invoke(timer("a", at - 3_000).command()).await;
     let handle = handle_of(&broker.client.invoke(timer("a", at).command()).await);
     assert_eq!(recall(&broker.client, "T", &handle).await.code, 0);
-    tokio::time::sleep(Duration::from_millis(4_800)).await;
+    tokio::time::sleep(Duration::from_millis(LEAD_MS as u64 + 3_300)).await;
     assert_eq!(records(&broker.pull("T", 0).await).len(), 1);
 }
 
@@ -296,7 +299,7 @@ async fn all_copies_go() {
 async fn recalls_and_deliveries_do_not_cross() {
     let broker = TestBroker::start_with(recalls).await;
     broker.send("T", "now").await;
-    let start = machine_ms() + 3_000;
+    let start = machine_ms() + LEAD_MS;
     let sends = (0..400).map(|n| {
         let send = timer(&format!("m{n}"), start + n * 2).command();
         broker.client.invoke(send)
@@ -351,7 +354,8 @@ async fn a_new_master_keeps_to_what_was_taken_back() {
     let leader = cluster.wait_for_leader().await;
     let client = cluster.client((leader + 1) % 3);
     client.invoke(Send::to("T").body("now").command()).await;
-    let at = machine_ms() + 4_000;
+    // Also after the election.
+    let at = machine_ms() + 2 * LEAD_MS;
     for n in 0..20 {
         let send = timer(&format!("m{n:02}"), at + n).command();
         let handle = handle_of(&client.invoke(send).await);

@@ -7,7 +7,9 @@ use raftmq_remoting::header::PullMessageResponseHeader;
 use raftmq_remoting::json;
 
 use crate::answering::{Answering, NEW, silent};
-use crate::harness::{Client, Pull, TestBroker, command, header, remark, text};
+use crate::harness::{
+    Client, LONG_HOLD_MS, Pull, TestBroker, command, header, held_pulls, remark, text,
+};
 use crate::replicas::Cluster;
 
 fn reset<'a>(time: &'a str, more: &[(&'a str, &'a str)]) -> RemotingCommand {
@@ -95,10 +97,10 @@ async fn a_consumer_goes_on_at_the_new_offset() {
     let pull = Pull::of("T").with("consumerGroup", "G").offset(4);
     let waiting = {
         let client = broker.another_client();
-        let pull = pull.held(10_000).command();
+        let pull = pull.held(LONG_HOLD_MS).command();
         tokio::spawn(async move { client.invoke(pull).await })
     };
-    tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+    held_pulls(broker.service(), 1).await;
     let one = reset("0", &[("queueId", "0"), ("offset", "1")]);
     assert_eq!(table(&client.invoke(one.clone()).await), [(0, 1)]);
     let moved = |answer: &RemotingCommand| {

@@ -115,7 +115,7 @@ async fn expired_messages_go_on_every_replica_and_timers_stay() {
     const COUNT: usize = 60;
     let cluster = Cluster::start_with(|c| {
         small(c);
-        let levels = [("messageDelayLevel".to_owned(), "20s".to_owned())];
+        let levels = [("messageDelayLevel".to_owned(), "30s".to_owned())];
         c.delay_levels = Config::from_map(levels.into()).unwrap().0.delay_levels;
     })
     .await;
@@ -126,6 +126,21 @@ async fn expired_messages_go_on_every_replica_and_timers_stay() {
         .body("later");
     let asked = Instant::now();
     assert_eq!(client.invoke(delayed.command()).await.code, 0);
+    let due_times = || -> Vec<i64> {
+        let timers = cluster
+            .service(leader)
+            .set()
+            .state()
+            .timers()
+            .before(u64::MAX >> 1);
+        timers
+            .unwrap()
+            .iter()
+            .map(|timer| timer.deliver_at_ms)
+            .collect()
+    };
+    let due = due_times();
+    assert_eq!(due.len(), 1);
     let go_on = Arc::new(AtomicBool::new(true));
     let pulling = tokio::spawn(keep_pulling(cluster.client(leader), go_on.clone()));
     fill(&client, "T", COUNT).await;
@@ -144,10 +159,10 @@ async fn expired_messages_go_on_every_replica_and_timers_stay() {
     assert_eq!(max, COUNT as i64);
     let brokers: Vec<_> = cluster.running().map(|(_, s)| s.set()).collect();
     settled(&brokers).await;
-    assert!(
-        asked.elapsed() < Duration::from_secs(19),
-        "the timer is still pending: {:?}",
-        asked.elapsed()
+    assert_eq!(
+        due_times(),
+        due,
+        "the timer is still pending, for the same time"
     );
 
     // The offsets of expired messages are answered as moved. The other messages are there.
@@ -184,7 +199,7 @@ async fn expired_messages_go_on_every_replica_and_timers_stay() {
     );
 
     // The delayed message lay in what is gone. It comes once, at its time, as it was sent.
-    let end = asked + Duration::from_secs(30);
+    let end = Instant::now() + TIMEOUT;
     let message = loop {
         let answer = client.invoke(Pull::of("Later").command()).await;
         if let Some(message) = records(&answer).pop() {
@@ -194,10 +209,7 @@ async fn expired_messages_go_on_every_replica_and_timers_stay() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     };
     let took = asked.elapsed();
-    assert!(
-        took > Duration::from_millis(19_900) && took < Duration::from_secs(23),
-        "{took:?}"
-    );
+    assert!(took > Duration::from_millis(29_900), "{took:?}");
     assert_eq!((message.body.as_str(), message.queue_offset), ("later", 0));
     assert_eq!(message.property("KEYS"), Some("k"));
     assert_eq!(message.property("TIMER_OUT_MS"), None);
@@ -306,7 +318,7 @@ async fn a_restarted_replica_keeps_its_shorter_log() {
 async fn delayed_messages_that_are_lost_hold_neither_the_others_nor_the_log() {
     let mut broker = TestBroker::start_with(|c| {
         small(c);
-        let levels = [("messageDelayLevel".to_owned(), "8s 10s".to_owned())];
+        let levels = [("messageDelayLevel".to_owned(), "20s 22s".to_owned())];
         c.delay_levels = Config::from_map(levels.into()).unwrap().0.delay_levels;
     })
     .await;

@@ -256,7 +256,8 @@ fn of_group(n: usize) -> Message {
 }
 
 fn with_quick_checks(config: &mut Config) {
-    config.transaction_timeout_ms = 500;
+    // A transaction that is committed at once must not be asked about.
+    config.transaction_timeout_ms = 4000;
     config.transaction_check_interval_ms = 1000;
 }
 

@@ -224,8 +224,8 @@ async fn what_is_beyond_a_quota_waits_or_is_refused() {
     assert!(took >= Duration::from_millis(500), "{took:?}");
     // Two seconds' worth at once; who comes next pays for it.
     let pull = || client.invoke(Pull::of("T").command());
-    assert_eq!(pull().await.code, 0);
     let began = Instant::now();
+    assert_eq!(pull().await.code, 0);
     assert_eq!(pull().await.code, 0);
     let took = began.elapsed();
     assert!(took >= Duration::from_millis(800), "{took:?}");

@@ -90,6 +90,12 @@ fn impatient(config: &mut Config) {
     config.transaction_check_max = 3;
 }
 
+/// As [`impatient`], and no transaction is given up while the test is on its way to end it.
+fn asks_for_ever(config: &mut Config) {
+    impatient(config);
+    config.transaction_check_max = 10_000;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_delivers_once_and_a_rollback_nothing() {
     let broker = TestBroker::start().await;
@@ -204,7 +210,7 @@ async fn what_does_not_fit_the_half_message_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_producer_is_asked_and_its_answer_counts() {
-    let mut broker = TestBroker::start_with(impatient).await;
+    let mut broker = TestBroker::start_with(asks_for_ever).await;
     announce(&broker.client).await;
     let sent = send_half(&broker.client, &half("T", "asked")).await;
     let pushed = tokio::time::timeout(TIMEOUT, broker.client.pushes.recv());
@@ -219,7 +225,11 @@ async fn a_producer_is_asked_and_its_answer_counts() {
     assert_eq!((record.queue_offset(), record.physical_offset()), sent);
     assert_eq!(record.body(), b"asked");
     assert_eq!(record.property("UNIQ_KEY"), head.transaction_id.as_deref());
-    assert_eq!(end(&broker.client, told, COMMIT).await.code, 0);
+    // An end is refused while a check is being counted.
+    eventually("it is committed", async || {
+        end(&broker.client, told, COMMIT).await.code == 0
+    })
+    .await;
     assert_eq!(queue_2(&broker.client, "T").await.len(), 1);
 }
 
@@ -260,7 +270,7 @@ async fn a_pending_transaction_survives_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_master_goes_on_with_it() {
-    let mut cluster = Cluster::start_with(impatient).await;
+    let mut cluster = Cluster::start_with(asks_for_ever).await;
     let leader = cluster.wait_for_leader().await;
     let send = half("T", "moved").properties(&[
         ("TRAN_MSG", "true"),
@@ -279,7 +289,10 @@ async fn the_next_master_goes_on_with_it() {
     // Through a follower.
     let other = cluster.running().map(|(n, _)| n).find(|n| *n != next);
     let through = cluster.client(other.unwrap());
-    assert_eq!(answer_check(&through, sent, COMMIT).await.code, 0);
+    eventually("it is committed", async || {
+        answer_check(&through, sent, COMMIT).await.code == 0
+    })
+    .await;
     let found = queue_2(&client, "T").await;
     assert_eq!(
         found.iter().map(|m| m.body.as_str()).collect::<Vec<_>>(),
@@ -337,7 +350,7 @@ fn half_with(body: &str, more: &[(&str, &str)]) -> Send {
 async fn a_half_message_with_a_delay_waits_from_its_commit_on() {
     let mut broker = TestBroker::start().await;
     broker.send("T", "before").await;
-    let at = (machine_ms() + 3_000).to_string();
+    let at = (machine_ms() + 6_000).to_string();
     let past = (machine_ms() - 3_000).to_string();
     let mut halves = Vec::new();
     for (body, property, value) in [
@@ -360,7 +373,13 @@ async fn a_half_message_with_a_delay_waits_from_its_commit_on() {
         let found = queue_2(client, "T").await;
         found.into_iter().map(|m| m.body).collect::<Vec<_>>()
     };
-    assert_eq!(bodies(&broker.client).await, ["past"]);
+    let at_once = bodies(&broker.client).await;
+    assert_eq!(at_once[0], "past");
+    // The shortest delay is a second.
+    assert!(
+        at_once.len() == 1 || committed.elapsed() >= Duration::from_millis(950),
+        "{at_once:?}"
+    );
     // It is in the log, as every delayed message.
     broker.restart().await;
     eventually("all of them", async || {
@@ -436,7 +455,8 @@ async fn what_is_late_ends_by_a_check_alone() {
 async fn one_that_was_given_up_can_be_revived() {
     let mut broker = TestBroker::start_with(|config| {
         impatient(config);
-        config.transaction_check_max = 10;
+        // The time for these checks is also the time to commit the revived one.
+        config.transaction_check_max = 25;
     })
     .await;
     announce(&broker.client).await;

@@ -168,10 +168,13 @@ mod tests {
 
     #[test]
     fn a_lease_ends_by_itself() {
+        // Two leases: a short one could end before a busy machine gets to look at it.
+        let long = Lease::new(Duration::from_secs(600));
+        assert!(!long.is_valid());
+        long.renew(Instant::now());
+        assert!(long.is_valid());
         let lease = Lease::new(Duration::from_millis(50));
-        assert!(!lease.is_valid());
         lease.renew(Instant::now());
-        assert!(lease.is_valid());
         std::thread::sleep(Duration::from_millis(60));
         assert!(!lease.is_valid());
         lease.alone();

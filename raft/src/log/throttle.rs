@@ -46,6 +46,8 @@ impl Throttle {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+
     use super::*;
 
     #[tokio::test]
@@ -53,8 +55,7 @@ mod tests {
         let none = Throttle::new(0);
         let limited = Throttle::new(1_000_000);
         let start = Instant::now();
-        none.pay(u64::MAX).await;
-        assert!(start.elapsed() < Duration::from_millis(200));
+        assert_eq!(none.pay(u64::MAX).now_or_never(), Some(()));
         for _ in 0..10 {
             limited.pay(100_000).await;
         }

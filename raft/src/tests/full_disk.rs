@@ -8,7 +8,7 @@ use std::process::Command as Program;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::support::{Counter, PATIENCE, bodies, message, options, peers, send, serving};
+use super::support::{Counter, PATIENCE, bodies, message, options, peers, send, serving, until};
 use crate::error::RaftError;
 use crate::options::Peer;
 use crate::replica::Replica;
@@ -103,6 +103,23 @@ fn body(nth: usize) -> String {
     format!("{nth:06}").repeat(8_000)
 }
 
+/// Near the end of a segment, waits until the replica has made the next one or knows that it cannot. Another thread does that. A
+/// message that overtakes it is not refused: it waits for room, and its outcome is unknown.
+async fn until_next_segment_is_tried(replica: &Replica) {
+    let options = &replica.shared().options;
+    let end = replica.log_range().1 as u64;
+    let next = end.next_multiple_of(options.segment_size);
+    if end > 0 && next - end < 2 * body(0).len() as u64 {
+        let file = options
+            .store_dir
+            .join(format!("commitlog/segments/{next:020}"));
+        until("the next segment is tried", || {
+            replica.is_full() || file.exists()
+        })
+        .await;
+    }
+}
+
 /// Sends until `enough`; false when a message is refused for the full disk.
 async fn fill(
     replicas: &[Option<Replica>],
@@ -116,6 +133,7 @@ async fn fill(
         if enough(replica) {
             return true;
         }
+        until_next_segment_is_tried(replica).await;
         let next = body(sent.len());
         match send(replica, vec![message(0, &next)], None).await {
             Ok(_) => sent.push(next),
@@ -384,6 +402,7 @@ async fn a_disk_without_any_space_left_is_survived() {
     serving(&replicas).await;
     let mut sent = Vec::new();
     let refused = loop {
+        until_next_segment_is_tried(&replica).await;
         let body = format!("{:06}", sent.len()).repeat(8_000);
         match send(&replica, vec![message(0, &body)], None).await {
             Ok(_) => sent.push(body),

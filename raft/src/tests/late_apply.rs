@@ -102,6 +102,10 @@ async fn a_leader_serves_and_changes_members_by_what_is_really_applied() {
 
     disk.fill(false);
     until("serving", || replica.is_serving()).await;
-    assert!(applied_membership(shared, &raft).is_ok());
+    // The replica now corrects its address, which is one more change.
+    until("no change under way", || {
+        applied_membership(shared, &raft).is_ok()
+    })
+    .await;
     replica.shutdown().await.expect("closes");
 }

@@ -485,7 +485,7 @@ async fn a_live_replica_that_is_removed_does_not_come_back_by_itself() {
     let members: Vec<u64> = led.role().members.iter().map(|m| m.node_id).collect();
     assert_eq!(members.len(), 2, "{members:?}");
     assert!(members.iter().all(|id| *id <= 3), "{members:?}");
-    assert!(gone.role().removed);
+    until("it knows", || gone.role().removed).await;
     // Nor when it sends a join request itself.
     let incarnation = gone.shared().identity.lock().incarnation.clone();
     let request = raftmq_proto::raft::JoinRequest {
@@ -693,11 +693,13 @@ async fn stored_within(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_means_every_in_sync_voter() {
+    /// Long enough that a busy machine leaves no running voter out.
+    const IN_SYNC_TIMEOUT: Duration = Duration::from_secs(3);
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
     let policy = Policy {
         ack: AckLevel::All,
-        in_sync_timeout: Duration::from_millis(700),
+        in_sync_timeout: IN_SYNC_TIMEOUT,
         min_in_sync: 2,
         ..Policy::default()
     };
@@ -709,16 +711,18 @@ async fn all_means_every_in_sync_voter() {
     assert_eq!(result.map(|s| s.short), Ok(None));
 
     let dead = (leader + 1) % 3;
+    let stopped = Instant::now();
     replicas[dead]
         .take()
         .expect("runs")
         .shutdown()
         .await
         .expect("closes");
-    let (result, took) = stored(&led, "two").await;
+    let (result, _) = stored(&led, "two").await;
+    let took = stopped.elapsed();
     assert_eq!(result.map(|s| s.short), Ok(Some(Short::SlaveNotAvailable)));
     assert!(
-        took >= Duration::from_millis(300),
+        took >= IN_SYNC_TIMEOUT / 2,
         "it waited for the third: {took:?}"
     );
     assert_eq!(led.in_sync(), (2, 3));
@@ -728,18 +732,19 @@ async fn all_means_every_in_sync_voter() {
         assert_eq!(result.map(|s| s.short), Ok(Some(Short::SlaveNotAvailable)));
         fastest = fastest.min(took);
     }
-    assert!(fastest < Duration::from_millis(500), "{fastest:?}");
+    assert!(fastest < IN_SYNC_TIMEOUT / 2, "{fastest:?}");
 
     led.set_policy(Policy {
         min_in_sync: 3,
         ..policy.clone()
     });
     // This is checked from time to time, not for every send.
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    let too_few = || led.shared().proposer.in_sync.are_too_few();
+    until("too few are in sync", too_few).await;
     let (result, _) = stored(&led, "refused").await;
     assert_eq!(result, Err(ProposeError::NotEnoughInSync));
     led.set_policy(policy);
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    until("two are enough", || !too_few()).await;
 
     replicas[dead] = Some(open(dir.path(), &peers, dead).await);
     until("in sync again", || led.in_sync() == (3, 3)).await;

@@ -163,7 +163,10 @@ async fn a_backup_that_was_killed_goes_on_and_a_directory_in_use_is_never_overwr
     let (dir, temp) = (broker.store_dir(), tempfile::tempdir().unwrap());
     let backup = temp.path().join("backup");
     let before = tree(&dir);
-    let mut killed = command(&[&"backup", &dir, &backup]).spawn().unwrap();
+    // At this rate it needs half a minute, so it is not finished when it is killed.
+    let mut killed = command(&[&"backup", &dir, &backup, &"--rate", &"2"])
+        .spawn()
+        .unwrap();
     let end = Instant::now() + TIMEOUT;
     let done = || {
         backup
@@ -174,6 +177,7 @@ async fn a_backup_that_was_killed_goes_on_and_a_directory_in_use_is_never_overwr
     let has_begun = || done().is_some_and(|m| m["last"]["position"].as_u64() > Some(2 << 20));
     while !has_begun() {
         assert!(Instant::now() < end, "no segment is done");
+        tokio::time::sleep(Duration::from_millis(5)).await;
     }
     killed.kill().unwrap();
     killed.wait().unwrap();

@@ -1,11 +1,11 @@
 //! `check` and `dump`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use raftmq_store::commitlog::format::HEADER_LEN;
 
 use crate::harness::{Send, TestBroker};
-use crate::tool::{file, flip, metadata, mqstore, tree};
+use crate::tool::{file, flip, metadata, mqstore, patiently, tree};
 
 const SEGMENT: u64 = 1 << 20;
 
@@ -20,9 +20,21 @@ async fn filled() -> (TestBroker, PathBuf) {
     }
     // The housekeeper writes snapshots and merges the key index once a second.
     tokio::time::sleep(std::time::Duration::from_millis(2500)).await;
-    broker.stop().await;
     let dir = broker.store_dir();
+    patiently("a snapshot and a sealed key index are there", async || {
+        has_file(&dir, ".snap") && has_file(&dir, ".sealed")
+    })
+    .await;
+    broker.stop().await;
     (broker, dir)
+}
+
+/// Whether the name of a file below `dir` has this end. Files may come and go meanwhile.
+fn has_file(dir: &Path, end: &str) -> bool {
+    let mut entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.any(|entry| {
+        entry.file_name().to_string_lossy().ends_with(end) || has_file(&entry.path(), end)
+    })
 }
 
 #[tokio::test(flavor = "multi_thread")]
