@@ -452,6 +452,11 @@ async fn unanswered_requests_stop_the_reading_until_they_are_answered() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_thousand_idle_connections() {
+    // Both ends are in this process, and a normal user's soft limit is often 1024 files. Where this fails, it may be enough.
+    let pid = std::process::id().to_string();
+    let _ = std::process::Command::new("prlimit")
+        .args(["--pid", &pid, "--nofile=4096:"])
+        .output();
     let (server, service, addr) = serve(|_| ()).await;
     let mut idle = Vec::new();
     for _ in 0..1000 {

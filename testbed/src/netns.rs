@@ -358,8 +358,7 @@ mod tests {
 
     #[test]
     fn a_cut_drops_one_way_and_counts() {
-        if !rustix::process::geteuid().is_root() {
-            println!("skipped: root is needed");
+        if !crate::system::tests::is_privileged() {
             return;
         }
         let all = NetworkNamespaces::make(3).unwrap();

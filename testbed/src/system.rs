@@ -38,3 +38,28 @@ pub async fn blocking<T: Send + 'static>(
 pub fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::io::Write;
+
+    /// Says that a test cannot run here. It writes past the capture of `cargo test`, which shows nothing of a test that passes.
+    pub fn skip(why: &str) {
+        let _ = writeln!(std::io::stderr(), "skipped: {why}");
+    }
+
+    /// Whether this process may mount and make namespaces; calls [`skip`] if not. Root in a container often may not.
+    pub fn is_privileged() -> bool {
+        const NET_ADMIN: u64 = 1 << 12;
+        const SYS_ADMIN: u64 = 1 << 21;
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let effective = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
+        let effective = effective.and_then(|hex| u64::from_str_radix(hex.trim(), 16).ok());
+        let needed = NET_ADMIN | SYS_ADMIN;
+        let is_privileged = super::is_root() && effective.is_some_and(|set| set & needed == needed);
+        if !is_privileged {
+            skip("root is needed, with CAP_SYS_ADMIN and CAP_NET_ADMIN");
+        }
+        is_privileged
+    }
+}

@@ -22,6 +22,11 @@ const DISK: u64 = 96;
 /// One file system that can reserve space, and one that cannot: there, writes fail on a full disk.
 const FILE_SYSTEMS: [&str; 2] = ["ext4", "ext2"];
 
+/// Says that a test cannot run here. It writes past the capture of `cargo test`, which shows nothing of a test that passes.
+fn skip(why: &str) {
+    let _ = writeln!(std::io::stderr(), "skipped: {why}");
+}
+
 /// A small file system in a file. It is unmounted when the value is dropped.
 struct Disk {
     dir: PathBuf,
@@ -50,9 +55,9 @@ impl Disk {
         );
         let mounted = made && run("mount", &["-o", "loop"], &[&image, at]);
         if !mounted {
-            eprintln!(
-                "not tested on {file_system}: mounting an image needs root, mkfs and a loop device"
-            );
+            skip(&format!(
+                "mounting {file_system} needs root, mkfs and a loop device"
+            ));
         }
         mounted.then(|| Self { dir: at.to_owned() })
     }
@@ -387,7 +392,7 @@ impl Drop for Tmpfs {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_without_any_space_left_is_survived() {
     let Some(disk) = Tmpfs::mount("32m") else {
-        eprintln!("not tested: mounting a tmpfs needs root");
+        skip("mounting a tmpfs needs root");
         return;
     };
     let ballast = disk.0.path().join("ballast");

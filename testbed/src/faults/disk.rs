@@ -237,11 +237,10 @@ mod tests {
     use std::time::{Duration, Instant};
 
     use super::*;
-    use crate::system::is_root;
+    use crate::system::tests::is_privileged;
 
     fn disk(dir: &Path) -> Option<(SharedMounts, ReplicaDisk)> {
-        if !is_root() {
-            println!("skipped: root is needed");
+        if !is_privileged() {
             return None;
         }
         let shared = SharedMounts::make(dir).unwrap();

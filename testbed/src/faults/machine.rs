@@ -124,7 +124,7 @@ mod tests {
     use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
     use super::*;
-    use crate::system::is_root;
+    use crate::system::tests::{is_privileged, skip};
 
     fn told(machine: &FakeMachine, program: &[&str]) -> String {
         let mut command = machine.wrapper(false, false);
@@ -135,8 +135,7 @@ mod tests {
 
     #[test]
     fn a_process_believes_in_another_boot_only_when_it_was_told() {
-        if !is_root() {
-            println!("skipped: root is needed");
+        if !is_privileged() {
             return;
         }
         let dir = tempfile::tempdir().unwrap();
@@ -153,7 +152,7 @@ mod tests {
     #[test]
     fn a_process_sees_another_time() {
         if !Path::new(FAKETIME).exists() {
-            println!("skipped: {FAKETIME} is not there");
+            skip(&format!("{FAKETIME} is not there"));
             return;
         }
         let dir = tempfile::tempdir().unwrap();

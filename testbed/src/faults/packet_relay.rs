@@ -182,7 +182,7 @@ mod tests {
     use crate::netns::NetworkEnd;
 
     use super::*;
-    use crate::system::is_root;
+    use crate::system::tests::is_privileged;
 
     /// Time of a refused connection to a broker's namespace.
     fn round_trip(address: &str) -> Duration {
@@ -194,8 +194,7 @@ mod tests {
 
     #[test]
     fn weather_slows_loses_and_resets_and_ends() {
-        if !is_root() {
-            println!("skipped: root is needed");
+        if !is_privileged() {
             return;
         }
         let namespaces = Arc::new(NetworkNamespaces::make(2).unwrap());

@@ -67,7 +67,9 @@ fn porcupine_agrees() {
     let program = dir.path().join("porcupine");
     let source = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("porcupine");
     if let Err(why) = register::build_porcupine(&source, &program) {
-        eprintln!("not tested, {why}");
+        // Past the capture of `cargo test`, which shows nothing of a test that passes.
+        let line = format!("skipped: {why}\n");
+        let _ = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
         return;
     }
     let mut random = Random::new(5);
