@@ -21,6 +21,11 @@ use tokio::net::TcpStream;
 /// What the process may grow by.
 const GROWTH: usize = 256 << 20;
 
+/// What it may grow by when every table is full, too. How many of them fill depends on the machine's speed, so this is the sum of all
+/// bounds, MiB: requests, their floors and passes; clients; locks; waiting pulls; unread answers; requests that are being taken apart,
+/// and freed memory that the allocator keeps for 10 s.
+const GROWTH_WITH_TABLES: usize = (96 + 32 + 32 + 64 + 32 + 64 + 32 + 64 + 96) << 20;
+
 static PART: [u8; 64 << 10] = [b'x'; 64 << 10];
 
 /// Anonymous memory of this process, bytes: mapped files are the kernel's to give back.
@@ -74,7 +79,13 @@ fn percentile(took: &[Duration], percent: usize) -> Duration {
     nth.copied().unwrap_or_default()
 }
 
-fn report(what: &str, alone: &[Duration], took: &[Duration], before: usize, most: usize) {
+fn report(
+    what: &str,
+    alone: &[Duration],
+    took: &[Duration],
+    (before, most): (usize, usize),
+    limit: usize,
+) {
     println!(
         "{what}: grew by {} MiB, {} sends went on, p50 {:?} (alone {:?}), p99 {:?} (alone {:?}), slowest {:?}",
         most.saturating_sub(before) >> 20,
@@ -86,7 +97,7 @@ fn report(what: &str, alone: &[Duration], took: &[Duration], before: usize, most
         took.last()
     );
     assert!(
-        most.saturating_sub(before) < GROWTH,
+        most.saturating_sub(before) < limit,
         "{what}: {} MiB",
         (most - before) >> 20
     );
@@ -143,7 +154,7 @@ async fn slow_connections_with_half_sent_frames() {
     let (took, most) = go_on(&broker, || Instant::now() > end).await;
     let _ = enemy.kill();
     let _ = enemy.wait();
-    report("half-sent frames", &alone, &took, before, most);
+    report("half-sent frames", &alone, &took, (before, most), GROWTH);
 }
 
 /// A JSON list of as many objects as there is room for.
@@ -281,7 +292,13 @@ async fn worst_frames_of_every_request_code() {
     let (took, most) = go_on(&broker, || Instant::now() > end).await;
     let _ = enemy.kill();
     let _ = enemy.wait();
-    report("worst frames", &alone, &took, before, most);
+    report(
+        "worst frames",
+        &alone,
+        &took,
+        (before, most),
+        GROWTH_WITH_TABLES,
+    );
     // It still serves, and the budget is given back.
     broker.send("T", "last").await;
     let inbound = broker.service().door().request_memory.clone();
