@@ -38,6 +38,7 @@ mod retention;
 mod schedule;
 pub mod set;
 mod stats;
+mod task;
 mod transaction;
 
 pub use config::Config;

@@ -11,6 +11,7 @@ use super::source::{About, Source};
 use super::{Attach, unavailable};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::set::following::ImportFact;
+use crate::task::boxed;
 
 /// The setting that makes a broker refuse messages, and its value for that.
 const ROLE: &str = "brokerRole";
@@ -79,7 +80,7 @@ impl Attach {
             "no client could send during this time"
         );
         // Senders wait until the other broker is stopped, and `mqadmin` stops it after this answer.
-        tokio::spawn(report_later_messages(source.clone(), end));
+        tokio::spawn(boxed(report_later_messages(source.clone(), end)));
         Ok(())
     }
 

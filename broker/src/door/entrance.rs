@@ -34,6 +34,7 @@ use super::proxy_protocol;
 use crate::config::Networks;
 use crate::set::BrokerSet;
 use crate::set::quotas::Connected;
+use crate::task::boxed;
 
 /// The first byte of HTTP/2: `PRI * HTTP/2.0`.
 const HTTP2: u8 = b'P';
@@ -176,11 +177,11 @@ impl Entrance {
     /// Accepts a connection over which another replica forwards requests.
     pub fn enter_replica(&self, over: PeerStream, adopter: Adopter) {
         let entrance = self.clone();
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             if let Err(error) = entrance.look_at_replica(over, &adopter).await {
                 tracing::debug!(%error, "a replica's connection was lost at its start");
             }
-        });
+        }));
     }
 
     async fn look_at_replica(&self, mut over: PeerStream, adopter: &Adopter) -> io::Result<()> {
@@ -213,7 +214,7 @@ impl server::Entrance for Entrance {
             return;
         };
         let (entrance, adopter) = (self.clone(), adopter.clone());
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             let peer = tcp.peer_addr().ok();
             if let Err(error) = entrance.look(tcp, &adopter).await
                 && let Some(more) = LIMIT.allow()
@@ -221,7 +222,7 @@ impl server::Entrance for Entrance {
                 tracing::warn!(?peer, %error, not_logged = more, "a connection was refused");
             }
             drop(place);
-        });
+        }));
     }
 }
 

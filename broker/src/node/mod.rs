@@ -32,6 +32,7 @@ use tokio::time::timeout;
 use crate::error::BrokerError;
 use crate::process::{Founding, LostLogEnd, Shared};
 use crate::set::Place;
+use crate::task::boxed;
 use life::Life;
 pub use settings::{NodeSettings, SetSettings};
 
@@ -227,10 +228,10 @@ impl Node {
         };
         self.wishes.lock().insert(name, wish);
         let first_is_open = first_is_open(self.states.clone(), first);
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             first_is_open.await;
             life.run().await;
-        });
+        }));
     }
 
     /// Resolves when all sets serve, or know which other replicas they wait for. Returns the line that says so if there are

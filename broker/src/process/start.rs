@@ -29,6 +29,7 @@ use crate::error::BrokerError;
 use crate::set::{
     BrokerSet, Place, blocking, counting, disk, find_set, name_servers, settings, system_topics,
 };
+use crate::task::boxed;
 use crate::{access, attach, clients, consume, retention, schedule, transaction};
 
 /// Distance of the second client port below listenPort.
@@ -247,7 +248,7 @@ async fn serve(
     );
     let close_grpc = watch::Sender::new(false);
     let served = grpc::run(grpc_door, connections, close_grpc.subscribe());
-    let grpc = (close_grpc, tokio::spawn(served));
+    let grpc = (close_grpc, tokio::spawn(boxed(served)));
     let reaches_leader = {
         let door = door.clone();
         move || remoting::reaches_leader(&door)
@@ -305,7 +306,7 @@ async fn serve(
 
 /// Starts a long-lived task. Its log lines name the set if the process has several.
 fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
-    tokio::spawn(task.in_current_span())
+    tokio::spawn(boxed(task.in_current_span()))
 }
 
 /// Waits until the set that listens for gRPC clients stops, and takes its place.

@@ -12,6 +12,7 @@ use super::{Prepared, Produce, Send, bad_timer};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::schedule::recall::{RecallError, RecalledMessage};
 use crate::set::quotas::{Sender, Sending, Turn};
+use crate::task::boxed;
 
 /// A send that was stored.
 pub struct Sent {
@@ -117,10 +118,10 @@ impl Produce {
                 if at_once {
                     return store(turn);
                 }
-                self.set.runtime.spawn(async move {
+                self.set.runtime.spawn(boxed(async move {
                     turn.wait().await;
                     store(turn);
-                });
+                }));
             }
             Err(refusal) => done(Err(refusal.into())),
         }
@@ -195,7 +196,7 @@ impl Produce {
             return self.propose(send, arrived, deadline, done);
         };
         let produce = self.clone();
-        self.set.runtime.spawn(async move {
+        self.set.runtime.spawn(boxed(async move {
             let messages = std::mem::take(&mut send.messages);
             let refused = |remark: &str| Refusal::new(Reason::Other, remark).into();
             let taken = produce.timers.take_back(&wanted, messages, deadline).await;
@@ -209,6 +210,6 @@ impl Produce {
                 Err(RecallError::Refused(e)) => Err(e.into()),
             });
             drop(place);
-        });
+        }));
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::BrokerSet;
+use crate::task::boxed;
 
 /// Longest wait. After it the answer comes from the entries applied so far.
 const LONGEST: Duration = Duration::from_secs(1);
@@ -16,9 +17,9 @@ impl BrokerSet {
             return then();
         };
         let set = self.clone();
-        self.runtime.spawn(async move {
+        self.runtime.spawn(boxed(async move {
             set.replica.applied_up_to(index, LONGEST).await;
             then();
-        });
+        }));
     }
 }

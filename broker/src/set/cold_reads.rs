@@ -44,8 +44,14 @@ impl ColdReads {
         let Ok(place) = self.places.clone().try_acquire_owned() else {
             return Err(item);
         };
+        self.start(place, Box::new(move || work(item)));
+        Ok(())
+    }
+
+    /// Not generic, so that its three tasks are compiled once.
+    fn start(&self, place: OwnedSemaphorePermit, work: Box<dyn FnOnce() + Send>) {
         let read = move |permit: OwnedSemaphorePermit| {
-            work(item);
+            work();
             drop((permit, place));
         };
         let running = self.running.clone();
@@ -57,7 +63,6 @@ impl ColdReads {
                 }
             })),
         }
-        Ok(())
     }
 }
 

@@ -11,6 +11,7 @@ use raftmq_remoting::clock::machine_ms;
 use super::BrokerSet;
 use crate::names;
 use crate::stats::SAMPLE;
+use crate::task::boxed;
 
 /// A minute, in samples.
 const MINUTE: u64 = 6;
@@ -131,7 +132,7 @@ pub async fn elections(set: Arc<BrokerSet>) {
                 before: before.clone(),
             });
             if let Some(before) = before {
-                tokio::spawn(find_reason(set.clone(), role.term, before));
+                tokio::spawn(boxed(find_reason(set.clone(), role.term, before)));
             }
         }
         if watched.changed().await.is_err() {

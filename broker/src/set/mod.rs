@@ -24,6 +24,7 @@ pub mod register;
 pub mod settings;
 pub mod system_topics;
 
+use std::any::Any;
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
@@ -43,6 +44,7 @@ use crate::failure::Failure;
 use crate::message::properties::Stamps;
 use crate::names;
 use crate::stats::Stats;
+use crate::task::boxed;
 use cold_reads::ColdReads;
 use counting::Elections;
 use creation::Creations;
@@ -268,10 +270,10 @@ impl BrokerSet {
     pub fn when_registered(self: &Arc<Self>, done: impl FnOnce() + Send + 'static) {
         let counter = self.state().topic_version().counter;
         let set = self.clone();
-        self.runtime.spawn(async move {
+        self.runtime.spawn(boxed(async move {
             set.registrations.wait(counter).await;
             done();
-        });
+        }));
     }
 
     /// Changes nothing but the version of the topic table. Name servers accept another permission or id only with a new
@@ -305,5 +307,8 @@ impl BrokerSet {
 
 /// Runs `work` on a blocking thread; `None`: it panicked or the runtime stops.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-    tokio::task::spawn_blocking(work).await.ok()
+    // One type of task for all callers: each further type takes long to compile.
+    let work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send> = Box::new(|| Box::new(work()));
+    let result = tokio::task::spawn_blocking(work).await.ok()?;
+    result.downcast().ok().map(|result| *result)
 }

@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use super::BrokerSet;
 use crate::config::quotas::{Quota, QuotaKind, Quotas};
 use crate::failure::{Reason, Refusal};
+use crate::task::boxed;
 
 /// How far traffic may be ahead of its quota.
 const AHEAD: Duration = Duration::from_secs(1);
@@ -334,11 +335,11 @@ impl BrokerSet {
             table.consumers += 1;
         }
         let set = self.clone();
-        self.runtime.spawn(async move {
+        self.runtime.spawn(boxed(async move {
             tokio::time::sleep(owed.min(patience)).await;
             set.meter.0.lock().consumers -= 1;
             read(owed <= patience);
-        });
+        }));
     }
 }
 

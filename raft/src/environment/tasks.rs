@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -31,6 +32,11 @@ impl Tasks {
 
     /// Starts a task. After the end of the replica nothing is started.
     pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(Box::pin(work));
+    }
+
+    /// Not generic: tokio's code for a task is compiled again for each type of future.
+    fn spawn_boxed(&self, work: BoxFuture<'static, ()>) {
         if let Some(running) = &mut *self.running.lock() {
             while running.try_join_next().is_some() {}
             running.spawn_on(work.instrument(self.span.clone()), &self.runtime);

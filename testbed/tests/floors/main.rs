@@ -76,7 +76,7 @@ const HOUSES: &[House] = &[
             "stats",
             "message names",
             "config container",
-            "error failure filter random",
+            "error failure filter random task",
         ],
     ),
     (

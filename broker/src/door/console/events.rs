@@ -24,6 +24,7 @@ use super::asked::{List, Reply};
 use super::cluster::{self, Overview, SetView};
 use super::reply::{self, Problem};
 use super::sessions::Viewer;
+use crate::task::boxed;
 
 /// Time between two frames.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -53,7 +54,7 @@ impl Frames {
             return feed;
         }
         let (sender, frames) = watch::channel(Bytes::new());
-        let task = tokio::spawn(make(console.clone(), viewer.clone(), sender));
+        let task = tokio::spawn(boxed(make(console.clone(), viewer.clone(), sender)));
         let feed = Arc::new(Feed {
             frames,
             _task: AbortOnDropHandle::new(task),

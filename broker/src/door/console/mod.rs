@@ -72,6 +72,7 @@ use self::sets::OwnSet;
 use crate::config::Config;
 use crate::door::siblings::Siblings;
 use crate::error::BrokerError;
+use crate::task::boxed;
 
 /// Time for the answer of a replica. A later answer counts as unknown.
 const ANSWER: Duration = Duration::from_millis(1_500);
@@ -141,7 +142,7 @@ impl ConsoleDoor {
         });
         let scheme = if tls.is_some() { "https" } else { "http" };
         tracing::info!("the console is at {scheme}://{addr}");
-        let accepts = tokio::spawn(port::accept(console, listener, tls));
+        let accepts = tokio::spawn(boxed(port::accept(console, listener, tls)));
         *port = Some(OpenPort {
             addr,
             _accepts: AbortOnDropHandle::new(accepts),

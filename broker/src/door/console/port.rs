@@ -19,6 +19,7 @@ use tokio::time::timeout;
 
 use super::Console;
 use super::reply::{Answer, Problem};
+use crate::task::boxed;
 
 /// Connections at a time. A browser has up to six. More wait to be accepted.
 const MAX_CONNECTIONS: usize = 256;
@@ -97,10 +98,10 @@ pub async fn accept(console: Arc<Console>, listener: TcpListener, tls: Option<Se
         match listener.accept().await {
             Ok((tcp, from)) => {
                 let (console, tls) = (console.clone(), tls.clone());
-                tokio::spawn(async move {
+                tokio::spawn(boxed(async move {
                     enter(console, tcp, from, tls).await;
                     drop(slot);
-                });
+                }));
             }
             Err(error) => {
                 tracing::warn!(%error, "the console's port cannot accept a connection");

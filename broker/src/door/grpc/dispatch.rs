@@ -15,6 +15,7 @@ use super::caller::{Answers, has_hopped, passed_on};
 use super::sets::OfOneSet;
 use super::{GrpcDoor, codes};
 use crate::door::entrance::ConnectionOrigin;
+use crate::task::boxed;
 
 impl GrpcDoor {
     /// Answers a call with one answer.
@@ -62,12 +63,12 @@ impl GrpcDoor {
         let own = self.set.config().name.clone();
         for set in told.into_iter().flatten().filter(|set| *set != own) {
             let (door, request) = (self.clone(), copy(&request));
-            tokio::spawn(async move {
+            tokio::spawn(boxed(async move {
                 match door.siblings.get(&set) {
                     Some(sibling) => drop(sibling.unary(request).await),
                     None => drop(door.pass_on(&set, request).await),
                 }
-            });
+            }));
         }
         self.unary(request).await
     }

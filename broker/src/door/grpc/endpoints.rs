@@ -20,6 +20,7 @@ use tokio::sync::Semaphore;
 
 use super::GrpcDoor;
 use super::caller::Caller;
+use crate::task::boxed;
 
 /// Addresses in a client's request.
 const MAX_ADDRESSES: usize = 16;
@@ -69,14 +70,14 @@ impl HostLookup {
             let (hosts, host) = (self.clone(), host.to_owned());
             // The system's lookup cannot be cancelled. It counts, and takes a thread, until it ends, even if the call
             // has stopped waiting.
-            let ended = tokio::spawn(async move {
+            let ended = tokio::spawn(boxed(async move {
                 let found = lookup_host((&*host, 0)).await;
                 let found: Vec<IpAddr> =
                     found.map_or_else(|_| Vec::new(), |all| all.map(|addr| addr.ip()).collect());
                 hosts.remember(&host, &found);
                 drop(place);
                 found
-            });
+            }));
             ended.await.unwrap_or_default()
         };
         match tokio::time::timeout(LOOKUP, look_up).await {

@@ -21,6 +21,7 @@ use super::call::stub;
 use super::caller::{Answers, has_hopped, passed_on};
 use super::telemetry::{MAX_WAITING, PATH, ToClient, serve};
 use crate::door::entrance::ConnectionOrigin;
+use crate::task::boxed;
 
 /// How often the streams to other sets are completed: after a set has ended one, or when the client has learned by now
 /// that it has one address for all.
@@ -62,7 +63,7 @@ fn copied(
         if copies.is_none() && client.may_have_others() {
             let (copy, copied) = mpsc::channel(MAX_WAITING);
             copies = Some(copy);
-            tokio::spawn(OtherSets::new(client.clone()).run(copied));
+            tokio::spawn(boxed(OtherSets::new(client.clone()).run(copied)));
         }
         if let Some(copies) = &copies {
             // Clients repeat their settings every few minutes.
@@ -189,7 +190,7 @@ impl OtherSets {
                 None => {
                     let request = Request::from_parts(metadata, extensions, commands);
                     let relay = relay(door.clone(), set.clone(), request, answers);
-                    tokio::spawn(relay);
+                    tokio::spawn(boxed(relay));
                 }
             }
             self.streams.insert(set, stream);

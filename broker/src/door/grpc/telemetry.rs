@@ -26,6 +26,7 @@ use super::line::GrpcLine;
 use super::permission::RequiresPermission;
 use super::settings::merged;
 use crate::clients::line::Line;
+use crate::task::boxed;
 
 pub const PATH: &str = "/apache.rocketmq.v2.MessagingService/Telemetry";
 /// Commands that wait for a client to read them.
@@ -62,7 +63,7 @@ pub fn serve(
                 to_client,
                 settings: None,
             };
-            tokio::spawn(stream.run());
+            tokio::spawn(boxed(stream.run()));
         }
         Err(status) => {
             let refused = TelemetryCommand {

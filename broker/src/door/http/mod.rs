@@ -32,6 +32,7 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::error::BrokerError;
+use crate::task::boxed;
 use overview::Overview;
 
 /// Connections at a time. More wait to be accepted.
@@ -80,7 +81,7 @@ impl HttpDoor {
         let listener = TcpListener::bind(wanted).await.map_err(failed)?;
         let addr = listener.local_addr().map_err(failed)?;
         tracing::info!(%addr, "the HTTP port for metrics and health checks is open");
-        let task = tokio::spawn(accept(self.overview.clone(), listener));
+        let task = tokio::spawn(boxed(accept(self.overview.clone(), listener)));
         *port = Some((addr, AbortOnDropHandle::new(task)));
         Ok(Some(addr))
     }
@@ -92,10 +93,10 @@ async fn accept(overview: Arc<Overview>, listener: TcpListener) {
         match listener.accept().await {
             Ok((stream, _)) => {
                 let overview = overview.clone();
-                tokio::spawn(async move {
+                tokio::spawn(boxed(async move {
                     let _ = timeout(MAX_LIFE, serve(overview, stream)).await;
                     drop(slot);
-                });
+                }));
             }
             Err(error) => {
                 tracing::warn!(%error, "the HTTP port cannot accept a connection");

@@ -17,6 +17,7 @@ use crate::consume::pop::is_retry;
 use crate::failure::{Reason, Refusal};
 use crate::names;
 use crate::set::consume_modes;
+use crate::task::boxed;
 
 fn mode_of(door: &Door, group: &str, topic: &str) -> ConsumeMode {
     let set = door.set.consume_mode(group, topic);
@@ -36,12 +37,12 @@ pub fn query(door: &Arc<Door>, call: Call) {
         return door.deny(call, refusal);
     }
     let door = door.clone();
-    door.set.runtime.clone().spawn(async move {
+    door.set.runtime.clone().spawn(boxed(async move {
         let assignments = assignments(&door, &asked).await;
         call.found(&QueryAssignmentResponseBody {
             message_queue_assignments: assignments,
         });
-    });
+    }));
 }
 
 async fn assignments(

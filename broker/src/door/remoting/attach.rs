@@ -8,6 +8,7 @@ use super::Door;
 use super::call::Call;
 use crate::attach;
 use crate::failure::{Failure, Reason, Refusal};
+use crate::task::boxed;
 
 /// ATTACH_STATUS.
 pub fn status(door: &Arc<Door>, call: Call) {
@@ -19,7 +20,7 @@ pub fn status(door: &Arc<Door>, call: Call) {
 pub fn change(door: &Arc<Door>, call: Call) {
     let header: AttachRequestHeader = header!(call);
     let door = door.clone();
-    door.set.runtime.clone().spawn(async move {
+    door.set.runtime.clone().spawn(boxed(async move {
         let attach = &door.attach;
         let source = header.source.unwrap_or_default();
         let (client, action) = (call.client, header.action.as_str());
@@ -46,7 +47,7 @@ pub fn change(door: &Arc<Door>, call: Call) {
             }
             Err(failure) => door.failed(call, failure),
         }
-    });
+    }));
 }
 
 fn refusal(why: String) -> Failure {

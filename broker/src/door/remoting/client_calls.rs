@@ -29,6 +29,7 @@ use crate::clients::Consumer;
 use crate::clients::line::ClientQuestion;
 use crate::consume::resets::too_old;
 use crate::door::hop;
+use crate::task::boxed;
 
 /// How long the broker waits for a client's answer, as in RocketMQ.
 pub const CLIENT_TIME: Duration = Duration::from_secs(10);
@@ -173,7 +174,7 @@ fn ask(call: Call, group: &str, consumer: Consumer, request: RemotingCommand) {
         let why = "it cannot be asked now".to_owned();
         return answered(Err(RemotingError::NotSent { addr, why }));
     };
-    tokio::spawn(async move {
+    tokio::spawn(boxed(async move {
         let heard = tokio::time::timeout(CLIENT_TIME, hears).await;
         answered(match heard {
             Ok(Ok(body)) => Ok(RemotingCommand::response(response::SUCCESS).with_body(body)),
@@ -186,7 +187,7 @@ fn ask(call: Call, group: &str, consumer: Consumer, request: RemotingCommand) {
                 timeout_ms: CLIENT_TIME.as_millis() as u64,
             }),
         });
-    });
+    }));
 }
 
 /// INVOKE_BROKER_TO_GET_CONSUMER_STATUS: the offsets in the memory of one client of a group, or of all.
@@ -207,7 +208,7 @@ pub fn status(door: &Arc<Door>, call: Call) {
         client_addr: None,
         ..header
     };
-    door.set.runtime.spawn(async move {
+    door.set.runtime.spawn(boxed(async move {
         let mut asked = JoinSet::new();
         for Consumer {
             client_id, line, ..
@@ -228,7 +229,7 @@ pub fn status(door: &Arc<Door>, call: Call) {
             }
         }
         call.found(&body);
-    });
+    }));
 }
 
 /// The offsets in a client's memory. None: it does not answer, or with an error.

@@ -9,6 +9,7 @@ use super::call::{Call, OUTCOME_UNKNOWN};
 use super::{Door, forward};
 use crate::door::waiting_room::NO_LEADER;
 use crate::failure::{Failure, Reason};
+use crate::task::boxed;
 
 const DISK_FULL: &str = "service not available now: the broker's disk is full, messages are refused until there is room";
 
@@ -108,7 +109,7 @@ impl Door {
         if self.set.leads() || call.restarts == 1 {
             let door = self.clone();
             let start = async move { door.dispatch(call) };
-            self.set.runtime.spawn(start);
+            self.set.runtime.spawn(boxed(start));
         } else {
             forward::wait_for_leader(self, call);
         }

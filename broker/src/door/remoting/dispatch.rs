@@ -7,6 +7,7 @@ use raftmq_remoting::codes::response;
 use super::call::Call;
 use super::requests::{self, AnswerSize, Handler, LostAnswer, RunsOn};
 use super::{Door, forward};
+use crate::task::boxed;
 
 impl Door {
     /// Starts a request, or starts it again after it has waited. Runs on the connection's read task, in the order of
@@ -39,7 +40,7 @@ impl Door {
             return call.error(response::SYSTEM_BUSY, BUSY);
         }
         let door = self.clone();
-        self.set.runtime.spawn(async move {
+        self.set.runtime.spawn(boxed(async move {
             call.large = door.large_answers.turn(call.left()).await;
             if call.large.is_none() {
                 return call.error(response::SYSTEM_BUSY, BUSY);
@@ -52,6 +53,6 @@ impl Door {
             if let Err(e) = done.await {
                 tracing::error!(error = %e, "a request with a large answer failed");
             }
-        });
+        }));
     }
 }

@@ -26,6 +26,7 @@ use crate::access::Requester;
 use crate::door::hop;
 use crate::door::peer_connector::peer_connector;
 use crate::door::waiting_room::NO_LEADER;
+use crate::task::boxed;
 
 /// The leader answers before the deadline that it gets. This is the time for the answer's way back.
 const WAY_BACK: Duration = Duration::from_millis(200);
@@ -86,7 +87,7 @@ impl Forwarder {
         }
         let door = door.clone();
         let addr = addr.to_owned();
-        door.set.runtime.clone().spawn(async move {
+        door.set.runtime.clone().spawn(boxed(async move {
             let forwarder = &door.forwarder;
             match forwarder.client.channel(&addr).await {
                 Ok(channel) => {
@@ -102,7 +103,7 @@ impl Forwarder {
                 .connecting
                 .lock()
                 .take_if(|current| *current == addr);
-        });
+        }));
     }
 
     pub fn close(&self) {

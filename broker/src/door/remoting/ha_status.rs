@@ -5,10 +5,11 @@ use std::sync::Arc;
 use super::Door;
 use super::call::Call;
 use crate::admin::replication::replication;
+use crate::task::boxed;
 
 /// GET_BROKER_HA_STATUS.
 pub fn status(door: &Arc<Door>, call: Call) {
     let set = door.set.clone();
     let runtime = set.runtime.clone();
-    runtime.spawn(async move { call.found(&replication(&set).await) });
+    runtime.spawn(boxed(async move { call.found(&replication(&set).await) }));
 }

@@ -17,6 +17,7 @@ use super::call::Call;
 use super::{Door, forward};
 use crate::door::waiting_room::NO_LEADER;
 use crate::set::BrokerSet;
+use crate::task::boxed;
 
 /// The longest time for a change.
 const CHANGE_TIME: Duration = Duration::from_secs(20);
@@ -26,11 +27,11 @@ const MAX_MOVES: u8 = 2;
 /// RAFT_STATUS: the set as this replica sees it.
 pub fn status(door: &Arc<Door>, call: Call) {
     let shared = door.clone();
-    door.set.runtime.spawn(async move {
+    door.set.runtime.spawn(boxed(async move {
         // This asks the other replicas twice a second at most, however many requests come.
         let set = shared.set.status.get(&shared.set).await;
         call.found(&shape_of(&shared.set, &set));
-    });
+    }));
 }
 
 /// A change of the set.
@@ -81,7 +82,7 @@ pub fn finalize(door: &Arc<Door>, call: Call) {
 pub fn drain(door: &Arc<Door>, call: Call) {
     let header: RaftDrainRequestHeader = header!(call);
     let door = door.clone();
-    door.set.runtime.clone().spawn(async move {
+    door.set.runtime.clone().spawn(boxed(async move {
         let replica = &door.set.replica;
         replica.give_up_leading(!header.undo);
         let (client, undo) = (call.client, header.undo);
@@ -94,7 +95,7 @@ pub fn drain(door: &Arc<Door>, call: Call) {
         }
         let set = replica.set_status().await;
         call.found(&shape_of(&door.set, &set));
-    });
+    }));
 }
 
 fn execute(door: &Arc<Door>, mut call: Call, change: MemberChange) {
@@ -102,7 +103,7 @@ fn execute(door: &Arc<Door>, mut call: Call, change: MemberChange) {
         return forward::to_leader_within(door, call, CHANGE_TIME);
     }
     let door = door.clone();
-    door.set.runtime.clone().spawn(async move {
+    door.set.runtime.clone().spawn(boxed(async move {
         let replica = &door.set.replica;
         let done = match &change {
             MemberChange::Transfer(to) => replica.transfer_leader(to.as_deref()).await.map(|_| ()),
@@ -127,7 +128,7 @@ fn execute(door: &Arc<Door>, mut call: Call, change: MemberChange) {
             }
             Err(error) => call.error(response::SYSTEM_ERROR, error.to_string()),
         }
-    });
+    }));
 }
 
 /// The set's status as the body of an answer.

@@ -18,6 +18,7 @@ use super::call::Call;
 use crate::container::Container;
 use crate::failure::{Reason, Refusal};
 use crate::set::blocking;
+use crate::task::boxed;
 
 /// Longest settings of a new set, bytes.
 const MAX_SETTINGS: u64 = 64 * 1024;
@@ -93,7 +94,7 @@ fn change(
 ) {
     let door = door.clone();
     let changed = door.process.container().map(make);
-    door.set.runtime.clone().spawn(async move {
+    door.set.runtime.clone().spawn(boxed(async move {
         let (client, code) = (call.client, call.cmd.code);
         let done = match changed {
             Ok(changed) => changed.await,
@@ -106,7 +107,7 @@ fn change(
             }
         }
         door.finish(call, done.map_err(Into::into));
-    });
+    }));
 }
 
 fn refused(why: impl ToString) -> Refusal {

@@ -17,6 +17,7 @@ use super::codes::code;
 use crate::config::Config;
 use crate::failure::{Failure, Refusal};
 use crate::produce::{Outgoing, Sent};
+use crate::task::boxed;
 
 /// The first client version whose `maxReconsumeTimes` counts (V3_4_9).
 const VERSION_WITH_MAX_RECONSUME: i32 = 121;
@@ -140,7 +141,7 @@ fn trace_on(config: &Config) -> &'static str {
 pub fn recall(door: &Arc<Door>, call: Call) {
     let header: RecallMessageRequestHeader = header!(call);
     let door = door.clone();
-    door.set.runtime.clone().spawn(async move {
+    door.set.runtime.clone().spawn(boxed(async move {
         let region = |code| {
             let region = &door.set.config().region;
             RemotingCommand::response(code).with_ext(extra::MSG_REGION, region)
@@ -156,5 +157,5 @@ pub fn recall(door: &Arc<Door>, call: Call) {
             }
             Err(failure) => door.failed(call, failure),
         }
-    });
+    }));
 }

@@ -14,6 +14,7 @@ use super::Door;
 use super::call::Call;
 use crate::access::{Access, Requester};
 use crate::failure::{Failure, Reason, Refusal};
+use crate::task::boxed;
 
 /// Runs a change and answers with its result.
 fn change<F>(
@@ -25,10 +26,10 @@ fn change<F>(
 {
     let door = door.clone();
     let doing = change(door.access.clone(), call.requester.clone());
-    door.set.runtime.clone().spawn(async move {
+    door.set.runtime.clone().spawn(boxed(async move {
         let done = doing.await;
         door.finish(call, done);
-    });
+    }));
 }
 
 /// The user's name in the header. None: there is none, and the client was told so.
