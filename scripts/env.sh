@@ -77,31 +77,27 @@ install_packages() {
     fail "apt-get could not install $*"
 }
 
-# build_beside_rocksdb --bin NAME…: as build_workspace, for a machine that may have no RocksDB yet: it is compiled at the same time, because
-# cargo does not keep all processors busy
-build_beside_rocksdb() {
-  local log compiling
-  if [ "$(uname -s)" != Linux ] || ! command -v flock >/dev/null || [ -n "${RUSTC_WRAPPER:-}" ] || "$RAFTMQ_ROOT/scripts/rocksdb" --is-there; then
+# wrapped COMMAND…: a command whose cargo calls scripts/rustc-wrapper. A wrapper of the user, such as sccache, still runs.
+wrapped() { RAFTMQ_USER_RUSTC_WRAPPER=${RUSTC_WRAPPER:-} RUSTC_WRAPPER="$RAFTMQ_ROOT/scripts/rustc-wrapper" "$@"; }
+
+# beside_rocksdb COMMAND…: a command that calls cargo, on a machine that may have no RocksDB yet. RocksDB is compiled at the same time,
+# because cargo does not keep all processors busy.
+beside_rocksdb() {
+  local compiling
+  if [ "$(uname -s)" != Linux ] || ! command -v flock >/dev/null || "$RAFTMQ_ROOT/scripts/rocksdb" --is-there; then
     ensure_build_tools
-    build_workspace "$@"
+    wrapped "$@"
     return
   fi
   install_compilers
-  log=$(mktemp)
   "$RAFTMQ_ROOT/scripts/rocksdb" --tell-cargo
-  compile_rocksdb >"$log" 2>&1 &
+  # Through a pipe it prints whole lines, which can stand between cargo's.
+  compile_rocksdb > >(cat >&2) 2>&1 &
   compiling=$!
-  if RAFTMQ_ROCKSDB_PID=$compiling RUSTC_WRAPPER="$RAFTMQ_ROOT/scripts/rustc-after-rocksdb" build_workspace "$@"; then
-    rm -f "$log"
-  elif wait "$compiling"; then
-    rm -f "$log"
-    return 1
-  else
-    cat "$log"
-    rm -f "$log"
-    echo "RocksDB is left to cargo, which takes longer."
-    build_workspace "$@"
-  fi
+  if RAFTMQ_ROCKSDB_PID=$compiling wrapped "$@"; then return; fi
+  if wait "$compiling"; then return 1; fi
+  echo "RocksDB is left to cargo, which takes longer." >&2
+  wrapped "$@"
 }
 
 # build_workspace [--bin NAME…]: dependencies are always those of the whole workspace, so that each is built once with one set of features

@@ -8,7 +8,7 @@ use clap::CommandFactory;
 use super::Args;
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
 /// Runs it without any compiler in the path.
@@ -82,7 +82,7 @@ fn the_first_build_compiles_rocksdb_beside_the_rest() {
     let dir = tempfile::tempdir().expect("a directory");
     let scripts = dir.path().join("scripts");
     std::fs::create_dir(&scripts).expect("a folder");
-    for name in ["env.sh", "rustc-after-rocksdb"] {
+    for name in ["env.sh", "rustc-wrapper"] {
         std::fs::copy(root().join("scripts").join(name), scripts.join(name)).expect("copied");
     }
     let write = |name: &str, text: &str| {
@@ -93,14 +93,16 @@ fn the_first_build_compiles_rocksdb_beside_the_rest() {
     };
     write(
         "scripts/rocksdb",
-        "case $1 in --is-there) exit 1 ;; --tell-cargo) exit 0 ;; esac; sleep 0.5; touch library",
+        "case $1 in --is-there) exit 1 ;; --tell-cargo) exit 0 ;; esac
+         until [ -e log ]; do sleep 0.1; done; sleep 0.5; touch library",
     );
     write(
         "cargo",
         "$RUSTC_WRAPPER test ! -e library && echo beside >>log
          $RUSTC_WRAPPER sh -c 'test -e library && echo after >>log' --crate-name librocksdb_sys",
     );
-    let build = "PATH=$PWD:$PATH; . scripts/env.sh; install_compilers() { :; }; build_beside_rocksdb --bin x";
+    let build =
+        "PATH=$PWD:$PATH; . scripts/env.sh; install_compilers() { :; }; beside_rocksdb cargo";
     let status = Command::new("bash")
         .args(["-c", build])
         .current_dir(dir.path())
