@@ -1,10 +1,11 @@
 //! The command `smoke`: short runs that must be valid, and for each promise a run with brokers that break it, which
-//! must be invalid. CI runs it; it takes eight minutes and needs root.
+//! must be invalid. It needs root.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use clap::builder::PossibleValuesParser;
 use raftmq_testbed::TestbedError;
 
 use super::campaign;
@@ -142,6 +143,10 @@ pub struct SmokeArgs {
     #[arg(long)]
     pub without_controls: bool,
 
+    /// Makes only the runs with these names, such as `sets,power`. `controls` stands for all controls.
+    #[arg(long, value_delimiter = ',', value_parser = run_names())]
+    only: Vec<String>,
+
     /// Without porcupine's answer runs of registers are undecided.
     #[arg(long)]
     require_porcupine: bool,
@@ -156,6 +161,7 @@ pub async fn run(args: &SmokeArgs) -> Result<Valid, TestbedError> {
     let runs: Vec<&Run> = RUNS
         .iter()
         .filter(|run| run.control.is_none() || !args.without_controls)
+        .filter(|run| args.only.is_empty() || args.only.iter().any(|name| run.is_named(name)))
         .collect();
     for run in &runs {
         let name = run.name;
@@ -200,6 +206,16 @@ pub async fn run(args: &SmokeArgs) -> Result<Valid, TestbedError> {
         runs.iter().filter(|run| run.control.is_some()).count()
     );
     Ok(worst)
+}
+
+fn run_names() -> PossibleValuesParser {
+    PossibleValuesParser::new(RUNS.iter().map(|run| run.name).chain(["controls"]))
+}
+
+impl Run {
+    fn is_named(&self, name: &str) -> bool {
+        name == self.name || name == "controls" && self.control.is_some()
+    }
 }
 
 impl Control {

@@ -82,12 +82,7 @@ final class Compare {
             }
             Result o = ours.get(i);
             Result t = theirs.get(i);
-            List<String> only = new ArrayList<>();
-            if (!o.end().equals(t.end())) {
-                only.add("ends: ours " + o.end() + ", theirs " + t.end());
-            }
-            t.output().stream().filter(l -> counts(l) && !o.output().contains(l)).forEach(l -> only.add("- " + l));
-            o.output().stream().filter(l -> counts(l) && !t.output().contains(l)).forEach(l -> only.add("+ " + l));
+            List<String> only = differences(o, t);
             if (!only.isEmpty()) {
                 same = false;
                 both &= !o.end().equals("ok") && !t.end().equals("ok");
@@ -97,6 +92,17 @@ final class Compare {
             refused |= refuses(o) && !refuses(t);
         }
         return same ? "same" : both ? "refused by both" : refused ? "refused" : "differs";
+    }
+
+    /** How two runs of one step differ. */
+    static List<String> differences(Result ours, Result theirs) {
+        List<String> only = new ArrayList<>();
+        if (!ours.end().equals(theirs.end())) {
+            only.add("ends: ours " + ours.end() + ", theirs " + theirs.end());
+        }
+        theirs.output().stream().filter(l -> counts(l) && !ours.output().contains(l)).forEach(l -> only.add("- " + l));
+        ours.output().stream().filter(l -> counts(l) && !theirs.output().contains(l)).forEach(l -> only.add("+ " + l));
+        return only;
     }
 
     /** What startMonitoring leaves behind depends on which tool ran before. */

@@ -11,9 +11,13 @@ import java.util.Set;
 
 /** Runs the steps against one cluster and writes the record. */
 final class Run {
+    /** How long a step that waits for an effect asks for it. */
+    private static final long EFFECT_LIMIT_NS = 60_000_000_000L;
+
     private Run() {}
 
-    static boolean all(Path stepsFile, Path record) throws Exception {
+    /** @param theirs  what each step did against RocketMQ; empty while that is recorded */
+    static boolean all(Path stepsFile, Path record, List<Result> theirs) throws Exception {
         List<Step> steps = Step.read(stepsFile);
         Set<String> named = new HashSet<>();
         steps.forEach(s -> named.add(s.command().toLowerCase()));
@@ -34,21 +38,37 @@ final class Run {
         try (Fixtures fixtures = new Fixtures(namesrv, dir)) {
             Steps runner = new Steps(namesrv);
             fixtures.variables().put("made", made.toString());
+            // A sub-command that has ended otherwise than RocketMQ's will not have the same effect.
+            Set<String> different = new HashSet<>();
             for (Step s : steps) {
                 Thread.sleep(s.pause() * 1_000L);
-                Files.createDirectories(made);
-                List<String> words = s.filled(fixtures.variables());
+                Result expected = rows.size() < theirs.size() ? theirs.get(rows.size()) : null;
+                boolean awaited = s.pause() > 0 && expected != null && !different.contains(s.command());
                 long start = System.nanoTime();
-                Steps.Ran ran = s.name().startsWith("@") ? new Steps.Ran("ok", "", fixtures.act(words)) : runner.run(words, s.endless());
-                String printed = ran.printed() + "\n" + contents(made);
-                List<String> output = s.any() ? List.of() : Text.normalised(printed, fixtures.names(), s.shape());
-                List<String> end = Text.normalised(ran.end(), fixtures.names(), false);
-                rows.add(new Result(s.command(), String.join(" ", s.words()), String.join(" ", end), ran.codes(), output).row());
-                System.err.printf("%5.1f s  %-30s %s%n", (System.nanoTime() - start) / 1e9, ran.end(), String.join(" ", words));
+                Result result = once(s, fixtures, runner, made);
+                while (awaited && !Compare.differences(result, expected).isEmpty() && System.nanoTime() - start < EFFECT_LIMIT_NS) {
+                    Thread.sleep(500);
+                    result = once(s, fixtures, runner, made);
+                }
+                if (expected != null && !result.end().equals(expected.end())) {
+                    different.add(s.command());
+                }
+                rows.add(result.row());
+                System.err.printf("%5.1f s  %-30s %s%n", (System.nanoTime() - start) / 1e9, result.end(), result.line());
             }
         }
         Files.write(record, rows);
         return true;
+    }
+
+    private static Result once(Step s, Fixtures fixtures, Steps runner, Path made) throws Exception {
+        Files.createDirectories(made);
+        List<String> words = s.filled(fixtures.variables());
+        Steps.Ran ran = s.name().startsWith("@") ? new Steps.Ran("ok", "", fixtures.act(words)) : runner.run(words, s.endless());
+        String printed = ran.printed() + "\n" + contents(made);
+        List<String> output = s.any() ? List.of() : Text.normalised(printed, fixtures.names(), s.shape());
+        List<String> end = Text.normalised(ran.end(), fixtures.names(), false);
+        return new Result(s.command(), String.join(" ", s.words()), String.join(" ", end), ran.codes(), output);
     }
 
     /** The text of the files that a step wrote, which are removed. */

@@ -15,7 +15,7 @@ import java.util.Map;
  *     topicRoute -t {p}-new                        indented: how its effect shows; belongs to the sub-command above
  * [shape] clusterList                              numbers are not compared, only which there are
  * [endless=5] clusterRT -c {cluster}               has no end: interrupted after 5 s
- * [wait=2] …                                       2 s later
+ * [wait=2] …                                       a query for an effect that takes time: 2 s later, and until the effect shows
  * [any] …                                          what is printed is not compared, only how it ends
  * </pre>
  *
