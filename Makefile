@@ -21,7 +21,7 @@ memory:           ## what hostile clients can make broker and name server hold: 
 	RAFTMQ_MEMORY_FULL=1 cargo test --release -p raftmq-broker -p raftmq-namesrv --test memory -- --nocapture --include-ignored
 soak:             ## NAMES (20000) topics, groups and clients that come and go leave nothing
 	RAFTMQ_SOAK_NAMES=$(or $(NAMES),20000) cargo test --release -p raftmq-broker --test memory come_and_go -- --nocapture
-interop:          ## unmodified Java and Go clients against a fresh cluster
+interop:          ## all unmodified clients against fresh clusters
 	./interop/ci
 bench:            ## micro-benchmarks
 	cargo bench -p raftmq-benches
@@ -39,7 +39,7 @@ failover-bench:   ## the leader killed KILLS times (50) at half load: how long t
 	./benches/failover --kills $(or $(KILLS),50)
 fuzz:             ## every decoder under libFuzzer, TIME seconds each (60); TARGET="frame log": some
 	./fuzz/run
-jepsen-smoke:     ## clusters under faults, and controls that must fail: eight minutes; root
+jepsen-smoke:     ## clusters under faults, and controls that must fail; root
 	./jepsen/run smoke $(if $(DIR),--dir $(DIR))
 jepsen:           ## every kind of fault, three hours; goes on where it was interrupted; root
 	./jepsen/run matrix --dir $(or $(DIR),/tmp/raftmq-jepsen/matrix)
