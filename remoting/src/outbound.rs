@@ -275,8 +275,9 @@ mod tests {
             cx: &mut Context<'_>,
             bufs: &[IoSlice<'_>],
         ) -> Poll<io::Result<usize>> {
-            let all: Vec<u8> = bufs.iter().flat_map(|b| b.iter().copied()).collect();
-            self.poll_write(cx, &all)
+            let all = bufs.iter().flat_map(|b| b.iter().copied());
+            let taken: Vec<u8> = all.take(self.1).collect();
+            self.poll_write(cx, &taken)
         }
         fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
             Poll::Ready(Ok(()))

@@ -816,11 +816,17 @@ fn a_deleted_segment_takes_room_as_long_as_somebody_reads_it() {
     let up_to = EntryId { term: 1, index: 60 };
     wait(|done| log.purge(up_to, None, done).expect("purges"));
     let deadline = Instant::now() + Duration::from_secs(20);
-    while log.not_yet_free() != SEGMENT {
-        assert!(Instant::now() < deadline, "{}", log.not_yet_free());
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    let until = |is_so: &dyn Fn() -> bool| {
+        while !is_so() {
+            assert!(Instant::now() < deadline, "{}", log.not_yet_free());
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    };
+    // A file that waits for its deletion counts, too.
+    let last_purged = segment_name((log.start() / SEGMENT - 1) * SEGMENT);
+    until(&|| !dir.path().join("segments").join(&last_purged).exists());
+    until(&|| log.not_yet_free() == SEGMENT);
     drop(read);
-    assert_eq!(log.not_yet_free(), 0);
+    until(&|| log.not_yet_free() == 0);
     log.close();
 }
