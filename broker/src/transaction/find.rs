@@ -1,7 +1,8 @@
 //! Finding a pending half message by its unique id.
 //!
 //! Half messages are written again at the log's end before their part of the log is deleted. Producers still know the old
-//! position. The key index finds the new one by the unique id.
+//! position. The key index finds the new one by the unique id. Several transactions may have one id, so a copy also names
+//! the position of its original.
 
 use raftmq_remoting::message::StoredRecord;
 use raftmq_remoting::message::properties as prop;
@@ -22,7 +23,8 @@ pub fn position(set: &BrokerSet, end: &TransactionEnd) -> i64 {
         return known;
     }
     let id = &end.unique_id;
-    match pending(set, id, &end.producer_group) {
+    let is_its_copy = |record: &StoredRecord<'_>| is_copy_of(record, known);
+    match pending(set, id, &end.producer_group, is_its_copy) {
         Ok(found) => found.unwrap_or(known),
         Err(e) => {
             tracing::error!(id = %id, error = %e, "the key index cannot be searched for a half message");
@@ -31,11 +33,34 @@ pub fn position(set: &BrokerSet, end: &TransactionEnd) -> i64 {
     }
 }
 
-/// The position of a producer group's pending half message with this unique id. Reads the disk.
+/// The position at which a half message was stored first. A copy has it as its `prepared_transaction_offset`.
+pub fn original_position(record: &StoredRecord<'_>) -> i64 {
+    match record.prepared_transaction_offset() {
+        0 if !is_unmarked_copy(record) => record.physical_offset(),
+        original => original,
+    }
+}
+
+/// Copies that RocketMQ or an earlier version wrote do not name their original. They have a count of checks.
+fn is_unmarked_copy(record: &StoredRecord<'_>) -> bool {
+    record.prepared_transaction_offset() == 0
+        && record.property(prop::TRANSACTION_CHECK_TIMES).is_some()
+}
+
+fn is_copy_of(record: &StoredRecord<'_>, original: i64) -> bool {
+    original_position(record) == original || is_unmarked_copy(record)
+}
+
+/// The position of a producer group's pending half message that has this unique id and is `wanted`. Reads the disk.
 ///
 /// # Errors
 /// I/O.
-pub fn pending(set: &BrokerSet, id: &str, group: &str) -> Result<Option<i64>, StoreError> {
+pub fn pending(
+    set: &BrokerSet,
+    id: &str,
+    group: &str,
+    wanted: impl Fn(&StoredRecord<'_>) -> bool,
+) -> Result<Option<i64>, StoreError> {
     let always = (0, i64::MAX);
     let copies = set
         .replica
@@ -45,7 +70,8 @@ pub fn pending(set: &BrokerSet, id: &str, group: &str) -> Result<Option<i64>, St
             continue;
         };
         let is_it = record.property(prop::UNIQ_KEY) == Some(id)
-            && record.property(prop::PGROUP) == Some(group);
+            && record.property(prop::PGROUP) == Some(group)
+            && wanted(&record);
         let position = record.physical_offset();
         if is_it && set.state().transaction(position)?.is_some() {
             return Ok(Some(position));

@@ -6,7 +6,7 @@ use raftmq_raft::ProposeError;
 use raftmq_remoting::message::{NewMessage, StoredRecord, properties as prop};
 use raftmq_store::Command;
 
-use super::{BATCH, TransactionClaim, Transactions, batch_bytes, claim};
+use super::{BATCH, TransactionClaim, Transactions, batch_bytes, claim, find};
 use crate::message::copy;
 use crate::message::properties::{self, MAX_PROPERTIES};
 use crate::names;
@@ -88,7 +88,10 @@ fn read_to_move(
             properties = bytes.slice_ref(record.properties());
         }
         let target = (names::HALF_TOPIC, 0);
-        messages.push(copy(of.set.store_host, &bytes, &record, target, properties));
+        messages.push(NewMessage {
+            prepared_transaction_offset: find::original_position(&record),
+            ..copy(of.set.store_host, &bytes, &record, target, properties)
+        });
         claims.push(claim);
         size += bytes.len();
     }

@@ -87,7 +87,7 @@ fn resumption(set: &BrokerSet, position: i64) -> Result<Resumption, String> {
                 .ok_or("the transaction has ended".into())
         }
         names::CHECK_MAX_TIME_TOPIC => {
-            let put_back = find::pending(set, id, group).map_err(|e| unreadable(&e))?;
+            let put_back = find::pending(set, id, group, |_| true).map_err(|e| unreadable(&e))?;
             if put_back.is_some() {
                 return Err("the transaction is pending already".to_owned());
             }

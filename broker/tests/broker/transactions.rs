@@ -324,6 +324,38 @@ async fn a_half_message_outlives_the_log_it_was_written_to() {
     assert_eq!(queue_2(&broker.client, "T").await.len(), 1);
 }
 
+/// A late answer to a check of the first transaction must not decide the second.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_end_does_not_end_a_later_transaction_with_the_same_id() {
+    let broker = TestBroker::start_with(|config| {
+        crate::retention::small(config);
+        config.transaction_timeout_ms = 3_600_000;
+    })
+    .await;
+    let (client, replica) = (&broker.client, &broker.service().set().replica);
+    let id = "0A0000010000000000000000000000AA";
+    let named = [("msgId", id), ("fromTransactionCheck", "true")];
+    let first = send_half(client, &half_with("first", &[("UNIQ_KEY", id)])).await;
+    assert_eq!(end_with(client, first, ROLLBACK, &named).await.code, 0);
+    let second = send_half(client, &half_with("second", &[("UNIQ_KEY", id)])).await;
+    // Before the second half message has moved, and after it has moved once and twice.
+    for _ in 0..3 {
+        for how in [ROLLBACK, COMMIT] {
+            assert_eq!(end_with(client, first, how, &named).await.code, 1);
+        }
+        let position = replica.state().transactions(0, 10).unwrap()[0].position;
+        crate::retention::fill(client, "Other", 30).await;
+        eventually("the log begins later", || async {
+            client.ask(request::DELETE_EXPIRED_COMMITLOG, &[]).await;
+            replica.log_range().0 > position
+        })
+        .await;
+    }
+    assert_eq!(end_with(client, second, COMMIT, &named).await.code, 0);
+    let found = queue_2(client, "T").await;
+    assert_eq!(Vec::from_iter(found.iter().map(|m| &m.body)), ["second"]);
+}
+
 fn half_with(body: &str, more: &[(&str, &str)]) -> Send {
     let mut properties = vec![("TRAN_MSG", "true"), ("PGROUP", "PG"), ("KEYS", "k")];
     properties.extend(more);
