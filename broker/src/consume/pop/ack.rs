@@ -123,9 +123,14 @@ impl Pops {
         set.replica.propose(proposal, move |result| {
             // A message whose end has no known outcome stays claimed in this term: it must not come back when it was acknowledged
             // after all. With a new invisible time it stays in flight, and later proposals come after this one in the log.
-            if changes_only || !matches!(result, Err(ProposeError::Unknown)) {
-                pops.claims.lock().release(role.term, Side::Consumer, &acks);
-            }
+            let waiters = {
+                let mut claims = pops.claims.lock();
+                if changes_only || !matches!(result, Err(ProposeError::Unknown)) {
+                    claims.release(role.term, Side::Consumer, &acks);
+                }
+                claims.waiters()
+            };
+            waiters.into_iter().for_each(|waiter| waiter());
             // A queue that is consumed in order may be free now.
             ordered
                 .iter()

@@ -43,7 +43,7 @@ impl Pops {
             return set.create_topic(config, |failure| done(Err(failure)));
         }
         let pops = self.clone();
-        let work = move |(id, done)| pops.store_dead(id, &dead, deadline, done);
+        let work = move |(id, done)| pops.store_dead(id, dead, deadline, done);
         if let Err((_, done)) = set.cold_reads.run((id, done), work) {
             let remark = "[OVERLOAD]too many requests read from disk, start flow control";
             done(Err(Refusal::new(Reason::Busy, remark).into()));
@@ -53,7 +53,7 @@ impl Pops {
     fn store_dead(
         self: &Arc<Self>,
         id: PopId,
-        dead: &DeadLetter,
+        dead: DeadLetter,
         deadline: Instant,
         done: impl FnOnce(Result<(), Failure>) + Send + 'static,
     ) {
@@ -76,12 +76,19 @@ impl Pops {
             return done(Err(Refusal::new(Reason::Other, remark).into()));
         };
         let Some(bits) = bit(id.start, dead.offset) else {
-            return done(Ok(()));
-        };
-        if self.claims.lock().take(role.term, Side::Revival, &id, bits) == 0 {
-            // Another request is ending it.
             return done(set.nothing_to_change());
+        };
+        let mut claims = self.claims.lock();
+        if claims.take(role.term, Side::Revival, &id, bits) == 0 {
+            if Instant::now() >= deadline {
+                drop(claims);
+                return done(Err(ProposeError::Late.into()));
+            }
+            // The other request may fail, or only change the invisible time. Then the message is still in flight.
+            let pops = self.clone();
+            return claims.wait(Box::new(move || pops.bury(dead, deadline, done)));
         }
+        drop(claims);
         let message = dead_letter(set, &id.group, &dead.topic, &bytes, &record);
         let acks = vec![PopAck { id, bits }];
         let command = Command::PopAcked { acks: acks.clone() };
