@@ -413,3 +413,32 @@ async fn a_user_without_rights_changes_nothing() {
     }
     broker.stop().await;
 }
+
+/// The one replica that runs has an old state, in which the changes seem to be made already.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_is_not_confirmed_without_a_leader() {
+    let mut cluster = Cluster::start_with(with_console).await;
+    let leader = cluster.wait_for_leader().await;
+    let changes = [
+        ("PUT /topics/T", json!({"perm": "R"})),
+        ("PUT /groups/G", json!({})),
+    ];
+    for (what, body) in &changes {
+        change(cluster.service(leader), what, body.clone()).await;
+    }
+    for follower in (0..3).filter(|n| *n != leader) {
+        cluster.stop_one(follower).await;
+    }
+    let alone = cluster.service(leader);
+    eventually("the lease runs out", || async {
+        !alone.set().replica.is_serving()
+    })
+    .await;
+    let asked = changes
+        .iter()
+        .map(|(what, body)| ask(console(alone), what, "", body));
+    for answer in futures_util::future::join_all(asked).await {
+        assert!(answer.status >= 500, "{}", answer.json);
+    }
+    cluster.stop().await;
+}

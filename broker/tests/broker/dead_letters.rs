@@ -4,18 +4,16 @@ use raftmq_proto::rocketmq::{
     ChangeInvisibleDurationRequest, Code, ForwardMessageToDeadLetterQueueRequest,
 };
 
-use crate::grpc_client::{self, Client, message, named, own};
+use crate::grpc_client::{self, Client, message, named, own, seconds};
 use crate::harness::TestBroker;
 
 /// A client renews the invisible time while it gives up on the message. Both requests claim it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_letter_is_stored_while_its_invisible_time_is_changed() {
     const ROUNDS: i64 = 40;
-    let broker = TestBroker::start().await;
+    let mut broker = TestBroker::start().await;
     grpc_client::group(&broker.client).await;
-    broker.send("T", "creates the topic").await;
-    let mut client = Client::new(&broker.service().addr().to_string(), "c").await;
-    client.receive("T", 1).await;
+    let mut client = Client::new(&broker.addr(), "c").await;
     for round in 0..ROUNDS {
         let id = format!("{round:02}");
         client.send(message("T", &id, "dead")).await;
@@ -25,7 +23,7 @@ async fn a_dead_letter_is_stored_while_its_invisible_time_is_changed() {
             group: Some(named("G")),
             topic: Some(named("T")),
             receipt_handle: receipt_handle.clone(),
-            invisible_duration: Some(std::time::Duration::from_secs(3600).try_into().unwrap()),
+            invisible_duration: Some(seconds(3600)),
             ..Default::default()
         });
         let give_up = client.ask(ForwardMessageToDeadLetterQueueRequest {

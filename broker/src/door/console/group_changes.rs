@@ -95,7 +95,7 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
     };
     let (mut requests, mut all, mut before) = (Vec::new(), Vec::new(), Vec::new());
     for line in &lines {
-        let here = line.ask_led(&asked.viewer, &question).await?;
+        let here = line.ask_before_change(&asked, &question).await?;
         let old = here
             .config
             .and_then(|config| serde_json::from_value(config).ok());
@@ -128,7 +128,7 @@ pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
     };
     let (mut here, mut members) = (Vec::new(), 0);
     for line in &lines {
-        let group = line.ask_led(&asked.viewer, &question).await?;
+        let group = line.ask_before_change(&asked, &question).await?;
         members = members.max(group.members.len());
         if group.config.is_some() || clean_offset && !group.queues.is_empty() {
             here.push(&**line);

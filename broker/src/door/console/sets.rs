@@ -15,7 +15,7 @@ use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::server::Adopter;
 use raftmq_remoting::stream::{Connector, Stream};
 
-use super::asked::MissingSet;
+use super::asked::{Asked, MissingSet};
 use super::reply::Problem;
 use super::sessions::Viewer;
 use super::{ANSWER, SLOW_ANSWER};
@@ -260,6 +260,25 @@ impl SetLine {
                 self.ask(viewer, At::Here, question, SLOW_ANSWER).await
             }
             answer => answer,
+        }
+    }
+
+    /// Reads what a change builds on. Only a leader with its lease may answer: by the old state of another replica, a
+    /// change could be skipped as done already. A preview changes nothing, so any replica will do.
+    ///
+    /// # Errors
+    /// As [`Self::invoke`].
+    pub async fn ask_before_change<Q: Question>(
+        &self,
+        asked: &Asked,
+        question: &Q,
+    ) -> Result<Q::Answer, Problem> {
+        match asked.is_preview() {
+            true => self.ask_led(&asked.viewer, question).await,
+            false => {
+                self.ask(&asked.viewer, At::Leader, question, SLOW_ANSWER)
+                    .await
+            }
         }
     }
 

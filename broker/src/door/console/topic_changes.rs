@@ -115,7 +115,7 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
     };
     let (mut requests, mut all, mut before) = (Vec::new(), Vec::new(), Vec::new());
     for line in &lines {
-        let here = line.ask_led(&asked.viewer, &question).await?;
+        let here = line.ask_before_change(&asked, &question).await?;
         let old = here.and_then(|here| serde_json::from_value::<TopicConfig>(here.config).ok());
         let new = wanted.applied(name, old.as_ref())?;
         let changes = compare(&line.name, old.as_ref(), &new);
@@ -169,7 +169,7 @@ pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
     };
     let mut here: Vec<(&super::sets::SetLine, TopicHere)> = Vec::new();
     for line in &lines {
-        if let Some(topic) = line.ask_led(&asked.viewer, &question).await? {
+        if let Some(topic) = line.ask_before_change(&asked, &question).await? {
             here.push((line, topic));
         }
     }

@@ -40,8 +40,14 @@ enum Reads<'a> {
 
 /// ADMIN_QUESTION.
 pub fn ask(door: &Arc<Door>, call: Call) {
-    if call.cmd.ext.get(question::AT) == Some(question::LEADER) && !door.set.leads() {
-        return forward::to_leader(door, call);
+    if call.cmd.ext.get(question::AT) == Some(question::LEADER) {
+        if !door.set.leads() {
+            return forward::to_leader(door, call);
+        }
+        // Without its lease this replica may be replaced already, and its state old.
+        if !door.set.replica.is_serving() {
+            return door.failed(call, Failure::NoLease);
+        }
     }
     let name = call.cmd.ext.get(question::NAME).unwrap_or_default();
     match name {
