@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raftmq_store::Command;
 
-use super::{Attach, progress, unavailable};
+use super::{Attach, progress, status, unavailable};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::set::blocking;
 
@@ -16,8 +16,9 @@ impl Attach {
     ///
     /// # Errors
     /// The set follows no broker, or the other one still runs: it would go on storing messages, at offsets that new
-    /// messages have here. `gone`: the operator says that it is gone, although its address answers.
-    pub async fn take_over(&self, gone: bool) -> Result<(), Failure> {
+    /// messages have here. `gone`: the operator says that it is gone, although its address answers. Without
+    /// `accept_data_loss`, also when a part of the other log is known to be missing here.
+    pub async fn take_over(&self, gone: bool, accept_data_loss: bool) -> Result<(), Failure> {
         let refuse = |why: &str| Err(Refusal::new(Reason::InvalidParameter, why).into());
         let source = self.followed()?;
         if !gone && source.answers().await {
@@ -32,6 +33,13 @@ impl Attach {
                 "the other broker still sends its log to this set: it has not stopped yet",
             );
         };
+        let missing = status(self, None).behind_bytes;
+        if missing > 0 && !accept_data_loss {
+            return refuse(&format!(
+                "the last {missing} bytes of the log of {} are not copied",
+                source.addr
+            ));
+        }
         self.become_master(&source.addr).await
     }
 

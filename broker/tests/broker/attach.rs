@@ -301,3 +301,31 @@ async fn a_set_with_messages_of_its_own_follows_nobody() {
     );
     broker.send("T", "mine, too").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_set_that_knows_of_missing_messages_takes_over_only_when_the_loss_is_accepted() {
+    let master = JavaMaster::start().await;
+    master.store("T", &[], "copied");
+    let follower = Follower::start(&master, |_| {}).await;
+    follower.is_level().await;
+    let copied = master.log().len();
+    master.hold(Some(copied));
+    master.store("T", &[], "not copied");
+    let missing = master.log().len() - copied;
+    eventually("the set knows of the message", || async {
+        follower.status().await.behind_bytes == missing as i64
+    })
+    .await;
+    drop(master);
+
+    eventually("it names the missing bytes", || async {
+        let take_over = [("action", "takeOver")];
+        let answer = follower.client.ask(request::ATTACH, &take_over).await;
+        assert_ne!(answer.code, response::SUCCESS);
+        remark(&answer).contains(&format!("the last {missing} bytes"))
+    })
+    .await;
+    let accepted = [("action", "takeOver"), ("acceptDataLoss", "true")];
+    let answer = follower.client.ask(request::ATTACH, &accepted).await;
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+}

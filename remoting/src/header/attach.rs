@@ -21,5 +21,7 @@ headers! {
         broker_id: Option<i64> = "brokerId",
         /// The operator accepts the warnings of the plan, or says that the other broker is gone.
         accept: bool = "accept",
+        /// `takeOver` goes on although a part of the other log is not copied.
+        accept_data_loss: bool = "acceptDataLoss",
     }
 }

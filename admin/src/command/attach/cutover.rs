@@ -60,6 +60,10 @@ pub struct Args {
     /// Stops the old broker, for example `ssh old-1 systemctl stop rocketmq`; without it, you stop it when you are asked
     #[arg(long, value_name = "COMMAND")]
     stop_command: Option<String>,
+    /// Take over although the last messages of the old broker are not copied: they are lost. For a broker that cannot be
+    /// started again
+    #[arg(long)]
+    accept_data_loss: bool,
     /// Go back: the old broker serves all clients again. Possible until it is stopped
     #[arg(long, conflicts_with_all = ["dry_run", "stop_command", "hard"])]
     undo: bool,
@@ -161,6 +165,7 @@ impl Cut<'_> {
         let header = AttachRequestHeader {
             action: action.to_owned(),
             broker_id: id,
+            accept_data_loss: self.args.accept_data_loss,
             ..Default::default()
         };
         Ok(self.admin.attach(&self.leader, &header).await?)
@@ -302,13 +307,33 @@ impl Cut<'_> {
         let took_over = async || {
             Ok(match self.change("takeOver", None).await {
                 Ok(after) => Found::Done(after),
-                // The connection between them ends in a moment.
-                Err(error) => Found::Missing(format!("{error:#}")),
+                Err(error) => {
+                    self.check_nothing_is_missing().await?;
+                    // The connection between them ends in a moment.
+                    Found::Missing(format!("{error:#}"))
+                }
             })
         };
         let after = progress::until(PATIENCE, took_over).await?;
         self.is_master().await?;
         self.tell_end(&after)
+    }
+
+    /// Once the connection to the old broker has ended, waiting brings no more of its log.
+    async fn check_nothing_is_missing(&self) -> anyhow::Result<()> {
+        let Ok(status) = self.status().await else {
+            return Ok(());
+        };
+        let is_short = status.state == AttachState::Waiting && status.behind_bytes > 0;
+        ensure!(
+            !is_short || self.args.accept_data_loss,
+            "the last {} bytes of the log of {} are not copied. Start it again, wait until {} is level, and repeat this \
+             command. If it cannot be started, --accept-data-loss gives up those messages",
+            status.behind_bytes,
+            self.source,
+            self.name
+        );
+        Ok(())
     }
 
     async fn is_master(&self) -> anyhow::Result<()> {

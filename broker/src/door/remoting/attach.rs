@@ -33,7 +33,7 @@ pub fn change(door: &Arc<Door>, call: Call) {
             },
             "follow" => attach.follow(&source, header.accept).await,
             "serve" => attach.serve(header.broker_id.unwrap_or(0)).await,
-            "takeOver" => attach.take_over(header.accept).await,
+            "takeOver" => attach.take_over(header.accept, header.accept_data_loss).await,
             "cutHard" => attach.cut_hard().await,
             "release" => attach.release().await,
             other => Err(refusal(format!("there is no action {other:?}"))),
