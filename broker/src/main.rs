@@ -221,7 +221,10 @@ fn is_important(key: &str) -> bool {
 }
 
 fn run(args: Args) -> Result<(), Arc<BrokerError>> {
-    let (settings, name_server, notes) = settings(&args)?;
+    let (settings, name_server, mut notes) = settings(&args)?;
+    notes
+        .warnings
+        .extend(raftmq_server::limits::raise_open_files());
     for SetSettings { config, .. } in &settings.sets {
         if args.bootstrap && !config.peers()?.is_empty() {
             return Err(Arc::new(BrokerError::SwitchWithoutEffect {

@@ -51,6 +51,7 @@ fn run(args: &Args) -> anyhow::Result<()> {
     let (given, ignored) = arguments::settings(&args.settings);
     let (config, mut doubts) = NamesrvConfig::read_with(args.config_file.as_deref(), &given)?;
     doubts.extend(ignored);
+    doubts.extend(raftmq_server::limits::raise_open_files());
     if args.check {
         doubts.iter().for_each(|d| print(&format!("doubtful: {d}")));
         server_tls(&config)?;

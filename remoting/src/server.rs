@@ -210,6 +210,7 @@ async fn accept_loop(
                 None => adopter.adopt_tcp(tcp),
             },
             Err(e) => {
+                crate::open_files::make_room_after(&e);
                 if let Some(more) = LIMIT.allow() {
                     tracing::warn!(error = %e, not_logged = more, "accept failed");
                 }

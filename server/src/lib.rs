@@ -1,11 +1,13 @@
 //! What the broker and the name server share as programs.
 //!
 //! [`settings`] makes a struct of a table of settings and [`arguments`] reads those of a command line; [`account`] is a user in a settings
-//! file. [`logging`] writes the log. [`signals`] says when to stop, and [`allocator`] sets the allocator of the program.
+//! file. [`limits`] knows how many files and how much memory the process may have. [`logging`] writes the log.
+//! [`signals`] says when to stop, and [`allocator`] sets the allocator of the program.
 
 pub mod account;
 pub mod allocator;
 pub mod arguments;
+pub mod limits;
 pub mod logging;
 pub mod settings;
 pub mod signals;

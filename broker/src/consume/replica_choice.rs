@@ -73,7 +73,6 @@ impl ReplicaChoice {
 }
 
 fn memory_bytes(percent: u64) -> i64 {
-    let info = rustix::system::sysinfo();
-    let total = (info.totalram as u64).saturating_mul(u64::from(info.mem_unit));
+    let total = raftmq_server::limits::memory_bytes();
     i64::try_from(total / 100 * percent).unwrap_or(i64::MAX)
 }

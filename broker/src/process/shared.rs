@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use raftmq_raft::environment::Environment;
 use raftmq_remoting::budget::Budget;
+use raftmq_server::limits;
 use tokio::sync::Semaphore;
 
 use crate::container::OwnProcess;
@@ -12,6 +13,9 @@ use crate::door::grpc::GrpcDoor;
 use crate::door::http::HttpDoor;
 use crate::door::remoting::Door;
 use crate::door::siblings::Siblings;
+
+/// The ends of all logs together take one part in so many of the memory that the process may use.
+const TAILS_PART: u64 = 8;
 
 /// See the module's text. Clones share everything.
 #[derive(Clone)]
@@ -37,6 +41,8 @@ pub struct Shared {
 impl Shared {
     /// For a process whose replicas run in this environment.
     pub fn new(environment: Environment) -> Self {
+        let for_tails = usize::try_from(limits::memory_bytes() / TAILS_PART).unwrap_or(usize::MAX);
+        environment.process.tail_budget.limit_to(for_tails);
         Self {
             environment,
             remoting: Arc::default(),

@@ -129,3 +129,23 @@ async fn what_it_waits_for_is_said_at_once() {
     );
     other.stop().await.expect("stopped");
 }
+
+#[test]
+fn the_soft_limit_of_open_files_is_raised_and_a_low_hard_limit_is_named() {
+    let dir = TempDir::new().expect("a directory");
+    let mqbroker = mqbroker(&dir);
+    let mut shell = Command::new("sh");
+    shell.args([
+        "-c",
+        r#"ulimit -Sn 100 && ulimit -Hn 900 && exec "$@""#,
+        "sh",
+    ]);
+    shell.arg(mqbroker.get_program()).args(mqbroker.get_args());
+    let checked = shell
+        .args(["--bootstrap", "--check"])
+        .output()
+        .expect("it runs");
+    let output = String::from_utf8_lossy(&checked.stdout);
+    assert!(checked.status.success(), "{checked:?}");
+    assert!(output.contains("may open only 900 files"), "{output}");
+}

@@ -8,7 +8,7 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use raftmq_store::commitlog::DirectWrites;
+use raftmq_store::commitlog::{DirectWrites, TailBudget};
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::environment::heartbeats::Heartbeats;
@@ -30,6 +30,8 @@ pub struct Process {
     pub heartbeats: Arc<Heartbeats>,
     /// Leaves a thread of the runtime to the other sets while the disk of one hangs.
     pub direct_writes: Arc<DirectWrites>,
+    /// Memory for the ends of the logs.
+    pub tail_budget: Arc<TailBudget>,
 }
 
 impl Process {
@@ -44,6 +46,7 @@ impl Process {
             take_overs: TakeOvers::default(),
             heartbeats: Arc::default(),
             direct_writes: Arc::new(DirectWrites::new(threads)),
+            tail_budget: Arc::default(),
         })
     }
 

@@ -102,6 +102,7 @@ fn log_options(environment: &Environment, options: &ReplicaOptions) -> LogOption
     log.drive = environment.drive;
     log.boot = environment.boot.clone();
     log.direct = environment.process.direct_writes.clone();
+    log.tail_budget = environment.process.tail_budget.clone();
     log
 }
 

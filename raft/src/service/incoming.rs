@@ -62,6 +62,7 @@ async fn accept(
         let (tcp, caller) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
+                raftmq_remoting::open_files::make_room_after(&error);
                 tracing::warn!(%error, "the peer port cannot accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;

@@ -67,6 +67,7 @@ use self::reserve::Reserve;
 use self::segments::Segments;
 pub use self::short_cut::DirectWrites;
 use self::short_cut::ShortCut;
+pub use self::tail::TailBudget;
 use self::tail::{LogTail, RawEntry};
 use self::writer::SegmentWriter;
 use crate::error::Result;

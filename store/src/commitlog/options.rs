@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::marks;
 use super::short_cut::DirectWrites;
+use super::tail::TailBudget;
 
 /// Default of [`LogOptions::tail_bytes`].
 const TAIL_BYTES: usize = 64 * 1024 * 1024;
@@ -24,6 +25,8 @@ pub struct LogOptions {
     pub drive: Drive,
     /// Memory for the end of the log, bytes. Followers and consumers that keep up read from it.
     pub tail_bytes: usize,
+    /// Memory for the ends of all logs of the process.
+    pub tail_budget: Arc<TailBudget>,
     /// Id of this boot of the machine. After another boot, writes without an fsync may be lost.
     pub boot: String,
     /// What this log shares with those whose callers use the same threads.
@@ -40,6 +43,7 @@ impl LogOptions {
             warm: false,
             drive: Drive::Threads,
             tail_bytes: TAIL_BYTES,
+            tail_budget: Arc::default(),
             boot: marks::boot_id(),
             direct: Arc::new(DirectWrites::new(1)),
         }

@@ -74,7 +74,7 @@ pub(super) fn recover(
         purged,
         last: purged,
         index: EntryIndex::default(),
-        tail: LogTail::new(options.tail_bytes),
+        tail: LogTail::new(options.tail_bytes, options.tail_budget.clone()),
         offsets: QueueOffsets::default(),
         truncating: 0,
     };

@@ -2,6 +2,8 @@
 //! and apply read here, without copies.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 
@@ -23,21 +25,58 @@ impl RawEntry {
     }
 }
 
+/// Memory for the tails of all logs of a process. Each has an equal share.
+#[derive(Debug)]
+pub struct TailBudget {
+    bytes: AtomicUsize,
+    tails: AtomicUsize,
+}
+
+impl Default for TailBudget {
+    /// Without a limit.
+    fn default() -> Self {
+        Self {
+            bytes: AtomicUsize::new(usize::MAX),
+            tails: AtomicUsize::new(0),
+        }
+    }
+}
+
+impl TailBudget {
+    /// Limits all tails together. A tail shrinks with its next entry.
+    pub fn limit_to(&self, bytes: usize) {
+        self.bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    fn share(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed) / self.tails.load(Ordering::Relaxed).max(1)
+    }
+}
+
 /// Consecutive entries up to the last one.
 #[derive(Debug)]
 pub struct LogTail {
     entries: VecDeque<RawEntry>,
     bytes: usize,
     limit: usize,
+    budget: Arc<TailBudget>,
+}
+
+impl Drop for LogTail {
+    fn drop(&mut self) {
+        self.budget.tails.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 impl LogTail {
-    /// Keeps about `limit` bytes.
-    pub fn new(limit: usize) -> Self {
+    /// Keeps about `limit` bytes, or its share of the budget if that is less.
+    pub fn new(limit: usize, budget: Arc<TailBudget>) -> Self {
+        budget.tails.fetch_add(1, Ordering::Relaxed);
         Self {
             entries: VecDeque::new(),
             bytes: 0,
             limit,
+            budget,
         }
     }
 
@@ -45,7 +84,8 @@ impl LogTail {
     pub fn push(&mut self, entry: RawEntry, written: u64) {
         self.bytes += entry.bytes.len();
         self.entries.push_back(entry);
-        while self.bytes > self.limit && self.entries.len() > 1 {
+        let limit = self.limit.min(self.budget.share());
+        while self.bytes > limit && self.entries.len() > 1 {
             match self.entries.front() {
                 Some(front) if front.end() <= written => {
                     self.bytes -= front.bytes.len();

@@ -824,3 +824,22 @@ fn a_deleted_segment_takes_room_as_long_as_somebody_reads_it() {
     assert_eq!(log.not_yet_free(), 0);
     log.close();
 }
+
+#[test]
+fn the_logs_of_a_process_share_the_memory_for_their_ends() {
+    let options = LogOptions::new(SEGMENT, FlushPolicy::Async);
+    options.tail_budget.limit_to(40_000);
+    let dirs = [(); 2].map(|()| tempfile::tempdir().expect("temp dir"));
+    let open = |n: usize| CommitLog::open(Arc::new(RealFs), dirs[n].path().into(), &options, None);
+    let log = open(0).expect("opens");
+    let first = append(&log, 1, 0, &message("T", 0, &[3; 3000])).physical_offset as u64;
+    for index in 1..10 {
+        append(&log, 1, index, &message("T", 0, &[3; 3000]));
+    }
+    assert!(log.is_hot(first), "alone it has the whole budget");
+    let other = open(1).expect("opens");
+    append(&log, 1, 10, &message("T", 0, &[3; 3000]));
+    assert!(!log.is_hot(first));
+    other.close();
+    log.close();
+}

@@ -3,9 +3,11 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use raftmq_remoting::open_files;
+
 use crate::vfs::File;
 
-/// Files that a table keeps open. Threads may hold others while they use them.
+/// Files that a table keeps open, if its share of the process's limit allows it. Threads may hold others while they use them.
 pub const MAX_OPEN_FILES: usize = 512;
 
 /// A queue's uid and the number of the file. A queue that is created again has a new uid, so nothing finds its old
@@ -33,27 +35,29 @@ impl Descriptors {
         Some(open.file.clone())
     }
 
-    /// Keeps an opened file. Returns the descriptor to use, which may be another thread's. Also returns one that is no
-    /// longer kept: the caller closes it after releasing the lock.
+    /// Keeps an opened file. Returns the descriptor to use, which may be another thread's. Also returns those that are no
+    /// longer kept: the caller closes them after releasing the lock.
     pub fn put(
         &mut self,
         key: FileKey,
         file: Arc<dyn File>,
-    ) -> (Arc<dyn File>, Option<Arc<dyn File>>) {
+    ) -> (Arc<dyn File>, Vec<Arc<dyn File>>) {
         if let Some(first) = self.get(key) {
-            return (first, Some(file));
+            return (first, vec![file]);
         }
-        let mut evicted = None;
-        if self.open.len() >= MAX_OPEN_FILES {
+        let mut evicted = Vec::new();
+        let limit = MAX_OPEN_FILES.min(open_files::share());
+        while self.open.len() >= limit {
             // Scanning so few costs less than the open before it.
             let oldest = self.open.iter().min_by_key(|(_, open)| open.used);
             let oldest = oldest.map(|(key, _)| *key);
-            evicted = oldest.and_then(|oldest| self.open.remove(&oldest));
+            let closed = oldest.and_then(|oldest| self.open.remove(&oldest));
+            evicted.extend(closed.map(|open| open.file));
         }
         let used = self.clock;
         let kept = file.clone();
         self.open.insert(key, Open { file, used });
-        (kept, evicted.map(|open| open.file))
+        (kept, evicted)
     }
 
     /// Removes the descriptors of deleted files. The caller closes them after releasing the lock.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
+use raftmq_remoting::open_files::{self, FileCache};
 use sha2::Digest;
 
 use super::descriptors::Descriptors;
@@ -48,8 +49,8 @@ pub(super) struct TableShared {
 
 impl TableShared {
     /// Opens nothing.
-    pub fn new(fs: Arc<dyn FileSystem>, dir: PathBuf) -> Self {
-        Self {
+    pub fn new(fs: Arc<dyn FileSystem>, dir: PathBuf) -> Arc<Self> {
+        let shared = Arc::new(Self {
             fs,
             dir,
             descriptors: Mutex::default(),
@@ -58,7 +59,9 @@ impl TableShared {
             damaged: Mutex::default(),
             gaps: Gaps::default(),
             next_uid: AtomicU64::new(0),
-        }
+        });
+        open_files::add_cache(Arc::<Self>::downgrade(&shared));
+        shared
     }
 
     /// A uid that no queue has had since the table was opened.
@@ -176,6 +179,13 @@ impl TableShared {
             Some(parent) => fs.sync_dir(parent).map_err(failed),
             None => Ok(()),
         }
+    }
+}
+
+impl FileCache for TableShared {
+    fn close_all(&self) {
+        let closed = self.descriptors.lock().remove(|_| true);
+        drop(closed);
     }
 }
 

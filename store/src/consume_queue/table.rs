@@ -57,7 +57,7 @@ impl QueueTable {
     /// I/O.
     pub fn open(fs: Arc<dyn FileSystem>, dir: PathBuf) -> Result<OpenedTable> {
         let table = Self {
-            shared: Arc::new(TableShared::new(fs, dir)),
+            shared: TableShared::new(fs, dir),
             topics: RwLock::default(),
             waiting: Mutex::default(),
             limits: Mutex::default(),

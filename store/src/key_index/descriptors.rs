@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use raftmq_remoting::open_files::{self, FileCache};
 
 use super::file::IndexFile;
 use crate::error::Result;
@@ -15,12 +16,14 @@ pub struct Descriptors {
 }
 
 impl Descriptors {
-    /// Keeps at most `limit` files open.
-    pub fn new(limit: usize) -> Self {
-        Self {
+    /// Keeps at most `limit` files open, and no more than its share of the process's limit.
+    pub fn new(limit: usize) -> Arc<Self> {
+        let cache = Arc::new(Self {
             limit,
             open: Mutex::new(Vec::new()),
-        }
+        });
+        open_files::add_cache(Arc::<Self>::downgrade(&cache));
+        cache
     }
 
     /// The descriptor of a file. Opens the file if necessary.
@@ -41,7 +44,7 @@ impl Descriptors {
         let mut open = self.open.lock();
         // Tested with the lock held: a file is marked as removed before it is closed here, and must not come back.
         if !of.is_removed() && open.iter().all(|(id, _)| *id != of.id) {
-            if open.len() >= self.limit {
+            while open.len() >= self.limit.min(open_files::share()) {
                 open.remove(0);
             }
             open.push((of.id, file.clone()));
@@ -58,5 +61,11 @@ impl Descriptors {
     #[cfg(test)]
     pub fn count(&self) -> usize {
         self.open.lock().len()
+    }
+}
+
+impl FileCache for Descriptors {
+    fn close_all(&self) {
+        self.open.lock().clear();
     }
 }

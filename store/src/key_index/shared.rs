@@ -45,7 +45,7 @@ pub struct IndexShared {
     /// Locked while files are merged, replaced or deleted.
     pub maintenance: Mutex<()>,
     /// Files that queries keep open.
-    pub descriptors: Descriptors,
+    pub descriptors: Arc<Descriptors>,
     /// Counts resets. Work that began before a reset is cancelled.
     pub epoch: AtomicU64,
 }

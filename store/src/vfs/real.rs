@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use raftmq_remoting::open_files::with_room;
 
 use super::{File, FileSystem, Space};
 use crate::mapped;
@@ -24,18 +25,19 @@ struct RealFile {
 
 impl FileSystem for RealFs {
     fn open(&self, path: &Path, create: bool) -> io::Result<Arc<dyn File>> {
-        let file = fs::OpenOptions::new()
+        let mut options = fs::OpenOptions::new();
+        options
             .read(true)
             .write(true)
             .create(create)
-            .truncate(false)
-            .open(path)?;
+            .truncate(false);
+        let file = with_room(|| options.open(path))?;
         Ok(Arc::new(RealFile { file }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
-        for entry in fs::read_dir(dir)? {
+        for entry in with_room(|| fs::read_dir(dir))? {
             if let Some(name) = entry?.file_name().to_str() {
                 names.push(name.to_owned());
             }
@@ -53,7 +55,7 @@ impl FileSystem for RealFs {
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        fs::remove_dir_all(path)
+        with_room(|| fs::remove_dir_all(path))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -61,7 +63,7 @@ impl FileSystem for RealFs {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        fs::File::open(dir)?.sync_all()
+        with_room(|| fs::File::open(dir))?.sync_all()
     }
 
     fn exists(&self, path: &Path) -> bool {
@@ -69,7 +71,7 @@ impl FileSystem for RealFs {
     }
 
     fn sync_all(&self, dir: &Path) -> io::Result<()> {
-        Ok(rustix::fs::syncfs(&fs::File::open(dir)?)?)
+        Ok(rustix::fs::syncfs(&with_room(|| fs::File::open(dir))?)?)
     }
 
     fn space(&self, dir: &Path) -> io::Result<Space> {

@@ -26,7 +26,7 @@ const HOUSES: &[House] = &[
             "command",
             "body header",
             "ext logging message",
-            "budget bytestr clock codes json names random scan settings_text slices stream version",
+            "budget bytestr clock codes json names open_files random scan settings_text slices stream version",
         ],
     ),
     (
@@ -90,7 +90,10 @@ const HOUSES: &[House] = &[
     ),
     (
         "server",
-        &["settings", "account allocator arguments logging signals"],
+        &[
+            "settings",
+            "account allocator arguments limits logging signals",
+        ],
     ),
     (
         "client",
