@@ -57,6 +57,7 @@ impl Machines {
                 ("bindAddress", "127.0.0.1"),
                 ("brokerIP1", "127.0.0.1"),
                 ("grpcServerPort", "0"),
+                ("consolePort", "0"),
                 (
                     "namesrvAddr",
                     &format!("127.0.0.1:{}", names.local_addr().port()),
@@ -64,6 +65,10 @@ impl Machines {
                 ("storePathRootDir", &store.to_string_lossy()),
                 ("mappedFileSizeCommitLog", "4194304"),
                 ("drainTimeout", "0"),
+                // A busy machine must not change the leader, or let a write time out.
+                ("electionTimeoutMinMs", "3000"),
+                ("electionTimeoutMaxMs", "4000"),
+                ("ackTimeoutMs", "20000"),
                 // The disk of the machine that tests may be nearly full.
                 ("diskSpaceCleanForciblyRatio", "100"),
                 ("diskSpaceWarningLevelRatio", "100"),
@@ -91,6 +96,9 @@ impl Machines {
         machines
             .until("raftStatus -b x", |out| out.contains(" leader "))
             .await;
+        // Commands find the replicas through the name server.
+        let has_all = |out: &str| machines.addrs.iter().all(|addr| out.contains(addr));
+        machines.until("clusterList", has_all).await;
         machines
     }
 
@@ -171,6 +179,9 @@ async fn a_set_is_added_with_the_topics_of_all_sets() {
     machines.done(&only_a).await;
     machines
         .done("updateSubGroup -c DefaultCluster -g billing")
+        .await;
+    machines
+        .until("topicRoute -t logs", |said| said.contains("\"a\""))
         .await;
     machines.done("sendMessage -t logs -p before").await;
 

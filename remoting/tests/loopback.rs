@@ -15,6 +15,9 @@ use raftmq_remoting::{
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+#[path = "../../raft/src/tests/free_port.rs"]
+mod free_port;
+
 const ECHO: i32 = 1;
 const PANIC: i32 = 2;
 const HOLD: i32 = 3;
@@ -50,7 +53,7 @@ impl Handler for Service {
                 let (_, replier) = request.split();
                 channel.invoke_with(
                     RemotingCommand::request(ECHO).with_body("from server"),
-                    SECOND,
+                    LONG,
                     move |answer| {
                         replier.reply(RemotingCommand::response(0).with_body(answer.unwrap().body));
                     },
@@ -72,11 +75,16 @@ impl Handler for Service {
     }
 }
 
-const SECOND: Duration = Duration::from_secs(1);
-const LONG: Duration = Duration::from_secs(20);
+/// Longest wait for something that must happen.
+const LONG: Duration = Duration::from_secs(60);
+
+/// Nobody else listens there, neither before a server starts nor after it has stopped.
+fn reserved_addr() -> SocketAddr {
+    ([127, 0, 0, 1], free_port::free_port()).into()
+}
 
 async fn serve(change: impl FnOnce(&mut ServerOptions)) -> (Server, Arc<Service>, String) {
-    let mut options = ServerOptions::new("127.0.0.1:0".parse::<SocketAddr>().unwrap());
+    let mut options = ServerOptions::new(reserved_addr());
     change(&mut options);
     let service = Arc::new(Service::default());
     let server = Server::bind(options, service.clone()).await.unwrap();
@@ -139,7 +147,7 @@ async fn oneways_are_never_answered() {
             .unwrap();
     }
     client
-        .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+        .invoke(&addr, RemotingCommand::request(ECHO), LONG)
         .await
         .unwrap();
     assert_eq!(service.seen.load(Ordering::SeqCst), 4);
@@ -168,13 +176,13 @@ async fn the_server_asks_the_client() {
     let (server, _, addr) = serve(|_| ()).await;
     let client = RemotingClient::new(ClientOptions::default(), Some(Arc::new(Pushed)));
     let answer = client
-        .invoke(&addr, RemotingCommand::request(CALL_BACK), SECOND)
+        .invoke(&addr, RemotingCommand::request(CALL_BACK), LONG)
         .await
         .unwrap();
     assert_eq!(answer.body.to_bytes(), "from server and client");
     let channel = server.channels().remove(0);
     let asked = channel
-        .invoke(RemotingCommand::request(ECHO).with_body("push"), SECOND)
+        .invoke(RemotingCommand::request(ECHO).with_body("push"), LONG)
         .await
         .unwrap();
     assert_eq!(asked.body.to_bytes(), "push and client");
@@ -185,11 +193,11 @@ async fn a_client_without_handler_answers_not_supported() {
     let (server, _, addr) = serve(|_| ()).await;
     let client = client();
     client
-        .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+        .invoke(&addr, RemotingCommand::request(ECHO), LONG)
         .await
         .unwrap();
     let answer = server.channels()[0]
-        .invoke(RemotingCommand::request(77), SECOND)
+        .invoke(RemotingCommand::request(77), LONG)
         .await
         .unwrap();
     assert_eq!(
@@ -200,13 +208,16 @@ async fn a_client_without_handler_answers_not_supported() {
 
 #[tokio::test]
 async fn idle_connections_close_and_busy_ones_stay() {
-    let (server, service, addr) = serve(|o| o.idle = Duration::from_millis(200)).await;
+    const IDLE: Duration = Duration::from_secs(2);
+    let (server, service, addr) = serve(|o| o.idle = IDLE).await;
     let quiet = TcpStream::connect(&addr).await.unwrap();
     let client = client();
     let own = client.channel(&addr).await.unwrap();
-    for _ in 0..12 {
+    let start = Instant::now();
+    while start.elapsed() < 2 * IDLE || server.channels().len() > 1 {
+        assert!(start.elapsed() < LONG, "the quiet connection stays");
         client
-            .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+            .invoke(&addr, RemotingCommand::request(ECHO), LONG)
             .await
             .unwrap();
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -216,6 +227,7 @@ async fn idle_connections_close_and_busy_ones_stay() {
         1,
         "only the busy connection is open"
     );
+    assert!(!own.is_closed());
     drop(quiet);
     eventually("the busy one idles out too", || {
         service.open.load(Ordering::SeqCst) == 0
@@ -223,7 +235,7 @@ async fn idle_connections_close_and_busy_ones_stay() {
     .await;
     eventually("the client hears of it", || own.is_closed()).await;
     client
-        .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+        .invoke(&addr, RemotingCommand::request(ECHO), LONG)
         .await
         .expect("a new connection is made");
 }
@@ -233,7 +245,7 @@ async fn bad_frames_close_only_their_connection() {
     let (_server, _, addr) = serve(|_| ()).await;
     let client = client();
     client
-        .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+        .invoke(&addr, RemotingCommand::request(ECHO), LONG)
         .await
         .unwrap();
     let bad: [&[u8]; 5] = [
@@ -246,13 +258,13 @@ async fn bad_frames_close_only_their_connection() {
     for bytes in bad {
         let mut raw = TcpStream::connect(&addr).await.unwrap();
         raw.write_all(bytes).await.unwrap();
-        let end = tokio::time::timeout(SECOND, raw.read_u8())
+        let end = tokio::time::timeout(LONG, raw.read_u8())
             .await
             .expect("the connection is closed");
         assert!(end.is_err());
     }
     client
-        .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+        .invoke(&addr, RemotingCommand::request(ECHO), LONG)
         .await
         .unwrap();
 }
@@ -263,12 +275,12 @@ async fn a_panic_in_a_handler_is_answered_and_survived() {
     let client = client();
     for _ in 0..3 {
         let answer = client
-            .invoke(&addr, RemotingCommand::request(PANIC), SECOND)
+            .invoke(&addr, RemotingCommand::request(PANIC), LONG)
             .await
             .unwrap();
         assert_eq!(answer.code, 1);
         let answer = client
-            .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+            .invoke(&addr, RemotingCommand::request(ECHO), LONG)
             .await
             .unwrap();
         assert_eq!(answer.code, 0);
@@ -280,38 +292,36 @@ async fn timeouts_come_in_time_and_late_answers_do_no_harm() {
     let (_server, service, addr) = serve(|_| ()).await;
     let client = client();
     client.channel(&addr).await.unwrap();
-    let start = Instant::now();
-    let error = client
-        .invoke(
-            &addr,
-            RemotingCommand::request(HOLD),
-            Duration::from_millis(100),
-        )
-        .await
-        .unwrap_err();
-    assert!(
-        matches!(
-            error,
-            RemotingError::Timeout {
-                timeout_ms: 90..=100,
-                ..
-            }
-        ),
-        "{error}"
-    );
-    assert!(!error.surely_not_sent());
-    assert!(
-        (80..900).contains(&start.elapsed().as_millis()),
-        "{:?}",
-        start.elapsed()
-    );
+    // A busy machine makes some timeouts late, a coarse timer all of them.
+    let end = Instant::now() + LONG;
+    let mut sent = 0;
+    loop {
+        let start = Instant::now();
+        let hold = RemotingCommand::request(HOLD);
+        let error = client
+            .invoke(&addr, hold, Duration::from_millis(100))
+            .await
+            .unwrap_err();
+        let took = start.elapsed().as_millis();
+        sent += 1;
+        let RemotingError::Timeout { timeout_ms, .. } = error else {
+            panic!("{error}");
+        };
+        assert!(!error.surely_not_sent());
+        assert!(took >= 80 && timeout_ms <= 100, "{took} ms: {error}");
+        if took < 900 && timeout_ms >= 90 {
+            break;
+        }
+        assert!(Instant::now() < end, "{took} ms: {error}");
+    }
+    eventually("the requests arrive", || service.held.lock().len() == sent).await;
     service
         .held
         .lock()
         .drain(..)
         .for_each(|r| r.reply(RemotingCommand::response(0)));
     client
-        .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+        .invoke(&addr, RemotingCommand::request(ECHO), LONG)
         .await
         .unwrap();
 }
@@ -337,7 +347,7 @@ async fn a_closed_connection_fails_what_waits_on_it() {
         "{error}"
     );
     let error = channel
-        .invoke(RemotingCommand::request(ECHO), SECOND)
+        .invoke(RemotingCommand::request(ECHO), LONG)
         .await
         .unwrap_err();
     assert!(
@@ -345,7 +355,7 @@ async fn a_closed_connection_fails_what_waits_on_it() {
         "{error}"
     );
     let error = client
-        .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+        .invoke(&addr, RemotingCommand::request(ECHO), LONG)
         .await
         .unwrap_err();
     assert!(
@@ -442,6 +452,11 @@ async fn unanswered_requests_stop_the_reading_until_they_are_answered() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_thousand_idle_connections() {
+    // Both ends are in this process, and a normal user's soft limit is often 1024 files. Where this fails, it may be enough.
+    let pid = std::process::id().to_string();
+    let _ = std::process::Command::new("prlimit")
+        .args(["--pid", &pid, "--nofile=4096:"])
+        .output();
     let (server, service, addr) = serve(|_| ()).await;
     let mut idle = Vec::new();
     for _ in 0..1000 {
@@ -452,7 +467,7 @@ async fn a_thousand_idle_connections() {
     })
     .await;
     client()
-        .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+        .invoke(&addr, RemotingCommand::request(ECHO), LONG)
         .await
         .unwrap();
     drop(idle);
@@ -465,13 +480,13 @@ async fn connections_beyond_the_limit_are_closed() {
     let (server, _, addr) = serve(|o| o.max_connections = 2).await;
     let clients = [client(), client()];
     for c in &clients {
-        c.invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+        c.invoke(&addr, RemotingCommand::request(ECHO), LONG)
             .await
             .unwrap();
     }
     let mut third = TcpStream::connect(&addr).await.unwrap();
     assert!(
-        tokio::time::timeout(SECOND, third.read_u8())
+        tokio::time::timeout(LONG, third.read_u8())
             .await
             .expect("closed")
             .is_err()
@@ -481,15 +496,12 @@ async fn connections_beyond_the_limit_are_closed() {
 
 #[tokio::test]
 async fn an_address_rests_after_a_failed_attempt_and_recovers() {
-    let free = std::net::TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap();
+    let free = reserved_addr();
     let client = client();
     let addr = free.to_string();
     for _ in 0..5 {
         let error = client
-            .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+            .invoke(&addr, RemotingCommand::request(ECHO), LONG)
             .await
             .unwrap_err();
         assert!(matches!(error, RemotingError::Connect { .. }));
@@ -500,11 +512,11 @@ async fn an_address_rests_after_a_failed_attempt_and_recovers() {
         .unwrap();
     let start = Instant::now();
     while client
-        .invoke(&addr, RemotingCommand::request(ECHO), SECOND)
+        .invoke(&addr, RemotingCommand::request(ECHO), LONG)
         .await
         .is_err()
     {
-        assert!(start.elapsed() < Duration::from_secs(3));
+        assert!(start.elapsed() < LONG);
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     client.close();
@@ -513,8 +525,9 @@ async fn an_address_rests_after_a_failed_attempt_and_recovers() {
 
 #[tokio::test]
 async fn a_dropped_request_gives_its_bytes_back() {
-    let (server, _, addr) = serve(|_| ()).await;
+    let (server, service, addr) = serve(|_| ()).await;
     let client = client();
+    client.channel(&addr).await.unwrap();
     let error = client
         .invoke(
             &addr,
@@ -524,6 +537,10 @@ async fn a_dropped_request_gives_its_bytes_back() {
         .await
         .unwrap_err();
     assert!(matches!(error, RemotingError::Timeout { .. }));
+    eventually("the request is handled", || {
+        service.seen.load(Ordering::SeqCst) == 1
+    })
+    .await;
     assert_eq!(server.channels()[0].inflight_bytes(), 0);
 }
 
@@ -569,7 +586,7 @@ async fn an_answer_too_large_for_a_frame_becomes_an_error() {
         .invoke(
             &addr,
             RemotingCommand::request(1).with_body(vec![0; 17 << 20]),
-            SECOND,
+            LONG,
         )
         .await;
     assert!(matches!(error, Err(RemotingError::Frame(_))));

@@ -352,14 +352,13 @@ mod tests {
     fn pings(all: &NetworkNamespaces, from: usize, to: &str) -> bool {
         // `/dev/tcp` is refused at once when packets pass, and times out when they do not.
         let script =
-            format!("timeout 1 bash -c '</dev/tcp/{to}/9' 2>/dev/null || [ $? -ne 124 ]\n");
+            format!("timeout 3 bash -c '</dev/tcp/{to}/9' 2>/dev/null || [ $? -ne 124 ]\n");
         within(&all.name(from), &script).is_ok()
     }
 
     #[test]
     fn a_cut_drops_one_way_and_counts() {
-        if !rustix::process::geteuid().is_root() {
-            println!("skipped: root is needed");
+        if !crate::system::tests::is_privileged() {
             return;
         }
         let all = NetworkNamespaces::make(3).unwrap();

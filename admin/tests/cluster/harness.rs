@@ -3,7 +3,8 @@
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use raftmq_broker::{BrokerError, Config, Founding, Service};
+use raftmq_broker::set::BrokerSet;
+use raftmq_broker::{Config, Founding, Service};
 use raftmq_client::{Message, Producer, ProducerConfig};
 use raftmq_namesrv::{NameServer, NamesrvConfig};
 use serde_json::Value;
@@ -13,10 +14,7 @@ use tempfile::TempDir;
 pub const DEAD: &str = "127.0.0.1:9";
 
 /// How long something may take that happens by itself.
-const PATIENCE: Duration = Duration::from_secs(20);
-
-/// Attempts to find a free port for a broker.
-const MOST_ATTEMPTS: u32 = 10;
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What a command said, and its exit status.
 pub struct Told {
@@ -78,32 +76,50 @@ impl Cluster {
 
     pub async fn start_with(change: impl Fn(&mut Config)) -> Self {
         let mut cluster = Self::empty().await;
-        let mut attempts = 0;
-        while cluster.broker.is_none() {
-            attempts += 1;
-            let store = cluster.dir.path().join(format!("store-{attempts}"));
-            let mut config = Config {
-                listen_port: 0,
-                bind_address: "127.0.0.1".to_owned(),
-                ip1: "127.0.0.1".to_owned(),
-                namesrv_addr: cluster.names_addr(),
-                store_dir: store.to_string_lossy().into_owned(),
-                segment_size: 32 << 20,
-                // The disk of the machine that tests may be nearly full.
-                disk_clean_forcibly: 100,
-                disk_warning: 100,
-                ..Config::default()
-            };
-            change(&mut config);
-            match Service::start(config, Founding::Bootstrap).await {
-                Ok(broker) => cluster.broker = Some(broker),
-                // Another test took the port between its choice and its use.
-                Err(BrokerError::Listen { .. }) if attempts < MOST_ATTEMPTS => {}
-                Err(e) => panic!("the broker does not start: {e}"),
-            }
-        }
-        cluster.until("clusterList", |told| told.code == 0);
+        let store = cluster.dir.path().join("store");
+        let mut config = Config {
+            listen_port: 0,
+            bind_address: "127.0.0.1".to_owned(),
+            ip1: "127.0.0.1".to_owned(),
+            namesrv_addr: cluster.names_addr(),
+            store_dir: store.to_string_lossy().into_owned(),
+            segment_size: 32 << 20,
+            // The disk of the machine that tests may be nearly full.
+            disk_clean_forcibly: 100,
+            disk_warning: 100,
+            // A write that takes longer than the lease suspends it, also in a set of one.
+            election_min_ms: 3_000,
+            election_max_ms: 4_000,
+            // On a busy machine the default turns a slow write into an error.
+            ack_timeout_ms: 20_000,
+            ..Config::default()
+        };
+        change(&mut config);
+        let broker = Service::start(config, Founding::Bootstrap).await;
+        cluster.broker = Some(broker.expect("the broker starts"));
         cluster
+            .until_applied("the system groups", |set| {
+                set.leads() && set.state().group("CID_RMQ_SYS_TRANS").is_some()
+            })
+            .await;
+        // Before the set has its version, it refuses some requests.
+        cluster
+            .until_applied("the set's version", |set| set.state().set_version() > 0)
+            .await;
+        let master = format!("\"0\":\"{}\"", cluster.addr());
+        cluster.until("topicRoute -t DefaultCluster --json", |told| {
+            told.out.contains(&master)
+        });
+        cluster
+    }
+
+    /// Waits until the broker's state fulfils a condition.
+    async fn until_applied(&self, what: &str, holds: impl Fn(&BrokerSet) -> bool) {
+        let end = Instant::now() + PATIENCE;
+        while !holds(self.broker.as_ref().unwrap().set()) {
+            assert!(Instant::now() < end, "not applied: {what}");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
     }
 
     pub fn names_addr(&self) -> String {
@@ -190,10 +206,21 @@ impl Cluster {
             producer.send(message.tags("A")).await.unwrap();
         }
         producer.shutdown().await;
+        // With the default role a send is acknowledged before it is applied.
+        self.until_applied("the messages", |set| {
+            (0..2)
+                .map(|queue| set.queue_range(name, queue).1)
+                .sum::<i64>()
+                >= messages as i64
+        })
+        .await;
     }
 
     pub fn producer(&self, group: &str) -> Producer {
-        Producer::new(ProducerConfig::new(self.names_addr(), group)).unwrap()
+        let mut config = ProducerConfig::new(self.names_addr(), group);
+        config.send_timeout = PATIENCE;
+        config.client.request_timeout = PATIENCE;
+        Producer::new(config).unwrap()
     }
 
     pub async fn stop(mut self) {

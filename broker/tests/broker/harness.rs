@@ -17,7 +17,11 @@ use raftmq_remoting::{ClientOptions, RemotingClient};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
-pub const TIMEOUT: Duration = Duration::from_secs(10);
+/// Longest wait for something that must happen. Only a failing test waits so long, so it can be generous.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Longer than [`TIMEOUT`]: a request that is held for so long and gets its response was released, and did not expire.
+pub const LONG_HOLD_MS: u64 = 600_000;
 
 /// Hands what the broker pushes to the test.
 struct Pushes(mpsc::UnboundedSender<RemotingCommand>);
@@ -145,6 +149,18 @@ pub fn config(dir: &TempDir) -> Config {
         segment_size: 32 << 20,
         // Answered when applied, so that a test reads what it wrote.
         role: BrokerRole::SyncMaster,
+        // With the defaults, a stall of half a second ends the lease or changes the leader. Founding does not wait for
+        // these timeouts: the first founder campaigns at once. Replacing a leader takes their sum.
+        election_min_ms: 3_000,
+        election_max_ms: 4_000,
+        // On a busy machine the defaults turn a slow write into an error.
+        ack_timeout_ms: 20_000,
+        waiting_room_ms: 5_000,
+        // Longer than any wait: what a name server learns in a test was announced at once, not with the next period.
+        register_period_ms: 3_600_000,
+        // The disk of the machine that tests may be nearly full.
+        disk_clean_forcibly: 100,
+        disk_warning: 100,
         ..Config::default()
     }
 }
@@ -155,14 +171,19 @@ async fn serve(dir: &TempDir, change: fn(&mut Config)) -> Service {
     let service = Service::start(config, Founding::Bootstrap)
         .await
         .expect("the broker starts");
-    let ready = Instant::now() + Duration::from_secs(20);
-    let broker = service.set();
-    // The last thing a new master makes is its system groups.
-    while !broker.leads() || broker.state().group("CID_RMQ_SYS_TRANS").is_none() {
-        assert!(Instant::now() < ready, "the broker does not lead");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let set = service.set();
+    eventually("the broker leads", || async {
+        set.leads() && is_founded(&service)
+    })
+    .await;
     service
+}
+
+/// Whether a replica has applied what the first leader of a new set writes by itself: the system groups and the set's version.
+pub fn is_founded(service: &Service) -> bool {
+    let state = service.set().state();
+    state.group("CID_RMQ_SYS_TRANS").is_some()
+        && state.set_version() == raftmq_store::version::NEWEST
 }
 
 /// Ends the threads of a broker whose test does not stop it. Those of a hundred tests would slow down all that follow.
@@ -466,6 +487,23 @@ pub async fn eventually<F: Future<Output = bool>>(why: &str, mut what: impl FnMu
         assert!(Instant::now() < end, "{why}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+}
+
+/// Measures until one round is faster than `limit`. It is for a fast path beside a slow one with the same result, such as a wake-up
+/// beside a periodic check: a busy machine makes some rounds slow, a missing fast path all of them.
+pub async fn fast_at_least_once(limit: Duration, mut round: impl AsyncFnMut() -> Duration) {
+    let end = Instant::now() + TIMEOUT;
+    let mut fastest = round().await;
+    while fastest >= limit {
+        assert!(Instant::now() < end, "the fastest round took {fastest:?}");
+        fastest = fastest.min(round().await);
+    }
+}
+
+/// Waits until a broker holds so many pulls.
+pub async fn held_pulls(service: &Service, count: usize) {
+    let account = &service.door().pulls.waiting.account;
+    eventually("the pulls are held", || async { account.len() == count }).await;
 }
 
 /// The fields of a request that creates a topic of four queues, with some of its own.

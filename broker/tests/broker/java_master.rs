@@ -15,6 +15,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::free_port::free_port;
+
 /// Store time of every message.
 pub const STORED_MS: i64 = 1_700_000_000_000;
 
@@ -33,6 +35,8 @@ struct Data {
     role: Role,
     /// Slaves get nothing from this position on.
     held: Option<usize>,
+    /// A connection to a slave ends when this changes.
+    restarts: u32,
 }
 
 /// The setting `brokerRole`.
@@ -135,8 +139,9 @@ impl JavaMaster {
     /// With the broker name and the cluster of a test's broker.
     pub async fn start() -> Self {
         let data = Arc::new(Mutex::new(Data::default()));
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let ha_port = listener.local_addr().unwrap().port();
+        // Reserved ports: a set takes over only when nobody answers there any more.
+        let ha_port = free_port();
+        let listener = TcpListener::bind(("127.0.0.1", ha_port)).await.unwrap();
         let shared = data.clone();
         let slaves = tokio::spawn(async move {
             let mut connections = tokio::task::JoinSet::new();
@@ -151,7 +156,7 @@ impl JavaMaster {
             name: config.name,
             cluster: config.cluster,
         };
-        let bind: SocketAddr = ([127, 0, 0, 1], 0).into();
+        let bind: SocketAddr = ([127, 0, 0, 1], free_port()).into();
         let server = Server::bind(ServerOptions::new(bind), Arc::new(requests));
         Self {
             data,
@@ -231,15 +236,14 @@ impl JavaMaster {
     }
 
     /// Closes the connections to slaves, as a restart does.
-    pub async fn restart_port(&mut self) {
-        self.data.lock().log.push(0xff);
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        self.data.lock().log.pop();
+    pub fn restart_port(&self) {
+        self.data.lock().restarts += 1;
     }
 }
 
-/// Sends the log from the first reported position on. A last byte of 0xff ends the connection.
+/// Sends the log from the first reported position on, until the port is restarted.
 async fn serve_slave(mut tcp: TcpStream, data: Arc<Mutex<Data>>) {
+    let restarts = data.lock().restarts;
     let mut report = [0; 8];
     if tcp.read_exact(&mut report).await.is_err() {
         return;
@@ -250,7 +254,7 @@ async fn serve_slave(mut tcp: TcpStream, data: Arc<Mutex<Data>>) {
         loop {
             let part = {
                 let data = data.lock();
-                if data.log.last() == Some(&0xff) {
+                if data.restarts != restarts {
                     return;
                 }
                 let end = data.held.unwrap_or(usize::MAX).min(data.log.len());

@@ -8,7 +8,7 @@ use std::process::Command as Program;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::support::{Counter, bodies, message, options, peers, send, serving};
+use super::support::{Counter, PATIENCE, bodies, message, options, peers, send, serving, until};
 use crate::error::RaftError;
 use crate::options::Peer;
 use crate::replica::Replica;
@@ -21,6 +21,11 @@ const FILLED: u64 = 12;
 const DISK: u64 = 96;
 /// One file system that can reserve space, and one that cannot: there, writes fail on a full disk.
 const FILE_SYSTEMS: [&str; 2] = ["ext4", "ext2"];
+
+/// Says that a test cannot run here. It writes past the capture of `cargo test`, which shows nothing of a test that passes.
+fn skip(why: &str) {
+    let _ = writeln!(std::io::stderr(), "skipped: {why}");
+}
 
 /// A small file system in a file. It is unmounted when the value is dropped.
 struct Disk {
@@ -50,9 +55,9 @@ impl Disk {
         );
         let mounted = made && run("mount", &["-o", "loop"], &[&image, at]);
         if !mounted {
-            eprintln!(
-                "not tested on {file_system}: mounting an image needs root, mkfs and a loop device"
-            );
+            skip(&format!(
+                "mounting {file_system} needs root, mkfs and a loop device"
+            ));
         }
         mounted.then(|| Self { dir: at.to_owned() })
     }
@@ -85,7 +90,7 @@ async fn open(dir: &Path, peers: &[Peer], nth: usize) -> Replica {
 }
 
 async fn open_with(segment_size: u64, dir: &Path, peers: &[Peer], nth: usize) -> Replica {
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + PATIENCE;
     loop {
         let mut options = options(dir, peers, nth);
         options.segment_size = segment_size;
@@ -103,19 +108,37 @@ fn body(nth: usize) -> String {
     format!("{nth:06}").repeat(8_000)
 }
 
+/// Near the end of a segment, waits until the replica has made the next one or knows that it cannot. Another thread does that. A
+/// message that overtakes it is not refused: it waits for room, and its outcome is unknown.
+async fn until_next_segment_is_tried(replica: &Replica) {
+    let options = &replica.shared().options;
+    let end = replica.log_range().1 as u64;
+    let next = end.next_multiple_of(options.segment_size);
+    if end > 0 && next - end < 2 * body(0).len() as u64 {
+        let file = options
+            .store_dir
+            .join(format!("commitlog/segments/{next:020}"));
+        until("the next segment is tried", || {
+            replica.is_full() || file.exists()
+        })
+        .await;
+    }
+}
+
 /// Sends until `enough`; false when a message is refused for the full disk.
 async fn fill(
     replicas: &[Option<Replica>],
     sent: &mut Vec<String>,
     enough: impl Fn(&Replica) -> bool,
 ) -> bool {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + PATIENCE;
     loop {
         let leader = serving(replicas).await;
         let replica = replicas[leader].as_ref().expect("runs");
         if enough(replica) {
             return true;
         }
+        until_next_segment_is_tried(replica).await;
         let next = body(sent.len());
         match send(replica, vec![message(0, &next)], None).await {
             Ok(_) => sent.push(next),
@@ -203,7 +226,7 @@ fn sent_enough(replicas: &[Option<Replica>], wanted: usize) -> bool {
 async fn check(replicas: &[Option<Replica>], sent: &[String]) {
     for replica in replicas.iter().flatten() {
         // A replica applies the last ones a little later, and its queues follow the log's start within a second or so.
-        let deadline = Instant::now() + Duration::from_secs(60);
+        let deadline = Instant::now() + PATIENCE;
         let min = loop {
             let (min, max) = replica.queue_range("T", 0).expect("a queue");
             let first = replica.read_queue("T", 0, min, 1).expect("reads");
@@ -235,7 +258,7 @@ async fn with_log(dir: &Path, peers: &[Peer]) -> (Vec<Option<Replica>>, Vec<Stri
     let enough = |r: &Replica| r.log_range().1 as u64 >= FILLED * SEGMENT;
     assert!(fill(&replicas, &mut sent, enough).await, "there is room");
     // The housekeeping writes within a second or two.
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + PATIENCE;
     let ready = |r: &Replica| r.boundaries().len() as u64 >= FILLED - 1;
     while !replicas.iter().flatten().all(ready) {
         assert!(Instant::now() < deadline, "a boundary has no snapshot");
@@ -369,7 +392,7 @@ impl Drop for Tmpfs {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_without_any_space_left_is_survived() {
     let Some(disk) = Tmpfs::mount("32m") else {
-        eprintln!("not tested: mounting a tmpfs needs root");
+        skip("mounting a tmpfs needs root");
         return;
     };
     let ballast = disk.0.path().join("ballast");
@@ -384,6 +407,7 @@ async fn a_disk_without_any_space_left_is_survived() {
     serving(&replicas).await;
     let mut sent = Vec::new();
     let refused = loop {
+        until_next_segment_is_tried(&replica).await;
         let body = format!("{:06}", sent.len()).repeat(8_000);
         match send(&replica, vec![message(0, &body)], None).await {
             Ok(_) => sent.push(body),
@@ -412,7 +436,7 @@ async fn a_disk_without_any_space_left_is_survived() {
     std::fs::remove_file(&ballast).expect("removed");
     std::fs::remove_file(disk.0.path().join("rest")).expect("removed");
     let _ = waiting.await.expect("ends");
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + PATIENCE;
     while let Err(error) = send(&replica, vec![message(0, "again")], None).await {
         assert!(Instant::now() < deadline, "{error}");
         tokio::time::sleep(Duration::from_millis(100)).await;

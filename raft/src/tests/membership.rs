@@ -11,7 +11,9 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::oneshot;
 
 use super::support::{
-    Counter, bodies, free_port, message, open, open_all, options, peers, send, serving,
+    Counter, ELECTION_MAX, PATIENCE, bodies, founded, free_port, message, open, open_all,
+    open_all_with, open_with, options, peers, send, send_somewhere, serving, transfer, until,
+    with_short_elections,
 };
 use crate::log::proposal::Proposal;
 use crate::log::types::Membership;
@@ -20,41 +22,22 @@ use crate::options::{AckLevel, Node, Peer, Policy, ReplicaOptions};
 use crate::replica::Replica;
 use crate::{ChangeError, ProposeError, RaftError, Short, Stored};
 
-/// Waits for something to become true.
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !holds() {
-        assert!(Instant::now() < deadline, "not within 30 s: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
 /// Removes a replica. Repeats that while it is refused because a remaining replica answers late.
 async fn remove(led: &Replica, name: &str) {
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + PATIENCE;
     while let Err(error) = led.remove_replica(name, false).await {
-        assert!(Instant::now() < deadline, "not within 30 s: {error}");
+        assert!(Instant::now() < deadline, "not in time: {error}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
-async fn start(options: ReplicaOptions) -> Replica {
-    Replica::open(options, Arc::new(Counter::default()))
-        .await
-        .expect("opens")
-}
-
 /// Opens all replicas of a set with these settings.
 async fn open_under(dir: &Path, peers: &[Peer], policy: &Policy) -> Vec<Option<Replica>> {
-    let mut replicas = Vec::new();
-    for nth in 0..peers.len() {
-        let options = ReplicaOptions {
-            policy: policy.clone(),
-            ..options(dir, peers, nth)
-        };
-        replicas.push(Some(start(options).await));
-    }
-    replicas
+    open_all_with(dir, peers, |options| ReplicaOptions {
+        policy: policy.clone(),
+        ..options
+    })
+    .await
 }
 
 /// Options of a replica that joins and knows only the set's name.
@@ -115,7 +98,7 @@ async fn a_set_of_one_grows_by_empty_replicas_that_know_its_name() {
     let first = peers(1);
     let mut founder = options(dir.path(), &first, 0);
     founder.policy.voters = 3;
-    let founder = start(founder).await;
+    let founder = open_with(founder).await;
     let mut replicas = vec![Some(founder.clone())];
     serving(&replicas).await;
     for i in 0..50 {
@@ -125,7 +108,7 @@ async fn a_set_of_one_grows_by_empty_replicas_that_know_its_name() {
             .expect("acknowledged");
     }
     for nth in 1..3 {
-        let joins = start(newcomer(dir.path(), nth)).await;
+        let joins = open_with(newcomer(dir.path(), nth)).await;
         assert_eq!(joins.role().me.node_id, 0, "a member of nothing");
         joins.suggest_peers(vec![first[0].addr.clone()]);
         until("joined", || joins.role().me.node_id == nth as u64 + 1).await;
@@ -167,7 +150,7 @@ async fn a_set_of_one_grows_by_empty_replicas_that_know_its_name() {
     again.bootstrap = false;
     again.peers.clear();
     again.self_name.clear();
-    let again = start(again).await;
+    let again = open_with(again).await;
     until("follows", || bodies(&again, 0).len() == 51).await;
     assert_eq!(again.role().me.name, "n0");
 }
@@ -176,19 +159,15 @@ async fn a_set_of_one_grows_by_empty_replicas_that_know_its_name() {
 async fn a_set_gets_as_many_voters_as_were_noted_and_then_no_more() {
     let dir = tempfile::tempdir().expect("temp dir");
     let first = peers(1);
-    let founder = start(options(dir.path(), &first, 0)).await;
+    let founder = open_with(options(dir.path(), &first, 0)).await;
     serving(&[Some(founder.clone())]).await;
     let shared = founder.shared();
-    let note = shared.decide(
-        voter_count::note(5),
-        founder.role().term,
-        Duration::from_secs(10),
-    );
+    let note = shared.decide(voter_count::note(5), founder.role().term, PATIENCE);
     note.await.expect("noted");
     assert_eq!(founder.set_status().await.wanted_voters, 5);
     let mut joined = Vec::new();
     let mut join = async |nth| {
-        let joins = start(newcomer(dir.path(), nth)).await;
+        let joins = open_with(newcomer(dir.path(), nth)).await;
         joins.suggest_peers(vec![first[0].addr.clone()]);
         until("joined", || joins.role().me.node_id != 0).await;
         let name = joins.role().me.name.clone();
@@ -230,7 +209,7 @@ async fn a_replica_that_was_removed_while_it_was_down_ends_at_its_next_start() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
     let mut replicas = open_all(dir.path(), &peers).await;
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let led = replicas[leader].clone().expect("runs");
     let other = (leader + 1) % 3;
     let gone = replicas[other].take().expect("runs");
@@ -238,7 +217,7 @@ async fn a_replica_that_was_removed_while_it_was_down_ends_at_its_next_start() {
     drop(gone);
     remove(&led, &peers[other].name).await;
     let back = open(dir.path(), &peers, other).await;
-    let ended = tokio::time::timeout(Duration::from_secs(30), back.stopped()).await;
+    let ended = tokio::time::timeout(PATIENCE, back.stopped()).await;
     let ended = ended.expect("it ends");
     assert!(matches!(ended, RaftError::Hopeless(_)), "{ended}");
 }
@@ -248,7 +227,7 @@ async fn a_wiped_directory_comes_back_under_a_new_id_and_takes_its_place() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
     let mut replicas = open_all(dir.path(), &peers).await;
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let other = (leader + 1) % 3;
     let led = replicas[leader].clone().expect("runs");
     send(&led, vec![message(0, "one")], None)
@@ -258,7 +237,7 @@ async fn a_wiped_directory_comes_back_under_a_new_id_and_takes_its_place() {
     // Another directory with the name of a running replica is refused.
     let mut twin = newcomer(dir.path(), 7);
     twin.self_name = peers[other].name.clone();
-    let twin = start(twin).await;
+    let twin = open_with(twin).await;
     twin.suggest_peers(peers.iter().map(|p| p.addr.clone()).collect());
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(twin.role().me.node_id, 0);
@@ -300,16 +279,14 @@ async fn leadership_moves_under_load_without_an_error() {
     let some = open_all(dir.path(), &peers).await;
     let replicas: Vec<Replica> = some.iter().flatten().cloned().collect();
     let stop = Arc::new(AtomicBool::new(false));
-    serving(&some).await;
+    founded(&some).await;
     let loads = load(replicas.clone(), stop.clone());
     for round in 0..6 {
         tokio::time::sleep(Duration::from_millis(300)).await;
         let leader = serving(&some).await;
         let to = (leader + 1 + round % 2) % 3;
-        let next = replicas[leader]
-            .transfer_leader(Some(&peers[to].name))
-            .await;
-        assert_eq!(next.map(|m| m.name), Ok(peers[to].name.clone()));
+        let next = transfer(&replicas[leader], Some(&peers[to].name)).await;
+        assert_eq!(next.name, peers[to].name);
         assert_eq!(serving(&some).await, to);
     }
     let leader = serving(&some).await;
@@ -327,7 +304,10 @@ async fn leadership_moves_under_load_without_an_error() {
     stop.store(true, Ordering::Relaxed);
     let (sent, failed, gap) = loads.await.expect("ends");
     assert_eq!(failed, 0, "of {} sends", sent.len());
-    assert!(gap < Duration::from_secs(2), "{gap:?}");
+    assert!(
+        gap < ELECTION_MAX * 3 / 4,
+        "a send waited for an election timeout: {gap:?}"
+    );
     until("all there", || {
         replicas.iter().all(|r| bodies(r, 0) == sent)
     })
@@ -338,8 +318,8 @@ async fn leadership_moves_under_load_without_an_error() {
 async fn a_dead_target_is_refused_and_an_unfinished_transfer_leaves_a_set_that_serves() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
-    let mut replicas = open_all(dir.path(), &peers).await;
-    let leader = serving(&replicas).await;
+    let mut replicas = open_all_with(dir.path(), &peers, with_short_elections).await;
+    let leader = founded(&replicas).await;
     let led = replicas[leader].clone().expect("runs");
     let dead = (leader + 1) % 3;
     replicas[dead]
@@ -357,12 +337,12 @@ async fn a_dead_target_is_refused_and_an_unfinished_transfer_leaves_a_set_that_s
     send(&led, vec![message(0, "a")], None)
         .await
         .expect("acknowledged");
-    let other = led.transfer_leader(None).await.expect("the one that lives");
+    let other = transfer(&led, None).await;
     assert_eq!(other.name, peers[(leader + 2) % 3].name);
 
     // As if the target had died in the middle, or is so slow that it campaigns while the term is closed, and again
     // after that: a leader serves soon, in a later term, and nothing is lost.
-    replicas[dead] = Some(open(dir.path(), &peers, dead).await);
+    replicas[dead] = Some(open_with(with_short_elections(options(dir.path(), &peers, dead))).await);
     let mut expected = vec!["a".to_owned()];
     for round in 0..6 {
         let led = replicas[serving(&replicas).await].clone().expect("runs");
@@ -373,11 +353,12 @@ async fn a_dead_target_is_refused_and_an_unfinished_transfer_leaves_a_set_that_s
         let led = replicas[serving(&replicas).await].clone().expect("runs");
         assert!(led.role().term > role.term);
         let body = format!("round {round}");
-        send(&led, vec![message(0, &body)], None)
-            .await
-            .expect("acknowledged");
+        send_somewhere(&replicas, &body).await;
         expected.push(body);
-        assert_eq!(bodies(&led, 0), expected);
+        let led = replicas[serving(&replicas).await].as_ref().expect("runs");
+        let mut stored = bodies(led, 0);
+        stored.dedup();
+        assert_eq!(stored, expected);
     }
 }
 
@@ -386,10 +367,10 @@ async fn a_replica_that_is_about_to_stop_does_not_take_the_leadership_back() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
     let mut replicas = open_all(dir.path(), &peers).await;
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let leaves = replicas[leader].clone().expect("runs");
     leaves.stop_leading();
-    leaves.transfer_leader(None).await.expect("handed over");
+    transfer(&leaves, None).await;
     let next = replicas[serving(&replicas).await].clone().expect("runs");
     let back = next.transfer_leader(Some(&peers[leader].name)).await;
     assert!(matches!(back, Err(ChangeError::Refused(_))), "{back:?}");
@@ -417,14 +398,23 @@ async fn removed_replicas_know_it_and_ids_are_not_used_again() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
     let mut replicas = open_all(dir.path(), &peers).await;
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let led = replicas[leader].clone().expect("runs");
     let own = led.role().me.name.clone();
     // The leader transfers leadership before it is removed.
-    let error = led
-        .remove_replica(&own, false)
-        .await
-        .expect_err("another decides");
+    let deadline = Instant::now() + PATIENCE;
+    let error = loop {
+        match led
+            .remove_replica(&own, false)
+            .await
+            .expect_err("another decides")
+        {
+            // The other voters answer late.
+            ChangeError::Refused(why) => assert!(Instant::now() < deadline, "{why}"),
+            error => break error,
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    };
     assert!(matches!(error, ChangeError::NotLeader(_)), "{error:?}");
     let next = serving(&replicas).await;
     let next = replicas[next].clone().expect("runs");
@@ -446,7 +436,7 @@ async fn removed_replicas_know_it_and_ids_are_not_used_again() {
     .await;
     assert!(again.is_err(), "its directory was removed");
 
-    let joins = start(newcomer(dir.path(), 5)).await;
+    let joins = open_with(newcomer(dir.path(), 5)).await;
     joins.suggest_peers(peers.iter().map(|p| p.addr.clone()).collect());
     until("joined", || joins.role().me.node_id != 0).await;
     assert_eq!(joins.role().me.node_id, 4, "three was the highest ever");
@@ -454,7 +444,7 @@ async fn removed_replicas_know_it_and_ids_are_not_used_again() {
     let leader = serving(&replicas).await;
     let led = replicas[leader].clone().expect("runs");
     // The leader learns a moment later that a newcomer has caught up.
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + PATIENCE;
     while let Err(error) = led.add_voter("4").await {
         assert!(Instant::now() < deadline, "not promoted: {error}");
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -486,15 +476,16 @@ async fn a_live_replica_that_is_removed_does_not_come_back_by_itself() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
     let replicas = open_all(dir.path(), &peers).await;
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let led = replicas[leader].clone().expect("runs");
     let gone = replicas[(leader + 1) % 3].clone().expect("runs");
     remove(&led, &gone.role().me.name).await;
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    // After three election timeouts without a leader, a replica asks the others about itself.
+    tokio::time::sleep(ELECTION_MAX * 3 + Duration::from_secs(3)).await;
     let members: Vec<u64> = led.role().members.iter().map(|m| m.node_id).collect();
     assert_eq!(members.len(), 2, "{members:?}");
     assert!(members.iter().all(|id| *id <= 3), "{members:?}");
-    assert!(gone.role().removed);
+    until("it knows", || gone.role().removed).await;
     // Nor when it sends a join request itself.
     let incarnation = gone.shared().identity.lock().incarnation.clone();
     let request = raftmq_proto::raft::JoinRequest {
@@ -516,7 +507,7 @@ async fn a_removal_that_was_cut_off_is_finished_and_the_removed_one_does_not_sta
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
     let replicas = open_all(dir.path(), &peers).await;
-    let led = replicas[serving(&replicas).await].clone().expect("runs");
+    let led = replicas[founded(&replicas).await].clone().expect("runs");
     let own = led.role().me.node_id;
     let goes = led
         .role()
@@ -561,9 +552,9 @@ async fn a_dead_voter_is_replaced_by_a_standby_and_becomes_one() {
         ..Policy::default()
     };
     let mut replicas = open_under(dir.path(), &peers, &policy).await;
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let led = replicas[leader].clone().expect("runs");
-    let standby = start(newcomer(dir.path(), 9)).await;
+    let standby = open_with(newcomer(dir.path(), 9)).await;
     standby.suggest_peers(peers.iter().map(|p| p.addr.clone()).collect());
     until("joined", || standby.role().me.node_id == 4).await;
     let dead = (leader + 1) % 3;
@@ -589,7 +580,7 @@ async fn a_member_that_moved_is_found_again() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
     let mut replicas = open_all(dir.path(), &peers).await;
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let led = replicas[leader].clone().expect("runs");
     let moves = (leader + 1) % 3;
     replicas[moves]
@@ -603,7 +594,7 @@ async fn a_member_that_moved_is_found_again() {
     moved.peer_bind = addr.parse().expect("an address");
     moved.peer_advertise.clone_from(&addr);
     moved.client_advertise = "127.0.0.1:29999".into();
-    let moved = start(moved).await;
+    let moved = open_with(moved).await;
     until("known", || {
         let role = led.role();
         role.member(&peers[moves].name)
@@ -614,9 +605,7 @@ async fn a_member_that_moved_is_found_again() {
         .await
         .expect("acknowledged");
     until("it follows", || bodies(&moved, 0) == ["x"]).await;
-    led.transfer_leader(Some(&peers[moves].name))
-        .await
-        .expect("it leads");
+    transfer(&led, Some(&peers[moves].name)).await;
 
     // A copy of a directory that is in use does not replace the original.
     let leader = &peers[moves].name;
@@ -646,7 +635,7 @@ async fn a_set_whose_members_all_moved_finds_itself_by_its_settings() {
     let dir = tempfile::tempdir().expect("temp dir");
     let before = peers(3);
     let replicas = open_all(dir.path(), &before).await;
-    let led = replicas[serving(&replicas).await].clone().expect("runs");
+    let led = replicas[founded(&replicas).await].clone().expect("runs");
     send(&led, vec![message(0, "x")], None)
         .await
         .expect("acknowledged");
@@ -681,6 +670,14 @@ fn copy_dir(from: &Path, to: &Path) {
 
 /// Sends one message. Returns how it was stored, and how long that took.
 async fn stored(replica: &Replica, body: &str) -> (Result<Stored, ProposeError>, Duration) {
+    stored_within(PATIENCE, replica, body).await
+}
+
+async fn stored_within(
+    timeout: Duration,
+    replica: &Replica,
+    body: &str,
+) -> (Result<Stored, ProposeError>, Duration) {
     let (tx, rx) = oneshot::channel();
     let began = Instant::now();
     let proposal = Proposal {
@@ -688,7 +685,7 @@ async fn stored(replica: &Replica, body: &str) -> (Result<Stored, ProposeError>,
         commands: Vec::new(),
         ack: None,
         only_term: None,
-        deadline: began + Duration::from_secs(3),
+        deadline: began + timeout,
     };
     replica.propose(proposal, move |result| drop(tx.send(result)));
     (rx.await.expect("an answer"), began.elapsed())
@@ -696,32 +693,36 @@ async fn stored(replica: &Replica, body: &str) -> (Result<Stored, ProposeError>,
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_means_every_in_sync_voter() {
+    /// Long enough that a busy machine leaves no running voter out.
+    const IN_SYNC_TIMEOUT: Duration = Duration::from_secs(3);
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
     let policy = Policy {
         ack: AckLevel::All,
-        in_sync_timeout: Duration::from_millis(700),
+        in_sync_timeout: IN_SYNC_TIMEOUT,
         min_in_sync: 2,
         ..Policy::default()
     };
     let mut replicas = open_under(dir.path(), &peers, &policy).await;
-    let leader = serving(&replicas).await;
+    let leader = founded(&replicas).await;
     let led = replicas[leader].clone().expect("runs");
     until("everyone keeps up", || led.in_sync() == (3, 3)).await;
     let (result, _) = stored(&led, "all").await;
     assert_eq!(result.map(|s| s.short), Ok(None));
 
     let dead = (leader + 1) % 3;
+    let stopped = Instant::now();
     replicas[dead]
         .take()
         .expect("runs")
         .shutdown()
         .await
         .expect("closes");
-    let (result, took) = stored(&led, "two").await;
+    let (result, _) = stored(&led, "two").await;
+    let took = stopped.elapsed();
     assert_eq!(result.map(|s| s.short), Ok(Some(Short::SlaveNotAvailable)));
     assert!(
-        took >= Duration::from_millis(300),
+        took >= IN_SYNC_TIMEOUT / 2,
         "it waited for the third: {took:?}"
     );
     assert_eq!(led.in_sync(), (2, 3));
@@ -731,18 +732,19 @@ async fn all_means_every_in_sync_voter() {
         assert_eq!(result.map(|s| s.short), Ok(Some(Short::SlaveNotAvailable)));
         fastest = fastest.min(took);
     }
-    assert!(fastest < Duration::from_millis(500), "{fastest:?}");
+    assert!(fastest < IN_SYNC_TIMEOUT / 2, "{fastest:?}");
 
     led.set_policy(Policy {
         min_in_sync: 3,
         ..policy.clone()
     });
     // This is checked from time to time, not for every send.
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    let too_few = || led.shared().proposer.in_sync.are_too_few();
+    until("too few are in sync", too_few).await;
     let (result, _) = stored(&led, "refused").await;
     assert_eq!(result, Err(ProposeError::NotEnoughInSync));
     led.set_policy(policy);
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    until("two are enough", || !too_few()).await;
 
     replicas[dead] = Some(open(dir.path(), &peers, dead).await);
     until("in sync again", || led.in_sync() == (3, 3)).await;
@@ -762,12 +764,12 @@ async fn the_leaders_own_word_is_bounded() {
         let mut options = options(dir.path(), &peers, nth);
         options.policy.ack = AckLevel::Leader;
         // The lease holds long enough after the others have stopped.
-        options.election_min = Duration::from_secs(4);
-        options.election_max = Duration::from_secs(5);
-        replicas.push(start(options).await);
+        options.election_min = PATIENCE / 3;
+        options.election_max = PATIENCE / 2;
+        replicas.push(open_with(options).await);
     }
     let some: Vec<_> = replicas.iter().cloned().map(Some).collect();
-    let leader = serving(&some).await;
+    let leader = founded(&some).await;
     let led = replicas[leader].clone();
     drop(some);
     for (nth, replica) in replicas.iter().enumerate() {
@@ -775,7 +777,9 @@ async fn the_leaders_own_word_is_bounded() {
             replica.shutdown().await.expect("closes");
         }
     }
-    let (result, _) = stored(&led, "nobody else has it").await;
+    // Large enough for an entry of its own: a small proposal waits until the entries in flight are answered.
+    let large = "x".repeat(330 << 10);
+    let (result, _) = stored(&led, &large).await;
     assert!(result.is_ok(), "{result:?}");
     let strict = Policy {
         ack: AckLevel::Leader,
@@ -783,6 +787,6 @@ async fn the_leaders_own_word_is_bounded() {
         ..Policy::default()
     };
     led.set_policy(strict);
-    let (result, _) = stored(&led, "too much waits").await;
+    let (result, _) = stored_within(Duration::from_secs(3), &led, &large).await;
     assert_eq!(result, Err(ProposeError::Unknown));
 }

@@ -12,7 +12,10 @@ use raftmq_store::{Arrived, Env, version};
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
 
-use super::support::{Counter, bodies, message, options, peers, send, serving};
+use super::support::{
+    Counter, PATIENCE, bodies, founded, options, peers, send_somewhere, serving, until,
+    with_short_elections,
+};
 use crate::environment::peer_secret::PeerSecret;
 use crate::environment::peer_stream::{PeerStream, Purpose};
 use crate::environment::{Environment, Net};
@@ -27,7 +30,6 @@ use crate::{RaftError, ReplicaOptions};
 
 const SETS: [&str; 3] = ["broker-a", "broker-b", "broker-c"];
 const SECRET: &str = "the secret of all these sets";
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The sets and the processes that hold them.
 struct Cluster {
@@ -42,7 +44,7 @@ struct Cluster {
 fn set_options(dir: &Path, peers: &[Peer], set: usize, process: usize) -> ReplicaOptions {
     ReplicaOptions {
         set: SETS[set].into(),
-        ..options(&dir.join(SETS[set]), peers, process)
+        ..with_short_elections(options(&dir.join(SETS[set]), peers, process))
     }
 }
 
@@ -63,6 +65,9 @@ impl Cluster {
                 cluster.open(set, process).await;
             }
         }
+        for replicas in &cluster.replicas {
+            founded(replicas).await;
+        }
         cluster
     }
 
@@ -79,15 +84,7 @@ impl Cluster {
 
     /// Sends until it is acknowledged.
     async fn send(&self, set: usize, body: &str) {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            let leader = serving(&self.replicas[set]).await;
-            let leader = self.replicas[set][leader].as_ref().expect("runs");
-            match send(leader, vec![message(0, body)], None).await {
-                Ok(_) => return,
-                Err(error) => assert!(Instant::now() < deadline, "{}: {error}", SETS[set]),
-            }
-        }
+        send_somewhere(&self.replicas[set], body).await;
     }
 
     /// Waits until a replica has all of these.
@@ -105,14 +102,6 @@ impl Cluster {
         for replica in self.replicas.into_iter().flatten().flatten() {
             replica.shutdown().await.expect("closes");
         }
-    }
-}
-
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "not within 30 s: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
@@ -273,9 +262,7 @@ async fn a_caller_reaches_the_set_that_it_names_and_an_older_program_the_first_o
     let doors = [(); 2].map(|()| Arc::new(Door::default()));
     let (replicas, _process, addr) = open_alone(dir.path(), &peer_secret, &doors).await;
     let net = Net::Tcp(Some(peer_secret.clone()));
-    let mut client = dial(&net, &addr, Duration::from_secs(5))
-        .await
-        .expect("answers");
+    let mut client = dial(&net, &addr, PATIENCE).await.expect("answers");
 
     // The message names the set, and the metadata do not.
     for (set, replica) in SETS.iter().zip(&replicas) {
@@ -376,9 +363,7 @@ async fn sets_with_different_secrets_do_not_share_a_port() {
     let another = at(&own, other).await.expect("opens");
     let says = async |addr: &str, secret| {
         let net = Net::Tcp(Some(peer_secret(secret)));
-        let mut client = dial(&net, addr, Duration::from_secs(5))
-            .await
-            .expect("answers");
+        let mut client = dial(&net, addr, PATIENCE).await.expect("answers");
         let hello = pb::HelloRequest {
             set: SETS[1].into(),
             ..Default::default()

@@ -4,46 +4,38 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::support::{bodies, message, open, options, peers, send, serving};
-use crate::options::Peer;
+use super::support::{
+    PATIENCE, SHORT_ELECTION_MAX, bodies, founded, message, open, open_with, options, peers, send,
+    send_somewhere, serving, transfer, until, with_short_elections,
+};
+use crate::options::{Peer, ReplicaOptions};
 use crate::replica::Replica;
 use crate::{Command, FlushMode};
 
 const SEGMENT: u64 = 64 * 1024;
 
+fn small(dir: &Path, peers: &[Peer], nth: usize) -> ReplicaOptions {
+    ReplicaOptions {
+        segment_size: SEGMENT,
+        ..options(dir, peers, nth)
+    }
+}
+
 async fn open_small(dir: &Path, peers: &[Peer], nth: usize) -> Replica {
-    let mut options = options(dir, peers, nth);
-    options.segment_size = SEGMENT;
-    Replica::open(
-        options,
-        std::sync::Arc::new(super::support::Counter::default()),
-    )
-    .await
-    .expect("opens")
+    open_with(small(dir, peers, nth)).await
+}
+
+/// Opens a replica after a power cut. The tests then wait for several election timeouts.
+async fn open_after_cut(dir: &Path, peers: &[Peer], nth: usize) -> Replica {
+    open_with(with_short_elections(small(dir, peers, nth))).await
 }
 
 /// Sends `count` messages of 2 KiB, each until it is acknowledged.
 async fn fill(replicas: &[Option<Replica>], sent: &mut Vec<String>, count: usize) {
     for _ in 0..count {
         let body = format!("{:06}", sent.len()).repeat(350);
-        let deadline = Instant::now() + Duration::from_secs(20);
-        loop {
-            let leader = serving(replicas).await;
-            let replica = replicas[leader].as_ref().expect("runs");
-            match send(replica, vec![message(0, &body)], None).await {
-                Ok(_) => break,
-                Err(error) => assert!(Instant::now() < deadline, "{error}"),
-            }
-        }
+        send_somewhere(replicas, &body).await;
         sent.push(body);
-    }
-}
-
-async fn until(what: &str, condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !condition() {
-        assert!(Instant::now() < deadline, "not within 30 s: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
@@ -52,12 +44,14 @@ async fn open_three(dir: &Path, peers: &[Peer]) -> Vec<Option<Replica>> {
     for nth in 0..3 {
         replicas.push(Some(open_small(dir, peers, nth).await));
     }
+    founded(&replicas).await;
     replicas
 }
 
-/// Waits until every replica has the present log of the first one. Returns the end of that log.
+/// Waits until every replica has the longest present log. Returns the end of that log.
 async fn until_all_have_it(replicas: &[Option<Replica>]) -> u64 {
-    let end = replicas[0].as_ref().map_or(0, |r| r.log_range().1);
+    let ends = replicas.iter().flatten().map(|r| r.log_range().1);
+    let end = ends.max().unwrap_or(0);
     until("all have it", || {
         replicas.iter().flatten().all(|r| r.log_range().1 >= end)
     })
@@ -117,7 +111,7 @@ async fn grows_behind_damage(segment_number: Option<u64>) {
     assert_eq!(bodies(&joins, 0), sent[min as usize..]);
 
     let name = joins.role().me.name.clone();
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + PATIENCE;
     while let Err(error) = founder.add_voter(&name).await {
         assert!(Instant::now() < deadline, "it does not vote: {error}");
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -128,7 +122,7 @@ async fn grows_behind_damage(segment_number: Option<u64>) {
     replicas.push(Some(joins));
     for (leader, name) in [(1, name.as_str()), (0, "n0")] {
         let led = replicas[serving(&replicas).await].clone().expect("runs");
-        led.transfer_leader(Some(name)).await.expect("handed over");
+        transfer(&led, Some(name)).await;
         until("it leads", || {
             replicas[leader].as_ref().is_some_and(Replica::is_serving)
         })
@@ -167,6 +161,8 @@ async fn a_damaged_log_is_repaired_from_the_other_replicas() {
     fill(&replicas, &mut sent, 200).await;
     let follower = (serving(&replicas).await + 1) % 3;
     let name = format!("n{follower}");
+    // The segments that are damaged below must be there.
+    until_all_have_it(&replicas).await;
     close(&mut replicas[follower]).await;
     // A flipped bit, a missing file, and a file without its end.
     flip(&segment(dir.path(), &name, 1), 30_000);
@@ -263,16 +259,16 @@ async fn who_lost_its_end_in_a_power_cut_does_not_elect_a_leader_without_it() {
     lose_power(dir.path(), &format!("n{loser}"), before);
 
     // The replica that lost its end and the one that was down are a majority, and both lack acknowledged messages.
-    replicas[away] = Some(open_small(dir.path(), &peers, away).await);
-    replicas[loser] = Some(open_small(dir.path(), &peers, loser).await);
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    replicas[away] = Some(open_after_cut(dir.path(), &peers, away).await);
+    replicas[loser] = Some(open_after_cut(dir.path(), &peers, loser).await);
+    tokio::time::sleep(SHORT_ELECTION_MAX * 7).await;
     assert!(
         replicas.iter().flatten().all(|r| !r.is_serving()),
         "a leader without acknowledged messages"
     );
     assert!(dir.path().join(format!("n{loser}/quarantine")).exists());
     // With the third replica all messages are there again.
-    replicas[leader] = Some(open_small(dir.path(), &peers, leader).await);
+    replicas[leader] = Some(open_after_cut(dir.path(), &peers, leader).await);
     let now = serving(&replicas).await;
     assert_eq!(bodies(replicas[now].as_ref().expect("runs"), 0), sent);
     let quarantine = dir.path().join(format!("n{loser}/quarantine"));
@@ -310,14 +306,14 @@ async fn after_a_power_cut_of_all_the_most_complete_log_is_elected() {
     }
     // The two replicas that lost their end wait for the third one.
     for nth in (0..3).filter(|nth| *nth != full) {
-        replicas[nth] = Some(open_small(dir.path(), &peers, nth).await);
+        replicas[nth] = Some(open_after_cut(dir.path(), &peers, nth).await);
     }
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    tokio::time::sleep(SHORT_ELECTION_MAX * 7).await;
     assert!(
         replicas.iter().flatten().all(|r| !r.is_serving()),
         "they wait for all"
     );
-    replicas[full] = Some(open_small(dir.path(), &peers, full).await);
+    replicas[full] = Some(open_after_cut(dir.path(), &peers, full).await);
     let leader = serving(&replicas).await;
     assert_eq!(leader, full, "the most complete log");
     assert_eq!(bodies(replicas[leader].as_ref().expect("runs"), 0), sent);

@@ -8,14 +8,28 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use raftmq_remoting::ByteStr;
 use raftmq_remoting::message::{NewMessage, body_crc};
+use raftmq_store::version::NEWEST;
 use tokio::sync::oneshot;
 
 pub use super::free_port::free_port;
 use crate::log::applied::Observer;
 use crate::log::proposal::Proposal;
-use crate::options::{AckLevel, FlushEvery, FlushMode, Peer, Policy, ReplicaOptions};
+use crate::options::{AckLevel, FlushEvery, FlushMode, Member, Peer, Policy, ReplicaOptions};
 use crate::replica::Replica;
-use crate::{Arrived, PlacedMessage, ProposeError};
+use crate::{Arrived, ChangeError, PlacedMessage, ProposeError};
+
+/// Longest wait for something that must happen. Only a failing test waits so long, so it can be generous.
+pub const PATIENCE: Duration = Duration::from_secs(60);
+
+/// How long a send may wait for a leader and for its acknowledgement. Several fit into [`PATIENCE`].
+pub const SEND_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The longest election timeout of [`options`]. The lease is nearly as long, so a busy machine does not change the leader.
+/// Founding does not wait for it: the first founder campaigns at once. Replacing a leader takes twice this time.
+pub const ELECTION_MAX: Duration = Duration::from_secs(4);
+
+/// The same of [`with_short_elections`].
+pub const SHORT_ELECTION_MAX: Duration = Duration::from_millis(1500);
 
 /// Counts what was applied.
 #[derive(Default)]
@@ -66,27 +80,51 @@ pub fn options(dir: &Path, peers: &[Peer], nth: usize) -> ReplicaOptions {
         former_peer: None,
         client_advertise: format!("127.0.0.1:{}", 20_000 + nth),
         policy: Policy::default(),
-        heartbeat: Duration::from_millis(50),
-        election_min: Duration::from_millis(200),
-        election_max: Duration::from_millis(400),
-        ack_timeout: Duration::from_millis(2500),
-        waiting_room: Duration::from_secs(2),
+        // Also the time within which a heartbeat must be answered to renew the lease.
+        heartbeat: Duration::from_millis(150),
+        election_min: ELECTION_MAX * 3 / 4,
+        election_max: ELECTION_MAX,
+        ack_timeout: SEND_TIMEOUT,
+        waiting_room: SEND_TIMEOUT,
         waiting_room_bytes: 16 * 1024 * 1024,
+    }
+}
+
+/// For tests that wait for several elections. They must cope with one more than they cause.
+pub fn with_short_elections(options: ReplicaOptions) -> ReplicaOptions {
+    ReplicaOptions {
+        election_min: SHORT_ELECTION_MAX / 2,
+        election_max: SHORT_ELECTION_MAX,
+        ..options
     }
 }
 
 /// Opens one replica.
 pub async fn open(dir: &Path, peers: &[Peer], nth: usize) -> Replica {
-    Replica::open(options(dir, peers, nth), Arc::new(Counter::default()))
+    open_with(options(dir, peers, nth)).await
+}
+
+/// Opens a replica with these options.
+pub async fn open_with(options: ReplicaOptions) -> Replica {
+    Replica::open(options, Arc::new(Counter::default()))
         .await
         .expect("opens")
 }
 
 /// Opens all replicas of a set.
 pub async fn open_all(dir: &Path, peers: &[Peer]) -> Vec<Option<Replica>> {
+    open_all_with(dir, peers, |options| options).await
+}
+
+/// Opens all replicas of a set with changed options.
+pub async fn open_all_with(
+    dir: &Path,
+    peers: &[Peer],
+    change: impl Fn(ReplicaOptions) -> ReplicaOptions,
+) -> Vec<Option<Replica>> {
     let mut replicas = Vec::new();
     for nth in 0..peers.len() {
-        replicas.push(Some(open(dir, peers, nth).await));
+        replicas.push(Some(open_with(change(options(dir, peers, nth))).await));
     }
     replicas
 }
@@ -122,7 +160,7 @@ pub async fn send(
         commands: Vec::new(),
         ack,
         only_term: None,
-        deadline: Instant::now() + Duration::from_secs(3),
+        deadline: Instant::now() + SEND_TIMEOUT,
     };
     replica.propose(proposal, move |result| {
         let _ = tx.send(result);
@@ -130,9 +168,18 @@ pub async fn send(
     rx.await.expect("an answer").map(|stored| stored.placed)
 }
 
+/// Waits until a condition holds.
+pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !holds() {
+        assert!(Instant::now() < deadline, "not in time: {what}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
 /// Waits until one of the replicas serves; its place in the list.
 pub async fn serving(replicas: &[Option<Replica>]) -> usize {
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + PATIENCE;
     loop {
         let found = replicas
             .iter()
@@ -140,8 +187,44 @@ pub async fn serving(replicas: &[Option<Replica>]) -> usize {
         if let Some(nth) = found {
             return nth;
         }
-        assert!(Instant::now() < deadline, "no leader within 20 s");
+        assert!(Instant::now() < deadline, "no leader");
         tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// As [`serving`], for a new set whose replicas all run: also waits until each knows the leader and has applied the set's
+/// version, which is the last entry of the founding.
+pub async fn founded(replicas: &[Option<Replica>]) -> usize {
+    let ready = |r: &Replica| r.role().leader.is_some() && r.state().set_version() == NEWEST;
+    until("the set is founded", || {
+        replicas.iter().flatten().all(ready)
+    })
+    .await;
+    serving(replicas).await
+}
+
+/// Sends until it is acknowledged, wherever the leader is. After an election the message may be stored twice.
+pub async fn send_somewhere(replicas: &[Option<Replica>], body: &str) {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let leader = serving(replicas).await;
+        let replica = replicas[leader].as_ref().expect("runs");
+        match send(replica, vec![message(0, body)], None).await {
+            Ok(_) => return,
+            Err(error) => assert!(Instant::now() < deadline, "{body}: {error}"),
+        }
+    }
+}
+
+/// Transfers leadership. Asks again while that is refused: on a busy machine the target may answer late, or lag.
+pub async fn transfer(leader: &Replica, to: Option<&str>) -> Member {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        match leader.transfer_leader(to).await {
+            Err(ChangeError::Refused(why)) => assert!(Instant::now() < deadline, "{why}"),
+            result => return result.expect("handed over"),
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 

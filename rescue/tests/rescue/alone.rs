@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use raftmq_broker::{Config, Founding, Service};
 use raftmq_remoting::codes::request;
 
-use crate::harness::{Client, Pull, Send, records, remark};
+use crate::free_port::free_port;
+use crate::harness::{Client, Pull, Send, TIMEOUT, eventually, records, remark};
 use crate::replicas::Cluster;
 use crate::tool::{mqstore, tree};
 
@@ -13,7 +14,7 @@ use crate::tool::{mqstore, tree};
 pub async fn serve(config: Config) -> Service {
     let service = Service::start(config, Founding::FromPeers).await;
     let service = service.expect("a broker starts");
-    let end = Instant::now() + Duration::from_secs(20);
+    let end = Instant::now() + TIMEOUT;
     while !service.set().replica.is_serving() {
         assert!(Instant::now() < end, "it does not lead");
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -67,8 +68,13 @@ async fn one_of_three_goes_on_and_the_others_never_come_back_into_it() {
     let old_id = cluster.service(leader).set().replica.cluster_id();
     let term = cluster.service(leader).set().replica.role().term;
     let (survivor, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let state = cluster.service(survivor).set().state().clone();
+    eventually("the survivor has applied everything", || async {
+        state.offset("G", "T", 0) == Some(77)
+    })
+    .await;
+    drop(state);
     // The one that goes on may be the one that was in doubt.
-    tokio::time::sleep(Duration::from_millis(500)).await;
     cluster.stop_one(survivor).await;
     let dir = std::path::PathBuf::from(cluster.alone(survivor).store_dir);
     std::fs::write(
@@ -151,14 +157,12 @@ async fn one_of_three_goes_on_and_the_others_never_come_back_into_it() {
     let newcomer = tempfile::tempdir().unwrap();
     joins.store_dir = newcomer.path().join("store").to_string_lossy().into_owned();
     joins.raft_self_id = "fresh".to_owned();
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let own = port.local_addr().unwrap();
-    drop(port);
+    let own = format!("127.0.0.1:{}", free_port());
     joins.raft_peers = format!("fresh-{own};other-{}", peer_addr(&alone));
     let joined = Service::start(joins, Founding::FromPeers)
         .await
         .expect("starts");
-    let end = Instant::now() + Duration::from_secs(30);
+    let end = Instant::now() + TIMEOUT;
     while joined.set().replica.queue_range("T", 0).map(|(_, max)| max) != Some(201) {
         assert!(Instant::now() < end, "it does not catch up");
         tokio::time::sleep(Duration::from_millis(20)).await;
