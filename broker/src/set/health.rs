@@ -10,7 +10,7 @@ use raftmq_raft::SetStatus;
 use super::BrokerSet;
 
 /// How far a replica that is ready may be behind its leader.
-const MAX_LAG_MS: u64 = 10_000;
+const MAX_LAG: Duration = Duration::from_secs(10);
 
 /// How many committed entries it may still have to apply.
 const MAX_UNAPPLIED: u64 = 10_000;
@@ -45,12 +45,12 @@ pub async fn failure(set: &BrokerSet) -> Option<String> {
     }
 }
 
-/// Why this replica cannot serve clients, by itself or through its leader; empty: it can.
+/// Why this replica cannot serve clients, by itself or through its leader; empty: it can. No other replica is asked: a silent
+/// one would make the probes of the healthy ones time out.
 pub async fn hindrances(set: &BrokerSet) -> Vec<String> {
-    let status = set.status.get(set).await;
     let role = set.replica.role();
     let me = role.me.node_id;
-    let own = status.replicas.iter().find(|r| r.member.node_id == me);
+    let is_member = !role.removed && role.members.iter().any(|m| m.node_id == me);
     let mut all: Vec<String> = failure(set).await.into_iter().collect();
     all.extend(set.replica.outdated());
     let mut hindered = |by: bool, reason: &str| {
@@ -59,21 +59,26 @@ pub async fn hindrances(set: &BrokerSet) -> Vec<String> {
         }
     };
     hindered(set.draining.load(Ordering::Relaxed), "it is about to stop");
-    hindered(own.is_none(), "it is not a member of a set");
-    let leader = status.leader.as_ref().map(|l| l.node_id);
-    hindered(leader.is_none(), "no leader is known");
-    let idle = leader == Some(me) && !set.replica.is_serving();
+    hindered(!is_member, "it is not a member of a set");
+    let has_leader = set.replica.has_live_leader();
+    hindered(!has_leader, "no leader is known");
+    let idle = role.leads() && !set.replica.is_serving();
     hindered(
         idle,
         "it leads and does not serve yet, or its lease is over",
     );
     let unknown = set.config().has_name_servers() && set.registrations.is_empty();
     hindered(unknown, "it is not registered at any name server");
-    if let Some(ms) = own.and_then(|r| r.lag_ms).filter(|ms| *ms > MAX_LAG_MS) {
-        all.push(format!("it is {ms} ms behind the leader"));
+    let lag = set.replica.own_lag();
+    hindered(
+        has_leader && lag.is_none(),
+        "it has not caught up with the leader yet",
+    );
+    if let Some(lag) = lag.filter(|lag| *lag > MAX_LAG) {
+        all.push(format!("it is {} ms behind the leader", lag.as_millis()));
     }
-    let unapplied = own.and_then(|r| r.committed?.checked_sub(r.applied?));
-    if let Some(entries) = unapplied.filter(|n| *n > MAX_UNAPPLIED) {
+    let entries = set.replica.unapplied_entries();
+    if entries > MAX_UNAPPLIED {
         all.push(format!("{entries} committed entries are not applied yet"));
     }
     all

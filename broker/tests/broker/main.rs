@@ -34,6 +34,7 @@ mod peer_secret;
 mod pop;
 mod pulls;
 mod queries;
+mod readiness;
 mod recall;
 mod registration;
 mod replicas;

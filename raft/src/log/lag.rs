@@ -1,5 +1,7 @@
 //! How far the other members are behind the leader, in messages and time. Ten times a second the leader notes where its
 //! log ends and how many messages it has stored. The notes and a follower's last entry tell what the follower misses.
+//!
+//! A follower measures its own lag in the same way, from the commit index in the leader's requests.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -50,9 +52,40 @@ impl FollowerProgress {
     }
 }
 
+/// What a follower knows of its own lag.
+#[derive(Default)]
+struct OwnLag {
+    /// Commit indexes of the leader that the own log has not reached, and when each was noted. Oldest first.
+    missing: VecDeque<(u64, Instant)>,
+    /// The own log has reached one since the start. Until then the lag is unknown: it may be days.
+    known: bool,
+}
+
+impl OwnLag {
+    fn note(&mut self, leader_commit: u64, last_index: u64, now: Instant) {
+        let newest = self.missing.back().map_or(0, |(index, _)| *index);
+        if leader_commit > newest && self.missing.len() < KEPT {
+            self.missing.push_back((leader_commit, now));
+        }
+        let reached = self
+            .missing
+            .partition_point(|(index, _)| *index <= last_index);
+        self.missing.drain(..reached);
+        self.known |= reached > 0;
+    }
+
+    fn at(&self, now: Instant) -> Option<Duration> {
+        let since = self.missing.front().map_or(now, |(_, at)| *at);
+        self.known.then(|| now.saturating_duration_since(since))
+    }
+}
+
 /// See the module's text.
 #[derive(Default)]
 pub struct ReplicationLag {
+    /// The highest commit index that a leader has sent; 0: none yet.
+    leader_commit: AtomicU64,
+    own: Mutex<OwnLag>,
     notes: Mutex<VecDeque<Note>>,
     stamped: Arc<AtomicU64>,
     /// The term this replica leads in, and since when.
@@ -67,8 +100,24 @@ impl ReplicationLag {
         self.stamped.clone()
     }
 
+    /// Notes the commit index in a request of a leader.
+    pub fn note_leader_commit(&self, index: u64) {
+        self.leader_commit.fetch_max(index, Ordering::Relaxed);
+    }
+
+    /// For how long this replica has been missing a committed entry. `None`: it has not caught up since its start.
+    pub fn own(&self) -> Option<Duration> {
+        self.own.lock().at(clock::now())
+    }
+
     /// Called every [`EVERY`]: the term in which this replica leads, if it does, and where its log ends.
     pub fn look(&self, leads_in: Option<u64>, last_index: u64) {
+        // A leader has every committed entry.
+        let committed = match leads_in {
+            Some(_) => last_index,
+            None => self.leader_commit.load(Ordering::Relaxed),
+        };
+        self.own.lock().note(committed, last_index, clock::now());
         let mut since = self.led_since.lock();
         let Some(term) = leads_in else {
             self.clear();
@@ -176,6 +225,24 @@ pub async fn run(lag: Arc<ReplicationLag>, role: watch::Receiver<Arc<Role>>, log
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_follower_lags_by_the_age_of_the_oldest_commit_that_it_misses() {
+        let (mut lag, start) = (OwnLag::default(), Instant::now());
+        let mut after = |seconds, leader_commit, last_index| {
+            let now = start + Duration::from_secs(seconds);
+            lag.note(leader_commit, last_index, now);
+            lag.at(now).map(|lag| lag.as_secs())
+        };
+        assert_eq!(after(0, 0, 5), None, "no leader was heard");
+        assert_eq!(after(1, 100, 5), None, "it copies an old log");
+        assert_eq!(after(2, 200, 50), None);
+        assert_eq!(after(5, 300, 100), Some(3));
+        assert_eq!(after(20, 300, 250), Some(15));
+        assert_eq!(after(21, 300, 300), Some(0));
+        assert_eq!(after(99, 300, 300), Some(0), "an idle set has no lag");
+        assert_eq!(after(100, 301, 300), Some(0));
+    }
 
     #[test]
     fn what_is_missing_is_counted_from_the_last_note_before_it() {

@@ -92,6 +92,13 @@ pub struct SetStatus {
     pub wanted_voters: usize,
 }
 
+/// Whether this replica leads, or has heard from a leader lately. openraft still names a leader that has died.
+pub fn hears_leader(shared: &Shared) -> bool {
+    let leads = shared.role.borrow().leads();
+    let lately = shared.options.election_max * 2;
+    leads || shared.eligibility.has_heard_leader(lately)
+}
+
 /// The state of this replica. `caller` is the node id of the replica that asks.
 pub fn own_status(shared: &Shared, raft: &Raft, caller: u64) -> pb::StandingResponse {
     let log = &shared.store.log;
@@ -118,8 +125,7 @@ pub fn own_status(shared: &Shared, raft: &Raft, caller: u64) -> pb::StandingResp
         lag_ms: millis(progress.lag),
         last_contact_ms: progress.contact.map(millis),
     };
-    // openraft still names a leader that has died.
-    let heard = role.leads() || eligibility.has_heard_leader(shared.options.election_max * 2);
+    let heard = hears_leader(shared);
     let leader = role
         .leader
         .as_ref()

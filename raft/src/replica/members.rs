@@ -1,5 +1,7 @@
 //! The members of the set: their state, and changes that an operator asks for.
 
+use std::time::Duration;
+
 use futures_util::future::BoxFuture;
 
 use crate::error::ChangeError;
@@ -11,6 +13,26 @@ use crate::options::Member;
 use crate::replica::Replica;
 
 impl Replica {
+    /// Whether this replica leads, or has heard from its leader lately. Asks nobody.
+    pub fn has_live_leader(&self) -> bool {
+        self.role().leader.is_some() && status::hears_leader(&self.shared)
+    }
+
+    /// For how long this replica has been missing an entry that the leader has committed. `None`: it has not caught up
+    /// since its start. Asks nobody.
+    pub fn own_lag(&self) -> Option<Duration> {
+        match self.role().leads() {
+            true => Some(Duration::ZERO),
+            false => self.shared.lag.own(),
+        }
+    }
+
+    /// The number of entries that this replica knows to be committed and has not applied yet.
+    pub fn unapplied_entries(&self) -> u64 {
+        let committed = self.committed_ahead().unwrap_or(0);
+        committed.saturating_sub(self.applied_index().unwrap_or(0))
+    }
+
     /// Asks all members for their state. Takes as long as the slowest answer, half a second at most.
     pub fn set_status(&self) -> BoxFuture<'_, SetStatus> {
         let shared = self.shared.clone();

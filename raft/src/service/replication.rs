@@ -33,6 +33,7 @@ pub fn replicate(
     let (time, own_time) = (shared.time.clone(), shared.time.clone());
     let (own_log, leaders_term) = (log.clone(), Arc::new(AtomicU64::new(0)));
     let term = leaders_term.clone();
+    let lag = shared.lag.clone();
     let mut commits = CommitBatches::default();
     let requests = requests.scan(0, move |checked, item| {
         let agreed_ms = item.as_ref().ok().and_then(|request| request.agreed_ms);
@@ -47,6 +48,7 @@ pub fn replicate(
         });
         if let Ok(request) = &request {
             eligibility.note_leader(&request.vote, request.leader_commit.as_ref());
+            lag.note_leader_commit(request.leader_commit.map_or(0, |id| id.index));
             time.told(agreed_ms);
         }
         let request = request.map(|request| commits.gather(request, clock::now()));
