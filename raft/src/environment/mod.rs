@@ -9,6 +9,7 @@ pub mod heartbeats;
 pub mod peer_secret;
 pub mod peer_stream;
 pub mod process;
+pub(crate) mod resolver;
 pub mod short_timer;
 pub mod suspended;
 pub mod take_overs;

@@ -28,6 +28,7 @@ use rustls::version::TLS13;
 use rustls::{ClientConfig, Error, ServerConfig};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
@@ -35,8 +36,8 @@ use tonic::codegen::http::Uri;
 use self::keys::{Known, key_pair};
 use super::peer_stream::{Accepted, PeerStream, Purpose, dial, plain};
 
-/// Time in which a caller has to prove that it knows the secret.
-pub const HANDSHAKE: Duration = Duration::from_secs(3);
+/// Time in which each side has to prove that it knows the secret. An overloaded machine needs seconds.
+pub const HANDSHAKE: Duration = Duration::from_secs(5);
 /// Shortest secret, bytes: 128 bits in any notation.
 const MIN_SECRET: usize = 16;
 /// Secrets in the file at most.
@@ -195,31 +196,29 @@ impl PeerSecret {
         purpose: Purpose,
         set: &'a str,
     ) -> BoxFuture<'a, io::Result<PeerStream>> {
-        Box::pin(async move {
-            let config = match purpose {
-                Purpose::Calls => &self.0.calls,
-                Purpose::Entries => &self.0.entries,
-                Purpose::Clients => &self.0.clients,
-            };
-            let tcp = dial(addr).await?;
-            // TLS wants a name. A raw public key has none, so it is not checked.
-            let name = ServerName::try_from("replica").map_err(io::Error::other)?;
-            match TlsConnector::from(config.clone()).connect(name, tcp).await {
-                Ok(mut tls) => {
-                    if tls.get_ref().1.alpn_protocol() == Some(CLIENTS_OF_SET) {
-                        send_name(&mut tls, set).await?;
-                    }
-                    Ok(PeerStream::Encrypted(Box::new(tls.into())))
-                }
-                Err(_) if !self.0.required && purpose != Purpose::Clients => {
-                    dial(addr).await.map(PeerStream::Plain)
-                }
-                Err(e) => Err(io::Error::new(
-                    e.kind(),
-                    format!("the replica did not prove that it belongs to this set: {e}"),
-                )),
-            }
-        })
+        Box::pin(connect(Some(self), addr, purpose, set, HANDSHAKE))
+    }
+
+    async fn handshake(
+        &self,
+        tcp: TcpStream,
+        purpose: Purpose,
+        set: &str,
+    ) -> io::Result<PeerStream> {
+        let config = match purpose {
+            Purpose::Calls => &self.0.calls,
+            Purpose::Entries => &self.0.entries,
+            Purpose::Clients => &self.0.clients,
+        };
+        // TLS wants a name. A raw public key has none, so it is not checked.
+        let name = ServerName::try_from("replica").map_err(io::Error::other)?;
+        let mut tls = TlsConnector::from(config.clone())
+            .connect(name, tcp)
+            .await?;
+        if tls.get_ref().1.alpn_protocol() == Some(CLIENTS_OF_SET) {
+            send_name(&mut tls, set).await?;
+        }
+        Ok(PeerStream::Encrypted(Box::new(tls.into())))
     }
 
     /// The other side of [`Self::connect`].
@@ -254,6 +253,31 @@ impl PeerSecret {
     }
 }
 
+/// As [`PeerSecret::connect`], also without a secret. The look-up of the name, TCP and the handshake each have their own
+/// time limit.
+pub(crate) async fn connect(
+    peer_secret: Option<&PeerSecret>,
+    addr: &str,
+    purpose: Purpose,
+    set: &str,
+    tcp_timeout: Duration,
+) -> io::Result<PeerStream> {
+    let tcp = dial(addr, tcp_timeout).await?;
+    let Some(secret) = peer_secret else {
+        return Ok(PeerStream::Plain(tcp));
+    };
+    match timeout(HANDSHAKE, secret.handshake(tcp, purpose, set)).await? {
+        Ok(stream) => Ok(stream),
+        Err(_) if !secret.0.required && purpose != Purpose::Clients => {
+            dial(addr, tcp_timeout).await.map(PeerStream::Plain)
+        }
+        Err(e) => Err(io::Error::new(
+            e.kind(),
+            format!("the replica did not prove that it belongs to this set: {e}"),
+        )),
+    }
+}
+
 async fn send_name(to: &mut (impl AsyncWrite + Unpin), set: &str) -> io::Result<()> {
     let length = u8::try_from(set.len());
     let length = length.map_err(|_| io::Error::other("the name of the set is too long"))?;
@@ -269,15 +293,18 @@ async fn read_name(from: &mut (impl AsyncRead + Unpin)) -> io::Result<String> {
 
 /// Connects to one replica's peer port, for tonic.
 pub struct PeerConnector {
-    peer_secret: PeerSecret,
+    peer_secret: Option<PeerSecret>,
     addr: String,
+    tcp_timeout: Duration,
 }
 
-impl PeerSecret {
-    /// See [`PeerConnector`].
-    pub(crate) fn connector(&self, addr: &str) -> PeerConnector {
-        let (peer_secret, addr) = (self.clone(), addr.to_owned());
-        PeerConnector { peer_secret, addr }
+impl PeerConnector {
+    pub(crate) fn new(peer_secret: Option<&PeerSecret>, addr: &str, tcp_timeout: Duration) -> Self {
+        Self {
+            peer_secret: peer_secret.cloned(),
+            addr: addr.to_owned(),
+            tcp_timeout,
+        }
     }
 }
 
@@ -292,9 +319,11 @@ impl Service<Uri> for PeerConnector {
 
     fn call(&mut self, _: Uri) -> Self::Future {
         let (peer_secret, addr) = (self.peer_secret.clone(), self.addr.clone());
+        let tcp_timeout = self.tcp_timeout;
         Box::pin(async move {
             // Each call names its set.
-            let connected = peer_secret.connect(&addr, Purpose::Calls, "").await;
+            let connected =
+                connect(peer_secret.as_ref(), &addr, Purpose::Calls, "", tcp_timeout).await;
             connected.map(TokioIo::new)
         })
     }

@@ -6,9 +6,17 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tokio_rustls::TlsStream;
+
+use super::resolver::resolve;
+
+/// When a name has several addresses and one is silent for so long, the next one is tried beside it.
+const NEXT_ADDRESS: Duration = Duration::from_millis(100);
 
 /// A connection without an answer to a ping for so long is replaced: a firewall may have dropped it silently.
 pub const KEEP_ALIVE: Duration = Duration::from_secs(2);
@@ -64,14 +72,30 @@ pub(crate) async fn plain(tcp: TcpStream) -> io::Result<Accepted> {
     })
 }
 
-/// Connects without encryption.
+/// Connects without encryption. `tcp_timeout` begins after the look-up of the name. It can be short, because the other
+/// side's kernel responds however busy its process is.
 ///
 /// # Errors
 /// There is no answer.
-pub(crate) async fn dial(addr: &str) -> io::Result<TcpStream> {
-    let tcp = TcpStream::connect(addr).await?;
+pub(crate) async fn dial(addr: &str, tcp_timeout: Duration) -> io::Result<TcpStream> {
+    let addresses = resolve(addr).await?;
+    let tcp = timeout(tcp_timeout, connect_any(addresses)).await??;
     keep_alive(&tcp)?;
     Ok(tcp)
+}
+
+async fn connect_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
+    let (mut untried, mut attempts) = (addresses.into_iter(), FuturesUnordered::new());
+    let mut error = io::ErrorKind::AddrNotAvailable.into();
+    loop {
+        attempts.extend(untried.next().map(TcpStream::connect));
+        match timeout(NEXT_ADDRESS, attempts.next()).await {
+            Ok(Some(Ok(tcp))) => return Ok(tcp),
+            Ok(Some(Err(failed))) => error = failed,
+            Ok(None) => return Err(error),
+            Err(_) => {}
+        }
+    }
 }
 
 /// Has the operating system end the connection when the other side has vanished.

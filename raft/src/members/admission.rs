@@ -23,7 +23,7 @@ use crate::members::membership::{
 use crate::options::Node;
 use crate::shared::Shared;
 use crate::wire::compatibility::Compatibility;
-use crate::wire::dial::dial;
+use crate::wire::dial::dial_patiently;
 
 /// Members of a set at most, learners included.
 const MAX_MEMBERS: usize = 15;
@@ -193,7 +193,7 @@ async fn replica_at(shared: &Shared, addr: &str) -> Result<pb::HelloResponse, St
         incarnation: shared.identity.lock().incarnation.clone(),
         about: Some(shared.compatibility.message()),
     };
-    let answer = match dial(&shared.environment.net, addr, ANSWER).await {
+    let answer = match dial_patiently(&shared.environment.net, addr, ANSWER).await {
         Ok(mut client) => client.hello(hello).await,
         Err(status) => Err(status),
     };

@@ -14,7 +14,7 @@ use crate::identity::{Identity, OwnMembership, new_id};
 use crate::options::{Node, Peer};
 use crate::shared::Shared;
 use crate::wire::compatibility::Compatibility;
-use crate::wire::dial::{dial, may_lack_secret};
+use crate::wire::dial::{dial_patiently, may_lack_secret};
 
 /// Pause between two rounds.
 const ROUND: Duration = Duration::from_millis(100);
@@ -27,7 +27,7 @@ const ANSWER: Duration = Duration::from_secs(1);
 pub type Members = BTreeMap<u64, Node>;
 
 async fn connect(net: &Net, peer: &Peer) -> Result<PeerClient, String> {
-    let client = dial(net, &peer.addr, ANSWER).await;
+    let client = dial_patiently(net, &peer.addr, ANSWER).await;
     client.map_err(|_| "does not answer".to_owned())
 }
 

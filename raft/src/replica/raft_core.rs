@@ -40,6 +40,7 @@ use crate::wire::address_book::AddressBook;
 use crate::wire::later_snapshot::LaterSnapshots;
 use crate::wire::member_client::Network;
 use crate::wire::pace::Pacing;
+use crate::wire::vote_connections::VoteConnections;
 use crate::wire::{Call, MAX_REQUEST_ENTRIES};
 
 /// openraft's configuration.
@@ -186,7 +187,12 @@ async fn core(
         let network = Network {
             net: shared.environment.net.clone(),
             call: call.clone(),
-            connect_timeout: options.election_min,
+            tcp_timeout: options.election_min,
+            votes: Arc::new(VoteConnections::new(
+                book.clone(),
+                options.election_min,
+                options.election_max,
+            )),
             book: book.clone(),
             configured: options.peers.clone(),
             log: store.log.clone(),

@@ -130,10 +130,21 @@ async fn settle(tcp: TcpStream, peer_secret: Option<&PeerSecret>) -> io::Result<
 }
 
 fn turned_away(caller: SocketAddr, error: &io::Error) {
-    static LAST: Mutex<Option<Instant>> = Mutex::new(None);
-    let mut last = LAST.lock();
-    if last.is_none_or(|last| last.elapsed() >= LOG_EVERY) {
-        *last = Some(Instant::now());
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, TimedOut, UnexpectedEof};
+    static LAST: Mutex<[Option<Instant>; 2]> = Mutex::new([None; 2]);
+    // A caller with another secret, or with none, sends something that TLS refuses.
+    let gave_up = matches!(
+        error.kind(),
+        BrokenPipe | ConnectionReset | TimedOut | UnexpectedEof
+    );
+    let last = &mut LAST.lock()[usize::from(gave_up)];
+    if last.is_some_and(|last| last.elapsed() < LOG_EVERY) {
+        return;
+    }
+    *last = Some(Instant::now());
+    if gave_up {
+        tracing::warn!(%caller, %error, "a caller of the peer port gave up or was too slow");
+    } else {
         tracing::warn!(%caller, %error, "a connection to the peer port did not prove that it belongs to this set");
     }
 }

@@ -23,7 +23,7 @@ struct Stranger {
 impl Stranger {
     async fn before(replica: &Replica) -> Self {
         let role = replica.role();
-        let endpoint = endpoint(&role.me.peer_addr, PATIENCE).expect("an address");
+        let endpoint = endpoint(&role.me.peer_addr).expect("an address");
         let another = role.members.iter().find(|m| m.node_id != role.me.node_id);
         let from = another.expect("three members").node_id;
         Self {

@@ -13,6 +13,7 @@ mod peer_secret;
 mod reserved_ports;
 mod several_sets;
 mod sharp_edges;
+mod slow_connections;
 mod storage;
 mod support;
 mod versions;

@@ -62,7 +62,7 @@ async fn ask_for_vote(
     call: &Call,
     term: u64,
 ) -> Result<pb::VoteResponse, tonic::Status> {
-    let channel = endpoint(addr, PATIENCE)
+    let channel = endpoint(addr)
         .expect("an address")
         .connect()
         .await

@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use raftmq_proto::raft as pb;
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
+use crate::environment::peer_secret::{PeerConnector, PeerSecret};
 use crate::environment::peer_stream::KEEP_ALIVE;
 use crate::environment::{Net, PeerChannel, PeerClient};
 use crate::wire::Call;
@@ -20,13 +21,8 @@ const STREAM_WINDOW: u32 = 16 * 1024 * 1024;
 ///
 /// # Errors
 /// An address that is no `host:port`.
-pub fn endpoint(
-    addr: &str,
-    connect_timeout: Duration,
-) -> Result<Endpoint, tonic::transport::Error> {
+pub fn endpoint(addr: &str) -> Result<Endpoint, tonic::transport::Error> {
     Ok(Endpoint::from_shared(format!("http://{addr}"))?
-        .connect_timeout(connect_timeout)
-        .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(KEEP_ALIVE)
         .keep_alive_while_idle(true)
@@ -34,27 +30,52 @@ pub fn endpoint(
         .initial_connection_window_size(STREAM_WINDOW))
 }
 
-/// Connects. Each call has to be answered within `answer`.
+/// Connects over TCP. Each call has to be answered within `answer`.
 ///
 /// # Errors
 /// An address that cannot be used or does not answer.
-pub async fn dial(net: &Net, addr: &str, answer: Duration) -> Result<PeerClient, Status> {
+pub async fn open_channel(
+    peer_secret: Option<&PeerSecret>,
+    addr: &str,
+    tcp_timeout: Duration,
+    answer: Option<Duration>,
+) -> Result<Channel, Status> {
     let unusable = |e: tonic::transport::Error| {
         let source = std::error::Error::source(&e).map(|s| format!(": {s}"));
         Status::unavailable(format!("{addr}: {e}{}", source.unwrap_or_default()))
     };
+    let mut endpoint = endpoint(addr).map_err(unusable)?;
+    if let Some(answer) = answer {
+        endpoint = endpoint.timeout(answer);
+    }
+    let connector = PeerConnector::new(peer_secret, addr, tcp_timeout);
+    let connected = endpoint.connect_with_connector(connector).await;
+    connected.map_err(unusable)
+}
+
+/// Connects within `answer`. Each call has to be answered within that time, too.
+///
+/// # Errors
+/// An address that cannot be used or does not answer.
+pub async fn dial(net: &Net, addr: &str, answer: Duration) -> Result<PeerClient, Status> {
+    let late = |_| {
+        Err(Status::unavailable(format!(
+            "{addr}: no connection in time"
+        )))
+    };
+    let connected = tokio::time::timeout(answer, dial_patiently(net, addr, answer)).await;
+    connected.unwrap_or_else(late)
+}
+
+/// As [`dial`], but a slow look-up or handshake may take seconds. For calls without which a set gets no leader or no new
+/// member.
+///
+/// # Errors
+/// As [`dial`].
+pub async fn dial_patiently(net: &Net, addr: &str, answer: Duration) -> Result<PeerClient, Status> {
     let link = match net {
         Net::Tcp(peer_secret) => {
-            let endpoint = endpoint(addr, answer).map_err(unusable)?.timeout(answer);
-            let connected = match peer_secret {
-                Some(peer_secret) => {
-                    endpoint
-                        .connect_with_connector(peer_secret.connector(addr))
-                        .await
-                }
-                None => endpoint.connect().await,
-            };
-            PeerChannel::Tcp(connected.map_err(unusable)?)
+            PeerChannel::Tcp(open_channel(peer_secret.as_ref(), addr, answer, Some(answer)).await?)
         }
         Net::Simulated(wire) => PeerChannel::Simulated {
             wire: wire.clone(),
@@ -86,7 +107,23 @@ pub async fn ask_status(
     call: &Call,
     answer: Duration,
 ) -> Result<pb::StandingResponse, Status> {
-    ask(net, addr, to, call, answer, pb::StandingRequest::default()).await
+    let client = dial(net, addr, answer).await?;
+    ask(client, to, call, pb::StandingRequest::default()).await
+}
+
+/// As [`ask_status`], with [`dial_patiently`].
+///
+/// # Errors
+/// As [`ask_status`].
+pub async fn ask_status_patiently(
+    net: &Net,
+    addr: &str,
+    to: u64,
+    call: &Call,
+    answer: Duration,
+) -> Result<pb::StandingResponse, Status> {
+    let client = dial_patiently(net, addr, answer).await?;
+    ask(client, to, call, pb::StandingRequest::default()).await
 }
 
 /// As [`ask_status`], and asks whether it is a good moment to hand leadership over to it.
@@ -103,20 +140,18 @@ pub async fn ask_to_lead(
     let request = pb::StandingRequest {
         wants_to_hand_over: true,
     };
-    ask(net, addr, to, call, answer, request).await
+    ask(dial(net, addr, answer).await?, to, call, request).await
 }
 
 async fn ask(
-    net: &Net,
-    addr: &str,
+    mut client: PeerClient,
     to: u64,
     call: &Call,
-    answer: Duration,
     request: pb::StandingRequest,
 ) -> Result<pb::StandingResponse, Status> {
     let call = Call { to, ..call.clone() };
     let request = call.sign(request)?;
-    let answer = dial(net, addr, answer).await?.standing(request).await?;
+    let answer = client.standing(request).await?;
     Ok(answer.into_inner())
 }
 

@@ -10,6 +10,9 @@
 //!
 //! The first byte is zero. HTTP/2 and TLS begin with other bytes, so all of them can use one port.
 
+use std::io::ErrorKind;
+use std::time::Duration;
+
 use futures_util::{Stream, StreamExt};
 use raftmq_proto::raft as pb;
 use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf};
@@ -17,7 +20,8 @@ use tokio::task::JoinSet;
 use tonic::{Code, Status};
 
 use crate::environment::Net;
-use crate::environment::peer_stream::{self, PeerStream, Purpose};
+use crate::environment::peer_secret::connect;
+use crate::environment::peer_stream::{PeerStream, Purpose};
 use crate::wire::Call;
 use crate::wire::compatibility::Compatibility;
 use crate::wire::framing::{Pieces, Reader, SHORT_MESSAGE, framed, send};
@@ -31,14 +35,34 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Opens a connection. `None`: the follower has an older program, or does not answer.
+    /// Opens a connection. `None`: the follower has an older program, or does not listen.
     ///
     /// # Errors
-    /// The follower refuses.
-    pub async fn open(net: &Net, addr: &str, call: &Call) -> Result<Option<Self>, Status> {
+    /// The follower refuses, or is silent.
+    pub async fn open(
+        net: &Net,
+        addr: &str,
+        call: &Call,
+        tcp_timeout: Duration,
+    ) -> Result<Option<Self>, Status> {
         let connected = match net {
-            Net::Tcp(Some(secret)) => secret.connect(addr, Purpose::Entries, &call.set).await,
-            Net::Tcp(None) => peer_stream::dial(addr).await.map(PeerStream::Plain),
+            Net::Tcp(secret) => {
+                match connect(
+                    secret.as_ref(),
+                    addr,
+                    Purpose::Entries,
+                    &call.set,
+                    tcp_timeout,
+                )
+                .await
+                {
+                    // No sign of an older program, and the stream would stay with the slower gRPC.
+                    Err(error) if error.kind() == ErrorKind::TimedOut => {
+                        return Err(Status::deadline_exceeded(format!("{addr}: {error}")));
+                    }
+                    connected => connected,
+                }
+            }
             Net::Simulated(network) => network.connect(addr).await.map(PeerStream::Simulated),
         };
         let Ok(stream) = connected.and_then(PeerStream::impatient) else {

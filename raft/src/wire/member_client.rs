@@ -11,6 +11,7 @@ use raftmq_store::AppliedState;
 use raftmq_store::commitlog::CommitLog;
 
 use crate::agreed_time::AgreedTime;
+use crate::environment::peer_secret::PeerConnector;
 use crate::environment::{Net, PeerChannel, PeerClient, clock};
 use crate::lease::Lease;
 use crate::log::snapshot::{self, Snapshot};
@@ -23,6 +24,7 @@ use crate::wire::entries::Connection;
 use crate::wire::later_snapshot::LaterSnapshots;
 use crate::wire::log_ends::LogEnds;
 use crate::wire::pace::Pacing;
+use crate::wire::vote_connections::VoteConnections;
 use crate::wire::{self, AppendStream, Call};
 
 /// What the clients of all members share.
@@ -32,8 +34,10 @@ pub struct Network {
     pub net: Net,
     /// Set, cluster and own node id. The target is added for each client.
     pub call: Call,
-    /// Longest wait for a connection.
-    pub connect_timeout: Duration,
+    /// Longest wait for a TCP connection, without the look-up before it and the handshake after it.
+    pub tcp_timeout: Duration,
+    /// Connections that outlive the client of a vote.
+    pub votes: Arc<VoteConnections>,
     /// Addresses of the other members.
     pub book: Arc<AddressBook>,
     /// The peer list of this replica's settings.
@@ -102,23 +106,26 @@ impl MemberClient {
         }
     }
 
-    fn connected(&mut self) -> Result<PeerClient, tonic::Status> {
-        let unusable = |why: String| tonic::Status::unavailable(why);
+    fn addr(&self) -> Result<String, tonic::Status> {
         let addr = self.network.book.get(self.target, self.configured.as_ref());
-        let addr = addr.ok_or_else(|| unusable("no address".to_owned()))?;
+        addr.ok_or_else(|| tonic::Status::unavailable("no address"))
+    }
+
+    fn connected(&mut self) -> Result<PeerClient, tonic::Status> {
+        let addr = self.addr()?;
         match &self.client {
             Some((known, client)) if *known == addr => Ok(client.clone()),
             _ => {
                 let link = match &self.network.net {
                     Net::Tcp(peer_secret) => {
-                        let endpoint = endpoint(&addr, self.network.connect_timeout)
-                            .map_err(|e| unusable(format!("{addr}: {e}")))?;
-                        PeerChannel::Tcp(match peer_secret {
-                            Some(peer_secret) => {
-                                endpoint.connect_with_connector_lazy(peer_secret.connector(&addr))
-                            }
-                            None => endpoint.connect_lazy(),
-                        })
+                        let endpoint = endpoint(&addr)
+                            .map_err(|e| tonic::Status::unavailable(format!("{addr}: {e}")))?;
+                        let connector = PeerConnector::new(
+                            peer_secret.as_ref(),
+                            &addr,
+                            self.network.tcp_timeout,
+                        );
+                        PeerChannel::Tcp(endpoint.connect_with_connector_lazy(connector))
                     }
                     Net::Simulated(wire) => PeerChannel::Simulated {
                         wire: wire.clone(),
@@ -183,8 +190,9 @@ impl MemberClient {
     ) -> Result<(Compatibility, AppendStream), tonic::Status> {
         let mut client = self.connected()?;
         let addr = self.client.as_ref().map_or("", |(addr, _)| addr);
+        let (net, tcp_timeout) = (&self.network.net, self.network.tcp_timeout);
         if !self.heartbeats
-            && let Some(connection) = Connection::open(&self.network.net, addr, &self.call).await?
+            && let Some(connection) = Connection::open(net, addr, &self.call, tcp_timeout).await?
         {
             let about = connection.about.clone();
             return Ok((about, Box::pin(connection.exchange(requests))));
@@ -194,8 +202,17 @@ impl MemberClient {
         Ok((about, Box::pin(opened.into_inner())))
     }
 
-    pub(super) fn client(&mut self) -> Result<PeerClient, Error> {
-        self.connected().map_err(|status| unreachable(&status))
+    /// The client for a vote or a transfer of leadership.
+    pub(super) async fn vote_client(&mut self) -> Result<PeerClient, Error> {
+        let Net::Tcp(peer_secret) = &self.network.net else {
+            return self.connected().map_err(|s| unreachable(&s));
+        };
+        let addr = self.addr().map_err(|s| unreachable(&s))?;
+        let votes = &self.network.votes;
+        let channel = votes.get(peer_secret.as_ref(), self.target, &addr).await;
+        let client = PeerClient::new(PeerChannel::Tcp(channel.map_err(|s| unreachable(&s))?));
+        self.client = Some((addr, client.clone()));
+        Ok(client)
     }
 
     /// Sends a snapshot, once no delayed or half message is left before it. Returns the vote in the answer.
@@ -273,7 +290,8 @@ impl MemberClient {
         request.set_timeout(ttl);
         let sent = clock::now();
         let response = self
-            .client()?
+            .vote_client()
+            .await?
             .request_vote(request)
             .await
             .map_err(|s| self.missed(&s))?

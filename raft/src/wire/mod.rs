@@ -12,6 +12,7 @@ pub mod member_client;
 pub mod network;
 pub mod pace;
 pub mod replication;
+pub mod vote_connections;
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -18,7 +18,8 @@ use openraft::raft::{
 };
 use raftmq_proto::raft as pb;
 
-use crate::environment::clock;
+use crate::environment::peer_secret::HANDSHAKE;
+use crate::environment::{Net, clock};
 use crate::log::snapshot::{Snapshot, SnapshotFile};
 use crate::log::types::{TypeConfig, Vote};
 use crate::options::Node;
@@ -92,7 +93,11 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
                 ..request
             });
             let began = clock::now();
-            let setup = option.hard_ttl().max(Duration::from_millis(100)) * 5;
+            let handshake = match self.network.net {
+                Net::Tcp(Some(_)) => HANDSHAKE,
+                _ => Duration::ZERO,
+            };
+            let setup = handshake + option.hard_ttl().max(Duration::from_millis(100)) * 5;
             let opened = tokio::time::timeout(setup, self.open(requests)).await;
             let late = |_| Err(tonic::Status::deadline_exceeded("append stream"));
             let opened = opened.unwrap_or_else(late);
@@ -156,7 +161,8 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         let mut message = self.call.sign(message).map_err(|s| unreachable(&s))?;
         message.set_timeout(option.hard_ttl());
         let response = self
-            .client()?
+            .vote_client()
+            .await?
             .transfer_leader(message)
             .await
             .map_err(|s| unreachable(&s))?
