@@ -63,6 +63,11 @@ struct OwnLag {
 
 impl OwnLag {
     fn note(&mut self, leader_commit: u64, last_index: u64, now: Instant) {
+        // A set that has accepted a loss commits less than it had.
+        let kept = self
+            .missing
+            .partition_point(|(index, _)| *index <= leader_commit);
+        self.missing.truncate(kept);
         let newest = self.missing.back().map_or(0, |(index, _)| *index);
         if leader_commit > newest && self.missing.len() < KEPT {
             self.missing.push_back((leader_commit, now));
@@ -83,7 +88,7 @@ impl OwnLag {
 /// See the module's text.
 #[derive(Default)]
 pub struct ReplicationLag {
-    /// The highest commit index that a leader has sent; 0: none yet.
+    /// The commit index that a leader has sent last; 0: none.
     leader_commit: AtomicU64,
     own: Mutex<OwnLag>,
     notes: Mutex<VecDeque<Note>>,
@@ -102,7 +107,7 @@ impl ReplicationLag {
 
     /// Notes the commit index in a request of a leader.
     pub fn note_leader_commit(&self, index: u64) {
-        self.leader_commit.fetch_max(index, Ordering::Relaxed);
+        self.leader_commit.store(index, Ordering::Relaxed);
     }
 
     /// For how long this replica has been missing a committed entry. `None`: it has not caught up since its start.
@@ -241,7 +246,8 @@ mod tests {
         assert_eq!(after(20, 300, 250), Some(15));
         assert_eq!(after(21, 300, 300), Some(0));
         assert_eq!(after(99, 300, 300), Some(0), "an idle set has no lag");
-        assert_eq!(after(100, 301, 300), Some(0));
+        assert_eq!(after(100, 310, 300), Some(0));
+        assert_eq!(after(199, 301, 301), Some(0), "entry 310 was lost for good");
     }
 
     #[test]
