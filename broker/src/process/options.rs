@@ -1,13 +1,17 @@
 //! From the broker's settings to the options of its parts: the replica, TLS, and the client for name servers and other sets.
 
+use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use raftmq_raft::{FlushEvery, FlushMode, Peer, ReplicaOptions};
 use raftmq_remoting::client::{ClientOptions, RemotingClient};
 use raftmq_remoting::signature::Credentials;
+use raftmq_remoting::stream::Stream;
 use raftmq_remoting::tls::{ClientCertificates, ClientTls, ServerTls, TlsMode, TlsOptions};
+use tokio::net::TcpStream;
 
 use super::founding::Founding;
 use super::peer_port;
@@ -17,6 +21,11 @@ use crate::set::settings;
 
 /// `flushCommitLogLeastPages` counts pages of this many bytes.
 const PAGE: u64 = 4096;
+
+/// Time between two TCP probes of an idle connection to a name server.
+const PROBE_EVERY: Duration = Duration::from_secs(2);
+/// Such a connection ends when the other machine has acknowledged nothing for so long.
+const MAX_SILENCE: Duration = Duration::from_secs(10);
 
 /// The options of the replica.
 ///
@@ -130,7 +139,16 @@ pub fn client(config: &Config, signs: bool) -> Result<RemotingClient, BrokerErro
         ..ClientOptions::default()
     };
     if !config.tls_client {
-        return Ok(RemotingClient::new(options, None));
+        let tcp = |addr: String| async move {
+            let tcp = TcpStream::connect(addr).await?;
+            probe(&tcp)?;
+            Stream::tcp(tcp)
+        };
+        return Ok(RemotingClient::through(
+            options,
+            None,
+            Arc::new(move |addr| Box::pin(tcp(addr))),
+        ));
     }
     let path = |text| Some(Path::new(text)).filter(|path| !path.as_os_str().is_empty());
     let own = path(&config.tls_client_certificate).zip(path(&config.tls_client_key));
@@ -141,5 +159,20 @@ pub fn client(config: &Config, signs: bool) -> Result<RemotingClient, BrokerErro
             expected,
         }
     })?;
-    Ok(RemotingClient::through(options, None, tls.connector()))
+    Ok(RemotingClient::through(
+        options,
+        None,
+        tls.connector_with(probe),
+    ))
+}
+
+/// A machine that loses power closes no connection. Without probes the broker would not notice that its name server has
+/// started again.
+fn probe(tcp: &TcpStream) -> io::Result<()> {
+    let probes = socket2::TcpKeepalive::new()
+        .with_time(PROBE_EVERY)
+        .with_interval(PROBE_EVERY);
+    let socket = socket2::SockRef::from(tcp);
+    socket.set_tcp_keepalive(&probes)?;
+    socket.set_tcp_user_timeout(Some(MAX_SILENCE))
 }

@@ -2,7 +2,8 @@
 //!
 //! Each name server has a task of its own, so that a slow one does not delay the others. A registration holds the full
 //! topic table. It is sent every [`registerNameServerPeriod`](crate::config::Config), and at once when topics change
-//! (gathered for [`GATHER`]).
+//! (gathered for [`GATHER`]). A name server forgets a broker whose connection has closed, so the broker connects and registers
+//! again at once then.
 //!
 //! - The leader registers as id 0 as soon as it serves, and only under its lease. The term is the state version, so an
 //!   older leader cannot overwrite a newer one.
@@ -17,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use raftmq_remoting::body::{GetBrokerMemberGroupResponseBody, RegisterBrokerBody};
-use raftmq_remoting::channel::RemotingError;
+use raftmq_remoting::channel::{Channel, RemotingError};
 use raftmq_remoting::client::RemotingClient;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
@@ -39,8 +40,10 @@ const DEMOTION_WAIT: Duration = Duration::from_secs(5);
 /// How often it asks.
 const DEMOTION_LOOK: Duration = Duration::from_millis(200);
 
-/// Pause after a failed registration; grows to this.
+/// Pause after a registration that a name server has refused or not answered; grows to this. Also the shortest time between two
+/// warnings.
 const MAX_PAUSE: Duration = Duration::from_secs(5);
+/// Pause after a connection has closed or failed. The client has a back-off of its own.
 const MIN_PAUSE: Duration = Duration::from_millis(200);
 
 /// For so long after it has taken over from another broker, this one registers again and again. A name server of
@@ -70,6 +73,8 @@ struct NameServer {
     client: RemotingClient,
     /// The id this broker is registered with here.
     registered: Option<i64>,
+    /// The connection on which a step has registered, or tried to.
+    connection: Option<Channel>,
     /// When this replica lost leadership while it was registered as the leader.
     deposed: Option<Instant>,
     /// This set followed another broker at the last step.
@@ -144,11 +149,13 @@ pub async fn run(
         set: set.clone(),
         client,
         registered: None,
+        connection: None,
         deposed: None,
         followed: false,
         took_over: None,
     };
     let mut pause = MIN_PAUSE;
+    let mut warned: Option<Instant> = None;
     loop {
         let changed = set.changes.topics.notified();
         tokio::pin!(changed);
@@ -171,13 +178,27 @@ pub async fn run(
             Ok(Step::Idle) => period.min(MAX_PAUSE),
             Err(why) => {
                 set.registrations.forget(&server.addr);
-                tracing::warn!(name_server = %server.addr, %why, "cannot register");
-                pause = (pause * 2).min(MAX_PAUSE);
+                if warned.is_none_or(|at| at.elapsed() >= MAX_PAUSE) {
+                    warned = Some(Instant::now());
+                    tracing::warn!(name_server = %server.addr, %why, "cannot register");
+                }
+                pause = match server.connection.take() {
+                    Some(_) => (pause * 2).min(MAX_PAUSE),
+                    None => MIN_PAUSE,
+                };
                 pause
             }
         };
+        let disconnected = async {
+            match server.connection.take() {
+                Some(connection) => connection.closed().await,
+                None => std::future::pending().await,
+            }
+            tokio::time::sleep(MIN_PAUSE).await;
+        };
         let gather = tokio::select! {
             () = tokio::time::sleep(wait) => false,
+            () = disconnected => false,
             () = &mut changed => true,
             done = role.changed() => if done.is_err() { break } else { false },
             _ = stop.changed() => break,
@@ -194,6 +215,8 @@ impl NameServer {
     async fn step(&mut self) -> Result<Step, String> {
         let step = self.decide().await;
         if let Step::Register(id) = step {
+            let connected = self.client.channel(&self.addr).await;
+            self.connection = Some(connected.map_err(|e| e.to_string())?);
             let counter = self.set.state().topic_version().counter;
             self.register(id).await?;
             self.set.registrations.set(&self.addr, counter);

@@ -47,6 +47,11 @@ impl ClientTls {
 
     /// Makes connections with it.
     pub fn connector(self) -> Connector {
+        self.connector_with(|_| Ok(()))
+    }
+
+    /// As [`Self::connector`]. `configure` sets options of each socket.
+    pub fn connector_with(self, configure: fn(&TcpStream) -> io::Result<()>) -> Connector {
         Arc::new(move |addr| {
             let connector = TlsConnector::from(self.0.get());
             Box::pin(async move {
@@ -56,6 +61,7 @@ impl ClientTls {
                 let name = ServerName::try_from(host).map_err(bad)?;
                 let tcp = TcpStream::connect(&addr).await?;
                 tcp.set_nodelay(true)?;
+                configure(&tcp)?;
                 let (local, remote) = (tcp.local_addr()?, tcp.peer_addr()?);
                 let io = connector.connect(name, tcp).await?;
                 Ok(Stream::other(io, local, remote))
