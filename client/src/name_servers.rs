@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use raftmq_remoting::body::{ClusterInfo, TopicRouteData};
+use raftmq_remoting::codes::NAME_SERVER_NOT_READY;
 use raftmq_remoting::header::GetRouteInfoRequestHeader;
 use raftmq_remoting::settings_text::{addresses, host_and_port};
 use raftmq_remoting::{RemotingClient, RemotingCommand, json, request_code, response_code};
@@ -35,7 +36,8 @@ impl NameServers {
         &self.addrs
     }
 
-    /// Asks one name server after the other until an answer is `good`. Without such an answer it returns the last one.
+    /// Asks one name server after the other until an answer is `good`. Without such an answer it returns the last one, and
+    /// "not ready" only if there is no other.
     async fn ask(
         &self,
         remoting: &RemotingClient,
@@ -50,6 +52,9 @@ impl NameServers {
             let at = (first + i) % self.addrs.len();
             let addr = &self.addrs[at];
             match remoting.invoke(addr, cmd.clone(), timeout).await {
+                Ok(answer) if is_not_ready(&answer) => {
+                    answered.get_or_insert((addr.clone(), answer));
+                }
                 Ok(answer) if good(&answer) => {
                     self.current.store(at, Ordering::Relaxed);
                     return Ok((addr.clone(), answer));
@@ -103,7 +108,7 @@ impl NameServers {
         json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(&addr))
     }
 
-    /// Asks the first name server that answers; an error code is an error.
+    /// Asks the first name server that answers and is ready; an error code is an error.
     pub(crate) async fn call(
         &self,
         remoting: &RemotingClient,
@@ -120,6 +125,11 @@ impl NameServers {
             }),
         }
     }
+}
+
+fn is_not_ready(answer: &RemotingCommand) -> bool {
+    let remark = answer.remark.as_deref().unwrap_or_default();
+    answer.code == response_code::SYSTEM_ERROR && remark.starts_with(NAME_SERVER_NOT_READY)
 }
 
 #[cfg(test)]

@@ -9,15 +9,17 @@
 //! |---|---|
 //! | [`name_server`] | listens, and removes silent brokers |
 //! | [`handler`] | answers requests |
+//! | `known_sets` | the sets that were registered before the start, and whether they are back |
 //! | [`route_table`], [`kv_config`] | registered brokers and topics, with all rules and without network; the key-value configuration in its file |
 //! | [`config`] | the settings |
 //!
-//! Invariants: no request waits for the disk or for another request. The lock of the route table is held for short work in memory only. A bad
+//! Invariants: no request waits for the disk or for another request, except for a moment after the start. The lock of the route table is held for short work in memory only. A bad
 //! request is answered with an error and changes nothing.
 
 pub mod config;
 mod error;
 pub mod handler;
+mod known_sets;
 pub mod kv_config;
 pub mod name_server;
 pub mod route_table;

@@ -20,6 +20,7 @@ pub struct NameServer {
     server: Server,
     handler: Arc<NamesrvHandler>,
     eviction: AbortOnDropHandle<()>,
+    warm_up: AbortOnDropHandle<()>,
 }
 
 /// TLS for clients. None: it is disabled.
@@ -64,7 +65,9 @@ impl NameServer {
             tracing::info!(address = %server.local_addr(), "name server listens");
             let eviction =
                 AbortOnDropHandle::new(tokio::spawn(evict_silent_brokers(handler.clone())));
+            let warm_up = AbortOnDropHandle::new(tokio::spawn(handler.clone().warm_up()));
             Ok(Self {
+                warm_up,
                 server,
                 handler,
                 eviction,
@@ -85,6 +88,7 @@ impl NameServer {
     pub fn shutdown(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.eviction.abort();
+            self.warm_up.abort();
             self.server.shutdown().await;
             let handler = self.handler;
             if tokio::task::spawn_blocking(move || handler.close())

@@ -15,6 +15,9 @@ macro_rules! codes {
     };
 }
 
+/// How the remark of SYSTEM_ERROR begins when a name server has just started and does not know the brokers yet. RocketMQ's says the same.
+pub const NAME_SERVER_NOT_READY: &str = "name server not ready";
+
 /// Codes of requests.
 pub mod request {
     codes! {

@@ -30,6 +30,15 @@ const FRESH: Duration = Duration::from_secs(2);
 /// Topics in the cache of routes.
 const MAX_ROUTES: usize = 4_096;
 
+/// Why a topic has no route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoRoute {
+    /// There is no such topic.
+    NoTopic,
+    /// No name server responds and is ready.
+    Unknown,
+}
+
 /// See the module's text.
 pub struct Routes {
     set: Arc<BrokerSet>,
@@ -86,18 +95,23 @@ impl Routes {
         peers
     }
 
-    /// The route of a topic. None: no name server knows it, or none answers. Without name servers in the settings the
-    /// route has this set alone.
-    pub async fn topic(&self, topic: &str) -> Option<Arc<TopicRouteData>> {
+    /// The route of a topic. Without name servers in the settings the route has this set alone.
+    ///
+    /// # Errors
+    /// [`NoRoute`].
+    pub async fn topic(&self, topic: &str) -> Result<Arc<TopicRouteData>, NoRoute> {
         let name_servers = self.set.name_servers();
         if name_servers.is_empty() {
-            return self.of_this_set(topic).map(Arc::new);
+            return self
+                .of_this_set(topic)
+                .map(Arc::new)
+                .ok_or(NoRoute::NoTopic);
         }
         let known = self.topics.lock().get(topic).cloned();
         if let Some((route, at)) = known
             && at.elapsed() < FRESH
         {
-            return Some(route);
+            return Ok(route);
         }
         let route = Arc::new(self.ask(name_servers, topic).await?);
         let mut topics = self.topics.lock();
@@ -107,7 +121,7 @@ impl Routes {
         if topics.len() < MAX_ROUTES {
             topics.insert(topic.to_owned(), (route.clone(), Instant::now()));
         }
-        Some(route)
+        Ok(route)
     }
 
     /// The route of a topic that was asked for before, perhaps long ago.
@@ -116,21 +130,25 @@ impl Routes {
         topics.get(topic).map(|(route, _)| route.clone())
     }
 
-    async fn ask(&self, name_servers: Vec<String>, topic: &str) -> Option<TopicRouteData> {
+    async fn ask(&self, name_servers: Vec<String>, topic: &str) -> Result<TopicRouteData, NoRoute> {
         let header = GetRouteInfoRequestHeader {
             topic: topic.to_owned(),
             ..Default::default()
         };
+        let mut missing = NoRoute::Unknown;
         for name_server in name_servers {
             let request = RemotingCommand::request_with(request::GET_ROUTEINFO_BY_TOPIC, &header);
             let answer = self.client.invoke(&name_server, request, ANSWER).await;
-            let found = answer.ok().filter(|a| a.code == response::SUCCESS);
-            let route = found.and_then(|answer| json::from_slice(&answer.body.to_bytes()).ok());
-            if route.is_some() {
-                return route;
+            let Ok(answer) = answer else { continue };
+            if answer.code == response::TOPIC_NOT_EXIST {
+                missing = NoRoute::NoTopic;
+            } else if answer.code == response::SUCCESS
+                && let Ok(route) = json::from_slice(&answer.body.to_bytes())
+            {
+                return Ok(route);
             }
         }
-        None
+        Err(missing)
     }
 
     /// The route of a topic in this set, as this replica knows it.

@@ -24,6 +24,7 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{
     GetBrokerMemberGroupRequestHeader, RegisterBrokerRequestHeader, UnRegisterBrokerRequestHeader,
+    extra,
 };
 use raftmq_remoting::json;
 use raftmq_remoting::message::body_crc;
@@ -335,6 +336,10 @@ impl NameServer {
             body_crc32: body_crc(&body) as i32,
         };
         request = request.with_header(&header).with_body(body);
+        request = request.with_ext(
+            extra::REGISTER_PERIOD,
+            &config.register_period_ms.to_string(),
+        );
         let timeout = Duration::from_millis(config.register_timeout_ms);
         check(self.client.invoke(&self.addr, request, timeout).await)
     }

@@ -173,6 +173,13 @@ impl NamesrvConfig {
         self.kv_config_path.with_extension("namesrv.json")
     }
 
+    /// The file with the sets that were registered lately. Name servers of one machine often share the default `kvConfigPath`, so the name has
+    /// the port. None: the system chooses the port, so the next start is another name server for the brokers.
+    pub fn sets_path(&self) -> Option<PathBuf> {
+        let extension = format!("sets-{}.json", self.listen_port);
+        (self.listen_port != 0).then(|| self.kv_config_path.with_extension(extension))
+    }
+
     fn set(&mut self, row: &Row<Self>, value: &str) -> Result<(), ConfigError> {
         let value = value.trim();
         let set = row.set(self, value);

@@ -14,7 +14,7 @@ use raftmq_remoting::{Channel, RemotingCommand, json, request_code};
 use super::{Answer, NamesrvHandler, Refused, parse, success};
 use crate::config::NamesrvConfig;
 use crate::kv_config::ORDER_TOPIC_CONFIG;
-use crate::route_table::{MinIdChange, Registered, Registration};
+use crate::route_table::{MASTER_ID, MinIdChange, Registered, Registration};
 
 impl NamesrvHandler {
     pub(super) fn register(
@@ -46,7 +46,7 @@ impl NamesrvHandler {
         })?;
         let registration = Registration {
             cluster: h.cluster_name,
-            broker_name: h.broker_name,
+            broker_name: h.broker_name.clone(),
             addr: h.broker_addr,
             broker_id: h.broker_id,
             ha_addr: h.ha_server_addr,
@@ -60,11 +60,16 @@ impl NamesrvHandler {
         let Registered {
             master,
             min_id_change,
-            ..
+            stale,
         } = self
             .routes
             .register(registration, Instant::now())
             .map_err(Refused::system_error)?;
+        // The topics of a set come with its master.
+        if h.broker_id == MASTER_ID && !stale {
+            let period_ms = cmd.ext.get(extra::REGISTER_PERIOD);
+            self.known_sets.registered(&h.broker_name, period_ms);
+        }
         if let Some(change) = min_id_change {
             self.notify(change);
         }

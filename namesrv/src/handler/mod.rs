@@ -6,6 +6,7 @@
 
 mod brokers;
 mod slow;
+mod warm_up;
 mod zones;
 
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use raftmq_remoting::body::{GetBrokerMemberGroupResponseBody, KVTable, TopicRouteData};
+use raftmq_remoting::codes::NAME_SERVER_NOT_READY;
 use raftmq_remoting::header::{
     AddWritePermOfBrokerRequestHeader, AddWritePermOfBrokerResponseHeader,
     DeleteKVConfigRequestHeader, DeleteTopicFromNamesrvRequestHeader,
@@ -34,6 +36,7 @@ use raftmq_server::logging;
 
 use crate::config::NamesrvConfig;
 use crate::error::{ConfigError, KvError};
+use crate::known_sets::KnownSets;
 use crate::kv_config::{KvChange, KvConfig, ORDER_TOPIC_CONFIG};
 use crate::route_table::{RouteTable, UnitTopics};
 
@@ -45,6 +48,8 @@ pub struct NamesrvHandler {
     routes: RouteTable,
     kv: KvConfig,
     started: Instant,
+    known_sets: KnownSets,
+    warm_up: warm_up::WarmUp,
     /// Open connections by id, for notifications.
     channels: Mutex<AHashMap<u64, Channel>>,
     slow: slow::SlowRequests,
@@ -113,6 +118,8 @@ impl NamesrvHandler {
             tracing::info!("setting {key}={value}, as updateNamesrvConfig said");
         }
         Self {
+            known_sets: KnownSets::open(config.sets_path().as_deref(), Instant::now()),
+            warm_up: warm_up::WarmUp::default(),
             config: Arc::new(ArcSwap::from_pointee(config.with(&kept))),
             changes,
             routes: RouteTable::default(),
@@ -133,18 +140,20 @@ impl NamesrvHandler {
         Duration::from_millis(self.config.load().scan_not_active_broker_interval)
     }
 
-    /// Removes brokers that are silent for too long.
+    /// Removes brokers that are silent for too long, and forgets sets that are gone.
     pub fn evict(&self, now: Instant) {
         self.routes
             .evict(now)
             .into_iter()
             .for_each(|change| self.notify(change));
+        self.known_sets.forget_absent(&self.routes, now);
     }
 
     /// Ends the writing threads. Blocks for the time of one file write each.
     pub fn close(&self) {
         self.kv.close();
         self.changes.close();
+        self.known_sets.close();
     }
 
     /// Whether the sender may make this request. A registration is a change, too: it can replace a master, and get all its clients.
@@ -236,7 +245,7 @@ impl NamesrvHandler {
         if config.need_wait_for_service
             && self.started.elapsed() < Duration::from_secs(config.wait_seconds_for_service)
         {
-            return Err(Refused::system_error("name server not ready"));
+            return Err(Refused::system_error(NAME_SERVER_NOT_READY));
         }
         let h: GetRouteInfoRequestHeader = cmd.header()?;
         let Some(mut route) = self.routes.route(&h.topic, config.support_acting_master) else {
@@ -392,6 +401,9 @@ impl Handler for NamesrvHandler {
         if let Err(refused) = self.check(&request.cmd) {
             return request.reply(refusal(refused));
         }
+        let Some(request) = self.unless_warming_up(request) else {
+            return;
+        };
         match request.cmd.code {
             request_code::PUT_KV_CONFIG | request_code::DELETE_KV_CONFIG => {
                 match Self::kv_change(&request.cmd) {

@@ -14,15 +14,17 @@ impl RouteTable {
         self.state.write().leave(broker_name, addr, "unregistered")
     }
 
+    /// Whether the last registration of a broker came on this connection.
+    pub fn has_broker_on(&self, connection: u64) -> bool {
+        let state = self.state.read();
+        let mut members = state.sets.values().flat_map(|set| set.members.values());
+        members.any(|m| m.connection == connection)
+    }
+
     /// Removes every broker whose last registration came on this connection.
     pub fn connection_closed(&self, connection: u64) -> Vec<MinIdChange> {
-        let registered = |s: &Registrations| {
-            s.sets
-                .values()
-                .any(|set| set.members.values().any(|m| m.connection == connection))
-        };
         // Most connections belong to clients: the read lock is enough for them.
-        if !registered(&self.state.read()) {
+        if !self.has_broker_on(connection) {
             return Vec::new();
         }
         self.leave_where("its connection closed", |m| m.connection == connection)

@@ -83,6 +83,11 @@ impl RouteTable {
         }
     }
 
+    /// Whether a member of the set is registered.
+    pub fn has_set(&self, broker_name: &str) -> bool {
+        self.state.read().sets.contains_key(broker_name)
+    }
+
     /// The members of a set. Empty: it is unknown.
     pub fn member_group(&self, cluster: &str, broker_name: &str) -> BrokerMemberGroup {
         let state = self.state.read();

@@ -40,6 +40,8 @@ pub mod extra {
     pub const NAMESPACE: &str = "ns";
     pub const ZONE_NAME: &str = "__ZONE_NAME";
     pub const ZONE_MODE: &str = "__ZONE_MODE";
+    /// REGISTER_BROKER of a RaftMQ broker: its `registerNameServerPeriod`, ms.
+    pub const REGISTER_PERIOD: &str = "__RAFTMQ_PERIOD_MS";
     pub const ACCESS_KEY: &str = "AccessKey";
     pub const SIGNATURE: &str = "Signature";
     pub const SECURITY_TOKEN: &str = "SecurityToken";

@@ -84,6 +84,7 @@ const HOUSES: &[House] = &[
         &[
             "name_server",
             "handler",
+            "known_sets",
             "config kv_config",
             "error route_table",
         ],

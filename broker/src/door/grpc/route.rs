@@ -18,6 +18,7 @@ use super::GrpcDoor;
 use super::caller::Caller;
 use super::codes::{self, Refused};
 use super::permission::RequiresPermission;
+use crate::door::routes::NoRoute;
 use crate::names;
 
 /// A call that any replica answers.
@@ -98,13 +99,19 @@ async fn route_of(
     asked: Option<&Endpoints>,
 ) -> Result<(Arc<TopicRouteData>, Vec<Broker>), Status> {
     let route = match door.set.name_servers().is_empty() && !door.siblings.is_alone() {
-        true => of_this_process(door, topic),
+        true => of_this_process(door, topic).ok_or(NoRoute::NoTopic),
         false => door.routes.topic(topic).await,
     };
-    let Some(route) = route else {
-        let why = format!("no route of the topic {topic}");
-        return Err(codes::status(Code::TopicNotFound, why));
-    };
+    let route = route.map_err(|missing| match missing {
+        NoRoute::NoTopic => codes::status(
+            Code::TopicNotFound,
+            format!("no route of the topic {topic}"),
+        ),
+        NoRoute::Unknown => codes::status(
+            Code::InternalServerError,
+            "no name server is ready, try again",
+        ),
+    })?;
     let connected_to = door.connected_to(asked, &route.broker_datas).await;
     if connected_to.is_none() {
         caller.told.write().clear();

@@ -69,7 +69,7 @@ async fn assignments(
 
 /// The queues of a topic on all sets, sorted. None: no name server knows the topic, or none answers.
 async fn queues(door: &Arc<Door>, topic: &str) -> Option<Vec<MessageQueue>> {
-    let route = door.routes.topic(topic).await?;
+    let route = door.routes.topic(topic).await.ok()?;
     let readable = route
         .queue_datas
         .iter()
