@@ -74,6 +74,9 @@ raftmq_server::settings! {
     address_server: String = "rmqAddressServerDomain" | "rocketmq.namesrv.domain", "jmenv.tbsite.net".to_owned();
     /// Last part of the address server's URL. Default `nsaddr`.
     address_server_group: String = "rmqAddressServerSubGroup" | "rocketmq.namesrv.domain.subgroup", "nsaddr".to_owned();
+    /// Whether the broker also registers at the name servers that `--cluster` runs beside the members of this process's sets, if
+    /// `namesrvAddr` lacks them. `--cluster` sets it. Default false.
+    register_at_members: bool = "registerAtMemberNameServers", false;
     /// Period of full registrations at the name servers, ms. Default 30000, from 10000 to 60000.
     register_period_ms: u64 = "registerNameServerPeriod", 30_000, 10_000..=60_000;
     /// Time in which a name server must answer a registration, ms. Default 24000 as in RocketMQ, from 100 to 60000.

@@ -11,6 +11,7 @@ use raftmq_remoting::settings_text::{addresses, host_and_port, is_host};
 use super::NodeSettings;
 use crate::error::BrokerError;
 use crate::process::is_here;
+use crate::set::member_name_servers::BELOW_PEER_PORT;
 
 /// Sets that one line founds: `broker-a` to `broker-z`.
 const MAX_SETS: usize = 26;
@@ -20,7 +21,7 @@ const CLIENT_PORT: u16 = 10911;
 /// The port for other replicas is so much above the one for clients.
 const PEER_PORT: u16 = 1;
 /// The name server of a host is so much below its port for clients: 9876 for 10911.
-const NAME_SERVER_PORT: u16 = 1035;
+const NAME_SERVER_PORT: u16 = BELOW_PEER_PORT - PEER_PORT;
 
 /// A machine of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -153,6 +154,7 @@ fn settings(hosts: &[Host], own: &Host) -> Vec<(String, String)> {
             name_servers.collect::<Vec<_>>().join(";"),
         ),
         ("raftSelfId".to_owned(), names[this].clone()),
+        ("registerAtMemberNameServers".to_owned(), "true".to_owned()),
     ];
     // On one machine the hosts are different loopback addresses.
     let ip = own.name.trim_matches(['[', ']']).parse::<IpAddr>();
@@ -207,6 +209,7 @@ mod tests {
             ("namesrvAddr", "a:9876;b:9876;c:9876"),
             ("raftPeers", "n0-a:10912;n1-b:10912;n2-c:10912"),
             ("raftSelfId", "n1"),
+            ("registerAtMemberNameServers", "true"),
         ];
         let expected = expected.map(|(key, value)| (key.to_owned(), value.to_owned()));
         assert_eq!(of_b, BTreeMap::from(expected));

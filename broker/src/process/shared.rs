@@ -12,6 +12,7 @@ use crate::door::grpc::GrpcDoor;
 use crate::door::http::HttpDoor;
 use crate::door::remoting::Door;
 use crate::door::siblings::Siblings;
+use crate::set::member_name_servers::MemberNameServers;
 
 /// See the module's text. Clones share everything.
 #[derive(Clone)]
@@ -28,6 +29,8 @@ pub struct Shared {
     pub http: Arc<HttpDoor>,
     /// The console.
     pub console: Arc<ConsoleDoor>,
+    /// Name servers of other machines that the settings do not list.
+    pub member_name_servers: Arc<MemberNameServers>,
     /// The process itself, which may add and remove sets.
     pub process: OwnProcess,
     /// The set that has its place listens at `grpcServerPort`, and passes calls on to the others.
@@ -44,6 +47,7 @@ impl Shared {
             request_memory: Arc::default(),
             http: Arc::default(),
             console: Arc::default(),
+            member_name_servers: Arc::default(),
             process: OwnProcess::default(),
             grpc_port: Arc::new(Semaphore::new(1)),
         }
@@ -62,5 +66,6 @@ impl Shared {
         self.grpc.forget(set);
         self.console.own.forget(set);
         self.http.overview.forget(set);
+        self.member_name_servers.forget(set);
     }
 }

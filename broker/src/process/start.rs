@@ -238,7 +238,8 @@ async fn serve(
     let tls = || options::console_tls(&set.config());
     let console_addr = shared.console.open(&set.config(), tls).await?;
     let (stop, stopped) = watch::channel(false);
-    let registrations = name_servers::run(set.clone(), client.clone(), stopped);
+    let of_members = shared.member_name_servers.clone();
+    let registrations = name_servers::run(set.clone(), client.clone(), of_members, stopped);
     let registrations = spawn(registrations);
     let name = set.config().name.clone();
     let entered = (

@@ -114,28 +114,34 @@ fn peer_addr(client_addr: &str, told: Option<u16>) -> Option<String> {
 
 /// Client addresses of the other brokers of a name, as this broker's name servers know them.
 pub async fn brokers(set: &BrokerSet, name: &str, client: &RemotingClient) -> Vec<String> {
-    let header = GetBrokerMemberGroupRequestHeader {
-        cluster_name: set.config().cluster.clone(),
-        broker_name: name.to_owned(),
-    };
     let own = &set.client_addr;
     let mut found = BTreeSet::new();
     for name_server in set.name_servers() {
-        let request = RemotingCommand::request_with(request::GET_BROKER_MEMBER_GROUP, &header);
-        let body = ask(client, &name_server, request).await;
-        let group =
-            body.and_then(|b| json::from_slice::<GetBrokerMemberGroupResponseBody>(&b).ok());
-        found.extend(
-            group
-                .into_iter()
-                .flat_map(|g| g.broker_member_group.broker_addrs.into_values()),
-        );
+        found.extend(brokers_at(set, name, client, &name_server).await);
     }
     found
         .into_iter()
         .filter(|addr| addr != own)
         .take(MAX_BROKERS)
         .collect()
+}
+
+/// Client addresses of the brokers of a name, as one name server knows them. Empty if it does not respond.
+pub async fn brokers_at(
+    set: &BrokerSet,
+    name: &str,
+    client: &RemotingClient,
+    name_server: &str,
+) -> Vec<String> {
+    let header = GetBrokerMemberGroupRequestHeader {
+        cluster_name: set.config().cluster.clone(),
+        broker_name: name.to_owned(),
+    };
+    let request = RemotingCommand::request_with(request::GET_BROKER_MEMBER_GROUP, &header);
+    let body = ask(client, name_server, request).await;
+    let group = body.and_then(|b| json::from_slice::<GetBrokerMemberGroupResponseBody>(&b).ok());
+    let addrs = group.map(|g| g.broker_member_group.broker_addrs);
+    addrs.unwrap_or_default().into_values().collect()
 }
 
 async fn ask(

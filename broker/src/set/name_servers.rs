@@ -19,7 +19,9 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
 
+use super::member_name_servers::MemberNameServers;
 use super::{BrokerSet, register};
 use crate::config::Config;
 
@@ -148,7 +150,16 @@ impl BrokerSet {
 }
 
 /// Keeps this broker registered at its name servers until `stop`; then takes it out.
-pub async fn run(set: Arc<BrokerSet>, client: RemotingClient, mut stop: watch::Receiver<bool>) {
+pub async fn run(
+    set: Arc<BrokerSet>,
+    client: RemotingClient,
+    of_members: Arc<MemberNameServers>,
+    mut stop: watch::Receiver<bool>,
+) {
+    let learns = set.config().register_at_members;
+    let follow = || tokio::spawn(of_members.clone().follow(set.clone(), client.clone()));
+    let _following = learns.then(follow).map(AbortOnDropHandle::new);
+    let mut learned = of_members.changes();
     let mut settings = set.settings.changes();
     let mut registrations: HashMap<String, JoinHandle<()>> = HashMap::new();
     let mut last_error = String::new();
@@ -172,7 +183,11 @@ pub async fn run(set: Arc<BrokerSet>, client: RemotingClient, mut stop: watch::R
             }
             last_error = why;
         }
-        let now = set.name_servers();
+        let mut now = set.name_servers();
+        if learns {
+            learned.mark_unchanged();
+            now.extend(of_members.all());
+        }
         let gone: Vec<String> = registrations.keys().cloned().collect();
         for addr in gone.into_iter().filter(|addr| !now.contains(addr)) {
             if let Some(task) = registrations.remove(&addr) {
@@ -198,6 +213,7 @@ pub async fn run(set: Arc<BrokerSet>, client: RemotingClient, mut stop: watch::R
         };
         tokio::select! {
             () = again => {}
+            _ = learned.changed(), if learns => {}
             changed = settings.changed() => if changed.is_err() { break },
             _ = stop.changed() => break,
         }

@@ -28,6 +28,7 @@ mod joining;
 mod late_joiners;
 mod locks;
 mod long_polling;
+mod member_name_servers;
 mod name_server_restarts;
 mod name_servers;
 mod offsets;

@@ -8,7 +8,7 @@ use crate::free_port::free_port;
 use crate::harness::{Client, config, eventually};
 use crate::registration::route;
 
-async fn name_server(dir: &TempDir, port: u16) -> NameServer {
+pub async fn name_server(dir: &TempDir, port: u16) -> NameServer {
     let config = NamesrvConfig {
         bind_address: [127, 0, 0, 1].into(),
         listen_port: port,
