@@ -338,7 +338,7 @@ impl NameServer {
         request = request.with_header(&header).with_body(body);
         request = request.with_ext(
             extra::REGISTER_PERIOD,
-            &config.register_period_ms.to_string(),
+            config.register_period_ms.to_string(),
         );
         let timeout = Duration::from_millis(config.register_timeout_ms);
         check(self.client.invoke(&self.addr, request, timeout).await)
