@@ -5,16 +5,12 @@
 mod free_port;
 mod support;
 
-use std::time::Duration;
-
 use raftmq_namesrv::{NameServer, NamesrvConfig};
 use raftmq_remoting::RemotingCommand;
 use raftmq_remoting::body::TopicRouteData;
 use raftmq_remoting::header::extra::REGISTER_PERIOD;
-use support::{Fixture, client, registration, request, send, start, table};
+use support::{Fixture, PATIENCE, client, registration, request, send, start, table};
 use tokio::time::timeout;
-
-const PATIENCE: Duration = Duration::from_secs(30);
 
 fn config(dir: &tempfile::TempDir) -> NamesrvConfig {
     NamesrvConfig::load(&dir.path().join("namesrv.conf")).unwrap()

@@ -10,9 +10,9 @@ use crate::grpc_client;
 use crate::harness::{Client, config, eventually};
 use crate::registration::route;
 
-pub async fn name_server(dir: &TempDir, host: &str, port: u16) -> NameServer {
+pub async fn name_server(dir: &TempDir, port: u16) -> NameServer {
     let config = NamesrvConfig {
-        bind_address: host.parse().unwrap(),
+        bind_address: [127, 0, 0, 1].into(),
         listen_port: port,
         kv_config_path: dir.path().join("kv.json"),
         ..NamesrvConfig::default()
@@ -26,12 +26,12 @@ async fn a_broker_registers_again_without_waiting_for_its_period() {
     let addr = format!("127.0.0.1:{port}");
     let config = Config {
         namesrv_addr: addr.clone(),
-        register_period_ms: 60_000,
+        register_period_ms: 3_600_000,
         ..config(&dir)
     };
     let broker = Service::start(config, Founding::Bootstrap).await.unwrap();
     for _ in 0..3 {
-        let server = name_server(&dir, "127.0.0.1", port).await;
+        let server = name_server(&dir, port).await;
         let client = Client::new(&addr);
         eventually("registered", async || {
             route(&client, "TBW102").await.is_some()
@@ -62,7 +62,7 @@ async fn a_grpc_client_is_not_told_that_a_topic_is_missing_while_no_name_server_
     };
     eventually("it leads", async || broker.set().leads()).await;
     assert_eq!(code_for("T").await, Code::InternalServerError);
-    let server = name_server(&dir, "127.0.0.1", port).await;
+    let server = name_server(&dir, port).await;
     eventually("a name server says so", async || {
         code_for("T").await == Code::TopicNotFound
     })

@@ -7,7 +7,7 @@ use raftmq_proto::raft::peer_client::PeerClient;
 use raftmq_store::version;
 use tonic::transport::Channel;
 
-use super::support::{PATIENCE, bodies, founded, message, open_all, peers, send, serving};
+use super::support::{bodies, founded, message, open_all, peers, send, serving};
 use crate::replica::Replica;
 use crate::wire::Call;
 use crate::wire::compatibility::Compatibility;

@@ -11,8 +11,8 @@ use raftmq_store::commitlog::{EntryId, FlushPolicy, LogOptions};
 use raftmq_store::{Store, version};
 
 use super::support::{
-    ELECTION_MAX, PATIENCE, SHORT_ELECTION_MAX, bodies, founded, message, open, open_with, options,
-    peers, send, serving, with_short_elections,
+    ELECTION_MAX, SHORT_ELECTION_MAX, bodies, founded, message, open, open_with, options, peers,
+    send, serving, with_short_elections,
 };
 use crate::log::types::LeaderId;
 use crate::replica::raft_core::config;

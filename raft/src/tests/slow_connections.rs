@@ -1,18 +1,16 @@
 //! Sets are founded, elect leaders and replicate although look-ups or handshakes take longer than an election timeout.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
 
-use super::support::{Counter, message, options, peers, send, serving};
+use super::support::{founded, open_with, options, peers, send_somewhere, with_short_elections};
 use crate::environment::peer_secret::PeerSecret;
 use crate::environment::resolver;
 use crate::options::{Peer, ReplicaOptions};
-use crate::replica::Replica;
 
-/// Longer than the election timeouts below, and than a call of the founding may take.
+/// Longer than a vote or a call of the founding may take.
 const DELAY: Duration = Duration::from_millis(1200);
 
 /// The replicas listen at `listening`, and know each other as `known`.
@@ -24,40 +22,16 @@ async fn founds_and_fails_over(listening: &[Peer], known: &[Peer], secret: Optio
             peers: known.to_vec(),
             peer_advertise: own.addr.clone(),
             peer_secret: secret.clone(),
-            heartbeat: Duration::from_millis(100),
-            election_min: Duration::from_millis(500),
-            election_max: Duration::from_millis(1000),
-            ..options(dir.path(), listening, nth)
+            ..with_short_elections(options(dir.path(), listening, nth))
         };
-        let opened = Replica::open(options, Arc::new(Counter::default())).await;
-        replicas.push(Some(opened.expect("opens")));
+        replicas.push(Some(open_with(options).await));
     }
-    let leader = acknowledging(&replicas).await;
-    // Without the founding entries the two others could not elect each other.
-    let has_members = |replica: &Replica| replica.role().members.len() == 3;
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !replicas.iter().flatten().all(has_members) {
-        assert!(Instant::now() < deadline, "a follower gets no entries");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let leader = founded(&replicas).await;
     let gone = replicas[leader].take().expect("runs");
     gone.shutdown().await.expect("closes");
-    acknowledging(&replicas).await;
+    send_somewhere(&replicas, "after an election").await;
     for replica in replicas.into_iter().flatten() {
         replica.shutdown().await.expect("closes");
-    }
-}
-
-/// Waits until a replica acknowledges a message; its place in the list.
-async fn acknowledging(replicas: &[Option<Replica>]) -> usize {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        let leader = serving(replicas).await;
-        let replica = replicas[leader].as_ref().expect("runs");
-        match send(replica, vec![message(0, "a")], None).await {
-            Ok(_) => return leader,
-            Err(error) => assert!(Instant::now() < deadline, "{error}"),
-        }
     }
 }
 
