@@ -88,8 +88,8 @@ impl OwnLag {
 /// See the module's text.
 #[derive(Default)]
 pub struct ReplicationLag {
-    /// The commit index that a leader has sent last; 0: none.
-    leader_commit: AtomicU64,
+    /// The term of the newest leader that was heard, and the highest commit index that it has sent; 0: none.
+    leader_commit: Mutex<(u64, u64)>,
     own: Mutex<OwnLag>,
     notes: Mutex<VecDeque<Note>>,
     stamped: Arc<AtomicU64>,
@@ -105,9 +105,11 @@ impl ReplicationLag {
         self.stamped.clone()
     }
 
-    /// Notes the commit index in a request of a leader.
-    pub fn note_leader_commit(&self, index: u64) {
-        self.leader_commit.store(index, Ordering::Relaxed);
+    /// Notes the commit index in a request of a leader. Entries that have waited on their way carry an older one than
+    /// the heartbeats, so only a later term can lower it.
+    pub fn note_leader_commit(&self, term: u64, index: u64) {
+        let mut newest = self.leader_commit.lock();
+        *newest = (term, index).max(*newest);
     }
 
     /// For how long this replica has been missing a committed entry. `None`: it has not caught up since its start.
@@ -120,7 +122,7 @@ impl ReplicationLag {
         // A leader has every committed entry.
         let committed = match leads_in {
             Some(_) => last_index,
-            None => self.leader_commit.load(Ordering::Relaxed),
+            None => self.leader_commit.lock().1,
         };
         self.own.lock().note(committed, last_index, clock::now());
         let mut since = self.led_since.lock();

@@ -48,7 +48,8 @@ pub fn replicate(
         });
         if let Ok(request) = &request {
             eligibility.note_leader(&request.vote, request.leader_commit.as_ref());
-            lag.note_leader_commit(request.leader_commit.map_or(0, |id| id.index));
+            let commit = request.leader_commit.map_or(0, |id| id.index);
+            lag.note_leader_commit(request.vote.leader_id.term, commit);
             time.told(agreed_ms);
         }
         let request = request.map(|request| commits.gather(request, clock::now()));
