@@ -13,6 +13,7 @@ use crate::door::grpc::GrpcDoor;
 use crate::door::http::HttpDoor;
 use crate::door::remoting::Door;
 use crate::door::siblings::Siblings;
+use crate::set::member_name_servers::MemberNameServers;
 
 /// The ends of all logs together take one part in so many of the memory that the process may use.
 const TAILS_PART: u64 = 8;
@@ -32,6 +33,8 @@ pub struct Shared {
     pub http: Arc<HttpDoor>,
     /// The console.
     pub console: Arc<ConsoleDoor>,
+    /// Name servers of other machines that the settings do not list.
+    pub member_name_servers: Arc<MemberNameServers>,
     /// The process itself, which may add and remove sets.
     pub process: OwnProcess,
     /// The set that has its place listens at `grpcServerPort`, and passes calls on to the others.
@@ -50,6 +53,7 @@ impl Shared {
             request_memory: Arc::default(),
             http: Arc::default(),
             console: Arc::default(),
+            member_name_servers: Arc::default(),
             process: OwnProcess::default(),
             grpc_port: Arc::new(Semaphore::new(1)),
         }
@@ -68,5 +72,6 @@ impl Shared {
         self.grpc.forget(set);
         self.console.own.forget(set);
         self.http.overview.forget(set);
+        self.member_name_servers.forget(set);
     }
 }

@@ -7,7 +7,7 @@ use raftmq_proto::raft::peer_client::PeerClient;
 use raftmq_store::version;
 use tonic::transport::Channel;
 
-use super::support::{PATIENCE, bodies, founded, message, open_all, peers, send, serving};
+use super::support::{bodies, founded, message, open_all, peers, send, serving};
 use crate::replica::Replica;
 use crate::wire::Call;
 use crate::wire::compatibility::Compatibility;
@@ -23,7 +23,7 @@ struct Stranger {
 impl Stranger {
     async fn before(replica: &Replica) -> Self {
         let role = replica.role();
-        let endpoint = endpoint(&role.me.peer_addr, PATIENCE).expect("an address");
+        let endpoint = endpoint(&role.me.peer_addr).expect("an address");
         let another = role.members.iter().find(|m| m.node_id != role.me.node_id);
         let from = another.expect("three members").node_id;
         Self {

@@ -11,8 +11,8 @@ use raftmq_store::commitlog::{EntryId, FlushPolicy, LogOptions};
 use raftmq_store::{Store, version};
 
 use super::support::{
-    ELECTION_MAX, PATIENCE, SHORT_ELECTION_MAX, bodies, founded, message, open, open_with, options,
-    peers, send, serving, with_short_elections,
+    ELECTION_MAX, SHORT_ELECTION_MAX, bodies, founded, message, open, open_with, options, peers,
+    send, serving, with_short_elections,
 };
 use crate::log::types::LeaderId;
 use crate::replica::raft_core::config;
@@ -62,7 +62,7 @@ async fn ask_for_vote(
     call: &Call,
     term: u64,
 ) -> Result<pb::VoteResponse, tonic::Status> {
-    let channel = endpoint(addr, PATIENCE)
+    let channel = endpoint(addr)
         .expect("an address")
         .connect()
         .await
