@@ -1,5 +1,7 @@
 //! The broker sets that a command addresses, and the requests to each of them.
 
+use std::collections::BTreeSet;
+
 use anyhow::{anyhow, bail};
 use raftmq_client::{Admin, ClientError};
 use raftmq_remoting::body::{ClusterInfo, TopicRouteData};
@@ -163,6 +165,19 @@ pub async fn of_topic(
         (true, Some(cluster)) => bail!("there is no topic {topic} in the cluster {cluster}"),
         _ => Ok(sets),
     }
+}
+
+/// The groups that consume a topic in these sets, and an error for the sets that do not answer.
+pub async fn consumers(
+    admin: &Admin,
+    sets: &[BrokerSet],
+    topic: &str,
+) -> (Vec<String>, anyhow::Result<()>) {
+    let ask = async |addr: &str| admin.groups_with_offsets_at(addr, topic).await;
+    let answers = ask_each(sets, ask).await;
+    let complete = answers.complete();
+    let groups = answers.found.into_iter().flat_map(|answer| answer.found);
+    (Vec::from_iter(BTreeSet::from_iter(groups)), complete)
 }
 
 /// The answer of one set.

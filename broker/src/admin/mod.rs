@@ -10,6 +10,7 @@ pub mod groups;
 pub mod lags;
 pub mod life;
 pub mod messages;
+pub mod new_queues;
 pub mod offsets;
 pub mod pending;
 pub mod question;

@@ -9,6 +9,7 @@ use raftmq_remoting::message::perm;
 use raftmq_store::{Command, version};
 
 use super::attributes::{self, OF_TOPICS};
+use super::new_queues::{self, NewQueues};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names::{self, PopTopic};
 use crate::set::BrokerSet;
@@ -64,9 +65,13 @@ pub enum TopicAttributes {
 }
 
 /// Creates or changes topics, all or none. `done` runs when the name servers have them.
+///
+/// `siblings` are the sets of this process. `consumers` are groups that consume the topics in other sets.
 pub fn put(
     set: &Arc<BrokerSet>,
+    siblings: &[Arc<BrokerSet>],
     topics: Vec<(TopicConfig, TopicAttributes)>,
+    consumers: &[String],
     deadline: Instant,
     done: impl FnOnce(Result<(), Failure>) + Send + 'static,
 ) {
@@ -77,7 +82,12 @@ pub fn put(
         let remark = format!("at most {MAX_TOPICS} topics in one request");
         return done(Err(Refusal::new(Reason::InvalidParameter, remark).into()));
     }
-    let commands = topics.into_iter().map(|(mut config, attributes)| {
+    if let Some(group) = consumers.iter().find(|group| !names::is_group_name(group)) {
+        let remark = format!("no consumer group can have the name {group:?}");
+        return done(Err(Refusal::new(Reason::InvalidParameter, remark).into()));
+    }
+    let (mut commands, mut queues) = (Vec::new(), Vec::new());
+    let checked = topics.into_iter().try_for_each(|(mut config, attributes)| {
         check(set, &config)?;
         let current = set.state().topic(&config.topic_name);
         let current = current.as_ref().map(|c| &c.attributes);
@@ -91,11 +101,13 @@ pub fn put(
         if config.keeps_batches() {
             can_keep_batches(set)?;
         }
+        queues.extend(NewQueues::of(set, siblings, &config, consumers));
         let now_ms = set.now_ms();
-        Ok(Command::PutTopic { config, now_ms })
+        commands.push(Command::PutTopic { config, now_ms });
+        Ok(())
     });
-    match commands.collect::<Result<Vec<Command>, Failure>>() {
-        Ok(commands) => set.propose_topics(commands, deadline, done),
+    match checked {
+        Ok(()) => new_queues::propose(set, queues, commands, deadline, Box::new(done)),
         Err(failure) => done(Err(failure)),
     }
 }

@@ -38,6 +38,17 @@ impl Admin {
         addr: &str,
         config: &TopicConfig,
     ) -> Result<(), ClientError> {
+        self.create_consumed_topic_at(addr, config, &[]).await
+    }
+
+    /// As [`Self::create_topic_at`], for a topic that these groups consume in other sets. They start at the first message
+    /// of each new queue.
+    pub async fn create_consumed_topic_at(
+        &self,
+        addr: &str,
+        config: &TopicConfig,
+        groups: &[String],
+    ) -> Result<(), ClientError> {
         let attributes: Vec<_> = config
             .attributes
             .iter()
@@ -55,12 +66,7 @@ impl Admin {
             attributes: (!attributes.is_empty()).then(|| attributes.join(",")),
             force: None,
         };
-        self.call(
-            addr,
-            RemotingCommand::request_with(request_code::UPDATE_AND_CREATE_TOPIC, &header),
-        )
-        .await
-        .map(drop)
+        self.put_consumed_topic_at(addr, &header, groups).await
     }
 
     /// Creates or changes a topic at one broker as the header says, which can also delete attributes.
@@ -69,7 +75,20 @@ impl Admin {
         addr: &str,
         header: &CreateTopicRequestHeader,
     ) -> Result<(), ClientError> {
-        let cmd = RemotingCommand::request_with(request_code::UPDATE_AND_CREATE_TOPIC, header);
+        self.put_consumed_topic_at(addr, header, &[]).await
+    }
+
+    /// As [`Self::put_topic_at`], with groups as in [`Self::create_consumed_topic_at`].
+    pub async fn put_consumed_topic_at(
+        &self,
+        addr: &str,
+        header: &CreateTopicRequestHeader,
+        groups: &[String],
+    ) -> Result<(), ClientError> {
+        let mut cmd = RemotingCommand::request_with(request_code::UPDATE_AND_CREATE_TOPIC, header);
+        if !groups.is_empty() {
+            cmd.ext.set("consumerGroups", groups.join(","));
+        }
         self.call(addr, cmd).await.map(drop)
     }
 
@@ -154,6 +173,23 @@ impl Admin {
         };
         let cmd = RemotingCommand::request_with(request_code::QUERY_TOPIC_CONSUME_BY_WHO, &header);
         let answer = self.call(addr, cmd).await?;
+        let list: GroupList =
+            json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))?;
+        Ok(list.group_list)
+    }
+
+    /// As [`Self::groups_of_topic_at`], without the groups that have committed no offset. Other brokers than RaftMQ's
+    /// name those, too.
+    pub async fn groups_with_offsets_at(
+        &self,
+        addr: &str,
+        topic: &str,
+    ) -> Result<BTreeSet<String>, ClientError> {
+        let header = QueryTopicConsumeByWhoRequestHeader {
+            topic: topic.to_owned(),
+        };
+        let cmd = RemotingCommand::request_with(request_code::QUERY_TOPIC_CONSUME_BY_WHO, &header);
+        let answer = self.call(addr, cmd.with_ext("withOffsets", "true")).await?;
         let list: GroupList =
             json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))?;
         Ok(list.group_list)

@@ -46,7 +46,9 @@ pub async fn run(admin: &Admin, cluster: &str, name: &str, to: &str) -> anyhow::
         .filter(|topic| is_of_users(topic, &names) && !present.contains_key(&topic.topic_name))
         .partition(keeps_order);
     for topic in &free {
-        let made = admin.create_topic_at(to, topic).await;
+        let (groups, complete) = brokers::consumers(admin, &others, &topic.topic_name).await;
+        complete?;
+        let made = admin.create_consumed_topic_at(to, topic, &groups).await;
         made.map_err(|e| anyhow::anyhow!("{}: {}", topic.topic_name, told(&e)))?;
     }
     output::print(&format!(

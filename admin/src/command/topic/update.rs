@@ -4,6 +4,7 @@ use raftmq_client::{Admin, ClientError};
 use raftmq_remoting::body::TopicConfig;
 use raftmq_remoting::header::CreateTopicRequestHeader;
 use raftmq_remoting::names::AUTO_CREATE_TOPIC;
+use tokio::sync::OnceCell;
 
 use super::{described, order};
 use crate::brokers::{self, Brokers};
@@ -54,7 +55,9 @@ pub struct Args {
 /// A set refuses or cannot be reached; the others have the topic.
 pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let sets = args.brokers.sets(admin).await?;
-    let answers = brokers::ask_each(&sets, async |addr| put(admin, addr, args).await).await;
+    let consumers = OnceCell::new();
+    let put = async |addr: &str| put(admin, addr, args, &consumers).await;
+    let answers = brokers::ask_each(&sets, put).await;
     for answer in &answers.found {
         output::print(&format!("create topic to {} success.\n", answer.addr))?;
     }
@@ -72,9 +75,32 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     answers.complete()
 }
 
+/// The groups that consume the topic in the sets that have it.
+async fn find_consumers(admin: &Admin, topic: &str) -> Vec<String> {
+    // A new topic has no route, and `-b ADDR` needs no name server.
+    let sets = brokers::of_topic(admin, topic, None).await;
+    let (groups, complete) = brokers::consumers(admin, &sets.unwrap_or_default(), topic).await;
+    if let Err(e) = complete {
+        eprintln!(
+            "mqadmin: a group that has consumed {topic} only in these sets may skip the first messages of the new queues:\n{e}"
+        );
+    }
+    groups
+}
+
 /// Creates or changes the topic at one broker. Returns its new configuration.
-async fn put(admin: &Admin, addr: &str, args: &Args) -> Result<TopicConfig, ClientError> {
+async fn put(
+    admin: &Admin,
+    addr: &str,
+    args: &Args,
+    consumers: &OnceCell<Vec<String>>,
+) -> Result<TopicConfig, ClientError> {
     let known = admin.topic_config_at(addr, &args.topic).await?;
+    let find = || find_consumers(admin, &args.topic);
+    let groups: &[String] = match known {
+        Some(_) => &[],
+        None => consumers.get_or_init(find).await,
+    };
     let config = args.change(known);
     let header = CreateTopicRequestHeader {
         topic: config.topic_name.clone(),
@@ -88,7 +114,7 @@ async fn put(admin: &Admin, addr: &str, args: &Args) -> Result<TopicConfig, Clie
         attributes: args.attributes.clone(),
         force: None,
     };
-    admin.put_topic_at(addr, &header).await?;
+    admin.put_consumed_topic_at(addr, &header, groups).await?;
     let now = admin.topic_config_at(addr, &args.topic).await?;
     Ok(now.unwrap_or(config))
 }

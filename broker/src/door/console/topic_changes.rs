@@ -1,20 +1,23 @@
 //! Creating, changing and deleting topics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use raftmq_remoting::body::{CreateTopicListRequestBody, TopicConfig};
+use futures_util::future::join_all;
+use raftmq_remoting::body::{CreateTopicListRequestBody, GroupList, TopicConfig};
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
-use raftmq_remoting::header::DeleteTopicRequestHeader;
+use raftmq_remoting::header::{DeleteTopicRequestHeader, QueryTopicConsumeByWhoRequestHeader};
 use raftmq_remoting::json;
 use raftmq_remoting::message::perm;
 use serde::Deserialize;
 use serde_json::json;
 
+use super::ANSWER;
 use super::asked::{Asked, Reply};
 use super::changes::{self, ChangedValue, Undo, difference, differences};
 use super::merged::OF_LISTS;
 use super::reply::Problem;
+use crate::admin::new_queues::{CONSUMER_GROUPS, WITH_OFFSETS};
 use crate::admin::topic_view::{AskTopic, TopicHere, perm_name, type_of};
 use crate::admin::values::Text;
 
@@ -105,6 +108,23 @@ fn body(config: &TopicConfig) -> RemotingCommand {
     RemotingCommand::request(request::UPDATE_AND_CREATE_TOPIC_LIST).with_body(json::to_bytes(&list))
 }
 
+/// The groups that consume a topic in any set that answers, as [`CONSUMER_GROUPS`] lists them.
+async fn consumers(asked: &Asked, topic: &str) -> String {
+    let header = QueryTopicConsumeByWhoRequestHeader {
+        topic: topic.to_owned(),
+    };
+    let request = RemotingCommand::request_with(request::QUERY_TOPIC_CONSUME_BY_WHO, &header)
+        .with_ext(WITH_OFFSETS, "true");
+    let sets = asked.console.lines().await;
+    let answers = sets
+        .iter()
+        .map(|set| set.invoke(&asked.viewer, request.clone(), ANSWER));
+    let answers = join_all(answers).await.into_iter().flatten();
+    let lists = answers.flat_map(|answer| json::from_slice::<GroupList>(&answer.body.to_bytes()));
+    let groups: BTreeSet<String> = lists.flat_map(|list| list.group_list).collect();
+    Vec::from_iter(groups).join(",")
+}
+
 /// PUT /topics/{topic}
 pub async fn put(asked: Asked) -> Result<Reply, Problem> {
     let name = asked.name();
@@ -143,6 +163,12 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
     }
     if asked.is_preview() {
         return changes::preview(all, warnings);
+    }
+    if before.iter().any(Option::is_none) {
+        let groups = consumers(&asked, name).await;
+        for (_, request) in &mut requests {
+            request.ext.set(CONSUMER_GROUPS, &groups);
+        }
     }
     changes::send(&asked, requests).await?;
     let path = format!("/topics/{}", super::encoded(name));

@@ -15,6 +15,7 @@ use super::Door;
 use super::call::{Call, found};
 use super::reads::on_disk;
 use crate::admin::consumption;
+use crate::admin::new_queues::WITH_OFFSETS;
 
 /// GET_TOPIC_STATS_INFO.
 pub fn topic_stats(door: &Arc<Door>, call: Call) {
@@ -52,9 +53,10 @@ pub fn consume_stats(door: &Arc<Door>, call: Call) {
 /// QUERY_TOPIC_CONSUME_BY_WHO: the groups that are online or have an offset.
 pub fn consumed_by(door: &Arc<Door>, call: Call) {
     let header: QueryTopicConsumeByWhoRequestHeader = header!(call);
-    let online = door.clients.groups_of_topic(&header.topic);
-    let mut group_list: BTreeSet<String> = online.into_iter().collect();
-    group_list.extend(door.set.state().groups_with_offsets(&header.topic));
+    let mut group_list = BTreeSet::from_iter(door.set.state().groups_with_offsets(&header.topic));
+    if !call.cmd.ext.contains(WITH_OFFSETS) {
+        group_list.extend(door.clients.groups_of_topic(&header.topic));
+    }
     call.found(&GroupList { group_list });
 }
 

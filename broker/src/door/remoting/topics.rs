@@ -15,6 +15,7 @@ use raftmq_remoting::header::{
 use super::Door;
 use super::call::Call;
 use crate::access::policy::{Action, Resource};
+use crate::admin::new_queues::CONSUMER_GROUPS;
 use crate::admin::topics::{self, TopicAttributes};
 use crate::names;
 
@@ -62,9 +63,18 @@ pub fn put_list(door: &Arc<Door>, call: Call) {
 
 fn put_all(door: &Arc<Door>, call: Call, all: Vec<(TopicConfig, TopicAttributes)>) {
     let (shared, deadline) = (door.clone(), call.deadline);
-    topics::put(&door.set, all, deadline, move |put| {
-        shared.finish(call, put)
-    });
+    let doors = door.siblings.doors();
+    let siblings: Vec<_> = doors.iter().map(|door| door.set.clone()).collect();
+    let consumers = call.cmd.ext.get(CONSUMER_GROUPS).unwrap_or_default();
+    let consumers: Vec<_> = consumers.split_terminator(',').map(str::to_owned).collect();
+    topics::put(
+        &door.set,
+        &siblings,
+        all,
+        &consumers,
+        deadline,
+        move |put| shared.finish(call, put),
+    );
 }
 
 /// DELETE_TOPIC_IN_BROKER.

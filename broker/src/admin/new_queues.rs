@@ -1,0 +1,98 @@
+//! Consumer offsets for the queues that a topic gets.
+//!
+//! A group without an offset in a queue counts as a new group, and may start at the queue's end. So every group that
+//! already consumes the topic gets the offset 0 there, before clients can see the queue.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Instant;
+
+use raftmq_remoting::body::TopicConfig;
+use raftmq_store::{Command, OffsetCommit};
+
+use crate::failure::Failure;
+use crate::set::BrokerSet;
+
+/// Header field of a request that creates topics: the groups that consume them in other sets, separated by commas.
+pub const CONSUMER_GROUPS: &str = "consumerGroups";
+/// Header field of QUERY_TOPIC_CONSUME_BY_WHO: only groups with committed offsets. Broadcasting groups have none.
+pub const WITH_OFFSETS: &str = "withOffsets";
+
+/// Offsets in one proposal, which bounds an entry's size.
+const MAX_OFFSETS: usize = 1_024;
+
+/// The queues that a change adds to a topic, and the groups that start at their first message.
+pub struct NewQueues {
+    topic: String,
+    ids: Range<i32>,
+    groups: BTreeSet<String>,
+}
+
+impl NewQueues {
+    /// `siblings` are the sets of this process. `elsewhere` are groups that consume the topic in other sets.
+    /// None: the change adds no queue.
+    pub fn of(
+        set: &BrokerSet,
+        siblings: &[Arc<BrokerSet>],
+        config: &TopicConfig,
+        elsewhere: &[String],
+    ) -> Option<Self> {
+        let topic = config.topic_name.clone();
+        let before = set.state().topic(&topic);
+        let ids = before.map_or(0, |before| before.read_queue_nums)..config.read_queue_nums;
+        if ids.is_empty() {
+            return None;
+        }
+        let sets = siblings.iter().map(Arc::as_ref).chain([set]);
+        let groups = sets.flat_map(|set| set.state().groups_with_offsets(&topic));
+        let groups = groups.chain(elsewhere.iter().cloned()).collect();
+        Some(Self { topic, ids, groups })
+    }
+
+    /// The offsets that are not stored yet. A queue that the topic had once before may have some.
+    fn missing<'a>(&'a self, set: &'a BrokerSet) -> impl Iterator<Item = OffsetCommit> + 'a {
+        let groups = self.groups.iter();
+        let all = groups.flat_map(|group| self.ids.clone().map(move |id| (group, id)));
+        all.filter(|(group, id)| set.state().offset(group, &self.topic, *id).is_none())
+            .map(|(group, queue_id)| OffsetCommit {
+                group: group.clone(),
+                topic: self.topic.clone(),
+                queue_id,
+                offset: 0,
+            })
+    }
+}
+
+/// Proposes the offsets of new queues, and with the last of them the `commands` that change the topics. `done` runs when
+/// the name servers have the topics.
+pub fn propose(
+    set: &Arc<BrokerSet>,
+    queues: Vec<NewQueues>,
+    mut commands: Vec<Command>,
+    deadline: Instant,
+    done: Box<dyn FnOnce(Result<(), Failure>) + Send>,
+) {
+    let missing = queues.iter().flat_map(|queues| queues.missing(set));
+    let offsets: Vec<_> = missing.take(MAX_OFFSETS).collect();
+    let count = offsets.len();
+    let assign = Command::AssignOffsets {
+        offsets,
+        reset: false,
+    };
+    if count < MAX_OFFSETS {
+        if count > 0 {
+            commands.insert(0, assign);
+        }
+        return set.propose_topics(commands, deadline, done);
+    }
+    let shared = set.clone();
+    set.propose(vec![assign], deadline, move |result| match result {
+        // This runs on a Raft thread, which must not search the offsets.
+        Ok(()) => {
+            let runtime = shared.runtime.clone();
+            runtime.spawn(async move { propose(&shared, queues, commands, deadline, done) });
+        }
+        failed => done(failed),
+    });
+}
