@@ -3,7 +3,7 @@
 use super::question::question;
 use super::values::answers;
 use crate::config::Config;
-use crate::set::BrokerSet;
+use crate::set::{BrokerSet, settings};
 
 question! {
     /// All settings of this replica.
@@ -40,7 +40,8 @@ pub fn all(set: &BrokerSet) -> Vec<SettingView> {
     let (now, file, usual) = (set.config(), set.settings.file(), Config::default());
     let rows = Config::ROWS.iter().map(|row| {
         let (value, said, default) = (row.value(&now), row.value(file), row.value(&usual));
-        let source = match (value != said, said != default) {
+        let is_overridden = value != said || settings::is_overridden(set, row.key);
+        let source = match (is_overridden, said != default) {
             (true, _) => "set",
             (false, true) => "file",
             (false, false) => "default",
@@ -48,7 +49,7 @@ pub fn all(set: &BrokerSet) -> Vec<SettingView> {
         SettingView {
             key: row.key.to_owned(),
             aliases: row.aliases.iter().map(|name| (*name).to_owned()).collect(),
-            file: (source == "set").then_some(said),
+            file: (value != said).then_some(said),
             source: source.to_owned(),
             live: Config::LIVE.contains(&row.key),
             secret: SECRET.contains(&row.key),

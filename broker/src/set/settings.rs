@@ -115,6 +115,11 @@ fn apply(set: &BrokerSet) {
     }
 }
 
+/// Whether a setting was changed for the whole set, even if to the value of this replica's file.
+pub fn is_overridden(set: &BrokerSet, key: &str) -> bool {
+    set.state().kv(NAMESPACE, key).is_some()
+}
+
 /// The command that gives the set its number. None: it has one, or it was founded alone.
 pub fn missing_rank(set: &BrokerSet) -> Option<Command> {
     let number = set.place.number?;

@@ -1,5 +1,6 @@
 //! Connected producers and consumers: their state, consume mode and offsets.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raftmq_remoting::body::{
@@ -61,6 +62,26 @@ impl Admin {
         let cmd = RemotingCommand::request_with(request_code::GET_BROKER_CONSUME_STATS, &header);
         let answer = self.instance.call_within(addr, cmd, timeout).await?;
         json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))
+    }
+
+    /// The consume modes that were set at one broker.
+    pub async fn consume_modes_at(
+        &self,
+        addr: &str,
+    ) -> Result<Vec<SetMessageRequestModeRequestBody>, ClientError> {
+        #[derive(Default, serde::Deserialize)]
+        #[serde(default, rename_all = "camelCase")]
+        struct Modes {
+            /// By topic and group.
+            message_request_mode_map:
+                BTreeMap<String, BTreeMap<String, SetMessageRequestModeRequestBody>>,
+        }
+        let cmd = RemotingCommand::request(request_code::GET_ALL_MESSAGE_REQUEST_MODE);
+        let answer = self.call(addr, cmd).await?;
+        let modes: Modes =
+            json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))?;
+        let of_topics = modes.message_request_mode_map.into_values();
+        Ok(of_topics.flat_map(BTreeMap::into_values).collect())
     }
 
     /// Sets whether a group consumes a topic by POP or by PULL, at one broker.

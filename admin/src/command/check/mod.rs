@@ -1,8 +1,9 @@
 //! `check`: a sentence for each checked thing, and an exit status for monitoring.
 //!
-//! It checks name servers ([`names`]), leaders and replicas of each set ([`set`]), damage and disks ([`store`]), and the lag of consumers
-//! ([`groups`]). The checks are functions of the answers, so that tests run them without a cluster.
+//! It checks name servers ([`names`]), leaders and replicas of each set ([`set`]), damage and disks ([`store`]), how the sets differ
+//! ([`differences`]), and the lag of consumers ([`groups`]). The checks are functions of the answers, so that tests run them without a cluster.
 
+mod differences;
 pub mod groups;
 mod names;
 mod set;
@@ -54,7 +55,8 @@ pub enum Level {
 #[derive(Debug, PartialEq, Serialize)]
 pub struct Finding {
     status: Level,
-    /// The checked thing: `nameServer`, `leader`, `voters`, `replica`, `version`, `damage`, `disk` or `lag`.
+    /// The checked thing: `nameServer`, `leader`, `voters`, `replica`, `version`, `damage`, `disk`, `sets`, `topics`, `groups`,
+    /// `settings` or `lag`.
     check: &'static str,
     text: String,
 }
@@ -148,6 +150,7 @@ async fn look(admin: &Admin, args: &Args) -> Vec<Finding> {
             )),
         }
     }
+    findings.extend(differences::look(admin, &info, &leaders).await);
     findings.extend(groups::look(admin, &leaders, args.lag).await);
     findings
 }

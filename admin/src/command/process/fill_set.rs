@@ -1,16 +1,19 @@
-//! Copies to a new broker set from those that exist: users, policies, consumer groups and topics.
+//! Copies to a new broker set from those that exist: settings, users, policies, consumer groups, consume modes and
+//! topics.
 //!
 //! Topics come last. Clients use the set as soon as it has their topic, and then need the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftmq_client::Admin;
-use raftmq_remoting::body::TopicConfig;
+use raftmq_remoting::body::{SetMessageRequestModeRequestBody, TopicConfig};
 use raftmq_remoting::names::{
     SYSTEM_TOPIC_PREFIX, SYSTEM_TOPICS, is_client_group, is_dlq_topic, is_retry_topic,
     is_system_group,
 };
+use raftmq_remoting::response_code;
 
+use super::set_settings;
 use crate::brokers;
 use crate::command::access::{policies, users};
 use crate::output;
@@ -32,9 +35,11 @@ pub async fn run(admin: &Admin, cluster: &str, name: &str, to: &str) -> anyhow::
             "{cluster} has no other set: {name} has no topics\n"
         ));
     };
+    copy_settings(admin, &others, name, to).await?;
     users::copy(admin, &users::CopyArgs::all(first, to)).await?;
     policies::copy(admin, &policies::CopyArgs::all(first, to)).await?;
     copy_groups(admin, &others, to).await?;
+    copy_consume_modes(admin, &others, to).await?;
 
     let asked = brokers::ask_each(&others, async |addr| admin.topics_at(addr).await).await;
     asked.complete()?;
@@ -56,6 +61,62 @@ pub async fn run(admin: &Admin, cluster: &str, name: &str, to: &str) -> anyhow::
         counted(free.len(), "topic"),
         about_ordered(&ordered, name, to)
     ))
+}
+
+/// Gives the set the run-time settings that most other sets have, unless it has changed them itself.
+async fn copy_settings(
+    admin: &Admin,
+    others: &[BrokerSet],
+    name: &str,
+    to: &str,
+) -> anyhow::Result<()> {
+    let asked = brokers::ask_each(others, async |addr| set_settings::at(admin, addr).await).await;
+    asked.complete()?;
+    let sets: Vec<_> = asked.found.iter().flat_map(|set| &set.found).collect();
+    let present = set_settings::at(admin, to).await?.unwrap_or_default();
+    for usual in set_settings::usual(&sets) {
+        let (key, value) = (usual.key, usual.value);
+        if usual.changed == 0 || present.get(key).is_some_and(|own| own.is_changed) {
+            continue;
+        }
+        if 2 * usual.sets <= sets.len() {
+            let command = set_settings::command(name, key, value);
+            output::print(&format!(
+                "{key} is not copied, because the other sets differ. To choose a value: {command}\n"
+            ))?;
+            continue;
+        }
+        match admin.update_broker_config(to, &[(key, value)]).await {
+            Ok(()) => output::print(&format!("{name} has {key}={value}\n"))?,
+            // For example, it needs more replicas than this set has.
+            Err(e) if e.code() == Some(response_code::INVALID_PARAMETER) => {
+                output::print(&format!("{key}={value} is not copied: {}\n", told(&e)))?;
+            }
+            Err(e) => anyhow::bail!("{key}={value}: {}", told(&e)),
+        }
+    }
+    Ok(())
+}
+
+/// Gives the set every consume mode that another set has and it has not.
+async fn copy_consume_modes(admin: &Admin, others: &[BrokerSet], to: &str) -> anyhow::Result<()> {
+    let ask = async |addr: &str| match admin.consume_modes_at(addr).await {
+        // RocketMQ 4 has no modes.
+        Err(e) if e.code() == Some(response_code::REQUEST_CODE_NOT_SUPPORTED) => Ok(Vec::new()),
+        modes => modes,
+    };
+    let asked = brokers::ask_each(others, &ask).await;
+    asked.complete()?;
+    let key =
+        |mode: &SetMessageRequestModeRequestBody| (mode.consumer_group.clone(), mode.topic.clone());
+    let mut present: BTreeSet<_> = ask(to).await?.iter().map(key).collect();
+    for mode in asked.found.iter().flat_map(|answer| &answer.found) {
+        if present.insert(key(mode)) {
+            let set = admin.set_consume_mode_at(to, mode).await;
+            set.map_err(|e| anyhow::anyhow!("{}: {}", mode.consumer_group, told(&e)))?;
+        }
+    }
+    Ok(())
 }
 
 /// Gives the set every consumer group that another set has and it has not.
@@ -85,7 +146,7 @@ fn on_all(mut sets: Vec<Topics>) -> Topics {
 }
 
 /// Brokers make all other topics by themselves, also one with the name of their set.
-fn is_of_users(topic: &TopicConfig, sets: &BTreeSet<&str>) -> bool {
+pub fn is_of_users(topic: &TopicConfig, sets: &BTreeSet<&str>) -> bool {
     let name = &topic.topic_name[..];
     !is_retry_topic(name)
         && !is_dlq_topic(name)
@@ -95,9 +156,9 @@ fn is_of_users(topic: &TopicConfig, sets: &BTreeSet<&str>) -> bool {
 }
 
 /// Whether a further queue would mix up the order of messages.
-fn keeps_order(topic: &TopicConfig) -> bool {
+pub fn keeps_order(topic: &TopicConfig) -> bool {
     let kind = topic.attributes.get("message.type");
-    topic.order || kind.is_some_and(|kind| kind == "FIFO")
+    topic.order || kind.is_some_and(|kind| kind == "FIFO" || kind == "MIXED")
 }
 
 fn about_ordered(topics: &[TopicConfig], name: &str, addr: &str) -> String {
@@ -107,14 +168,32 @@ fn about_ordered(topics: &[TopicConfig], name: &str, addr: &str) -> String {
     let names: Vec<_> = topics.iter().map(|t| &t.topic_name[..]).collect();
     format!(
         "Not on {name}, because their messages have an order: {}\n\
-         To spread one: mqadmin updateTopic -b {addr} -t {} -r {} -w {}\n\
+         To spread one: {}\n\
          At that moment the order is not kept: messages of one key go to another queue, while older ones wait in the old \
          one.\n",
         names.join(", "),
-        first.topic_name,
-        first.read_queue_nums,
-        first.write_queue_nums
+        create_command(addr, first)
     )
+}
+
+/// The command that creates a topic like this one at a broker or set.
+pub fn create_command(place: &str, topic: &TopicConfig) -> String {
+    let mut command = format!(
+        "mqadmin updateTopic -b {place} -t {} -r {} -w {}",
+        topic.topic_name, topic.read_queue_nums, topic.write_queue_nums
+    );
+    if topic.perm != TopicConfig::default().perm {
+        command.push_str(&format!(" -p {}", topic.perm));
+    }
+    if topic.order {
+        command.push_str(" -o true");
+    }
+    let attributes = topic.attributes.iter();
+    let attributes: Vec<_> = attributes.map(|(k, v)| format!("+{k}={v}")).collect();
+    if !attributes.is_empty() {
+        command.push_str(&format!(" -a {}", attributes.join(",")));
+    }
+    command
 }
 
 #[cfg(test)]
@@ -167,7 +246,7 @@ mod tests {
         assert!(
             told.starts_with(
                 "Not on broker-d, because their messages have an order: payments, orders\n\
-                 To spread one: mqadmin updateTopic -b h:1 -t payments -r 16 -w 16\n"
+                 To spread one: mqadmin updateTopic -b h:1 -t payments -r 16 -w 16 -a +message.type=FIFO\n"
             ),
             "{told}"
         );

@@ -3,6 +3,7 @@
 pub mod add_set;
 pub mod containers;
 pub mod drain;
-mod fill_set;
+pub mod fill_set;
 pub mod move_replica;
 pub mod rebalance;
+pub mod set_settings;

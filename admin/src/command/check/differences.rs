@@ -1,0 +1,299 @@
+//! Sets of one cluster that differ in topics, consumer groups or run-time settings.
+//!
+//! Operators make sets differ on purpose, so a difference is reported as OK, with the command that removes it. Only what
+//! a set lacks when it was added and never filled is a warning: all topics, or a setting that protects messages.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftmq_client::{Admin, ClientError};
+use raftmq_remoting::body::{ClusterInfo, SubscriptionGroupConfig, TopicConfig};
+use raftmq_remoting::names::{is_client_group, is_system_group};
+
+use super::{Finding, Level};
+use crate::command::process::fill_set::{create_command, is_of_users, keeps_order};
+use crate::command::process::set_settings::{self, Settings};
+use crate::sets::told;
+use crate::words::counted;
+
+/// Names in one finding.
+const MAX_NAMES: usize = 5;
+
+/// Settings that decide when a message is acknowledged or deleted.
+const PROTECT_MESSAGES: &[&str] = &[
+    "ackQuorum",
+    "allAckInSyncStateSet",
+    "brokerRole",
+    "cleanFileForciblyEnable",
+    "fileReservedTime",
+    "minInSyncReplicas",
+];
+
+/// What is compared of one set. Topics and groups of the system are left out.
+#[derive(Clone, Default)]
+struct Contents {
+    name: String,
+    /// Client addresses of its replicas.
+    addrs: Vec<String>,
+    topics: BTreeMap<String, TopicConfig>,
+    groups: BTreeMap<String, SubscriptionGroupConfig>,
+    settings: Settings,
+}
+
+/// Asks the leaders, which are named with their sets.
+pub async fn look(admin: &Admin, info: &ClusterInfo, leaders: &[(String, String)]) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (cluster, names) in &info.cluster_addr_table {
+        let leaders = leaders.iter().filter(|(set, _)| names.contains(set));
+        if leaders.clone().count() < 2 {
+            continue;
+        }
+        let mut sets = Vec::new();
+        for (set, addr) in leaders {
+            match contents(admin, info, set, addr).await {
+                Ok(contents) => sets.push(contents),
+                // Other findings say whether the set is healthy.
+                Err(e) => {
+                    let text = format!("{set} is not compared with the other sets: {}", told(&e));
+                    findings.push(Finding::new(Level::Ok, "sets", text));
+                }
+            }
+        }
+        findings.extend(judge(cluster, &sets));
+    }
+    findings
+}
+
+async fn contents(
+    admin: &Admin,
+    info: &ClusterInfo,
+    name: &str,
+    addr: &str,
+) -> Result<Contents, ClientError> {
+    let set_names = info.broker_addr_table.keys().map(String::as_str).collect();
+    let system = admin.system_topics_at(addr).await?;
+    let mut topics = admin.topics_at(addr).await?;
+    topics.retain(|name, topic| is_of_users(topic, &set_names) && !system.contains(name));
+    let mut groups = admin.groups_at(addr).await?;
+    groups.retain(|name, _| !is_system_group(name) && !is_client_group(name));
+    let brokers = info.broker_addr_table.get(name).into_iter();
+    let addrs = brokers.flat_map(|set| set.broker_addrs.values().cloned());
+    Ok(Contents {
+        name: name.to_owned(),
+        addrs: addrs.collect(),
+        topics,
+        groups,
+        settings: set_settings::at(admin, addr).await?.unwrap_or_default(),
+    })
+}
+
+fn judge(cluster: &str, sets: &[Contents]) -> Vec<Finding> {
+    let mut findings = settings(sets);
+    for set in sets {
+        findings.extend(missing_topics(set, sets));
+        findings.extend(missing_groups(set, sets));
+    }
+    let topics = unequal(sets.iter().map(|set| &set.topics));
+    findings.extend(topics.first().map(|first| {
+        let text = format!(
+            "the sets have different settings for {}. To make one equal: mqadmin updateTopic -c {cluster} -t {first} \
+             with the wanted options",
+            named(&topics, "topic")
+        );
+        Finding::new(Level::Ok, "topics", text)
+    }));
+    let groups = unequal(sets.iter().map(|set| &set.groups));
+    findings.extend(groups.first().map(|first| {
+        let text = format!(
+            "the sets have different settings for {}. To make one equal: mqadmin updateSubGroup -c {cluster} -g {first} \
+             with the wanted options",
+            named(&groups, "consumer group")
+        );
+        Finding::new(Level::Ok, "groups", text)
+    }));
+    if findings.is_empty() && sets.len() > 1 {
+        let text = format!(
+            "{} of {cluster} have the same topics, consumer groups and run-time settings",
+            counted(sets.len(), "set")
+        );
+        findings.push(Finding::new(Level::Ok, "sets", text));
+    }
+    findings
+}
+
+/// `7 topics (a, b, c, d, e, …)`.
+fn named(names: &[&str], noun: &str) -> String {
+    let shown = names[..names.len().min(MAX_NAMES)].join(", ");
+    let more = if names.len() > MAX_NAMES { ", …" } else { "" };
+    format!("{} ({shown}{more})", counted(names.len(), noun))
+}
+
+/// The names that have different values in these tables.
+fn unequal<'a, T: PartialEq + 'a>(
+    tables: impl Iterator<Item = &'a BTreeMap<String, T>>,
+) -> Vec<&'a str> {
+    let (mut first, mut names) = (BTreeMap::new(), BTreeSet::new());
+    for (name, value) in tables.flatten() {
+        if *first.entry(name).or_insert(value) != value {
+            names.insert(name.as_str());
+        }
+    }
+    Vec::from_iter(names)
+}
+
+/// The command that copies what the other sets have in common, and all consumer groups.
+fn fill_command(set: &Contents) -> String {
+    format!("mqadmin addSet {} --on {}", set.name, set.addrs.join(","))
+}
+
+fn missing_topics(set: &Contents, sets: &[Contents]) -> Option<Finding> {
+    let others = sets.iter().filter(|other| other.name != set.name);
+    let missing: BTreeMap<&str, &TopicConfig> = others
+        .clone()
+        .flat_map(|other| &other.topics)
+        .filter(|(name, _)| !set.topics.contains_key(*name))
+        .map(|(name, topic)| (name.as_str(), topic))
+        .collect();
+    let first = missing.values().next()?;
+    let is_common = |topic: &&TopicConfig| {
+        let has = |other: &Contents| other.topics.contains_key(&topic.topic_name);
+        !keeps_order(topic) && others.clone().all(has)
+    };
+    // With two sets, what "all others" have may be on one set on purpose.
+    if set.topics.is_empty() && sets.len() > 2 && missing.values().any(is_common) {
+        let text = format!(
+            "{} has none of the topics that all other sets have. To copy them: {}",
+            set.name,
+            fill_command(set)
+        );
+        return Some(Finding::new(Level::Warn, "topics", text));
+    }
+    let when = match keeps_order(first) {
+        true => " while its queues are empty",
+        false => "",
+    };
+    let text = format!(
+        "{} lacks {} of other sets. If that is not intended, add one{when} with: {}",
+        set.name,
+        named(&Vec::from_iter(missing.keys().copied()), "topic"),
+        create_command(&set.name, first)
+    );
+    Some(Finding::new(Level::Ok, "topics", text))
+}
+
+fn missing_groups(set: &Contents, sets: &[Contents]) -> Option<Finding> {
+    let all = sets.iter().flat_map(|other| other.groups.keys());
+    let missing = all.filter(|name| !set.groups.contains_key(*name));
+    let missing = Vec::from_iter(BTreeSet::from_iter(missing.map(String::as_str)));
+    let first = missing.first()?;
+    let text = format!(
+        "{name} lacks {} of other sets. If that is not intended, add one with: mqadmin updateSubGroup -b {name} -g {first}",
+        named(&missing, "consumer group"),
+        name = set.name,
+    );
+    Some(Finding::new(Level::Ok, "groups", text))
+}
+
+fn settings(sets: &[Contents]) -> Vec<Finding> {
+    let all: Vec<_> = sets.iter().map(|set| &set.settings).collect();
+    let mut findings = Vec::new();
+    for usual in set_settings::usual(&all) {
+        let key = usual.key;
+        for set in sets {
+            let Some(own) = set.settings.get(key).filter(|own| own.value != usual.value) else {
+                continue;
+            };
+            let was_left_out = !own.is_changed && sets.len() > 2 && usual.changed + 1 == sets.len();
+            let level = match was_left_out && PROTECT_MESSAGES.contains(&key) {
+                true => Level::Warn,
+                false => Level::Ok,
+            };
+            let text = format!(
+                "{} has {key}={}, and {} {key}={}. If that is not intended: {}",
+                set.name,
+                own.value,
+                counted(usual.sets, "other set"),
+                usual.value,
+                set_settings::command(&set.name, key, usual.value)
+            );
+            findings.push(Finding::new(level, "settings", text));
+        }
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::check::render;
+    use crate::command::process::set_settings::Setting;
+
+    /// `hours` is its `fileReservedTime`; None: that of the file.
+    fn set(name: &str, topics: &[&str], hours: Option<u32>) -> Contents {
+        let topic = |name: &&str| {
+            let topic = TopicConfig {
+                topic_name: (*name).to_owned(),
+                ..Default::default()
+            };
+            ((*name).to_owned(), topic)
+        };
+        let setting = Setting {
+            value: hours.unwrap_or(72).to_string(),
+            is_changed: hours.is_some(),
+        };
+        Contents {
+            name: name.to_owned(),
+            addrs: vec!["h:1".to_owned(), "i:1".to_owned()],
+            topics: topics.iter().map(topic).collect(),
+            settings: [("fileReservedTime".to_owned(), setting)].into(),
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn a_set_that_was_never_filled_is_a_warning() {
+        let (a, b) = (set("a", &["t"], Some(720)), set("b", &["t"], Some(720)));
+        assert_eq!(
+            render(&judge("C", &[a.clone(), b.clone()])),
+            "OK    2 sets of C have the same topics, consumer groups and run-time settings\n"
+        );
+        assert_eq!(
+            render(&judge("C", &[a, b, set("c", &[], None)])),
+            "WARN  c has fileReservedTime=72, and 2 other sets fileReservedTime=720. If that is not intended: \
+             mqadmin updateBrokerConfig -b c -k fileReservedTime -v 720\n\
+             WARN  c has none of the topics that all other sets have. To copy them: mqadmin addSet c --on h:1,i:1\n"
+        );
+    }
+
+    #[test]
+    fn differences_that_may_be_intended_are_no_warning() {
+        let mut fewer_queues = set("c", &["t"], Some(72));
+        fewer_queues
+            .topics
+            .values_mut()
+            .for_each(|topic| topic.write_queue_nums = 1);
+        fewer_queues.groups.insert("g".into(), Default::default());
+        let of_all = || set("a", &["t"], Some(720));
+        let clusters = [
+            vec![of_all(), set("b", &[], None)],
+            vec![of_all(), set("b", &[], None), set("c", &[], None)],
+            vec![
+                of_all(),
+                set("b", &["t"], Some(720)),
+                set("c", &["own"], Some(1)),
+            ],
+            vec![of_all(), set("b", &["t"], Some(720)), fewer_queues],
+        ];
+        let reports = clusters.map(|sets| render(&judge("C", &sets)));
+        for (report, expected) in [
+            (0, "b lacks 1 topic (t) of other sets"),
+            (0, "mqadmin updateTopic -b b -t t -r 16 -w 16\n"),
+            (1, "-b a -k fileReservedTime -v 72\n"),
+            (2, "a lacks 1 topic (own)"),
+            (3, "mqadmin updateSubGroup -b a -g g\n"),
+            (3, "different settings for 1 topic (t)"),
+        ] {
+            assert!(reports[report].contains(expected), "{}", reports[report]);
+        }
+        assert!(!reports.concat().contains("WARN"), "{reports:?}");
+    }
+}
