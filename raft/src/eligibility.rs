@@ -63,6 +63,8 @@ struct Quarantine {
     committed: Option<LogId>,
     /// When a leader sent something last. openraft remembers a leader for longer.
     heard_leader: Option<Instant>,
+    /// Index of the first commit that a leader has reported since this replica started, of the leader's own term.
+    first_commit: Option<u64>,
 }
 
 impl Eligibility {
@@ -223,16 +225,22 @@ impl Eligibility {
     pub fn note_leader(&self, vote: &Vote, commit: Option<&LogId>) {
         let mut quarantine = self.quarantine.lock();
         quarantine.heard_leader = Some(clock::now());
+        let own_term = commit.filter(|c| c.leader_id.term == vote.leader_id.term);
+        quarantine.first_commit = quarantine.first_commit.or(own_term.map(|c| c.index));
         if !quarantine.lost_end || !vote.committed {
             return;
         }
         // A leader may be deposed and not know it yet: its commit does not count.
         let promised = self.log.vote().and_then(|bytes| decode_vote(&bytes).ok());
         let deposed = promised.is_some_and(|v| v.leader_id.term > vote.leader_id.term);
-        let own_term = commit.filter(|c| c.leader_id.term == vote.leader_id.term);
         if let Some(commit) = own_term.filter(|_| !deposed) {
             quarantine.committed = Some(*commit);
         }
+    }
+
+    /// How far the set was when this replica first heard a leader, as the index of a committed entry.
+    pub fn first_commit(&self) -> Option<u64> {
+        self.quarantine.lock().first_commit
     }
 
     /// Whether a leader has sent something within `time`.

@@ -12,7 +12,7 @@ use super::attributes::{self, OF_TOPICS};
 use super::new_queues::{self, NewQueues};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names::{self, PopTopic};
-use crate::set::BrokerSet;
+use crate::set::{BrokerSet, fifo_sets};
 
 /// Queues of one topic. Each queue has files at every replica.
 pub const MAX_QUEUES: i32 = 65_536;
@@ -102,6 +102,7 @@ pub fn put(
             can_keep_batches(set)?;
         }
         queues.extend(NewQueues::of(set, siblings, &config, consumers));
+        commands.extend(fifo_sets::with_change(set, siblings, &config));
         let now_ms = set.now_ms();
         commands.push(Command::PutTopic { config, now_ms });
         Ok(())
@@ -156,8 +157,11 @@ pub fn delete(
         return done(set.nothing_to_change());
     }
     let now_ms = set.now_ms();
+    let forget = |topic: &String| fifo_sets::forget(set, topic);
+    let mut commands: Vec<_> = gone.iter().filter_map(forget).collect();
     let delete = |topic| Command::DeleteTopic { topic, now_ms };
-    set.propose_topics(gone.into_iter().map(delete).collect(), deadline, done);
+    commands.extend(gone.into_iter().map(delete));
+    set.propose_topics(commands, deadline, done);
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ const SILENT: Duration = Duration::from_secs(5);
 /// Brokers in that cache.
 const MAX_KNOWN: usize = 1_024;
 /// Replicas of another set to which requests may be passed.
-const MAX_PEERS: usize = 16;
+pub const MAX_PEERS: usize = 16;
 /// How long a route is cached. Thousands of clients ask for the same topic, most of all when a broker has died.
 const FRESH: Duration = Duration::from_secs(2);
 /// Topics in the cache of routes.

@@ -246,7 +246,7 @@ async fn serve(
         shared.grpc.enter(&name, &grpc_door),
     );
     let close_grpc = watch::Sender::new(false);
-    let served = grpc::run(grpc_door, connections, close_grpc.subscribe());
+    let served = grpc::run(grpc_door.clone(), connections, close_grpc.subscribe());
     let grpc = (close_grpc, tokio::spawn(served));
     let reaches_leader = {
         let door = door.clone();
@@ -270,6 +270,7 @@ async fn serve(
         spawn(retention::run(door.retention.clone())),
         spawn(disk::watch(set.clone())),
         spawn(system_topics::run(set.clone())),
+        spawn(grpc::store_fifo_sets(grpc_door)),
         spawn(counting::samples(set.clone())),
         spawn(counting::elections(set.clone())),
         spawn(lags::run(

@@ -15,6 +15,7 @@ pub mod creation;
 pub mod disk;
 pub mod drain;
 pub mod expiring;
+pub mod fifo_sets;
 pub mod find_set;
 pub mod following;
 pub mod health;

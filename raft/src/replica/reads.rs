@@ -56,6 +56,15 @@ impl Replica {
         (self.applied_index() < Some(committed)).then_some(committed)
     }
 
+    /// Whether this replica has applied what the set had committed when it started. Until then its state may be of any
+    /// age, or empty.
+    pub fn has_caught_up(&self) -> bool {
+        let first = self.shared.eligibility.first_commit();
+        let role = self.role();
+        let has_led = !role.leads() && self.last_led().is_some();
+        role.serving || has_led || first.is_some() && self.applied_index() >= first
+    }
+
     pub(super) fn applied_index(&self) -> Option<u64> {
         self.shared.applied.applied().map(|mark| mark.index)
     }

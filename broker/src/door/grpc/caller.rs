@@ -23,6 +23,8 @@ use crate::door::entrance::ConnectionOrigin;
 const HOP: &str = "x-raftmq-hop";
 /// The mark of a call that comes from a process without a replica of the set. The receiver may forward it to the leader.
 const FROM_ANOTHER_SET: &str = "set";
+/// As [`FROM_ANOTHER_SET`], and the receiver chooses the set. An older program serves the call in its own set.
+const UNDECIDED: &str = "undecided";
 /// The user in the client's certificate, for the set that has to check it.
 const CERTIFICATE: &str = "x-raftmq-certificate-bin";
 const CLIENT: &str = "x-raftmq-client";
@@ -111,7 +113,7 @@ impl Caller {
             addr,
             arrived,
             deadline: arrived + time.unwrap_or(DEFAULT_TIME).min(MAX_TIME),
-            is_forwarded: mark.is_some_and(|mark| mark != FROM_ANOTHER_SET),
+            is_forwarded: mark.is_some_and(|mark| mark != FROM_ANOTHER_SET && mark != UNDECIDED),
             tls: from.is_some_and(|from| from.tls),
             told: from.map_or_else(Arc::default, |from| from.told.clone()),
             bytes: 0,
@@ -178,10 +180,16 @@ impl<'a> Said<'a> {
 /// A client's call as this process passes it to a process that runs the call's set. That set authenticates the user.
 pub fn passed_on<T>(request: Request<T>) -> Request<T> {
     let (mut metadata, extensions, message) = request.into_parts();
+    let from = extensions.get::<ConnectionOrigin>();
+    // The replica that the client has called has described it already.
+    let is_described = is_undecided(&metadata) && from.is_some_and(|from| from.replica);
     metadata.insert(HOP, MetadataValue::from_static(FROM_ANOTHER_SET));
     metadata.remove_bin(USER);
+    if is_described {
+        return Request::from_parts(metadata, Extensions::default(), message);
+    }
     metadata.remove_bin(CERTIFICATE);
-    if let Some(from) = extensions.get::<ConnectionOrigin>() {
+    if let Some(from) = from {
         if let Ok(addr) = from.addr.to_string().parse() {
             metadata.insert(CLIENT, addr);
         }
@@ -191,6 +199,19 @@ pub fn passed_on<T>(request: Request<T>) -> Request<T> {
         }
     }
     Request::from_parts(metadata, Extensions::default(), message)
+}
+
+/// As [`passed_on`], to a process that chooses the set.
+pub fn passed_on_undecided<T>(request: Request<T>) -> Request<T> {
+    let mut request = passed_on(request);
+    let mark = MetadataValue::from_static(UNDECIDED);
+    request.metadata_mut().insert(HOP, mark);
+    request
+}
+
+/// Whether another process has left the choice of the set to this one.
+pub fn is_undecided(metadata: &MetadataMap) -> bool {
+    metadata.get(HOP).is_some_and(|mark| mark == UNDECIDED)
 }
 
 /// Whether a call has come from another process. Such a call belongs to the set that its connection names.

@@ -2,6 +2,10 @@
 //!
 //! A call reaches another process only over a connection that proves the secret of the cluster and names the set. It is
 //! passed on once: the other process serves it in that set, whose leader may be in a third process.
+//!
+//! A message with a message group has two more ways, because only one set may take it. In a cluster without a secret and
+//! without users it goes to a client port of its set. And a replica that is still catching up does not know the sets of the
+//! topic, so it lets its leader choose.
 
 use std::sync::Arc;
 
@@ -11,10 +15,11 @@ use tonic::transport::Channel;
 use tonic::{Request, Response};
 
 use super::call::{Listed, Unary, did_nothing, forward, forward_listed, list};
-use super::caller::{Answers, has_hopped, passed_on};
+use super::caller::{Answers, has_hopped, passed_on, passed_on_undecided};
 use super::sets::OfOneSet;
 use super::{GrpcDoor, codes};
 use crate::door::entrance::ConnectionOrigin;
+use crate::door::routes::MAX_PEERS;
 
 impl GrpcDoor {
     /// Answers a call with one answer.
@@ -22,6 +27,13 @@ impl GrpcDoor {
         self: &Arc<Self>,
         request: Request<Q>,
     ) -> Result<Response<Q::Answer>, tonic::Status> {
+        if let Some(topic) = request.get_ref().ordered_topic()
+            && !self.set.replica.has_caught_up()
+            && !has_hopped(request.metadata())
+            && let Some(answer) = Box::pin(self.let_leader_choose(topic, &request)).await
+        {
+            return Ok(answer);
+        }
         match self.door_of(&request) {
             Ok(door) => door.unary(request).await,
             Err(set) => Ok(Box::pin(self.pass_on(&set, request)).await),
@@ -72,8 +84,52 @@ impl GrpcDoor {
         self.unary(request).await
     }
 
+    /// Passes a message with a message group to the leader's process, which chooses its set. None: there is no leader, and
+    /// this process knows enough to choose.
+    async fn let_leader_choose<Q: Unary>(
+        &self,
+        topic: &str,
+        request: &Request<Q>,
+    ) -> Option<Response<Q::Answer>> {
+        let (role, own) = (self.set.replica.role(), self.set.config().name.clone());
+        let refuse = |status| Response::new(request.get_ref().refuse(status));
+        // Without a secret the leader would not believe where the call comes from.
+        if role.leads() || !self.hops_need_secret && self.access.authenticates() {
+            return None;
+        }
+        if let Some(leader) = &role.leader
+            && let Some(channel) = self.forwarder.channel(leader, topic).await
+        {
+            match forward::<Q>(channel, passed_on_undecided(copy(request))).await {
+                Ok(answer) => return Some(answer),
+                Err(status) if did_nothing(&status) => {}
+                Err(_) => return Some(refuse(lost(&own))),
+            }
+        }
+        let has_topic = |door: &Arc<Self>| door.set.state().topic(topic).is_some();
+        let is_known = self.siblings.doors().iter().any(has_topic);
+        (!is_known).then(|| refuse(not_reached(&own)))
+    }
+
+    /// The addresses at which a call for a set is tried.
+    async fn addresses_of(&self, set: &str, ordered_topic: Option<&str>) -> Vec<String> {
+        let is_open = !self.hops_need_secret && !self.access.authenticates();
+        let Some(topic) = ordered_topic.filter(|_| is_open) else {
+            return self.other_processes.having(set, &self.routes).await;
+        };
+        let route = self.routes.topic(topic).await;
+        let brokers = route.iter().flat_map(|route| &route.broker_datas);
+        let of_set = brokers.filter(|broker| broker.broker_name == set);
+        let addrs = of_set.flat_map(|broker| broker.broker_addrs.values());
+        addrs.take(MAX_PEERS).cloned().collect()
+    }
+
     /// Passes a call to a process that runs the set.
-    async fn pass_on<Q: Unary>(&self, set: &str, request: Request<Q>) -> Response<Q::Answer> {
+    async fn pass_on<Q: Unary + OfOneSet>(
+        &self,
+        set: &str,
+        request: Request<Q>,
+    ) -> Response<Q::Answer> {
         let request = passed_on(request);
         let refuse = |status| Response::new(request.get_ref().refuse(status));
         let attempt = |channel| {
@@ -86,7 +142,8 @@ impl GrpcDoor {
                 },
             )
         };
-        let answer = self.elsewhere(set, attempt).await;
+        let addrs = self.addresses_of(set, request.get_ref().ordered_topic());
+        let answer = self.at_any(addrs.await, set, attempt).await;
         answer.unwrap_or_else(|| refuse(not_reached(set)))
     }
 
@@ -107,7 +164,17 @@ impl GrpcDoor {
         set: &str,
         attempt: impl Fn(Channel) -> F,
     ) -> Option<A> {
-        for addr in self.other_processes.having(set, &self.routes).await {
+        let addrs = self.addresses_of(set, None).await;
+        self.at_any(addrs, set, attempt).await
+    }
+
+    async fn at_any<A, F: Future<Output = Option<A>>>(
+        &self,
+        addrs: Vec<String>,
+        set: &str,
+        attempt: impl Fn(Channel) -> F,
+    ) -> Option<A> {
+        for addr in addrs {
             if let Some(channel) = self.other_processes.channel(&addr, set).await
                 && let Some(answer) = attempt(channel).await
             {

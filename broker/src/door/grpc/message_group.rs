@@ -4,17 +4,25 @@
 //! First the group has a set, among those that have the topic, by rendezvous hashing. So a topic that comes to one more
 //! set, or leaves one, moves only the groups of that set. Then it has a queue of that set, as in RocketMQ's proxy.
 //!
-//! All replicas find the same set, because it follows from replicated state: the queues of the topic, and the members of
-//! the sets. Only sets that share their processes share the groups, which their members' peer addresses tell. So every
-//! replica that a producer of these sets can reach knows all of them, and an older program cannot be among them. A set of
-//! this process that starts or has stopped keeps its groups. Another process serves them, or they are refused.
+//! The sets are stored with the topic ([`crate::set::fifo_sets`]). A set that starts, has stopped or has no replica in this
+//! process keeps its groups. Another process serves them, or they are refused.
+
+use std::sync::Arc;
+use std::time::Duration;
 
 use raftmq_proto::rocketmq::Message;
 use raftmq_remoting::body::QueueData;
-use raftmq_remoting::message::{java_hash, perm};
+use raftmq_remoting::message::java_hash;
 use raftmq_remoting::random::splitmix64;
 
 use super::GrpcDoor;
+use crate::set::BrokerSet;
+use crate::set::fifo_sets::{self, FifoSets};
+
+/// How often a leader looks whether the topics of the sets in its process have changed.
+const LOOK: Duration = Duration::from_millis(250);
+/// Topics in one proposal, which bounds an entry's size.
+const MAX_UPDATES: usize = 256;
 
 /// The message group of a request's messages. Several messages together have none.
 pub fn of(messages: &[Message]) -> Option<&str> {
@@ -27,30 +35,70 @@ pub fn of(messages: &[Message]) -> Option<&str> {
         .filter(|group| !group.is_empty())
 }
 
-/// The name of the set for a group of a topic. None: none of the sets has the topic.
+/// The sets that run in this process.
+fn running(here: &GrpcDoor) -> Vec<Arc<BrokerSet>> {
+    let doors = here.siblings.doors();
+    doors.iter().map(|door| door.set.clone()).collect()
+}
+
+/// The name of the set for a group of a topic. None: no set of this process has the topic.
 pub fn set_of(here: &GrpcDoor, topic: &str, group: &str) -> Option<String> {
-    let (mut sets, mut read_only) = (Vec::new(), Vec::new());
+    let siblings = running(here);
+    let has_topic = |set: &&Arc<BrokerSet>| set.state().topic(topic).is_some();
+    let with_topic = [&here.set].into_iter().chain(&siblings).find(has_topic);
+    let set = with_topic.unwrap_or(&here.set);
+    let stored = FifoSets::stored(set, topic).unwrap_or_else(|| not_stored(here, &siblings, topic));
+    let sets = stored.updated(set, &siblings, topic).sets;
+    // A set where the topic is read-only refuses the message, and says why.
+    among(Vec::from_iter(sets), group).or_else(|| Some(with_topic?.config().name.clone()))
+}
+
+/// The sets of a topic that has none stored, as older programs find them. Those that do not run have it if its route says
+/// so.
+fn not_stored(here: &GrpcDoor, siblings: &[Arc<BrokerSet>], topic: &str) -> FifoSets {
+    let mut found = FifoSets::by_members(&here.set, siblings);
+    let route = here.routes.known(topic);
     for (name, door) in here.siblings.all() {
-        let Some(door) = door else {
-            let route = here.routes.known(topic);
-            let has_topic = |data: &QueueData| data.broker_name == name;
-            if route.is_none_or(|route| route.queue_datas.iter().any(has_topic)) {
-                sets.push(name);
-            }
-            continue;
-        };
-        if !share_processes(here, &door) {
-            continue;
-        }
-        let topic = door.set.state().topic(topic);
-        match topic.map(|topic| perm::is_writable(topic.perm) && door.set.writable()) {
-            Some(true) => sets.push(name),
-            Some(false) => read_only.push(name),
-            None => {}
+        let has_topic = |data: &QueueData| data.broker_name == name;
+        let route = route.as_ref();
+        if door.is_none() && route.is_none_or(|route| route.queue_datas.iter().any(has_topic)) {
+            found.sets.insert(name);
         }
     }
-    let sets = if sets.is_empty() { read_only } else { sets };
-    among(sets, group)
+    found
+}
+
+/// Keeps the stored sets of the FIFO topics up to date while this replica leads; for the life of the set.
+pub async fn store_fifo_sets(here: Arc<GrpcDoor>) {
+    let mut stored_for = None;
+    loop {
+        tokio::time::sleep(LOOK).await;
+        let role = here.set.replica.role();
+        if !role.serving {
+            continue;
+        }
+        let siblings = running(&here);
+        let complete = siblings.len() == here.siblings.all().len()
+            && siblings.iter().all(|set| set.replica.has_caught_up());
+        let versions = siblings.iter().map(|set| {
+            let topics = set.state().topic_version().counter;
+            (topics, set.writable(), set.replica.has_caught_up())
+        });
+        let seen = Some((role.term, complete, versions.collect::<Vec<_>>()));
+        if seen == stored_for {
+            continue;
+        }
+        let updates = fifo_sets::updates(&here.set, &siblings, complete);
+        let commands: Vec<_> = updates.take(MAX_UPDATES).collect();
+        if commands.is_empty() {
+            stored_for = seen;
+            continue;
+        }
+        let proposal = here.set.entry(role.term, Vec::new(), commands);
+        if let Some(Err(error)) = here.set.proposed(proposal).await {
+            tracing::debug!(%error, "the sets of FIFO topics are not stored yet");
+        }
+    }
 }
 
 /// The one of these sets that a group belongs to.
@@ -63,20 +111,6 @@ pub fn among<S: AsRef<str>>(sets: Vec<S>, group: &str) -> Option<S> {
 fn weight(set: &str, group: &str) -> u64 {
     let hash = |text| u64::from(java_hash(text).cast_unsigned());
     splitmix64(&mut (hash(set) << 32 | hash(group)))
-}
-
-/// Whether each process that has a replica of one set has one of the other.
-fn share_processes(one: &GrpcDoor, other: &GrpcDoor) -> bool {
-    let peers = |door: &GrpcDoor| {
-        let role = door.set.replica.role();
-        let all = role.members.iter().map(|member| member.peer_addr.clone());
-        let mut all: Vec<String> = all.collect();
-        all.sort();
-        all
-    };
-    let (one, other) = (peers(one), peers(other));
-    // The only member of each is this process.
-    one == other || one.len() == 1 && other.len() == 1
 }
 
 /// The queue of a group among those of its set: jump consistent hash (Lamping and Veach, 2014) with the random numbers

@@ -53,6 +53,7 @@ use forward::Forwarder;
 use other_process::OtherProcesses;
 
 pub use connection::run;
+pub use message_group::store_fifo_sets;
 
 /// New connections that wait to be served.
 const MAX_READY: usize = 64;

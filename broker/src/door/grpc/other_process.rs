@@ -1,5 +1,5 @@
-//! Connections to processes that run other broker sets. They prove the secret of the cluster. Name servers help to find
-//! the addresses, and are not trusted.
+//! Connections to processes that run other broker sets. They prove the secret of the cluster, if it has one. Name servers
+//! help to find the addresses, and are not trusted.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -22,7 +22,7 @@ const ANSWER: Duration = Duration::from_secs(2);
 
 /// See the module's text.
 pub struct OtherProcesses {
-    /// None: there are no such connections.
+    /// None: connections go to client ports.
     peer_secret: Option<PeerSecret>,
     /// By address and set.
     connections: Mutex<HashMap<(String, String), Channel>>,
@@ -46,12 +46,11 @@ impl OtherProcesses {
 
     /// The connection to a replica of a set. None: it cannot be reached, or does not know the secret.
     pub async fn channel(&self, addr: &str, set: &str) -> Option<Channel> {
-        let peer_secret = self.peer_secret.clone()?;
         let key = (addr.to_owned(), set.to_owned());
         if let Some(channel) = self.connections.lock().get(&key) {
             return Some(channel.clone());
         }
-        let channel = connect(Some(peer_secret), addr, set).await?;
+        let channel = connect(self.peer_secret.clone(), addr, set).await?;
         // A process that does not run the set closes the connection. Any answer to this shows that it does.
         let nothing = forward(channel.clone(), Request::new(HeartbeatRequest::default()));
         timeout(ANSWER, nothing).await.ok()?.ok()?;

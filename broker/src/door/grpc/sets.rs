@@ -8,7 +8,8 @@
 //! | a message to send | that of its message group ([`super::message_group`]), or any that has the topic and a master |
 //! | the client itself | every set |
 //!
-//! A call from another process comes over a connection that names the set, and stays in that set.
+//! A call from another process comes over a connection that names the set, and stays in that set, unless that process has
+//! left the choice to this one.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -19,7 +20,7 @@ use raftmq_remoting::body::QueueData;
 use raftmq_remoting::message::perm;
 use tonic::Request;
 
-use super::caller::has_hopped;
+use super::caller::{has_hopped, is_undecided};
 use super::{GrpcDoor, message_group, transaction};
 use crate::consume::pop::handle::Handle;
 use crate::door::entrance::ConnectionOrigin;
@@ -34,6 +35,11 @@ pub trait OfOneSet {
     /// As [`Self::set`], for calls whose set follows from more than the call.
     fn find_set(&self, _here: &GrpcDoor, _told: &BTreeSet<String>) -> Option<Cow<'_, str>> {
         self.set()
+    }
+
+    /// The topic of a message that has a message group. No other set than the group's may take it.
+    fn ordered_topic(&self) -> Option<&str> {
+        None
     }
 }
 
@@ -91,6 +97,11 @@ impl OfOneSet for calls::SendMessageRequest {
         let set = set.or_else(|| here.any_elsewhere(topic, group, told));
         set.map(Cow::from)
     }
+
+    fn ordered_topic(&self) -> Option<&str> {
+        message_group::of(&self.messages)?;
+        Some(&self.messages.first()?.topic.as_ref()?.name)
+    }
 }
 
 impl GrpcDoor {
@@ -106,9 +117,12 @@ impl GrpcDoor {
         let told = from.map(|from| from.told.read());
         let none = BTreeSet::new();
         let told = told.as_deref().unwrap_or(&none);
-        let (config, is_alone) = (self.set.config(), self.siblings.is_alone());
+        let config = self.set.config();
+        // A message group may belong to a set that this process does not hold.
+        let is_alone = self.siblings.is_alone() && request.get_ref().ordered_topic().is_none();
         let is_own = |set: &str| set == config.name;
-        if has_hopped(request.metadata()) || is_alone && told.iter().all(|set| is_own(set)) {
+        let is_decided = has_hopped(request.metadata()) && !is_undecided(request.metadata());
+        if is_decided || is_alone && told.iter().all(|set| is_own(set)) {
             return Ok(self.clone());
         }
         let set = request.get_ref().find_set(self, told);
