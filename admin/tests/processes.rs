@@ -14,6 +14,10 @@ use tempfile::TempDir;
 #[path = "../../raft/src/tests/free_port.rs"]
 mod free_port;
 use free_port::{free_port, free_ports};
+#[path = "processes/new_sets.rs"]
+mod new_sets;
+#[path = "processes/replaced_machines.rs"]
+mod replaced_machines;
 
 /// Longest wait for something that happens by itself.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use clap::Parser;
 use raftmq_broker::config::{IMPORTANT, Notes};
-use raftmq_broker::node::{BLOCKING_THREADS, Node, NodeSettings, SetSettings, Start, cluster};
+use raftmq_broker::node::cluster::{self, ClusterLine};
+use raftmq_broker::node::{BLOCKING_THREADS, Node, NodeSettings, SetSettings, Start, rejoin};
 use raftmq_broker::process::prospect;
 use raftmq_broker::{BrokerError, Config, Founding, LostLogEnd, exit};
 use raftmq_namesrv::NamesrvConfig;
@@ -152,8 +153,8 @@ fn abort_on_panic() {
     }));
 }
 
-/// The settings of the process, and those of its name server if it has one.
-fn settings(args: &Args) -> Result<(NodeSettings, Option<NamesrvConfig>, Notes), BrokerError> {
+/// The settings of the process, and what `--cluster` says.
+fn settings(args: &Args) -> Result<(NodeSettings, Option<ClusterLine>, Notes), BrokerError> {
     let (mut given, ignored) = arguments::settings(&args.settings);
     if let Some(namesrv) = &args.namesrv {
         given.push(("namesrvAddr".to_owned(), namesrv.clone()));
@@ -190,11 +191,10 @@ fn settings(args: &Args) -> Result<(NodeSettings, Option<NamesrvConfig>, Notes),
         }
         config.check()?;
     }
-    let name_server = match line {
-        Some(line) => line.name_server(&settings),
-        None => args.standalone.then(NamesrvConfig::default),
-    };
-    Ok((settings, name_server, notes))
+    if let Some(line) = &line {
+        line.refuse_further_sets(&settings)?;
+    }
+    Ok((settings, line, notes))
 }
 
 fn start_log(config: &Config) -> Result<logging::Logging, BrokerError> {
@@ -221,7 +221,7 @@ fn is_important(key: &str) -> bool {
 }
 
 fn run(args: Args) -> Result<(), Arc<BrokerError>> {
-    let (settings, name_server, notes) = settings(&args)?;
+    let (settings, line, notes) = settings(&args)?;
     for SetSettings { config, .. } in &settings.sets {
         if args.bootstrap && !config.peers()?.is_empty() {
             return Err(Arc::new(BrokerError::SwitchWithoutEffect {
@@ -276,7 +276,7 @@ fn run(args: Args) -> Result<(), Arc<BrokerError>> {
         what: "threads".to_owned(),
         source,
     })?;
-    let served = runtime.block_on(serve(args, settings, name_server));
+    let served = runtime.block_on(serve(args, settings, line));
     if served.is_err() {
         // A disk that hangs must not hold up the end.
         runtime.shutdown_background();
@@ -293,14 +293,19 @@ fn founding(args: &Args) -> Founding {
 
 async fn serve(
     args: Args,
-    settings: NodeSettings,
-    name_server: Option<NamesrvConfig>,
+    mut settings: NodeSettings,
+    line: Option<ClusterLine>,
 ) -> Result<(), Arc<BrokerError>> {
     let io = |source| BrokerError::Io {
         what: "signals".to_owned(),
         source,
     };
     let mut signals = StopSignals::catch().map_err(io)?;
+    let name_server = match &line {
+        Some(line) => line.name_server(&settings),
+        None => args.standalone.then(NamesrvConfig::default),
+    };
+    rejoin::before_start(&mut settings, line.as_ref()).await?;
     let name_server = match name_server {
         Some(config) => {
             let without = match args.standalone {

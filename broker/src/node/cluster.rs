@@ -3,12 +3,15 @@
 //! There are as many sets as hosts, and each set has replicas on three hosts. With three hosts every set is on all of them. The line is another way
 //! to write settings: `-p` prints them. A host may be `HOST:PORT`, with its port for clients. Its other ports follow from that one.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use raftmq_namesrv::NamesrvConfig;
 use raftmq_remoting::settings_text::{addresses, host_and_port, is_host};
 
-use super::NodeSettings;
+use super::held::HeldSets;
+use super::survey::Survey;
+use super::{NodeSettings, directories};
 use crate::error::BrokerError;
 use crate::process::is_here;
 
@@ -42,9 +45,87 @@ pub struct ClusterLine {
     pub settings: Vec<(String, String)>,
     /// Where this machine's name server listens.
     pub name_server_port: u16,
+    hosts: Vec<Host>,
 }
 
 impl ClusterLine {
+    /// Refuses a list that would found further sets beside those in this machine's directory. They would have no topics.
+    ///
+    /// # Errors
+    /// The list is longer than it was; the list of the sets cannot be read.
+    pub fn refuse_further_sets(&self, settings: &NodeSettings) -> Result<(), BrokerError> {
+        let configs = || settings.sets.iter().map(|set| &set.config);
+        let is_member = configs().any(|config| directories::membership(config).is_some());
+        if self.hosts.len() <= REPLICAS || !is_member {
+            return Ok(());
+        }
+        let named = self.settings.iter().filter(|(key, _)| key == "brokerNames");
+        let named: Vec<&str> = named.flat_map(|(_, names)| names.split(';')).collect();
+        for root in &settings.roots {
+            let Some(held) = HeldSets::read(&root.dir)? else {
+                continue;
+            };
+            let is_further = |name: &str| named.contains(&name) && held.find(name).is_none();
+            if configs().any(|config| is_further(&config.name)) {
+                return Err(self.too_long(|set| held.find(set).is_some()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses a machine that is in no set, if the sets were founded with a shorter list: one of them has other members
+    /// than this list gives it.
+    pub(super) fn refuse_new_machine(&self, survey: &Survey) -> Result<(), BrokerError> {
+        let differs = |set: &str, listed: BTreeSet<String>| {
+            let members = survey.members(set).iter().filter(|member| member.voter);
+            let voters: BTreeSet<_> = members.map(|member| member.name.clone()).collect();
+            !voters.is_subset(&listed) && !listed.is_subset(&voters)
+        };
+        let mut sets = placement(self.hosts.len());
+        let is_other_cluster = sets
+            .any(|(set, members)| differs(&set, members.iter().map(|n| format!("n{n}")).collect()));
+        match self.hosts.len() > REPLICAS && is_other_cluster {
+            true => Err(self.too_long(|set| survey.sets.contains_key(set))),
+            false => Ok(()),
+        }
+    }
+
+    /// The refusal of a list that has grown, with the commands that add its last host.
+    fn too_long(&self, set_exists: impl Fn(&str) -> bool) -> BrokerError {
+        let client = |host: &Host| host.at(host.port);
+        let list: Vec<_> = self.hosts.iter().map(client).collect();
+        let [first, second, .., new] = &self.hosts[..] else {
+            return bad(
+                &list.join(","),
+                "the list that the cluster was founded with",
+            );
+        };
+        let own = settings(&self.hosts, new).into_iter();
+        let own = own.filter(|(key, _)| {
+            ["brokerIP1", "listenPort", "raftSelfId", "bindAddress"].contains(&key.as_str())
+        });
+        let own: Vec<_> = own.map(|(key, value)| format!("{key}={value}")).collect();
+        let name_servers = self.hosts.iter().take(REPLICAS);
+        let name_servers: Vec<_> = name_servers
+            .map(|host| host.at(host.port - NAME_SERVER_PORT))
+            .collect();
+        let mut names = placement(MAX_SETS).map(|(set, _)| set);
+        let further = names.find(|set| !set_exists(set));
+        let further = further.unwrap_or_else(|| "NAME".to_owned());
+        let (first, second, new) = (client(first), client(second), client(new));
+        let (own, name_servers) = (own.join(" "), name_servers.join(";"));
+        bad(
+            &list.join(","),
+            format!(
+                "the list that the cluster was founded with: a longer one adds no machine. To add {new}, start it with\n    \
+                 mqbroker -n '{name_servers}' brokerName=broker-a {own} peerSecretFile=FILE\n\
+                 and give it replicas:\n    \
+                 mqadmin moveReplica --set broker-a --from {first} --to {new}\n    \
+                 mqadmin addSet {further} --on {first},{second},{new}"
+            ),
+        )
+    }
+
     /// The name server of this machine. None: the settings name others.
     pub fn name_server(&self, settings: &NodeSettings) -> Option<NamesrvConfig> {
         let (first, root) = (settings.sets.first()?, settings.roots.first()?);
@@ -94,6 +175,7 @@ pub fn read(list: &str, own: Option<&str>) -> Result<ClusterLine, BrokerError> {
     Ok(ClusterLine {
         settings: settings(&hosts, own),
         name_server_port: own.port - NAME_SERVER_PORT,
+        hosts,
     })
 }
 
@@ -130,6 +212,16 @@ fn hosts(list: &str) -> Result<Vec<Host>, BrokerError> {
     }
 }
 
+/// The sets of a cluster of so many hosts, each with the numbers of its hosts. The first one should lead.
+fn placement(hosts: usize) -> impl Iterator<Item = (String, Vec<usize>)> {
+    let count = hosts.min(MAX_SETS);
+    (0..count).zip('a'..='z').map(move |(set, letter)| {
+        let first = set * hosts / count;
+        let members = (0..REPLICAS).map(|n| (first + n) % hosts);
+        (format!("broker-{letter}"), members.collect())
+    })
+}
+
 /// The settings of one machine, as a file with `brokerNames` has them.
 fn settings(hosts: &[Host], own: &Host) -> Vec<(String, String)> {
     let names: Vec<String> = (0..hosts.len()).map(|n| format!("n{n}")).collect();
@@ -159,18 +251,16 @@ fn settings(hosts: &[Host], own: &Host) -> Vec<(String, String)> {
     if ip.is_ok_and(|ip| ip.is_loopback()) {
         all.push(("bindAddress".to_owned(), own.name.clone()));
     }
-    let count = hosts.len().min(MAX_SETS);
     let mut held = Vec::new();
-    for (set, letter) in (0..count).zip('a'..='z') {
-        // The first member is the one that should lead.
-        let first = set * hosts.len() / count;
-        let mut members: Vec<usize> = (0..REPLICAS).map(|n| (first + n) % hosts.len()).collect();
+    for (name, mut members) in placement(hosts.len()) {
         if !members.contains(&this) {
             continue;
         }
-        let name = format!("broker-{letter}");
         if hosts.len() > REPLICAS {
-            all.push((format!("{name}.preferredLeaderId"), names[first].clone()));
+            all.push((
+                format!("{name}.preferredLeaderId"),
+                names[members[0]].clone(),
+            ));
             members.sort_unstable();
             all.push((format!("{name}.raftPeers"), peers(&members)));
         }

@@ -2,9 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use raftmq_raft::rescue::Identity;
+use raftmq_raft::rescue::{Identity, OwnMembership};
 use raftmq_store::vfs::ReadOnlyFs;
 
+use crate::config::Config;
 use crate::error::BrokerError;
 
 /// Entries of a directory that are examined in a search for a set.
@@ -15,6 +16,12 @@ pub fn set_in(dir: &Path) -> Option<String> {
     let identity = Identity::read(&ReadOnlyFs, dir).ok().flatten()?;
     let removed = identity.membership.is_some_and(|m| m.removed);
     (!removed).then_some(identity.set)
+}
+
+/// What the directory of a set says about its replica. None: it belongs to no set yet, or its identity cannot be read.
+pub fn membership(config: &Config) -> Option<OwnMembership> {
+    let identity = Identity::read(&ReadOnlyFs, Path::new(&config.store_dir));
+    identity.ok()??.membership
 }
 
 /// Refuses to found a set at `dir` whose files lie in another directory below `root`.

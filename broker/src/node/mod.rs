@@ -5,6 +5,8 @@
 //! | [`settings`] | the settings of all sets, from one file or from a file for each |
 //! | `held`, `directories` | which sets the process holds, and where their files lie |
 //! | [`cluster`] | `--cluster`: the settings of a whole cluster from one line |
+//! | [`rejoin`], `survey` | a process with an empty directory asks the others which sets it held |
+//! | `peer_address` | added sets follow the process to another address |
 //! | `changes` | a set is added to the running process, or taken out |
 //! | `life` | one set: it starts, serves, and starts again after a failure |
 //!
@@ -16,7 +18,10 @@ pub mod cluster;
 mod directories;
 mod held;
 mod life;
+mod peer_address;
+pub mod rejoin;
 pub mod settings;
+mod survey;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -167,6 +172,7 @@ impl Node {
     /// The list of the sets cannot be written.
     pub fn start(settings: NodeSettings, start: Start, say: Say) -> Result<Arc<Self>, BrokerError> {
         settings.write()?;
+        let is_new = rejoin::is_new(&settings);
         let sets = settings.sets.clone();
         let names = sets.iter().map(|set| set.config.name.clone());
         let states: BTreeMap<_, _> = names.map(|name| (name, SetState::Starts)).collect();
@@ -196,6 +202,9 @@ impl Node {
         }
         for set in sets {
             node.begin(set, start);
+        }
+        if is_new {
+            tokio::spawn(rejoin::after_start(Arc::downgrade(&node)));
         }
         Ok(node)
     }

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use raftmq_remoting::settings_text::{Pair, trim};
 
-use super::directories;
 use super::held::{HeldSet, HeldSets};
+use super::{directories, peer_address};
 use crate::config::{Config, Notes, Said, is_unused};
 use crate::error::BrokerError;
 
@@ -387,7 +387,11 @@ fn sets_of(said: &Said, notes: &mut Notes) -> Result<(Vec<SetSettings>, Root), B
             ),
         });
     }
-    let sets = sets_in(said, &base, &mut held, notes)?;
+    let mut sets = sets_in(said, &base, &mut held, notes)?;
+    let configs: Vec<_> = sets.iter().map(|set| &set.config).collect();
+    if peer_address::follow(&mut held, &base, &configs) {
+        sets = sets_in(said, &base, &mut held, notes)?;
+    }
     let (held, said) = (Some(held), said.clone());
     Ok((sets, Root { dir, held, said }))
 }

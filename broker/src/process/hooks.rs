@@ -79,6 +79,11 @@ impl Observer for Hooks {
         }
     }
 
+    fn broker_name(&self) -> Option<String> {
+        let set = self.set.get()?.upgrade()?;
+        Some(set.config().name.clone())
+    }
+
     fn timers_changed(&self) {
         self.changes.timers.notify_one();
     }

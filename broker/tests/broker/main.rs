@@ -29,6 +29,7 @@ mod late_joiners;
 mod locks;
 mod long_polling;
 mod name_servers;
+mod new_queues;
 mod offsets;
 mod peer_secret;
 mod pop;

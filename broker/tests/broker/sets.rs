@@ -1,5 +1,7 @@
 //! Several broker sets in one process, for clients that know one address.
 
+mod spread_topics;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 

@@ -29,6 +29,10 @@ pub trait Observer: Send + Sync + 'static {
     fn kv_changed(&self) {}
     /// Another replica of the set forwards requests of clients over this connection.
     fn forwarding(&self, _over: PeerStream) {}
+    /// The name under which clients know the set. `None`: it serves no clients yet.
+    fn broker_name(&self) -> Option<String> {
+        None
+    }
 }
 
 /// What is applied, for readers that cannot wait for the lock of the state machine: it is held while a snapshot is

@@ -57,12 +57,13 @@ impl Replica {
     }
 
     /// Whether this replica has applied what the set had committed when it started. Until then its state may be of any
-    /// age, or empty.
+    /// age, or empty. So may that of a removed replica.
     pub fn has_caught_up(&self) -> bool {
         let first = self.shared.eligibility.first_commit();
         let role = self.role();
         let has_led = !role.leads() && self.last_led().is_some();
-        role.serving || has_led || first.is_some() && self.applied_index() >= first
+        let has_followed = first.is_some() && self.applied_index() >= first;
+        !role.removed && (role.serving || has_led || has_followed)
     }
 
     pub(super) fn applied_index(&self) -> Option<u64> {

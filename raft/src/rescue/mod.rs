@@ -2,6 +2,7 @@
 //! copy a running replica. The tool has to hold the lock of the directory.
 
 mod alone;
+mod memberships;
 mod source;
 
 use std::path::Path;
@@ -12,6 +13,7 @@ use raftmq_store::vfs::FileSystem;
 
 pub use crate::identity::{Identity, OwnMembership, new_id};
 pub use alone::{Alone, go_alone};
+pub use memberships::memberships_at;
 pub use source::{Source, who_answers};
 
 use crate::log::types::{decode_stored, highest_id};

@@ -55,7 +55,33 @@ type FindSet = dyn Fn(&str) -> Option<PeerService> + Send + Sync;
 #[derive(Clone)]
 pub struct Others(pub Arc<FindSet>);
 
+/// Lists the members of all sets behind a port. It comes with calls whose metadata name no set.
+#[derive(Clone)]
+pub struct Memberships(pub Arc<dyn Fn() -> Vec<pb::SetMembership> + Send + Sync>);
+
 impl PeerService {
+    /// The members of the set. `None`: this replica does not vote, so it may know old members only.
+    pub fn membership(&self, broker_name: String) -> Option<pb::SetMembership> {
+        let shared = self.shared().ok()?;
+        let role = shared.role.borrow().clone();
+        if role.removed || !role.voters.contains(&role.me.node_id) {
+            return None;
+        }
+        let members = role.members.iter().map(|member| pb::SetMember {
+            name: member.name.clone(),
+            peer_addr: member.peer_addr.clone(),
+            client_addr: member.client_addr.clone(),
+            voter: role.voters.contains(&member.node_id),
+        });
+        Some(pb::SetMembership {
+            set: shared.options.set.clone(),
+            broker_name,
+            cluster_name: shared.options.cluster.clone(),
+            segment_size: shared.options.segment_size,
+            members: members.collect(),
+        })
+    }
+
     /// For one replica.
     pub fn new(shared: &Arc<Shared>) -> Self {
         Self(Arc::new(PortState {
@@ -332,6 +358,15 @@ impl Peer for PeerService {
             )));
         }
         Ok(Response::new(introduction(&shared)))
+    }
+
+    async fn memberships(
+        &self,
+        request: Request<pb::MembershipsRequest>,
+    ) -> Result<Response<pb::MembershipsResponse>, Status> {
+        let list = request.extensions().get::<Memberships>();
+        let list = list.ok_or_else(|| Status::invalid_argument("this call names no set"))?;
+        Ok(Response::new(pb::MembershipsResponse { sets: list.0() }))
     }
 
     async fn found(

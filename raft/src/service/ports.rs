@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use raftmq_proto::raft as pb;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tonic::Status;
@@ -149,6 +150,14 @@ impl Drop for Entered {
 }
 
 impl Port {
+    /// The members of the sets that callers of this port may reach.
+    pub fn memberships(&self) -> Vec<pb::SetMembership> {
+        let mut sets = self.ports.0.lock().sets.clone();
+        sets.retain(|set| same_secret(set.peer_secret.as_ref(), self.peer_secret.as_ref()));
+        let of_set = |set: &Arc<PortSet>| set.peers.membership(set.observer.broker_name()?);
+        sets.iter().filter_map(of_set).collect()
+    }
+
     /// The set that a caller means. `name` is as in metadata; `None` for a caller that names none.
     ///
     /// # Errors

@@ -12,7 +12,7 @@ use raftmq_remoting::message::perm;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::ANSWER;
+use super::SLOW_ANSWER;
 use super::asked::{Asked, Reply};
 use super::changes::{self, ChangedValue, Undo, difference, differences};
 use super::merged::OF_LISTS;
@@ -108,8 +108,9 @@ fn body(config: &TopicConfig) -> RemotingCommand {
     RemotingCommand::request(request::UPDATE_AND_CREATE_TOPIC_LIST).with_body(json::to_bytes(&list))
 }
 
-/// The groups that consume a topic in any set that answers, as [`CONSUMER_GROUPS`] lists them.
-async fn consumers(asked: &Asked, topic: &str) -> String {
+/// The groups that consume a topic in any set, as [`CONSUMER_GROUPS`] lists them. A set that does not answer adds a
+/// warning.
+async fn consumers(asked: &Asked, topic: &str, warnings: &mut Vec<Text>) -> String {
     let header = QueryTopicConsumeByWhoRequestHeader {
         topic: topic.to_owned(),
     };
@@ -118,10 +119,20 @@ async fn consumers(asked: &Asked, topic: &str) -> String {
     let sets = asked.console.lines().await;
     let answers = sets
         .iter()
-        .map(|set| set.invoke(&asked.viewer, request.clone(), ANSWER));
-    let answers = join_all(answers).await.into_iter().flatten();
-    let lists = answers.flat_map(|answer| json::from_slice::<GroupList>(&answer.body.to_bytes()));
-    let groups: BTreeSet<String> = lists.flat_map(|list| list.group_list).collect();
+        .map(|set| set.invoke(&asked.viewer, request.clone(), SLOW_ANSWER));
+    let answers = join_all(answers).await;
+    let mut groups = BTreeSet::new();
+    for (set, answer) in sets.iter().zip(answers) {
+        let list = answer.map(|answer| json::from_slice::<GroupList>(&answer.body.to_bytes()));
+        match list {
+            Ok(Ok(list)) => groups.extend(list.group_list),
+            _ => warnings.push(Text::new(
+                "groupsUnknown",
+                &[("set", &set.name)],
+                "{set} does not answer. A group that consumes the topic only there may skip the first messages of the new queues.",
+            )),
+        }
+    }
     Vec::from_iter(groups).join(",")
 }
 
@@ -165,7 +176,7 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
         return changes::preview(all, warnings);
     }
     if before.iter().any(Option::is_none) {
-        let groups = consumers(&asked, name).await;
+        let groups = consumers(&asked, name, &mut warnings).await;
         for (_, request) in &mut requests {
             request.ext.set(CONSUMER_GROUPS, &groups);
         }

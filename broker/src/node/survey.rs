@@ -1,0 +1,72 @@
+//! What the other processes know about the sets of the cluster and their members.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join_all;
+use raftmq_proto::raft::{SetMember, SetMembership};
+use raftmq_raft::rescue::memberships_at;
+
+use super::{NodeSettings, directories, peer_address};
+
+/// Processes that are asked in one survey.
+const MAX_PROCESSES: usize = 64;
+
+/// See the module's text.
+#[derive(Default)]
+pub struct Survey {
+    /// By `brokerName`. Where the responses differ, a set has the members of all of them.
+    pub sets: BTreeMap<String, SetMembership>,
+    /// The peer addresses that have answered.
+    pub alive: BTreeSet<String>,
+}
+
+impl Survey {
+    /// Asks the other replicas of the process's sets, and then the members that they name.
+    pub async fn take(settings: &NodeSettings) -> Self {
+        let mut survey = Self::default();
+        // The start of the sets reports a secret that cannot be read.
+        let Some(Ok(secret)) = settings.sets.first().map(|set| set.config.peer_secret()) else {
+            return survey;
+        };
+        let (mut asked, mut known) = (BTreeSet::new(), BTreeSet::new());
+        for config in settings.sets.iter().map(|set| &set.config) {
+            asked.extend(peer_address::of(config));
+            let listed = config.peers().unwrap_or_default();
+            known.extend(listed.into_iter().map(|peer| peer.addr));
+            let members = directories::membership(config).unwrap_or_default().members;
+            known.extend(members.into_iter().map(|(_, member)| member.peer_addr));
+        }
+        loop {
+            let room = MAX_PROCESSES.saturating_sub(asked.len());
+            let next: Vec<String> = known.difference(&asked).take(room).cloned().collect();
+            if next.is_empty() {
+                return survey;
+            }
+            let ask = |addr| memberships_at(addr, secret.as_ref());
+            let responses = join_all(next.iter().map(String::as_str).map(ask)).await;
+            for (addr, sets) in next.iter().zip(responses) {
+                survey.alive.extend(sets.is_some().then(|| addr.clone()));
+                for set in sets.into_iter().flatten() {
+                    known.extend(set.members.iter().map(|member| member.peer_addr.clone()));
+                    survey.add(set);
+                }
+            }
+            asked.extend(next);
+        }
+    }
+
+    fn add(&mut self, mut set: SetMembership) {
+        let members = std::mem::take(&mut set.members);
+        let known = self.sets.entry(set.broker_name.clone()).or_insert(set);
+        for member in members {
+            if !known.members.contains(&member) {
+                known.members.push(member);
+            }
+        }
+    }
+
+    /// The members of a set. There are none if nobody knows it.
+    pub fn members(&self, set: &str) -> &[SetMember] {
+        self.sets.get(set).map_or(&[], |set| &set.members)
+    }
+}
