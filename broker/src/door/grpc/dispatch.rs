@@ -4,8 +4,8 @@
 //! passed on once: the other process serves it in that set, whose leader may be in a third process.
 //!
 //! A message with a message group has two more ways, because only one set may take it. In a cluster without a secret and
-//! without users it goes to a client port of its set. And a replica that is still catching up does not know the sets of the
-//! topic, so it lets its leader choose.
+//! without users it goes to a client port of its set. And a replica that is still catching up may not know the
+//! topic, and then lets its leader choose.
 
 use std::sync::Arc;
 
@@ -84,8 +84,8 @@ impl GrpcDoor {
         self.unary(request).await
     }
 
-    /// Passes a message with a message group to the leader's process, which chooses its set. None: there is no leader, and
-    /// this process knows enough to choose.
+    /// Passes a message with a message group to the leader's process, which chooses its set. None: this process knows the
+    /// topic, and chooses itself. That comes first, because a leader of an older version would store the message in its own set.
     async fn let_leader_choose<Q: Unary>(
         &self,
         topic: &str,
@@ -93,6 +93,10 @@ impl GrpcDoor {
     ) -> Option<Response<Q::Answer>> {
         let (role, own) = (self.set.replica.role(), self.set.config().name.clone());
         let refuse = |status| Response::new(request.get_ref().refuse(status));
+        let has_topic = |door: &Arc<Self>| door.set.state().topic(topic).is_some();
+        if self.siblings.doors().iter().any(has_topic) {
+            return None;
+        }
         // Without a secret the leader would not believe where the call comes from.
         if role.leads() || !self.hops_need_secret && self.access.authenticates() {
             return None;
@@ -106,9 +110,7 @@ impl GrpcDoor {
                 Err(_) => return Some(refuse(lost(&own))),
             }
         }
-        let has_topic = |door: &Arc<Self>| door.set.state().topic(topic).is_some();
-        let is_known = self.siblings.doors().iter().any(has_topic);
-        (!is_known).then(|| refuse(not_reached(&own)))
+        Some(refuse(not_reached(&own)))
     }
 
     /// The addresses at which a call for a set is tried.
