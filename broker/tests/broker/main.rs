@@ -32,6 +32,7 @@ mod long_polling;
 mod member_name_servers;
 mod name_server_restarts;
 mod name_servers;
+mod new_queues;
 mod offsets;
 mod peer_secret;
 mod pop;
