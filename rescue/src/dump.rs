@@ -3,7 +3,7 @@
 use std::io::{BufWriter, StdoutLock, Write};
 use std::path::PathBuf;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use raftmq_remoting::message::{StoredRecord, properties};
@@ -13,6 +13,7 @@ use serde_json::{Map, Value, json};
 
 use crate::directory::Directory;
 use crate::log::{Found, LogFiles};
+use crate::sets::{Choice, Sets};
 use crate::time;
 use crate::writer::stored_at;
 
@@ -21,6 +22,9 @@ use crate::writer::stored_at;
 pub struct Args {
     /// Directory of the store (storePathRootDir); no broker may run on it
     dir: PathBuf,
+    /// The set to print, in a store of several
+    #[arg(long, value_name = "NAME")]
+    set: Option<String>,
     /// First byte position in the log; begins with the next entry
     #[arg(long, value_name = "POSITION")]
     from: Option<u64>,
@@ -76,9 +80,31 @@ impl Args {
     }
 }
 
+/// The directory of the set that is printed.
+fn directory_of_set(args: &Args) -> anyhow::Result<PathBuf> {
+    let choice = Choice {
+        names: args.set.iter().cloned().collect(),
+    };
+    let sets = Sets::in_directory(&args.dir, &choice)?;
+    let chosen = sets.chosen(&choice)?;
+    if let [set] = chosen[..] {
+        return Ok(set.directory()?.to_owned());
+    }
+    let (dir, names) = (args.dir.display(), sets.names());
+    let mut all = chosen.iter();
+    let Some(first) = all.find(|set| set.directory().is_ok_and(|own| own == args.dir)) else {
+        bail!("{dir} has the sets {names}: choose one with --set");
+    };
+    eprintln!(
+        "mqstore: {dir} has the sets {names}: this is {}, --set chooses another one",
+        first.name
+    );
+    Ok(args.dir.clone())
+}
+
 /// Prints the log; returns false when a part was unreadable.
 pub fn run(args: &Args) -> anyhow::Result<bool> {
-    let directory = Directory::open(&args.dir)?;
+    let directory = Directory::open(&directory_of_set(args)?)?;
     let start = directory.start();
     let since = args
         .since

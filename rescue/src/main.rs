@@ -13,6 +13,7 @@ mod log;
 mod progress;
 mod restore;
 mod secret;
+mod sets;
 mod time;
 mod writer;
 
@@ -36,9 +37,9 @@ enum Command {
     Check(check::Args),
     /// Prints the log as lines of JSON, also behind damage; changes nothing
     Dump(dump::Args),
-    /// Copies a store, also of a running replica; a later copy into the same directory adds the new entries
+    /// Copies all sets of a store, also of a running broker; a later copy into the same directory adds the new entries
     Backup(backup::Args),
-    /// Creates a store from a backup, as a new set of one replica
+    /// Creates a store from a backup; each set becomes a new set of one replica
     Restore(restore::Args),
     /// Lets one replica continue alone when a majority of its set is lost for good
     RecoverAlone(alone::Args),

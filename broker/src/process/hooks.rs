@@ -5,15 +5,20 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
+use futures_util::future::BoxFuture;
+use raftmq_proto::raft::SetList;
 use raftmq_raft::{Arrived, Observer, PeerStream};
 use raftmq_remoting::channel::corked;
 use raftmq_remoting::server::Adopter;
 use tokio::runtime::Handle;
 
+use super::set_list;
 use crate::access::Access;
 use crate::consume::pop::Pops;
 use crate::consume::pull::Pulls;
 use crate::door::entrance::Entrance;
+use crate::door::remoting::Door;
+use crate::door::siblings::Siblings;
 use crate::set::{BrokerSet, StateChanges, settings};
 
 /// Serves connections of other replicas that pass requests on.
@@ -36,6 +41,8 @@ pub struct Hooks {
     pub set: OnceLock<Weak<BrokerSet>>,
     /// For requests that other replicas pass on. Weak, because it owns the replica that has these hooks.
     pub from_peers: OnceLock<Weak<FromPeers>>,
+    /// The sets of this process.
+    pub siblings: Arc<Siblings<Door>>,
 }
 
 impl Observer for Hooks {
@@ -77,6 +84,10 @@ impl Observer for Hooks {
             let _on = port.runtime.enter();
             port.entrance.enter_replica(over, port.adopter.clone());
         }
+    }
+
+    fn list_sets(&self) -> Option<BoxFuture<'static, SetList>> {
+        set_list::of(&self.siblings)
     }
 
     fn timers_changed(&self) {

@@ -11,6 +11,7 @@ mod hooks;
 mod options;
 mod peer_port;
 mod prospect;
+mod set_list;
 pub mod shared;
 mod start;
 mod waiting;

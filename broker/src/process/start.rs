@@ -113,7 +113,10 @@ async fn start(
         port => (port, port - SECOND_PORT),
     };
     let store_host = SocketAddr::new(ip, port);
-    let hooks = Arc::new(Hooks::default());
+    let hooks = Arc::new(Hooks {
+        siblings: shared.remoting.clone(),
+        ..Hooks::default()
+    });
     let mut replica = options::replica(&config, founding, config.told(port))?;
     replica.accept_data_loss = lost_log_end == LostLogEnd::Accept;
     if place.number.is_some() {

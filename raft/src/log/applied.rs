@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use raftmq_proto::raft::SetList;
 use raftmq_store::commitlog::marks::Mark;
 use raftmq_store::{Arrived, Machine};
 
@@ -29,6 +31,10 @@ pub trait Observer: Send + Sync + 'static {
     fn kv_changed(&self) {}
     /// Another replica of the set forwards requests of clients over this connection.
     fn forwarding(&self, _over: PeerStream) {}
+    /// A tool asks for the sets of this process and of its cluster. `None`: they are not known.
+    fn list_sets(&self) -> Option<BoxFuture<'static, SetList>> {
+        None
+    }
 }
 
 /// What is applied, for readers that cannot wait for the lock of the state machine: it is held while a snapshot is

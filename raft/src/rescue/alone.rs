@@ -57,6 +57,8 @@ pub struct Alone {
     pub last_index: u64,
     /// Number of voters of the old set. The new set gets as many when replicas have joined.
     pub voters: usize,
+    /// Names of the voters and learners of the old set.
+    pub old_members: Vec<String>,
 }
 
 /// No clock and no election makes a term from here on, which stands for the year 4147: such a term is forged.
@@ -190,12 +192,14 @@ fn change(
         Ok(())
     })?;
     apply(store, progress)?;
+    let old_members = old.voters.into_iter().chain(old.learners);
     Ok(Alone {
         cluster_id,
         node_id,
         term,
         last_index: last.index + 2,
         voters,
+        old_members: old_members.map(|member| member.name).collect(),
     })
 }
 

@@ -12,7 +12,7 @@ use raftmq_store::vfs::FileSystem;
 
 pub use crate::identity::{Identity, OwnMembership, new_id};
 pub use alone::{Alone, go_alone};
-pub use source::{Source, who_answers};
+pub use source::{Source, list_sets, running_sets, who_answers};
 
 use crate::log::types::{decode_stored, highest_id};
 use crate::log::vote::decode_vote;

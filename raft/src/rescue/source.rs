@@ -1,4 +1,4 @@
-//! Calls of tools to a peer port: they check whether a replica runs, and copy a running one.
+//! Calls of tools to a peer port: they check whether a replica runs, list the sets there, and copy a running replica.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,13 +9,13 @@ use raftmq_store::commitlog::format::check_entry;
 use raftmq_store::commitlog::tail::RawEntry;
 use raftmq_store::version::NEWEST;
 use tokio::net::TcpStream;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Request, Status, Streaming};
 
 use crate::environment::peer_secret::PeerSecret;
 use crate::environment::{Net, PeerClient};
-use crate::wire::Call;
 use crate::wire::compatibility::Compatibility;
 use crate::wire::dial::{dial, may_lack_secret};
+use crate::wire::{Call, SET, in_ascii};
 
 /// Longest wait for an answer.
 const ANSWER: Duration = Duration::from_secs(30);
@@ -47,6 +47,8 @@ pub async fn who_answers(
             let answer = answer.into_inner();
             return Ok((answer.cluster_id == cluster_id).then_some(answer.name));
         }
+        // A process with other sets runs there.
+        Err(refused) if refused.code() == Code::PermissionDenied => return Ok(None),
         Err(refused) => refused,
     };
     let connected = tokio::time::timeout(SHORT_ANSWER, TcpStream::connect(addr)).await;
@@ -57,6 +59,69 @@ pub async fn who_answers(
         )),
         _ => Ok(None),
     }
+}
+
+/// Why a call has failed, for the operator.
+fn explain(addr: &str, peer_secret: Option<&PeerSecret>, status: &Status) -> String {
+    match status.code() {
+        Code::Unimplemented => format!(
+            "the program of the replica at {addr} is too old to be copied while it runs: stop it and copy \
+            its directory"
+        ),
+        Code::Unavailable => format!(
+            "{}; is this the peer port (as in raftPeers, else listenPort + 1), and is --peer-secret-file its set's?",
+            status.message()
+        ),
+        _ if peer_secret.is_none() && may_lack_secret(status) => format!(
+            "{addr} breaks off the connection: if the set has a secret, give --peer-secret-file"
+        ),
+        _ => format!("{addr}: {}", status.message()),
+    }
+}
+
+/// The sets of the process at a peer address. `None`: its program is too old to list them.
+///
+/// # Errors
+/// A sentence for the operator.
+pub async fn list_sets(
+    addr: &str,
+    peer_secret: Option<&PeerSecret>,
+) -> Result<Option<pb::SetList>, String> {
+    let failed = |status| explain(addr, peer_secret, &status);
+    let client = dial(&Net::Tcp(peer_secret.cloned()), addr, ANSWER).await;
+    let mut client = client.map_err(failed)?;
+    match client.list_sets(pb::ListSetsRequest {}).await {
+        Ok(list) => Ok(Some(list.into_inner())),
+        Err(status) if status.code() == Code::Unimplemented => Ok(None),
+        Err(status) => Err(failed(status)),
+    }
+}
+
+/// Those of these sets that run at a peer address, for a program that cannot list its sets.
+///
+/// # Errors
+/// A sentence for the operator.
+pub async fn running_sets(
+    addr: &str,
+    peer_secret: Option<&PeerSecret>,
+    candidates: Vec<String>,
+) -> Result<Vec<String>, String> {
+    let failed = |status| explain(addr, peer_secret, &status);
+    let client = dial(&Net::Tcp(peer_secret.cloned()), addr, ANSWER).await;
+    let mut client = client.map_err(failed)?;
+    let mut running = Vec::new();
+    for set in candidates {
+        let hello = pb::HelloRequest {
+            set: set.clone(),
+            ..Default::default()
+        };
+        match client.hello(hello).await {
+            Ok(_) => running.push(set),
+            Err(status) if status.code() == Code::PermissionDenied => {}
+            Err(status) => return Err(failed(status)),
+        }
+    }
+    Ok(running)
 }
 
 /// A running replica that a tool copies.
@@ -81,33 +146,33 @@ pub struct Source {
 }
 
 impl Source {
-    /// Connects to a peer port, and asks for the identity of the replica.
+    /// Connects to a peer port, and asks for the identity of the replica of `set`. `None`: of the first set there.
     ///
     /// # Errors
     /// A sentence for the operator.
-    pub async fn connect(addr: &str, peer_secret: Option<&PeerSecret>) -> Result<Self, String> {
-        let failed = |status: Status| match status.code() {
-            Code::Unimplemented => format!(
-                "the program of the replica at {addr} is too old to be copied while it runs: stop it and copy \
-                its directory"
-            ),
-            Code::Unavailable => format!(
-                "{}; is this the peer port (as in raftPeers, else listenPort + 1), and is --peer-secret-file its set's?",
-                status.message()
-            ),
-            _ if peer_secret.is_none() && may_lack_secret(&status) => format!(
-                "{addr} breaks off the connection: if the set has a secret, give --peer-secret-file"
-            ),
-            _ => format!("{addr}: {}", status.message()),
-        };
+    pub async fn connect(
+        addr: &str,
+        peer_secret: Option<&PeerSecret>,
+        set: Option<&str>,
+    ) -> Result<Self, String> {
+        let failed = |status| explain(addr, peer_secret, &status);
         let mut client = dial(&Net::Tcp(peer_secret.cloned()), addr, ANSWER)
             .await
             .map_err(failed)?;
-        let answer = client.read_base(pb::ReadBaseRequest {}).await;
+        let mut request = Request::new(pb::ReadBaseRequest {});
+        if let Some(set) = set {
+            let name = in_ascii(set).parse().map_err(|e| format!("{set}: {e}"))?;
+            request.metadata_mut().insert(SET, name);
+        }
+        let answer = client.read_base(request).await;
         let mut snapshot = answer.map_err(failed)?.into_inner();
         let head = snapshot.message().await.map_err(failed)?;
         let head = head.and_then(|chunk| chunk.head);
         let head = head.ok_or_else(|| format!("{addr}: an answer that makes no sense"))?;
+        // A program of the time before several sets shared a port ignores the name.
+        if let Some(set) = set.filter(|set| *set != head.set) {
+            return Err(format!("{} answers at {addr}, not {set}", head.set));
+        }
         let about = Compatibility::told(head.about);
         Ok(Self {
             client,

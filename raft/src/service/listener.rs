@@ -98,6 +98,9 @@ impl Service<http::Request<Body>> for Calls {
             let port = self.0.clone();
             let find = move |set: &str| Some(port.find(Some(&in_ascii(set))).ok()?.peers.clone());
             request.extensions_mut().insert(Others(Arc::new(find)));
+            if let Ok(first) = &found {
+                request.extensions_mut().insert(first.observer.clone());
+            }
         }
         match found {
             Ok(set) => calls_to(set.peers.clone()).call(request),

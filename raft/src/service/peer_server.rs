@@ -18,6 +18,7 @@ use tonic::{Extensions, Request, Response, Status, Streaming};
 
 use crate::environment::{blocking, clock};
 use crate::log::Raft;
+use crate::log::applied::Observer;
 use crate::log::types::TypeConfig;
 use crate::members::admission;
 use crate::members::founding::introduction;
@@ -288,6 +289,16 @@ impl Peer for PeerService {
     ) -> Result<Response<BaseStream>, Status> {
         let chunks = base_snapshot::chunks_of(&*self.shared()?)?;
         Ok(Response::new(Box::pin(chunks.map(Ok))))
+    }
+
+    async fn list_sets(
+        &self,
+        request: Request<pb::ListSetsRequest>,
+    ) -> Result<Response<pb::SetList>, Status> {
+        let observer = request.extensions().get::<Arc<dyn Observer>>();
+        let list = observer.and_then(|observer| observer.list_sets());
+        let list = list.ok_or_else(|| Status::unimplemented("this program lists no sets"))?;
+        Ok(Response::new(list.await))
     }
 
     async fn standing(

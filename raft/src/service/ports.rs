@@ -40,7 +40,7 @@ pub struct PortSet {
     pub peer_secret: Option<PeerSecret>,
     /// Answers its other replicas.
     pub peers: PeerService,
-    /// Gets the connections with requests of clients.
+    /// Gets the connections with requests of clients, and lists the sets of the process.
     pub observer: Arc<dyn Observer>,
 }
 

@@ -281,7 +281,7 @@ async fn a_caller_reaches_the_set_that_it_names_and_an_older_program_the_first_o
     let refused = client.hello(stranger).await.expect_err("not here");
     assert_eq!(refused.code(), tonic::Code::PermissionDenied);
     // Nothing names a set.
-    let copied = Source::connect(&addr, Some(&peer_secret))
+    let copied = Source::connect(&addr, Some(&peer_secret), None)
         .await
         .expect("answers");
     assert_eq!(copied.set, SETS[0]);

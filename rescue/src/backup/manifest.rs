@@ -54,6 +54,11 @@ impl Manifest {
         }
     }
 
+    /// Whether a directory has the file.
+    pub fn exists(dir: &Path) -> bool {
+        dir.join(NAME).exists()
+    }
+
     /// Reads the file; `None` when it does not exist.
     pub fn load(dir: &Path) -> anyhow::Result<Option<Self>> {
         let path = dir.join(NAME);

@@ -1,7 +1,9 @@
-//! `mqstore backup`: copies a store, so that it can be restored. A later run adds the new entries.
+//! `mqstore backup`: copies the sets of a store, so that they can be restored. A later run adds the new entries.
+//! [`layout`] says where the copy of each set lies. It has these files:
 //!
 //! ```text
 //! manifest.json             describes the copy and names its last complete entry
+//! cluster.json              the place of the set in its cluster, and the names of the other sets
 //! lock                      locked by the run that writes to it
 //! snapshots/<position>.snap the state at its start, when the log does not begin at 0
 //! segments/<position>       the log, as a replica has it
@@ -10,9 +12,11 @@
 //! Any prefix of a log is a valid state of the set, so the copy is consistent wherever it ends. The manifest is
 //! replaced after each segment that is on the disk and was read back. A killed run can be continued from there.
 
+pub mod layout;
 pub mod manifest;
 mod source;
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -27,33 +31,66 @@ use rustix::fs::{Advice, FlockOperation, fadvise, flock};
 use crate::log::{Found, LogFiles};
 use crate::progress::Progress;
 use crate::secret::Secret;
+use crate::sets::{self, Choice, Location, Set, Sets, listed};
 use crate::writer::{LogWriter, sync_dir};
 use crate::{print, time};
+use layout::ClusterRecord;
 use manifest::Manifest;
 use source::{RunningReplica, Source, StoppedStore};
 
 /// Arguments of `backup`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// Directory of a store on which no broker runs, or host:port of a running replica's peer port
-    source: String,
-    /// Directory of the copy: empty, or an earlier copy of the same set, to which only new entries are added
+    /// Directory of a store on which no broker runs, or host:port of a running broker's peer port
+    source: PathBuf,
+    /// Directory of the copy: empty, or an earlier copy of the same sets, to which only new entries are added
     target: PathBuf,
     /// Copies at most this many MiB a second, to leave the disk of a running replica free for its broker
     #[arg(long, value_name = "MIB")]
     rate: Option<u64>,
     #[command(flatten)]
+    choice: Choice,
+    #[command(flatten)]
     secret: Secret,
 }
 
-/// Copies the store.
+/// Copies the sets, and names those of the cluster that were not copied.
 pub fn run(args: &Args) -> anyhow::Result<bool> {
-    let dir = Path::new(&args.source);
-    let mut source: Box<dyn Source> = match dir.exists() || !args.source.contains(':') {
-        true => Box::new(StoppedStore::open(dir)?),
-        false => Box::new(RunningReplica::connect(&args.source, &args.secret)?),
+    let earlier = layout::copies(&args.target)?;
+    let earlier: Vec<String> = earlier.into_iter().map(|copy| copy.name).collect();
+    let sets = Sets::find(&args.source, &args.secret, &args.choice, &earlier)?;
+    let chosen = sets.chosen(&args.choice)?;
+    let failed = sets.for_each(&chosen, |set| copy_set(args, &sets, set))?;
+
+    let copies = layout::copies(&args.target)?;
+    let present: BTreeSet<String> = copies.into_iter().map(|copy| copy.name).collect();
+    let is_chosen = |name: &&String| chosen.iter().any(|set| set.name == **name);
+    let target = args.target.display();
+    if let Some(names) = listed(sets.cluster.difference(&present).filter(|n| !is_chosen(n))) {
+        eprintln!(
+            "mqstore: {target} lacks these sets of the cluster: {names}. Back them up from a broker that holds them"
+        );
+    }
+    if let Some(names) = listed(present.iter().filter(|name| !is_chosen(name))) {
+        eprintln!("mqstore: {target} also has {names}, which this run did not copy");
+    }
+    if let Some(doubt) = &sets.doubt {
+        eprintln!("mqstore: {doubt}");
+    }
+    sets::all_done(&failed, "not backed up")
+}
+
+fn copy_set(args: &Args, sets: &Sets, set: &Set) -> anyhow::Result<()> {
+    let mut source: Box<dyn Source> = match &set.location {
+        Location::Directory(dir) => Box::new(StoppedStore::open(dir)?),
+        Location::PeerPort(addr) => {
+            let group = set.group.as_deref();
+            Box::new(RunningReplica::connect(addr, &args.secret, group)?)
+        }
     };
-    let mut target = Target::open(&args.target, source.manifest())?;
+    let dir = layout::place(&args.target, sets, &set.name, &source.manifest().set)?;
+    let mut target = Target::open(&dir, source.manifest())?;
+    ClusterRecord::update(&dir, sets, set)?;
     let before = target.manifest.end() - target.manifest.start();
     target.begin(source.as_mut())?;
     let already = target.manifest.end();
@@ -74,9 +111,8 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
         HumanBytes(added),
         manifest.replica,
         manifest.set,
-        args.target.display(),
-    ))?;
-    Ok(true)
+        dir.display(),
+    ))
 }
 
 /// The directory of a copy.

@@ -161,12 +161,12 @@ pub struct RunningReplica {
 }
 
 impl RunningReplica {
-    /// Connects to a peer address.
-    pub fn connect(addr: &str, secret: &Secret) -> anyhow::Result<Self> {
+    /// Connects to a set at a peer address. `None`: to the only one there.
+    pub fn connect(addr: &str, secret: &Secret, set: Option<&str>) -> anyhow::Result<Self> {
         let peer_secret = secret.peer_secret()?;
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.worker_threads(1).enable_all().build()?;
-        let replica = runtime.block_on(Replica::connect(addr, peer_secret.as_ref()));
+        let replica = runtime.block_on(Replica::connect(addr, peer_secret.as_ref(), set));
         let replica = replica.map_err(anyhow::Error::msg)?;
         let manifest = Manifest::new(
             &replica.set,

@@ -1,45 +1,83 @@
-//! `mqstore check`: reads the whole store and compares derived files with the log. Changes nothing.
+//! `mqstore check`: reads every set of a store whole, and compares derived files with the log. Changes nothing.
 
 mod keys;
 mod log;
 mod metadata;
 mod queues;
 mod report;
+mod running;
 mod small;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use raftmq_store::snapshots;
 use raftmq_store::vfs::ReadOnlyFs;
 
 use crate::directory::Directory;
 use crate::print;
+use crate::secret::Secret;
+use crate::sets::{self, Choice, Location, Sets, listed};
 use report::Report;
 
 /// Arguments of `check`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// Directory of the store (storePathRootDir); no broker may run on it
+    /// Directory of a store on which no broker runs (storePathRootDir), or host:port of a running broker's peer port
     dir: PathBuf,
     /// For scripts
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    choice: Choice,
+    #[command(flatten)]
+    secret: Secret,
 }
 
 /// Prints the result; returns whether everything is good.
 pub fn run(args: &Args) -> anyhow::Result<bool> {
-    let directory = Directory::open(&args.dir)?;
+    let sets = Sets::find(&args.dir, &args.secret, &args.choice, &[])?;
+    let chosen = sets.chosen(&args.choice)?;
+    let mut reports = Vec::new();
+    let unchecked = sets.for_each(&chosen, |set| {
+        let (report, title) = match &set.location {
+            Location::Directory(dir) => (check_directory(dir)?, dir.display().to_string()),
+            Location::PeerPort(addr) => (
+                running::check(addr, &args.secret, set.group.as_deref())?,
+                format!("{} at {addr}", set.name),
+            ),
+        };
+        if !args.json {
+            print(&report.text(&title))?;
+        }
+        reports.push((set.name.clone(), report));
+        Ok(())
+    })?;
+    let elsewhere = sets.elsewhere();
+    match &reports[..] {
+        [(_, report)] if args.json && !sets.are_several() => print(&report.json())?,
+        _ if args.json => print(&report::json_of_sets(&reports, &unchecked, &elsewhere))?,
+        _ if chosen.len() > 1 => print(&report::summary(&reports))?,
+        _ => {}
+    }
+    if let Some(names) = listed(&elsewhere) {
+        let dir = args.dir.display();
+        eprintln!("mqstore: these sets of the cluster are not at {dir}: {names}");
+    }
+    if let Some(doubt) = &sets.doubt {
+        eprintln!("mqstore: {doubt}");
+    }
+    sets::all_done(&unchecked, "not checked")?;
+    Ok(reports.iter().all(|(_, report)| report.is_good()))
+}
+
+fn check_directory(dir: &Path) -> anyhow::Result<Report> {
+    let directory = Directory::open(dir)?;
     let mut report = Report::default();
     small::check(&directory, &mut report);
     check_snapshots(&directory, &mut report);
     let metadata = metadata::check(&directory, &mut report);
     log::check(&directory, &metadata, &mut report)?;
-    let text = match args.json {
-        true => report.json(),
-        false => report.text(&args.dir),
-    };
-    print(&text)?;
-    Ok(report.is_good())
+    Ok(report)
 }
 
 fn check_snapshots(directory: &Directory, report: &mut Report) {

@@ -1,8 +1,8 @@
 //! The report of a check: one sentence for each finding, and a last line.
 
-use std::path::Path;
-
 use serde::Serialize;
+
+use crate::sets::listed;
 
 /// Findings of one kind that are listed. Further ones are only counted.
 const LISTED: usize = 100;
@@ -28,6 +28,8 @@ struct Line {
 pub struct Report {
     lines: Vec<Line>,
     damaged: usize,
+    /// The replica runs, so nothing but its log was read.
+    pub log_only: bool,
 }
 
 impl Report {
@@ -66,6 +68,7 @@ impl Report {
 
     fn last_line(&self) -> String {
         match self.damaged {
+            0 if self.log_only => "The log is as it was written.".to_owned(),
             0 => "Everything is as it was written.".to_owned(),
             1 => "One thing is damaged. Nothing was changed.".to_owned(),
             n => format!("{n} things are damaged. Nothing was changed."),
@@ -73,8 +76,8 @@ impl Report {
     }
 
     /// The report as text.
-    pub fn text(&self, dir: &Path) -> String {
-        let mut text = format!("{}\n", dir.display());
+    pub fn text(&self, title: &str) -> String {
+        let mut text = format!("{title}\n");
         for line in &self.lines {
             let state = match line.state {
                 Finding::Good => "good",
@@ -95,4 +98,41 @@ impl Report {
         });
         format!("{value:#}\n")
     }
+}
+
+/// The last line below the reports of several sets.
+pub fn summary(reports: &[(String, Report)]) -> String {
+    let names = |good: bool| {
+        let such = reports.iter().filter(|(_, r)| r.is_good() == good);
+        listed(such.map(|(name, _)| name)).unwrap_or_else(|| "none".to_owned())
+    };
+    format!("Good sets: {}. Damaged: {}.\n", names(true), names(false))
+}
+
+/// The reports of several sets as JSON. It has the fields of one report, and each line names its set.
+pub fn json_of_sets(
+    reports: &[(String, Report)],
+    unchecked: &[String],
+    elsewhere: &[String],
+) -> String {
+    #[derive(Serialize)]
+    struct LineOfSet<'a> {
+        set: &'a str,
+        #[serde(flatten)]
+        line: &'a Line,
+    }
+    let lines = reports.iter().flat_map(|(set, report)| {
+        let lines = report.lines.iter();
+        lines.map(move |line| LineOfSet { set, line })
+    });
+    let damaged: usize = reports.iter().map(|(_, report)| report.damaged).sum();
+    let value = serde_json::json!({
+        "good": damaged == 0 && unchecked.is_empty(),
+        "damaged": damaged,
+        "lines": lines.collect::<Vec<_>>(),
+        "sets": reports.iter().map(|(name, _)| name).collect::<Vec<_>>(),
+        "unchecked": unchecked,
+        "elsewhere": elsewhere,
+    });
+    format!("{value:#}\n")
 }

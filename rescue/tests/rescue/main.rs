@@ -11,7 +11,10 @@ mod replicas;
 
 mod alone;
 mod backups;
+mod clusters;
 mod imports;
 mod looks;
+mod machines;
+mod several_sets;
 mod tool;
 mod voters;

@@ -117,7 +117,7 @@ const HOUSES: &[House] = &[
             "import",
             "restore",
             "alone backup check dump",
-            "directory",
+            "directory sets",
             "log progress secret time writer",
         ],
     ),

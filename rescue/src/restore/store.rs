@@ -1,14 +1,14 @@
-//! `mqstore restore`: creates a store from a backup, as a new set of one replica. Other replicas can join it.
+//! Creates the store of one set from its copy, as a new set of one replica. Other replicas can join it.
 //!
 //! The new store has the topics, groups, offsets, timers, half messages and messages of the old set, but not its vote,
 //! incarnation, members and cluster id. A broker refuses an unfinished directory, because it has a log and no vote.
 
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, bail};
 use indicatif::HumanBytes;
-use raftmq_raft::rescue::go_alone;
+use raftmq_raft::rescue::{Alone, go_alone};
 use raftmq_store::commitlog::entry_index::EntryIndex;
 use raftmq_store::commitlog::format::{FORMAT_VERSION, segment_name};
 use raftmq_store::commitlog::marks::Mark;
@@ -25,22 +25,11 @@ use crate::{print, time};
 
 /// This file exists while a restore is unfinished.
 const UNFINISHED: &str = "restore-unfinished";
+/// A directory with nothing else counts as empty.
+pub const NO_CONTENT: [&str; 2] = ["lock", "lost+found"];
 
-/// Arguments of `restore`.
-#[derive(clap::Args)]
-pub struct Args {
-    /// Directory of the backup
-    backup: PathBuf,
-    /// Directory of the new store (storePathRootDir): empty or missing
-    dir: PathBuf,
-    /// Name of the replica in its new set [default: that of the one that was copied]
-    #[arg(long, value_name = "NAME")]
-    raft_self_id: Option<String>,
-}
-
-/// Makes the store.
-pub fn run(args: &Args) -> anyhow::Result<bool> {
-    let (backup, dir) = (&args.backup, &args.dir);
+/// The manifest of a copy that can be restored, and its last entry.
+pub fn restorable(backup: &Path) -> anyhow::Result<(Manifest, Mark)> {
     let manifest = Manifest::load(backup)?;
     let manifest = manifest.with_context(|| format!("{} is no backup", backup.display()))?;
     let Some(last) = manifest.last else {
@@ -49,12 +38,17 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
             backup.display()
         );
     };
-    let _lock = begin(dir)?;
+    Ok((manifest, last))
+}
+
+/// Fills a directory after [`begin`]. `name` is that of the replica; `None`: that of the one that was copied.
+pub fn restore(backup: &Path, dir: &Path, name: Option<&str>) -> anyhow::Result<Alone> {
+    let (manifest, last) = restorable(backup)?;
     copy(backup, &manifest, last, dir)?;
-    let name = args.raft_self_id.as_ref().unwrap_or(&manifest.replica);
+    let name = name.unwrap_or(&manifest.replica);
     let total = last.position - manifest.start();
     let mut progress = Progress::new("making queues and indexes", total);
-    let set = (manifest.set.as_str(), name.as_str());
+    let set = (manifest.set.as_str(), name);
     let made = go_alone(dir, manifest.segment_size, set, &mut |bytes| {
         progress.add(bytes)
     })?;
@@ -76,7 +70,14 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
         manifest.set,
         made.term,
     ))?;
-    Ok(true)
+    Ok(made)
+}
+
+/// Whether [`begin`] would refuse the directory for what is in it.
+pub fn is_occupied(dir: &Path) -> bool {
+    let names = RealFs.list(dir).unwrap_or_default();
+    let is_content = |name: &String| !NO_CONTENT.contains(&name.as_str());
+    names.iter().any(is_content) && !dir.join(UNFINISHED).exists()
 }
 
 /// The store is complete.
@@ -92,7 +93,7 @@ pub fn begin(dir: &Path) -> anyhow::Result<DirectoryLock> {
     let names = RealFs.list(dir).with_context(made)?;
     let names: Vec<&String> = names
         .iter()
-        .filter(|name| !["lock", "lost+found"].contains(&name.as_str()))
+        .filter(|name| !NO_CONTENT.contains(&name.as_str()))
         .collect();
     if names.iter().any(|name| *name == UNFINISHED) {
         // Another process may still be working on it.

@@ -1,0 +1,78 @@
+//! Tells `mqstore` which sets this process holds and which sets its cluster has, so that a backup leaves none out
+//! unnoticed.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, join_all};
+use raftmq_proto::raft::{ListedSet, SetList};
+use raftmq_remoting::body::ClusterInfo;
+use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::command::RemotingCommand;
+use raftmq_remoting::json;
+
+use super::options;
+use crate::door::remoting::Door;
+use crate::door::siblings::Siblings;
+use crate::set::{BrokerSet, blocking};
+
+/// Longest wait for a name server.
+const ANSWER: Duration = Duration::from_secs(3);
+
+/// The list. None: the process has not named its sets yet.
+pub fn of(siblings: &Siblings<Door>) -> Option<BoxFuture<'static, SetList>> {
+    let all = siblings.all();
+    if all.is_empty() {
+        return None;
+    }
+    let held = all.iter().map(|(name, door)| {
+        let set = door.as_ref().map(|door| &door.set);
+        ListedSet {
+            name: name.clone(),
+            group: set.map(|set| set.config().group().to_owned()),
+            number: set.and_then(|set| u32::try_from(set.place.number?).ok()),
+        }
+    });
+    let held = held.collect();
+    let running = all.iter().find_map(|(_, door)| door.as_ref());
+    // The caller is on a thread of Raft.
+    let asked = running.map(|door| door.set.runtime.spawn(registered(door.set.clone())));
+    Some(Box::pin(async move {
+        let registered = match asked {
+            Some(asked) => asked.await.ok().flatten(),
+            None => None,
+        };
+        SetList {
+            held,
+            name_servers_silent: registered.is_none(),
+            registered: registered.into_iter().flatten().collect(),
+        }
+    }))
+}
+
+/// The sets of the cluster that any name server knows. None: there are name servers, and none answers.
+async fn registered(set: Arc<BrokerSet>) -> Option<BTreeSet<String>> {
+    let name_servers = set.name_servers();
+    let config = Arc::clone(&set.config());
+    if !config.has_name_servers() {
+        return Some(BTreeSet::new());
+    }
+    let cluster = config.cluster.clone();
+    let client = blocking(move || options::client(&config, true)).await?;
+    let client = &client.ok()?;
+    let answers = name_servers.iter().map(|addr| async move {
+        let request = RemotingCommand::request(request::GET_BROKER_CLUSTER_INFO);
+        let answer = client.invoke(addr, request, ANSWER).await.ok();
+        let answer = answer.filter(|answer| answer.code == response::SUCCESS)?;
+        json::from_slice::<ClusterInfo>(&answer.body.to_bytes()).ok()
+    });
+    let answers = join_all(answers).await;
+    client.close();
+    let mut names = None;
+    for mut info in answers.into_iter().flatten() {
+        let known = info.cluster_addr_table.remove(&cluster).unwrap_or_default();
+        names.get_or_insert_with(BTreeSet::new).extend(known);
+    }
+    names
+}

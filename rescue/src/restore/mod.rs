@@ -1,0 +1,194 @@
+//! `mqstore restore`: creates a store from a backup, and names the sets of the cluster that the store still lacks.
+//! Brokers would found those anew, without their messages.
+
+mod store;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail};
+use raftmq_raft::rescue::Identity;
+use raftmq_store::DirectoryLock;
+use raftmq_store::vfs::{FileSystem, ReadOnlyFs};
+
+use crate::backup::layout::{self, SetCopy};
+use crate::backup::manifest::Manifest;
+use crate::sets::root::{self, FOLDER, LIST, SetList};
+use crate::sets::{self, Choice, default_names, listed};
+use crate::writer::sync_dir;
+use store::{NO_CONTENT, is_occupied};
+pub use store::{begin, finish};
+
+/// `mqbroker --cluster` founds at least so many sets, each with so many voters.
+const SMALLEST_CLUSTER: usize = 3;
+/// What a root may have before its list of sets is written. `namesrv` belongs to the name server in the broker's
+/// process, and `sets.tmp` is a list that was not finished.
+const BEFORE_THE_LIST: [&str; 3] = [FOLDER, "namesrv", "sets.tmp"];
+
+/// Arguments of `restore`.
+#[derive(clap::Args)]
+pub struct Args {
+    /// Directory of the backup
+    backup: PathBuf,
+    /// Directory of the new store (storePathRootDir): empty or missing, or a store of several sets without these
+    dir: PathBuf,
+    /// Name of the replica in its new sets [default: that of the one that was copied]
+    #[arg(long, value_name = "NAME")]
+    raft_self_id: Option<String>,
+    #[command(flatten)]
+    choice: Choice,
+}
+
+/// Makes the store.
+pub fn run(args: &Args) -> anyhow::Result<bool> {
+    let (backup, dir) = (&args.backup, &args.dir);
+    let copies = layout::copies(backup)?;
+    if copies.is_empty() {
+        bail!("{} is no backup", backup.display());
+    }
+    let chosen = args.choice.among(&copies, |copy| &copy.name, backup)?;
+    let (failed, voters) = match &copies[..] {
+        [only] if only.dir == *backup => {
+            store::restorable(backup)?;
+            let _lock = begin(dir)?;
+            let made = store::restore(backup, dir, args.raft_self_id.as_deref())?;
+            (Vec::new(), made.voters)
+        }
+        _ => restore_into_root(args, &chosen)?,
+    };
+    name_missing_sets(args, &copies, &chosen, voters)?;
+    sets::all_done(
+        &failed,
+        "not restored; a broker does not start these sets until they are, or their directories are deleted",
+    )
+}
+
+/// Restores each set into `sets/NAME`. Returns the sets that failed, and the most voters that a set had.
+fn restore_into_root(args: &Args, chosen: &[&SetCopy]) -> anyhow::Result<(Vec<String>, usize)> {
+    let root = &args.dir;
+    let _other_sets = claim_root(root, chosen)?;
+    let mut list = SetList::read(root)?;
+    let mut chosen = chosen.to_vec();
+    let number = |copy: &SetCopy| copy.record.as_ref().and_then(|record| record.number);
+    chosen.sort_by_key(|copy| number(copy).unwrap_or(usize::MAX));
+    // All directories are marked as unfinished first: after an interruption no broker founds one of these sets anew.
+    let mut targets = Vec::new();
+    for copy in chosen {
+        let dir = root::directory_for(root, &copy.name)?;
+        let lock = begin(&dir)?;
+        // A damaged manifest is reported below.
+        let manifest = Manifest::load(&copy.dir).ok().flatten();
+        let group = manifest.map(|manifest| manifest.set);
+        list.add(&copy.name, group.as_deref(), number(copy));
+        targets.push((copy, dir, lock));
+    }
+    sync_dir(&root.join(FOLDER))?;
+    list.write(root)?;
+
+    let (mut failed, mut voters) = (Vec::new(), 0);
+    let own_name = args.raft_self_id.as_ref();
+    for (copy, dir, _lock) in targets {
+        match store::restore(&copy.dir, &dir, own_name.map(String::as_str)) {
+            Ok(made) => {
+                voters = voters.max(made.voters);
+                if let Some(name) = own_name.filter(|name| !made.old_members.contains(name)) {
+                    eprintln!(
+                        "mqstore: {name} was no member of {} ({}). If those start empty with only each other in \
+                        raftPeers, they found the set anew: restore it on one of them instead, with --set",
+                        copy.name,
+                        made.old_members.join(", ")
+                    );
+                }
+            }
+            Err(error) => {
+                eprintln!("mqstore: {}: {error:#}", copy.name);
+                failed.push(copy.name.clone());
+            }
+        }
+    }
+    Ok((failed, voters))
+}
+
+/// Refuses a root that has one of the chosen sets, foreign files, or a running broker, which would overwrite the list of
+/// sets. Returns the locks of the sets that are there.
+fn claim_root(root: &Path, chosen: &[&SetCopy]) -> anyhow::Result<Vec<DirectoryLock>> {
+    if root.exists() && !root.join(LIST).exists() {
+        let names = ReadOnlyFs.list(root);
+        let names = names.with_context(|| format!("read {}", root.display()))?;
+        let is_allowed = |name: &str| BEFORE_THE_LIST.contains(&name) || NO_CONTENT.contains(&name);
+        if let Some(name) = names.iter().find(|name| !is_allowed(name)) {
+            bail!(
+                "{} is not empty (found {name}): nothing was changed; choose an empty directory",
+                root.display()
+            );
+        }
+    }
+    let mut present = root::sets(root, &[])?;
+    present.retain(|set| set.directory().is_ok_and(is_occupied));
+    let mut occupied = Vec::new();
+    for copy in chosen {
+        let is_present = present.iter().any(|set| set.name == copy.name);
+        if is_present || is_occupied(&root::directory_for(root, &copy.name)?) {
+            occupied.push(&copy.name);
+        }
+    }
+    if let Some(names) = listed(occupied) {
+        bail!(
+            "{} is not empty (found {names}): nothing was changed; choose an empty directory, or other sets with \
+            --set",
+            root.display()
+        );
+    }
+    let mut locks = Vec::new();
+    for set in &present {
+        let dir = set.directory()?;
+        if Identity::exists(&ReadOnlyFs, dir) {
+            locks.push(DirectoryLock::take_existing(dir)?);
+        }
+    }
+    Ok(locks)
+}
+
+fn name_missing_sets(
+    args: &Args,
+    copies: &[SetCopy],
+    chosen: &[&SetCopy],
+    voters: usize,
+) -> anyhow::Result<()> {
+    const CONSEQUENCE: &str = "Restore them before the brokers start, unless their replicas still exist: \
+        brokers found a missing set anew, without topics and messages";
+    let stored = root::sets(&args.dir, &[])?.into_iter();
+    let stored = stored.chain(root::around(&args.dir));
+    let stored = stored.filter(|set| set.directory().is_ok_and(is_occupied));
+    let mut handled: BTreeSet<String> = stored.map(|set| set.name).collect();
+    handled.extend(chosen.iter().map(|copy| copy.name.clone()));
+    let in_backup: BTreeSet<String> = copies.iter().map(|copy| copy.name.clone()).collect();
+    let is_missing = |name: &&String| !in_backup.contains(*name) && !handled.contains(*name);
+    let backup = args.backup.display();
+    if let Some(names) = listed(in_backup.difference(&handled)) {
+        eprintln!("mqstore: {backup} also has {names}. {CONSEQUENCE}");
+    }
+
+    let records: Vec<_> = copies.iter().flat_map(|copy| &copy.record).collect();
+    let cluster: BTreeSet<&String> = records.iter().flat_map(|record| &record.sets).collect();
+    if let Some(names) = listed(cluster.into_iter().filter(is_missing)) {
+        eprintln!("mqstore: {backup} lacks these sets of the cluster: {names}. {CONSEQUENCE}");
+    }
+    if records.iter().any(|record| !record.may_have_more) {
+        return Ok(());
+    }
+    let has = listed(&in_backup).unwrap_or_default();
+    eprintln!(
+        "mqstore: {backup} has {has}, and does not record whether the cluster had further sets"
+    );
+    let has_default_names = default_names().any(|name| in_backup.contains(&name));
+    if has_default_names && voters >= SMALLEST_CLUSTER {
+        let founded: Vec<String> = default_names().take(SMALLEST_CLUSTER).collect();
+        if let Some(names) = listed(founded.iter().filter(is_missing)) {
+            eprintln!(
+                "mqstore: of a cluster that was started with --cluster it lacks at least {names}. {CONSEQUENCE}"
+            );
+        }
+    }
+    Ok(())
+}

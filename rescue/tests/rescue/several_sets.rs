@@ -1,0 +1,215 @@
+//! Stores and backups with several sets, each of one replica.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raftmq_raft::environment::Environment;
+use raftmq_raft::{Arrived, FlushEvery, FlushMode, Observer, Policy, Replica, ReplicaOptions};
+use serde_json::{Value, json};
+
+use crate::free_port::{free_port, free_ports};
+use crate::machines::{Broker, PORTS, address, send, until_it_has};
+use crate::tool::{file, flip, mqstore, patiently, tree};
+
+/// Starts a broker whose first set has this port.
+fn start(store: &Path, port: u16, settings: &[&str]) -> Broker {
+    let port = format!("listenPort={port}");
+    Broker::start(store, &[&["--bootstrap", &port], settings].concat())
+}
+
+/// A port for clients, with room for the other ports of its process.
+fn first_port() -> u16 {
+    free_ports(PORTS) + 2
+}
+
+/// A stopped store with the sets `orders` and `logs`, in this order. Each has its name as a message.
+async fn two_sets(store: &Path, port: u16) {
+    let settings = ["brokerNames=orders;logs", "logs.raftGroup=group-of-logs"];
+    let _broker = start(store, port, &settings);
+    send(port, "orders").await;
+    send(port + 10, "logs").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopped_root_is_checked_printed_and_copied_with_all_its_sets() {
+    let (temp, port) = (tempfile::tempdir().unwrap(), first_port());
+    let [store, backup, one, new] = ["store", "backup", "one", "new"].map(|n| temp.path().join(n));
+    two_sets(&store, port).await;
+    let before = tree(&store);
+    let checked = mqstore(&[&"check", &store, &"--json"]).good();
+    let checked: Value = serde_json::from_str(&checked).unwrap();
+    assert_eq!(checked["sets"], json!(["orders", "logs"]));
+    assert_eq!(checked["lines"][0]["set"], "orders");
+    let why = mqstore(&[&"dump", &store]).refused();
+    assert!(why.contains("orders, logs: choose one"), "{why}");
+    let dumped = mqstore(&[&"dump", &store, &"--set=logs", &"--bodies=text"]).good();
+    assert!(dumped.contains(r#""body":"logs""#), "{dumped}");
+    let why = mqstore(&[&"backup", &store, &backup, &"--set=log"]).refused();
+    assert!(why.contains("has no set log: it has orders, logs"), "{why}");
+    let why = mqstore(&[&"backup", &store, &temp.path()]).refused();
+    assert!(why.contains("neither empty nor a backup"), "{why}");
+    for part in [
+        mqstore(&[&"backup", &store, &backup, &"--set=logs"]),
+        mqstore(&[&"backup", &store.join("sets/logs"), &one]),
+    ] {
+        let lacks = "lacks these sets of the cluster: orders.";
+        assert!(part.err.contains(lacks), "{part:#?}");
+        part.good();
+    }
+    mqstore(&[&"backup", &store, &backup]).good();
+    assert!(tree(&store) == before, "the store is not changed");
+
+    let first = mqstore(&[&"restore", &backup, &new, &"--set=logs"]);
+    assert!(first.err.contains("also has orders"), "{first:#?}");
+    first.good();
+    let restored = tree(&new);
+    for full in [&new, &store, &backup] {
+        let why = mqstore(&[&"restore", &backup, full]).refused();
+        assert!(why.contains("is not empty"), "{why}");
+    }
+    assert!(tree(&new) == restored && tree(&store) == before);
+    mqstore(&[&"restore", &backup, &new, &"--set=orders"]).good();
+    // No setting names the sets: the store lists them, each at its old port.
+    let _broker = start(&new, port, &[]);
+    until_it_has(port, &["orders".to_owned()]).await;
+    until_it_has(port + 10, &["logs".to_owned()]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_set_that_fails_is_named_and_does_not_keep_the_others_from_being_saved() {
+    let (temp, port) = (tempfile::tempdir().unwrap(), first_port());
+    let [store, backup, part, new] =
+        ["store", "backup", "part", "new"].map(|name| temp.path().join(name));
+    two_sets(&store, port).await;
+    mqstore(&[&"backup", &store, &backup]).good();
+    let segment = "segments/00000000000000000000";
+    let undo = flip(&file(&backup.join("sets/orders"), segment), 100);
+    let why = mqstore(&[&"restore", &backup, &new]).refused();
+    assert!(why.ends_with("are deleted: orders\n"), "{why}");
+    {
+        let _broker = start(&new, port, &[]);
+        until_it_has(port + 10, &["logs".to_owned()]).await;
+        let why = mqstore(&[&"restore", &backup, &new, &"--set=orders"]).refused();
+        assert!(why.contains("in use by another process"), "{why}");
+        // The broker holds the set, and has not founded it anew.
+        let why = mqstore(&[&"backup", &address(port + 1), &part]).refused();
+        assert!(why.ends_with("not backed up: orders\n"), "{why}");
+        assert!(part.join("sets/logs/manifest.json").exists());
+    }
+    undo();
+    mqstore(&[&"restore", &backup, &new, &"--set=orders"]).good();
+    mqstore(&[&"check", &new]).good();
+
+    let _ = flip(&file(&store.join("sets/logs"), segment), 100);
+    let checked = mqstore(&[&"check", &store]);
+    let last = "Good sets: orders. Damaged: logs.\n";
+    assert!(checked.out.ends_with(last), "{checked:#?}");
+    checked.refused();
+    std::fs::remove_dir_all(store.join("sets/logs")).unwrap();
+    let why = mqstore(&[&"check", &store]).refused();
+    assert!(why.ends_with("not checked: logs\n"), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_backup_of_one_set_is_continued_when_the_broker_has_several() {
+    let (temp, port) = (tempfile::tempdir().unwrap(), first_port());
+    let [store, backup, one, new] = ["store", "backup", "one", "new"].map(|n| temp.path().join(n));
+    let peer = address(port + 1);
+    let alone = start(&store, port, &["brokerName=orders"]);
+    send(port, "before").await;
+    until_it_has(port, &["before".to_owned()]).await;
+    for ran in [
+        mqstore(&[&"backup", &peer, &backup]),
+        mqstore(&[&"restore", &backup, &one]),
+    ] {
+        assert_eq!(ran.err, "", "one set needs no warning");
+        ran.good();
+    }
+    assert!(backup.join("manifest.json").exists() && one.join("identity").exists());
+    drop(alone);
+    // Older programs wrote everything else.
+    std::fs::remove_file(backup.join("cluster.json")).unwrap();
+
+    let has_all = async || {
+        until_it_has(port, &["before".to_owned(), "after".to_owned()]).await;
+        until_it_has(port + 10, &["logs".to_owned()]).await;
+    };
+    let several = start(&store, port, &["brokerNames=orders;logs"]);
+    send(port, "after").await;
+    send(port + 10, "logs").await;
+    has_all().await;
+    let said = mqstore(&[&"backup", &peer, &backup]).good();
+    assert!(said.contains("more copied from"), "{said}");
+    drop(several);
+    mqstore(&[&"restore", &backup, &new]).good();
+    let _broker = start(&new, port, &[]);
+    has_all().await;
+}
+
+/// Lists no sets, as a broker from before that call.
+struct OlderBroker;
+
+impl Observer for OlderBroker {
+    fn messages_applied(&self, _: &[Arrived]) {}
+    fn topics_changed(&self) {}
+    fn groups_changed(&self) {}
+    fn timers_changed(&self) {}
+}
+
+fn options(dir: &Path, set: &str, port: u16) -> ReplicaOptions {
+    ReplicaOptions {
+        store_dir: dir.join(set),
+        segment_size: 1 << 20,
+        flush: FlushMode::Async,
+        flush_every: FlushEvery::default(),
+        warm_segments: false,
+        scrub_rate: 0,
+        catch_up_rate: 0,
+        accept_data_loss: false,
+        cluster: "DefaultCluster".into(),
+        set: set.into(),
+        self_name: "n0".into(),
+        peers: Vec::new(),
+        bootstrap: true,
+        peer_bind: ([127, 0, 0, 1], port).into(),
+        peer_secret: None,
+        peer_advertise: address(port),
+        former_peer: None,
+        client_advertise: address(port),
+        policy: Policy::default(),
+        heartbeat: Duration::from_millis(100),
+        election_min: Duration::from_millis(300),
+        election_max: Duration::from_millis(600),
+        ack_timeout: Duration::from_secs(60),
+        waiting_room: Duration::from_secs(60),
+        waiting_room_bytes: 1 << 20,
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_cannot_list_its_sets_is_asked_by_name_and_the_doubt_is_reported() {
+    let (temp, port) = (tempfile::tempdir().unwrap(), free_port());
+    let (process, mut replicas) = (Environment::for_sets(3), Vec::new());
+    for set in ["first", "broker-b", "orders"] {
+        let options = options(temp.path(), set, port);
+        let opened = Replica::open_on(process.clone(), options, Arc::new(OlderBroker)).await;
+        let replica = opened.expect("opens");
+        patiently("it leads", async || replica.is_serving()).await;
+        replicas.push(replica);
+    }
+    let (peer, backup) = (address(port), temp.path().join("backup"));
+    let ran = mqstore(&[&"backup", &peer, &backup]);
+    let doubt = "too old to list its sets, and only first, broker-b answered";
+    assert!(ran.err.contains(doubt), "{ran:#?}");
+    assert_eq!(ran.good().lines().count(), 2);
+    mqstore(&[&"backup", &peer, &backup, &"--set=orders"]).good();
+    let said = mqstore(&[&"backup", &peer, &backup]).good();
+    assert!(said.contains("of orders;"), "it is remembered: {said}");
+    let restored = mqstore(&[&"restore", &backup, &temp.path().join("new")]);
+    assert!(restored.err.contains("further sets"), "{restored:#?}");
+    restored.good();
+    for replica in replicas {
+        replica.shutdown().await.expect("closes");
+    }
+}
