@@ -71,7 +71,9 @@ impl BaseSnapshotRepair {
         let said = |status: tonic::Status| status.message().to_owned();
         let client = dial(&self.environment.net, addr, ANSWER).await;
         let mut client = client.map_err(said)?;
-        let answer = client.read_base(pb::ReadBaseRequest {}).await;
+        // Without the name of its set the call would reach the first set of that process.
+        let request = self.call.sign(pb::ReadBaseRequest {}).map_err(said)?;
+        let answer = client.read_base(request).await;
         let mut chunks = answer.map_err(said)?.into_inner();
         let mut next = async || {
             let piece = tokio::time::timeout(ANSWER, chunks.message()).await;

@@ -447,7 +447,20 @@ async fn a_log_without_its_vote_is_refused() {
 async fn a_lost_snapshot_at_the_log_s_start_is_fetched_from_another_replica() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(3);
-    let mut replicas = open_three(dir.path(), &peers).await;
+    let processes = [(); 3].map(|()| crate::environment::Environment::for_sets(2));
+    let open_set = async |set: &str, dir: &Path, nth: usize| {
+        let mut options = options(dir, &peers, nth);
+        (options.set, options.segment_size) = (set.to_owned(), SEGMENT);
+        let observer = std::sync::Arc::new(super::support::Counter::default());
+        let opened = Replica::open_on(processes[nth].clone(), options, observer).await;
+        Some(opened.expect("opens"))
+    };
+    // Another set is the first one at each peer port.
+    let (mut others, mut replicas) = (Vec::new(), Vec::new());
+    for nth in 0..3 {
+        others.push(open_set("first", &dir.path().join("first"), nth).await);
+        replicas.push(open_set("second", dir.path(), nth).await);
+    }
     let mut sent = Vec::new();
     // A boundary for which all replicas have a snapshot: each replica lacks some of them.
     let everywhere = |replicas: &[Option<Replica>]| {
@@ -488,12 +501,12 @@ async fn a_lost_snapshot_at_the_log_s_start_is_fetched_from_another_replica() {
         .join(format!("snapshots/{target:020}.snap"));
     let good = std::fs::read(&base).expect("the base snapshot");
     flip(&base, 10);
-    replicas[loses] = Some(open_small(dir.path(), &peers, loses).await);
+    replicas[loses] = open_set("second", dir.path(), loses).await;
     until("it is back", || {
         std::fs::read(&base).is_ok_and(|now| now == good)
     })
     .await;
-    for replica in &mut replicas {
+    for replica in replicas.iter_mut().chain(&mut others) {
         close(replica).await;
     }
 }
