@@ -10,14 +10,18 @@ use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::json;
 use tempfile::TempDir;
 
-use crate::free_port::free_ports;
+use crate::free_port::free_ports_at;
 use crate::harness::{Client, Pull, Send, records};
 use crate::tool::patiently;
 
-/// The ports of one process with three sets lie within so many.
-pub const PORTS: u16 = 30;
 /// `--cluster` puts the name server so far below the port for clients.
 const NAME_SERVER_BELOW: u16 = 1035;
+
+/// Reserves the ports of a process with three sets and a name server. Returns the first set's port for clients.
+pub fn first_port() -> u16 {
+    let of_broker = [0, 2, 3, 10, 12, 20, 22].map(|offset| NAME_SERVER_BELOW - 2 + offset);
+    free_ports_at(&[&[0], &of_broker[..]].concat()) + NAME_SERVER_BELOW
+}
 
 /// A process that is killed at the end.
 pub struct Broker {
@@ -69,14 +73,13 @@ pub struct Machines {
 }
 
 impl Machines {
-    pub fn start(count: u16) -> Self {
+    pub fn start(count: usize) -> Self {
         let dir = TempDir::new().expect("a directory");
         let secret = dir.path().join("peer.secret");
         std::fs::write(&secret, "for this test alone").expect("written");
-        let first = free_ports(NAME_SERVER_BELOW + PORTS * count) + NAME_SERVER_BELOW;
         let mut machines = Self {
             running: (0..count).map(|_| None).collect(),
-            ports: (0..count).map(|nth| first + PORTS * nth).collect(),
+            ports: (0..count).map(|_| first_port()).collect(),
             secret,
             dir,
         };

@@ -8,19 +8,14 @@ use raftmq_raft::environment::Environment;
 use raftmq_raft::{Arrived, FlushEvery, FlushMode, Observer, Policy, Replica, ReplicaOptions};
 use serde_json::{Value, json};
 
-use crate::free_port::{free_port, free_ports};
-use crate::machines::{Broker, PORTS, address, send, until_it_has};
+use crate::free_port::free_port;
+use crate::machines::{Broker, address, first_port, send, until_it_has};
 use crate::tool::{file, flip, mqstore, patiently, tree};
 
 /// Starts a broker whose first set has this port.
 fn start(store: &Path, port: u16, settings: &[&str]) -> Broker {
     let port = format!("listenPort={port}");
     Broker::start(store, &[&["--bootstrap", &port], settings].concat())
-}
-
-/// A port for clients, with room for the other ports of its process.
-fn first_port() -> u16 {
-    free_ports(PORTS) + 2
 }
 
 /// A stopped store with the sets `orders` and `logs`, in this order. Each has its name as a message.
