@@ -72,7 +72,7 @@ async fn strangers_get_nothing() {
             .await;
         assert!(connected.is_err());
     }
-    let why = Source::connect(&peers[0].addr, None).await.err();
+    let why = Source::connect(&peers[0].addr, None, None).await.err();
     let why = why.expect("refused");
     assert!(why.contains("if the set has a secret"), "{why}");
     // An unfinished handshake does not delay others.
