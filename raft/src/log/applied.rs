@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use raftmq_proto::raft::SetList;
 use raftmq_store::commitlog::marks::Mark;
 use raftmq_store::{Arrived, Machine};
 
@@ -31,6 +33,10 @@ pub trait Observer: Send + Sync + 'static {
     fn forwarding(&self, _over: PeerStream) {}
     /// The name under which clients know the set. `None`: it serves no clients yet.
     fn broker_name(&self) -> Option<String> {
+        None
+    }
+    /// A tool asks for the sets of this process and of its cluster. `None`: they are not known.
+    fn list_sets(&self) -> Option<BoxFuture<'static, SetList>> {
         None
     }
 }

@@ -101,6 +101,9 @@ impl Service<http::Request<Body>> for Calls {
             let port = self.0.clone();
             let list = Memberships(Arc::new(move || port.memberships()));
             request.extensions_mut().insert(list);
+            if let Ok(first) = &found {
+                request.extensions_mut().insert(first.observer.clone());
+            }
         }
         match found {
             Ok(set) => calls_to(set.peers.clone()).call(request),

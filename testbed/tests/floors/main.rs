@@ -121,7 +121,7 @@ const HOUSES: &[House] = &[
             "import",
             "restore",
             "alone backup check dump",
-            "directory",
+            "directory sets",
             "log progress secret time writer",
         ],
     ),
