@@ -1,6 +1,6 @@
 //! What the tasks of one running replica share.
 
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -27,6 +27,17 @@ use crate::wire::compatibility::Compatibility;
 
 /// Newcomers that the leader examines at once.
 const MAX_JOINS: usize = 4;
+
+/// What decides how much of the log this replica keeps, compared with the other members.
+#[derive(Default)]
+pub struct LogSpace {
+    /// The disk is so full that messages are deleted before they expire.
+    pub is_short: AtomicBool,
+    /// This replica wants to delete its log before this position; 0: it does not.
+    pub wanted_start: AtomicU64,
+    /// No member has the log before this position.
+    pub deleted_everywhere: AtomicU64,
+}
 
 /// See the module's text.
 pub struct Shared {
@@ -64,6 +75,8 @@ pub struct Shared {
     pub applied: Arc<AppliedView>,
     /// How far the other members are behind, while this replica leads.
     pub lag: Arc<ReplicationLag>,
+    /// How much of the log this replica keeps.
+    pub log_space: LogSpace,
 
     /// What the set's settings say.
     pub policy: RwLock<Policy>,

@@ -12,7 +12,7 @@ use std::time::Instant;
 
 use raftmq_raft::Boundary;
 use raftmq_remoting::version;
-use raftmq_store::{OffsetCommit, StoreError};
+use raftmq_store::OffsetCommit;
 
 use super::pull::Pulls;
 use crate::clients::line::{Notice, OffsetReset};
@@ -141,17 +141,14 @@ fn targets(set: &BrokerSet, asked: &ResetRequest) -> Result<Vec<(i32, i64)>, Fai
 }
 
 /// The first offset stored at a time or later; for a negative time the end of the queue.
-fn at_time(set: &BrokerSet, topic: &str, queue_id: i32, time: i64) -> Result<i64, StoreError> {
+fn at_time(set: &BrokerSet, topic: &str, queue_id: i32, time: i64) -> Result<i64, Failure> {
     let Some((_, max)) = set.replica.queue_range(topic, queue_id) else {
         return Ok(0);
     };
     if time < 0 {
         return Ok(max);
     }
-    expiring::retry_expired(|| {
-        set.replica
-            .offset_at(topic, queue_id, time, Boundary::Lower)
-    })
+    expiring::offset_at(set, topic, queue_id, time, Boundary::Lower)
 }
 
 /// Sends the new offsets to the consumers, which reset themselves.

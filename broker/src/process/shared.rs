@@ -12,6 +12,7 @@ use crate::door::grpc::GrpcDoor;
 use crate::door::http::HttpDoor;
 use crate::door::remoting::Door;
 use crate::door::siblings::Siblings;
+use crate::retention::Cleaners;
 
 /// See the module's text. Clones share everything.
 #[derive(Clone)]
@@ -28,6 +29,8 @@ pub struct Shared {
     pub http: Arc<HttpDoor>,
     /// The console.
     pub console: Arc<ConsoleDoor>,
+    /// One cleaner for each disk.
+    pub(super) cleaners: Arc<Cleaners>,
     /// The process itself, which may add and remove sets.
     pub process: OwnProcess,
     /// The set that has its place listens at `grpcServerPort`, and passes calls on to the others.
@@ -44,6 +47,7 @@ impl Shared {
             request_memory: Arc::default(),
             http: Arc::default(),
             console: Arc::default(),
+            cleaners: Arc::default(),
             process: OwnProcess::default(),
             grpc_port: Arc::new(Semaphore::new(1)),
         }

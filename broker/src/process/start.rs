@@ -267,7 +267,10 @@ async fn serve(
         spawn(access::audit::run(door.access.clone())),
         spawn(schedule::run(door.timers.clone())),
         spawn(transaction::run(door.transactions.clone())),
-        spawn(retention::run(door.retention.clone())),
+        spawn(retention::run(
+            door.retention.clone(),
+            shared.cleaners.clone(),
+        )),
         spawn(disk::watch(set.clone())),
         spawn(system_topics::run(set.clone())),
         spawn(counting::samples(set.clone())),

@@ -1,20 +1,22 @@
 //! Deleting the oldest part of the log.
 //!
-//! Every `cleanResourceInterval` [`run`] asks [`policy`] for a new beginning of the log. Expired messages are deleted at
-//! an hour of `deleteWhen`, on a disk above `diskMaxUsedSpaceRatio`, or on demand, but never before every replica has
-//! them. Above `diskSpaceCleanForciblyRatio` the oldest messages are deleted, one boundary a round, even if a replica
-//! is behind. Then:
+//! Every `cleanResourceInterval` the [`cleaner`] of a disk starts a round of each set on it. The rules are in [`policy`].
+//!
+//! **The set deletes** expired messages, and others only while a majority of its voters is short of space:
 //!
 //! 1. The leader writes the delayed and half messages below the new beginning again, at the end of the log. If some
-//!    must stay, less is deleted. It does the same for a member whose log begins later ([`pending`]).
+//!    must stay, less is deleted.
 //! 2. It proposes the new beginning, bound to its term. Every replica applies that.
 //! 3. Each replica deletes its files ([`raftmq_store::housekeeping`]). Consume queues and key index follow by
 //!    themselves. A reader that meets a deleted message meanwhile looks for the first that is still stored
 //!    ([`crate::set::expiring`]).
 //!
-//! A follower whose own disk is nearly full deletes its oldest part alone, one boundary at a time. So replicas may differ in
-//! where their logs begin, and in nothing else.
+//! **A replica deletes alone** when its disk is short of space and most others are not. A leader hands over first
+//! ([`hand_over`]). The replica waits until the leader has copied the delayed and half messages of that part ([`pending`]). So
+//! replicas may differ in where their logs begin, and in nothing else.
 
+mod cleaner;
+mod hand_over;
 mod lost;
 mod pending;
 mod policy;
@@ -24,22 +26,20 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use raftmq_raft::TrimPoint;
+use raftmq_raft::{MemberLog, TrimPoint};
 use raftmq_store::Command;
+use tokio::sync::watch;
 
-use crate::config::Config;
 use crate::schedule::{self, Timers};
 use crate::set::BrokerSet;
-use crate::set::disk::used_after_cleaning;
 use crate::set::following::ImportFact;
 use crate::transaction::{self, Transactions};
-use policy::{LogSituation, RetentionPolicy};
+pub use cleaner::Cleaners;
+use cleaner::Round;
+use policy::{LogSituation, RetentionPolicy, start_by_majority};
 
 /// Rounds for which a manual delete lasts, as in RocketMQ.
 const MANUAL_ROUNDS: u32 = 20;
-
-/// RocketMQ's bounds of diskMaxUsedSpaceRatio.
-const MAX_USED: std::ops::RangeInclusive<u32> = 10..=95;
 
 /// How long a leader with a damaged log waits for another replica that repairs the log or takes leadership.
 const REPAIR_WAIT: Duration = Duration::from_secs(600);
@@ -70,47 +70,38 @@ pub struct Retention {
 }
 
 /// Deletes the oldest part of the log, and keeps pending messages on all replicas; for the life of the broker.
-pub async fn run(retention: Arc<Retention>) {
-    tokio::join!(clean(&retention), pending::run(&retention));
+pub async fn run(retention: Arc<Retention>, cleaners: Arc<Cleaners>) {
+    let (sender, rounds) = watch::channel(Round::default());
+    tokio::join!(
+        cleaners.run(retention.set.clone(), sender),
+        clean(&retention, rounds),
+        pending::run(&retention),
+        hand_over::run(&retention.set),
+    );
 }
 
-async fn clean(retention: &Retention) {
-    let set = &retention.set;
-    loop {
-        tokio::time::sleep(Duration::from_millis(set.config().clean_interval_ms)).await;
-        let policy = policy(&set.config());
-        let role = set.replica.role();
+async fn clean(retention: &Retention, mut rounds: watch::Receiver<Round>) {
+    while rounds.changed().await.is_ok() {
+        let round = *rounds.borrow_and_update();
+        let role = retention.set.replica.role();
         let other_leads = role
             .leader
             .as_ref()
             .is_some_and(|l| l.node_id != role.me.node_id);
         if role.serving {
-            retention.lead(&policy, role.term, role.members.len()).await;
-        } else if other_leads {
-            retention.follow(&policy).await;
+            retention.lead(round, role.term).await;
+        } else if other_leads && let Some(position) = round.wanted_start {
+            retention.trim_alone(position, round.used).await;
         }
     }
 }
 
-fn policy(config: &Config) -> RetentionPolicy {
-    let forcibly = config.disk_clean_forcibly.min(config.disk_warning);
-    RetentionPolicy {
-        reserved_ms: i64::from(config.file_reserved_hours) * 3_600_000,
-        max_used: f64::from(
-            config
-                .disk_max_used
-                .clamp(*MAX_USED.start(), *MAX_USED.end()),
-        ),
-        forcibly: config.clean_forcibly.then_some(f64::from(forcibly)),
-    }
-}
-
-fn situation<'a>(set: &BrokerSet, boundaries: &'a [TrimPoint]) -> LogSituation<'a> {
+fn situation<'a>(set: &BrokerSet, boundaries: &'a [TrimPoint], used: f64) -> LogSituation<'a> {
     // A clock on which several machines agree: messages that a single wrong clock deletes cannot be restored.
     let now_ms = set.replica.expiry_ms();
     LogSituation {
         now_ms,
-        used: used_after_cleaning(set),
+        used,
         is_time: set.config().delete_when.is_at(now_ms),
         manual: false,
         log_start: set.replica.log_range().0 as u64,
@@ -136,26 +127,68 @@ impl Retention {
     }
 
     /// One round of the leader.
-    async fn lead(&self, policy: &RetentionPolicy, term: u64, members: usize) {
+    async fn lead(&self, round: Round, term: u64) {
+        let (set, replica) = (&self.set, &self.set.replica);
+        let others = replica.member_logs().await;
+        let start = replica.log_range().0 as u64;
+        let wanted = round.wanted_start.unwrap_or(0);
+        let is_short = replica.is_short_of_space();
+        let by_majority = start_by_majority(is_short.then_some(start.max(wanted)), &others);
+        // When a majority is short, the set makes room for all. Only a leader that refuses messages cannot wait for that.
+        let needs_room = is_short && (by_majority.is_none() || replica.is_full());
+        if needs_room && hand_over::attempt(set, &others, true).await == Ok(true) {
+            return;
+        }
+        // The leader's next step counts, too, or it would have to hand over whenever it is the first to take one. Not when it
+        // has deleted alone before: then its step lies far ahead.
+        let by_majority = by_majority.map(|position| match start <= set.state().trim_to() {
+            true => position.max(wanted),
+            false => position,
+        });
+        self.trim_the_set(round, term, &others, by_majority).await;
+        // A voter that still needs this part would get a snapshot, and lose its own older messages with it.
+        let voters = others.iter().filter(|other| other.voter);
+        let mut logs = voters.filter_map(|other| other.log.as_ref());
+        if wanted > by_majority.unwrap_or(0)
+            && logs.all(|log| log.end >= wanted)
+            && let Some(position) = self.not_needed(wanted, &replica.boundaries())
+        {
+            self.trim_alone(position, round.used).await;
+        }
+    }
+
+    /// Deletes expired messages on all replicas when that is due, and in any case those before `by_majority`.
+    async fn trim_the_set(
+        &self,
+        round: Round,
+        term: u64,
+        others: &[MemberLog],
+        by_majority: Option<u64>,
+    ) {
         let set = &self.set;
+        let policy = RetentionPolicy::of(&set.config());
         let boundaries = set.replica.boundaries();
+        let members = set.replica.role().members.len();
         let take = |rounds: u32| rounds.checked_sub(1);
+        let manual = self
+            .manual
+            .fetch_update(Ordering::AcqRel, Ordering::Acquire, take);
         let now = LogSituation {
-            manual: self
-                .manual
-                .fetch_update(Ordering::AcqRel, Ordering::Acquire, take)
-                .is_ok(),
+            manual: manual.is_ok() || others.iter().any(|other| other.short_of_space),
+            // This replica's own log may begin later. The part before it expires, too.
+            log_start: set.state().trim_to(),
             everywhere: match members {
                 0 | 1 => u64::MAX,
                 _ => set.replica.replicated_everywhere().unwrap_or(0),
             },
-            ..situation(set, &boundaries)
+            ..situation(set, &boundaries, round.used)
         };
         // Pending messages in a damaged part are lost when no replica can repair it. A set of several gives up waiting for one
         // only when its disk is nearly full.
         let damaged = set.replica.restriction().is_some();
         let for_long = self.damaged.lock().for_long(damaged, term, Instant::now());
-        let wanted = policy.for_the_set(&now);
+        let wanted = policy.for_the_set(&now).max(by_majority);
+        let wanted = wanted.filter(|wanted| *wanted > now.log_start);
         let Some(wanted) = wanted.and_then(|wanted| self.not_needed(wanted, &boundaries)) else {
             return;
         };
@@ -171,7 +204,7 @@ impl Retention {
         tracing::info!(
             position,
             used_percent = now.used,
-            manual = now.manual,
+            manual = manual.is_ok(),
             "deleting the oldest messages: the log begins at this position from now on"
         );
         let trim = set.entry(term, Vec::new(), vec![Command::TrimTo { position }]);
@@ -221,28 +254,23 @@ impl Retention {
         free.filter(|p| *p > now.log_start).last()
     }
 
-    /// One round of a replica that does not lead.
-    async fn follow(&self, policy: &RetentionPolicy) {
+    /// Deletes the log before `position` on this replica only.
+    async fn trim_alone(&self, position: u64, used: f64) {
         let set = &self.set;
-        let boundaries = set.replica.boundaries();
-        let now = situation(set, &boundaries);
-        let Some(position) = policy.for_itself(&now) else {
-            return;
-        };
         // This replica may become the leader. Then it has to deliver the pending messages.
         let half = transaction::moves::first_before(set, position).await;
         match schedule::moves::pending_before(set, position).await {
             Some(pending) if pending.is_empty() && half == Some(None) => {
                 tracing::warn!(
                     position,
-                    used_percent = now.used,
+                    used_percent = used,
                     "the disk is nearly full: this replica deletes its oldest messages, up to this position of the log"
                 );
                 set.replica.trim_alone(position);
             }
             Some(pending) => tracing::warn!(
                 pending = pending.len(),
-                used_percent = now.used,
+                used_percent = used,
                 "the disk is nearly full, and the oldest messages cannot be deleted: the leader first has to copy delayed or half messages to the end of the log"
             ),
             None => {}
@@ -253,27 +281,6 @@ impl Retention {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn ratios_are_bounded_as_in_rocketmq() {
-        let with = |used, forcibly, warning, enabled| {
-            let policy = policy(&Config {
-                disk_max_used: used,
-                disk_clean_forcibly: forcibly,
-                disk_warning: warning,
-                clean_forcibly: enabled,
-                ..Config::default()
-            });
-            (policy.max_used, policy.forcibly)
-        };
-        assert_eq!(with(75, 85, 95, true), (75.0, Some(85.0)));
-        assert_eq!(with(0, 85, 95, false), (10.0, None));
-        assert_eq!(
-            with(100, 85, 80, true),
-            (95.0, Some(80.0)),
-            "a disk that refuses messages also deletes some"
-        );
-    }
 
     #[test]
     fn a_damaged_leader_waits_again_in_each_term() {

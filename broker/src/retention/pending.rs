@@ -3,24 +3,43 @@
 //! Logs begin at different positions. A replica that joined with a later state never got the messages before it, and may lead
 //! nevertheless. So the leader does this:
 //!
-//! - It writes pending messages again at the log's end, when they lie before the beginning of any member's log.
-//! - It hands leadership over to a replica that has pending messages which it lacks itself.
+//! - It writes pending messages again at the log's end, when they lie before the beginning of any member's log, or in a part that
+//!   a member wants to delete.
+//! - If it lacks some itself, it hands over to a replica that has them ([`super::hand_over`]).
 //! - If no replica that answers has them, it goes on leading and logs how many are missing. When every member has answered and
 //!   none has them, they are deleted ([`lost`]).
 
 use std::time::Duration;
-
-use raftmq_raft::MemberLog;
 
 use super::{Retention, lost};
 use crate::schedule::moves::{self as timer_moves, pending_before};
 use crate::set::blocking;
 use crate::transaction::moves as half_moves;
 
-/// How often the leader compares where the logs begin.
+/// How often the leader compares where the logs begin, unless `cleanResourceInterval` is shorter.
 const PERIOD: Duration = Duration::from_secs(10);
 /// The same while a replica waits for its state.
 const SHORT_PERIOD: Duration = Duration::from_millis(500);
+
+/// Limits the copying for a member that stays short of space. Such a member soon wants to delete the copies, too. Copying them
+/// round and round would make no room there, and fill the disks of the others.
+#[derive(Default)]
+struct Copies {
+    /// The copies lie behind this position.
+    from: u64,
+    bytes: u64,
+}
+
+impl Copies {
+    /// Up to which position messages are copied for a member that wants to delete before `wanted`, in a log that ends at `end`.
+    /// Copies are copied again only when as many other bytes have been written.
+    fn limit(&mut self, wanted: u64, end: u64) -> u64 {
+        if wanted > self.from && end.saturating_sub(self.from) / 2 >= self.bytes {
+            (self.from, self.bytes) = (end, 0);
+        }
+        wanted.min(self.from)
+    }
+}
 
 /// Keeps pending messages on all replicas while this one leads; for the life of the broker.
 pub async fn run(retention: &Retention) {
@@ -28,15 +47,16 @@ pub async fn run(retention: &Retention) {
     let mut beginning = set.replica.watch_beginning();
     // No message is pending before this position. New messages lie behind it.
     let mut clear_before = 0;
+    let mut copies = Copies::default();
     loop {
         let waits_for = *beginning.borrow_and_update();
         let role = set.replica.role();
         if role.serving {
-            clear_before = check(retention, role.term, waits_for, clear_before).await;
+            clear_before = check(retention, role.term, waits_for, clear_before, &mut copies).await;
         }
         let pause = match waits_for > clear_before {
             true => SHORT_PERIOD,
-            false => PERIOD,
+            false => PERIOD.min(Duration::from_millis(set.config().clean_interval_ms)),
         };
         tokio::select! {
             changed = beginning.changed() => if changed.is_err() { return },
@@ -46,36 +66,30 @@ pub async fn run(retention: &Retention) {
 }
 
 /// One round of the leader. Gives back the position before which no message is pending now.
-async fn check(retention: &Retention, term: u64, waits_for: u64, clear_before: u64) -> u64 {
+async fn check(
+    retention: &Retention,
+    term: u64,
+    waits_for: u64,
+    clear_before: u64,
+    copies: &mut Copies,
+) -> u64 {
     let set = &retention.set;
     let others = set.replica.member_logs().await;
     let (start, applied) = set.replica.log_range();
     let (start, applied) = (start as u64, applied as u64);
     let logs = || others.iter().filter_map(|other| other.log.as_ref());
     let starts = logs().map(|log| log.start);
-    let floor = starts.chain([start, waits_for]).max().unwrap_or(start);
+    let wanted = others.iter().map(|other| other.wanted_start);
+    let wanted = copies.limit(wanted.fold(set.replica.wanted_start(), u64::max), applied);
+    let floor = starts.chain([waits_for, wanted]).fold(start, u64::max);
     if floor <= clear_before || floor > applied {
         return clear_before;
     }
-    let Some(pending) = positions(retention, floor).await else {
-        return clear_before;
-    };
-    let missing = pending.partition_point(|position| *position < start);
-    if let Some(other) = holder(&others, &pending[..missing]) {
-        let name = &other.member.name;
-        tracing::warn!(
-            missing,
-            to = name,
-            "this replica lacks delayed or half messages: leadership is handed over to one that has them"
-        );
-        let id = other.member.node_id.to_string();
-        match set.replica.transfer_leader(Some(&id)).await {
-            Ok(_) => return clear_before,
-            Err(error) => tracing::warn!(%error, to = name, "leadership was not handed over"),
-        }
-    }
+    let before = set.replica.log_range().1;
     let timers = timer_moves::move_all(&retention.timers, term, floor).await;
-    if timers & half_moves::move_all(&retention.transactions, term, floor).await {
+    let halves = half_moves::move_all(&retention.transactions, term, floor).await;
+    copies.bytes += (set.replica.log_range().1 - before).max(0) as u64;
+    if timers && halves {
         return floor;
     }
     let Some(left) = positions(retention, floor).await else {
@@ -85,11 +99,21 @@ async fn check(retention: &Retention, term: u64, waits_for: u64, clear_before: u
     let repairable = set.replica.damaged_ranges() > 0 && !set.replica.is_beyond_repair();
     let silent = others.iter().filter(|other| other.log.is_none()).count();
     let somewhere = |position: &u64| logs().any(|log| log.contains(position));
+    // The leadership goes to a voter that has messages from before this replica's log.
+    let is_at_successor = |position: &u64| {
+        let leaders = others.iter().filter(|other| other.may_lead);
+        let mut logs = leaders.filter_map(|other| other.log.as_ref());
+        *position < start && logs.any(|log| log.contains(position))
+    };
+    let missing = left
+        .iter()
+        .filter(|position| !is_at_successor(position))
+        .count();
     if !repairable && silent == 0 && !left.iter().any(somewhere) {
         lost::delete(&retention.timers, set, term, floor).await;
-    } else if !left.is_empty() {
+    } else if missing > 0 {
         tracing::error!(
-            messages = left.len(),
+            messages = missing,
             silent_replicas = silent,
             "delayed or half messages cannot be delivered: no replica that answers has them"
         );
@@ -110,46 +134,19 @@ async fn positions(retention: &Retention, before: u64) -> Option<Vec<u64>> {
     Some(all)
 }
 
-/// The voter that has most of these messages; None: no voter has any.
-fn holder<'a>(others: &'a [MemberLog], missing: &[u64]) -> Option<&'a MemberLog> {
-    let has = |other: &&MemberLog| {
-        let log = other.log.as_ref().filter(|_| other.voter);
-        log.is_some_and(|log| missing.iter().any(|position| log.contains(position)))
-    };
-    let start = |other: &&MemberLog| other.log.as_ref().map(|log| log.start);
-    others.iter().filter(has).min_by_key(start)
-}
-
 #[cfg(test)]
 mod tests {
-    use std::ops::Range;
-
-    use raftmq_raft::Member;
-
     use super::*;
 
-    fn other(node_id: u64, voter: bool, log: Option<Range<u64>>) -> MemberLog {
-        let member = Member {
-            node_id,
-            ..Member::default()
-        };
-        MemberLog { member, voter, log }
-    }
-
     #[test]
-    fn the_voter_with_most_missing_messages_should_lead() {
-        let others = [
-            other(2, true, Some(300..900)),
-            other(3, true, Some(100..900)),
-            other(4, false, Some(0..900)),
-            other(5, true, None),
-            // A new replica, which has no entries yet.
-            other(6, true, Some(0..0)),
-        ];
-        let leads = |missing: &[u64]| holder(&others, missing).map(|o| o.member.node_id);
-        assert_eq!(leads(&[50, 150, 350]), Some(3));
-        assert_eq!(leads(&[350]), Some(3));
-        assert_eq!(leads(&[50]), None, "no voter that answers has it");
-        assert_eq!(leads(&[]), None);
+    fn copies_are_copied_again_only_after_as_many_other_bytes() {
+        let mut copies = Copies::default();
+        assert_eq!(copies.limit(0, 900), 0);
+        assert_eq!(copies.limit(100, 1_000), 100);
+        copies.bytes += 300;
+        assert_eq!(copies.limit(1_000, 1_300), 1_000);
+        assert_eq!(copies.limit(1_100, 1_300), 1_000, "only copies lie there");
+        assert_eq!(copies.limit(1_100, 1_599), 1_000);
+        assert_eq!(copies.limit(1_100, 1_600), 1_100);
     }
 }

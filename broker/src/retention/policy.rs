@@ -1,11 +1,20 @@
 //! Where the log should begin, decided from the state at one moment. No clock and no disk are read here.
 //!
-//! Messages are deleted in order, the oldest first, up to one of the log's boundaries. Expired messages are deleted at an
-//! hour of `deleteWhen`, on a disk above `diskMaxUsedSpaceRatio`, or on demand. Only messages that every replica has are
-//! deleted, or a replica that is behind would have to start over. A disk that is nearly full comes before both rules: then
-//! one boundary is deleted a round.
+//! Messages are deleted in order, the oldest first, up to one of the log's boundaries. There are three decisions:
+//!
+//! - [`RetentionPolicy::for_the_set`]: expired messages are deleted at an hour of `deleteWhen`, on a disk above
+//!   `diskMaxUsedSpaceRatio`, or on demand. Only messages that every replica has are deleted, or a replica that is behind
+//!   would have to start over.
+//! - [`make_room`]: what the replicas on a nearly full disk give up.
+//! - [`start_by_majority`]: what the whole set gives up, because a majority of its voters cannot keep it.
 
-use raftmq_raft::TrimPoint;
+use raftmq_raft::{MemberLog, TrimPoint};
+
+use crate::config::Config;
+use crate::set::disk::forcibly_percent;
+
+/// RocketMQ's bounds of diskMaxUsedSpaceRatio.
+const MAX_USED: std::ops::RangeInclusive<u32> = 10..=95;
 
 /// The settings of retention.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -27,7 +36,7 @@ pub struct LogSituation<'a> {
     pub used: f64,
     /// It is an hour of `deleteWhen`.
     pub is_time: bool,
-    /// An administrator has asked to delete expired messages.
+    /// An administrator has asked to delete expired messages, or a member is short of space.
     pub manual: bool,
     /// Where the log begins, byte position.
     pub log_start: u64,
@@ -62,6 +71,16 @@ impl LogSituation<'_> {
 }
 
 impl RetentionPolicy {
+    /// The policy of these settings.
+    pub fn of(config: &Config) -> Self {
+        let (least, most) = MAX_USED.into_inner();
+        Self {
+            reserved_ms: i64::from(config.file_reserved_hours) * 3_600_000,
+            max_used: f64::from(config.disk_max_used.clamp(least, most)),
+            forcibly: forcibly_percent(config),
+        }
+    }
+
     /// The disk is so full that messages are deleted before they expire.
     pub fn forces(&self, used: f64) -> bool {
         self.forcibly.is_some_and(|limit| used >= limit)
@@ -72,33 +91,85 @@ impl RetentionPolicy {
             .is_some_and(|stored| stored.saturating_add(self.reserved_ms) < now.now_ms)
     }
 
-    /// The new beginning of the set's log; `None`: it stays. For the leader.
-    pub fn for_the_set(&self, now: &LogSituation<'_>) -> Option<u64> {
-        let forced = self.forces(now.used);
-        if !(forced || now.is_time || now.manual || now.used >= self.max_used) {
-            return None;
-        }
-        let expired = || now.candidates().take_while(|p| self.has_expired(p, now));
-        let everywhere = expired()
-            .take_while(|p| p.index <= now.everywhere)
-            .last()
-            .map(|p| p.position);
-        if everywhere.is_some() || !forced {
-            return everywhere;
-        }
-        expired()
-            .last()
-            .or_else(|| now.candidates().next())
-            .map(|p| p.position)
+    fn expired<'a>(&'a self, now: &'a LogSituation<'_>) -> impl Iterator<Item = &'a TrimPoint> {
+        now.candidates().take_while(|p| self.has_expired(p, now))
     }
 
-    /// The new beginning of this replica's own log, when its disk is nearly full and another replica leads.
-    pub fn for_itself(&self, now: &LogSituation<'_>) -> Option<u64> {
-        match self.forces(now.used) {
-            true => now.candidates().next().map(|p| p.position),
-            false => None,
+    /// The beginning of the set's log without its expired messages; `None`: it stays. For the leader.
+    pub fn for_the_set(&self, now: &LogSituation<'_>) -> Option<u64> {
+        if !(self.forces(now.used) || now.is_time || now.manual || now.used >= self.max_used) {
+            return None;
         }
+        let everywhere = self.expired(now).take_while(|p| p.index <= now.everywhere);
+        everywhere.last().map(|p| p.position)
     }
+}
+
+/// One of the logs on a disk.
+pub struct LogOnDisk<'a> {
+    pub policy: RetentionPolicy,
+    pub now: LogSituation<'a>,
+    /// It has not deleted what it should have. The others do not wait for it any longer.
+    pub is_stuck: bool,
+}
+
+/// What the logs on a disk give up in one round.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Room {
+    /// The new beginning of each log; `None`: it stays.
+    pub starts: Vec<Option<u64>>,
+    /// Bytes of messages among them that have not expired.
+    pub unexpired_bytes: u64,
+}
+
+/// What to delete from a disk of `total` bytes. Nothing unless it is nearly full. Then the expired messages of all logs, and
+/// when there are none, the oldest messages of all logs: as many boundaries as are needed, and as there are logs at most.
+pub fn make_room(logs: &[LogOnDisk<'_>], total: u64) -> Room {
+    let forces = |log: &LogOnDisk<'_>| log.policy.forces(log.now.used);
+    let is_short = logs.iter().any(forces);
+    let expired = |log: &LogOnDisk<'_>| {
+        let last = log.policy.expired(&log.now).last().filter(|_| is_short);
+        // A log that is stuck goes on trying.
+        let next = || log.now.candidates().next();
+        let stuck = || next().filter(|_| log.is_stuck && forces(log));
+        last.or_else(stuck).map(|point| point.position)
+    };
+    let mut room = Room {
+        starts: logs.iter().map(expired).collect(),
+        unexpired_bytes: 0,
+    };
+    let frees = |(log, start): (&LogOnDisk<'_>, &Option<u64>)| !log.is_stuck && start.is_some();
+    if logs.iter().zip(&room.starts).any(frees) {
+        return room;
+    }
+    for _ in logs {
+        let next = logs.iter().enumerate().filter_map(|(nth, log)| {
+            let excess = (log.now.used - log.policy.forcibly?) / 100.0 * total as f64;
+            let is_needed = !log.is_stuck && excess >= room.unexpired_bytes as f64;
+            let from = room.starts[nth].unwrap_or(log.now.log_start);
+            let point = log.now.candidates().find(|point| point.position > from)?;
+            let stored = log.now.stored_ms(point).unwrap_or(i64::MAX);
+            is_needed.then_some((stored, nth, from, point.position))
+        });
+        let Some((_, nth, from, to)) = next.min() else {
+            break;
+        };
+        room.starts[nth] = Some(to);
+        room.unexpired_bytes += to - from;
+    }
+    room
+}
+
+/// The position before which a majority of the voters keeps nothing, or wants to keep nothing, for lack of space. `None`: no
+/// majority is short of space. `own` is that position of the leader, if it is short of space.
+pub fn start_by_majority(own: Option<u64>, others: &[MemberLog]) -> Option<u64> {
+    let voters = || others.iter().filter(|other| other.voter);
+    let short = voters().filter(|other| other.short_of_space);
+    let starts = short.map(|other| other.start().unwrap_or(0).max(other.wanted_start));
+    let mut starts: Vec<u64> = starts.chain(own).collect();
+    starts.sort_unstable_by(|a, b| b.cmp(a));
+    let all = voters().count() + 1;
+    starts.get(all / 2).copied()
 }
 
 #[cfg(test)]
@@ -133,6 +204,37 @@ mod tests {
             boundaries,
             everywhere: u64::MAX,
         }
+    }
+
+    /// The new beginning of the only log on a disk.
+    fn alone(policy: RetentionPolicy, now: LogSituation<'_>) -> Option<u64> {
+        let log = LogOnDisk {
+            policy,
+            now,
+            is_stuck: false,
+        };
+        make_room(&[log], 10_000).starts[0]
+    }
+
+    #[test]
+    fn ratios_are_bounded_as_in_rocketmq() {
+        let with = |used, forcibly, warning, enabled| {
+            let policy = RetentionPolicy::of(&Config {
+                disk_max_used: used,
+                disk_clean_forcibly: forcibly,
+                disk_warning: warning,
+                clean_forcibly: enabled,
+                ..Config::default()
+            });
+            (policy.max_used, policy.forcibly)
+        };
+        assert_eq!(with(75, 85, 95, true), (75.0, Some(85.0)));
+        assert_eq!(with(0, 85, 95, false), (10.0, None));
+        assert_eq!(
+            with(100, 85, 80, true),
+            (95.0, Some(80.0)),
+            "a disk that refuses messages also deletes some"
+        );
     }
 
     #[test]
@@ -258,7 +360,7 @@ mod tests {
             ..quiet(&[])
         };
         assert_eq!(POLICY.for_the_set(&now), None);
-        assert_eq!(POLICY.for_itself(&now), None);
+        assert_eq!(alone(POLICY, now), None);
     }
 
     #[test]
@@ -282,83 +384,103 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_does_not_wait_for_a_replica_that_is_behind() {
+    fn the_full_disk_of_the_leader_takes_only_expired_messages_from_the_set() {
         let all = boundaries();
-        let now = |everywhere| LogSituation {
-            used: 85.0,
+        let now = |log_start, everywhere| LogSituation {
+            used: 99.0,
+            log_start,
             everywhere,
             ..quiet(&all)
         };
-        assert_eq!(POLICY.for_the_set(&now(0)), Some(200), "expired messages");
-        assert_eq!(
-            POLICY.for_the_set(&now(10)),
-            Some(100),
-            "first those that every replica has"
-        );
-        let later = LogSituation {
-            log_start: 100,
-            ..now(10)
-        };
-        assert_eq!(POLICY.for_the_set(&later), Some(200));
+        assert_eq!(POLICY.for_the_set(&now(0, u64::MAX)), Some(200));
+        assert_eq!(POLICY.for_the_set(&now(0, 10)), Some(100));
+        assert_eq!(POLICY.for_the_set(&now(200, u64::MAX)), None);
     }
 
     #[test]
-    fn a_full_disk_deletes_one_boundary_a_round_of_messages_that_have_not_expired() {
+    fn a_full_disk_deletes_expired_messages_and_then_one_boundary_a_round() {
         let all = boundaries();
-        for (log_start, expected) in [
-            (0, Some(200)),
-            (200, Some(300)),
-            (300, Some(400)),
-            (400, None),
+        let now = |used, log_start| LogSituation {
+            used,
+            log_start,
+            everywhere: 0,
+            ..quiet(&all)
+        };
+        for (used, log_start, expected) in [
+            (84.9, 0, None),
+            (85.0, 0, Some(200)),
+            (85.0, 200, Some(300)),
+            (99.0, 200, Some(300)),
+            (99.0, 300, Some(400)),
+            (99.0, 400, None),
         ] {
-            let now = LogSituation {
-                used: 90.0,
-                log_start,
-                everywhere: 0,
-                ..quiet(&all)
-            };
-            assert_eq!(POLICY.for_the_set(&now), expected, "{log_start}");
+            let start = alone(POLICY, now(used, log_start));
+            assert_eq!(start, expected, "{used} {log_start}");
         }
         let kept = RetentionPolicy {
             forcibly: None,
             ..POLICY
         };
-        let now = LogSituation {
-            used: 99.0,
-            log_start: 200,
-            ..quiet(&all)
-        };
-        assert_eq!(
-            kept.for_the_set(&now),
-            None,
-            "cleanFileForciblyEnable=false"
-        );
-        let now = LogSituation {
-            log_start: 0,
-            everywhere: 10,
-            ..now
-        };
-        assert_eq!(kept.for_the_set(&now), Some(100));
+        let start = alone(kept, now(99.0, 200));
+        assert_eq!(start, None, "cleanFileForciblyEnable=false");
     }
 
     #[test]
-    fn a_follower_deletes_only_what_it_must() {
-        let all = boundaries();
-        for (used, log_start, expected) in [
-            (84.9, 0, None),
-            (85.0, 0, Some(100)),
-            (99.0, 100, Some(200)),
-            (99.0, 400, None),
-        ] {
-            let now = LogSituation {
-                used,
-                log_start,
-                is_time: true,
-                manual: true,
-                ..quiet(&all)
+    fn the_logs_on_a_disk_are_deleted_by_age() {
+        let old = boundaries();
+        let mut young = boundaries();
+        young
+            .iter_mut()
+            .for_each(|p| p.store_timestamp += 50 * HOUR);
+        let starts = |used, old_start, is_stuck| {
+            let log = |boundaries, log_start, is_stuck| LogOnDisk {
+                policy: POLICY,
+                now: LogSituation {
+                    used,
+                    log_start,
+                    ..quiet(boundaries)
+                },
+                is_stuck,
             };
-            assert_eq!(POLICY.for_itself(&now), expected, "{used} {log_start}");
-        }
+            let logs = [log(&young, 0, false), log(&old, old_start, is_stuck)];
+            // A boundary is one percent of the disk.
+            make_room(&logs, 10_000).starts
+        };
+        assert_eq!(starts(99.0, 0, false), [None, Some(200)], "expired first");
+        assert_eq!(starts(85.5, 200, false), [None, Some(300)]);
+        assert_eq!(starts(99.0, 200, false), [None, Some(400)]);
+        assert_eq!(starts(99.0, 300, false), [Some(100), Some(400)]);
+        assert_eq!(starts(85.5, 0, true), [Some(100), Some(200)]);
+        assert_eq!(starts(85.5, 200, true), [Some(100), Some(300)]);
+        assert_eq!(starts(84.0, 200, true), [None, None]);
+    }
+
+    #[test]
+    fn the_set_gives_up_what_a_majority_of_its_voters_cannot_keep() {
+        let voter = |short_of_space, start, wanted_start| MemberLog {
+            voter: true,
+            log: Some(start..900),
+            short_of_space,
+            wanted_start,
+            ..MemberLog::default()
+        };
+        let (room, short) = (|| voter(false, 500, 0), || voter(true, 100, 200));
+        let silent = || MemberLog {
+            log: None,
+            ..room()
+        };
+        let learner = || MemberLog {
+            voter: false,
+            ..short()
+        };
+        let start = start_by_majority;
+        assert_eq!(start(Some(700), &[]), Some(700), "a set of one");
+        assert_eq!(start(None, &[learner(), learner()]), None);
+        assert_eq!(start(Some(700), &[room()]), None);
+        assert_eq!(start(Some(700), &[room(), silent(), learner()]), None);
+        assert_eq!(start(None, &[room(), short()]), None);
+        assert_eq!(start(Some(700), &[silent(), short()]), Some(200));
+        assert_eq!(start(None, &[voter(true, 300, 0), short()]), Some(200));
     }
 
     #[test]

@@ -4,6 +4,10 @@
 //! (`Replica::propose`). Remoting clients get code 14, gRPC clients INTERNAL_SERVER_ERROR. Reads and small commands go on,
 //! among them the one that makes room. When there is room, messages are accepted again, without a restart.
 //!
+//! From `diskSpaceCleanForciblyRatio` on the replica is *short of space*, and says so to the other members. It stays short
+//! while the disk could not take back what was deleted last. Otherwise disks that are all at their limit would be short in
+//! turns, and the leadership would move with each deleted segment.
+//!
 //! A full disk needs no operator, because each part waits for room and none of them ends:
 //! - A follower cannot refuse entries of the leader. Its storage thread waits ([`raftmq_store::commitlog`]).
 //! - Applying goes on with changes that are kept in memory ([`raftmq_store::kv`]).
@@ -18,6 +22,7 @@ use parking_lot::Mutex;
 use raftmq_raft::{Proposal, ProposeError, Space, Stored};
 
 use super::{BrokerSet, blocking};
+use crate::config::Config;
 
 /// How often the disk is measured.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -36,11 +41,24 @@ pub struct Disk(Mutex<DiskState>);
 struct DiskState {
     space: Option<Space>,
     full: bool,
+    /// The disk is short of space while fewer bytes than these are free below its limit.
+    margin: u64,
     /// Used bytes at different times.
     notes: VecDeque<(Instant, u64)>,
 }
 
 impl DiskState {
+    /// Whether the disk is short of space. `limit`: see [`forcibly_percent`].
+    fn is_short(&mut self, space: Space, limit: Option<f64>, is_full: bool) -> bool {
+        let available = space.available.saturating_sub(self.margin);
+        let used = used_percent(Space { available, ..space });
+        let is_short = limit.is_some_and(|limit| is_full || used >= limit);
+        if !is_short {
+            self.margin = 0;
+        }
+        is_short
+    }
+
     fn note(&mut self, now: Instant, space: Space) {
         let last = self.notes.back();
         if last.is_none_or(|(at, _)| now.duration_since(*at) >= NOTE) {
@@ -82,6 +100,9 @@ impl Disk {
             state.note(Instant::now(), space);
             state.full = used_percent(space) >= limit;
             set.replica.set_full(state.full);
+            let limit = forcibly_percent(&set.config());
+            let is_short = state.is_short(space, limit, set.replica.is_full());
+            set.replica.set_short_of_space(is_short);
         }
     }
 }
@@ -100,19 +121,37 @@ impl BrokerSet {
     }
 }
 
-/// Percent of the disk that is used, for retention. Segments that are being deleted count as free, or as many again would be
-/// deleted.
-pub fn used_after_cleaning(set: &BrokerSet) -> f64 {
-    let leaving = set.replica.not_yet_free();
-    // Without room for the log's next segment a small disk is full, however little of it is used.
-    if leaving == 0 && set.replica.is_full() {
-        return 100.0;
+/// Use of the disk, percent, from which on messages are deleted before they expire. `None`: never.
+pub fn forcibly_percent(config: &Config) -> Option<f64> {
+    let percent = config.disk_clean_forcibly.min(config.disk_warning);
+    config.clean_forcibly.then_some(f64::from(percent))
+}
+
+/// Notes that a set's disk is short of space, and that so many bytes of unexpired messages are deleted from it now.
+pub fn note_shortage(set: &BrokerSet, deleted: u64) {
+    let mut state = set.disk.0.lock();
+    if deleted > 0 {
+        // Consume queues and key index shrink with the log.
+        state.margin = deleted.saturating_add(deleted / 2);
     }
-    let space = set.disk.space().map(|space| Space {
-        available: space.available.saturating_add(leaving).min(space.total),
-        ..space
+    set.replica.set_short_of_space(true);
+}
+
+/// The space of the disk that these sets share, for retention. Segments that are being deleted count as free, or as many again
+/// would be deleted.
+pub fn space_after_cleaning(sets: &[&BrokerSet]) -> Space {
+    let leaving: u64 = sets.iter().map(|set| set.replica.not_yet_free()).sum();
+    let measured = sets.iter().find_map(|set| set.disk.space());
+    let Space { total, available } = measured.unwrap_or(Space {
+        total: 1,
+        available: 1,
     });
-    space.map_or(0.0, used_percent)
+    // Without room for the log's next segment a small disk is full, however little of it is used.
+    let available = match leaving == 0 && sets.iter().any(|set| set.replica.is_full()) {
+        true => 0,
+        false => available.saturating_add(leaving).min(total),
+    };
+    Space { total, available }
 }
 
 /// Percent of a disk that is used, 0 to 100.
@@ -163,6 +202,20 @@ mod tests {
             note(&mut disk, minute, 500);
         }
         assert_eq!((disk.growth(), disk.notes.len()), (Some(0), NOTES));
+    }
+
+    #[test]
+    fn a_disk_stays_short_while_it_could_not_take_back_what_was_deleted() {
+        let mut disk = DiskState::default();
+        let is_short = |disk: &mut DiskState, used: u64| {
+            let (total, available) = (100, 100 - used);
+            disk.is_short(Space { total, available }, Some(85.0), false)
+        };
+        assert!(!is_short(&mut disk, 84) && is_short(&mut disk, 85));
+        disk.margin = 3;
+        assert!(is_short(&mut disk, 82));
+        assert!(!is_short(&mut disk, 81));
+        assert!(!is_short(&mut disk, 84), "it had room in between");
     }
 
     #[test]

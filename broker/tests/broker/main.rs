@@ -30,6 +30,7 @@ mod locks;
 mod long_polling;
 mod name_servers;
 mod offsets;
+mod one_short_disk;
 mod peer_secret;
 mod pop;
 mod pulls;

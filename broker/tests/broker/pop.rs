@@ -63,7 +63,7 @@ impl Got {
             .collect()
     }
 
-    fn request(&self, code: i32, own: &[(&str, &str)]) -> RemotingCommand {
+    pub fn request(&self, code: i32, own: &[(&str, &str)]) -> RemotingCommand {
         let fields = self.fields(own);
         let fields: Vec<_> = fields
             .iter()

@@ -1,7 +1,8 @@
 //! Which replica should lead, and when leadership is handed to it without an operator.
 //!
 //! `preferredLeaderId` names that replica. Without it, the sets spread their leaders ([`Policy::rank`]): then the target's
-//! process is asked first, so that it takes over one set at a time.
+//! process is asked first, so that it takes over one set at a time. A replica that lacks messages which the leader has, or
+//! that is short of disk space while the leader is not, gets no leadership in either way.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -55,6 +56,10 @@ pub struct Preferred {
     tried: Option<Instant>,
     /// When and why the target asked to wait.
     put_off: Option<(Instant, String)>,
+    /// Which replica was last asked for its log and its disk, and when.
+    asked: Option<(u64, Instant)>,
+    /// Why that replica would not keep the leadership.
+    pub unfit: Option<&'static str>,
 }
 
 /// Leadership can be handed over now.
@@ -132,6 +137,16 @@ impl Preferred {
         };
         let due = (now >= due_at).then_some(Due { to, is_named });
         (next, due)
+    }
+
+    /// Whether it is time to ask the target for its log and its disk, and to renew [`Self::unfit`].
+    pub fn asks_for_log(&mut self, to: &Member, now: Instant) -> bool {
+        let is_known = |(id, at)| id == to.node_id && now < at + ASK_AGAIN;
+        let asks = !self.asked.is_some_and(is_known);
+        if asks {
+            self.asked = Some((to.node_id, now));
+        }
+        asks
     }
 
     /// The target asked to wait.

@@ -8,9 +8,9 @@ use std::time::Duration;
 use crate::environment::clock;
 use crate::log::Raft;
 use crate::log::lag::FollowerProgress;
-use crate::log::role::Role;
+use crate::log::role::{HandOver, Role};
 use crate::members::hand_over::Preferred;
-use crate::members::{automatic_changes, transfer, upgrade, voter_count};
+use crate::members::{automatic_changes, log_ranges, transfer, upgrade, voter_count};
 use crate::shared::Shared;
 use crate::wire::Call;
 use crate::wire::dial::ask_to_lead;
@@ -130,6 +130,16 @@ async fn hand_over(
 ) {
     let policy = shared.policy.read().clone();
     let (next, due) = preferred.next(&policy, role, progress, clock::now());
+    if let Some(to) = &next.to {
+        if preferred.asks_for_log(to, clock::now()) {
+            preferred.unfit = log_ranges::why_unfit_to_lead(shared, call, to).await;
+        }
+        if let Some(why) = preferred.unfit {
+            let why = format!("{} should lead, and {why}", to.name);
+            *shared.next_hand_over.lock() = HandOver::none(why);
+            return;
+        }
+    }
     *shared.next_hand_over.lock() = next;
     // A change of the members, or an operator's transfer, is under way: it is tried again at the next round.
     let Some(due) = due.filter(|_| shared.changing.try_lock().is_ok()) else {

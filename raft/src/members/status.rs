@@ -1,6 +1,7 @@
 //! The state of a set for operators and metrics: every member tells its own state, and the leader how far the others
 //! are.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -149,6 +150,8 @@ pub fn own_status(shared: &Shared, raft: &Raft, caller: u64) -> pb::StandingResp
         about: Some(shared.compatibility.message()),
         set_version: shared.store.state.set_version(),
         log_start: Some(log.start()),
+        short_of_space: shared.log_space.is_short.load(Ordering::Relaxed),
+        wanted_log_start: shared.log_space.wanted_start.load(Ordering::Relaxed),
         not_now: String::new(),
         gives_up_leading: eligibility.gives_up_leading(),
         rack: shared.policy.read().rack.clone(),

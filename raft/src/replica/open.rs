@@ -29,7 +29,7 @@ use crate::replica::housekeeping::{Housekeeping, watch_disk};
 use crate::replica::raft_core::CoreParts;
 use crate::replica::start::start;
 use crate::replica::{Controls, Replica};
-use crate::shared::Shared;
+use crate::shared::{LogSpace, Shared};
 use crate::wire::compatibility::{Compatibility, refuse_newer};
 use crate::wire::later_snapshot::LaterSnapshots;
 
@@ -278,6 +278,7 @@ async fn run(
         lease,
         applied,
         lag: Arc::default(),
+        log_space: LogSpace::default(),
         changing: tokio::sync::Mutex::default(),
         next_hand_over: Mutex::default(),
         proposed_version: AtomicU32::new(0),

@@ -15,6 +15,7 @@ use raftmq_store::vfs::Space;
 use raftmq_store::{AppliedState, StoreError, housekeeping, key_query};
 
 use crate::environment::clock;
+use crate::members::log_ranges;
 use crate::replica::Replica;
 
 /// A learner that was silent for so long does not keep the log from being deleted.
@@ -247,6 +248,35 @@ impl Replica {
     pub fn trim_alone(&self, position: u64) {
         let own_trim = &self.controls.housekeeping.own_trim;
         own_trim.fetch_max(position, Ordering::AcqRel);
+    }
+
+    /// Whether this replica's log begins later than the set has decided, and another member may have the part in between.
+    /// Then a message before the log's start does not count as expired. [`Replica::member_logs`] finds out when no member
+    /// has that part.
+    pub fn lacks_messages(&self) -> bool {
+        log_ranges::lacks_messages(&self.shared)
+    }
+
+    /// Whether the disk is so full that messages are deleted before they expire.
+    pub fn is_short_of_space(&self) -> bool {
+        self.shared.log_space.is_short.load(Ordering::Relaxed)
+    }
+
+    /// Sets [`Replica::is_short_of_space`], which the other members learn when they ask.
+    pub fn set_short_of_space(&self, is_short: bool) {
+        let space = &self.shared.log_space;
+        space.is_short.store(is_short, Ordering::Relaxed);
+    }
+
+    /// The position before which this replica wants to delete its log; 0: it does not.
+    pub fn wanted_start(&self) -> u64 {
+        self.shared.log_space.wanted_start.load(Ordering::Relaxed)
+    }
+
+    /// Sets [`Replica::wanted_start`], which the other members learn when they ask.
+    pub fn set_wanted_start(&self, position: u64) {
+        let space = &self.shared.log_space;
+        space.wanted_start.store(position, Ordering::Relaxed);
     }
 
     /// Stored messages with a key or unique id, newest first, `max` at most. It reads files, so async threads must not

@@ -15,6 +15,7 @@ use crate::consume::give_back::dead_letter;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
 use crate::set::creation::plain_topic;
+use crate::set::expiring;
 
 /// A message in flight that becomes a dead letter.
 pub struct DeadLetter {
@@ -64,6 +65,10 @@ impl Pops {
             Ok(entries) => entries.first().copied(),
             Err(error) => return done(Err(error.into())),
         };
+        if expiring::may_be_elsewhere(set, &id.topic, id.queue_id, dead.offset) {
+            let remark = "the message is on another replica, try again";
+            return done(Err(Failure::Nobody(remark)));
+        }
         let read = entry.map(|entry| replica.read_queued(&id.topic, id.queue_id, &entry));
         let bytes = match read {
             Some(Ok(bytes)) => bytes,

@@ -8,7 +8,7 @@ use raftmq_store::StoreError;
 use raftmq_store::pops::{InFlight, InOrder, PLACES, Pop as Handing, PopId, bit};
 
 use crate::filter::MessageFilter;
-use crate::set::BrokerSet;
+use crate::set::{BrokerSet, expiring};
 
 /// Queue entries read for one filtered pop, as for a pull.
 const MAX_FILTERED_ENTRIES: usize = 800;
@@ -110,6 +110,9 @@ impl QueueReader<'_> {
     /// and otherwise its last message.
     fn first(&self, from_end: bool) -> i64 {
         let (min, max) = self.set.queue_range(self.topic, self.queue_id);
+        if !from_end && self.may_be_elsewhere(0) {
+            return 0;
+        }
         if !from_end || max == 0 {
             return min;
         }
@@ -122,6 +125,11 @@ impl QueueReader<'_> {
             Some(entry) if min == 0 && self.set.replica.is_hot(entry.physical_offset) => 0,
             _ => (max - 1).max(min),
         }
+    }
+
+    /// Whether another member may have a message that this replica has deleted. The group waits for it.
+    fn may_be_elsewhere(&self, offset: i64) -> bool {
+        expiring::may_be_elsewhere(self.set, self.topic, self.queue_id, offset)
     }
 
     /// Messages for a group that does not consume in order.
@@ -284,6 +292,10 @@ impl QueueReader<'_> {
         let (mut found, mut expired) = (FoundMessages::default(), 0);
         let (min, _) = self.set.queue_range(self.topic, self.queue_id);
         for offset in one.offsets(start) {
+            if offset < min && self.may_be_elsewhere(offset) {
+                // Later ones must not pass it.
+                return Ok(Default::default());
+            }
             if offset < min {
                 expired |= bit(start, offset).unwrap_or(0);
                 continue;
@@ -302,6 +314,9 @@ impl QueueReader<'_> {
                     found.offsets.push(offset);
                     found.records.push(record, !hot);
                 }
+                Err(StoreError::OutOfRange { .. }) if replica.lacks_messages() => {
+                    return Ok(Default::default());
+                }
                 Err(StoreError::OutOfRange { .. }) => {
                     expired |= bit(start, offset).unwrap_or(0);
                 }
@@ -317,6 +332,13 @@ impl QueueReader<'_> {
     /// Messages from an offset on, within the places of one pop. The pop begins at `first`, or else with the first message found.
     fn read(&self, from: i64, first: Option<i64>) -> Result<FoundMessages, OnDisk> {
         let (min, max) = self.set.queue_range(self.topic, self.queue_id);
+        if from < min && self.may_be_elsewhere(from) {
+            return Ok(FoundMessages {
+                next: from,
+                left: max - from,
+                ..FoundMessages::default()
+            });
+        }
         let mut found = FoundMessages {
             // Messages before `min` have expired, and there are none after `max`.
             next: from.clamp(min, max),
@@ -348,6 +370,11 @@ impl QueueReader<'_> {
         };
         let entries = replica.read_queue(self.topic, self.queue_id, found.next, scan);
         let entries = entries.map_err(Some)?;
+        // The queue may have been trimmed since its bounds were read.
+        let skips = entries.first().is_some_and(|e| e.queue_offset > found.next);
+        if skips && self.may_be_elsewhere(found.next) {
+            return Ok(());
+        }
         let (mut bytes, mut messages, mut window) = (0, 0, LogWindow::default());
         for (nth, entry) in entries.iter().enumerate() {
             if entry.queue_offset < found.next {
@@ -390,6 +417,7 @@ impl QueueReader<'_> {
                             found.records.push(record, window.is_mapped());
                         }
                     }
+                    Err(StoreError::OutOfRange { .. }) if replica.lacks_messages() => break,
                     Err(StoreError::OutOfRange { .. }) => {}
                     Err(error) => return Err(Some(error)),
                 }

@@ -142,6 +142,8 @@ impl Pops {
             for offset in free.offsets(id.start) {
                 let bit = raftmq_store::pops::bit(id.start, offset).unwrap_or(0);
                 match read_again(&self.set, &id, &one, offset, &topic) {
+                    // It has not expired: another member may have it.
+                    Ok(None) if topic.is_some() && self.set.replica.lacks_messages() => left |= bit,
                     Ok(message) => {
                         bytes += message.as_ref().map_or(0, NewMessage::encoded_len);
                         batch.messages.extend(message);

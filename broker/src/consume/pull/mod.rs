@@ -31,6 +31,9 @@ pub use waiting::WaitingPull;
 /// How long a pull that may not wait for messages waits for its group's quota.
 const QUOTA_WAIT: Duration = Duration::from_secs(1);
 
+/// How long a pull is held whose messages are on another replica. Consumers repeat it at once.
+const ELSEWHERE_WAIT: Duration = Duration::from_millis(500);
+
 /// Why a pull cannot wait.
 pub const TOO_MANY_WAIT: &str = "[OVERLOAD]too many pulls are held, start flow control";
 
@@ -221,6 +224,29 @@ impl Pulls {
         });
     }
 
+    /// Tells a consumer to ask for the same offset again: another member may have it, and then gets the leadership.
+    fn retry_later(
+        &self,
+        mut pull: CheckedPull,
+        requester: Box<dyn ConsumerRequest<PullResult>>,
+        position: QueuePosition,
+    ) {
+        let Some((requester, seat)) = self.seat(&mut pull, requester) else {
+            return;
+        };
+        let position = QueuePosition {
+            next: pull.offset,
+            min: pull.offset,
+            ..position
+        };
+        self.set.runtime.spawn(async move {
+            tokio::time::sleep(pull.suspend.unwrap_or_default().min(ELSEWHERE_WAIT)).await;
+            drop(seat);
+            let (status, name) = (PullStatus::Retry, "PULL_RETRY_IMMEDIATELY");
+            requester.answer(Ok(pull.without_messages(status, name, position)));
+        });
+    }
+
     fn finish(
         self: &Arc<Self>,
         pull: CheckedPull,
@@ -252,6 +278,11 @@ impl Pulls {
             // A follower may be behind: only the leader says that a queue has nothing.
             ReadOutcome::Nothing { .. } if !set.leads() => {
                 requester.answer(Err(Failure::NotMaster));
+            }
+            ReadOutcome::Nothing { position, .. }
+                if (0..position.min).contains(&pull.offset) && set.replica.lacks_messages() =>
+            {
+                self.retry_later(pull, requester, position);
             }
             // A leader without its lease may know less than a consumer who has read on at the next leader.
             ReadOutcome::Nothing { position, .. }

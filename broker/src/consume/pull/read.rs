@@ -123,6 +123,12 @@ impl Pulls {
         let Some(first) = entries.first() else {
             return nothing(PullStatus::NotFound, "OFFSET_FOUND_NULL", offset);
         };
+        // The queue may have been trimmed since its bounds were read.
+        if first.queue_offset > offset
+            && expiring::may_be_elsewhere(set, &pull.topic, pull.queue_id, offset)
+        {
+            return nothing(PullStatus::Retry, "PULL_RETRY_IMMEDIATELY", offset);
+        }
         let is_far = from == ReadFrom::Disk && self.replicas.is_far_behind(first.physical_offset);
         let (count_limit, bytes_limit) = match is_far {
             true => (config.max_count_disk, config.max_bytes_disk),

@@ -290,7 +290,9 @@ impl Unary for QueryOffsetRequest {
         with_lease(door)?;
         let (min, max) = door.set.queue_range(&topic, id);
         let offset = match (self.query_offset_policy(), &self.timestamp) {
-            (QueryOffsetPolicy::Beginning, _) => min,
+            (QueryOffsetPolicy::Beginning, _) => {
+                expiring::checked_first(&door.set, &topic, id, min)?
+            }
             (QueryOffsetPolicy::End, _) => max,
             (QueryOffsetPolicy::Timestamp, None) => {
                 let why = "there is no time to look for";
@@ -300,15 +302,13 @@ impl Unary for QueryOffsetRequest {
                 let (set, at) = (door.set.clone(), millis(at));
                 let (found, hears) = oneshot::channel();
                 let look = move |found: oneshot::Sender<_>| {
-                    let read = || set.replica.offset_at(&topic, id, at, Boundary::Lower);
-                    let _ = found.send(expiring::retry_expired(read));
+                    let _ = found.send(expiring::offset_at(&set, &topic, id, at, Boundary::Lower));
                 };
                 if door.set.cold_reads.run(found, look).is_err() {
                     let why = "too many requests read from disk, start flow control";
                     return Err(Refused::new(Code::TooManyRequests, why));
                 }
-                let found = hears.await.map_err(|_| Refused::Elsewhere)?;
-                found.map_err(Failure::from)?
+                hears.await.map_err(|_| Refused::Elsewhere)??
             }
         };
         Ok(QueryOffsetResponse {

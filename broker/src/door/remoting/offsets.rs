@@ -17,7 +17,7 @@ use raftmq_store::OffsetCommit;
 use super::Door;
 use super::call::Call;
 use super::lines::reset_body;
-use super::reads::{on_disk, with_lease};
+use super::reads::{on_disk, with_disk, with_lease};
 use crate::admin::consumption::earliest_store_time;
 use crate::consume::resets::{self, NewOffsets, ResetRequest};
 use crate::failure::Failure;
@@ -118,7 +118,10 @@ pub fn min(door: &Arc<Door>, call: Call) {
     let h: GetMinOffsetRequestHeader = header!(call);
     with_lease(door, call, |call| {
         let (offset, _) = door.set.queue_range(&h.topic, h.queue_id);
-        call.told(&GetMinOffsetResponseHeader { offset });
+        match expiring::checked_first(&door.set, &h.topic, h.queue_id, offset) {
+            Ok(offset) => call.told(&GetMinOffsetResponseHeader { offset }),
+            Err(failure) => door.failed(call, failure),
+        }
     });
 }
 
@@ -134,14 +137,11 @@ pub fn search(door: &Arc<Door>, call: Call) {
         if replica.queue_range(&h.topic, h.queue_id).is_none() {
             return call.told(&SearchOffsetResponseHeader { offset: 0 });
         }
-        on_disk(door, call, move |door| {
-            let (topic, queue_id) = (&h.topic, h.queue_id);
-            let replica = &door.set.replica;
-            let offset = expiring::retry_expired(|| {
-                replica.offset_at(topic, queue_id, h.timestamp, boundary)
-            })?;
-            let header = SearchOffsetResponseHeader { offset };
-            Ok(RemotingCommand::response(response::SUCCESS).with_header(&header))
+        with_disk(door, call, move |door, call| {
+            match expiring::offset_at(&door.set, &h.topic, h.queue_id, h.timestamp, boundary) {
+                Ok(offset) => call.told(&SearchOffsetResponseHeader { offset }),
+                Err(failure) => door.failed(call, failure),
+            }
         });
     });
 }

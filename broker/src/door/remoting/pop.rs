@@ -35,6 +35,7 @@ use crate::consume::waiting::ConsumerRequest;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::message::copy;
 use crate::names::PopTopic;
+use crate::set::expiring::may_be_elsewhere;
 
 /// Longest wait a client may ask for.
 const MAX_WAIT: Duration = Duration::from_secs(60);
@@ -380,7 +381,7 @@ fn popped(
         return Err(Refusal::new(Reason::IllegalMessage, remark));
     }
     let (min, max) = door.set.queue_range(topic, queue_id);
-    if !(min..=max).contains(&offset) {
+    if !(min..=max).contains(&offset) && !may_be_elsewhere(&door.set, topic, queue_id, offset) {
         let remark = format!(
             "offset is illegal, key:{topic}@{queue_id}, commit:{offset}, store:{min}~{max}"
         );
