@@ -67,6 +67,8 @@ pub struct Server {
     connections: Arc<OpenConnections>,
     options: ServerOptions,
     stop: CancellationToken,
+    /// Ends when the port is closed.
+    accepting: tokio::task::JoinHandle<()>,
 }
 
 /// Serves connections that a server did not accept itself. Clones share its limits.
@@ -140,12 +142,13 @@ impl Server {
             options: options.clone(),
             handler,
         };
-        tokio::spawn(accept_loop(listener, adopter, entrance, stop.clone()));
+        let accepting = tokio::spawn(accept_loop(listener, adopter, entrance, stop.clone()));
         Ok(Self {
             local,
             connections,
             options,
             stop,
+            accepting,
         })
     }
 
@@ -167,10 +170,12 @@ impl Server {
         self.connections.channels()
     }
 
-    /// Stops accepting, closes all connections (queued responses are still written) and waits for them to end.
-    pub async fn shutdown(self) {
+    /// Stops accepting, closes all connections (queued responses are still written) and waits for them to end. The port
+    /// is free afterwards.
+    pub async fn shutdown(mut self) {
         self.stop.cancel();
         let ended = async {
+            let _ = (&mut self.accepting).await;
             while self.connections.len() > 0 {
                 self.connections.close_all("the server shuts down");
                 tokio::time::sleep(Duration::from_millis(5)).await;

@@ -318,12 +318,22 @@ async fn take_grpc_port(
     entrance: Arc<Entrance>,
     bind: IpAddr,
 ) {
-    let Ok(_place) = place.acquire_owned().await else {
+    let Ok(place) = place.acquire_owned().await else {
         return;
     };
     match listen_for_grpc(&door, &entrance, bind).await {
-        // The task ends with the set.
-        Ok(_server) => std::future::pending().await,
+        Ok(server) => {
+            // This task ends with the set. The next set must not get the place before the port is closed.
+            let (_runs, ended) = tokio::sync::oneshot::channel::<()>();
+            tokio::spawn(async move {
+                let _ = ended.await;
+                if let Some(server) = server {
+                    server.shutdown().await;
+                }
+                drop(place);
+            });
+            std::future::pending().await
+        }
         Err(error) => {
             tracing::warn!(%error, "gRPC clients do not reach this process at grpcServerPort")
         }
