@@ -35,6 +35,8 @@ pub struct LogSpace {
     pub is_short: AtomicBool,
     /// This replica wants to delete its log before this position; 0: it does not.
     pub wanted_start: AtomicU64,
+    /// As of a committed entry, no delayed or half message lies before this position.
+    pub no_pending_before: AtomicU64,
     /// No member has the log before this position.
     pub deleted_everywhere: AtomicU64,
 }

@@ -145,7 +145,11 @@ impl Retention {
             true => position.max(wanted),
             false => position,
         });
-        self.trim_the_set(round, term, &others, by_majority).await;
+        // This deletes nothing. It tells the next leader that no silent member has that part.
+        let starts = others.iter().map(|other| other.start().unwrap_or(0));
+        let deleted_everywhere = starts.min().map(|first| first.min(start));
+        let at_least = by_majority.max(deleted_everywhere);
+        self.trim_the_set(round, term, &others, at_least).await;
         // A voter that still needs this part would get a snapshot, and lose its own older messages with it.
         let voters = others.iter().filter(|other| other.voter);
         let mut logs = voters.filter_map(|other| other.log.as_ref());
@@ -157,13 +161,13 @@ impl Retention {
         }
     }
 
-    /// Deletes expired messages on all replicas when that is due, and in any case those before `by_majority`.
+    /// Deletes expired messages on all replicas when that is due, and in any case those before `at_least`.
     async fn trim_the_set(
         &self,
         round: Round,
         term: u64,
         others: &[MemberLog],
-        by_majority: Option<u64>,
+        at_least: Option<u64>,
     ) {
         let set = &self.set;
         let policy = RetentionPolicy::of(&set.config());
@@ -173,13 +177,17 @@ impl Retention {
         let manual = self
             .manual
             .fetch_update(Ordering::AcqRel, Ordering::Acquire, take);
+        // Expired messages do not wait for a member that is away then. Each short replica would delete them alone, and its
+        // consumers would wait for that member.
+        let any_is_short =
+            set.replica.is_short_of_space() || others.iter().any(|other| other.short_of_space);
         let now = LogSituation {
-            manual: manual.is_ok() || others.iter().any(|other| other.short_of_space),
+            manual: manual.is_ok() || any_is_short,
             // This replica's own log may begin later. The part before it expires, too.
             log_start: set.state().trim_to(),
-            everywhere: match members {
-                0 | 1 => u64::MAX,
-                _ => set.replica.replicated_everywhere().unwrap_or(0),
+            everywhere: match members <= 1 || any_is_short {
+                true => u64::MAX,
+                false => set.replica.replicated_everywhere().unwrap_or(0),
             },
             ..situation(set, &boundaries, round.used)
         };
@@ -187,7 +195,7 @@ impl Retention {
         // only when its disk is nearly full.
         let damaged = set.replica.restriction().is_some();
         let for_long = self.damaged.lock().for_long(damaged, term, Instant::now());
-        let wanted = policy.for_the_set(&now).max(by_majority);
+        let wanted = policy.for_the_set(&now).max(at_least);
         let wanted = wanted.filter(|wanted| *wanted > now.log_start);
         let Some(wanted) = wanted.and_then(|wanted| self.not_needed(wanted, &boundaries)) else {
             return;
@@ -259,22 +267,28 @@ impl Retention {
         let set = &self.set;
         // This replica may become the leader. Then it has to deliver the pending messages.
         let half = transaction::moves::first_before(set, position).await;
-        match schedule::moves::pending_before(set, position).await {
-            Some(pending) if pending.is_empty() && half == Some(None) => {
-                tracing::warn!(
-                    position,
-                    used_percent = used,
-                    "the disk is nearly full: this replica deletes its oldest messages, up to this position of the log"
-                );
-                set.replica.trim_alone(position);
-            }
-            Some(pending) => tracing::warn!(
+        let Some(pending) = schedule::moves::pending_before(set, position).await else {
+            return;
+        };
+        let mut is_clear = pending.is_empty() && half == Some(None);
+        if !is_clear {
+            // Its disk may be too full to store the copies. It cannot be elected before it has them.
+            let others = set.replica.member_logs().await;
+            is_clear = others.iter().any(|o| o.no_pending_before >= position);
+        }
+        if !is_clear {
+            return tracing::warn!(
                 pending = pending.len(),
                 used_percent = used,
                 "the disk is nearly full, and the oldest messages cannot be deleted: the leader first has to copy delayed or half messages to the end of the log"
-            ),
-            None => {}
+            );
         }
+        tracing::warn!(
+            position,
+            used_percent = used,
+            "the disk is nearly full: this replica deletes its oldest messages, up to this position of the log"
+        );
+        set.replica.trim_alone(position);
     }
 }
 

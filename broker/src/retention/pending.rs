@@ -53,6 +53,7 @@ pub async fn run(retention: &Retention) {
         let role = set.replica.role();
         if role.serving {
             clear_before = check(retention, role.term, waits_for, clear_before, &mut copies).await;
+            set.replica.note_no_pending_before(clear_before);
         }
         let pause = match waits_for > clear_before {
             true => SHORT_PERIOD,

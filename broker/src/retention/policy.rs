@@ -3,8 +3,8 @@
 //! Messages are deleted in order, the oldest first, up to one of the log's boundaries. There are three decisions:
 //!
 //! - [`RetentionPolicy::for_the_set`]: expired messages are deleted at an hour of `deleteWhen`, on a disk above
-//!   `diskMaxUsedSpaceRatio`, or on demand. Only messages that every replica has are deleted, or a replica that is behind
-//!   would have to start over.
+//!   `diskMaxUsedSpaceRatio`, or on demand. While all disks have room, only messages that every replica has are deleted, or a
+//!   replica that is behind would have to start over.
 //! - [`make_room`]: what the replicas on a nearly full disk give up.
 //! - [`start_by_majority`]: what the whole set gives up, because a majority of its voters cannot keep it.
 

@@ -146,8 +146,10 @@ pub fn space_after_cleaning(sets: &[&BrokerSet]) -> Space {
         total: 1,
         available: 1,
     });
-    // Without room for the log's next segment a small disk is full, however little of it is used.
-    let available = match leaving == 0 && sets.iter().any(|set| set.replica.is_full()) {
+    // Without room for the log's next segment a small disk is full, however little of it is used. One set's warning level
+    // says nothing about the others.
+    let has_no_room = |set: &&BrokerSet| set.replica.is_full() && !set.disk.0.lock().full;
+    let available = match leaving == 0 && sets.iter().any(has_no_room) {
         true => 0,
         false => available.saturating_add(leaving).min(total),
     };

@@ -22,7 +22,7 @@ pub struct MemberLog {
     pub member: Member,
     /// Whether it votes.
     pub voter: bool,
-    /// It votes, answers, and would keep the leadership.
+    /// It is a healthy voter, and would keep the leadership.
     pub may_lead: bool,
     /// Byte positions of its applied log. `None`: it does not answer, or its program is too old to tell.
     pub log: Option<Range<u64>>,
@@ -30,6 +30,8 @@ pub struct MemberLog {
     pub short_of_space: bool,
     /// It wants to delete its log before this position; 0: it does not.
     pub wanted_start: u64,
+    /// It knows that no delayed or half message lies before this position any more.
+    pub no_pending_before: u64,
 }
 
 impl MemberLog {
@@ -74,6 +76,7 @@ async fn of_member(shared: &Shared, call: &Call, member: &Member, voter: bool) -
         log: answer.log_start.map(|start| start..applied.max(start)),
         short_of_space: answer.short_of_space,
         wanted_start: answer.wanted_log_start,
+        no_pending_before: answer.no_pending_before,
         ..silent
     }
 }

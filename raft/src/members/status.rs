@@ -151,6 +151,7 @@ pub fn own_status(shared: &Shared, raft: &Raft, caller: u64) -> pb::StandingResp
         set_version: shared.store.state.set_version(),
         log_start: Some(log.start()),
         short_of_space: shared.log_space.is_short.load(Ordering::Relaxed),
+        no_pending_before: shared.log_space.no_pending_before.load(Ordering::Relaxed),
         wanted_log_start: shared.log_space.wanted_start.load(Ordering::Relaxed),
         not_now: String::new(),
         gives_up_leading: eligibility.gives_up_leading(),

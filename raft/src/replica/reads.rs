@@ -279,6 +279,13 @@ impl Replica {
         space.wanted_start.store(position, Ordering::Relaxed);
     }
 
+    /// Notes that the applied state has no delayed or half message before a position. The other members learn it when they
+    /// ask.
+    pub fn note_no_pending_before(&self, position: u64) {
+        let known = &self.shared.log_space.no_pending_before;
+        known.fetch_max(position, Ordering::Relaxed);
+    }
+
     /// Stored messages with a key or unique id, newest first, `max` at most. It reads files, so async threads must not
     /// call it.
     ///
