@@ -13,6 +13,7 @@ use crate::door::grpc::GrpcDoor;
 use crate::door::http::HttpDoor;
 use crate::door::remoting::Door;
 use crate::door::siblings::Siblings;
+use crate::retention::Cleaners;
 use crate::set::member_name_servers::MemberNameServers;
 
 /// The ends of all logs together take one part in so many of the memory that the process may use.
@@ -35,6 +36,8 @@ pub struct Shared {
     pub console: Arc<ConsoleDoor>,
     /// Name servers of other machines that the settings do not list.
     pub member_name_servers: Arc<MemberNameServers>,
+    /// One cleaner for each disk.
+    pub(super) cleaners: Arc<Cleaners>,
     /// The process itself, which may add and remove sets.
     pub process: OwnProcess,
     /// The set that has its place listens at `grpcServerPort`, and passes calls on to the others.
@@ -54,6 +57,7 @@ impl Shared {
             http: Arc::default(),
             console: Arc::default(),
             member_name_servers: Arc::default(),
+            cleaners: Arc::default(),
             process: OwnProcess::default(),
             grpc_port: Arc::new(Semaphore::new(1)),
         }

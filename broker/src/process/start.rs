@@ -272,7 +272,10 @@ async fn serve(
         spawn(access::audit::run(door.access.clone())),
         spawn(schedule::run(door.timers.clone())),
         spawn(transaction::run(door.transactions.clone())),
-        spawn(retention::run(door.retention.clone())),
+        spawn(retention::run(
+            door.retention.clone(),
+            shared.cleaners.clone(),
+        )),
         spawn(disk::watch(set.clone())),
         spawn(system_topics::run(set.clone())),
         spawn(grpc::store_fifo_sets(grpc_door)),
@@ -321,12 +324,22 @@ async fn take_grpc_port(
     entrance: Arc<Entrance>,
     bind: IpAddr,
 ) {
-    let Ok(_place) = place.acquire_owned().await else {
+    let Ok(place) = place.acquire_owned().await else {
         return;
     };
     match listen_for_grpc(&door, &entrance, bind).await {
-        // The task ends with the set.
-        Ok(_server) => std::future::pending().await,
+        Ok(server) => {
+            // This task ends with the set. The next set must not get the place before the port is closed.
+            let (_runs, ended) = tokio::sync::oneshot::channel::<()>();
+            tokio::spawn(async move {
+                let _ = ended.await;
+                if let Some(server) = server {
+                    server.shutdown().await;
+                }
+                drop(place);
+            });
+            std::future::pending().await
+        }
         Err(error) => {
             tracing::warn!(%error, "gRPC clients do not reach this process at grpcServerPort")
         }

@@ -34,6 +34,7 @@ mod name_server_restarts;
 mod name_servers;
 mod new_queues;
 mod offsets;
+mod one_short_disk;
 mod peer_secret;
 mod pop;
 mod pulls;
