@@ -56,7 +56,9 @@ impl ClusterLine {
     /// The list is longer than it was; the list of the sets cannot be read.
     pub fn refuse_further_sets(&self, settings: &NodeSettings) -> Result<(), BrokerError> {
         let configs = || settings.sets.iter().map(|set| &set.config);
-        let is_member = configs().any(|config| directories::membership(config).is_some());
+        // A store that `mqstore restore` has just made lists only the sets that were restored on this machine.
+        let mut memberships = configs().filter_map(directories::membership);
+        let is_member = memberships.any(|own| !own.founders.is_empty() || own.members.len() > 1);
         if self.hosts.len() <= REPLICAS || !is_member {
             return Ok(());
         }
