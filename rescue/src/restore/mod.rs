@@ -46,12 +46,22 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
     if copies.is_empty() {
         bail!("{} is no backup", backup.display());
     }
-    let chosen = args.choice.among(&copies, |copy| &copy.name, backup)?;
-    let (failed, voters) = match &copies[..] {
-        [only] if only.dir == *backup => {
-            store::restorable(backup)?;
+    let mut chosen = args.choice.among(&copies, |copy| &copy.name, backup)?;
+    let is_one_store = matches!(&copies[..], [only] if only.dir == *backup);
+    // A root below `sets/` would hide its sets from the broker, which would found them anew.
+    let is_in_a_root = dir.parent().is_some_and(|parent| parent.ends_with(FOLDER));
+    if is_in_a_root && !is_one_store {
+        chosen.retain(|copy| dir.ends_with(&copy.name));
+    }
+    let (failed, voters) = match &chosen[..] {
+        [] => bail!(
+            "{} is the place of one set, and no chosen set has its name: name the storePathRootDir above {FOLDER}/",
+            dir.display()
+        ),
+        [only] if is_one_store || is_in_a_root => {
+            store::restorable(&only.dir)?;
             let _lock = begin(dir)?;
-            let made = store::restore(backup, dir, args.raft_self_id.as_deref())?;
+            let made = store::restore(&only.dir, dir, args.raft_self_id.as_deref())?;
             (Vec::new(), made.voters)
         }
         _ => restore_into_root(args, &chosen)?,

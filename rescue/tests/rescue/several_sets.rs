@@ -72,6 +72,21 @@ async fn a_stopped_root_is_checked_printed_and_copied_with_all_its_sets() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_set_is_restored_into_its_own_directory_and_not_below_it() {
+    let (temp, port) = (tempfile::tempdir().unwrap(), first_port());
+    let [store, backup] = ["store", "backup"].map(|name| temp.path().join(name));
+    two_sets(&store, port).await;
+    mqstore(&[&"backup", &store, &backup]).good();
+    let logs = store.join("sets/logs");
+    std::fs::remove_dir_all(&logs).unwrap();
+    let why = mqstore(&[&"restore", &backup, &logs, &"--set=orders"]).refused();
+    assert!(why.contains("is the place of one set"), "{why}");
+    mqstore(&[&"restore", &backup, &logs]).good();
+    let _broker = start(&store, port, &[]);
+    until_it_has(port + 10, &["logs".to_owned()]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_set_that_fails_is_named_and_does_not_keep_the_others_from_being_saved() {
     let (temp, port) = (tempfile::tempdir().unwrap(), first_port());
     let [store, backup, part, new] =
