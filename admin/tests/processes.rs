@@ -151,7 +151,11 @@ impl Machines {
     }
 
     async fn status(&self, set: &str) -> RaftStatus {
-        let said = self.done(&format!("raftStatus --json -b {set}")).await;
+        let command = format!("raftStatus --json -b {set}");
+        // A set that was just added may not have registered yet.
+        self.until(&command, |said| !said.contains("is registered"))
+            .await;
+        let said = self.done(&command).await;
         json::from_slice(said.as_bytes()).unwrap()
     }
 

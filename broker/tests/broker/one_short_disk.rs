@@ -89,6 +89,7 @@ fn unexpired(config: &mut Config) {
     small(config);
     config.file_reserved_hours = 72;
     config.clean_forcibly = true;
+    (config.disk_clean_forcibly, config.disk_warning) = (85, 95);
 }
 
 async fn eventually<F: Future<Output = bool>>(what: &str, mut is_so: impl FnMut() -> F) {

@@ -278,6 +278,11 @@ async fn a_replica_that_was_away_comes_back_to_a_shorter_log() {
     let next = cluster.wait_for_leader().await;
     let client = cluster.client(next);
     fill(&client, "T", 1).await;
+    // It may have deleted alone before the set did. The next round of retention settles that.
+    eventually("the set has deleted as much as its leader", || async {
+        !cluster.service(next).set().replica.lacks_messages()
+    })
+    .await;
     let min = number(&client, request::GET_MIN_OFFSET, "offset", &[]).await;
     assert!(min > 5, "{min}");
     assert_eq!(
