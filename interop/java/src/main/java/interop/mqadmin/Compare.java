@@ -105,9 +105,12 @@ final class Compare {
         return only;
     }
 
-    /** What startMonitoring leaves behind depends on which tool ran before. */
+    /**
+     * What startMonitoring leaves behind depends on which tool ran before. The producers of earlier sub-commands, whose groups are
+     * named by the time, stay registered when their heartbeat crosses their end.
+     */
     private static boolean counts(String line) {
-        return !line.contains("OFFSET_MOVED_EVENT");
+        return !line.contains("OFFSET_MOVED_EVENT") && !line.contains("producer group (<ms>)");
     }
 
     /** A call of the sub-command, not of a query that shows its effect. */

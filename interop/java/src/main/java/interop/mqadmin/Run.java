@@ -38,7 +38,7 @@ final class Run {
         try (Fixtures fixtures = new Fixtures(namesrv, dir)) {
             Steps runner = new Steps(namesrv);
             fixtures.variables().put("made", made.toString());
-            // A sub-command that has ended otherwise than RocketMQ's will not have the same effect.
+            // A sub-command that has differed from RocketMQ's already will not have the same effect.
             Set<String> different = new HashSet<>();
             for (Step s : steps) {
                 Thread.sleep(s.pause() * 1_000L);
@@ -50,7 +50,7 @@ final class Run {
                     Thread.sleep(500);
                     result = once(s, fixtures, runner, made);
                 }
-                if (expected != null && !result.end().equals(expected.end())) {
+                if (expected != null && !Compare.differences(result, expected).isEmpty()) {
                     different.add(s.command());
                 }
                 rows.add(result.row());
