@@ -103,8 +103,9 @@ fn restore_into_root(args: &Args, chosen: &[&SetCopy]) -> anyhow::Result<(Vec<St
                 voters = voters.max(made.voters);
                 if let Some(name) = own_name.filter(|name| !made.old_members.contains(name)) {
                     eprintln!(
-                        "mqstore: {name} was no member of {} ({}). If those start empty with only each other in \
-                        raftPeers, they found the set anew: restore it on one of them instead, with --set",
+                        "mqstore: {name} was no member of {} ({}). That is right if the --cluster line or raftPeers \
+                        gives {name} this set. Otherwise restore it with --set on a machine to which they give it: \
+                        those machines found the set anew when all of them start empty",
                         copy.name,
                         made.old_members.join(", ")
                     );
