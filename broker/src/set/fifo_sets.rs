@@ -25,7 +25,7 @@ const NAMESPACE: &str = "fifoSets";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FifoSets {
     /// The sets that shared its processes when it got the topic, itself among them.
-    partners: BTreeSet<String>,
+    pub partners: BTreeSet<String>,
     /// The sets that share the message groups.
     pub sets: BTreeSet<String>,
 }

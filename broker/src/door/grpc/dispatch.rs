@@ -5,7 +5,7 @@
 //!
 //! A message with a message group has two more ways, because only one set may take it. In a cluster without a secret and
 //! without users it goes to a client port of its set. And a replica that is still catching up may not know the
-//! topic, and then lets its leader choose.
+//! sets of the topic, and then lets its leader choose.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use tonic::{Request, Response};
 use super::call::{Listed, Unary, did_nothing, forward, forward_listed, list};
 use super::caller::{Answers, has_hopped, passed_on, passed_on_undecided};
 use super::sets::OfOneSet;
-use super::{GrpcDoor, codes};
+use super::{GrpcDoor, codes, message_group};
 use crate::door::entrance::ConnectionOrigin;
 use crate::door::routes::MAX_PEERS;
 use crate::task::boxed;
@@ -85,8 +85,8 @@ impl GrpcDoor {
         self.unary(request).await
     }
 
-    /// Passes a message with a message group to the leader's process, which chooses its set. None: this process knows the
-    /// topic, and chooses itself. That comes first, because a leader of an older version would store the message in its own set.
+    /// Passes a message with a message group to the leader's process, which chooses its set. None: this process knows
+    /// enough to choose. That comes first, because a leader of an older version would store the message in its own set.
     async fn let_leader_choose<Q: Unary>(
         &self,
         topic: &str,
@@ -94,8 +94,7 @@ impl GrpcDoor {
     ) -> Option<Response<Q::Answer>> {
         let (role, own) = (self.set.replica.role(), self.set.config().name.clone());
         let refuse = |status| Response::new(request.get_ref().refuse(status));
-        let has_topic = |door: &Arc<Self>| door.set.state().topic(topic).is_some();
-        if self.siblings.doors().iter().any(has_topic) {
+        if message_group::knows_sets(self, topic) {
             return None;
         }
         // Without a secret the leader would not believe where the call comes from.
@@ -111,7 +110,9 @@ impl GrpcDoor {
                 Err(_) => return Some(refuse(lost(&own))),
             }
         }
-        Some(refuse(not_reached(&own)))
+        let has_topic = |door: &Arc<Self>| door.set.state().topic(topic).is_some();
+        let is_known = self.siblings.doors().iter().any(has_topic);
+        (!is_known).then(|| refuse(not_reached(&own)))
     }
 
     /// The addresses at which a call for a set is tried.

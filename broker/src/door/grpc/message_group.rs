@@ -53,6 +53,17 @@ pub fn set_of(here: &GrpcDoor, topic: &str, group: &str) -> Option<String> {
     among(Vec::from_iter(sets), group).or_else(|| Some(with_topic?.config().name.clone()))
 }
 
+/// Whether a process that is still catching up can tell the sets of a topic. Its stored list may be an early one, which only
+/// its own replicas of the other sets complete.
+pub fn knows_sets(here: &GrpcDoor, topic: &str) -> bool {
+    let knows =
+        |set: &Arc<BrokerSet>| set.state().topic(topic).is_some() || set.replica.has_caught_up();
+    let holds = |stored: FifoSets| stored.partners.iter().all(|set| here.siblings.has(set));
+    !here.siblings.is_alone()
+        && running(here).iter().all(knows)
+        && FifoSets::stored(&here.set, topic).is_none_or(holds)
+}
+
 /// The sets of a topic that has none stored, as older programs find them. Those that do not run have it if its route says
 /// so.
 fn not_stored(here: &GrpcDoor, siblings: &[Arc<BrokerSet>], topic: &str) -> FifoSets {
