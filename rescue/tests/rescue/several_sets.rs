@@ -82,7 +82,11 @@ async fn a_set_is_restored_into_its_own_directory_and_not_below_it() {
     let why = mqstore(&[&"restore", &backup, &logs, &"--set=orders"]).refused();
     assert!(why.contains("is the place of one set"), "{why}");
     mqstore(&[&"restore", &backup, &logs]).good();
-    let _broker = start(&store, port, &[]);
+    let _broker = start(
+        &store,
+        port,
+        &["brokerNames=orders;logs", "logs.raftGroup=group-of-logs"],
+    );
     until_it_has(port + 10, &["logs".to_owned()]).await;
 }
 
