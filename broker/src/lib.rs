@@ -5,7 +5,7 @@
 //! | floor | its work | does not know |
 //! |---|---|---|
 //! | [`node`] | a process with several sets | what is in a set |
-//! | [`process`] | starts and stops the broker of one set; the only place that knows all its parts | |
+//! | [`replica`] | starts and stops the broker of one set; the only place that knows all its parts | |
 //! | [`door`] | bytes ↔ typed requests and outcomes, codes, forwarding, the waiting room | rules of delivery |
 //! | `admin`, `produce`, `retention`, `transaction`, `consume`, `schedule`, `clients`, `access`, `attach` | the services: rules, each with its own state | sockets, codes, protocols |
 //! | [`set`] | one replica of one broker set: its log and state, settings in force, registration | clients |
@@ -31,9 +31,9 @@ pub mod filter;
 pub mod message;
 mod names;
 pub mod node;
-pub mod process;
 mod produce;
 mod random;
+pub mod replica;
 mod retention;
 mod schedule;
 pub mod set;
@@ -43,7 +43,10 @@ mod transaction;
 
 pub use config::Config;
 pub use error::BrokerError;
-pub use process::{Founding, LostLogEnd, Service, exit};
+/// The released name of [`replica`].
+#[doc(hidden)]
+pub use replica as process;
+pub use replica::{Founding, LostLogEnd, Service, exit};
 
 #[cfg(test)]
 mod pages;

@@ -11,7 +11,7 @@ use clap::Parser;
 use raftmq_broker::config::{IMPORTANT, Notes};
 use raftmq_broker::node::cluster::{self, ClusterLine};
 use raftmq_broker::node::{BLOCKING_THREADS, Node, NodeSettings, SetSettings, Start, rejoin};
-use raftmq_broker::process::prospect;
+use raftmq_broker::replica::prospect;
 use raftmq_broker::{BrokerError, Config, Founding, LostLogEnd, exit};
 use raftmq_namesrv::NamesrvConfig;
 use raftmq_server::arguments;

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::{Node, SetState, Start, Wish};
 use crate::container::Container;
 use crate::failure::{Reason, Refusal};
-use crate::process::{LostLogEnd, prospect};
+use crate::replica::{LostLogEnd, prospect};
 use crate::set::blocking;
 
 /// Longest wait for a set that starts.

@@ -13,7 +13,7 @@ use super::held::HeldSets;
 use super::survey::Survey;
 use super::{NodeSettings, directories};
 use crate::error::BrokerError;
-use crate::process::is_here;
+use crate::replica::is_here;
 use crate::set::member_name_servers::BELOW_PEER_PORT;
 
 /// Sets that one line founds: `broker-a` to `broker-z`.

@@ -1,6 +1,6 @@
 //! One set of a process: it starts, serves, and starts again when its replica has failed.
 //!
-//! A failure stays in its set. `process/exit.rs` says which failures may be over at the next start. After one of these the set starts again, with
+//! A failure stays in its set. `replica/exit.rs` says which failures may be over at the next start. After one of these the set starts again, with
 //! growing pauses. Any other one ends it.
 
 use std::fs::File;
@@ -16,7 +16,7 @@ use tracing::{Instrument, Span};
 use super::settings::SetSettings;
 use super::{Say, SetState, Start, States, Wish};
 use crate::error::BrokerError;
-use crate::process::{LostLogEnd, Service, Shared, exit};
+use crate::replica::{LostLogEnd, Service, Shared, exit};
 use crate::set::Place;
 
 /// First pause after a failure. Each further one is twice as long.

@@ -35,7 +35,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::error::BrokerError;
-use crate::process::{Founding, LostLogEnd, Shared};
+use crate::replica::{Founding, LostLogEnd, Shared};
 use crate::set::Place;
 use crate::task::boxed;
 use life::Life;

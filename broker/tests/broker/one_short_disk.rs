@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use raftmq_broker::process::Shared;
+use raftmq_broker::replica::Shared;
 use raftmq_broker::set::{BrokerSet, Place};
 use raftmq_broker::{Config, Founding, LostLogEnd, Service};
 use raftmq_proto::rocketmq::{Code, MessageQueue};

@@ -5,7 +5,7 @@ mod spread_topics;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use raftmq_broker::process::Shared;
+use raftmq_broker::replica::Shared;
 use raftmq_broker::set::Place;
 use raftmq_broker::{Config, Founding, LostLogEnd, Service};
 use raftmq_proto::rocketmq::settings::PubSub;

@@ -66,7 +66,7 @@ const HOUSES: &[House] = &[
         &[
             "standalone",
             "node",
-            "process",
+            "replica",
             "door/console door/grpc door/http door/remoting",
             "door",
             "admin produce retention",
