@@ -30,6 +30,7 @@ class Script:
         self.outputs: list[Output] = []
         self.variables = {"dir": str(folder), "root": str(ROOT), "programs": str(programs)}
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.errors: dict[str, str] = {}  # stderr of each observed command that failed, for the report
         self.fixed = ""
         self.client: Client | None = None
         # Nothing else is inherited: the caller's name server, credentials or locale would change the facts.
@@ -88,6 +89,8 @@ class Script:
             self.observe(["json"], f"{command} --json", fixed)
         if readers:
             status, text = self.execute(command)
+            if status != 0 and not command.startswith(METHODS):
+                self.errors[command] = f"status {status}: {self.log('step').strip()}"
             if not command.startswith("sh "):
                 self.keep("status", command, str(status))
             for reader in readers:
