@@ -174,7 +174,7 @@ raftmq_server::settings! {
     /// Whether the leader raises the set's version when all members know a newer one. Older programs cannot be members afterwards. Default
     /// false: `mqadmin finalizeUpgrade` does it.
     @live auto_finalize: bool = "autoFinalizeUpgrade", false;
-    /// A voter that is silent for longer is removed from the set, ms. Default 0: never; else from 5000 to 604800000 (a week).
+    /// A voter that is silent for longer becomes a learner, if a standby can take its place, ms. Default 0: never; else from 5000 to 604800000 (a week).
     @live evict_after_ms: u64 = "replicaEvictAfterMs", 0, 0..=604_800_000;
     /// Port for the other replicas. Default 0: the port of this replica in `raftPeers`, or listenPort+1 without peers.
     peer_port: u16 = "peerListenPort", 0, 0..=65535;
