@@ -156,6 +156,12 @@ pub const REFUSED: &[(&str, &str, &str)] = &[(
     "false: the set elects its master itself",
 )];
 
+/// The note on a setting that is accepted and has no effect.
+pub fn note(key: &str) -> Option<&'static str> {
+    let noted = NOTED.iter().find(|(known, _)| *known == key);
+    noted.map(|(_, note)| *note)
+}
+
 /// Whether this is a setting of RocketMQ that this broker does not need.
 pub fn is_unused(key: &str) -> bool {
     KNOWN_UNUSED.binary_search(&key).is_ok()

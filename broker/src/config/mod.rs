@@ -1,11 +1,13 @@
 //! The broker's settings, with RocketMQ's keys.
 //!
 //! [`Config`] has all of them. [`Config::read`] reads a file of `key=value` lines (Java properties). An unknown key is skipped with a warning. A key of
-//! RocketMQ that this broker does not need is skipped with a note. A bad value is an error with key, value and range.
+//! RocketMQ that this broker does not need is skipped with a note. A bad value is an error with key, value and range, unless
+//! it only tunes: then the nearest one is used.
 
 pub mod delay_levels;
 pub mod delete_when;
 mod known;
+mod nearest;
 mod of_process;
 mod older;
 pub mod quotas;
@@ -25,7 +27,7 @@ use raftmq_server::settings::{Row, Setting};
 use raftmq_store::{storable, version};
 
 use crate::error::BrokerError;
-pub use known::{instead, is_unused};
+pub use known::{instead, is_unused, note};
 pub use read::{Notes, Said};
 pub use table::Config;
 pub use values::{AckQuorum, BrokerRole, FlushDiskType, MetricsExporter, Networks, PeerAuth};

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use raftmq_remoting::settings_text::{self, Pair};
 use raftmq_server::settings::asks_for_security;
 
-use super::known::{NOTED, REFUSED, instead, is_unused, meant};
+use super::known::{REFUSED, instead, is_unused, meant, note};
+use super::nearest::nearest;
 use super::{Config, older};
 use crate::error::BrokerError;
 
@@ -216,7 +217,7 @@ impl Config {
     /// Reads one setting. `at` is its place for messages.
     fn take(&mut self, pair: &Pair, at: &str, notes: &mut Notes) -> Result<(), BrokerError> {
         let (key, value) = (&*pair.key, &*pair.value);
-        let noted = NOTED.iter().find(|(known, _)| *known == key);
+        let noted = note(key);
         let asks =
             !Self::has(key) && noted.is_none() && !is_unused(key) && asks_for_security(key, value);
         let refused = |expected: &str| {
@@ -272,10 +273,14 @@ impl Config {
                 return Ok(());
             }
         }
-        if let Some((_, note)) = noted {
+        if let Some(note) = noted {
             // A bad value does no harm: the setting has no effect.
             let _ = self.set(key, value);
             notes.infos.push(format!("{key}={value}: {note}"));
+        } else if let Some(used) = nearest(key, value) {
+            self.set(key, &used.to_string())?;
+            let warning = format!("{at}{key}={value} is out of range: {used} is used");
+            notes.warnings.push(warning);
         } else if self.set(key, value)? {
         } else if is_unused(key) || is_switched_off(key, value) {
             notes.infos.push(format!(

@@ -140,8 +140,8 @@ raftmq_server::settings! {
     @live import_rate: u64 = "importBytesPerSecond", 0, 0..=(64 << 30);
 
     // ---- retention --------------------------------------------------------------------------------------------
-    /// Hours after which a message has expired. Default 72, from 0 to 876000 (a hundred years).
-    @live file_reserved_hours: u32 = "fileReservedTime", 72, 0..=876_000;
+    /// Hours after which a message has expired. Default 72, from 0 to 2147483647.
+    @live file_reserved_hours: u32 = "fileReservedTime", 72, 0..=i64::from(i32::MAX);
     /// Hours of the day at which expired messages are deleted, in local time, `;` between them. Default 04.
     @live delete_when: DeleteWhen = "deleteWhen", DeleteWhen::default();
     /// Time between two checks for expired messages, ms. Default 10000, from 1000 to 3600000.

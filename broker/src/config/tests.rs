@@ -326,9 +326,9 @@ fn bad_values_name_key_value_and_range() {
         text.contains("listenPort=70000") && text.contains("65535"),
         "{text}"
     );
-    let text = error(&[("registerNameServerPeriod", "1")]);
+    let text = error(&[("registerNameServerPeriod", "0")]);
     assert!(
-        text.contains("registerNameServerPeriod=1") && text.contains("10000"),
+        text.contains("registerNameServerPeriod=0") && text.contains("10000"),
         "{text}"
     );
     let text = error(&[("autoCreateTopicEnable", "maybe")]);
@@ -411,8 +411,8 @@ fn storage_keys_are_rocketmqs() {
     assert!(notes.infos[0].contains("messageIndexEnable=false"));
     assert!(error(&[("deleteWhen", "25")]).contains("deleteWhen=25"));
     assert!(error(&[("fileReservedTime", "-1")]).contains("fileReservedTime=-1"));
-    assert!(error(&[("diskSpaceWarningLevelRatio", "101")]).contains("from 1 to 100"));
-    assert!(error(&[("cleanResourceInterval", "10")]).contains("1000"));
+    assert!(error(&[("diskSpaceWarningLevelRatio", "0")]).contains("from 1 to 100"));
+    assert!(error(&[("cleanResourceInterval", "0")]).contains("1000"));
 }
 
 #[test]

@@ -17,7 +17,7 @@ use raftmq_store::Command;
 use tokio::sync::watch;
 
 use super::BrokerSet;
-use crate::config::{AckQuorum, Config, instead, is_unused};
+use crate::config::{AckQuorum, Config, instead, is_unused, note};
 use crate::error::BrokerError;
 use crate::failure::{Failure, Reason, Refusal};
 
@@ -228,9 +228,10 @@ fn overrides(
             continue;
         }
         let instead = instead(key, value);
-        if is_unused(key) && !Config::has(key) && !FORBIDDEN.contains(&key) {
+        if (is_unused(key) || note(key).is_some()) && !Config::has(key) && !FORBIDDEN.contains(&key)
+        {
             // As in a settings file: RocketMQ has such a setting, and it has no effect here.
-            match instead {
+            match instead.or(note(key)) {
                 Some(instead) => tracing::warn!("{key}={value} has no effect: {instead}"),
                 None => tracing::info!(
                     "{key}={value}: a RocketMQ setting that this broker does not need"
@@ -407,7 +408,7 @@ mod tests {
             (
                 ("fileReservedTime", "-1"),
                 Reason::InvalidParameter,
-                "from 0 to 876000",
+                "from 0 to 2147483647",
             ),
             (
                 ("minInSyncReplicas", "10"),
@@ -452,6 +453,7 @@ mod tests {
         let pairs = [
             ("estimateAccumulation", "false"),
             ("enableLmq", "true"),
+            ("waitTimeMillsInSendQueue", "1000"),
             ("fetchNamesrvAddrInterval", "5000"),
             ("brokerRole", "ASYNC_MASTER"),
         ];

@@ -7,6 +7,8 @@
 mod security;
 mod types;
 
+use std::ops::RangeInclusive;
+
 use raftmq_remoting::settings_text::narrow;
 
 pub use security::asks_for_security;
@@ -24,6 +26,8 @@ pub struct Row<S: 'static> {
     pub read: fn(&mut S, &str) -> Result<(), String>,
     #[doc(hidden)]
     pub show: fn(&S) -> String,
+    /// The values that a number may have.
+    pub range: fn() -> Option<RangeInclusive<i64>>,
 }
 
 impl<S> Row<S> {
@@ -83,6 +87,7 @@ macro_rules! settings {
                     Ok(())
                 },
                 show: |settings| $crate::settings::Setting::show(&settings.$field),
+                range: || None $( .or(Some($range)) )?,
             }, )* ];
 
             /// Keys of the settings that can change while the server runs.
