@@ -36,8 +36,11 @@ pub fn map_readonly(file: &File, len: u64) -> io::Result<Bytes> {
     Ok(Bytes::from_owner(Mapping(map)))
 }
 
-/// Smallest page size. On a kernel with larger pages more is read.
-const PAGE: usize = 4096;
+/// Address and length of a range, extended down to the start of its first page: madvise(2) refuses any other address.
+fn from_page_start(address: usize, len: usize, page: usize) -> (usize, usize) {
+    let before = address % page;
+    (address - before, len + before)
+}
 
 /// Reads the pages of a slice of a map into memory. Touching them later neither waits for the disk nor causes a SIGBUS.
 /// Kernels before 5.14 do not support this; there the bytes are read when they are first used.
@@ -48,14 +51,27 @@ pub fn make_resident(bytes: &[u8]) -> io::Result<()> {
     if bytes.is_empty() {
         return Ok(());
     }
-    let page = PAGE;
-    let start = bytes.as_ptr() as usize / page * page;
-    let len = bytes.as_ptr() as usize + bytes.len() - start;
+    // Not always 4 KiB: arm64 kernels may have pages of 16 or 64 KiB.
+    let page = rustix::param::page_size();
+    let (start, len) = from_page_start(bytes.as_ptr() as usize, bytes.len(), page);
     let advice = rustix::mm::Advice::LinuxPopulateRead;
     // SAFETY: The range starts in the page of the slice's first byte and ends with its last one, so all of it is mapped
     // while `bytes` lives. Populating only reads: no content and no other mapping changes.
     match unsafe { rustix::mm::madvise(start as *mut _, len, advice) } {
         Ok(()) | Err(rustix::io::Errno::INVAL) => Ok(()),
         Err(errno) => Err(errno.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_starts_at_a_page_of_any_size() {
+        let range = |page| from_page_start(0x1_5010, 0x20, page);
+        assert_eq!(range(4 << 10), (0x1_5000, 0x30));
+        assert_eq!(range(16 << 10), (0x1_4000, 0x1030));
+        assert_eq!(range(64 << 10), (0x1_0000, 0x5030));
     }
 }

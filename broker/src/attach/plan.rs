@@ -19,6 +19,9 @@ const ELSEWHERE: &[(&str, &str, &str)] = &[
     ),
 ];
 
+/// Versions whose handshake in controller mode has the slave's address. `ha.rs` sends an id, as 5.1.1 and later do.
+const OLD_HANDSHAKE: [&str; 2] = ["V5_0_", "V5_1_0"];
+
 impl Attach {
     /// The plan with the speed at which the log comes.
     ///
@@ -113,14 +116,22 @@ fn refusals(about: &About) -> Vec<String> {
         let why = "it has a tiered store, whose older messages are not in its log";
         refused.push(why.to_owned());
     }
+    let version = about.version();
+    if about.is_on("enableControllerMode")
+        && OLD_HANDSHAKE.iter().any(|old| version.starts_with(old))
+    {
+        refused.push(format!(
+            "it runs {version} in controller mode, which is supported from 5.1.1 on: upgrade it, or stop it and use `mqstore import`"
+        ));
+    }
     refused
 }
 
 fn warnings(about: &About) -> Vec<String> {
     let mut warnings = Vec::new();
     if about.waits_for_any_reader() {
-        let why = "it is a SYNC_MASTER of RocketMQ 4, for which this set counts as a slave: without another slave its sends \
-                   fail while this set is slow or stops";
+        let why = "it is a SYNC_MASTER that counts this set as a slave: it may acknowledge messages that its own slaves \
+                   lack, and without enough other slaves its sends fail while this set is slow or stopped";
         warnings.push(why.to_owned());
     }
     if about.is_on("popConsumerKVServiceEnable") {
@@ -128,4 +139,37 @@ fn warnings(about: &About) -> Vec<String> {
         warnings.push(why.to_owned());
     }
     warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SYNC: (&str, &str) = ("brokerRole", "SYNC_MASTER");
+    const CONTROLLER: (&str, &str) = ("enableControllerMode", "true");
+
+    #[test]
+    fn a_master_that_counts_this_set_as_a_slave_gets_a_warning() {
+        let warns = |version, settings: &[_]| !warnings(&About::of(version, settings)).is_empty();
+        let (two, all) = (("inSyncReplicas", "2"), ("allAckInSyncStateSet", "true"));
+        assert!(warns("V4_9_8", &[SYNC]));
+        assert!(warns("V5_3_3", &[SYNC, two]));
+        assert!(warns("V5_3_3", &[SYNC, two, all]));
+        assert!(warns("V5_3_3", &[SYNC, two, CONTROLLER]));
+        assert!(!warns("V5_3_3", &[SYNC, two, CONTROLLER, all]));
+        assert!(!warns("V5_3_3", &[SYNC, ("inSyncReplicas", "1")]));
+        assert!(!warns("V5_3_3", &[("brokerRole", "ASYNC_MASTER"), two]));
+    }
+
+    #[test]
+    fn controller_mode_with_the_old_handshake_is_refused() {
+        for version in ["V5_0_0", "V5_1_0"] {
+            let refused = refusals(&About::of(version, &[CONTROLLER])).concat();
+            assert!(refused.contains(version), "{refused}");
+            assert!(refusals(&About::of(version, &[])).is_empty());
+        }
+        for version in ["V5_1_1", "V5_3_3"] {
+            assert!(refusals(&About::of(version, &[CONTROLLER])).is_empty());
+        }
+    }
 }

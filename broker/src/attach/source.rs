@@ -56,6 +56,15 @@ pub struct About {
 }
 
 impl About {
+    #[cfg(test)]
+    pub fn of(version: &str, settings: &[(&str, &str)]) -> Self {
+        let owned = |(key, value): &(&str, &str)| (key.to_string(), value.to_string());
+        Self {
+            settings: settings.iter().map(owned).collect(),
+            figures: [owned(&("brokerVersionDesc", version))].into(),
+        }
+    }
+
     pub fn setting(&self, key: &str) -> &str {
         self.settings.get(key).map_or("", String::as_str)
     }
@@ -70,9 +79,14 @@ impl About {
         version.map_or("", String::as_str)
     }
 
-    /// A master of RocketMQ 4 with this role answers a send when one slave has the message, and any reader counts as one.
+    /// Whether sends wait for slaves, and any reader of the log counts as one. A `SYNC_MASTER` of RocketMQ 4 waits for one
+    /// slave. One of RocketMQ 5 waits for `inSyncReplicas` copies, its own included, unless a controller names the slaves.
     pub fn waits_for_any_reader(&self) -> bool {
-        self.setting("brokerRole") == "SYNC_MASTER" && self.version().starts_with("V4")
+        let copies: u32 = self.setting("inSyncReplicas").parse().unwrap_or(1);
+        let waits_for_named_slaves =
+            self.is_on("enableControllerMode") && self.is_on("allAckInSyncStateSet");
+        self.setting("brokerRole") == "SYNC_MASTER"
+            && (self.version().starts_with("V4") || (copies > 1 && !waits_for_named_slaves))
     }
 
     pub fn log(&self) -> Result<LogRange, String> {

@@ -275,8 +275,8 @@ raftmq_server::settings! {
     @live max_bytes_disk: usize = "maxTransferBytesOnMessageInDisk", 64 << 10, 1024..=(8 << 20);
     /// Most messages in one answer to a pull of older ones. Default 8, from 1 to 1024.
     @live max_count_disk: usize = "maxTransferCountOnMessageInDisk", 8, 1..=1024;
-    /// Share of physical memory for the newest messages, percent. Messages further from the end of the log count as older. Default 40, from 1 to
-    /// 100.
+    /// Share of memory for the newest messages of all sets of a process, percent; in a container, of its limit. Messages further from the end of
+    /// the log count as older. Default 40, from 1 to 100.
     memory_ratio: u64 = "accessMessageInMemoryMaxRatio", 40, 1..=100;
     /// Accepted and ignored: messages are always sent without a copy. Default true.
     transfer_by_heap: bool = "transferMsgByHeap", true;

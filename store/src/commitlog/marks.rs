@@ -5,7 +5,9 @@
 //! - `marker` says how far a process had written and fsynced. It is overwritten in place after every group and never
 //!   fsynced. With it the next start tells a torn write from damage.
 
+use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
+use std::sync::OnceLock;
 
 use serde::{Deserialize, Serialize};
 
@@ -136,7 +138,38 @@ impl Marker {
 /// The kernel's file with the id of this boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
-/// The id of this boot of the machine; empty when the kernel does not tell it.
+/// The id of this boot of the machine. If the kernel hides it, as with systemd's `ProcSubset=pid`, every process has an id of
+/// its own. A kill then counts as a power cut; the reverse would trust files that were never synced.
 pub fn boot_id() -> String {
-    std::fs::read_to_string(BOOT_ID).unwrap_or_default()
+    static ID: OnceLock<String> = OnceLock::new();
+    ID.get_or_init(|| read_boot_id(Path::new(BOOT_ID))).clone()
+}
+
+fn read_boot_id(path: &Path) -> String {
+    let id = std::fs::read_to_string(path).unwrap_or_default();
+    if !id.trim().is_empty() {
+        return id;
+    }
+    tracing::warn!(
+        file = %path.display(),
+        "the boot id cannot be read: every unclean stop counts as a power cut"
+    );
+    format!("unknown-{:016x}", RandomState::new().hash_one(path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_boot_id_equals_no_other() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("boot_id");
+        assert_ne!(read_boot_id(&path), read_boot_id(&path), "no file");
+        // Container runtimes hide a file of /proc behind /dev/null.
+        std::fs::write(&path, "").unwrap();
+        assert_ne!(read_boot_id(&path), read_boot_id(&path), "an empty file");
+        std::fs::write(&path, "4711\n").unwrap();
+        assert_eq!(read_boot_id(&path), "4711\n");
+    }
 }

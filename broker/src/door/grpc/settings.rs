@@ -5,7 +5,9 @@ use raftmq_proto::rocketmq::settings::PubSub;
 use raftmq_proto::rocketmq::{
     CustomizedBackoff, ExponentialBackoff, Metric, RetryPolicy, Settings,
 };
-use raftmq_remoting::body::SubscriptionGroupConfig;
+use raftmq_remoting::body::{
+    ExponentialRetryPolicy, GroupRetryPolicyType, SubscriptionGroupConfig,
+};
 use raftmq_remoting::command::LanguageCode;
 
 use super::GrpcDoor;
@@ -55,26 +57,27 @@ pub fn merged(door: &GrpcDoor, language: LanguageCode, mut settings: Settings) -
     settings
 }
 
-/// The retry policy for the consumers of a group.
+/// The retry policy for the consumers of a group. As in RocketMQ its `type` decides, and a missing policy has the defaults.
 fn retries(config: &SubscriptionGroupConfig, language: LanguageCode) -> RetryPolicy {
     let policy = &config.group_retry_policy;
-    let strategy = match (
-        &policy.exponential_retry_policy,
-        &policy.customized_retry_policy,
-    ) {
-        (Some(growing), _) => Strategy::ExponentialBackoff(ExponentialBackoff {
+    let exponential = |default| {
+        let growing = policy.exponential_retry_policy.clone().unwrap_or(default);
+        Strategy::ExponentialBackoff(ExponentialBackoff {
             initial: Some(duration(growing.initial)),
             max: Some(duration(growing.max)),
             multiplier: growing.multiplier as f32,
-        }),
+        })
+    };
+    let strategy = match (&policy.policy_type, &policy.customized_retry_policy) {
+        (GroupRetryPolicyType::Exponential, _) => exponential(ExponentialRetryPolicy::default()),
         // The Node.js client supports no other strategy. Without one it gives up a message in order after the first
         // attempt.
-        _ if language == LanguageCode::NodeJs => Strategy::ExponentialBackoff(ExponentialBackoff {
-            initial: Some(duration(PAUSES[0] * 1000)),
-            max: Some(duration(PAUSES[PAUSES.len() - 1] * 1000)),
-            multiplier: 2.0,
+        _ if language == LanguageCode::NodeJs => exponential(ExponentialRetryPolicy {
+            initial: PAUSES[0] * 1000,
+            max: PAUSES[PAUSES.len() - 1] * 1000,
+            multiplier: 2,
         }),
-        (None, Some(own)) if !own.next.is_empty() => {
+        (_, Some(own)) if !own.next.is_empty() => {
             let next = own.next.iter().map(|ms| duration(*ms)).collect();
             Strategy::CustomizedBackoff(CustomizedBackoff { next })
         }
@@ -86,5 +89,38 @@ fn retries(config: &SubscriptionGroupConfig, language: LanguageCode) -> RetryPol
     RetryPolicy {
         max_attempts: config.retry_max_times.saturating_add(1),
         strategy: Some(strategy),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The kind of backoff that a client gets, and its first pause in seconds.
+    fn backoff(language: LanguageCode, policy: &str) -> (&'static str, i64) {
+        let config = SubscriptionGroupConfig {
+            group_retry_policy: serde_json::from_str(policy).unwrap(),
+            ..SubscriptionGroupConfig::default()
+        };
+        match retries(&config, language).strategy.unwrap() {
+            Strategy::ExponentialBackoff(one) => ("exponential", one.initial.unwrap().seconds),
+            Strategy::CustomizedBackoff(one) => ("customized", one.next[0].seconds),
+        }
+    }
+
+    #[test]
+    fn the_type_of_a_retry_policy_decides() {
+        let both = r#","exponentialRetryPolicy":{"initial":7000,"max":9000,"multiplier":3},
+            "customizedRetryPolicy":{"next":[4000]}"#;
+        for (language, kind, policies, expected) in [
+            (LanguageCode::Java, "EXPONENTIAL", "", ("exponential", 5)),
+            (LanguageCode::Java, "EXPONENTIAL", both, ("exponential", 7)),
+            (LanguageCode::Java, "CUSTOMIZED", "", ("customized", 1)),
+            (LanguageCode::Java, "CUSTOMIZED", both, ("customized", 4)),
+            (LanguageCode::NodeJs, "CUSTOMIZED", "", ("exponential", 1)),
+        ] {
+            let policy = format!(r#"{{"type":"{kind}"{policies}}}"#);
+            assert_eq!(backoff(language, &policy), expected, "{policy}");
+        }
     }
 }
