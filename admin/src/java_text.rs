@@ -4,9 +4,12 @@ use raftmq_remoting::body::MessageQueue;
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::output;
+
 /// The fields of something: `{name=value, …}`.
 pub fn fields(found: &impl Serialize) -> String {
-    serde_json::to_value(found).map_or_else(|e| e.to_string(), |value| plain(&value))
+    let text = serde_json::to_value(found).map_or_else(|e| e.to_string(), |value| plain(&value));
+    output::inline(&text).into_owned()
 }
 
 fn plain(value: &Value) -> String {

@@ -3,6 +3,13 @@
 //! Options have the letters and names of RocketMQ's tool. Exit status: 0 done, 1 refused or failed, with the reason on
 //! stderr, 2 wrong usage. Plain functions render all output, so that tests see it without a cluster.
 
+/// Replaces std's macro in the whole program: errors quote text from clients, which a terminal must get escaped.
+macro_rules! eprintln {
+    ($($argument:tt)*) => {
+        raftmq_remoting::printable::to_stderr(&format!($($argument)*))
+    };
+}
+
 mod brokers;
 mod command;
 mod elsewhere;

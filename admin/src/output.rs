@@ -1,7 +1,12 @@
 //! Printed output, repeated commands, and questions to the user.
 //!
 //! `--json` and `--watch` belong to the command line, and no command knows of them: it prints with [`show`] and [`print`].
+//!
+//! At a terminal, control characters in all text are escaped here. Only line breaks and tabs pass, because they are the layout.
+//! So a value from a client goes through [`inline`] or [`line`] before it is laid out; tables do that for their cells. Pipes, files and
+//! `--json` get every byte unchanged.
 
+use std::borrow::Cow;
 use std::io::{BufRead, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -9,7 +14,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use console::Term;
 use raftmq_remoting::clock::machine_ms;
-use raftmq_remoting::json;
+use raftmq_remoting::{json, printable};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -59,7 +64,8 @@ pub fn screen<T: Serialize>(found: &T, render: impl FnOnce(&T) -> String) -> any
             TIME_IS_DUE.store(false, Ordering::Relaxed);
             let time = times::to_the_second(machine_ms());
             let text = format!("{time}\n\n{}", render(found));
-            write(&fitted(&text, lines.into(), columns.into()))
+            let text = printable::lines(&text);
+            write_unchanged(&fitted(&text, lines.into(), columns.into()))
         }
     }
 }
@@ -83,11 +89,36 @@ pub fn is_terminal() -> bool {
     std::io::stdout().is_terminal()
 }
 
+/// Whether control characters are escaped.
+pub fn escapes() -> bool {
+    !is_json() && is_terminal()
+}
+
+/// A value that must not start a new line at a terminal.
+pub fn inline(value: &str) -> Cow<'_, str> {
+    match printable::line(value) {
+        Cow::Owned(escaped) if escapes() => Cow::Owned(escaped),
+        _ => Cow::Borrowed(value),
+    }
+}
+
+/// Exactly one line at a terminal, whatever the values in it.
+pub fn line(text: &str) -> String {
+    format!("{}\n", inline(text))
+}
+
 /// Whether date and time stand before the next text.
 static TIME_IS_DUE: AtomicBool = AtomicBool::new(false);
 
 /// Writes to stdout. Error: it is closed. This also ends a repeated command.
 fn write(text: &str) -> anyhow::Result<()> {
+    match printable::lines(text) {
+        Cow::Owned(escaped) if escapes() => write_unchanged(&escaped),
+        _ => write_unchanged(text),
+    }
+}
+
+fn write_unchanged(text: &str) -> anyhow::Result<()> {
     let time = match TIME_IS_DUE.swap(false, Ordering::Relaxed) && !is_json() {
         true => format!("{}\n", times::to_the_second(machine_ms())),
         false => String::new(),
@@ -106,7 +137,7 @@ pub fn is_closed(error: &anyhow::Error) -> bool {
 
 /// Prints lines. Of equal ones behind each other, the first stands for all.
 pub fn print_different(lines: impl Iterator<Item = String>) -> anyhow::Result<()> {
-    let mut lines: Vec<_> = lines.map(|line| format!("{line}\n")).collect();
+    let mut lines: Vec<_> = lines.map(|text| line(&text)).collect();
     lines.dedup();
     print(&lines.concat())
 }
@@ -181,7 +212,7 @@ fn confirm_from(question: &str, yes: bool, terminal: Option<impl BufRead>) -> an
     let Some(mut terminal) = terminal else {
         bail!("{question} There is no terminal to ask on: -y says yes");
     };
-    eprint!("{question} [y/N] ");
+    eprint!("{} [y/N] ", printable::lines(question));
     let mut answer = String::new();
     terminal.read_line(&mut answer).context("terminal")?;
     match answer.trim().to_ascii_lowercase().as_str() {

@@ -1,6 +1,6 @@
 //! Aligned columns, like those of RocketMQ's tool: headings begin with `#`, two blanks between columns, no lines and no colours.
 
-use std::io::IsTerminal;
+use crate::output;
 
 /// Which columns are shown.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -13,7 +13,7 @@ pub enum Columns {
 impl Columns {
     /// A terminal gets few columns, unless the user asks for all. Files and pipes get all columns.
     pub fn of(wide: bool) -> Self {
-        match !wide && std::io::stdout().is_terminal() {
+        match !wide && output::is_terminal() {
             true => Self::Few,
             false => Self::All,
         }
@@ -27,6 +27,10 @@ pub fn pick<T: Clone, const N: usize, const M: usize>(row: &[T; N], which: [usiz
 
 /// Rows under their headings. A column of numbers is aligned to the right; `-` counts as one.
 pub fn render<const N: usize>(headings: [&str; N], rows: &[[String; N]]) -> String {
+    let rows = rows
+        .iter()
+        .map(|row| row.each_ref().map(|cell| output::inline(cell)));
+    let rows: Vec<_> = rows.collect();
     let number = |cell: &str| cell == "-" || cell.parse::<f64>().is_ok();
     let columns = headings.map(|h| h.chars().count());
     let widths: [usize; N] = std::array::from_fn(|i| {

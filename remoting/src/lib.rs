@@ -38,6 +38,7 @@ pub mod message;
 pub mod names;
 pub mod open_files;
 mod outbound;
+pub mod printable;
 pub mod random;
 mod scan;
 pub mod server;

@@ -1,12 +1,13 @@
 //! `mqstore dump`: prints the log as lines of JSON, for reading, for `jq`, and for programs that send messages again.
 
-use std::io::{BufWriter, StdoutLock, Write};
+use std::io::{BufWriter, IsTerminal, StdoutLock, Write};
 use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use raftmq_remoting::message::{StoredRecord, properties};
+use raftmq_remoting::printable;
 use raftmq_store::commitlog::format::{EntryKind, Record, records};
 use raftmq_store::commitlog::tail::RawEntry;
 use serde_json::{Map, Value, json};
@@ -116,6 +117,7 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
     };
     let mut out = Lines {
         to: BufWriter::new(std::io::stdout().lock()),
+        is_terminal: std::io::stdout().is_terminal(),
         messages: 0,
     };
     let mut walk = directory.log.walk(from, before);
@@ -167,11 +169,16 @@ fn segment_before(log: &LogFiles, time: i64) -> Option<u64> {
 
 struct Lines<'a> {
     to: BufWriter<StdoutLock<'a>>,
+    is_terminal: bool,
     messages: u64,
 }
 
 impl Lines<'_> {
     fn line(&mut self, value: &Value) -> anyhow::Result<()> {
+        if self.is_terminal {
+            let line = value.to_string();
+            return writeln!(self.to, "{}", printable::json(&line)).context("stdout");
+        }
         serde_json::to_writer(&mut self.to, value)
             .map_err(std::io::Error::from)
             .context("stdout")?;

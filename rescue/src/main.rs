@@ -3,6 +3,13 @@
 //! `check` and `dump` change nothing, so they can be used on the last copy. Exit status: 0 success, 1 damage or an
 //! error (the reason is on stderr), 2 wrong usage.
 
+/// Replaces std's macro in the whole program: errors quote text from clients, which a terminal must get escaped.
+macro_rules! eprintln {
+    ($($argument:tt)*) => {
+        raftmq_remoting::printable::to_stderr(&format!($($argument)*))
+    };
+}
+
 mod alone;
 mod backup;
 mod check;
@@ -17,11 +24,12 @@ mod sets;
 mod time;
 mod writer;
 
-use std::io::Write;
+use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{Parser, Subcommand};
+use raftmq_remoting::printable;
 
 /// Examines, copies and restores the store of a broker that is not running.
 #[derive(Parser)]
@@ -73,8 +81,16 @@ fn is_closed(error: &anyhow::Error) -> bool {
     cause.is_some_and(|e| e.kind() == std::io::ErrorKind::BrokenPipe)
 }
 
-/// Writes to stdout.
+/// Writes text to stdout. A terminal gets its control characters escaped.
 fn print(text: &str) -> anyhow::Result<()> {
+    match std::io::stdout().is_terminal() {
+        true => print_unchanged(&printable::lines(text)),
+        false => print_unchanged(text),
+    }
+}
+
+/// Writes to stdout, for `--json`.
+fn print_unchanged(text: &str) -> anyhow::Result<()> {
     let mut out = std::io::stdout().lock();
     out.write_all(text.as_bytes())
         .and_then(|()| out.flush())

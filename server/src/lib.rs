@@ -8,6 +8,7 @@ pub mod account;
 pub mod allocator;
 pub mod arguments;
 pub mod limits;
+mod log_values;
 pub mod logging;
 pub mod settings;
 pub mod signals;

@@ -18,10 +18,12 @@ use std::thread::JoinHandle;
 use parking_lot::Mutex;
 use tracing::level_filters::STATIC_MAX_LEVEL;
 use tracing_subscriber::filter::{EnvFilter, LevelFilter};
-use tracing_subscriber::fmt::writer::MakeWriterExt;
+use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriterExt};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, fmt as lines, reload};
+
+use crate::log_values::{JsonLines, TextFields};
 
 /// Bytes of a file.
 const FILE_BYTES: u64 = 64 << 20;
@@ -138,19 +140,13 @@ pub fn start(logs: &Logs<'_>) -> io::Result<Logging> {
         dir => Some(Writer::new(Path::new(dir), logs.file)?),
     };
     let base = lines::layer().with_ansi(writer.is_none() && io::stderr().is_terminal());
-    let layer = match (&writer, logs.format) {
-        (None, LogFormat::Text) => base.with_writer(io::stderr.and(Recent::lines)).boxed(),
-        (None, LogFormat::Json) => base
-            .json()
-            .with_writer(io::stderr.and(Recent::lines))
-            .boxed(),
-        (Some(writer), LogFormat::Text) => {
-            base.with_writer(writer.lines().and(Recent::lines)).boxed()
-        }
-        (Some(writer), LogFormat::Json) => base
-            .json()
-            .with_writer(writer.lines().and(Recent::lines))
-            .boxed(),
+    let base = base.with_writer(match &writer {
+        None => BoxMakeWriter::new(io::stderr.and(Recent::lines)),
+        Some(writer) => BoxMakeWriter::new(writer.lines().and(Recent::lines)),
+    });
+    let layer = match logs.format {
+        LogFormat::Text => base.fmt_fields(TextFields).boxed(),
+        LogFormat::Json => base.json().map_event_format(JsonLines).boxed(),
     };
     tracing_subscriber::registry()
         .with(filter)

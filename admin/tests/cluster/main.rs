@@ -11,4 +11,6 @@ mod groups;
 mod harness;
 mod messages;
 mod names;
+mod pseudo_terminal;
+mod terminal;
 mod topics;

@@ -54,8 +54,12 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
     })?;
     let elsewhere = sets.elsewhere();
     match &reports[..] {
-        [(_, report)] if args.json && !sets.are_several() => print(&report.json())?,
-        _ if args.json => print(&report::json_of_sets(&reports, &unchecked, &elsewhere))?,
+        [(_, report)] if args.json && !sets.are_several() => {
+            crate::print_unchanged(&report.json())?
+        }
+        _ if args.json => {
+            crate::print_unchanged(&report::json_of_sets(&reports, &unchecked, &elsewhere))?
+        }
         _ if chosen.len() > 1 => print(&report::summary(&reports))?,
         _ => {}
     }

@@ -5,6 +5,8 @@ mod free_port;
 #[allow(dead_code)]
 #[path = "../../../broker/tests/broker/harness.rs"]
 mod harness;
+#[path = "../../../admin/tests/cluster/pseudo_terminal.rs"]
+mod pseudo_terminal;
 #[allow(dead_code)]
 #[path = "../../../broker/tests/broker/replicas.rs"]
 mod replicas;
@@ -16,5 +18,6 @@ mod imports;
 mod looks;
 mod machines;
 mod several_sets;
+mod terminal;
 mod tool;
 mod voters;

@@ -26,7 +26,7 @@ const HOUSES: &[House] = &[
             "command",
             "body header",
             "ext logging message",
-            "budget bytestr clock codes json names open_files random scan settings_text slices stream version",
+            "budget bytestr clock codes json names open_files printable random scan settings_text slices stream version",
         ],
     ),
     (
@@ -94,6 +94,7 @@ const HOUSES: &[House] = &[
         &[
             "settings",
             "account allocator arguments limits logging signals",
+            "log_values",
         ],
     ),
     (

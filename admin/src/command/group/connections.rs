@@ -100,13 +100,13 @@ fn render(found: &ConsumerConnection) -> String {
 /// Numbered lines without a heading.
 fn producers(connected: &[Connection]) -> String {
     let lines = connected.iter().zip(1..).map(|(one, number)| {
-        format!(
-            "{number:04}  {:<32} {:<22} {:<8} {}\n",
+        output::line(&format!(
+            "{number:04}  {:<32} {:<22} {:<8} {}",
             one.client_id,
             one.client_addr,
             one.language,
             version::describe(one.version)
-        )
+        ))
     });
     lines.collect()
 }

@@ -25,7 +25,12 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
 
 fn render(all: &ProducerTableInfo) -> String {
     let lines = all.data.iter().flat_map(|(group, producers)| {
-        let line = move |one| format!("producer group ({group}) instance : {}\n", described(one));
+        let line = move |one| {
+            output::line(&format!(
+                "producer group ({group}) instance : {}",
+                described(one)
+            ))
+        };
         producers.iter().map(line)
     });
     lines.collect()

@@ -1,6 +1,9 @@
 //! A consumer's report about itself, as RocketMQ's tool prints it.
 
+use std::borrow::Cow;
+
 use raftmq_remoting::body::{ConsumerRunningInfo, MessageQueueMap};
+use raftmq_remoting::printable;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -60,43 +63,65 @@ pub fn read<T: DeserializeOwned + Default>(value: &Value) -> T {
     T::deserialize(value).unwrap_or_default()
 }
 
-/// The whole report as text.
-pub fn render(info: &ConsumerRunningInfo) -> String {
+/// Prepares a value for its line.
+type Escape = fn(&str) -> Cow<'_, str>;
+
+/// The whole report as text. It also goes into files, so the caller says whether a terminal shows it.
+pub fn render(info: &ConsumerRunningInfo, for_terminal: bool) -> String {
+    let escape: Escape = match for_terminal {
+        true => printable::line,
+        false => |value| Cow::Borrowed(value),
+    };
+    let property = |name: &str, value: &str| format!("{:<40}: {}\n", escape(name), escape(value));
     let mut text = "#Consumer Properties#\n".to_owned();
     for (name, value) in &info.properties {
-        text.push_str(&format!("{name:<40}: {value}\n"));
+        text.push_str(&property(name, value));
     }
     text.push_str("\n\n#Consumer Subscription#\n");
     for (number, one) in (1..).zip(&info.subscription_set) {
         text.push_str(&format!(
             "{number:03} Topic: {:<40} ClassFilter: {:<8} SubExpression: {}\n",
-            one.topic, one.class_filter_mode, one.sub_string
+            escape(&one.topic),
+            one.class_filter_mode,
+            escape(&one.sub_string)
         ));
     }
     text.push_str("\n\n#Consumer Offset#\n");
-    queues(&mut text, "#Consumer Offset", &info.mq_table, |value| {
-        read::<ProcessQueue>(value).commit_offset.to_string()
-    });
+    queues(
+        &mut text,
+        "#Consumer Offset",
+        &info.mq_table,
+        escape,
+        |value| read::<ProcessQueue>(value).commit_offset.to_string(),
+    );
     text.push_str("\n\n#Consumer MQ Detail#\n");
-    queues(&mut text, "#ProcessQueueInfo", &info.mq_table, |value| {
-        read::<ProcessQueue>(value).described()
-    });
+    queues(
+        &mut text,
+        "#ProcessQueueInfo",
+        &info.mq_table,
+        escape,
+        |value| read::<ProcessQueue>(value).described(),
+    );
     text.push_str("\n\n#Consumer Pop Detail#\n");
     queues(
         &mut text,
         "#ProcessQueueInfo",
         &info.mq_pop_table,
+        escape,
         |value| read::<PopQueue>(value).described(),
     );
     text.push_str("\n\n#Consumer RT&TPS#\n");
-    text.push_str(&rates(info));
+    text.push_str(&rates(info, escape));
     text.push_str("\n\n#User Consume Info#\n");
     for (name, value) in &info.user_consumer_info {
-        text.push_str(&format!("{name:<40}: {value}\n"));
+        text.push_str(&property(name, value));
     }
     if let Some(stacks) = &info.jstack {
         text.push_str("\n\n#Consumer jstack#\n");
-        text.push_str(stacks);
+        match for_terminal {
+            true => text.push_str(&format!("    {}\n", printable::indented(stacks))),
+            false => text.push_str(stacks),
+        }
     }
     text
 }
@@ -106,6 +131,7 @@ fn queues(
     text: &mut String,
     heading: &str,
     table: &MessageQueueMap<Value>,
+    escape: Escape,
     last: impl Fn(&Value) -> String,
 ) {
     let mut line = |topic: &str, broker: &str, id: &str, last: &str| {
@@ -113,12 +139,12 @@ fn queues(
     };
     line("#Topic", "#Broker Name", "#QID", heading);
     for (queue, value) in table.iter() {
-        let (topic, broker) = (&queue.topic, &queue.broker_name);
-        line(topic, broker, &queue.queue_id.to_string(), &last(value));
+        let (topic, broker) = (escape(&queue.topic), escape(&queue.broker_name));
+        line(&topic, &broker, &queue.queue_id.to_string(), &last(value));
     }
 }
 
-fn rates(info: &ConsumerRunningInfo) -> String {
+fn rates(info: &ConsumerRunningInfo, escape: Escape) -> String {
     let line = |topic: &str, cells: [String; 6]| {
         let [pull, pulls, consume, good, bad, failed] = cells;
         format!(
@@ -145,7 +171,10 @@ fn rates(info: &ConsumerRunningInfo) -> String {
         ];
         let [pull, pulls, consume, good, bad] = numbers.map(|n| format!("{n:.2}"));
         let failed = rates.consume_failed_msgs.to_string();
-        text.push_str(&line(topic, [pull, pulls, consume, good, bad, failed]));
+        text.push_str(&line(
+            &escape(topic),
+            [pull, pulls, consume, good, bad, failed],
+        ));
     }
     text
 }
@@ -202,7 +231,7 @@ mod tests {
             status_table: [("orders".to_owned(), rates)].into(),
             ..Default::default()
         };
-        let text = render(&info);
+        let text = render(&info, false);
         assert!(
             text.contains("ProcessQueueInfo [commitOffset=9, "),
             "{text}"
@@ -216,5 +245,19 @@ mod tests {
             ["orders", "1.50", "0.00", "0.00", "2.25", "0.00", "7"]
         );
         assert!(!text.contains("jstack"), "{text}");
+    }
+
+    #[test]
+    fn a_consumer_cannot_forge_lines_at_a_terminal() {
+        let text = || "a\nFORGED".to_owned();
+        let info = ConsumerRunningInfo {
+            jstack: Some(text()),
+            properties: [(text(), text())].into(),
+            status_table: [(text(), Value::Null)].into(),
+            user_consumer_info: [(text(), text())].into(),
+            ..Default::default()
+        };
+        assert_eq!(render(&info, true).matches("\nFORGED").count(), 0);
+        assert_eq!(render(&info, false).matches("\nFORGED").count(), 6);
     }
 }

@@ -52,7 +52,9 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let consumers = ask(admin, args, &addr, connected).await?;
     if args.client.is_some() || output::is_json() {
         for consumer in &consumers {
-            output::show(&consumer.info, running::render)?;
+            output::show(&consumer.info, |info| {
+                running::render(info, output::escapes())
+            })?;
         }
         return Ok(());
     }
@@ -64,7 +66,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
             number.to_string(),
             id.clone(),
             version::describe(consumer.connection.version),
-            write(&folder, id, &running::render(&consumer.info))?,
+            write(&folder, id, &running::render(&consumer.info, false))?,
         ]);
     }
     let headings = [
@@ -136,7 +138,10 @@ fn judge(consumers: &[Consumer], now_ms: i64) -> String {
         for (queue, value) in consumer.info.mq_table.iter() {
             let found = stuck(&running::read(value), orderly, now_ms);
             if let Some(found) = found {
-                text.push_str(&format!("{id} {} {found}\n", java_text::queue(queue)));
+                text.push_str(&output::line(&format!(
+                    "{id} {} {found}",
+                    java_text::queue(queue)
+                )));
             }
         }
     }

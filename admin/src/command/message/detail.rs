@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::charset::Charset;
 use super::find::Found;
 use super::track::{Track, tracks};
-use crate::{java_text, times};
+use crate::{java_text, output, times};
 
 /// A message without its body.
 #[derive(Serialize)]
@@ -111,7 +111,7 @@ impl Detail {
             ("Properties:", java_text::fields(&head.properties)),
             ("Message Body:", self.body()),
         ];
-        let line = |(name, value): (&str, String)| format!("{name:<20} {value}\n");
+        let line = |(name, value): (&str, String)| output::line(&format!("{name:<20} {value}"));
         lines.into_iter().map(line).collect()
     }
 }
@@ -146,7 +146,7 @@ pub fn render(all: &[Tracked]) -> String {
             true => text.push_str("WARN: No Consumer\n"),
             false => {
                 for track in &one.message_tracks {
-                    text.push_str(&format!("{}\n", track.line()));
+                    text.push_str(&output::line(&track.line()));
                 }
             }
         }

@@ -49,7 +49,7 @@ impl Consumer {
             result.order,
             result.auto_commit,
             java_text::fields(&result.consume_result),
-            or_null(result.remark.as_deref()),
+            output::inline(or_null(result.remark.as_deref())),
             result.spent_time_mills
         ))?;
         Ok(true)

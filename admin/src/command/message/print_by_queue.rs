@@ -72,7 +72,13 @@ fn by_count(tags: BTreeMap<String, u64>) -> Vec<Tag> {
 }
 
 fn render(tags: &[Tag]) -> String {
-    let line = |tag: &Tag| format!("Tag: {:<30} Count: {}\n", tag.tag, tag.count);
+    let line = |tag: &Tag| {
+        format!(
+            "Tag: {:<30} Count: {}\n",
+            output::inline(&tag.tag),
+            tag.count
+        )
+    };
     tags.iter().map(line).collect()
 }
 

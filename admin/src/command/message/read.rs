@@ -125,6 +125,6 @@ pub fn print(message: &ReceivedMessage, with_body: bool, charset: Charset) -> an
     detail.body = detail.body.filter(|_| with_body);
     output::show(&detail, |_| {
         let (id, line) = (&message.msg_id, line::of(message));
-        format!("MSGID: {id} {line} BODY: {body}\n")
+        output::line(&format!("MSGID: {id} {line} BODY: {body}"))
     })
 }

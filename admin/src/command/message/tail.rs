@@ -187,7 +187,7 @@ fn print(message: &ReceivedMessage, charset: Charset) -> anyhow::Result<()> {
     })
 }
 
-/// A line in which nothing moves the cursor or changes colours: everybody who may send can write anything into a message.
+/// One line for each message, also in a pipe: `tail` is often read through `grep`.
 fn visible(line: &str) -> String {
     let mut text = String::with_capacity(line.len());
     for character in line.chars() {

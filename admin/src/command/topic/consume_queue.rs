@@ -65,6 +65,7 @@ fn render(found: &QueryConsumeQueueResponseBody, first: i64) -> String {
         text.push_str(&format!("Subscription data: \n{json}\n{RULE}"));
     }
     if let Some(filter) = &found.filter_data {
+        let filter = output::inline(filter);
         text.push_str(&format!("Filter data: \n{filter}\n{RULE}"));
     }
     let (min, max) = (found.min_queue_index, found.max_queue_index);

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::command::message::find::Found;
-use crate::times;
+use crate::{output, times};
 
 /// The message, and everything that is known of it. A value that a broker could not learn is `{"unknown": "why"}`.
 #[derive(Serialize)]
@@ -71,7 +71,10 @@ impl Life {
     pub fn render(&self) -> String {
         let (id, topic, set) = (&self.msg_id, &self.topic, &self.broker_name);
         let (queue, offset) = (self.queue_id, self.queue_offset);
-        let mut text = format!("{id}  {topic}  queue {queue} of {set}, offset {offset}\n\n");
+        let mut text = output::line(&format!(
+            "{id}  {topic}  queue {queue} of {set}, offset {offset}"
+        ));
+        text.push('\n');
         text.extend(self.told.events.iter().map(Event::line));
         if !self.told.complete {
             text.push_str("Not all consumer groups are shown.\n");
@@ -89,7 +92,7 @@ impl Event {
             Some(client) => format!(" ({client})"),
             None => String::new(),
         };
-        format!("{at:<23}  {}{client}\n", self.text.text)
+        output::line(&format!("{at:<23}  {}{client}", self.text.text))
     }
 }
 
