@@ -22,6 +22,18 @@ const SVG = 'http://www.w3.org/2000/svg';
 /** Set by the user's actions, so they are compared with the description, never with the field. */
 const PROPERTIES = new Set(['value', 'checked', 'indeterminate', 'selected', 'muted']);
 
+/** Unicode's embeddings, overrides and isolates. One that is left open reverses all text after it. */
+const BIDI_CONTROLS = /[\u202a-\u202e\u2066-\u2069]/g;
+
+/**
+ * Shows such a control by its code. Isolating the element is not enough: a text may join a tag and keys, and U+2069 ends
+ * the isolation. Right-to-left letters stay as they are, and `base.css` isolates them.
+ * @param {string} text
+ */
+function visible(text) {
+  return text.replace(BIDI_CONTROLS, control => `\\u${control.charCodeAt(0).toString(16)}`);
+}
+
 /**
  * Describes an element: its attributes, if it has any, then its children.
  * @param {string} name  a tag, and classes behind dots: `td.number`
@@ -50,7 +62,7 @@ function flat(from, to) {
     if (Array.isArray(child)) flat(child, to);
     else if (child === null || child === undefined || typeof child === 'boolean') to.push({ text: '' });
     else if (typeof child === 'object') to.push(child);
-    else to.push({ text: String(child) });
+    else to.push({ text: visible(String(child)) });
   }
   return to;
 }

@@ -54,6 +54,15 @@ export function beginning({ start, size }) {
   return h('span.start', start || (size > 0 && h('span.soft', t('message.binary'))));
 }
 
+/**
+ * Texts from a client in a row. Each is isolated, so right-to-left ones keep their order.
+ * @param {(string | null)[]} texts
+ * @param {string} separator
+ */
+export function isolated(texts, separator) {
+  return texts.filter(Boolean).map((text, i) => [i > 0 && separator, h('bdi', text)]);
+}
+
 /** @param {string} place */
 function message(place) {
   const [set, position] = place.split('/');
@@ -100,7 +109,7 @@ function facts(message) {
     [t('message.place'), `${message.set} / ${message.queue} / ${message.offset}`],
     [t('message.stored'), exactly(message.stored)],
     [t('message.born'), `${exactly(message.born)} · ${message.bornHost}`],
-    [t('message.keys'), message.keys.join(' ') || '–'],
+    [t('message.keys'), message.keys.length ? isolated(message.keys, ' ') : '–'],
     [t('message.id'), h('span.code', message.id ?? message.offsetId)],
   ];
   return h(

@@ -12,7 +12,7 @@ import { absent, table } from '../core/table.js';
 import { tail } from '../core/tail.js';
 import { h } from '../core/view.js';
 import { t } from '../core/words.js';
-import { beginning, key, mark, opened, withMessage } from './message.js';
+import { beginning, isolated, key, mark, opened, withMessage } from './message.js';
 
 /** @typedef {import('../core/view.js').Child} Child */
 /** @typedef {typeof ways[number]} Way */
@@ -185,8 +185,9 @@ export const columns = [
   {
     title: 'message.start',
     kind: 'wide',
-    cell: row => [beginning(row), h('small', [row.tag, ...row.keys].filter(Boolean).join(' · '))],
+    cell: row => [beginning(row), h('small', isolated([row.tag, ...row.keys], ' · '))],
   },
+  { title: 'message.id', room: 4, cell: row => h('span.code.soft', row.id ?? row.offsetId) },
   { title: 'message.place', room: 3, cell: row => h('span.soft', `${row.set} / ${row.queue} / ${row.offset}`) },
   { title: 'message.size', kind: 'number', room: 2, cell: row => bytes(row.size) },
   { title: 'message.retries', kind: 'number', room: 4, cell: row => row.retries || '' },

@@ -18,7 +18,7 @@ after(async () => {
 test('each page has a key', async () => {
   await visit(`${mock.url}/normal/`, {}, async page => {
     for (const [key, title] of Object.entries({
-      g: 'Groups',
+      g: 'Consumer groups',
       m: 'Messages',
       t: 'Topics',
       d: 'Dead letters',

@@ -71,7 +71,7 @@ test('a topic is made, and a message sent, found and followed', { skip }, async 
     await page.getByRole('button', { name: 'New topic…' }).first().click();
     await page.getByLabel('Name').fill(TOPIC);
     await page.getByRole('dialog').getByRole('table').waitFor();
-    await press(page, 'Create', `Topic ${TOPIC} is created.`);
+    await press(page, 'Create', `Topic ${TOPIC} created.`);
 
     await page.goto(`${CONSOLE}/#/topics/${TOPIC}`);
     await page.getByRole('button', { name: 'Send…' }).click();
@@ -96,12 +96,12 @@ test('a group is moved to the start, and back', { skip }, async () => {
   await visit(`${CONSOLE}/#/groups/${GROUP}`, {}, async page => {
     const behind = page.locator('dl.figures dd').first();
     await page.getByRole('button', { name: 'Reset offsets…' }).click();
-    await page.getByLabel('Continue at').selectOption('start');
+    await page.getByLabel('Reset to').selectOption('start');
     await page
       .getByRole('dialog')
       .locator('dd', { hasText: /^[1-9]/ })
       .waitFor();
-    await press(page, 'Reset', 'are reset');
+    await press(page, 'Reset', `Offsets of ${GROUP} reset.`);
     await behind.filter({ hasText: /^[1-9]/ }).waitFor();
     await page.getByRole('button', { name: 'Undo' }).click();
     await behind.filter({ hasText: /^0/ }).waitFor();
@@ -115,7 +115,7 @@ test('a setting is changed for all sets, and back', { skip }, async () => {
     await page.getByRole('button', { name: 'Change fileReservedTime' }).click();
     await page.getByLabel('Value').fill('49');
     await page.getByRole('dialog').locator('td', { hasText: '49' }).waitFor();
-    await press(page, 'Save', 'fileReservedTime is changed.');
+    await press(page, 'Save', 'fileReservedTime updated.');
     await value.filter({ hasText: '49' }).waitFor();
     await page.getByRole('button', { name: 'Undo' }).click();
     await eventually(async () => (await value.innerText()) === before);
@@ -168,7 +168,7 @@ test(
     for (const { page } of pages) {
       await page.evaluate(() => {
         // These only grow during the test, so a 0 is none that was learned.
-        const growing = ['Waiting messages', 'Behind', 'Messages', 'Not consumed'];
+        const growing = ['Consumer lag', 'Lag', 'Messages'];
         const fell = /** @type {string[]} */ ([]);
         // The time beside "Live" is that of the newest frame of the stream.
         const stream = { time: '', at: performance.now(), gap: 0 };

@@ -55,7 +55,7 @@ test('a set that copies a RocketMQ broker says which one, and how far behind it 
   await visit(`${mock.url}/trouble/#/`, {}, async page => {
     const head = page.locator('.head', { hasText: 'broker-c' }).first();
     await head.waitFor();
-    assert.match(await head.innerText(), /Copying[^]*Follows 10\.0\.1\.7:10911[^]*Behind [78]\.\d G.*, 5/);
+    assert.match(await head.innerText(), /Copying[^]*Importing from 10\.0\.1\.7:10911[^]*Lag [78]\.\d G.*, 5/);
   });
 });
 
@@ -101,7 +101,7 @@ test('who has to log in sees a form first, then the page that was asked for', as
     await page.getByText('The user or the password is wrong.').waitFor();
     await page.getByLabel('Password').fill('secret');
     await page.keyboard.press('Enter');
-    await page.locator('h1', { hasText: 'Groups' }).waitFor();
+    await page.locator('h1', { hasText: 'Consumer groups' }).waitFor();
     problems.splice(0, problems.length, ...problems.filter(text => !/40[13]|503/.test(text)));
   });
 });
