@@ -117,7 +117,7 @@ pub fn name_servers(admin: &Admin) -> Vec<BrokerSet> {
 /// Explains an empty cluster.
 pub fn nobody(admin: &Admin) -> String {
     format!(
-        "no broker is registered at {}; brokers that wait for their set to be founded do not register",
+        "no broker is registered at {}; brokers do not register before their set is formed",
         admin.name_servers().join(";")
     )
 }
@@ -128,8 +128,9 @@ pub fn no_name_server(admin: &Admin, error: &ClientError) -> Option<String> {
         return None;
     };
     let is_broker = *code == response_code::REQUEST_CODE_NOT_SUPPORTED;
-    (is_broker && admin.name_servers().contains(addr))
-        .then(|| format!("{addr} is a broker and no name server: that one usually has port 9876"))
+    (is_broker && admin.name_servers().contains(addr)).then(|| {
+        format!("{addr} is a broker, not a name server: name servers usually listen on port 9876")
+    })
 }
 
 /// A topic's route.

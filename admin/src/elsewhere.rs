@@ -8,7 +8,7 @@ const INSTEAD: &[(&str, &str)] = &[
     ),
     (
         "resetMasterFlushOffset",
-        "Raft decides what is durable: `mqadmin raftStatus` shows how far each replica is",
+        "Raft decides what is durable: `mqadmin raftStatus` shows the lag of each replica",
     ),
     (
         "getBrokerEpoch",
@@ -16,7 +16,7 @@ const INSTEAD: &[(&str, &str)] = &[
     ),
     (
         "getControllerMetaData",
-        "a set elects its master without a controller: `mqadmin raftStatus` shows who leads, and who votes",
+        "a set elects its master without a controller: `mqadmin raftStatus` shows the leader and the voters",
     ),
     (
         "getControllerConfig",
@@ -41,7 +41,7 @@ const INSTEAD: &[(&str, &str)] = &[
     ),
     (
         "checkRocksdbCqWriteProgress",
-        "consume queues are files, and none move to RocksDB: `mqadmin check` tells of damaged ones",
+        "consume queues are files, and none move to RocksDB: `mqadmin check` reports damaged ones",
     ),
     (
         "dumpCompactionLog",
@@ -49,7 +49,7 @@ const INSTEAD: &[(&str, &str)] = &[
     ),
     (
         "switchTimerEngine",
-        "there is one engine for delayed messages: `mqadmin brokerStatus -b SET` shows how many wait",
+        "there is one engine for delayed messages: `mqadmin brokerStatus -b SET` shows how many are pending",
     ),
     (
         "getBrokerLiteInfo getParentTopicInfo getLiteTopicInfo getLiteClientInfo getLiteGroupInfo triggerLiteDispatch",
@@ -58,7 +58,7 @@ const INSTEAD: &[(&str, &str)] = &[
     (
         "updateAclConfig deleteAclConfig updateGlobalWhiteAddr getAclConfig clusterAclConfigVersion",
         "accounts of RocketMQ 4 are users and policies here: `mqadmin createUser`, `mqadmin createAcl`, \
-         `mqadmin listAcl`; `mqadmin importPlainAcl` takes over a plain_acl.yml",
+         `mqadmin listAcl`; `mqadmin importPlainAcl` imports a plain_acl.yml",
     ),
 ];
 

@@ -50,7 +50,7 @@ struct Cli {
     /// JSON: a line for each result
     #[arg(long, global = true)]
     json: bool,
-    /// Again every so many seconds, each time under date and time; also -i, where a command has no other -i
+    /// Repeat at this interval, with a timestamp; also -i, where a command has no other -i
     #[arg(
         long,
         value_name = "SECONDS",

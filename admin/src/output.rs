@@ -210,7 +210,7 @@ fn confirm_from(question: &str, yes: bool, terminal: Option<impl BufRead>) -> an
         return Ok(());
     }
     let Some(mut terminal) = terminal else {
-        bail!("{question} There is no terminal to ask on: -y says yes");
+        bail!("{question} There is no terminal to ask on: confirm with -y");
     };
     eprint!("{} [y/N] ", printable::lines(question));
     let mut answer = String::new();
@@ -241,7 +241,7 @@ mod tests {
         let refused = confirm_from("Sure?", false, None::<&[u8]>).unwrap_err();
         assert_eq!(
             refused.to_string(),
-            "Sure? There is no terminal to ask on: -y says yes"
+            "Sure? There is no terminal to ask on: confirm with -y"
         );
     }
 

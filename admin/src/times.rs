@@ -51,7 +51,7 @@ pub fn parse(text: &str) -> Result<i64, String> {
         .and_then(|time| time.and_local_timezone(Local).earliest())
         .map(|time| time.timestamp_millis())
         .ok_or_else(|| {
-            "now, milliseconds since 1970 or yyyy-MM-dd#HH:mm:ss:SSS is wanted".to_owned()
+            "expected now, milliseconds since 1970 or yyyy-MM-dd#HH:mm:ss:SSS".to_owned()
         })
 }
 

@@ -262,7 +262,7 @@ async fn lost_replicas_are_removed_with_the_words_for_a_controller() {
         (code, &err[..]),
         (
             1,
-            "mqadmin: n1 of broker-a can be reached: -l removes it all the same\n"
+            "mqadmin: n1 of broker-a is reachable: -l removes it anyway\n"
         )
     );
     assert_eq!(clean("9").0, 1);
@@ -354,8 +354,8 @@ async fn wrong_usage_is_2_and_what_has_no_meaning_here_is_1() {
         assert_eq!(code, 1, "{java}");
         assert_eq!(
             err,
-            "mqadmin: no resetMasterFlushOffset here: Raft decides what is durable: `mqadmin raftStatus` shows how far \
-             each replica is\n"
+            "mqadmin: no resetMasterFlushOffset here: Raft decides what is durable: `mqadmin raftStatus` shows the lag \
+             of each replica\n"
         );
     }
     for help in ["help", "help removeReplica", "raftStatus -h"] {

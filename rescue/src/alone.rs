@@ -179,14 +179,14 @@ impl Survivor {
         let mut text = format!(
             "{} is {} of the set {}.\n\
              It has the log up to entry {last} of term {term} ({}); the last message was stored {}.\n\
-             Known to be committed are the entries up to {applied}{}.\n",
+             Entries are known to be committed up to {applied}{}.\n",
             dir.display(),
             belongs.name,
             self.set,
             HumanBytes(end.position),
             time::show(end.stored_ms),
             match applied < last {
-                true => "; those behind it will count as committed, too",
+                true => "; later ones will count as committed, too",
                 false => "",
             },
         );
@@ -251,7 +251,7 @@ fn refuse_if_answered(
         if let Some(name) = answer.map_err(anyhow::Error::msg)? {
             bail!(
                 "{name} answers at {}: when a majority of the set can run, start it instead; otherwise stop \
-                {name} first and go on with the replica whose last entry is the newest",
+                {name} first and continue with the replica whose last entry is the newest",
                 member.peer_addr
             );
         }
@@ -299,9 +299,9 @@ fn confirm(yes: bool) -> anyhow::Result<bool> {
     }
     let stdin = std::io::stdin();
     if !stdin.is_terminal() {
-        bail!("nothing was changed: there is no terminal to ask on; --yes goes on");
+        bail!("nothing was changed: there is no terminal to ask on; confirm with --yes");
     }
-    eprint!("Go on without them? [y/N] ");
+    eprint!("Continue without them? [y/N] ");
     let mut answer = String::new();
     stdin.lock().read_line(&mut answer).context("terminal")?;
     let answer = answer.trim().to_ascii_lowercase();

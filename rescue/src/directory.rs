@@ -102,7 +102,7 @@ pub fn constants(dir: &Path) -> anyhow::Result<u64> {
     match (version, size) {
         (Some(version), _) if version != u64::from(FORMAT_VERSION) => {
             bail!(
-                "{} says version {version}: a newer program is needed",
+                "{} has version {version}: a newer mqstore is needed",
                 path.display()
             )
         }

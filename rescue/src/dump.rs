@@ -54,7 +54,7 @@ pub struct Args {
 enum Bodies {
     /// As text; invalid UTF-8 is replaced
     Text,
-    /// Every byte
+    /// As Base64, with every byte
     Base64,
 }
 

@@ -43,7 +43,7 @@ struct Cli {
 enum Command {
     /// Verifies every checksum and compares derived files with the log; changes nothing
     Check(check::Args),
-    /// Prints the log as lines of JSON, also behind damage; changes nothing
+    /// Prints the log as lines of JSON, also past damage; changes nothing
     Dump(dump::Args),
     /// Copies all sets of a store, also of a running broker; a later copy into the same directory adds the new entries
     Backup(backup::Args),
@@ -51,7 +51,7 @@ enum Command {
     Restore(restore::Args),
     /// Lets one replica continue alone when a majority of its set is lost for good
     RecoverAlone(alone::Args),
-    /// Creates a store from the directory of a stopped Apache RocketMQ broker, with its messages and consumer progress
+    /// Creates a store from the directory of a stopped Apache RocketMQ broker, with its messages and consumer offsets
     Import(import::Args),
 }
 

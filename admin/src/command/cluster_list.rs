@@ -12,7 +12,7 @@ use crate::{brokers, sets};
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// This cluster; all of them without it
+    /// Only this cluster
     #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER")]
     cluster: Option<String>,
     /// Messages in and out, yesterday and today, instead of the load

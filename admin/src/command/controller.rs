@@ -11,7 +11,7 @@ use crate::{output, sets};
 
 #[derive(clap::Args)]
 pub struct SyncArgs {
-    /// Only for scripts: no controller is asked
+    /// Ignored, for compatibility: there is no controller
     #[arg(short = 'a', long = "controllerAddress", value_name = "ADDR")]
     controller: Option<String>,
     #[command(flatten)]
@@ -20,7 +20,7 @@ pub struct SyncArgs {
 
 #[derive(clap::Args)]
 pub struct ElectArgs {
-    /// Only for scripts: no controller is asked
+    /// Ignored, for compatibility: there is no controller
     #[arg(short = 'a', long = "controllerAddress", value_name = "ADDR")]
     controller: Option<String>,
     /// Id of the next master, as getSyncStateSet shows it
@@ -36,10 +36,10 @@ pub struct ElectArgs {
 
 #[derive(clap::Args)]
 pub struct CleanArgs {
-    /// Only for scripts: no controller is asked
+    /// Ignored, for compatibility: there is no controller
     #[arg(short = 'a', long = "controllerAddress", value_name = "ADDR")]
     controller: Option<String>,
-    /// Ids of the replicas, as getSyncStateSet shows them, with ';' between them
+    /// Ids of the replicas, as getSyncStateSet shows them, separated by ';'
     #[arg(
         short = 'b',
         long = "brokerControllerIdsToClean",
@@ -51,10 +51,10 @@ pub struct CleanArgs {
     /// Their broker set; also -bn
     #[arg(long = "brokerName", alias = "bn", value_name = "SET")]
     set: String,
-    /// Only for scripts: the name of the set is enough
+    /// Ignored, for compatibility: the name of the set is enough
     #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER")]
     cluster: Option<String>,
-    /// Also those that can be reached
+    /// Also remove replicas that are reachable
     #[arg(short = 'l', long = "cleanLivingBroker")]
     living: bool,
     /// Do not ask
@@ -138,7 +138,7 @@ pub async fn clean(admin: &Admin, args: &CleanArgs) -> anyhow::Result<()> {
         let replica = with_id(&status, *id)?;
         if replica.reachable && !args.living {
             bail!(
-                "{} of {} can be reached: -l removes it all the same",
+                "{} of {} is reachable: -l removes it anyway",
                 replica.name,
                 set.name
             );

@@ -29,49 +29,49 @@ use crate::output;
 pub enum Command {
     /// Checks name servers, sets, disks and consumers; the exit status is for monitoring
     Check(check::Args),
-    /// Shows on one screen what is wrong, each set, and which consumers are behind
+    /// Shows problems, broker sets and consumer lag on one screen
     Top(top::Args),
-    /// Checks again and again: `check --watch 60`
+    /// Checks repeatedly: `check --watch 60`
     StartMonitoring(check::Args),
 
-    /// Writes an archive for a bug report: versions, settings, state, metrics, ends of logs; no message, no password
+    /// Writes an archive for a bug report: versions, settings, state, metrics, recent log lines; no messages or passwords
     Bundle(bundle::Args),
 
     /// Lists the brokers with version, load and disk
     ClusterList(cluster_list::Args),
-    /// Shows the replicas of broker sets: roles, lag, who votes, what is wrong
+    /// Shows the replicas of broker sets: roles, lag, voters, problems
     ///
     /// With --json it is an object with -b or -a, else an array, and has the log positions in bytes, too.
     RaftStatus(raft_status::Args),
-    /// Shows which replicas are in sync, as RocketMQ's controller tells it
+    /// Shows which replicas are in sync, in the format of RocketMQ's controller
     GetSyncStateSet(controller::SyncArgs),
-    /// Hands the leadership of a set to another replica
+    /// Transfers the leadership of a set to another replica
     TransferLeader(replicas::TransferArgs),
-    /// The same with the arguments for RocketMQ's controller
+    /// Transfers the leadership of a set, with the arguments for RocketMQ's controller
     ElectMaster(controller::ElectArgs),
     /// Removes lost replicas from their set, with the arguments for RocketMQ's controller
     CleanBrokerMetadata(controller::CleanArgs),
-    /// Makes a learner a voter
+    /// Promotes a learner to voter
     AddReplica(replicas::AddArgs),
     /// Removes a replica from its set
     RemoveReplica(replicas::RemoveArgs),
     /// Raises a set's version when all its replicas run the new program: the end of a rolling upgrade
     FinalizeUpgrade(replicas::FinalizeArgs),
 
-    /// Brings each set's leadership to the replica that should have it, one after the other
+    /// Transfers each set's leadership to its preferred replica, one set at a time
     Rebalance(process::rebalance::Args),
-    /// Takes all leaderships from a process, so that it can be stopped without a pause for clients
+    /// Moves all leaders away from a process, so that it can be stopped without a pause for clients
     DrainMachine(process::drain::Args),
-    /// Founds a further broker set on processes that run, with the topics that all other sets have
+    /// Creates another broker set on running processes, with the topics that all other sets have
     AddSet(process::add_set::Args),
     /// Moves a replica of a set to another process
     MoveReplica(process::move_replica::Args),
-    /// Starts a broker in a process that runs, from a settings file there
+    /// Starts a broker in a running process, from a settings file on its machine
     AddBroker(process::containers::AddArgs),
     /// Stops one broker of a process
     RemoveBroker(process::containers::RemoveArgs),
 
-    /// Shows the life of a message: when it was stored, given to consumers again, or given up
+    /// Shows the trace of a message: when it was stored, retried or dead-lettered
     Trace(trace::Args),
 
     #[command(flatten)]

@@ -15,7 +15,7 @@ use crate::words::counted;
 pub struct TransferArgs {
     #[command(flatten)]
     target: Target,
-    /// Name or node id of the next leader; without it, the replica that can best lead
+    /// Name or node id of the next leader; without it, the best candidate
     #[arg(short = 'r', long = "replica", value_name = "REPLICA")]
     replica: Option<String>,
 }
@@ -39,7 +39,7 @@ pub struct RemoveArgs {
     /// Name or node id of the replica
     #[arg(short = 'r', long = "replica", value_name = "REPLICA")]
     replica: String,
-    /// Also when not all of the voters that remain answer
+    /// Even if some of the remaining voters are unreachable
     #[arg(long)]
     force: bool,
     /// Do not ask

@@ -77,6 +77,6 @@ async fn accounts_of_the_old_file_become_users() {
         "accounts: [{accessKey: a, secretKey: b, topicPerms: [T=ALL]}]",
     );
     let why = cluster.failure(&format!("importPlainAcl -c DefaultCluster -f {wrong}"));
-    assert!(why.contains("\"ALL\" is no permission"), "{why}");
+    assert!(why.contains("\"ALL\" is not a permission"), "{why}");
     cluster.stop().await;
 }

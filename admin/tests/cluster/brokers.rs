@@ -81,7 +81,7 @@ async fn lags_and_rates() {
 async fn a_cluster_without_brokers_is_no_empty_table() {
     let cluster = Cluster::empty().await;
     let why = format!(
-        "mqadmin: no broker is registered at {}; brokers that wait for their set to be founded do not register\n",
+        "mqadmin: no broker is registered at {}; brokers do not register before their set is formed\n",
         cluster.names_addr()
     );
     for args in [
@@ -118,7 +118,7 @@ async fn what_was_given_in_place_of_something_else_is_named() {
             "mqadmin: {addr} answered code 29: unknown setting brokerRoll; did you mean brokerRole?\n"
         )
     );
-    let hint = "is a broker and no name server: that one usually has port 9876\n";
+    let hint = "is a broker, not a name server: name servers usually listen on port 9876\n";
     assert_eq!(
         cluster.failure(&format!("clusterList -n {addr}")),
         format!("mqadmin: {addr} {hint}")

@@ -84,7 +84,7 @@ async fn the_life_of_a_message_is_told() {
     let found = cluster.json("queryMsgByKey -t orders -k key-0");
     let id = found[0]["msgId"].as_str().unwrap();
     let out = cluster.out(&format!("trace {id}"));
-    assert!(out.contains("  It was stored in queue "), "{out}");
+    assert!(out.contains("  Stored in queue "), "{out}");
     assert!(out.starts_with(&format!("{id}  orders  queue ")), "{out}");
 
     let config = PushConfig::new(cluster.names_addr(), "billing");

@@ -56,7 +56,10 @@ async fn progress_and_clients_are_shown() {
     );
     consumer.shutdown().await;
     let why = cluster.failure("consumerConnection -g billing");
-    assert_eq!(why, "mqadmin: nobody of the group billing is connected\n");
+    assert_eq!(
+        why,
+        "mqadmin: no client of the group billing is connected\n"
+    );
 
     let producer = cluster.producer("shop");
     producer.prepare("orders").await.unwrap();
@@ -87,7 +90,7 @@ async fn offsets_are_reset_after_a_yes() {
         told.out
     );
     let question =
-        "Reset billing in orders? 6 messages come again, 0 are skipped. There is no terminal";
+        "Reset billing in orders? 6 messages will be redelivered, 0 skipped. There is no terminal";
     assert!(told.err.contains(question), "{}", told.err);
     let total = |wanted: i64| {
         let progress = cluster.json("consumerProgress -g billing -t orders");

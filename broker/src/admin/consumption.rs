@@ -284,7 +284,7 @@ pub fn copy_offsets(
     done: impl FnOnce(Result<(), Failure>) + Send + 'static,
 ) {
     if !names::is_group_name(&asked.to) {
-        let remark = format!("{:?} is no name of a group", asked.to);
+        let remark = format!("{:?} is not a valid group name", asked.to);
         return done(Err(Refusal::new(Reason::Other, remark).into()));
     }
     let state = offsets.set().state();

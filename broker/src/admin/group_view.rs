@@ -231,11 +231,11 @@ fn event(one: &Event) -> GroupEvent {
     let (what, why) = match one.step {
         Step::Joined => ("joined", None),
         Step::Found => {
-            let text = "The broker had just started, and the client may have been there before.";
+            let text = "The broker had just started; the client may have been connected before.";
             ("joined", Some(Text::new("brokerStarted", &[], text)))
         }
         Step::Unregistered => {
-            let text = "The client has said that it leaves.";
+            let text = "The client unregistered.";
             ("left", Some(Text::new("unregistered", &[], text)))
         }
         Step::Disconnected => {
@@ -243,7 +243,7 @@ fn event(one: &Event) -> GroupEvent {
             ("left", Some(Text::new("connectionClosed", &[], text)))
         }
         Step::Silent => {
-            let text = "The client has sent no heartbeat for too long.";
+            let text = "The client's heartbeat timed out.";
             ("left", Some(Text::new("noHeartbeat", &[], text)))
         }
     };

@@ -131,7 +131,7 @@ fn events(
             "born",
             None,
             &[("host", &record.born_host())],
-            "Its producer at {host} has made it.",
+            "Sent by the producer at {host}.",
         ),
         event(
             time(record.store_timestamp()),
@@ -142,7 +142,7 @@ fn events(
                 ("queue", &record.queue_id()),
                 ("offset", &record.queue_offset()),
             ],
-            "It was stored in queue {queue} of {topic} at offset {offset}.",
+            "Stored in queue {queue} of {topic} at offset {offset}.",
         ),
     ];
     if let Some(due) = record
@@ -151,8 +151,8 @@ fn events(
     {
         let target = record.property(prop::REAL_TOPIC).unwrap_or(topic);
         let (what, sentence) = match topic == target {
-            true => ("delivered", "It had waited until then."),
-            false => ("waits", "It waits until then for {topic}."),
+            true => ("delivered", "Its delay ended."),
+            false => ("waits", "Scheduled for delivery to {topic}."),
         };
         events.push(event(
             time(due),
@@ -208,27 +208,28 @@ fn consumption(offsets: &Offsets, group: &str, record: &StoredRecord<'_>) -> Lif
             "inFlight",
             Some(group),
             &[("group", &group)],
-            "A member of {group} has taken it, and has not acknowledged it yet.",
+            "Delivered to a consumer of {group}, not acknowledged yet.",
         );
         taken.client = match &one.renewed_for {
             Some(client) => Some(client.clone()).into(),
-            None => Known::unknown("the broker does not remember who has taken it"),
+            None => Known::unknown("the broker does not record which consumer received it"),
         };
         return taken;
     }
     let consumed = set.state().offset(group, topic, queue);
     if consumed.is_some_and(|next| next > offset) {
         let mut passed = event(
-            Known::unknown("the broker keeps no times of progress"),
+            Known::unknown("the broker does not record when an offset was committed"),
             "passed",
             Some(group),
             &[("group", &group)],
-            "{group} has gone on behind it: it was consumed, or its filter does not want it.",
+            "Consumed or filtered out by {group}: its offset is past the message.",
         );
-        passed.client = Known::unknown("the broker keeps no member of progress");
+        passed.client =
+            Known::unknown("the broker does not record which consumer committed an offset");
         return passed;
     }
-    let sentence = "{group} has not reached it yet.";
+    let sentence = "Not consumed by {group} yet.";
     event(
         None.into(),
         "notYet",
@@ -266,8 +267,11 @@ fn copies(
             }
             let tries = copy.reconsume_times();
             let (what, sentence) = match copied_to == dead {
-                true => ("dead", "{group} has given it up after {tries} tries."),
-                false => ("retried", "{group} gets it again: try {tries}."),
+                true => (
+                    "dead",
+                    "Moved to the dead letter queue of {group} after {tries} {tries|attempt|attempts}.",
+                ),
+                false => ("retried", "Retry {tries} for {group}."),
             };
             let args: Args<'_> = &[("group", &group), ("tries", &tries)];
             let at = Some(Big(copy.store_timestamp())).into();

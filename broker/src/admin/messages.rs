@@ -167,7 +167,7 @@ fn reason(set: &BrokerSet, record: &StoredRecord<'_>) -> Option<Text> {
     let topic = record.topic();
     let tries = record.reconsume_times();
     if names::is_retry_topic(topic) {
-        let sentence = "Its consumer has given it back {tries} {tries|time|times}.";
+        let sentence = "Consumption failed {tries} {tries|time|times}.";
         return Some(Text::new("retried", &[("tries", &tries)], sentence));
     }
     let group = names::is_dlq_topic(topic).then(|| topic.trim_start_matches(names::DLQ_PREFIX))?;
@@ -177,14 +177,14 @@ fn reason(set: &BrokerSet, record: &StoredRecord<'_>) -> Option<Text> {
         .map(|config| config.retry_max_times);
     Some(match most {
         Some(most) if tries > most => {
-            let sentence = "{tries} {tries|try|tries} to consume it failed.";
+            let sentence = "No retries left after {tries} failed {tries|attempt|attempts}.";
             Text::new("triesUsedUp", &[("tries", &tries)], sentence)
         }
         Some(_) => {
-            let sentence = "Its consumer wanted no further try after {tries}.";
+            let sentence = "The consumer sent it to the dead letter queue after {tries} {tries|attempt|attempts}.";
             Text::new("givenUp", &[("tries", &tries)], sentence)
         }
-        None => Text::new("notKnown", &[], "Its group does not exist any more."),
+        None => Text::new("notKnown", &[], "Its consumer group no longer exists."),
     })
 }
 

@@ -224,7 +224,7 @@ pub fn flying(set: &BrokerSet, asked: &AskFlying) -> Vec<FlyingRow> {
             tries: ordered.unwrap_or_else(|| tries(set, id, offset)),
             client: match &one.renewed_for {
                 Some(client) => Some(client.clone()).into(),
-                None => Known::unknown("the broker does not remember who has taken it"),
+                None => Known::unknown("the broker does not record which consumer received it"),
             },
         })
     });

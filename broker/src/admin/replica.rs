@@ -138,7 +138,10 @@ fn followed(attach: &Attach) -> Option<FollowedBroker> {
     let is_over = matches!(status.state, AttachState::Alone | AttachState::TookOver);
     let known = |number: i64| {
         let number = (number >= 0).then_some(Big(number));
-        Known::or(number, "the other broker has not told the end of its log")
+        Known::or(
+            number,
+            "the other broker has not reported the end of its log",
+        )
     };
     (!is_over).then(|| FollowedBroker {
         address: status.source,
@@ -202,10 +205,12 @@ fn elected(set: &BrokerSet, one: &Election) -> LeaderElected {
         LeaderChange::Learned => Text::new(
             "started",
             &[],
-            "The replica that tells this has started, and has learned who leads.",
+            "The reporting replica started and discovered the leader.",
         ),
-        LeaderChange::Silent => Text::new("leaderSilent", &args, "{from} did not answer."),
-        LeaderChange::HandedOver => Text::new("handedOver", &args, "{from} has handed over."),
+        LeaderChange::Silent => Text::new("leaderSilent", &args, "{from} did not respond."),
+        LeaderChange::HandedOver => {
+            Text::new("handedOver", &args, "{from} transferred the leadership.")
+        }
         LeaderChange::Unclear => Text::new("notKnown", &[], "The reason is not known yet."),
     };
     LeaderElected {

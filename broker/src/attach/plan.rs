@@ -45,7 +45,7 @@ impl Attach {
             }
             Err(why) => plan
                 .refused
-                .push(format!("its port for slaves does not send its log: {why}")),
+                .push(format!("its HA port does not send its log: {why}")),
         }
         Ok(plan)
     }
@@ -85,7 +85,7 @@ impl Attach {
         );
         if (name, cluster) != (&own.name, &own.cluster) {
             refused.push(format!(
-                "it is {name} of the cluster {cluster}, and this set is {} of {}: consumers would lose their places",
+                "it is {name} of the cluster {cluster}, and this set is {} of {}: consumers would lose their offsets",
                 own.name, own.cluster
             ));
         }

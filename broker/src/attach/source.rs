@@ -104,7 +104,7 @@ fn log_range(figures: &BTreeMap<String, String>) -> Result<LogRange, String> {
         let value = figures
             .get(name)
             .and_then(|value| value.parse::<i64>().ok());
-        value.ok_or_else(|| format!("the broker does not tell its {name}"))
+        value.ok_or_else(|| format!("the broker does not report its {name}"))
     };
     // An empty log has -1.
     let position = |name| figure(name).map(|at| at.max(0) as u64);

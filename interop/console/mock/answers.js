@@ -390,7 +390,7 @@ function elections() {
       term: '4',
       leader: 'n0',
       before: 'n2',
-      reason: { code: 'leaderSilent', args: { leader: 'n2' }, text: 'n2 did not answer.' },
+      reason: { code: 'leaderSilent', args: { leader: 'n2' }, text: 'n2 did not respond.' },
     },
     {
       at: at(62),

@@ -167,7 +167,7 @@ export const dead = i => ({
   reason:
     i % 5
       ? { code: 'triesUsedUp', args: { tries: '16' }, text: '16 tries have failed.' }
-      : { code: 'givenUp', args: {}, text: 'The consumer gave it up.' },
+      : { code: 'givenUp', args: { tries: '1' }, text: 'The consumer gave it up.' },
 });
 
 /** @param {number} i @returns {Api.TimerRow} */

@@ -72,7 +72,7 @@ impl Manifest {
         if manifest.version != VERSION {
             let version = manifest.version;
             bail!(
-                "{} is of layout {version}: a newer program is needed",
+                "{} has format version {version}: a newer mqstore is needed",
                 path.display()
             );
         }

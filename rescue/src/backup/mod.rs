@@ -148,7 +148,7 @@ impl Target {
             && (&known.cluster_id, known.segment_size) != (&of.cluster_id, of.segment_size)
         {
             bail!(
-                "{} is a backup of another set, or of {} before it was restored or went on alone: choose \
+                "{} is a backup of another set, or of {} before it was restored or recovered alone: choose \
                 another directory",
                 dir.display(),
                 known.set
@@ -287,8 +287,7 @@ impl Target {
         if newest != last.map(|last| (last.index, last.crc)) {
             let path = files.path(walk.position());
             bail!(
-                "{} has other bytes than were written to it, at position {}: the disk of the backup is not to \
-                be trusted",
+                "{} differs from what was written to it, at position {}: the disk of the backup is unreliable",
                 path.display(),
                 walk.position()
             );

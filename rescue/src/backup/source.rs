@@ -127,8 +127,8 @@ impl Source for StoppedStore {
                     Ok(Some(Found::Damage { from, to })) => {
                         ended = true;
                         return Some(Err(anyhow!(
-                            "the log is damaged from position {from} to {to}: what lies before is copied; \
-                            `mqstore dump` shows what lies behind, another replica may have all of it"
+                            "the log is damaged from position {from} to {to}: the part before it is copied; \
+                             `mqstore dump` shows the part after it, and another replica may have all of it"
                         )));
                     }
                     Ok(None) => {
@@ -214,7 +214,7 @@ impl Source for RunningReplica {
                 .with_context(|| format!("write {}", to.display()))?;
         }
         if len != replica.snapshot_len {
-            bail!("the snapshot did not come whole: try again, or copy another replica");
+            bail!("the snapshot arrived incomplete: try again, or copy another replica");
         }
         Ok(true)
     }

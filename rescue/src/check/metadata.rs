@@ -10,7 +10,7 @@ use crate::directory::Directory;
 pub fn check(directory: &Directory, report: &mut Report) -> LastApplied {
     let dir = directory.file("metadata");
     if !dir.exists() {
-        report.note("metadata", "none: made from the log at the next start");
+        report.note("metadata", "none: rebuilt from the log at the next start");
         return LastApplied::default();
     }
     let read = ReadOnlyKv::open(&dir).and_then(|kv| {

@@ -24,7 +24,7 @@ use report::Report;
 pub struct Args {
     /// Directory of a store on which no broker runs (storePathRootDir), or host:port of a running broker's peer port
     dir: PathBuf,
-    /// For scripts
+    /// Print the report as JSON
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -97,8 +97,11 @@ fn check_snapshots(directory: &Directory, report: &mut Report) {
     if start.is_some() && !at_start {
         report.damage(
             "snapshots",
-            "none belongs to the log's start: metadata and queues cannot be made again from this directory alone",
+            "none belongs to the log's start: metadata and queues cannot be rebuilt from this directory alone",
         );
     }
-    report.good("snapshots", format!("{} files read whole", files.len()));
+    report.good(
+        "snapshots",
+        format!("{} files read completely", files.len()),
+    );
 }

@@ -33,7 +33,7 @@ impl Queues {
             false => {
                 report.note(
                     "consume queues",
-                    "no table: made again from the log at the next start",
+                    "no table: rebuilt from the log at the next start",
                 );
                 None
             }
@@ -43,7 +43,7 @@ impl Queues {
         if has_table && as_of.is_none() {
             report.damage(
                 "consume queues",
-                "their table cannot be read: made again from the log at the next start",
+                "their table cannot be read: rebuilt from the log at the next start",
             );
         }
         let mut wrong = BTreeSet::new();

@@ -29,7 +29,7 @@ pub fn check(addr: &str, secret: &Secret, set: Option<&str>) -> anyhow::Result<R
         let entries = runtime.block_on(replica.entries(at));
         let entries = entries.map_err(|why| unreadable(&why))?;
         let end = entries.last().map(RawEntry::end).filter(|end| *end > at);
-        let end = end.ok_or_else(|| unreadable("no entry came"))?;
+        let end = end.ok_or_else(|| unreadable("no entry was received"))?;
         progress.add(end - at);
         (at, count) = (end, count + entries.len());
     }

@@ -25,7 +25,7 @@ pub fn check(directory: &Directory, report: &mut Report) {
         Ok(Some(_)) if !has_equal_votes(directory) => {
             report.damage(
                 "vote",
-                "its two copies differ: a start writes the newer good one again",
+                "its two copies differ: the next start rewrites it from the newer valid copy",
             );
         }
         Ok(Some(term)) => report.good("vote", format!("in term {term}")),
@@ -61,7 +61,7 @@ pub fn check(directory: &Directory, report: &mut Report) {
 fn who(identity: &Identity) -> String {
     let set = &identity.set;
     match &identity.membership {
-        None => format!("of the set {set}, a member of nothing yet"),
+        None => format!("of the set {set}, not a member yet"),
         Some(belongs) => {
             let removed = if belongs.removed {
                 ", removed from it"

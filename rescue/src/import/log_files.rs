@@ -56,7 +56,7 @@ impl LogFiles {
         }
         files.sort_by_key(|file| file.position);
         let Some(first) = files.first() else {
-            bail!("{} has no file of a commitlog", commitlog.display());
+            bail!("{} has no commitlog files", commitlog.display());
         };
         let follows = |two: &[LogFile]| two[0].position + two[0].len == two[1].position;
         if let Some(gap) = files.windows(2).find(|two| !follows(two)) {
@@ -198,7 +198,7 @@ impl LogFiles {
         for record in StoredRecord::all(&piece.messages).filter_map(Result::ok) {
             if !record.body_crc_ok() {
                 let at = piece.source + len as u64;
-                let why = format!("the body of the message at position {at} has another checksum");
+                let why = format!("the body of the message at position {at} has a wrong checksum");
                 (self.torn, self.ended) = (Some(why), true);
                 break;
             }

@@ -36,13 +36,13 @@ pub struct Args {
     /// Directory of the new store (storePathRootDir): empty or missing
     #[arg(long, value_name = "DIR", required_unless_present = "dry_run")]
     into: Option<PathBuf>,
-    /// Name of the new set: the brokerName of the stopped broker, so that clients go on at their offsets
+    /// Name of the new set: the brokerName of the stopped broker, so that consumers keep their offsets
     #[arg(long, value_name = "NAME", required_unless_present = "dry_run")]
     set: Option<String>,
-    /// Says what comes along and what does not; changes nothing
+    /// Shows what can be imported and what cannot; changes nothing
     #[arg(long)]
     dry_run: bool,
-    /// Imports although some topics cannot come along, without them
+    /// Skips the topics that cannot be imported
     #[arg(long, short = 'y')]
     yes: bool,
     /// Directory of the commitlog, if the stopped broker had another storePathCommitLog
@@ -67,7 +67,7 @@ pub struct Args {
 /// Shows the plan, and carries it out.
 pub fn run(args: &Args) -> anyhow::Result<bool> {
     let delays = delay_levels(&args.delay_levels);
-    let delays = delays.context("--delay-levels is no list such as \"1s 5s 1m\"")?;
+    let delays = delays.context("--delay-levels is not a list such as \"1s 5s 1m\"")?;
     let _old = match args.dry_run {
         true => None,
         false => java_store::lock(&args.dir)?,
@@ -82,7 +82,7 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
         return Ok(source.left_behind.is_empty());
     };
     if !source.left_behind.is_empty() && !args.yes {
-        bail!("some topics cannot come along: nothing was changed; --yes imports without them");
+        bail!("some topics cannot be imported: nothing was changed; --yes imports without them");
     }
     let began = Instant::now();
     let lock = begin(into)?;
@@ -107,8 +107,7 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
     finish(into)?;
     drop(lock);
     print(&format!(
-        "Imported in {} s, up to a message stored {}. Taken over: {} delayed messages, {} transactions without an \
-        end, {} messages that consumers took by POP and have not acknowledged.\n\
+        "Imported in {} s, up to a message stored {}. Taken over: {} delayed messages, {} open transactions, {} unacknowledged POP messages.\n\
         {} is a new set {set} of one replica, {}: start a broker on it. Never start the old broker again under its \
         old name.\n",
         began.elapsed().as_secs(),
@@ -132,7 +131,7 @@ fn plan(source: &JavaStore, log: &LogFiles) -> String {
         source.offsets().len(),
     );
     for why in &source.left_behind {
-        text += &format!("Cannot come along: {why}\n");
+        text += &format!("Cannot be imported: {why}\n");
     }
     text
 }
@@ -162,7 +161,7 @@ fn copy_messages(mut log: LogFiles, target: &mut NewStore) -> anyhow::Result<i64
     }
     if log.left_out() > 0 {
         eprintln!(
-            "mqstore: {} messages are left out: a later message has their place in the queue",
+            "mqstore: {} messages are left out: a later message has the same queue offset",
             log.left_out()
         );
     }

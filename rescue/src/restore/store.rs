@@ -31,7 +31,7 @@ pub const NO_CONTENT: [&str; 2] = ["lock", "lost+found"];
 /// The manifest of a copy that can be restored, and its last entry.
 pub fn restorable(backup: &Path) -> anyhow::Result<(Manifest, Mark)> {
     let manifest = Manifest::load(backup)?;
-    let manifest = manifest.with_context(|| format!("{} is no backup", backup.display()))?;
+    let manifest = manifest.with_context(|| format!("{} is not a backup", backup.display()))?;
     let Some(last) = manifest.last else {
         bail!(
             "{} has no entry yet: its first run was interrupted",
@@ -47,7 +47,7 @@ pub fn restore(backup: &Path, dir: &Path, name: Option<&str>) -> anyhow::Result<
     copy(backup, &manifest, last, dir)?;
     let name = name.unwrap_or(&manifest.replica);
     let total = last.position - manifest.start();
-    let mut progress = Progress::new("making queues and indexes", total);
+    let mut progress = Progress::new("building queues and indexes", total);
     let set = (manifest.set.as_str(), name);
     let made = go_alone(dir, manifest.segment_size, set, &mut |bytes| {
         progress.add(bytes)
@@ -102,7 +102,7 @@ pub fn begin(dir: &Path) -> anyhow::Result<DirectoryLock> {
             bail!("{} is in use by another process", dir.display());
         }
         eprintln!(
-            "mqstore: an earlier run into {} was interrupted: it begins anew",
+            "mqstore: an earlier run into {} was interrupted: starting over",
             dir.display()
         );
         for name in &names {

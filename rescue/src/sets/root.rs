@@ -60,7 +60,7 @@ impl SetList {
         })?;
         if list.version > VERSION {
             let (path, version) = (path.display(), list.version);
-            bail!("{path} has version {version}: a newer program is needed");
+            bail!("{path} has version {version}: a newer mqstore is needed");
         }
         Ok(list)
     }

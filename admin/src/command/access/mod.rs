@@ -23,7 +23,7 @@ pub enum Command {
     ListUser(users::ListArgs),
     /// Copies users from one broker set to another
     CopyUser(users::CopyArgs),
-    /// Sets what a user may do with a resource
+    /// Sets a user's permissions on a resource
     CreateAcl(policies::PutArgs),
     /// The same as createAcl
     UpdateAcl(policies::PutArgs),
@@ -33,11 +33,11 @@ pub enum Command {
     GetAcl(policies::GetArgs),
     /// Lists the policies of all users
     ListAcl(policies::ListArgs),
-    /// Says whether a user may do something, and which rule decides it
+    /// Checks a permission of a user, and shows the policy that applies
     ExplainAcl(policies::ExplainArgs),
     /// Copies policies from one broker set to another
     CopyAcl(policies::CopyArgs),
-    /// Makes users and policies of the accounts in RocketMQ 4's plain_acl.yml
+    /// Creates users and policies from the accounts in RocketMQ 4's plain_acl.yml
     ImportPlainAcl(plain::Args),
 }
 

@@ -58,7 +58,7 @@ fn entry(resource: String, permission: &str) -> anyhow::Result<PolicyEntryInfo> 
     let (decision, actions) = match (permission.trim(), known) {
         ("DENY", _) => ("Deny", vec!["All"]),
         (_, Some(actions)) => ("Allow", actions),
-        _ => bail!("{permission:?} is no permission: DENY, PUB, SUB or PUB|SUB"),
+        _ => bail!("{permission:?} is not a permission: use DENY, PUB, SUB or PUB|SUB"),
     };
     Ok(PolicyEntryInfo {
         actions: actions.into_iter().map(str::to_owned).collect(),
@@ -88,7 +88,7 @@ impl Account {
         for (kind, own, others) in kinds {
             for one in own.iter().flatten() {
                 let Some((name, permission)) = one.split_once('=') else {
-                    bail!("{one:?} is no name=permission");
+                    bail!("{one:?} is not name=permission");
                 };
                 let resource = format!("{kind}:{}", name.trim());
                 if others.is_some() {
@@ -122,14 +122,14 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         let place = || path.display().to_string();
         let size = std::fs::metadata(path).with_context(place)?.len();
         if size > MAX_FILE {
-            bail!("{} has {size} bytes, it is no file of accounts", place());
+            bail!("{} has {size} bytes: too large for an ACL file", place());
         }
         let text = decode(&std::fs::read(path).with_context(place)?).text;
         let plain: Plain = serde_saphyr::from_str(&text).with_context(place)?;
         let free = plain.global_white_remote_addresses.unwrap_or_default();
         if !free.is_empty() {
             eprintln!(
-                "{}: every client has to sign now, those at {} as well",
+                "{}: the IP whitelist is not imported: clients at {} need credentials, too",
                 place(),
                 free.join(", ")
             );
@@ -144,7 +144,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
                 .filter(|a| !a.is_empty())
             {
                 eprintln!(
-                    "{}: {} has to sign at {from}, too",
+                    "{}: the IP whitelist of {} is not imported: clients at {from} need credentials, too",
                     place(),
                     account.access_key
                 );

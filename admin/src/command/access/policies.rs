@@ -16,13 +16,13 @@ pub struct PutArgs {
     /// User:NAME
     #[arg(short = 's', long = "subject", value_name = "SUBJECT")]
     subject: String,
-    /// Topic:NAME, Group:NAME, Cluster:NAME, with '*' at the end for all that begin so, or '*'; ',' between them
+    /// Topic:NAME, Group:NAME, Cluster:NAME, a prefix with '*' at the end, or '*'; comma-separated
     #[arg(short = 'r', long = "resources", value_name = "RESOURCES")]
     resources: String,
-    /// Pub, Sub, Create, Update, Delete, Get, List or All, ',' between them
+    /// Pub, Sub, Create, Update, Delete, Get, List or All, comma-separated
     #[arg(short = 'a', long = "actions", value_name = "ACTIONS")]
     actions: String,
-    /// Addresses or networks where the user has to be, ',' between them [default: anywhere]
+    /// Source IP addresses or CIDR ranges, comma-separated [default: anywhere]
     #[arg(short = 'i', long = "sourceIp", value_name = "IPS")]
     sources: Option<String>,
     #[arg(short = 'd', long = "decision", value_name = "Allow|Deny")]
@@ -98,10 +98,10 @@ pub async fn get(admin: &Admin, args: &GetArgs) -> anyhow::Result<()> {
 pub struct ListArgs {
     #[command(flatten)]
     brokers: Brokers,
-    /// Only subjects with this in them
+    /// Only subjects that contain this text
     #[arg(short = 's', long = "subject", value_name = "TEXT", default_value = "")]
     subject: String,
-    /// Only resources with this in them
+    /// Only resources that contain this text
     #[arg(
         short = 'r',
         long = "resource",
@@ -164,10 +164,10 @@ fn render(all: &[AclInfo]) -> String {
 pub struct CopyArgs {
     #[arg(short = 'f', long = "fromBroker", value_name = "ADDR")]
     from: String,
-    /// The users have to be there
+    /// The broker set to copy to; the users must exist there
     #[arg(short = 't', long = "toBroker", value_name = "ADDR")]
     to: String,
-    /// User:NAME, ',' between them [default: all]
+    /// User:NAME, comma-separated [default: all]
     #[arg(short = 's', long = "subjects", value_name = "SUBJECTS")]
     subjects: Option<String>,
 }
@@ -207,7 +207,7 @@ pub struct ExplainArgs {
     brokers: Brokers,
     #[arg(short = 'u', long = "username", value_name = "USER")]
     name: String,
-    /// Where the user is [default: on the broker's machine]
+    /// Source IP address [default: the broker's machine]
     #[arg(short = 'i', long = "sourceIp", value_name = "IP")]
     source: Option<String>,
     #[arg(short = 't', long = "topic", value_name = "TOPIC", group = "what")]

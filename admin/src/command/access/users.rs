@@ -114,7 +114,7 @@ pub async fn get(admin: &Admin, args: &GetArgs) -> anyhow::Result<()> {
 pub struct ListArgs {
     #[command(flatten)]
     brokers: Brokers,
-    /// Only users with this in their names
+    /// Only users whose name contains this text
     #[arg(short = 'f', long = "filter", value_name = "TEXT", default_value = "")]
     filter: String,
 }
@@ -158,7 +158,7 @@ pub struct CopyArgs {
     from: String,
     #[arg(short = 't', long = "toBroker", value_name = "ADDR")]
     to: String,
-    /// Names with ',' between them [default: all]
+    /// Names, comma-separated [default: all]
     #[arg(short = 'u', long = "usernames", value_name = "USERS")]
     names: Option<String>,
 }
@@ -186,7 +186,7 @@ pub async fn copy(admin: &Admin, args: &CopyArgs) -> anyhow::Result<()> {
         let name = user.username.as_deref().unwrap_or_default();
         if user.password.is_none() {
             bail!(
-                "{} tells the password of {name} to super users only",
+                "{} returns the password of {name} to super users only",
                 args.from
             );
         }

@@ -51,7 +51,7 @@ pub struct Args {
     #[arg(long)]
     dry_run: bool,
     /// Producers stay at the old broker until it is stopped, so that the order of messages holds. For ordered topics and
-    /// single brokers; wants `mqadmin forward` on the old machine
+    /// single brokers; needs `mqadmin forward` on the old machine
     #[arg(long, requires = "stop_command")]
     hard: bool,
     /// Do not ask before each step
@@ -64,7 +64,7 @@ pub struct Args {
     /// started again
     #[arg(long)]
     accept_data_loss: bool,
-    /// Go back: the old broker serves all clients again. Possible until it is stopped
+    /// Roll back: the old broker serves all clients again. Possible until it is stopped
     #[arg(long, conflicts_with_all = ["dry_run", "stop_command", "hard"])]
     undo: bool,
 }
@@ -139,7 +139,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     };
     before.await.with_context(|| {
         format!(
-            "{} still serves clients. Repeat the command, or go back: mqadmin cutover --set {} --undo",
+            "{} still serves clients. Repeat the command, or roll back: mqadmin cutover --set {} --undo",
             cut.source, cut.leader
         )
     })?;
@@ -178,7 +178,7 @@ impl Cut<'_> {
 
     /// Steps 1 to 3. Then everything is copied.
     async fn move_consumers(&self) -> anyhow::Result<()> {
-        self.begin("Step 1: consumers get to know the set")?;
+        self.begin("Step 1: consumers discover the set")?;
         self.change("serve", Some(self.id)).await?;
         let is_known = async || {
             let routes = self.admin.cluster_info().await?;
@@ -229,7 +229,7 @@ impl Cut<'_> {
             let left = ROUTES.saturating_sub(since.elapsed());
             Ok(match (left.is_zero(), quiet) {
                 (false, _) => {
-                    Found::Missing("producers read their routes again within 30 s".to_owned())
+                    Found::Missing("producers refresh their routes within 30 s".to_owned())
                 }
                 (true, 0..QUIET_MS) => Found::Missing("a producer still writes there".to_owned()),
                 (true, _) => Found::Done(()),
@@ -266,9 +266,9 @@ impl Cut<'_> {
         };
         let is_forwarded = tokio::time::timeout(PORT, forwarder).await.is_ok();
         output::print(&match is_forwarded {
-            true => format!("Clients that still use {} are passed on.\n", self.source),
+            true => format!("Clients that still use {} are forwarded.\n", self.source),
             false => format!(
-                "Nobody passes on the clients of {}: they pause until they read their routes again, for up to 30 s.\n",
+                "The clients of {} are not forwarded: they pause until they refresh their routes, for up to 30 s.\n",
                 self.source
             ),
         })?;
@@ -327,7 +327,7 @@ impl Cut<'_> {
         let is_short = status.state == AttachState::Waiting && status.behind_bytes > 0;
         ensure!(
             !is_short || self.args.accept_data_loss,
-            "the last {} bytes of the log of {} are not copied. Start it again, wait until {} is level, and repeat this \
+            "the last {} bytes of the log of {} are not copied. Start it again, wait until {} is in sync, and repeat this \
              command. If it cannot be started, --accept-data-loss gives up those messages",
             status.behind_bytes,
             self.source,
@@ -367,7 +367,7 @@ impl Cut<'_> {
         tokio::time::sleep(CONSUMERS).await;
         self.change("serve", Some(0)).await?;
         output::print(&format!(
-            "{} serves all clients again, and {} goes on following it.\n",
+            "{} serves all clients again, and {} keeps following it.\n",
             self.source, self.name
         ))
     }

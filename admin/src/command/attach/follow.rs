@@ -13,15 +13,15 @@ const USUAL_RATE: i64 = 60 << 20;
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// Address of the broker to take over from: that of its clients, not of its slaves
+    /// Address of the broker to take over from: its client port, not its HA port
     #[arg(long, value_name = "ADDR")]
     from: String,
     #[command(flatten)]
     set: FollowingSet,
-    /// Only show what would come along
+    /// Only show what would be imported
     #[arg(long)]
     dry_run: bool,
-    /// Accept what it warns of
+    /// Accept the warnings
     #[arg(short = 'y', long = "yes")]
     yes: bool,
 }
@@ -58,7 +58,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let after = admin.attach(&leader, &header).await?;
     output::show(&after, |after| {
         format!(
-            "{} follows {}. `mqadmin attachStatus --set {leader}` shows how far it is.\n",
+            "{} follows {}. `mqadmin attachStatus --set {leader}` shows the progress.\n",
             after.set, after.source
         )
     })
@@ -77,14 +77,14 @@ fn render(plan: &AttachPlan) -> String {
         plan.groups
     );
     for why in &plan.refused {
-        text.push_str(&format!("Cannot come along: {why}\n"));
+        text.push_str(&format!("Cannot be imported: {why}\n"));
     }
     for why in &plan.warnings {
         text.push_str(&format!("Warning: {why}\n"));
     }
     if plan.refused.is_empty() {
         text.push_str(
-            "All messages, offsets, delayed messages and open transactions come along.\n",
+            "All messages, offsets, delayed messages and open transactions will be imported.\n",
         );
         text.push_str(&time(plan));
     }
@@ -137,7 +137,7 @@ mod tests {
         plan.refused = vec!["2 of its topics are static".into()];
         let text = render(&plan);
         assert!(
-            text.contains("Cannot come along: 2 of its topics"),
+            text.contains("Cannot be imported: 2 of its topics"),
             "{text}"
         );
         assert!(!text.contains("All messages"), "{text}");

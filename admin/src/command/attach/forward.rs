@@ -79,7 +79,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         .port()
         .checked_sub(TO_SECOND_PORT)
         .filter(|port| *port > 0);
-    let second = second.with_context(|| format!("{listen} is no port of a broker"))?;
+    let second = second.with_context(|| format!("{listen} is not a broker's port"))?;
     let second = SocketAddr::new(listen.ip(), second);
     if attached.state != AttachState::TookOver {
         if TcpListener::bind(listen).await.is_ok() {
@@ -175,7 +175,7 @@ impl Forwarder {
     async fn take_and_serve(&self, addr: SocketAddr) -> anyhow::Result<Infallible> {
         let listener = take_port(addr).await?;
         let leader = self.set.borrow().first().cloned().unwrap_or_default();
-        tell_user(&format!("{addr} is passed on to {leader}."));
+        tell_user(&format!("{addr} is forwarded to {leader}."));
         Ok(self.serve(listener).await)
     }
 
@@ -233,7 +233,7 @@ impl Forwarder {
                 tell_user(&match open {
                     0 => "No client uses the old address any more. You can end this command."
                         .to_owned(),
-                    _ => format!("{open} connections of clients"),
+                    _ => format!("{open} client connections"),
                 });
             }
             told = open;

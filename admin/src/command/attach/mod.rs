@@ -19,11 +19,11 @@ use crate::{brokers, sets};
 pub enum Command {
     /// Lets a new broker set follow a running RocketMQ broker, to take over from it
     Attach(follow::Args),
-    /// Shows how far a set is with the broker that it follows
+    /// Shows the replication lag of a set behind the broker that it follows
     AttachStatus(status::Args),
-    /// Takes over from the followed broker, step by step; clients go on
+    /// Takes over from the followed broker, step by step, while clients keep running
     Cutover(cutover::Args),
-    /// On the machine of the old broker: takes its port when it has stopped, and passes its clients on to the new set
+    /// On the machine of the old broker: takes its port when it has stopped, and forwards its clients to the new set
     Forward(forward::Args),
 }
 
@@ -57,7 +57,7 @@ impl FollowingSet {
         let ask = async |addr: &str| admin.raft_status(addr).await;
         sets::status(&found.addrs, ask).await.with_context(|| {
             format!(
-                "a set that follows another broker is not registered before the cut: name the address of one of its \
+                "a set that follows another broker is not registered before the cutover: name the address of one of its \
                  brokers instead of {}",
                 self.place
             )

@@ -10,7 +10,7 @@ use crate::output;
 pub struct Args {
     #[command(flatten)]
     set: FollowingSet,
-    /// Also show the ends of this topic's queues
+    /// Also show the offsets of this topic's queues
     #[arg(short = 't', long)]
     topic: Option<String>,
 }
@@ -38,7 +38,7 @@ pub fn render(status: &AttachStatus) -> String {
             "{set} copies {source}: {behind}, {} MiB/s\n",
             status.bytes_per_second >> 20
         ),
-        AttachState::Level => format!("{set} is level with {source}: {behind}\n"),
+        AttachState::Level => format!("{set} is in sync with {source}: {behind}\n"),
     };
     if status.slave_id > 0 {
         let id = status.slave_id;
@@ -46,7 +46,7 @@ pub fn render(status: &AttachStatus) -> String {
     }
     if status.rewinds > 0 {
         text.push_str(&format!(
-            "Warning: {source} has lost the end of its log {} times. What it lost was taken back here.\n",
+            "Warning: {source} has lost the end of its log {} times. The lost messages were rolled back here, too.\n",
             status.rewinds
         ));
     }

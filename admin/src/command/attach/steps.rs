@@ -19,14 +19,14 @@ impl fmt::Display for Plan<'_> {
         let (set, source) = (self.set, self.source);
         writeln!(
             f,
-            "1. {set} registers as slave {}. Consumers get to know it.",
+            "1. {set} registers as slave {}. Consumers discover it.",
             self.id
         )?;
         match self.others {
-            _ if self.is_hard => writeln!(f, "2. Producers go on at {source}.")?,
+            _ if self.is_hard => writeln!(f, "2. Producers stay at {source}.")?,
             [] => writeln!(
                 f,
-                "2. Producers go on at {source}: no other broker of the cluster could take their messages. They pause for up to \
+                "2. Producers stay at {source}: no other broker of the cluster could take their messages. They pause for up to \
                  30 s after step 4. With --hard and `mqadmin forward` they need not."
             )?,
             others => writeln!(
@@ -37,15 +37,15 @@ impl fmt::Display for Plan<'_> {
         }
         writeln!(
             f,
-            "3. Consumers read from the new set. They need 35 s to change."
+            "3. Consumers read from the new set. They need 35 s to switch."
         )?;
         let no_way_back = "From here on there is no way back to it under its old name.";
         match self.is_hard {
             true => writeln!(
                 f,
                 "4. {source} refuses messages, and {set} is the master. {no_way_back}\n\
-                 5. {source} is stopped. `mqadmin forward` on its machine passes on its clients. Without it they pause until \
-                 they read their routes again, for up to 30 s."
+                 5. {source} is stopped. `mqadmin forward` on its machine forwards its clients. Without it they pause \
+                 until they refresh their routes, for up to 30 s."
             ),
             false => writeln!(
                 f,
@@ -78,7 +78,7 @@ mod tests {
         assert_eq!(second(&["broker-b"], false), read_only);
         assert_eq!(
             second(&["broker-b"], true),
-            "2. Producers go on at old:10911."
+            "2. Producers stay at old:10911."
         );
         assert!(second(&[], false).contains("pause for up to 30 s"));
     }

@@ -19,7 +19,7 @@ pub struct Args {
     /// How long to wait for the broker
     #[arg(short = 't', long = "timeoutMillis", value_name = "MS", default_value_t = TIMEOUT_MS)]
     timeout_ms: u64,
-    /// Queues in which a group is at least so many messages behind
+    /// Only queues with a lag of at least this many messages
     #[arg(
         short = 'l',
         long = "level",

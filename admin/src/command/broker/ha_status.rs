@@ -9,7 +9,7 @@ use crate::{table, times};
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// With -b a follower tells about itself
+    /// With -b, a follower reports its own status
     #[command(flatten)]
     brokers: Brokers,
 }

@@ -14,17 +14,17 @@ use raftmq_remoting::request_code;
 #[derive(clap::Subcommand)]
 #[command(rename_all = "camelCase")]
 pub enum Command {
-    /// Shows the runtime figures of brokers
+    /// Shows the runtime statistics of brokers
     BrokerStatus(status::Args),
-    /// Shows the settings in force
+    /// Shows the current settings
     GetBrokerConfig(config::Args),
-    /// Changes a setting while the set serves
+    /// Changes a setting at runtime
     UpdateBrokerConfig(update_config::Args),
     /// Shows the lag of every group at one broker
     BrokerConsumeStats(consume_stats::Args),
     /// Shows the messages sent to each topic and consumed by each group
     StatsAll(stats_all::Args),
-    /// Shows how far the followers are behind, with RocketMQ's columns; `raftStatus` says more
+    /// Shows the replication lag of followers, with RocketMQ's columns; `raftStatus` shows more
     HaStatus(ha_status::Args),
     /// Deletes the part of the log that is older than fileReservedTime now, and not at the hour of deleteWhen
     DeleteExpiredCommitLog(tidy_up::Args),

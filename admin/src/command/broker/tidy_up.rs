@@ -26,7 +26,7 @@ pub struct Args {
 pub struct PopArgs {
     #[command(flatten)]
     brokers: Brokers,
-    /// As in RocketMQ's tool, only false asks no broker
+    /// As in RocketMQ's tool; with false no broker is contacted
     #[arg(short = 'd', long = "dryRun", value_name = "true|false")]
     ask: Option<bool>,
 }
@@ -54,7 +54,7 @@ pub async fn pop_records(admin: &Admin, args: &PopArgs) -> anyhow::Result<()> {
     let answers = brokers::ask_each(&replicas, ask).await;
     for answer in &answers.found {
         let name = answer.found.get("brokerName");
-        let name = name.context("the broker does not tell its name")?;
+        let name = name.context("the broker does not report its name")?;
         let addr = answer.addr;
         output::print(&format!(
             "Export broker records, brokerName={name}, brokerAddr={addr}, dryRun={dry_run}\n"

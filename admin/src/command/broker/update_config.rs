@@ -13,7 +13,7 @@ pub struct Args {
     all: Option<bool>,
     #[arg(short = 'k', long = "key", value_name = "KEY")]
     key: String,
-    /// Empty: what the configuration file says, or the default
+    /// Empty: the value in the configuration file, or the default
     #[arg(
         short = 'v',
         long = "value",

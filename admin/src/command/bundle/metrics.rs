@@ -30,10 +30,7 @@ pub async fn fetch(addr: &str, settings: &BTreeMap<String, String>) -> anyhow::R
     };
     let place = format!("{host}:{}", setting("metricsPromExporterPort"));
     let answer = timeout(PATIENCE, get(&place)).await;
-    answer
-        .context("no answer in time")
-        .flatten()
-        .with_context(|| place)
+    answer.context("timed out").flatten().with_context(|| place)
 }
 
 /// HTTP 1.0: the answer ends with the connection.
@@ -44,7 +41,9 @@ async fn get(place: &str) -> anyhow::Result<String> {
     let mut answer = Vec::new();
     stream.take(MOST).read_to_end(&mut answer).await?;
     let answer = String::from_utf8(answer)?;
-    let (head, body) = answer.split_once("\r\n\r\n").context("no HTTP answer")?;
+    let (head, body) = answer
+        .split_once("\r\n\r\n")
+        .context("not an HTTP response")?;
     let status = head.lines().next().unwrap_or_default();
     match status.split(' ').nth(1) {
         Some("200") => Ok(body.to_owned()),

@@ -93,8 +93,8 @@ impl Parts {
         let time = times::to_the_second(machine_ms());
         let version = raftmq_remoting::program_version!();
         let mut text = format!(
-            "What `mqadmin bundle` ({version}) has found on {time}.\n\
-             There is no message and no password in it. Names of topics and groups, and addresses, are.\n"
+            "Collected by `mqadmin bundle` ({version}) on {time}.\n\
+             It contains no messages and no passwords. It does contain addresses and the names of topics and groups.\n"
         );
         if !self.missing.is_empty() {
             text.push_str("\nMissing:\n");

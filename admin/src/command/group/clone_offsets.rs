@@ -8,15 +8,15 @@ use crate::{brokers, output};
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// The group that has the offsets
+    /// Source consumer group
     #[arg(short = 's', long = "srcGroup", value_name = "GROUP")]
     from: String,
-    /// The group that gets them
+    /// Destination consumer group
     #[arg(short = 'd', long = "destGroup", value_name = "GROUP")]
     to: String,
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// Whether also when the consumers of the first group do not subscribe to the topic any more
+    /// Whether to copy even if the source group no longer subscribes to the topic
     #[arg(short = 'o', long = "offline", value_name = "true|false")]
     offline: Option<bool>,
 }

@@ -13,7 +13,7 @@ use crate::{brokers, sets, table};
 pub struct ConsumerArgs {
     #[arg(short = 'g', long = "consumerGroup", value_name = "GROUP")]
     group: String,
-    /// As this broker sees it, instead of the first that knows the group
+    /// Ask this broker, instead of the first that knows the group
     #[arg(short = 'b', long = "brokerAddr", value_name = "ADDR")]
     addr: Option<String>,
 }
@@ -61,7 +61,7 @@ pub async fn first_that_knows<T>(
         }
     }
     match silent.is_empty() {
-        true => bail!("nobody of the group {group} is connected"),
+        true => bail!("no client of the group {group} is connected"),
         false => bail!("{}", silent.join("\n")),
     }
 }

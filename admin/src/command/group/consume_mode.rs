@@ -28,7 +28,7 @@ pub struct Args {
 }
 
 fn mode(text: &str) -> Result<MessageRequestMode, String> {
-    MessageRequestMode::from_name(text).ok_or_else(|| "PULL or POP is wanted".to_owned())
+    MessageRequestMode::from_name(text).ok_or_else(|| "expected PULL or POP".to_owned())
 }
 
 /// # Errors

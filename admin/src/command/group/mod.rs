@@ -22,9 +22,9 @@ use raftmq_client::Admin;
 pub enum Command {
     /// Shows the lag of consumer groups: of all groups, or of one in each queue
     ConsumerProgress(progress::Args),
-    /// Lists the consumers of a group that are connected, and what they subscribe to
+    /// Lists the connected consumers of a group, and their subscriptions
     ConsumerConnection(connections::ConsumerArgs),
-    /// Shows what the consumers of a group do, and whether they subscribe to the same
+    /// Shows the runtime status of a group's consumers, and whether their subscriptions agree
     ConsumerStatus(status::Args),
     /// Lists the producers of a group that are connected
     ProducerConnection(connections::ProducerArgs),
@@ -40,9 +40,9 @@ pub enum Command {
     DeleteSubGroup(delete::Args),
     /// Resets the offsets of a group to a time; shows the new offsets and asks first
     ResetOffsetByTime(reset::Args),
-    /// Lets a group go on at the end of each queue; its lag is lost to it
+    /// Skips a group's backlog: moves its offsets to the end of each queue
     SkipAccumulatedMessage(skip::Args),
-    /// Gives a group the offsets that another one has in a topic
+    /// Copies a group's offsets in a topic to another group
     CloneGroupOffset(clone_offsets::Args),
     /// Lets the consumers of a group own queues (PULL) or share them (POP)
     SetConsumeMode(consume_mode::Args),

@@ -14,7 +14,7 @@ use crate::{brokers, lag, table, times};
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// This group in every queue; without it, a line for each group
+    /// Show this group's queues; without it, one line for each group
     #[arg(short = 'g', long = "groupName", value_name = "GROUP")]
     group: Option<String>,
     /// Only in this topic
@@ -25,7 +25,7 @@ pub struct Args {
         requires = "group"
     )]
     topic: Option<String>,
-    /// Also the address of the client that has the queue
+    /// Also show the address of the consumer that each queue is assigned to
     #[arg(
         short = 's',
         long = "showClientIP",

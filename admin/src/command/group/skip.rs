@@ -14,7 +14,7 @@ pub struct Args {
     /// Only in this cluster
     #[arg(short = 'c', long = "cluster", value_name = "CLUSTER")]
     cluster: Option<String>,
-    /// As resetOffsetByTime's
+    /// As in resetOffsetByTime
     #[arg(short = 'f', long = "force", value_name = "true|false", default_value_t = true, action = clap::ArgAction::Set)]
     force: bool,
     /// Do not ask

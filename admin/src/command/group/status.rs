@@ -25,10 +25,10 @@ pub struct Args {
     /// Only this client, and all that it reports; otherwise each report goes to a file below this folder
     #[arg(short = 'i', long = "clientId", value_name = "CLIENT")]
     client: Option<String>,
-    /// As this broker sees it, instead of the first that knows the group
+    /// Ask this broker, instead of the first that knows the group
     #[arg(short = 'b', long = "brokerAddr", value_name = "ADDR")]
     addr: Option<String>,
-    /// Also what its threads do
+    /// Also show the thread stacks
     #[arg(short = 's', long = "jstack")]
     stacks: bool,
 }
@@ -98,7 +98,7 @@ async fn ask(
         }
     }
     match (&consumers[..], &silent[..], &args.client) {
-        ([], [], Some(id)) => bail!("{id} is no connected client of {}", args.group),
+        ([], [], Some(id)) => bail!("{id} is not a connected client of {}", args.group),
         ([], [_, ..], _) => bail!("{}", silent.join("\n")),
         _ => {}
     }

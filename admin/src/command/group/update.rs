@@ -21,33 +21,33 @@ pub struct Args {
     /// Whether it begins with the oldest message
     #[arg(short = 'm', long = "consumeFromMinEnable", value_name = "true|false")]
     from_min: Option<bool>,
-    /// Whether each consumer may get everything
+    /// Whether broadcasting is allowed
     #[arg(
         short = 'd',
         long = "consumeBroadcastEnable",
         value_name = "true|false"
     )]
     broadcast: Option<bool>,
-    /// Whether it consumes in order
+    /// Whether it consumes in FIFO order
     #[arg(short = 'o', long = "consumeMessageOrderly", value_name = "true|false")]
     orderly: Option<bool>,
     /// Queues of its retry topic
     #[arg(short = 'q', long = "retryQueueNums", value_name = "N")]
     retry_queues: Option<i32>,
-    /// Attempts after which a message becomes a dead letter
+    /// Retries after the first attempt, before a message goes to the dead letter queue
     #[arg(short = 'r', long = "retryMaxTimes", value_name = "N")]
     retry_times: Option<i32>,
-    /// Times between attempts, as JSON: {"type":"CUSTOMIZED","customizedRetryPolicy":{"next":[1000,5000]}} or
+    /// Retry backoff, as JSON: {"type":"CUSTOMIZED","customizedRetryPolicy":{"next":[1000,5000]}} or
     /// {"type":"EXPONENTIAL","exponentialRetryPolicy":{"initial":5000,"max":7200000,"multiplier":2}}
     #[arg(short = 'p', long = "groupRetryPolicy", value_name = "JSON", value_parser = retry_policy)]
     retry_policy: Option<GroupRetryPolicy>,
     /// Id of the broker to consume from
     #[arg(short = 'i', long = "brokerId", value_name = "ID")]
     broker_id: Option<i64>,
-    /// Id of the broker for those that are far behind
+    /// Id of the broker for consumers with a large lag
     #[arg(short = 'w', long = "whichBrokerWhenConsumeSlowly", value_name = "ID")]
     broker_when_slow: Option<i64>,
-    /// Whether consumers are told when others join or leave
+    /// Whether consumers are notified when others join or leave
     #[arg(
         short = 'a',
         long = "notifyConsumerIdsChanged",

@@ -10,5 +10,5 @@ pub type Charset = &'static Encoding;
 /// There is no such character set.
 pub fn parse(name: &str) -> Result<Charset, String> {
     let found = Encoding::for_label(name.as_bytes());
-    found.ok_or_else(|| "the name of a character set is wanted, as UTF-8 or GBK".to_owned())
+    found.ok_or_else(|| "expected a character set, such as UTF-8 or GBK".to_owned())
 }

@@ -18,10 +18,10 @@ const REPORT_END: char = '\u{2}';
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// Unique id
+    /// Message ID
     #[arg(short = 'i', long = "msgId", value_name = "ID")]
     id: String,
-    /// The topic that clients report to
+    /// The trace topic
     #[arg(short = 't', long = "traceTopic", value_name = "TOPIC", default_value = TRACE_TOPIC)]
     topic: String,
     /// Reported from this time on: milliseconds since 1970, or yyyy-MM-dd#HH:mm:ss:SSS
@@ -30,7 +30,7 @@ pub struct Args {
     /// Reported up to this time [default: now]
     #[arg(short = 'e', long = "endTimestamp", value_name = "TIME", value_parser = times::parse)]
     end: Option<i64>,
-    /// This many reports at most, from each set
+    /// Maximum number of trace records from each set
     #[arg(short = 'c', long = "maxNum", value_name = "N", default_value_t = 64)]
     most: i32,
 }
@@ -74,7 +74,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let reports: Vec<_> = reports.collect();
     if reports.is_empty() {
         bail!(
-            "no client with message trace has reported {0}; `mqadmin trace {0}` needs none",
+            "no client has reported a trace of {0}; `mqadmin trace {0}` works without client traces",
             args.id
         );
     }

@@ -31,10 +31,10 @@ pub struct Args {
     /// Stored before this time
     #[arg(short = 'e', long = "endTimestamp", value_name = "TIME", value_parser = times::parse)]
     end: Option<i64>,
-    /// This many at most
+    /// Maximum number of messages
     #[arg(short = 'c', long = "MessageNumber", value_name = "N", default_value_t = 128, value_parser = clap::value_parser!(u64).range(1..))]
     count: u64,
-    /// Read as this consumer group, whose permissions count; its offsets stay
+    /// Read as this consumer group, with its permissions; its offsets do not change
     #[arg(short = 'g', long = "consumerGroup", value_name = "GROUP")]
     group: Option<String>,
 }

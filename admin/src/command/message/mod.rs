@@ -27,15 +27,15 @@ use raftmq_client::Admin;
 pub enum Command {
     /// Sends a message
     SendMessage(send::Args),
-    /// Shows messages by id, and who has consumed them
+    /// Shows messages by message ID, and which groups have consumed them
     QueryMsgById(query_by_id::Args),
     /// Lists the messages with a key
     QueryMsgByKey(query_by_key::Args),
-    /// Shows a message by its producer's id, and who has consumed it
+    /// Shows a message by its unique key, and which groups have consumed it
     QueryMsgByUniqueKey(query_by_unique_key::Args),
-    /// Shows the message at an offset of a queue, and who has consumed it
+    /// Shows the message at an offset of a queue, and which groups have consumed it
     QueryMsgByOffset(query_by_offset::Args),
-    /// Shows what clients with message trace have told of a message; `trace` needs no such clients
+    /// Shows the trace that clients have reported for a message; `trace` works without client traces
     QueryMsgTraceById(client_trace::Args),
     /// Prints the new messages of a topic, as they are stored
     Tail(tail::Args),
@@ -50,7 +50,7 @@ pub enum Command {
     CheckMsgSendRt(send_times::TopicArgs),
     /// Sends messages to a broker set, and shows how long each takes
     SendMsgStatus(send_times::SetArgs),
-    /// Sends messages to each broker set again and again, and shows how long they take
+    /// Sends messages to each broker set repeatedly, and shows how long they take
     #[command(name = "clusterRT")]
     ClusterRt(times_of_sets::Args),
 }

@@ -16,7 +16,7 @@ use crate::{brokers, output};
 pub struct Args {
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// Offset id or unique id; several with commas
+    /// Message IDs or offset message IDs, comma-separated
     #[arg(
         short = 'i',
         long = "msgId",
@@ -30,7 +30,7 @@ pub struct Args {
     cluster: Option<String>,
     #[command(flatten)]
     consumer: Consumer,
-    /// Whether to send it once more, instead of showing it
+    /// Whether to resend it, instead of showing it
     #[arg(
         short = 's',
         long = "sendMessage",

@@ -21,7 +21,7 @@ pub struct Args {
     /// Stored up to this time [default: now]
     #[arg(short = 'e', long = "endTimestamp", value_name = "TIME", value_parser = times::parse)]
     end: Option<i64>,
-    /// This many at most, from each set
+    /// Maximum number of messages from each set
     #[arg(short = 'm', long = "maxNum", value_name = "N", default_value_t = 64)]
     most: i32,
     /// Only in this cluster

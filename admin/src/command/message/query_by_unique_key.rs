@@ -13,10 +13,10 @@ use crate::{brokers, output};
 pub struct Args {
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// Unique id
+    /// Message ID (the unique key)
     #[arg(short = 'i', long = "msgId", value_name = "ID")]
     id: String,
-    /// All copies that retries left, instead of the oldest
+    /// Show all copies from retries, not only the oldest
     #[arg(short = 'a', long = "showAll")]
     all: bool,
     /// Only in this cluster

@@ -22,7 +22,7 @@ pub struct Args {
     topic: String,
     #[arg(short = 'p', long = "body", value_name = "TEXT")]
     body: String,
-    /// Keys to find it by, with blanks between them
+    /// Message keys, separated by spaces
     #[arg(short = 'k', long = "key", value_name = "KEYS")]
     keys: Option<String>,
     #[arg(short = 'c', long = "tags", value_name = "TAG")]
@@ -33,7 +33,7 @@ pub struct Args {
     /// To this queue of that set
     #[arg(short = 'i', long = "qid", value_name = "ID", requires = "broker")]
     queue: Option<i32>,
-    /// Only false: brokers know the life of a message without a client's report
+    /// Only false: brokers trace a message without a client's report
     #[arg(short = 'm', long = "msgTraceEnable", value_name = "false", value_parser = no_trace)]
     trace: Option<bool>,
 }
@@ -42,7 +42,8 @@ fn no_trace(text: &str) -> Result<bool, String> {
     match text {
         "false" => Ok(false),
         _ => Err(
-            "this tool reports no trace; `mqadmin trace ID` shows the life of a message".to_owned(),
+            "this tool reports no trace; `mqadmin trace ID` shows the broker's trace of a message"
+                .to_owned(),
         ),
     }
 }
@@ -79,7 +80,7 @@ async fn send(admin: &Admin, message: Message, args: &Args) -> anyhow::Result<Se
     let turn = usize::try_from(machine_ms()).unwrap_or_default();
     let queue = queues.get(turn % queues.len().max(1));
     let queue = *queue.ok_or_else(|| match route.publish.is_empty() {
-        true => anyhow!("no master serves {} now", args.topic),
+        true => anyhow!("no master is available for {}", args.topic),
         false => anyhow!("there is no such queue of {}", args.topic),
     })?;
     let sent = producer.send_to(message, queue.clone()).await;

@@ -16,7 +16,7 @@ pub struct TopicArgs {
     /// Messages to send
     #[arg(short = 'a', long = "amount", value_name = "N", default_value_t = 100)]
     amount: usize,
-    /// Bytes of each
+    /// Message size in bytes
     #[arg(
         short = 's',
         long = "size",
@@ -31,7 +31,7 @@ pub struct SetArgs {
     /// The broker set; it has a topic of its own name, which gets the messages
     #[arg(short = 'b', long = "brokerName", value_name = "SET")]
     set: String,
-    /// Bytes of each message
+    /// Message size in bytes
     #[arg(
         short = 's',
         long = "messageSize",
@@ -77,7 +77,11 @@ pub async fn of_topic(admin: &Admin, args: &TopicArgs) -> anyhow::Result<()> {
     brokers::route(admin, &args.topic).await?;
     let producer = send::producer(admin)?;
     let queues = producer.prepare(&args.topic).await?.publish.clone();
-    anyhow::ensure!(!queues.is_empty(), "no master serves {} now", args.topic);
+    anyhow::ensure!(
+        !queues.is_empty(),
+        "no master is available for {}",
+        args.topic
+    );
     let mut all = Vec::new();
     let mut times = Vec::new();
     for queue in queues.iter().cycle().take(args.amount) {

@@ -42,13 +42,13 @@ pub struct Args {
         default_value = "*"
     )]
     tags: String,
-    /// Only those that an SQL92 expression over their properties chooses; needs enablePropertyFilter=true
+    /// Only messages that match this SQL92 filter; needs enablePropertyFilter=true
     #[arg(long = "sql", value_name = "EXPRESSION", conflicts_with = "tags")]
     sql: Option<String>,
     /// Also older ones, from this time on: milliseconds since 1970, or yyyy-MM-dd#HH:mm:ss:SSS
     #[arg(short = 'b', long = "beginTimestamp", value_name = "TIME", value_parser = times::parse)]
     begin: Option<i64>,
-    /// Ends after so many messages
+    /// Exit after this many messages
     #[arg(short = 'm', long = "maxNum", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     most: Option<u64>,
     /// Character set of the bodies
@@ -155,7 +155,10 @@ async fn follow(
             Err(e) => {
                 if !std::mem::replace(&mut is_silent, true) {
                     let (set, id) = (&queue.broker_name, queue.queue_id);
-                    eprintln!("mqadmin: queue {id} of {set} waits: {}", sets::told(&e));
+                    eprintln!(
+                        "mqadmin: queue {id} of {set} is unavailable, retrying: {}",
+                        sets::told(&e)
+                    );
                 }
                 tokio::time::sleep(AGAIN).await;
             }

@@ -15,7 +15,7 @@ pub struct Args {
     /// Messages to each set; each set has a topic of its own name, which gets them
     #[arg(short = 'a', long = "amount", value_name = "N", default_value_t = 100)]
     amount: usize,
-    /// Bytes of each
+    /// Message size in bytes
     #[arg(
         short = 's',
         long = "size",
@@ -29,7 +29,7 @@ pub struct Args {
     /// Whether to print lines for a log: time|room|cluster|set|ms
     #[arg(short = 'p', long = "print", value_name = "true|false")]
     log: Option<bool>,
-    /// The room in these lines
+    /// The machine room in these lines
     #[arg(
         short = 'm',
         long = "machine",

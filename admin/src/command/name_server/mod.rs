@@ -9,9 +9,9 @@ use raftmq_client::Admin;
 #[derive(clap::Subcommand)]
 #[command(rename_all = "camelCase")]
 pub enum Command {
-    /// Lets clients write to no topic of a broker set, until addWritePerm
+    /// Removes the write permission from all topics of a broker set, until addWritePerm
     WipeWritePerm(write_perm::Args),
-    /// Lets clients write to the topics of a broker set again
+    /// Restores the write permission of a broker set's topics
     AddWritePerm(write_perm::Args),
     /// Stores a value under a key at all name servers
     UpdateKvConfig(kv::PutArgs),
@@ -19,7 +19,7 @@ pub enum Command {
     DeleteKvConfig(kv::DeleteArgs),
     /// Shows the settings of the name servers
     GetNamesrvConfig(config::Args),
-    /// Changes a setting of all name servers while they serve
+    /// Changes a setting of all name servers at runtime
     UpdateNamesrvConfig(config::UpdateArgs),
 }
 

@@ -13,7 +13,7 @@ use life::Life;
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// Unique id or offset id
+    /// Message ID or offset message ID
     #[arg(value_name = "ID")]
     id: String,
     /// Its topic; without it all topics are searched

@@ -185,7 +185,7 @@ async fn policies(asked: &Asked, resource: Option<&str>) -> Result<Vec<PolicyVie
     if let Some(None) = wanted {
         let resource = resource.unwrap_or_default();
         return Err(Problem::bad(format!(
-            "{resource:?} is no resource like Topic:orders"
+            "{resource:?} is not a resource such as Topic:orders"
         )));
     }
     let (mut all, missing) = policies_of_all(asked).await?;

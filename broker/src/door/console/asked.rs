@@ -56,7 +56,7 @@ impl Asked {
 /// The decoded text of a part of a path or of a parameter.
 pub fn decoded(text: &str) -> Result<String, Problem> {
     let text = percent_decode_str(text).decode_utf8();
-    let text = text.map_err(|_| Problem::bad("the address has bytes that are no text"))?;
+    let text = text.map_err(|_| Problem::bad("the URL is not valid UTF-8"))?;
     Ok(text.into_owned())
 }
 
@@ -111,7 +111,11 @@ impl Query {
 
     pub fn number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, Problem> {
         let read = self.get(name).map(|text| {
-            let bad = |_| Problem::bad(format!("{name}={text} is no number that is possible here"));
+            let bad = |_| {
+                Problem::bad(format!(
+                    "{name}={text} is not a number in the allowed range"
+                ))
+            };
             text.parse().map_err(bad)
         });
         read.transpose()

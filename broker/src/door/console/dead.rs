@@ -48,7 +48,7 @@ pub async fn list(asked: Asked) -> Result<Reply, Problem> {
     match query.get("sort") {
         None | Some("messages") => found.sort_by_key(|(_, dead)| *dead),
         Some("group") => found.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name)),
-        Some(other) => return Err(Problem::bad(format!("sort={other} is not possible here"))),
+        Some(other) => return Err(Problem::bad(format!("sort={other} is not supported here"))),
     }
     // Without a wish the group with most of them is the first.
     if query.flag("desc") || query.get("sort").is_none() {

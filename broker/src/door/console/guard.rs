@@ -56,11 +56,11 @@ fn text(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
 /// It is forged.
 pub fn check(names: &Names, method: &Method, headers: &HeaderMap) -> Result<(), Problem> {
     let Some(told) = text(headers, HOST) else {
-        return Err(Problem::forged("the request names no host"));
+        return Err(Problem::forged("the request has no Host header"));
     };
     if !names.has(host(told)) {
         return Err(Problem::forged(format!(
-            "{told:?} is no name of this server; add it to consoleNames if it is one"
+            "{told:?} is not a name of this server; add it to consoleNames if it is one"
         )));
     }
     if matches!(*method, Method::GET | Method::HEAD) {

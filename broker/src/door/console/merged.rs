@@ -29,7 +29,7 @@ const EACH_ROW: Duration = Duration::from_micros(300);
 const MAX_USERS: usize = 16;
 
 /// Why a sum is not known.
-const BROADCAST: &str = "every member consumes all messages, and keeps for itself how far it is";
+const BROADCAST: &str = "in broadcasting mode each consumer stores its own offsets";
 const NO_OFFSET: &str = "the group has committed no offset yet";
 
 /// A row of a set's board: the number of the set and of the row.
@@ -254,7 +254,7 @@ impl Merged {
     pub fn topic_lag(&self, topic: &Topic) -> Known<Big> {
         match topic.unclear {
             false => self.whole(Big(topic.lag)),
-            true => Known::unknown("a group of this topic does not tell how far it is"),
+            true => Known::unknown("the lag of one of this topic's groups is unknown"),
         }
     }
 

@@ -69,7 +69,7 @@ fn cursors(query: &Query) -> Result<Option<Cursors>, Problem> {
     let bytes = URL_SAFE_NO_PAD.decode(text).ok();
     let read = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok());
     read.map(Some)
-        .ok_or_else(|| Problem::bad("after is no token of an earlier answer"))
+        .ok_or_else(|| Problem::bad("after is not a token from an earlier response"))
 }
 
 fn filter(query: &Query) -> Option<(String, String)> {
@@ -364,7 +364,7 @@ pub async fn dead(mut asked: Asked) -> Result<Reply, Problem> {
     Reply::json(&browse(&asked, &topic).await?)
 }
 
-const GONE: &str = "there is no message any more: it has expired, or none was ever there";
+const GONE: &str = "message not found: it has expired or never existed";
 
 /// The set and the position that a path names.
 async fn place(asked: &Asked) -> Result<(Arc<SetLine>, i64), Problem> {
@@ -372,7 +372,7 @@ async fn place(asked: &Asked) -> Result<(Arc<SetLine>, i64), Problem> {
         return Err(Problem::not_found("no message is named"));
     };
     let position = position.parse();
-    let position = position.map_err(|_| Problem::bad("a position is a number"))?;
+    let position = position.map_err(|_| Problem::bad("the position must be a number"))?;
     let line = asked.console.line(set).await;
     let line = line.ok_or_else(|| Problem::not_found(format!("no set {set} is known")))?;
     Ok((line, position))

@@ -41,7 +41,7 @@ pub fn part<'a, T>(
     if let Some(sort) = query.get("sort").filter(|sort| *sort != "name") {
         let number = number(sort);
         let number =
-            number.ok_or_else(|| Problem::bad(format!("sort={sort} is not possible here")))?;
+            number.ok_or_else(|| Problem::bad(format!("sort={sort} is not supported here")))?;
         rows.sort_by_cached_key(|row| Sorted(number(merged, row)));
     }
     if query.flag("desc") {

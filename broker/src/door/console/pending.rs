@@ -228,7 +228,7 @@ pub async fn flying(asked: Asked) -> Result<Reply, Problem> {
         Some("back") => items.sort_by_key(|one| one.back),
         Some("group") => items.sort_by(|a, b| a.group.cmp(&b.group)),
         None | Some("taken") => items.sort_by_key(|one| one.taken),
-        Some(other) => return Err(Problem::bad(format!("sort={other} is not possible here"))),
+        Some(other) => return Err(Problem::bad(format!("sort={other} is not supported here"))),
     }
     if asked.query.flag("desc") {
         items.reverse();
@@ -246,9 +246,8 @@ pub async fn take_back(asked: Asked) -> Result<Reply, Problem> {
     let named = property(prop::REAL_TOPIC)
         .zip(due)
         .zip(message.base.id.as_ref());
-    let ((topic, due), id) = named.ok_or_else(|| {
-        Problem::refused("only a delayed message with a time of its own can be recalled")
-    })?;
+    let ((topic, due), id) =
+        named.ok_or_else(|| Problem::refused("only a timer message can be recalled"))?;
     if asked.is_preview() {
         if due <= machine_ms() {
             return Err(Problem::refused("the message has been delivered already"));

@@ -81,7 +81,7 @@ impl Problem {
     }
 
     pub fn bad_method() -> Self {
-        let message = "this address has other methods";
+        let message = "method not allowed";
         Self::new(StatusCode::METHOD_NOT_ALLOWED, "badMethod", message)
     }
 
@@ -105,7 +105,7 @@ impl Problem {
 
     pub fn unknown_outcome(message: impl Into<String>) -> Self {
         Self::new(StatusCode::GATEWAY_TIMEOUT, "outcomeUnknown", message)
-            .then("The change may have happened. Look before you repeat it.")
+            .then("The change may have been applied. Check before you retry.")
     }
 
     /// Whether the user may not do this.

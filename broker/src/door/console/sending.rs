@@ -167,7 +167,7 @@ pub async fn one(asked: Asked) -> Result<Reply, Problem> {
         None | Some("text") => wanted.body.into_bytes(),
         Some("base64") => STANDARD
             .decode(&wanted.body)
-            .map_err(|e| Problem::bad(format!("the body is no base64: {e}")))?,
+            .map_err(|e| Problem::bad(format!("the body is not valid base64: {e}")))?,
         Some(other) => {
             return Err(Problem::bad(format!(
                 "encoding={other} is not text or base64"
