@@ -112,8 +112,9 @@ const HOUSES: &[House] = &[
         &[
             "command",
             "brokers progress quorum",
+            "java_text table",
             "output",
-            "elsewhere java_text lag leadership sets spelling table times words",
+            "elsewhere lag leadership sets spelling times words",
         ],
     ),
     (
