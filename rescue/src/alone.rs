@@ -179,7 +179,7 @@ impl Survivor {
         let mut text = format!(
             "{} is {} of the set {}.\n\
              It has the log up to entry {last} of term {term} ({}); the last message was stored {}.\n\
-             Entries are known to be committed up to {applied}{}.\n",
+             Known to be committed are the entries up to {applied}{}.\n",
             dir.display(),
             belongs.name,
             self.set,

@@ -107,7 +107,8 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
     finish(into)?;
     drop(lock);
     print(&format!(
-        "Imported in {} s, up to a message stored {}. Taken over: {} delayed messages, {} open transactions, {} unacknowledged POP messages.\n\
+        "Imported in {} s, up to a message stored {}. Taken over: {} delayed messages, {} transactions without an \
+        end, {} messages that consumers took by POP and have not acknowledged.\n\
         {} is a new set {set} of one replica, {}: start a broker on it. Never start the old broker again under its \
         old name.\n",
         began.elapsed().as_secs(),

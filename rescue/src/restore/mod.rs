@@ -44,7 +44,7 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
     let (backup, dir) = (&args.backup, &args.dir);
     let copies = layout::copies(backup)?;
     if copies.is_empty() {
-        bail!("{} is not a backup", backup.display());
+        bail!("{} is no backup", backup.display());
     }
     let mut chosen = args.choice.among(&copies, |copy| &copy.name, backup)?;
     let is_one_store = matches!(&copies[..], [only] if only.dir == *backup);
@@ -103,9 +103,9 @@ fn restore_into_root(args: &Args, chosen: &[&SetCopy]) -> anyhow::Result<(Vec<St
                 voters = voters.max(made.voters);
                 if let Some(name) = own_name.filter(|name| !made.old_members.contains(name)) {
                     eprintln!(
-                        "mqstore: {name} was not a member of {} ({}). That is right if the --cluster line or raftPeers \
+                        "mqstore: {name} was no member of {} ({}). That is right if the --cluster line or raftPeers \
                         gives {name} this set. Otherwise restore it with --set on a machine to which they give it: \
-                        those machines create the set again when all of them start empty",
+                        those machines found the set anew when all of them start empty",
                         copy.name,
                         made.old_members.join(", ")
                     );
@@ -167,7 +167,7 @@ fn name_missing_sets(
     voters: usize,
 ) -> anyhow::Result<()> {
     const CONSEQUENCE: &str = "Restore them before the brokers start, unless their replicas still exist: \
-        brokers create a missing set again, without topics and messages";
+        brokers found a missing set anew, without topics and messages";
     let stored = root::sets(&args.dir, &[])?.into_iter();
     let stored = stored.chain(root::around(&args.dir));
     let stored = stored.filter(|set| set.directory().is_ok_and(is_occupied));

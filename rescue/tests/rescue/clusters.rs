@@ -138,7 +138,7 @@ async fn a_machine_of_four_names_the_set_that_it_does_not_hold() {
     let all = machines.dir.path().join("all");
     let wrong = mqstore(&[&"restore", &backup, &all, &"--raft-self-id", &"n0"]);
     assert!(
-        wrong.err.contains("n0 was not a member of broker-b"),
+        wrong.err.contains("n0 was no member of broker-b"),
         "{wrong:#?}"
     );
     for (set, machine, _) in places {

@@ -109,7 +109,8 @@ async fn goes_on(name: &str) {
         &size,
     ];
     let said = mqstore(&into).good();
-    let taken = "13 delayed messages, 4 open transactions, 6 unacknowledged POP messages";
+    let taken =
+        "13 delayed messages, 4 transactions without an end, 6 messages that consumers took by POP";
     assert!(said.contains(taken), "{said}");
     assert!(tree(&dir) == before, "the old directory stays as it is");
     mqstore(&[&"check", &store]).good();

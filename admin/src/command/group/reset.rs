@@ -49,7 +49,7 @@ pub struct Args {
         conflicts_with = "addr"
     )]
     pub cluster: Option<String>,
-    /// Whether offsets may also move forward in a client-side reset (useServerSideResetOffset=false)
+    /// Whether offsets may also go forwards, where consumers reset them by themselves (useServerSideResetOffset=false)
     #[arg(short = 'f', long = "force", value_name = "true|false", default_value_t = true, action = clap::ArgAction::Set)]
     pub force: bool,
     /// Do not ask
@@ -134,7 +134,7 @@ async fn look(admin: &Admin, set: &BrokerSet, args: &Args) -> anyhow::Result<Vec
 fn question(args: &Args, preview: &[OffsetChange]) -> String {
     let sum = |by: fn(&OffsetChange) -> i64| preview.iter().map(|c| by(c).max(0)).sum::<i64>();
     format!(
-        "Reset {} in {}? {} messages will be redelivered, {} skipped.",
+        "Reset {} in {}? {} messages come again, {} are skipped.",
         args.group,
         args.topic,
         sum(|c| c.now.consumer_offset.saturating_sub(c.then)),
@@ -221,7 +221,7 @@ mod tests {
         let cli = Cli::parse_from(["", "-g", "billing", "-t", "orders", "-s", "-1"]);
         assert_eq!(
             question(&cli.args, &preview),
-            "Reset billing in orders? 10 messages will be redelivered, 1 skipped."
+            "Reset billing in orders? 10 messages come again, 1 are skipped."
         );
         assert_eq!(
             render_preview(&preview[..1]),

@@ -76,8 +76,7 @@ pub async fn transfer(asked: Asked) -> Result<Reply, Problem> {
         Some(to) => {
             let replica = find(&status, to)?;
             if !replica.in_sync {
-                let sentence =
-                    "{replica} is not in sync: the transfer waits until it has caught up.";
+                let sentence = "{replica} does not keep up: the set waits until it does.";
                 warnings.push(Text::new("notInSync", &[("replica", to)], sentence));
             }
             to.clone()
@@ -106,8 +105,7 @@ pub async fn add(asked: Asked) -> Result<Reply, Problem> {
     );
     let mut warnings = Vec::new();
     if voters % 2 == 1 {
-        let sentence =
-            "With {voters} voters the set tolerates no more failures than with one fewer.";
+        let sentence = "With {voters} voters the set bears no more failures than with one less.";
         warnings.push(Text::new(
             "evenVoters",
             &[("voters", &(voters + 1))],
@@ -134,7 +132,7 @@ pub async fn remove(asked: Asked) -> Result<Reply, Problem> {
     );
     let mut warnings = Vec::new();
     if replica.voter && up <= voters / 2 + 1 {
-        let sentence = "Then {up} of {voters} voters are up: one more failure stops {set}.";
+        let sentence = "Then {up} of {voters} voters are there: one more failure stops {set}.";
         let args: &[(&str, &dyn std::fmt::Display)] =
             &[("up", &up), ("voters", &voters), ("set", &line.name)];
         warnings.push(Text::new("noReserve", args, sentence));

@@ -139,11 +139,11 @@ pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
     }
     let mut warnings = Vec::new();
     if members > 0 {
-        let sentence = "{members} {members|consumer is|consumers are} connected. The group is created again if autoCreateSubscriptionGroup allows it.";
+        let sentence = "{members} {members|member is|members are} connected. The group is created again if autoCreateSubscriptionGroup allows it.";
         warnings.push(Text::new("hasMembers", &[("members", &members)], sentence));
     }
     if clean_offset {
-        let sentence = "The group's offsets are deleted.";
+        let sentence = "The group's progress is forgotten.";
         warnings.push(Text::new("losesProgress", &[], sentence));
     }
     if asked.is_preview() {

@@ -127,7 +127,7 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
     for (key, value) in &wanted.values {
         let value = value.as_deref().unwrap_or_default();
         if key.contains(['=', '\n', '\r', ':']) || value.contains(['\n', '\r']) {
-            return Err(Problem::bad("a setting cannot contain a line break"));
+            return Err(Problem::bad("a setting has one line"));
         }
         text.push_str(&format!("{key}={}\n", value.replace('\\', "\\\\")));
     }

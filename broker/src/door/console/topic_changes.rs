@@ -165,7 +165,7 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
     if let Some(change) = fewer {
         let (from, to) = (change.from.clone(), change.to.clone());
         let (from, to) = (from.unwrap_or_default(), to.unwrap_or_default());
-        let sentence = "The queues shrink from {from} to {to}. Messages in the removed queues can no longer be consumed.";
+        let sentence = "Of {from} queues {to} stay. Messages in the others are not read any more.";
         warnings.push(Text::new(
             "queuesShrink",
             &[("from", &from), ("to", &to)],
@@ -228,7 +228,8 @@ pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
         ));
     }
     if groups > 0 {
-        let sentence = "{groups} {groups|group loses its|groups lose their} offsets in this topic.";
+        let sentence =
+            "{groups} {groups|group loses its|groups lose their} progress in this topic.";
         warnings.push(Text::new("losesGroups", &[("groups", &groups)], sentence));
     }
     if asked.is_preview() {
