@@ -56,7 +56,10 @@ async fn progress_and_clients_are_shown() {
     );
     consumer.shutdown().await;
     let why = cluster.failure("consumerConnection -g billing");
-    assert_eq!(why, "mqadmin: nobody of the group billing is connected\n");
+    assert_eq!(
+        why,
+        "mqadmin: no client of the group billing is connected\n"
+    );
 
     let producer = cluster.producer("shop");
     producer.prepare("orders").await.unwrap();

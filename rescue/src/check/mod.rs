@@ -24,7 +24,7 @@ use report::Report;
 pub struct Args {
     /// Directory of a store on which no broker runs (storePathRootDir), or host:port of a running broker's peer port
     dir: PathBuf,
-    /// For scripts
+    /// Print the report as JSON
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -54,8 +54,12 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
     })?;
     let elsewhere = sets.elsewhere();
     match &reports[..] {
-        [(_, report)] if args.json && !sets.are_several() => print(&report.json())?,
-        _ if args.json => print(&report::json_of_sets(&reports, &unchecked, &elsewhere))?,
+        [(_, report)] if args.json && !sets.are_several() => {
+            crate::print_unchanged(&report.json())?
+        }
+        _ if args.json => {
+            crate::print_unchanged(&report::json_of_sets(&reports, &unchecked, &elsewhere))?
+        }
         _ if chosen.len() > 1 => print(&report::summary(&reports))?,
         _ => {}
     }
@@ -93,8 +97,11 @@ fn check_snapshots(directory: &Directory, report: &mut Report) {
     if start.is_some() && !at_start {
         report.damage(
             "snapshots",
-            "none belongs to the log's start: metadata and queues cannot be made again from this directory alone",
+            "none belongs to the log's start: metadata and queues cannot be rebuilt from this directory alone",
         );
     }
-    report.good("snapshots", format!("{} files read whole", files.len()));
+    report.good(
+        "snapshots",
+        format!("{} files read completely", files.len()),
+    );
 }

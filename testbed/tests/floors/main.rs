@@ -26,7 +26,7 @@ const HOUSES: &[House] = &[
             "command",
             "body header",
             "ext logging message",
-            "budget bytestr clock codes json names open_files random scan settings_text slices stream version",
+            "budget bytestr clock codes json names open_files printable random scan settings_text slices stream version",
         ],
     ),
     (
@@ -94,6 +94,7 @@ const HOUSES: &[House] = &[
         &[
             "settings",
             "account allocator arguments limits logging signals",
+            "log_values",
         ],
     ),
     (
@@ -111,8 +112,9 @@ const HOUSES: &[House] = &[
         &[
             "command",
             "brokers progress quorum",
+            "java_text table",
             "output",
-            "elsewhere java_text lag leadership sets spelling table times words",
+            "elsewhere lag leadership sets spelling times words",
         ],
     ),
     (

@@ -13,7 +13,7 @@ use crate::{brokers, sets, table};
 pub struct ConsumerArgs {
     #[arg(short = 'g', long = "consumerGroup", value_name = "GROUP")]
     group: String,
-    /// As this broker sees it, instead of the first that knows the group
+    /// Ask this broker, instead of the first that knows the group
     #[arg(short = 'b', long = "brokerAddr", value_name = "ADDR")]
     addr: Option<String>,
 }
@@ -61,7 +61,7 @@ pub async fn first_that_knows<T>(
         }
     }
     match silent.is_empty() {
-        true => bail!("nobody of the group {group} is connected"),
+        true => bail!("no client of the group {group} is connected"),
         false => bail!("{}", silent.join("\n")),
     }
 }
@@ -100,13 +100,13 @@ fn render(found: &ConsumerConnection) -> String {
 /// Numbered lines without a heading.
 fn producers(connected: &[Connection]) -> String {
     let lines = connected.iter().zip(1..).map(|(one, number)| {
-        format!(
-            "{number:04}  {:<32} {:<22} {:<8} {}\n",
+        output::line(&format!(
+            "{number:04}  {:<32} {:<22} {:<8} {}",
             one.client_id,
             one.client_addr,
             one.language,
             version::describe(one.version)
-        )
+        ))
     });
     lines.collect()
 }

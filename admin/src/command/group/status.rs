@@ -25,10 +25,10 @@ pub struct Args {
     /// Only this client, and all that it reports; otherwise each report goes to a file below this folder
     #[arg(short = 'i', long = "clientId", value_name = "CLIENT")]
     client: Option<String>,
-    /// As this broker sees it, instead of the first that knows the group
+    /// Ask this broker, instead of the first that knows the group
     #[arg(short = 'b', long = "brokerAddr", value_name = "ADDR")]
     addr: Option<String>,
-    /// Also what its threads do
+    /// Also show the thread stacks
     #[arg(short = 's', long = "jstack")]
     stacks: bool,
 }
@@ -52,7 +52,9 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let consumers = ask(admin, args, &addr, connected).await?;
     if args.client.is_some() || output::is_json() {
         for consumer in &consumers {
-            output::show(&consumer.info, running::render)?;
+            output::show(&consumer.info, |info| {
+                running::render(info, output::escapes())
+            })?;
         }
         return Ok(());
     }
@@ -64,7 +66,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
             number.to_string(),
             id.clone(),
             version::describe(consumer.connection.version),
-            write(&folder, id, &running::render(&consumer.info))?,
+            write(&folder, id, &running::render(&consumer.info, false))?,
         ]);
     }
     let headings = [
@@ -96,7 +98,7 @@ async fn ask(
         }
     }
     match (&consumers[..], &silent[..], &args.client) {
-        ([], [], Some(id)) => bail!("{id} is no connected client of {}", args.group),
+        ([], [], Some(id)) => bail!("{id} is not a connected client of {}", args.group),
         ([], [_, ..], _) => bail!("{}", silent.join("\n")),
         _ => {}
     }
@@ -136,7 +138,10 @@ fn judge(consumers: &[Consumer], now_ms: i64) -> String {
         for (queue, value) in consumer.info.mq_table.iter() {
             let found = stuck(&running::read(value), orderly, now_ms);
             if let Some(found) = found {
-                text.push_str(&format!("{id} {} {found}\n", java_text::queue(queue)));
+                text.push_str(&output::line(&format!(
+                    "{id} {} {found}",
+                    java_text::queue(queue)
+                )));
             }
         }
     }
