@@ -21,7 +21,7 @@ use super::{Access, Requester};
 use crate::names;
 use crate::set::BrokerSet;
 
-/// Bytes of a request's fields or a reason in a record.
+/// Bytes of a user's name, a request's fields or a reason in a record.
 const MAX_SHOWN: usize = 512;
 /// Records that wait to be stored. Of more, the oldest are dropped and counted.
 const MAX_WAITING: usize = 1_000;
@@ -65,7 +65,8 @@ struct UnwrittenRecords {
     lost: u64,
 }
 
-fn shortened(text: &str) -> String {
+/// A text from a client, cut to the length that a log line may have.
+pub fn shortened(text: &str) -> String {
     let mut end = text.len().min(MAX_SHOWN);
     while !text.is_char_boundary(end) {
         end -= 1;
@@ -86,8 +87,9 @@ impl Audit {
     /// Records a refused request. Of thousands a second only a few get a record, which says how many more there were.
     pub fn refused(&self, requester: &Requester, request: &str, why: &str) {
         if let Some(more) = self.limit.allow() {
-            let (user, from) = (requester.user.as_deref().unwrap_or("-"), requester.from);
-            let why = shortened(why);
+            // Without authentication the name is whatever the client says.
+            let user = shortened(requester.user.as_deref().unwrap_or("-"));
+            let (from, why) = (requester.from, shortened(why));
             tracing::warn!(target: "audit", user, %from, request, why, not_logged = more, "refused");
             self.keep(requester, request, "refused", why, more);
         }
@@ -95,8 +97,8 @@ impl Audit {
 
     /// Records a permitted request that changes more than messages and offsets.
     pub fn allowed(&self, requester: &Requester, request: &str, fields: &str) {
-        let (user, from) = (requester.user.as_deref().unwrap_or("-"), requester.from);
-        let fields = shortened(fields);
+        let user = shortened(requester.user.as_deref().unwrap_or("-"));
+        let (from, fields) = (requester.from, shortened(fields));
         tracing::info!(target: "audit", user, %from, request, fields, "allowed");
         self.keep(requester, request, "allowed", fields, 0);
     }
@@ -121,7 +123,7 @@ impl Audit {
     ) {
         let record = Record {
             time: machine_ms(),
-            user: requester.user.as_deref().map(str::to_owned),
+            user: requester.user.as_deref().map(shortened),
             from: requester.from,
             request: request.to_owned(),
             decision,
@@ -211,6 +213,20 @@ fn message(set: &BrokerSet, lines: String) -> NewMessage {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_name_is_cut() {
+        let audit = Audit::new(false);
+        let name = "é".repeat(MAX_SHOWN);
+        let requester = Requester {
+            user: Some(name.as_str().into()),
+            from: [10, 0, 0, 7].into(),
+        };
+        audit.refused(&requester, "SEND_MESSAGE", &name);
+        let record = &audit.latest()[0];
+        let lengths = (record.user.as_ref().map(String::len), record.about.len());
+        assert_eq!(lengths, (Some(MAX_SHOWN), MAX_SHOWN));
+    }
 
     #[test]
     fn records_are_lines_and_bounded() {

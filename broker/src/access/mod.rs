@@ -15,6 +15,7 @@ pub mod audit;
 mod directory;
 mod passwords;
 pub mod policy;
+pub mod records;
 mod users;
 
 use std::collections::HashSet;
@@ -61,6 +62,24 @@ pub struct ClaimedIdentity<'a> {
     pub signer: Option<&'a str>,
     /// The user named in the certificate of the connection.
     pub certificate: Option<&'a str>,
+}
+
+/// Stands for a password, and does not reveal it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub struct PasswordProof([u8; 20]);
+
+impl PasswordProof {
+    const TEXT: &[u8] = b"login";
+
+    pub fn of(password: &str) -> Self {
+        Self(Key::new(password).sign(Self::TEXT))
+    }
+}
+
+impl std::fmt::Debug for PasswordProof {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("PasswordProof")
+    }
 }
 
 /// A whitelist of the settings.
@@ -245,10 +264,14 @@ impl Access {
         resource: Resource<'_>,
         actions: &[Action],
     ) -> Result<(), Refusal> {
-        if !self.authorizes || self.allowed.has(request) || self.open.has(request) {
+        if !self.needs_permission(request) {
             return Ok(());
         }
         self.may(requester, resource, actions)
+    }
+
+    fn needs_permission(&self, request: RequestName<'_>) -> bool {
+        self.authorizes && !self.allowed.has(request) && !self.open.has(request)
     }
 
     fn may(
@@ -294,11 +317,18 @@ impl Access {
     /// # Errors
     /// In RocketMQ's words.
     pub fn check_password(&self, name: &str, password: &str) -> Result<(), Refusal> {
-        const TEXT: &[u8] = b"login";
+        self.check_proof(name, &PasswordProof::of(password))
+    }
+
+    /// Checks that a user is enabled, and still has the password for which the proof stands.
+    ///
+    /// # Errors
+    /// In RocketMQ's words.
+    pub fn check_proof(&self, name: &str, proof: &PasswordProof) -> Result<(), Refusal> {
         let directory = self.directory();
         let key = directory.enabled(name)?.key.as_ref();
         // The comparison of signatures tells nothing by its time.
-        match key.is_some_and(|key| key.is_of(&Key::new(password).sign(TEXT), TEXT)) {
+        match key.is_some_and(|key| key.is_of(&proof.0, PasswordProof::TEXT)) {
             true => Ok(()),
             false => Err(refuse("check signature failed.".to_owned())),
         }
@@ -307,6 +337,11 @@ impl Access {
     /// Whether there is any user.
     pub fn has_users(&self) -> bool {
         !self.directory().users.is_empty()
+    }
+
+    /// Whether there is a user of this name.
+    pub fn has_user(&self, name: &str) -> bool {
+        self.directory().users.contains_key(name)
     }
 
     /// Whether there is an enabled super user of this name.
@@ -330,6 +365,14 @@ impl Access {
     pub fn rights(self: &Arc<Self>, requester: &Requester) -> Rights {
         let access = self.authorizes.then(|| self.clone());
         Rights(access.map(|access| (access, requester.clone())))
+    }
+
+    /// As [`Self::rights`], but a request on a whitelist has all rights.
+    pub fn rights_in(self: &Arc<Self>, request: RequestName<'_>, requester: &Requester) -> Rights {
+        match self.needs_permission(request) {
+            true => self.rights(requester),
+            false => Rights::default(),
+        }
     }
 }
 

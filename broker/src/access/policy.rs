@@ -110,6 +110,15 @@ impl<'a> Resource<'a> {
         }
     }
 
+    /// A topic that a group consumes. A POP retry topic of the group counts as the topic whose messages it holds. The
+    /// group's name alone would not do: `%RETRY%shop_admin_orders` may belong to `shop` or to `shop_admin`.
+    pub fn consumed_by(group: &str, topic: &'a str, is_group: impl FnOnce(&str) -> bool) -> Self {
+        // Behind the group's name stands one separator.
+        let retried = topic.get(RETRY_PREFIX.len() + group.len() + 1..);
+        let retried = retried.filter(|_| retries(topic, group, is_group));
+        Self::topic(retried.unwrap_or(topic))
+    }
+
     pub fn group(name: &'a str) -> Self {
         Self {
             kind: ResourceKind::Group,
@@ -496,6 +505,16 @@ mod tests {
         // "g_T" may be another group, with a retry topic of its own.
         assert!(!retries("%RETRY%g_T", "g", |group| group == "g_T"));
         assert!(retries("%RETRY%g_T", "g_T", |_| true));
+        for (topic, resource) in [
+            ("%RETRY%g", "Group:g"),
+            ("%RETRY%g+T", "Topic:T"),
+            ("%RETRY%g_admin_T", "Topic:admin_T"),
+            ("%RETRY%other_T", "Group:other_T"),
+            ("a_topic_with_a_long_name", "Topic:a_topic_with_a_long_name"),
+        ] {
+            let consumed = Resource::consumed_by("g", topic, |_| false);
+            assert_eq!(consumed.to_string(), resource);
+        }
         for (topic, own) in [
             ("%RETRY%g", true),
             ("%RETRY%g_T", true),

@@ -38,6 +38,9 @@ pub struct Board {
     /// The replica that answers leads. Otherwise it does not know the rates, and may miss the latest offsets.
     #[serde(rename = "l")]
     pub leads: bool,
+    /// It has only the topics and groups that the user may see.
+    #[serde(rename = "v", default)]
+    pub is_filtered: bool,
     #[serde(rename = "t")]
     pub topics: Vec<TopicNumbers>,
     #[serde(rename = "g")]
@@ -236,6 +239,7 @@ impl LastBoard {
         let out = |topic: &TopicConfig| rates.get(&topic.topic_name).copied();
         Board {
             leads,
+            is_filtered: false,
             topics: topics
                 .iter()
                 .map(|topic| numbers(set, topic, out(topic).unwrap_or_default()))

@@ -6,6 +6,7 @@ use raftmq_remoting::message::{StoredRecord, properties as prop};
 
 use super::question::question;
 use super::values::{Big, Known, Maybe, Text, answers};
+use crate::access::Rights;
 use crate::clients::Clients;
 use crate::consume::offsets::Offsets;
 use crate::failure::Failure;
@@ -89,13 +90,14 @@ fn group_in(set: &BrokerSet, topic: &str) -> Option<String> {
 }
 
 /// See [`AskLife`]. None: there is no message at the position. A retry or a dead letter has the life of the message that it
-/// was first.
+/// was first, if the user may read that one.
 ///
 /// # Errors
-/// I/O.
+/// The user may not read the message, or I/O.
 pub fn life(
     offsets: &Offsets,
     clients: &Clients,
+    rights: &Rights,
     asked: &AskLife,
 ) -> Result<Option<Life>, Failure> {
     let set = offsets.set();
@@ -105,7 +107,12 @@ pub fn life(
     let Ok(record) = StoredRecord::parse(&bytes) else {
         return Ok(None);
     };
-    let Some(first) = original(set, &record)? else {
+    rights.permit_reading(&record)?;
+    // A consumer can name any message as the original of its retry.
+    let is_readable = |first: &Bytes| {
+        StoredRecord::parse(first).is_ok_and(|first| rights.permit_reading(&first).is_ok())
+    };
+    let Some(first) = original(set, &record)?.filter(is_readable) else {
         return events(offsets, clients, &record, None).map(Some);
     };
     let group = group_in(set, record.topic());

@@ -17,6 +17,9 @@ use serde::{Deserialize, Serialize};
 
 use super::question::question;
 use super::values::{Big, Text, answers};
+use crate::access::Rights;
+use crate::access::policy::Resource;
+use crate::access::records::{READ, owning_topic};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::filter::MessageFilter;
 use crate::message::compression::{beginning, plain};
@@ -89,7 +92,7 @@ pub struct QueuePart {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Keyed {
     pub found: Vec<MessageRow>,
-    /// Every topic was searched.
+    /// Every topic was searched, and the user may read all that was found.
     pub complete: bool,
 }
 
@@ -138,6 +141,17 @@ answers! {
         /// `prepared`, `committed` or `rolledBack`.
         transaction: Option<String>,
         body: BodyView,
+    }
+}
+
+impl MessageRow {
+    /// Removes what the producer has written, unless the user may read the messages of `topic`.
+    pub fn redact(&mut self, rights: &Rights, topic: &str) {
+        if rights.permit(Resource::topic(topic), READ).is_err() {
+            (self.id, self.tag, self.from) = (None, None, None);
+            self.keys.clear();
+            self.start.clear();
+        }
     }
 }
 
@@ -218,8 +232,12 @@ pub fn row(set: &BrokerSet, bytes: &Bytes, record: &StoredRecord<'_>) -> Message
 /// The message at a position. None: there is none. With `whole` the body is not cut.
 ///
 /// # Errors
-/// I/O.
-pub fn one(set: &BrokerSet, asked: &AskMessage) -> Result<Option<MessageView>, Failure> {
+/// The user may not read it, or I/O.
+pub fn one(
+    set: &BrokerSet,
+    rights: &Rights,
+    asked: &AskMessage,
+) -> Result<Option<MessageView>, Failure> {
     let bytes = match set.replica.read_record_at(asked.position) {
         Ok(bytes) => bytes,
         Err(StoreError::OutOfRange { .. } | StoreError::Corrupt { .. }) => return Ok(None),
@@ -228,6 +246,7 @@ pub fn one(set: &BrokerSet, asked: &AskMessage) -> Result<Option<MessageView>, F
     let Ok(record) = StoredRecord::parse(&bytes) else {
         return Ok(None);
     };
+    rights.permit_reading(&record)?;
     let (body, cut) = match asked.whole {
         true => {
             let whole = plain(&bytes, &record, LARGEST_BODY);
@@ -266,28 +285,33 @@ pub fn one(set: &BrokerSet, asked: &AskMessage) -> Result<Option<MessageView>, F
     }))
 }
 
-/// Messages with an id or a key.
-///
-/// # Errors
-/// I/O.
-pub fn keyed(set: &BrokerSet, asked: &AskKeyed) -> Result<Keyed, Failure> {
-    let mut found = Vec::new();
-    if asked.by_id
-        && let Ok((_, position)) = parse_offset_msg_id(&asked.key)
+/// The message that has this offset id, here or at the broker from which it was imported.
+fn with_offset_id(set: &BrokerSet, id: &str) -> Result<Option<Bytes>, StoreError> {
+    if let Ok((_, position)) = parse_offset_msg_id(id)
         && let Ok(bytes) = set.replica.read_record_at(position)
         && let Ok(record) = StoredRecord::parse(&bytes)
-        && offset_msg_id(record.store_host(), position).eq_ignore_ascii_case(&asked.key)
+        && offset_msg_id(record.store_host(), position).eq_ignore_ascii_case(id)
     {
-        found.push(row(set, &bytes, &record));
-    } else if asked.by_id
-        && let Some(bytes) = set.message_with_old_id(&asked.key)?
+        return Ok(Some(bytes));
+    }
+    set.message_with_old_id(id)
+}
+
+/// Messages with an id or a key, as far as the user may read them.
+///
+/// # Errors
+/// An offset id names a message that the user may not read, or I/O.
+pub fn keyed(set: &BrokerSet, rights: &Rights, asked: &AskKeyed) -> Result<Keyed, Failure> {
+    let mut found = Vec::new();
+    if asked.by_id
+        && let Some(bytes) = with_offset_id(set, &asked.key)?
         && let Ok(record) = StoredRecord::parse(&bytes)
-        && asked
-            .topic
-            .as_deref()
-            .is_none_or(|topic| topic == record.topic())
     {
-        found.push(row(set, &bytes, &record));
+        rights.permit_reading(&record)?;
+        let is_its_topic = |topic| topic == record.topic() || topic == owning_topic(&record);
+        if asked.topic.as_deref().is_none_or(is_its_topic) {
+            found.push(row(set, &bytes, &record));
+        }
     }
     let topics = match &asked.topic {
         Some(topic) => vec![topic.clone()],
@@ -311,9 +335,13 @@ pub fn keyed(set: &BrokerSet, asked: &AskKeyed) -> Result<Keyed, Failure> {
             .replica
             .query_keys(&topic, &asked.key, times, MAX_FOUND)?
         {
-            if let Ok(record) = StoredRecord::parse(&bytes) {
-                let is_wanted = !asked.by_id || record.property(prop::UNIQ_KEY) == Some(&asked.key);
-                found.extend(is_wanted.then(|| row(set, &bytes, &record)));
+            if let Ok(record) = StoredRecord::parse(&bytes)
+                && (!asked.by_id || record.property(prop::UNIQ_KEY) == Some(&asked.key))
+            {
+                match rights.permit_reading(&record) {
+                    Ok(()) => found.push(row(set, &bytes, &record)),
+                    Err(_) => complete = false,
+                }
             }
         }
     }

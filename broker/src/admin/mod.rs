@@ -22,3 +22,4 @@ pub mod stored;
 pub mod topic_view;
 pub mod topics;
 pub mod values;
+pub mod visible;

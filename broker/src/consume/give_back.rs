@@ -13,7 +13,8 @@ use raftmq_remoting::message::{
 };
 
 use crate::access::Rights;
-use crate::access::policy::{Action, Resource, retries};
+use crate::access::policy::{Action, Resource};
+use crate::access::records::owning_topic;
 use crate::failure::{FAQ, Failure, Reason, Refusal};
 use crate::message::properties::{self, MAX_PROPERTIES};
 use crate::names;
@@ -157,10 +158,12 @@ fn store(
         let remark = "one message of a batch cannot be given back: it has to be sent again";
         return done(Err(Refusal::new(Reason::Other, remark).into()));
     }
-    let (topic, rights) = (record.topic(), &back.sent.rights);
     let is_group = |name: &str| set.state().group(name).is_some();
-    if !retries(topic, &back.sent.group, is_group)
-        && let Err(refusal) = rights.permit(Resource::topic(topic), &[Action::Sub])
+    let topic = Resource::consumed_by(&back.sent.group, owning_topic(&record), is_group);
+    if let Err(refusal) = back
+        .sent
+        .rights
+        .permit_record(&record, topic, &[Action::Sub])
     {
         return done(Err(refusal.into()));
     }

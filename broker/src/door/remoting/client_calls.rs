@@ -24,7 +24,6 @@ use super::call::Call;
 use super::lines::RemotingLine;
 use super::reads::with_disk;
 use super::{Door, forward};
-use crate::access::policy::{Action, Resource};
 use crate::clients::Consumer;
 use crate::clients::line::ClientQuestion;
 use crate::consume::resets::too_old;
@@ -66,15 +65,15 @@ pub fn consume(door: &Arc<Door>, call: Call) {
         Err(e) => return call.error(response::SYSTEM_ERROR, e.to_string()),
     };
     with_disk(door, call, move |door, call| {
-        let Ok(message) = door.set.replica.read_record_at(position) else {
+        let message = door.set.replica.read_record_at(position);
+        let message = message.unwrap_or_default();
+        let Ok(record) = StoredRecord::parse(&message) else {
             let remark = format!("can not find message by the offset, {position}");
             return call.error(response::SYSTEM_ERROR, remark);
         };
         // The header may name another topic than the message's, so the permission is checked again.
-        let own = StoredRecord::parse(&message).map(|record| record.topic().to_owned());
-        let own = own.unwrap_or_default();
         let rights = door.access.rights(&call.requester);
-        if let Err(refusal) = rights.permit(Resource::topic(&own), &[Action::Sub, Action::Get]) {
+        if let Err(refusal) = rights.permit_reading(&record) {
             return door.deny(call, refusal);
         }
         let mut request = passed_on(&call.cmd, message);

@@ -16,7 +16,6 @@ use super::Door;
 use super::call::Call;
 use super::codes::code;
 use super::reads::{on_disk, with_lease};
-use crate::access::policy::{Action, Resource};
 use crate::admin::stored::{Mark, Search, marked};
 
 /// QUERY_MESSAGE: messages with a key, a unique id or a tag, in the order in which they were stored. The leader needs
@@ -72,13 +71,13 @@ pub fn view(door: &Arc<Door>, call: Call) {
     on_disk(door, call, move |door| {
         let named = header.topic.as_deref().unwrap_or_default();
         let is_meant = |record: &StoredRecord<'_>| named.is_empty() || record.topic() == named;
-        let Some(record) = door.set.message_at(header.offset, is_meant) else {
+        let record = door.set.message_at(header.offset, is_meant);
+        let record = record.unwrap_or_default();
+        let Ok(stored) = StoredRecord::parse(&record) else {
             let remark = format!("can not find message by the offset, {}", header.offset);
             return Ok(RemotingCommand::response(response::SYSTEM_ERROR).with_remark(remark));
         };
-        let topic = StoredRecord::parse(&record).map(|record| record.topic().to_owned());
-        let topic = topic.unwrap_or_default();
-        let may = rights.permit(Resource::topic(&topic), &[Action::Sub, Action::Get]);
+        let may = rights.permit_reading(&stored);
         Ok(match may {
             Ok(()) => RemotingCommand::response(response::SUCCESS).with_body(record),
             Err(refusal) => {

@@ -10,7 +10,7 @@ use raftmq_remoting::header::extra;
 
 use super::Door;
 use super::call::Call;
-use crate::access::policy::{Action, Resource, ResourceKind, retries};
+use crate::access::policy::{Action, Resource, ResourceKind};
 use crate::access::{ClaimedIdentity, RequestName, Requester};
 use crate::door::hop;
 use crate::failure::Refusal;
@@ -155,7 +155,7 @@ impl Door {
         self.access.permit(request, &call.requester, of, actions)
     }
 
-    /// As [`Self::permit`], for a topic that `group` consumes. A group needs no permission for its own retry topics.
+    /// As [`Self::permit`], for a topic that `group` consumes. Its retry topics need no permission of their own.
     fn permit_topic(
         &self,
         call: &Call,
@@ -171,8 +171,8 @@ impl Door {
                 | request::CHANGE_MESSAGE_INVISIBLETIME
         );
         let is_group = |name: &str| !in_flight && self.set.state().group(name).is_some();
-        if group.is_some_and(|group| retries(topic, group, is_group)) {
-            return Ok(());
+        if let Some(group) = group {
+            return self.permit(call, Resource::consumed_by(group, topic, is_group), actions);
         }
         // A consumer that sends to a group's retry topic gives a message back.
         let gives_back = actions == [Pub] && topic.starts_with(RETRY_PREFIX);

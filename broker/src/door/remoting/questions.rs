@@ -7,11 +7,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raftmq_remoting::codes::response;
 use raftmq_remoting::command::RemotingCommand;
-use raftmq_remoting::message::StoredRecord;
 
 use super::call::Call;
 use super::{Door, forward};
+use crate::access::RequestName;
 use crate::access::policy::{Action, Resource, ResourceKind};
+use crate::access::records::READ;
 use crate::admin::audit::{self, AskAudit};
 use crate::admin::board::AskBoard;
 use crate::admin::details::{self, AskDetails};
@@ -25,7 +26,8 @@ use crate::admin::question::{self, Question};
 use crate::admin::replica::{self, AskCourse, AskReplica};
 use crate::admin::settings_view::{self, AskSettings};
 use crate::admin::topic_view::{self, AskProducers, AskTopic};
-use crate::failure::{Failure, Refusal};
+use crate::admin::visible::Visible;
+use crate::failure::{Failure, Reason, Refusal};
 
 /// What a user must be allowed to read.
 enum Reads<'a> {
@@ -33,9 +35,10 @@ enum Reads<'a> {
     Topic(&'a str),
     /// Messages of the topic.
     Messages(&'a str),
-    /// The message at this position.
-    Position(i64),
     Group(&'a str),
+    GroupAndTopic(&'a str, &'a str),
+    /// Known only with the answer, so the code that computes it checks the permission.
+    ByAnswer,
 }
 
 /// ADMIN_QUESTION.
@@ -49,6 +52,8 @@ pub fn ask(door: &Arc<Door>, call: Call) {
             return door.failed(call, Failure::NoLease);
         }
     }
+    let request = RequestName::Code(call.cmd.code);
+    let rights = &door.access.rights_in(request, &call.requester);
     let name = call.cmd.ext.get(question::NAME).unwrap_or_default();
     match name {
         AskReplica::NAME => answer::<AskReplica>(
@@ -73,14 +78,23 @@ pub fn ask(door: &Arc<Door>, call: Call) {
         AskBoard::NAME => answer::<AskBoard>(
             door,
             call,
-            |_| Reads::Cluster,
-            |door, _| Ok(door.boards.answer(&door.set, &door.clients)),
+            |_| Reads::ByAnswer,
+            |door, _| {
+                let whole = door.boards.answer(&door.set, &door.clients);
+                let part = Visible::to(&door.set, rights).map(|visible| visible.board(&whole));
+                Ok(part.unwrap_or(whole))
+            },
         ),
         AskDetails::NAME => answer::<AskDetails>(
             door,
             call,
-            |_| Reads::Cluster,
-            |door, asked| Ok(written(&details::details(&door.offsets, &asked))),
+            |_| Reads::ByAnswer,
+            |door, asked| {
+                if let Some(visible) = Visible::to(&door.set, rights) {
+                    visible.permit_details(&asked)?;
+                }
+                Ok(written(&details::details(&door.offsets, &asked)))
+            },
         ),
         AskGroup::NAME => answer::<AskGroup>(
             door,
@@ -127,7 +141,7 @@ pub fn ask(door: &Arc<Door>, call: Call) {
                     .as_deref()
                     .map_or(Reads::Cluster, Reads::Messages)
             },
-            |door, asked| Ok(written(&messages::keyed(&door.set, &asked)?)),
+            |door, asked| Ok(written(&messages::keyed(&door.set, rights, &asked)?)),
         ),
         AskBrowse::NAME => answer::<AskBrowse>(
             door,
@@ -138,13 +152,13 @@ pub fn ask(door: &Arc<Door>, call: Call) {
         AskMessage::NAME => answer::<AskMessage>(
             door,
             call,
-            |asked| Reads::Position(asked.position),
-            |door, asked| Ok(written(&messages::one(&door.set, &asked)?)),
+            |_| Reads::ByAnswer,
+            |door, asked| Ok(written(&messages::one(&door.set, rights, &asked)?)),
         ),
         AskReset::NAME => answer::<AskReset>(
             door,
             call,
-            |asked| Reads::Group(&asked.group),
+            |asked| Reads::GroupAndTopic(&asked.group, &asked.topic),
             |door, asked| Ok(written(&offsets::targets(&door.set, &asked)?)),
         ),
         AskProducers::NAME => answer::<AskProducers>(
@@ -174,13 +188,25 @@ pub fn ask(door: &Arc<Door>, call: Call) {
             door,
             call,
             |_| Reads::Cluster,
-            |door, asked| Ok(written(&pending::timers(&door.set, &asked)?)),
+            |door, asked| {
+                let mut rows = pending::timers(&door.set, &asked)?;
+                for row in &mut rows {
+                    row.base.redact(rights, &row.target);
+                }
+                Ok(written(&rows))
+            },
         ),
         AskHalves::NAME => answer::<AskHalves>(
             door,
             call,
             |_| Reads::Cluster,
-            |door, asked| Ok(written(&pending::halves(&door.set, &asked)?)),
+            |door, asked| {
+                let mut rows = pending::halves(&door.set, &asked)?;
+                for row in &mut rows {
+                    row.base.redact(rights, &row.target);
+                }
+                Ok(written(&rows))
+            },
         ),
         AskFlying::NAME => answer::<AskFlying>(
             door,
@@ -197,8 +223,15 @@ pub fn ask(door: &Arc<Door>, call: Call) {
         AskLife::NAME => answer::<AskLife>(
             door,
             call,
-            |asked| Reads::Position(asked.position),
-            |door, asked| Ok(written(&life::life(&door.offsets, &door.clients, &asked)?)),
+            |_| Reads::ByAnswer,
+            |door, asked| {
+                Ok(written(&life::life(
+                    &door.offsets,
+                    &door.clients,
+                    rights,
+                    &asked,
+                )?))
+            },
         ),
         _ => {
             if let Err(refusal) = permitted(door, &call, Reads::Cluster) {
@@ -229,6 +262,9 @@ fn answer<Q: Question>(
     }
     match compute(door, asked) {
         Ok(body) => call.reply(RemotingCommand::response(response::SUCCESS).with_body(body)),
+        Err(Failure::Refused(refusal)) if refusal.reason == Reason::NoPermission => {
+            door.deny(call, refusal);
+        }
         Err(failure) => door.failed(call, failure),
     }
 }
@@ -238,16 +274,16 @@ fn permitted(door: &Arc<Door>, call: &Call, reads: Reads<'_>) -> Result<(), Refu
     let actions = &[Action::Get];
     match reads {
         Reads::Topic(topic) => door.permit(call, Resource::topic(topic), actions),
-        Reads::Messages(topic) => {
-            door.permit(call, Resource::topic(topic), &[Action::Sub, Action::Get])
+        Reads::Messages(topic) => door.permit(call, Resource::topic(topic), READ),
+        Reads::GroupAndTopic(group, topic) => {
+            door.permit(call, Resource::group(group), actions)?;
+            let is_group = |name: &str| door.set.state().group(name).is_some();
+            let topic = Resource::consumed_by(group, topic, is_group);
+            // A reset itself needs `Update`.
+            door.permit(call, topic, actions)
+                .or_else(|_| door.permit(call, topic, &[Action::Update]))
         }
-        Reads::Position(position) => {
-            let record = door.set.replica.read_record_at(position);
-            let record = record.unwrap_or_default();
-            let topic = StoredRecord::parse(&record).map(|record| record.topic().to_owned());
-            let topic = topic.unwrap_or_default();
-            door.permit(call, Resource::topic(&topic), &[Action::Sub, Action::Get])
-        }
+        Reads::ByAnswer => Ok(()),
         Reads::Group(group) => door.permit(call, Resource::group(group), actions),
         Reads::Cluster => {
             let name = &door.set.config().cluster;

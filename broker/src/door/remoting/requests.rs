@@ -142,7 +142,7 @@ pub const REQUESTS: &[RequestRow] = &[
     row(CLEAN_UNUSED_TOPIC,                       nothing_to_do,              Any,    Once,   Small, Cluster(&[Update])),
     row(GET_BROKER_CONSUME_STATS,                 consumers::broker_stats,    Leader, Repeat, Large, Cluster(&[Get])),
     row(SEND_BATCH_MESSAGE,                       send::send,                 Leader, Once,   Small, Named(&[Topic("b")], &[Pub])),
-    row(QUERY_CONSUME_QUEUE,                      queues::query,              Any,    Once,   Large, Named(&[TOPIC], &[Get])),
+    row(QUERY_CONSUME_QUEUE,                      queues::query,              Any,    Once,   Large, Named(&[GROUP, TOPIC], &[Get])),
     row(RESUME_CHECK_HALF_MESSAGE,                transactions::resume,       Leader, Once,   Small, Named(&[TOPIC], &[Update])),
     row(SEND_REPLY_MESSAGE,                       reply::reply,               Leader, Once,   Small, ByHandler(&[Pub], "the topic, unless it is the cluster's topic for replies")),
     row(SEND_REPLY_MESSAGE_V2,                    reply::reply,               Leader, Once,   Small, ByHandler(&[Pub], "the topic, unless it is the cluster's topic for replies")),

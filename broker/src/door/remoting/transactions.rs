@@ -4,11 +4,14 @@ use std::sync::Arc;
 
 use raftmq_remoting::codes::response;
 use raftmq_remoting::header::EndTransactionRequestHeader;
-use raftmq_remoting::message::{parse_offset_msg_id, sysflag};
+use raftmq_remoting::message::{StoredRecord, parse_offset_msg_id, properties as prop, sysflag};
 
 use super::Door;
 use super::call::Call;
 use super::reads::with_disk;
+use crate::access::RequestName;
+use crate::access::policy::{Action, Resource};
+use crate::failure::Refusal;
 use crate::transaction::TransactionEnd;
 
 /// END_TRANSACTION.
@@ -39,6 +42,22 @@ pub fn end(door: &Arc<Door>, call: Call) {
         .end(end, deadline, move |ended| shared.finish(call, ended));
 }
 
+/// The request may name the topic in which the message lies. With any other name, the topic to which the message was sent
+/// decides. Reads the disk.
+fn permit_resuming(door: &Door, call: &Call, position: i64) -> Result<(), Refusal> {
+    let bytes = door.set.replica.read_record_at(position);
+    let bytes = bytes.unwrap_or_default();
+    let Ok(record) = StoredRecord::parse(&bytes) else {
+        return Ok(());
+    };
+    let is_named = call.cmd.ext.get("topic") == Some(record.topic());
+    let sent_to = record.property(prop::REAL_TOPIC).filter(|_| !is_named);
+    let topic = Resource::topic(sent_to.unwrap_or(record.topic()));
+    let request = RequestName::Code(call.cmd.code);
+    let rights = door.access.rights_in(request, &call.requester);
+    rights.permit_record(&record, topic, &[Action::Update])
+}
+
 /// RESUME_CHECK_HALF_MESSAGE.
 pub fn resume(door: &Arc<Door>, call: Call) {
     let id = call.cmd.ext.get("msgId").unwrap_or_default();
@@ -47,6 +66,9 @@ pub fn resume(door: &Arc<Door>, call: Call) {
         return call.error(response::SYSTEM_ERROR, remark);
     };
     with_disk(door, call, move |door, call| {
+        if let Err(refusal) = permit_resuming(door, &call, position) {
+            return door.deny(call, refusal);
+        }
         let (shared, deadline) = (door.clone(), call.deadline);
         door.transactions
             .resume(position, deadline, move |put| shared.finish(call, put));

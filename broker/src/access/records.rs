@@ -1,0 +1,67 @@
+//! Permissions for a stored message that a request names by its position or id. The message decides, not the topic in the
+//! request.
+
+use raftmq_remoting::message::{StoredRecord, properties as prop};
+
+use super::policy::{Action, Resource};
+use super::{Rights, refuse};
+use crate::failure::Refusal;
+use crate::names::{HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC};
+use crate::set::BrokerSet;
+
+/// One of these actions lets a user read the messages of a topic.
+pub const READ: &[Action] = &[Action::Sub, Action::Get];
+
+/// The topic whose policies protect a message. Delayed and half messages wait in topics of the broker, and belong to the
+/// topic to which they were sent.
+pub fn owning_topic<'a>(record: &StoredRecord<'a>) -> &'a str {
+    match record.topic() {
+        own @ (HALF_TOPIC | SCHEDULE_TOPIC | TIMER_TOPIC) => {
+            record.property(prop::REAL_TOPIC).unwrap_or(own)
+        }
+        own => own,
+    }
+}
+
+/// Whether the consume queue that a record names points to it.
+fn is_queued(set: &BrokerSet, record: &StoredRecord<'_>) -> bool {
+    let (topic, queue, offset) = (record.topic(), record.queue_id(), record.queue_offset());
+    let entries = set.replica.read_queue(topic, queue, offset, 1);
+    let entry = entries.ok().and_then(|all| all.first().copied());
+    entry.is_some_and(|entry| entry.physical_offset == record.physical_offset())
+}
+
+impl Rights {
+    /// Checks that the user may read a message. May read the disk.
+    ///
+    /// # Errors
+    /// As [`Self::permit`].
+    pub fn permit_reading(&self, record: &StoredRecord<'_>) -> Result<(), Refusal> {
+        self.permit_record(record, Resource::topic(owning_topic(record)), READ)
+    }
+
+    /// Checks a permission for the `resource` that a record names, and that the record can be believed. May read the disk.
+    ///
+    /// # Errors
+    /// As [`Self::permit`].
+    pub fn permit_record(
+        &self,
+        record: &StoredRecord<'_>,
+        resource: Resource<'_>,
+        actions: &[Action],
+    ) -> Result<(), Refusal> {
+        let Some((access, requester)) = &self.0 else {
+            return Ok(());
+        };
+        access.may(requester, resource, actions)?;
+        // A position can lie inside a message's body. A producer can write bytes there that look like a record of its own
+        // topic, with a length that covers the messages behind it.
+        if access.is_super(requester) || is_queued(&access.set, record) {
+            return Ok(());
+        }
+        let position = record.physical_offset();
+        Err(refuse(format!(
+            "no queue of {resource} has a message at the position {position}."
+        )))
+    }
+}
