@@ -1,5 +1,6 @@
 //! A request that has found its route: its viewer, the names in its path, its parameters and its body.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hyper::body::Bytes;
@@ -7,10 +8,11 @@ use hyper::header::HeaderMap;
 use percent_encoding::percent_decode_str;
 use raftmq_remoting::clock::machine_ms;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::Console;
 use super::reply::{self, Problem};
+use super::routes::Route;
 use super::sessions::Viewer;
 use crate::admin::values::{Big, Schemas, Shape, answers, object};
 
@@ -20,6 +22,10 @@ const MAX_ROWS: usize = 500;
 const USUAL_ROWS: usize = 50;
 /// Parameters of a request.
 const MAX_PARAMETERS: usize = 64;
+/// The parameters that are true or false, in any route.
+const FLAGS: &[&str] = &[
+    "changed", "desc", "force", "newest", "offsets", "preview", "stack",
+];
 
 /// See the module's text.
 pub struct Asked {
@@ -45,6 +51,24 @@ impl Asked {
             false => &self.body[..],
         };
         serde_json::from_slice(body).map_err(|e| Problem::bad(format!("the body: {e}")))
+    }
+
+    /// Refuses a change whose body holds a parameter, like `{"preview": true}`. A route that reads no body would ignore it.
+    pub fn check_misplaced_parameters(&self, route: &Route) -> Result<(), Problem> {
+        if route.parameters.is_empty() {
+            return Ok(());
+        }
+        let fields: Option<BTreeMap<String, IgnoredAny>> = self.json()?;
+        let is_misplaced = |name: &String| {
+            let alone = Query(vec![(name.clone(), String::new())]);
+            route.check_parameters(&alone).is_ok() && self.query.names().all(|known| known != name)
+        };
+        match fields.unwrap_or_default().into_keys().find(is_misplaced) {
+            Some(name) => Err(Problem::bad(format!(
+                "{name} belongs in the URL (?{name}=…), not in the body"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Nothing is to be changed yet.
@@ -74,9 +98,34 @@ impl Query {
         }
         let pairs = pairs.map(|pair| {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            Ok((decoded(name)?, decoded(&value.replace('+', " "))?))
+            let (name, value) = (decoded(name)?, decoded(&value.replace('+', " "))?);
+            let value = match value.as_str() {
+                _ if !FLAGS.contains(&name.as_str()) => value,
+                "true" | "1" | "" => "true".to_owned(),
+                "false" | "0" => "false".to_owned(),
+                _ => {
+                    let message = format!("{name} is true, false, 1 or 0, not {value:?}");
+                    return Err(Problem::bad(message));
+                }
+            };
+            Ok((name, value))
         });
         pairs.collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Refuses parameters from which a change would have to guess: one with two values, and an empty one. Without `set` or
+    /// `resource` a request deletes everywhere, and an unset variable of a script must not mean that.
+    pub fn check_unambiguous(&self) -> Result<(), Problem> {
+        for (name, value) in &self.0 {
+            if value.trim().is_empty() {
+                let message = format!("{name} is empty: give it a value, or leave it out");
+                return Err(Problem::bad(message));
+            }
+            if self.get(name) != Some(value.trim()) {
+                return Err(Problem::bad(format!("{name} has two different values")));
+            }
+        }
+        Ok(())
     }
 
     /// The names of all parameters.
@@ -103,7 +152,7 @@ impl Query {
         PartOfName(self.get("q").unwrap_or_default().to_lowercase())
     }
 
-    /// `name=true`, or the name alone.
+    /// `name=true`, `name=1`, or the name alone. [`Self::parse`] checks the values of the names in [`FLAGS`].
     pub fn flag(&self, name: &str) -> bool {
         let found = self.0.iter().find(|(known, _)| known == name);
         found.is_some_and(|(_, value)| matches!(value.as_str(), "true" | "1" | ""))

@@ -37,6 +37,7 @@ answers! {
 pub async fn list(asked: Asked) -> Result<Reply, Problem> {
     let (query, console) = (&asked.query, &asked.console);
     let merged = console.board(&asked.viewer, OF_LISTS).await;
+    merged.permit_groups()?;
     let part = query.part_of_name();
     let dead = |group: &super::merged::Group| -> i64 {
         merged.of_group(group).map(|(_, one)| one.dead).sum()

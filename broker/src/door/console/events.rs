@@ -1,6 +1,7 @@
 //! `/api/v1/events`: the values on top of all pages and of the cluster's page, each second, as server-sent events.
 //!
-//! All viewers of one user get the same frame, which is made once. Without viewers nothing is asked and nothing is made.
+//! All viewers of one user and address get the same frame, which is made once. Without viewers nothing is asked and nothing is
+//! made. A stream ends with its viewer's login or permission.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -13,7 +14,6 @@ use hyper::Response;
 use hyper::body::{Bytes, Frame};
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use parking_lot::Mutex;
-use raftmq_remoting::clock::machine_ms;
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
@@ -23,7 +23,7 @@ use super::Console;
 use super::asked::{List, Reply};
 use super::cluster::{self, Overview, SetView};
 use super::reply::{self, Problem};
-use super::sessions::Viewer;
+use super::sessions::{Viewer, ViewerKey};
 use crate::task::boxed;
 
 /// Time between two frames.
@@ -37,7 +37,7 @@ struct Feed {
 
 /// The frames of all users who look.
 #[derive(Default)]
-pub struct Frames(Mutex<HashMap<Option<String>, Weak<Feed>>>);
+pub struct Frames(Mutex<HashMap<ViewerKey, Weak<Feed>>>);
 
 #[derive(Serialize)]
 struct Live {
@@ -49,7 +49,7 @@ impl Frames {
     fn of(&self, console: &Arc<Console>, viewer: &Viewer) -> Arc<Feed> {
         let mut all = self.0.lock();
         all.retain(|_, feed| feed.strong_count() > 0);
-        let user = viewer.name().map(str::to_owned);
+        let user = viewer.key();
         if let Some(feed) = all.get(&user).and_then(Weak::upgrade) {
             return feed;
         }
@@ -82,17 +82,20 @@ async fn make(console: Arc<Console>, viewer: Viewer, frames: watch::Sender<Bytes
 
 /// GET /events
 pub async fn stream(console: &Arc<Console>, viewer: Viewer) -> Result<Reply, Problem> {
+    console.permit_cluster(&viewer)?;
     let feed = console.frames.of(console, &viewer);
-    let end = viewer.user.and_then(|user| user.until_ms);
+    let console = console.clone();
+    let may_go_on = move |_: &Result<Frame<Bytes>, Infallible>| {
+        let has_login = viewer.user.iter().all(|user| console.is_logged_in(user));
+        std::future::ready(has_login && console.permit_cluster(&viewer).is_ok())
+    };
     let frames = feed.frames.clone();
     let frames = stream::unfold(
         (feed, frames, true),
         move |(feed, mut frames, is_first)| async move {
             // The last frame is at most a second old.
             let has_one = is_first && !frames.borrow_and_update().is_empty();
-            if !has_one && frames.changed().await.is_err()
-                || end.is_some_and(|end| end < machine_ms())
-            {
+            if !has_one && frames.changed().await.is_err() {
                 return None;
             }
             let frame = frames.borrow_and_update().clone();
@@ -102,9 +105,12 @@ pub async fn stream(console: &Arc<Console>, viewer: Viewer) -> Result<Reply, Pro
             ))
         },
     );
+    let frames = stream::StreamExt::take_while(frames, may_go_on);
     let mut response = Response::new(StreamBody::new(frames).boxed_unsync());
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    // Otherwise nginx holds the frames back until its buffer is full.
+    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
     Ok(Reply::Whole(reply::secured(response)))
 }

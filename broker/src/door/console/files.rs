@@ -7,8 +7,7 @@ use std::path::{Component, Path, PathBuf};
 use flate2::read::GzDecoder;
 use hyper::body::Bytes;
 use hyper::header::{
-    ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, ETAG, HeaderMap, HeaderValue, IF_NONE_MATCH,
-    VARY,
+    CACHE_CONTROL, CONTENT_ENCODING, ETAG, HeaderMap, HeaderValue, IF_NONE_MATCH, VARY,
 };
 use hyper::{Method, StatusCode};
 
@@ -91,11 +90,7 @@ pub async fn serve(
         tell(unchanged.headers_mut(), Some(file.tag));
         return Ok(Reply::Whole(unchanged));
     }
-    let codings = headers.get(ACCEPT_ENCODING);
-    let reads_gzip = codings
-        .and_then(|all| all.to_str().ok())
-        .is_some_and(|all| all.contains("gzip"));
-    if reads_gzip {
+    if reply::accepts_gzip(headers) {
         let Reply::Whole(mut whole) = answer(&name, Some(file.tag), Bytes::from_static(file.gzip))
         else {
             return Err(Problem::not_found(path));

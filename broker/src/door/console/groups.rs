@@ -118,6 +118,7 @@ fn sum(merged: &Merged, group: &Group, of: fn(&GroupNumbers) -> i64) -> i64 {
 pub async fn list(asked: Asked) -> Result<Reply, Problem> {
     let (query, console) = (&asked.query, &asked.console);
     let merged = console.board(&asked.viewer, OF_LISTS).await;
+    merged.permit_groups()?;
     let part = query.part_of_name();
     let topic = query.get("topic");
     let topic = topic.map(|name| merged.topics.iter().position(|one| one.name == name));

@@ -1,9 +1,10 @@
 //! The topics and groups of all sets together. Lists are filtered, sorted and cut here.
 //!
-//! Each user has a copy, because each set decides what a user may see.
+//! Each user has a copy for each address, because each set decides by both what may be seen.
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex as Lock;
@@ -12,7 +13,8 @@ use tokio::sync::Mutex;
 use super::Console;
 use super::asked::MissingSet;
 use super::each::ask_each;
-use super::sessions::Viewer;
+use super::reply::Problem;
+use super::sessions::{Viewer, ViewerKey};
 use super::sets::SetLine;
 use crate::admin::board::{AskBoard, Board, GroupNumbers, TopicKind, TopicNumbers};
 use crate::admin::values::{Big, Known};
@@ -89,18 +91,19 @@ pub struct Merged {
     /// By name.
     pub topics: Vec<Topic>,
     pub groups: Vec<Group>,
+    /// Every set has refused the question, or answered it with a part.
+    is_restricted: bool,
 }
 
 type Copy = Arc<Mutex<Option<(Instant, Arc<Merged>)>>>;
 
 /// The copies of all users.
 #[derive(Default)]
-pub struct Copies(Lock<HashMap<Option<String>, Copy>>);
+pub struct Copies(Lock<HashMap<ViewerKey, Copy>>);
 
 impl Copies {
-    fn of(&self, user: Option<&str>) -> Copy {
+    fn of(&self, user: ViewerKey) -> Copy {
         let mut all = self.0.lock();
-        let user = user.map(str::to_owned);
         if all.len() >= MAX_USERS && !all.contains_key(&user) {
             all.clear();
         }
@@ -116,7 +119,7 @@ impl Copies {
 impl Console {
     /// The topics and groups of all sets, as they were at most so long ago. A large copy serves longer, except for zero.
     pub async fn board(&self, viewer: &Viewer, oldest: Duration) -> Arc<Merged> {
-        let copy = self.copies.of(viewer.name());
+        let copy = self.copies.of(viewer.key());
         let mut copy = copy.lock().await;
         if let Some((at, merged)) = &*copy
             && !oldest.is_zero()
@@ -124,14 +127,25 @@ impl Console {
         {
             return merged.clone();
         }
-        let ask = |line: Arc<SetLine>| async move { line.ask_led(viewer, &AskBoard {}).await };
-        let (boards, missing) = ask_each(&self.lines().await, ask).await.parts();
+        let is_restricted = &AtomicBool::new(true);
+        let ask = |line: Arc<SetLine>| async move {
+            let board = line.ask_led(viewer, &AskBoard {}).await;
+            let answer = board.as_ref();
+            let restricts = answer.map_or_else(Problem::is_forbidden, |board| board.is_filtered);
+            is_restricted.fetch_and(restricts, Ordering::Relaxed);
+            board
+        };
+        let lines = self.lines().await;
+        let (boards, missing) = ask_each(&lines, ask).await.parts();
         let sets = boards
             .into_iter()
             .map(|(line, board)| (line.name.clone(), board));
         let sets = sets.collect();
         let merged = tokio::task::spawn_blocking(move || Merged::of(sets, missing)).await;
-        let merged = Arc::new(merged.unwrap_or_default());
+        let merged = Arc::new(Merged {
+            is_restricted: !lines.is_empty() && is_restricted.load(Ordering::Relaxed),
+            ..merged.unwrap_or_default()
+        });
         *copy = Some((Instant::now(), merged.clone()));
         merged
     }
@@ -203,6 +217,26 @@ impl Merged {
             missing,
             topics,
             groups,
+            is_restricted: false,
+        }
+    }
+
+    /// Refuses a list of topics that would be empty because of the viewer's permissions.
+    pub fn permit_topics(&self) -> Result<(), Problem> {
+        self.permit_list(self.topics.len(), "topic")
+    }
+
+    /// As [`Self::permit_topics`], for groups.
+    pub fn permit_groups(&self) -> Result<(), Problem> {
+        self.permit_list(self.groups.len(), "consumer group")
+    }
+
+    fn permit_list(&self, rows: usize, of: &str) -> Result<(), Problem> {
+        match self.is_restricted && rows == 0 {
+            true => Err(Problem::forbidden(format!(
+                "there is no {of} that this user may see"
+            ))),
+            false => Ok(()),
         }
     }
 

@@ -5,9 +5,9 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | [`port`], [`guard`] | connections, their limits, and forged requests |
+//! | [`port`], [`connections`], [`guard`] | connections, their limits, and forged requests |
 //! | [`routes`] | every route of the API, with its description |
-//! | [`sessions`], [`session`] | users |
+//! | [`sessions`], [`session`], [`permission`] | users |
 //! | [`files`] | the pages |
 //! | [`events`] | live values |
 //! | the others | the answers, one file for each page |
@@ -21,6 +21,7 @@ pub mod asked;
 mod changes;
 mod cluster;
 mod cluster_changes;
+mod connections;
 mod dead;
 mod details;
 mod each;
@@ -37,6 +38,7 @@ mod merged;
 mod messages;
 mod ordered;
 mod pending;
+mod permission;
 mod port;
 mod reply;
 pub mod routes;
@@ -54,8 +56,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::body::Incoming;
-use hyper::header::{ACCEPT_ENCODING, HeaderMap};
+use hyper::header::{ALLOW, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use hyper::{Method, Request, Response, StatusCode};
+use raftmq_remoting::logging::LogLimit;
 use raftmq_remoting::tls::ServerTls;
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
@@ -63,12 +66,14 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::AbortOnDropHandle;
 
 use self::asked::{Asked, Query, Reply};
+use self::connections::Connection;
 use self::guard::Names;
 use self::known::KnownSets;
 use self::merged::Copies;
 use self::reply::{Answer, Problem};
 use self::sessions::{Sessions, User, Viewer, basic};
 use self::sets::OwnSet;
+use crate::access::audit::shortened;
 use crate::config::Config;
 use crate::door::siblings::Siblings;
 use crate::error::BrokerError;
@@ -79,6 +84,10 @@ const ANSWER: Duration = Duration::from_millis(1_500);
 
 /// Time for an answer that needs reads of the disk.
 const SLOW_ANSWER: Duration = Duration::from_secs(4);
+
+/// The addresses of the API that are no [`routes`].
+const OPENAPI: &str = "/openapi.json";
+const EVENTS: &str = "/events";
 
 /// The console's port of a process. It opens once, and closes when the last set has dropped this.
 #[derive(Default)]
@@ -157,6 +166,30 @@ fn encoded(name: &str) -> String {
     percent_encoding::utf8_percent_encode(name, percent_encoding::NON_ALPHANUMERIC).to_string()
 }
 
+/// The `Allow` header for a path.
+fn allowed_methods(path: &str) -> HeaderValue {
+    const READ_ONLY: HeaderValue = HeaderValue::from_static("GET, HEAD");
+    let Some(path) = path.strip_prefix(routes::BASE) else {
+        return READ_ONLY;
+    };
+    let all = [
+        Method::GET,
+        Method::HEAD,
+        Method::POST,
+        Method::PUT,
+        Method::PATCH,
+        Method::DELETE,
+    ];
+    let allowed = all
+        .iter()
+        .filter(|method| routes::find(method, path).is_ok());
+    let allowed: Vec<&str> = allowed.map(Method::as_str).collect();
+    match allowed.is_empty() {
+        true => READ_ONLY,
+        false => HeaderValue::from_str(&allowed.join(", ")).unwrap_or(READ_ONLY),
+    }
+}
+
 /// The name of this machine; empty: it has none.
 fn host_name() -> String {
     let name = rustix::system::uname();
@@ -211,23 +244,45 @@ impl Console {
 
     /// Checks a password with the sets of this process.
     fn check_password(&self, name: &str, password: &str, from: IpAddr) -> Result<(), Problem> {
-        self.sessions.may_try(from)?;
+        static REFUSED: LogLimit = LogLimit::new();
+        let sets = self.own.doors();
+        let exists = sets.iter().any(|own| own.access.has_user(name));
+        let source = (from, exists.then(|| name.to_owned()));
+        self.sessions.may_try(&source)?;
         let mut last = "no set of this process runs".to_owned();
-        for own in self.own.doors() {
+        for own in sets {
             match own.access.check_password(name, password) {
                 Ok(()) => return Ok(()),
                 Err(refusal) => last = refusal.remark,
             }
         }
-        self.sessions.was_wrong(from);
-        tracing::warn!(target: "audit", user = name, %from, why = last, "a login to the console was refused");
+        self.sessions.was_wrong(source);
+        if let Some(not_logged) = REFUSED.allow() {
+            let (user, why) = (shortened(name), shortened(&last));
+            tracing::warn!(target: "audit", user, %from, why, not_logged, "a login to the console was refused");
+        }
         Err(Problem::not_logged_in("the name or the password is wrong"))
+    }
+
+    /// Whether an earlier login still counts. Ends the session when the password has changed, or the user is disabled or
+    /// deleted.
+    fn is_logged_in(&self, user: &User) -> bool {
+        let sets = self.own.doors();
+        let refuses = |own: &Arc<OwnSet>| own.access.check_proof(&user.name, &user.proof).is_err();
+        if !sets.is_empty() && sets.iter().all(refuses) {
+            self.sessions.end(user);
+            return false;
+        }
+        !self.sessions.has_ended(user)
     }
 
     /// The user of a request.
     fn viewer(&self, headers: &HeaderMap, from: SocketAddr) -> Result<Viewer, Problem> {
         let user = match basic(headers) {
-            None => self.sessions.of(headers),
+            None => self
+                .sessions
+                .of(headers)
+                .filter(|user| self.is_logged_in(user)),
             Some((name, password)) => {
                 self.check_password(&name, &password, from.ip())?;
                 Some(User::new(&name, &password))
@@ -236,22 +291,37 @@ impl Console {
         Ok(Viewer { user, from })
     }
 
+    /// The `WWW-Authenticate` header of a 401. A browser answers `Basic` with a dialog of its own, so the pages get a scheme
+    /// that it does not know.
+    fn challenge(&self, headers: &HeaderMap) -> HeaderValue {
+        let is_page = headers.contains_key("x-requested-with") || self.sessions.has_cookie(headers);
+        HeaderValue::from_static(match is_page {
+            true => r#"Cookie realm="RaftMQ""#,
+            false => r#"Basic realm="RaftMQ", charset="UTF-8""#,
+        })
+    }
+
     /// Answers any request.
     async fn respond(
         self: &Arc<Self>,
         request: Request<Incoming>,
         from: SocketAddr,
+        connection: &Connection,
     ) -> Response<Answer> {
-        let codings = request.headers().get(ACCEPT_ENCODING);
-        let gzip = codings
-            .and_then(|value| value.to_str().ok())
-            .is_some_and(|all| all.contains("gzip"));
+        let gzip = reply::accepts_gzip(request.headers());
         let is_head = *request.method() == Method::HEAD;
-        let answer = match self.answer(request, from).await {
+        let (challenge, uri) = (self.challenge(request.headers()), request.uri().clone());
+        let mut answer = match self.answer(request, from, connection).await {
             Ok(Reply::Json(body)) => reply::of_json(StatusCode::OK, body, gzip),
             Ok(Reply::Whole(response)) => response,
             Err(problem) => reply::problem(&problem),
         };
+        let required = match answer.status() {
+            StatusCode::UNAUTHORIZED => Some((WWW_AUTHENTICATE, challenge)),
+            StatusCode::METHOD_NOT_ALLOWED => Some((ALLOW, allowed_methods(uri.path()))),
+            _ => None,
+        };
+        answer.headers_mut().extend(required);
         match is_head {
             true => answer.map(|_| reply::nothing()),
             false => answer,
@@ -262,6 +332,7 @@ impl Console {
         self: &Arc<Self>,
         request: Request<Incoming>,
         from: SocketAddr,
+        connection: &Connection,
     ) -> Result<Reply, Problem> {
         let (head, body) = request.into_parts();
         guard::check(&self.names, &head.method, &head.headers)?;
@@ -269,34 +340,55 @@ impl Console {
         let Some(path) = path.strip_prefix(routes::BASE) else {
             return files::serve(self, &head.method, path, &head.headers).await;
         };
-        if path == "/openapi.json" {
+        let is_change = !matches!(head.method, Method::GET | Method::HEAD);
+        if is_change && matches!(path, OPENAPI | EVENTS) {
+            return Err(Problem::bad_method());
+        }
+        if path == OPENAPI {
             return Reply::json(&routes::openapi());
         }
         let viewer = self.viewer(&head.headers, from)?;
-        if path == "/events" {
+        if viewer.user.is_some() || !self.authenticates() {
+            connection.keep();
+        }
+        if path == EVENTS {
             self.check_session(&viewer, false)?;
             return events::stream(self, viewer).await;
         }
         let (route, names) = routes::find(&head.method, path)?;
-        let is_change = !matches!(head.method, Method::GET | Method::HEAD);
         if !route.is_open {
             self.check_session(&viewer, is_change)?;
         }
         let query = Query::parse(head.uri.query().unwrap_or_default())?;
         if is_change {
             route.check_parameters(&query)?;
+            query.check_unambiguous()?;
+        } else if permission::ABOUT_THE_CLUSTER.contains(&route.path) {
+            self.permit_cluster(&viewer)?;
         }
-        let _place = self.room.place().await?;
+        // Only who may change something gets memory and time for a large body.
+        let body = match is_change && !route.is_open {
+            true => self.room.body(body).await?,
+            false => port::small_body(body).await?,
+        };
+        // Open routes wait for nothing, so they need no place, and a login works however busy the API is.
+        let _place = match route.is_open {
+            true => None,
+            false => Some(self.room.place().await?),
+        };
         let asked = Asked {
             console: self.clone(),
             viewer,
             names,
             query,
             headers: head.headers,
-            body: self.room.body(body).await?,
+            body,
         };
-        let served = (route.serve)(asked).await;
         if is_change {
+            asked.check_misplaced_parameters(route)?;
+        }
+        let served = (route.serve)(asked).await;
+        if is_change && !route.is_open {
             self.copies.forget();
         }
         served

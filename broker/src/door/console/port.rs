@@ -18,11 +18,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use super::Console;
+use super::connections::{Connection, Connections};
 use super::reply::{Answer, Problem};
 use crate::task::boxed;
 
-/// Connections at a time. A browser has up to six. More wait to be accepted.
-const MAX_CONNECTIONS: usize = 256;
 /// How long a request's head may take to arrive, and how long an idle connection stays open.
 const MAX_SILENCE: Duration = Duration::from_secs(30);
 /// How long a request's body may take to arrive.
@@ -31,6 +30,10 @@ const BODY_TIME: Duration = Duration::from_secs(20);
 const MAX_HEAD: usize = 32 * 1024;
 /// The largest body, bytes: a message of 4 MiB in base64.
 const MAX_BODY: u32 = 6 << 20;
+/// The largest body that needs no login, bytes: a name and a password, each character escaped.
+const SMALL_BODY: u32 = 4 << 10;
+/// How long such a body may take to arrive.
+const SMALL_BODY_TIME: Duration = Duration::from_secs(5);
 /// Bodies of all requests at a time, bytes.
 const ALL_BODIES: usize = 24 << 20;
 /// Requests that are served at a time. More wait.
@@ -66,7 +69,7 @@ impl Room {
         place.map_err(busy)?.map_err(busy)
     }
 
-    /// Reads a body.
+    /// Reads the body of a change.
     pub async fn body(&self, body: Incoming) -> Result<Bytes, Problem> {
         let least = body.size_hint().lower();
         if least > u64::from(MAX_BODY) {
@@ -77,30 +80,50 @@ impl Room {
             Some(exact) => u32::try_from(exact).unwrap_or(MAX_BODY),
             None => MAX_BODY,
         };
+        // The limit of connections bounds small ones.
+        if size <= SMALL_BODY {
+            return read(body, size, BODY_TIME).await;
+        }
         let room = timeout(WAIT, self.bodies.clone().acquire_many_owned(size)).await;
         let _room = room.map_err(busy)?.map_err(busy)?;
-        let limited = Limited::new(body, MAX_BODY as usize).collect();
-        match timeout(BODY_TIME, limited).await {
-            Ok(Ok(all)) => Ok(all.to_bytes()),
-            Ok(Err(error)) if error.is::<http_body_util::LengthLimitError>() => {
-                Err(Problem::too_large(MAX_BODY))
-            }
-            Ok(Err(error)) => Err(Problem::bad(format!("the body cannot be read: {error}"))),
-            Err(_) => Err(Problem::bad("the body takes too long to arrive")),
+        read(body, MAX_BODY, BODY_TIME).await
+    }
+}
+
+/// Reads the body of a request that changes nothing or needs no login. It takes nothing that other requests wait for.
+pub async fn small_body(body: Incoming) -> Result<Bytes, Problem> {
+    read(body, SMALL_BODY, SMALL_BODY_TIME).await
+}
+
+async fn read(body: Incoming, most: u32, time: Duration) -> Result<Bytes, Problem> {
+    if body.size_hint().lower() > u64::from(most) {
+        return Err(Problem::too_large(most));
+    }
+    match timeout(time, Limited::new(body, most as usize).collect()).await {
+        Ok(Ok(all)) => Ok(all.to_bytes()),
+        Ok(Err(error)) if error.is::<http_body_util::LengthLimitError>() => {
+            Err(Problem::too_large(most))
         }
+        Ok(Err(error)) => Err(Problem::bad(format!("the body cannot be read: {error}"))),
+        Err(_) => Err(Problem::bad("the body takes too long to arrive")),
     }
 }
 
 /// Serves until it is aborted.
 pub async fn accept(console: Arc<Console>, listener: TcpListener, tls: Option<ServerTls>) {
-    let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    while let Ok(slot) = slots.clone().acquire_owned().await {
+    let connections = Arc::new(Connections::default());
+    loop {
         match listener.accept().await {
             Ok((tcp, from)) => {
+                // Streams have no end of their own, so the end of the console closes all connections.
+                let admitted = connections.admit(from.ip(), console.stops.child_token());
+                let Some(connection) = admitted.await else {
+                    return;
+                };
                 let (console, tls) = (console.clone(), tls.clone());
                 tokio::spawn(boxed(async move {
-                    enter(console, tcp, from, tls).await;
-                    drop(slot);
+                    let served = enter(console, tcp, from, tls, &connection);
+                    connection.closes.run_until_cancelled(served).await;
                 }));
             }
             Err(error) => {
@@ -111,13 +134,19 @@ pub async fn accept(console: Arc<Console>, listener: TcpListener, tls: Option<Se
     }
 }
 
-async fn enter(console: Arc<Console>, tcp: TcpStream, from: SocketAddr, tls: Option<ServerTls>) {
+async fn enter(
+    console: Arc<Console>,
+    tcp: TcpStream,
+    from: SocketAddr,
+    tls: Option<ServerTls>,
+    connection: &Connection,
+) {
     // Otherwise small answers wait for more.
     let _ = tcp.set_nodelay(true);
     match tls {
-        None => serve(console, tcp, from).await,
+        None => serve(console, tcp, from, connection).await,
         Some(tls) => match tls.accept(tcp).await {
-            Ok(io) => serve(console, io, from).await,
+            Ok(io) => serve(console, io, from, connection).await,
             Err(error) => tracing::debug!(%error, %from, "a TLS handshake with the console failed"),
         },
     }
@@ -127,23 +156,20 @@ async fn serve(
     console: Arc<Console>,
     io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     from: SocketAddr,
+    connection: &Connection,
 ) {
-    let stops = console.stops.clone();
     let service = service_fn(|request: Request<Incoming>| {
         let console = console.clone();
-        async move { Ok::<Response<Answer>, Infallible>(console.respond(request, from).await) }
+        async move {
+            Ok::<Response<Answer>, Infallible>(console.respond(request, from, connection).await)
+        }
     });
-    let connection = http1::Builder::new()
+    let served = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(MAX_SILENCE)
         .max_buf_size(MAX_HEAD)
         .serve_connection(TokioIo::new(io), service);
-    let served = tokio::select! {
-        served = connection => served,
-        // Streams have no end of their own.
-        () = stops.cancelled() => return,
-    };
-    if let Err(error) = served {
+    if let Err(error) = served.await {
         tracing::debug!(%error, "a connection of the console ended");
     }
 }

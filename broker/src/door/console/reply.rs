@@ -8,7 +8,10 @@ use flate2::write::GzEncoder;
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
-use hyper::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue, VARY};
+use hyper::header::{
+    ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderName,
+    HeaderValue, VARY,
+};
 use hyper::{Response, StatusCode};
 use raftmq_remoting::channel::RemotingError;
 use raftmq_remoting::codes::response as codes;
@@ -186,6 +189,23 @@ pub fn secured(mut response: Response<Answer>) -> Response<Answer> {
             .insert(name, HeaderValue::from_static(value));
     }
     response
+}
+
+/// Whether `Accept-Encoding` names gzip, and not with the weight 0, which forbids it.
+pub fn accepts_gzip(headers: &HeaderMap) -> bool {
+    let values = headers.get_all(ACCEPT_ENCODING).iter();
+    let mut codings = values
+        .filter_map(|value| value.to_str().ok())
+        .flat_map(|all| all.split(','));
+    codings.any(|coding| {
+        let coding = coding.to_ascii_lowercase();
+        let (name, weight) = coding.split_once(';').unwrap_or((&coding, "q=1"));
+        let weight = weight
+            .trim()
+            .strip_prefix("q=")
+            .and_then(|q| q.parse::<f32>().ok());
+        matches!(name.trim(), "gzip" | "x-gzip") && weight.is_some_and(|weight| weight > 0.0)
+    })
 }
 
 /// A JSON answer. Browsers do not keep it.

@@ -177,6 +177,7 @@ pub async fn one(asked: Asked) -> Result<Reply, Problem> {
     if body.is_empty() {
         return Err(Problem::bad("a message needs a body"));
     }
+    asked.console.permit_sending(&asked.viewer, &wanted.topic)?;
     let mut properties = wanted.properties;
     properties.insert(prop::UNIQ_KEY.to_owned(), unique_id());
     properties.insert(prop::WAIT.to_owned(), "true".to_owned());
@@ -248,10 +249,11 @@ pub async fn again(mut asked: Asked) -> Result<Reply, Problem> {
         )));
     }
     let merged = asked.console.board(&asked.viewer, OF_LISTS).await;
-    let mut results = Vec::new();
+    let (mut results, mut refusals) = (Vec::new(), Vec::new());
     for SetAndPosition { set, position } in &wanted.messages {
         asked.names = vec![set.clone(), position.0.to_string()];
         let sent = again_one(&asked, &merged, wanted.topic.as_deref()).await;
+        refusals.extend(sent.as_ref().err().cloned().filter(Problem::is_forbidden));
         let (id, error) = match sent {
             Ok(sent) => (Some(sent.id), None),
             Err(problem) => (None, Some(problem.message)),
@@ -262,6 +264,11 @@ pub async fn again(mut asked: Asked) -> Result<Reply, Problem> {
             id,
             error,
         });
+    }
+    if refusals.len() == results.len()
+        && let Some(refusal) = refusals.pop()
+    {
+        return Err(refusal);
     }
     Reply::json(&Again {
         sent: results.iter().filter(|one| one.error.is_none()).count() as u32,

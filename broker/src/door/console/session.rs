@@ -1,7 +1,7 @@
 //! Logging in and out, and what the viewer may do.
 
 use hyper::StatusCode;
-use hyper::header::{HeaderValue, SET_COOKIE};
+use hyper::header::{HeaderMap, HeaderValue, ORIGIN, SET_COOKIE};
 use raftmq_remoting::program_version;
 use serde::Deserialize;
 
@@ -65,6 +65,12 @@ fn described(console: &Console, viewer: &Viewer) -> Me {
     }
 }
 
+/// Whether the browser's connection has TLS. Behind a plain HTTP proxy it has not, and would drop a `Secure` cookie.
+fn uses_tls(port_has_tls: bool, headers: &HeaderMap) -> bool {
+    let origin = headers.get(ORIGIN).map(HeaderValue::as_bytes);
+    port_has_tls && !origin.is_some_and(|origin| origin.starts_with(b"http://"))
+}
+
 /// GET /me
 pub async fn me(asked: Asked) -> Result<Reply, Problem> {
     Reply::json(&described(&asked.console, &asked.viewer))
@@ -75,9 +81,11 @@ pub async fn login(asked: Asked) -> Result<Reply, Problem> {
     let told: Login = asked.json()?;
     let console = &asked.console;
     console.check_password(&told.user, &told.password, asked.viewer.from.ip())?;
-    let (user, cookie) = console
-        .sessions
-        .open(&told.user, &told.password, console.is_secure)?;
+    let (user, cookie) = console.sessions.open(
+        &told.user,
+        &told.password,
+        uses_tls(console.is_secure, &asked.headers),
+    )?;
     tracing::info!(user = user.name, from = %asked.viewer.from, "a user has logged in to the console");
     answer(console, Some(user), &asked.viewer, &cookie)
 }
@@ -85,7 +93,9 @@ pub async fn login(asked: Asked) -> Result<Reply, Problem> {
 /// POST /logout
 pub async fn logout(asked: Asked) -> Result<Reply, Problem> {
     let console = &asked.console;
-    let cookie = console.sessions.close(&asked.headers, console.is_secure);
+    let cookie = console
+        .sessions
+        .close(&asked.headers, uses_tls(console.is_secure, &asked.headers));
     answer(console, None, &asked.viewer, &cookie)
 }
 
@@ -105,4 +115,18 @@ fn answer(
         response.headers_mut().insert(SET_COOKIE, cookie);
     }
     Ok(Reply::Whole(response))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cookie_is_secure_unless_the_browser_speaks_plain_http() {
+        let from = |origin| HeaderMap::from_iter([(ORIGIN, HeaderValue::from_static(origin))]);
+        assert!(uses_tls(true, &HeaderMap::new()));
+        assert!(uses_tls(true, &from("https://mq.example.test")));
+        assert!(!uses_tls(true, &from("http://mq.example.test")));
+        assert!(!uses_tls(false, &HeaderMap::new()));
+    }
 }

@@ -16,15 +16,16 @@ use raftmq_remoting::signature::Credentials;
 use ring::rand::{SecureRandom, SystemRandom};
 
 use super::reply::Problem;
+use crate::access::PasswordProof;
 
 /// How long a session lives.
 const LIFE: Duration = Duration::from_secs(12 * 3600);
 /// Sessions at a time. The oldest one ends when there are more.
 const MAX_SESSIONS: usize = 1_000;
-/// Wrong passwords from one address in [`WINDOW`]. More attempts have to wait.
+/// Wrong passwords for one name from one address in [`WINDOW`]. More attempts have to wait.
 const MAX_WRONG: u32 = 20;
 const WINDOW: Duration = Duration::from_secs(10);
-/// Addresses whose wrong passwords are counted.
+/// Pairs of address and name whose wrong passwords are counted.
 const MAX_ADDRESSES: usize = 10_000;
 /// The name of the cookie. It differs by port, because browsers send a cookie to all ports of a host.
 const COOKIE_NAME: &str = "raftmq";
@@ -42,9 +43,28 @@ pub struct Viewer {
 pub struct User {
     pub name: String,
     pub credentials: Credentials,
+    pub proof: PasswordProof,
+    /// The token of the session. None: the request holds the password.
+    token: Option<Token>,
     /// The end of the session, ms since 1970. None: the request holds the password.
     pub until_ms: Option<i64>,
 }
+
+/// The secret in a session's cookie.
+#[derive(Clone)]
+struct Token(String);
+
+impl std::fmt::Debug for Token {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Token")
+    }
+}
+
+/// Viewers with the same key get the same answers from the sets, so they may share a cached one. None: no user.
+pub type ViewerKey = Option<(String, PasswordProof, IpAddr)>;
+
+/// The address of a login, and its name if there is such a user. Many people share the address of a proxy.
+pub type LoginSource = (IpAddr, Option<String>);
 
 impl User {
     /// For one request.
@@ -52,6 +72,8 @@ impl User {
         Self {
             name: name.to_owned(),
             credentials: Credentials::new(name, password),
+            proof: PasswordProof::of(password),
+            token: None,
             until_ms: None,
         }
     }
@@ -60,6 +82,11 @@ impl User {
 impl Viewer {
     pub fn name(&self) -> Option<&str> {
         self.user.as_ref().map(|user| user.name.as_str())
+    }
+
+    pub fn key(&self) -> ViewerKey {
+        let user = self.user.as_ref()?;
+        Some((user.name.clone(), user.proof, self.from.ip()))
     }
 }
 
@@ -72,8 +99,8 @@ struct Session {
 pub struct Sessions {
     cookie: String,
     open: Mutex<HashMap<String, Session>>,
-    /// By address: since when, and how many.
-    wrong: Mutex<HashMap<IpAddr, (Instant, u32)>>,
+    /// Wrong passwords: since when, and how many.
+    wrong: Mutex<HashMap<LoginSource, (Instant, u32)>>,
 }
 
 impl Sessions {
@@ -101,6 +128,7 @@ impl Sessions {
         let token = URL_SAFE_NO_PAD.encode(random);
         let user = User {
             until_ms: Some(machine_ms() + LIFE.as_millis() as i64),
+            token: Some(Token(token.clone())),
             ..User::new(name, password)
         };
         let now = Instant::now();
@@ -144,6 +172,26 @@ impl Sessions {
         (session.end > Instant::now()).then(|| session.user.clone())
     }
 
+    /// Whether a request has a session's cookie, also that of one which has ended.
+    pub fn has_cookie(&self, headers: &HeaderMap) -> bool {
+        self.token(headers).is_some()
+    }
+
+    /// Whether the user had a session, and it is over.
+    pub fn has_ended(&self, user: &User) -> bool {
+        user.token.as_ref().is_some_and(|Token(token)| {
+            let open = self.open.lock();
+            open.get(token).is_none_or(|one| one.end <= Instant::now())
+        })
+    }
+
+    /// Ends the session of a user.
+    pub fn end(&self, user: &User) {
+        if let Some(Token(token)) = &user.token {
+            self.open.lock().remove(token);
+        }
+    }
+
     /// Ends the session of a request. Returns the cookie that replaces it.
     pub fn close(&self, headers: &HeaderMap, secure: bool) -> String {
         if let Some(token) = self.token(headers) {
@@ -152,13 +200,13 @@ impl Sessions {
         self.cookie("", Duration::ZERO, secure)
     }
 
-    /// Whether another password may be tried from this address now.
+    /// Whether another password may be tried now.
     ///
     /// # Errors
     /// Too many were wrong.
-    pub fn may_try(&self, from: IpAddr) -> Result<(), Problem> {
+    pub fn may_try(&self, from: &LoginSource) -> Result<(), Problem> {
         let wrong = self.wrong.lock();
-        let of_address = wrong.get(&from);
+        let of_address = wrong.get(from);
         let too_many =
             |(since, count): &(Instant, u32)| *count >= MAX_WRONG && since.elapsed() < WINDOW;
         match of_address.is_some_and(too_many) {
@@ -168,7 +216,7 @@ impl Sessions {
     }
 
     /// A password was wrong.
-    pub fn was_wrong(&self, from: IpAddr) {
+    pub fn was_wrong(&self, from: LoginSource) {
         let mut wrong = self.wrong.lock();
         if wrong.len() >= MAX_ADDRESSES {
             wrong.retain(|_, (since, _)| since.elapsed() < WINDOW);
@@ -240,15 +288,17 @@ mod tests {
     #[test]
     fn guessing_has_to_wait() {
         let sessions = Sessions::new(1);
-        let (one, other) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
+        let source = |host: u8, name: &str| (IpAddr::from([10, 0, 0, host]), Some(name.to_owned()));
+        let one = source(1, "alice");
         for _ in 0..MAX_WRONG {
-            assert!(sessions.may_try(one).is_ok());
-            sessions.was_wrong(one);
+            assert!(sessions.may_try(&one).is_ok());
+            sessions.was_wrong(one.clone());
         }
-        assert!(sessions.may_try(one).is_err());
-        assert!(sessions.may_try(other).is_ok());
+        assert!(sessions.may_try(&one).is_err());
+        assert!(sessions.may_try(&source(2, "alice")).is_ok());
+        assert!(sessions.may_try(&source(1, "bob")).is_ok());
         sessions.wrong.lock().get_mut(&one).unwrap().0 -= WINDOW;
-        assert!(sessions.may_try(one).is_ok());
+        assert!(sessions.may_try(&one).is_ok());
     }
 
     #[test]

@@ -94,6 +94,7 @@ fn type_name(said: &str) -> &str {
 pub async fn list(asked: Asked) -> Result<Reply, Problem> {
     let (query, console) = (&asked.query, &asked.console);
     let merged = console.board(&asked.viewer, OF_LISTS).await;
+    merged.permit_topics()?;
     let part = query.part_of_name();
     let kind = query.get("kind").unwrap_or("normal");
     let message_type = query.get("type");
