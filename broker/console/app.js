@@ -7,7 +7,7 @@ import { closeDialogs, dialogs } from './core/dialog.js';
 import { when } from './core/format.js';
 import { icon } from './core/icons.js';
 import { help, startKeys } from './core/keys.js';
-import { listen, live } from './core/live.js';
+import { listen, listenAs, live } from './core/live.js';
 import { isPaused, togglePause } from './core/pace.js';
 import { pinned } from './core/pins.js';
 import { drawWith, redraw } from './core/redraw.js';
@@ -119,7 +119,7 @@ function side(open) {
 /** Whether the numbers on the page are of this moment. */
 function pulse() {
   const at = live.overview && when(live.overview.asOf);
-  const state = isPaused() ? 'paused' : live.silent ? 'silent' : at ? 'live' : 'opening';
+  const state = isPaused() ? 'paused' : live.silent ? 'silent' : at || live.forbidden ? 'live' : 'opening';
   const name = t(isPaused() ? 'frame.go' : 'frame.pause');
   return h(
     'div.pulse',
@@ -162,6 +162,8 @@ function preferences() {
 }
 
 function paint() {
+  const who = me();
+  if (who) listenAs(who.user);
   const entry = current();
   const trouble = live.overview && live.overview.level !== 'good' ? '▲ ' : '';
   document.title = `${trouble}${[...route.path.slice(1), t(entry.title)].join(' · ')} – RaftMQ`;

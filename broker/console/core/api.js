@@ -4,6 +4,9 @@
 
 const BASE = new URL('api/v1/', document.baseURI);
 
+/** Tells the broker that a page asks, so that a 401 does not open the browser's own login dialog. */
+export const FROM_PAGE = { 'X-Requested-With': 'fetch' };
+
 /** What the broker refused, or that it did not answer (`status` 0). */
 export class Refusal extends Error {
   /**
@@ -72,7 +75,7 @@ export function onStranger(listener) {
  * @param {AbortSignal} [signal]
  */
 export function fetchOnce(url, signal) {
-  return call(url, { signal });
+  return call(url, { headers: FROM_PAGE, signal });
 }
 
 /**
@@ -85,7 +88,7 @@ export function send(request, how = {}) {
   if (how.preview) url.searchParams.set('preview', 'true');
   return call(url.href, {
     method: request.method,
-    headers: { 'Content-Type': 'application/json', 'X-RaftMQ': '1' },
+    headers: { ...FROM_PAGE, 'Content-Type': 'application/json', 'X-RaftMQ': '1' },
     body: JSON.stringify(request.body ?? {}),
     signal: how.signal,
   }).finally(() => {

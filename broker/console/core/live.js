@@ -3,9 +3,11 @@
  * nobody looks.
  *
  * A browser opens six connections to a server at most, for all its tabs. So one tab holds the stream, and passes each frame on
- * to the others. When it is closed or hidden, the next one takes its place.
+ * to the others. When it is closed or hidden, the next one takes its place. Without Web Locks, which a browser offers only over
+ * HTTPS and on localhost, each visible tab holds its own stream.
  */
 
+import { address, FROM_PAGE } from './api.js';
 import { isRunning, onPace } from './pace.js';
 import { redraw } from './redraw.js';
 
@@ -22,6 +24,8 @@ export const live = {
   sets: undefined,
   /** Nothing has come for some seconds. */
   silent: false,
+  /** The user may not see the cluster, so nothing will come. */
+  forbidden: false,
 };
 
 const NAME = `live ${new URL('.', document.baseURI)}`;
@@ -44,7 +48,21 @@ export function listen() {
   const { signal } = turn;
   tabs.postMessage(null);
   // A wait that is given up is no error.
-  navigator.locks.request(NAME, { signal }, () => hold(signal)).catch(() => {});
+  if (navigator.locks) navigator.locks.request(NAME, { signal }, () => hold(signal)).catch(() => {});
+  else void hold(signal);
+}
+
+/** @type {string | null | undefined} */
+let user;
+
+/** Starts again when another user has logged in, who may see more or less. @param {string | null} name */
+export function listenAs(name) {
+  const before = user;
+  user = name;
+  if (before === undefined || before === name) return;
+  live.overview = live.sets = undefined;
+  live.forbidden = false;
+  listen();
 }
 
 tabs.addEventListener('message', ({ data }) => {
@@ -52,36 +70,47 @@ tabs.addEventListener('message', ({ data }) => {
   else if (isRunning()) take(data);
 });
 
-/** Holds the stream until this tab leaves it. @param {AbortSignal} signal @returns {Promise<void>} */
-function hold(signal) {
-  return new Promise(resolve => {
-    /** @type {EventSource} */
-    let stream;
-    const open = () => {
-      if (signal.aborted) return;
-      stream = new EventSource(new URL('api/v1/events', document.baseURI));
-      stream.addEventListener('live', event => {
-        take((last = JSON.parse(event.data)));
-        tabs.postMessage(last);
-      });
-      // The browser tries again by itself, unless the answer was a refusal.
-      stream.addEventListener('error', () => {
-        if (stream.readyState === EventSource.CLOSED) setTimeout(open, AGAIN_MS);
-      });
-    };
-    open();
-    signal.addEventListener('abort', () => {
-      stream.close();
-      last = undefined;
-      resolve();
-    });
-  });
+/** Holds the stream until this tab leaves it, or the user may not see it. @param {AbortSignal} signal */
+async function hold(signal) {
+  while (!signal.aborted) {
+    try {
+      // EventSource would tell no status, and send no header.
+      const response = await fetch(address('events'), { headers: FROM_PAGE, signal });
+      if (response.status === 403) return forbid();
+      if (response.ok && response.body) await read(response.body);
+    } catch {
+      // The connection is lost. The alarm shows it if the next one fails, too.
+    }
+    last = undefined;
+    if (!signal.aborted) await new Promise(resolve => setTimeout(resolve, AGAIN_MS));
+  }
+}
+
+/** Takes the frames of server-sent events. Each has one line of data. @param {ReadableStream<BufferSource>} body */
+async function read(body) {
+  const reader = body.pipeThrough(new TextDecoderStream()).getReader();
+  let unfinished = '';
+  for (let part = await reader.read(); !part.done; part = await reader.read()) {
+    const lines = (unfinished + part.value).split('\n');
+    unfinished = lines.pop() ?? '';
+    for (const line of lines.filter(text => text.startsWith('data: '))) {
+      take((last = JSON.parse(line.slice('data: '.length))));
+      tabs.postMessage(last);
+    }
+  }
+}
+
+function forbid() {
+  clearTimeout(alarm);
+  Object.assign(live, { overview: undefined, sets: undefined, silent: false, forbidden: true });
+  redraw();
 }
 
 /** @param {Frame} frame */
 function take({ overview, sets }) {
   live.overview = overview;
   live.sets = sets;
+  live.forbidden = false;
   expect();
   redraw();
 }

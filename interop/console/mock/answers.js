@@ -119,6 +119,8 @@ export function answer(question) {
     return refusal(503, 'noLeader', 'No leader could be reached.', 'Look at the cluster page, or run: mqadmin check');
   if (question.scene === 'login' && !user && !['me', 'login'].includes(question.path[0]))
     return refusal(401, 'notLoggedIn', 'Log in first.');
+  if (question.scene === 'restricted' && ['overview', 'sets', 'history', 'elections'].includes(question.path[0]))
+    return refusal(403, 'forbidden', 'User:shop has no permission to access Cluster:RaftMQCluster.');
   const reply = question.method === 'GET' ? read(question) : write(question);
   return question.scene === 'unknown' && question.path[0] !== 'history'
     ? { ...reply, value: unlearned(reply.value) }

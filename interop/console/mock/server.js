@@ -1,7 +1,8 @@
 /**
  * A stand-in for the broker's console port: the console's files, and answers that are hard to get from a real cluster.
  * The first part of the path chooses the scene: /normal/, /trouble/, /big/ (10 000 topics and groups), /empty/,
- * /unknown/ (nothing can be learned), /broken/ (every answer is an error), /slow/ (no answer comes), /login/.
+ * /unknown/ (nothing can be learned), /broken/ (every answer is an error), /slow/ (no answer comes), /login/,
+ * /restricted/ (the user may not see the cluster).
  *
  *   node server.js 33000
  */
@@ -21,9 +22,10 @@ const TYPES = /** @type {Record<string, string>} */ ({
   '.json': 'application/json',
   '.svg': 'image/svg+xml',
 });
+const FLAGS = ['changed', 'desc', 'force', 'newest', 'offsets', 'preview', 'stack'];
 export const POLICY = "default-src 'self'; frame-ancestors 'none'; base-uri 'none'; form-action 'self'";
 
-export const scenes = ['normal', 'trouble', 'big', 'empty', 'unknown', 'broken', 'slow', 'login'];
+export const scenes = ['normal', 'trouble', 'big', 'empty', 'unknown', 'broken', 'slow', 'login', 'restricted'];
 
 /**
  * @param {number} port  0 = a free one
@@ -65,6 +67,9 @@ async function respond(request, response) {
   if (scene === 'slow') return;
   if (question === 'events') return events(scene, response);
 
+  const bad = FLAGS.find(flag => !['true', 'false', '1', '0', ''].includes(url.searchParams.get(flag) ?? ''));
+  if (bad) return json(response, 400, { error: { code: 'badRequest', message: `${bad} is true or false`, next: '' } });
+
   let body = '';
   for await (const part of request) body += part;
   if (request.method !== 'GET' && request.headers['x-raftmq'] !== '1') {
@@ -95,8 +100,8 @@ function json(response, status, value) {
  * @param {import('node:http').ServerResponse} response
  */
 function events(scene, response) {
-  if (scene === 'broken' || scene === 'login')
-    return json(response, 503, { error: { code: 'noLeader', message: 'No leader answers.', next: '' } });
+  const { status, value } = answer({ scene, method: 'GET', path: ['overview'], query: {} });
+  if (status) return json(response, status, value);
   response.writeHead(200, { 'content-type': 'text/event-stream', 'cache-control': 'no-store' });
   const frame = () => {
     const overview = answer({ scene, method: 'GET', path: ['overview'], query: {} }).value;

@@ -35,6 +35,9 @@ export function start() {
       '--disable-background-networking',
       '--disable-component-update',
       '--disable-sync',
+      // A name for the mock under which a page is no secure context.
+      '--host-resolver-rules=MAP console.test 127.0.0.1',
+      '--no-proxy-server',
     ],
   });
   return browser;
