@@ -360,8 +360,8 @@ pub async fn run(access: Arc<Access>) {
             return;
         }
         match access.create_configured_users().await {
-            Ok(()) if role.wait_for(|role| !role.serving).await.is_err() => return,
-            Ok(()) => {}
+            Ok(_) if role.wait_for(|role| !role.serving).await.is_err() => return,
+            Ok(_) => {}
             Err(error) => {
                 tracing::warn!(?error, "the users from the settings cannot be created yet");
                 tokio::time::sleep(AGAIN).await;

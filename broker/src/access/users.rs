@@ -12,6 +12,7 @@ use super::directory::{Directory, POLICIES, USERS, User, UserRow};
 use super::policy::{Action, Policies, Resource, ResourcePattern};
 use super::{Access, Requester, refuse};
 use crate::failure::{Failure, Reason, Refusal};
+use crate::set::evidence::{Confirmed, confirmed};
 
 /// Users of a set. Each replica has all of them in memory.
 const MAX_USERS: usize = 10_000;
@@ -78,7 +79,7 @@ impl Access {
     async fn change(
         &self,
         decide: impl FnOnce(&Directory) -> Result<Option<Vec<Command>>, Refusal>,
-    ) -> Result<(), Failure> {
+    ) -> Result<Confirmed, Failure> {
         let _one_at_a_time = self.changing.lock().await;
         let role = self.set.replica.role();
         if !role.serving {
@@ -88,11 +89,11 @@ impl Access {
             return self.set.nothing_to_change();
         };
         let proposal = self.set.entry(role.term, Vec::new(), commands);
-        match self.set.proposed(proposal).await {
+        match self.set.written(proposal).await {
             Some(result) => {
                 // The change counts before its request is answered.
                 self.changed();
-                result.map(drop).map_err(Failure::from)
+                confirmed(result)
             }
             None => Err(Failure::Nobody("the replica stops")),
         }
@@ -109,7 +110,7 @@ impl Access {
 
     /// Creates a user. Creating the same user again is no error, because RocketMQ's tools send the request to every
     /// replica.
-    pub async fn create_user(&self, by: &Requester, user: UserInfo) -> Result<(), Failure> {
+    pub async fn create_user(&self, by: &Requester, user: UserInfo) -> Result<Confirmed, Failure> {
         let name = checked("username", user.username.as_deref())?;
         let password = checked("password", user.password.as_deref())?;
         let is_super = one_of(user.user_type.as_deref(), "Super", "Normal")?.unwrap_or(false);
@@ -149,7 +150,7 @@ impl Access {
     }
 
     /// Changes the fields of a user that are set.
-    pub async fn update_user(&self, by: &Requester, user: UserInfo) -> Result<(), Failure> {
+    pub async fn update_user(&self, by: &Requester, user: UserInfo) -> Result<Confirmed, Failure> {
         let name = checked("username", user.username.as_deref())?;
         let password = user.password.as_deref().filter(|p| !p.trim().is_empty());
         let password = password.map(|p| checked("password", Some(p))).transpose()?;
@@ -176,7 +177,7 @@ impl Access {
     }
 
     /// Deletes a user with all policies. A missing user is no error.
-    pub async fn delete_user(&self, by: &Requester, name: &str) -> Result<(), Failure> {
+    pub async fn delete_user(&self, by: &Requester, name: &str) -> Result<Confirmed, Failure> {
         let name = checked("username", Some(name))?;
         self.change(|directory| {
             let Some(known) = directory.users.get(name) else {
@@ -229,7 +230,11 @@ impl Access {
     }
 
     /// Adds policies to a user. An entry for the same resource replaces the old one.
-    pub async fn put_policies(&self, subject: Option<&str>, info: AclInfo) -> Result<(), Failure> {
+    pub async fn put_policies(
+        &self,
+        subject: Option<&str>,
+        info: AclInfo,
+    ) -> Result<Confirmed, Failure> {
         let name = user_of(info.subject.as_deref().or(subject))?;
         let new = Policies::parse(&info).map_err(refuse)?;
         if new.is_empty() {
@@ -255,7 +260,7 @@ impl Access {
         subject: Option<&str>,
         kind: Option<&str>,
         resource: Option<&str>,
-    ) -> Result<(), Failure> {
+    ) -> Result<Confirmed, Failure> {
         let name = user_of(subject)?;
         let resource = resource.map(str::trim).filter(|text| !text.is_empty());
         let pattern = resource.map(|text| {
@@ -361,7 +366,7 @@ impl Access {
     }
 
     /// Creates the missing users of the settings, and encrypts passwords with the current key.
-    pub(super) async fn create_configured_users(&self) -> Result<(), Failure> {
+    pub(super) async fn create_configured_users(&self) -> Result<Confirmed, Failure> {
         let config = self.set.config();
         let accounts = [&config.init_user, &config.inner_client];
         let accounts = accounts

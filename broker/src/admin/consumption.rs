@@ -16,6 +16,7 @@ use crate::clients::Clients;
 use crate::consume::offsets::Offsets;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
+use crate::set::evidence::Confirmed;
 use crate::set::{BrokerSet, expiring};
 
 /// Topics of which a group has an offset.
@@ -281,7 +282,7 @@ pub fn copy_offsets(
     clients: &Clients,
     asked: &OffsetCopy,
     deadline: Instant,
-    done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+    done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
 ) {
     if !names::is_group_name(&asked.to) {
         let remark = format!("{:?} is no name of a group", asked.to);

@@ -11,6 +11,7 @@ use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
 use crate::set::BrokerSet;
 use crate::set::creation::with_retry_queues;
+use crate::set::evidence::Confirmed;
 
 /// Groups in one request, which bounds an entry's size.
 const MAX_GROUPS: usize = 4_096;
@@ -61,14 +62,14 @@ pub fn put(
     set: &Arc<BrokerSet>,
     groups: Vec<SubscriptionGroupConfig>,
     deadline: Instant,
-    done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+    done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
 ) {
     if groups.len() > MAX_GROUPS {
         let remark = format!("at most {MAX_GROUPS} groups in one request");
         return done(Err(Refusal::new(Reason::InvalidParameter, remark).into()));
     }
     if groups.is_empty() {
-        return done(Ok(()));
+        return done(set.nothing_to_change());
     }
     let groups = groups.into_iter().map(|config| changed(set, config));
     let groups: Vec<_> = match groups.collect::<Result<_, Refusal>>() {
@@ -89,7 +90,7 @@ pub fn put(
     commands.extend(groups.into_iter().map(put));
     match topics_change {
         true => set.propose_topics(commands, deadline, done),
-        false => set.propose(commands, deadline, done),
+        false => set.commit(commands, deadline, done),
     }
 }
 
@@ -99,7 +100,7 @@ pub fn delete(
     mut groups: Vec<String>,
     clean_offset: bool,
     deadline: Instant,
-    done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+    done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
 ) {
     groups.retain(|group| clean_offset || set.state().group(group).is_some());
     if groups.is_empty() {
@@ -110,5 +111,5 @@ pub fn delete(
         clean_offset,
         now_ms: set.now_ms(),
     };
-    set.propose(groups.into_iter().map(delete).collect(), deadline, done);
+    set.commit(groups.into_iter().map(delete).collect(), deadline, done);
 }

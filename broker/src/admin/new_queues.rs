@@ -13,6 +13,7 @@ use raftmq_store::{Command, OffsetCommit};
 
 use crate::failure::Failure;
 use crate::set::BrokerSet;
+use crate::set::evidence::Confirmed;
 
 /// Header field of a request that creates topics: the groups that consume them in other sets, separated by commas.
 pub const CONSUMER_GROUPS: &str = "consumerGroups";
@@ -71,7 +72,7 @@ pub fn propose(
     queues: Vec<NewQueues>,
     mut commands: Vec<Command>,
     deadline: Instant,
-    done: Box<dyn FnOnce(Result<(), Failure>) + Send>,
+    done: Box<dyn FnOnce(Result<Confirmed, Failure>) + Send>,
 ) {
     let missing = queues.iter().flat_map(|queues| queues.missing(set));
     let offsets: Vec<_> = missing.take(MAX_OFFSETS).collect();
@@ -87,9 +88,9 @@ pub fn propose(
         return set.propose_topics(commands, deadline, done);
     }
     let shared = set.clone();
-    set.propose(vec![assign], deadline, move |result| match result {
+    set.commit(vec![assign], deadline, move |result| match result {
         // This runs on a Raft thread, which must not search the offsets.
-        Ok(()) => {
+        Ok(_) => {
             let runtime = shared.runtime.clone();
             runtime.spawn(async move { propose(&shared, queues, commands, deadline, done) });
         }

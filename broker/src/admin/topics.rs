@@ -12,6 +12,7 @@ use super::attributes::{self, OF_TOPICS};
 use super::new_queues::{self, NewQueues};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names::{self, PopTopic};
+use crate::set::evidence::Confirmed;
 use crate::set::{BrokerSet, fifo_sets};
 
 /// Queues of one topic. Each queue has files at every replica.
@@ -73,10 +74,10 @@ pub fn put(
     topics: Vec<(TopicConfig, TopicAttributes)>,
     consumers: &[String],
     deadline: Instant,
-    done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+    done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
 ) {
     if topics.is_empty() {
-        return done(Ok(()));
+        return done(set.nothing_to_change());
     }
     if topics.len() > MAX_TOPICS {
         let remark = format!("at most {MAX_TOPICS} topics in one request");
@@ -133,7 +134,7 @@ pub fn delete(
     set: &Arc<BrokerSet>,
     topics: BTreeSet<String>,
     deadline: Instant,
-    done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+    done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
 ) {
     let refused = |remark: String| Err(Refusal::new(Reason::InvalidParameter, remark).into());
     let state = set.state();

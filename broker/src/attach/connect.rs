@@ -113,5 +113,5 @@ async fn rewind(attach: &Attach, term: u64, source: u64, from: i64) -> Result<()
         from: from as u64,
         queues,
     };
-    attach.propose(term, vec![rewind]).await
+    attach.propose(term, vec![rewind]).await.map(drop)
 }

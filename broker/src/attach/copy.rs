@@ -99,6 +99,7 @@ async fn begin(attach: &Attach, term: u64, addr: &str) -> Result<(), String> {
     attach
         .propose(term, vec![ImportFact::Source.put(addr), begins])
         .await
+        .map(drop)
 }
 
 /// Stores what comes, until the connection ends and everything before its end is stored.

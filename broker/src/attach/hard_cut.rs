@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use super::source::{About, Source};
 use super::{Attach, unavailable};
 use crate::failure::{Failure, Reason, Refusal};
+use crate::set::evidence::Confirmed;
 use crate::set::following::ImportFact;
 use crate::task::boxed;
 
@@ -45,14 +46,15 @@ impl Attach {
     /// # Errors
     /// The set follows no broker or has not copied everything, or it takes too long. Then the other broker stores
     /// messages again, if it can be reached.
-    pub async fn cut_hard(&self) -> Result<(), Failure> {
+    pub async fn cut_hard(&self) -> Result<Confirmed, Failure> {
         let source = self.followed()?;
         if !self.is_level() {
             let why = "this set has not copied everything yet";
             return Err(Refusal::new(Reason::InvalidParameter, why).into());
         }
-        let Err(failure) = self.take_over_from(&source).await else {
-            return Ok(());
+        let failure = match self.take_over_from(&source).await {
+            Ok(confirmed) => return Ok(confirmed),
+            Err(failure) => failure,
         };
         tracing::warn!(?failure, "this set could not take over");
         if let Err(why) = self.release().await {
@@ -65,7 +67,7 @@ impl Attach {
         Err(failure)
     }
 
-    async fn take_over_from(&self, source: &Source) -> Result<(), Failure> {
+    async fn take_over_from(&self, source: &Source) -> Result<Confirmed, Failure> {
         let about = source.about().await.map_err(unavailable)?;
         let began = Instant::now();
         self.silence(source, &about).await.map_err(unavailable)?;
@@ -74,14 +76,14 @@ impl Attach {
         let end = end.map_err(unavailable)?;
         self.hang_up.notify_one();
         let _no_connection = self.connection.lock().await;
-        self.become_master(&source.addr).await?;
+        let confirmed = self.become_master(&source.addr).await?;
         tracing::info!(
             ms = began.elapsed().as_millis(),
             "no client could send during this time"
         );
         // Senders wait until the other broker is stopped, and `mqadmin` stops it after this answer.
         tokio::spawn(boxed(report_later_messages(source.clone(), end)));
-        Ok(())
+        Ok(confirmed)
     }
 
     /// Lets the other broker refuse every message.
@@ -129,15 +131,16 @@ impl Attach {
     ///
     /// # Errors
     /// This set has taken over, or one of both cannot be reached.
-    pub async fn release(&self) -> Result<(), Failure> {
+    pub async fn release(&self) -> Result<Confirmed, Failure> {
         let Some(role) = self.set.import_fact(ImportFact::Role) else {
-            return Ok(());
+            return self.set.nothing_to_change();
         };
         // The end of the import may still be on its way into the log. It is applied before this entry, or never.
         let term = self.set.replica.role().term;
         let noted = vec![ImportFact::Role.put(&role)];
-        self.propose(term, noted).await.map_err(unavailable)?;
+        let confirmed = self.propose(term, noted).await.map_err(unavailable)?;
         let source = self.followed()?;
-        source.change(ROLE, &role).await.map_err(unavailable)
+        source.change(ROLE, &role).await.map_err(unavailable)?;
+        Ok(confirmed)
     }
 }

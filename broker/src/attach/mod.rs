@@ -33,6 +33,7 @@ use tokio::sync::Notify;
 
 use crate::failure::{Failure, Reason, Refusal};
 use crate::set::BrokerSet;
+use crate::set::evidence::Confirmed;
 use crate::set::following::ImportFact;
 use source::{LogRange, Source};
 pub use status::status;
@@ -195,10 +196,10 @@ impl Attach {
     }
 
     /// Proposes commands for this term, and waits until they are applied.
-    async fn propose(&self, term: u64, commands: Vec<Command>) -> Result<(), String> {
+    async fn propose(&self, term: u64, commands: Vec<Command>) -> Result<Confirmed, String> {
         let proposal = self.set.entry(term, Vec::new(), commands);
-        match self.set.proposed(proposal).await {
-            Some(Ok(_)) => Ok(()),
+        match self.set.written(proposal).await {
+            Some(Ok(written)) => Ok(written.confirmed),
             Some(Err(error)) => Err(error.to_string()),
             None => Err(ProposeError::Stopped.to_string()),
         }
@@ -208,7 +209,7 @@ impl Attach {
     ///
     /// # Errors
     /// The set has messages of its own, clients may know it, or the plan refuses or warns of something.
-    pub async fn follow(&self, addr: &str, accept: bool) -> Result<(), Failure> {
+    pub async fn follow(&self, addr: &str, accept: bool) -> Result<Confirmed, Failure> {
         let set = &self.set;
         let refuse = |why: String| Err(Refusal::new(Reason::InvalidParameter, why).into());
         let name = set.config().name.clone();
@@ -256,7 +257,7 @@ impl Attach {
     ///
     /// # Errors
     /// The set does not follow a broker, or has not copied everything.
-    pub async fn serve(&self, id: i64) -> Result<(), Failure> {
+    pub async fn serve(&self, id: i64) -> Result<Confirmed, Failure> {
         let set = &self.set;
         let refuse = |why: &str| Err(Refusal::new(Reason::InvalidParameter, why).into());
         if !set.follows() {
@@ -271,9 +272,6 @@ impl Attach {
         let mut commands = vec![ImportFact::SlaveId.put(id)];
         commands.extend(set.renewed_topics());
         let term = set.replica.role().term;
-        if let Err(why) = self.propose(term, commands).await {
-            return Err(Refusal::new(Reason::Unavailable, why).into());
-        }
-        Ok(())
+        self.propose(term, commands).await.map_err(unavailable)
     }
 }

@@ -7,6 +7,7 @@ use raftmq_store::Command;
 use super::{Attach, progress, status, unavailable};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::set::blocking;
+use crate::set::evidence::Confirmed;
 
 /// Longest wait until the rest of the other broker's log is stored.
 const REST: Duration = Duration::from_secs(10);
@@ -18,7 +19,11 @@ impl Attach {
     /// The set follows no broker, or the other one still runs: it would go on storing messages, at offsets that new
     /// messages have here. `gone`: the operator says that it is gone, although its address answers. Without
     /// `accept_data_loss`, also when a part of the other log is known to be missing here.
-    pub async fn take_over(&self, gone: bool, accept_data_loss: bool) -> Result<(), Failure> {
+    pub async fn take_over(
+        &self,
+        gone: bool,
+        accept_data_loss: bool,
+    ) -> Result<Confirmed, Failure> {
         let refuse = |why: &str| Err(Refusal::new(Reason::InvalidParameter, why).into());
         let source = self.followed()?;
         if !gone && source.answers().await {
@@ -46,7 +51,7 @@ impl Attach {
     /// Takes over what the other broker has not finished: delayed messages, transactions, messages that consumers took
     /// by POP. From then on this set stores messages of clients, and registers as the master. The caller has made sure
     /// that the other broker stores nothing any more, and that everything is copied.
-    pub async fn become_master(&self, addr: &str) -> Result<(), Failure> {
+    pub async fn become_master(&self, addr: &str) -> Result<Confirmed, Failure> {
         let set = &self.set;
         let role = set.replica.role();
         let found = progress::delivered(self).map_err(unavailable)?;
@@ -61,6 +66,7 @@ impl Attach {
             popped = taken.popped,
             "taking over from the other broker"
         );
+        let mut confirmed = None;
         let mut rest = taken.commands.into_iter().peekable();
         while let Some(command) = rest.next() {
             let mut commands: Vec<Command> = vec![command];
@@ -69,9 +75,9 @@ impl Attach {
                 commands.extend(set.renewed_topics());
             }
             let proposed = self.propose(role.term, commands).await;
-            proposed.map_err(unavailable)?;
+            confirmed = Some(proposed.map_err(unavailable)?);
         }
         set.note_cut();
-        Ok(())
+        confirmed.map_or_else(|| set.nothing_to_change(), Ok)
     }
 }

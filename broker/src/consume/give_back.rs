@@ -20,6 +20,7 @@ use crate::names;
 use crate::random::random_below;
 use crate::set::BrokerSet;
 use crate::set::creation::plain_topic;
+use crate::set::evidence::{Confirmed, confirmed};
 
 /// The first retry waits delay level 3 (10 s), the next level 4, and so on.
 const FIRST_RETRY_LEVEL: i32 = 3;
@@ -52,7 +53,7 @@ struct Retry {
 /// Stores a message for another try. `done` may run on another thread.
 pub fn give_back<F>(set: &Arc<BrokerSet>, asked: SentBackMessage, deadline: Instant, done: F)
 where
-    F: FnOnce(Result<(), Failure>) + Send + 'static,
+    F: FnOnce(Result<Confirmed, Failure>) + Send + 'static,
 {
     let refused = |reason, remark: String| Err(Refusal::new(reason, remark).into());
     let Some(group) = set.find_or_create_group(&asked.group) else {
@@ -143,7 +144,7 @@ fn store(
     set: &Arc<BrokerSet>,
     back: &Retry,
     deadline: Instant,
-    done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+    done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
 ) {
     let position = position(set, &back.sent);
     let bytes = set.replica.read_record_at(position).ok();
@@ -182,11 +183,11 @@ fn store(
     let proposal = set.messages(vec![message], true, deadline);
     let shared = set.clone();
     let (topic, group) = (record.topic().to_owned(), back.sent.group.clone());
-    set.replica.propose(proposal, move |result| {
+    set.write(proposal, move |result| {
         if result.is_ok() {
             shared.stats.sent_back(&topic, &group, dead);
         }
-        done(result.map(drop).map_err(Failure::from));
+        done(confirmed(result));
     });
 }
 

@@ -22,6 +22,7 @@ use raftmq_store::{Command, OffsetCommit, storable};
 use crate::clients::Clients;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::set::BrokerSet;
+use crate::set::evidence::Confirmed;
 
 /// Period of proposals: a consumer persists its offsets every 5 s, so a batch gathers many of them.
 const FLUSH: Duration = Duration::from_millis(75);
@@ -130,7 +131,7 @@ impl Offsets {
         &self,
         own: OffsetCommit,
         deadline: Instant,
-        done: impl FnOnce(Result<bool, Failure>) + Send + 'static,
+        done: impl FnOnce(Result<(Confirmed, bool), Failure>) + Send + 'static,
     ) {
         if let Err(refusal) = refuse_unstorable(std::slice::from_ref(&own)) {
             return done(Err(refusal.into()));
@@ -140,12 +141,12 @@ impl Offsets {
         let state = self.set.state();
         if state.reset(&own.group, &own.topic, own.queue_id).is_some() {
             drop(pending);
-            return done(self.set.nothing_to_change().map(|()| false));
+            return done(self.set.nothing_to_change().map(|lease| (lease, false)));
         }
         let mut offsets = drain(&mut pending);
         offsets.push(own);
         self.propose(commits(offsets), deadline, |result| {
-            done(result.map(|()| true))
+            done(result.map(|confirmed| (confirmed, true)))
         });
     }
 
@@ -156,7 +157,7 @@ impl Offsets {
         own: Vec<OffsetCommit>,
         reset: bool,
         deadline: Instant,
-        done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+        done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
         if let Err(refusal) = refuse_unstorable(&own) {
             return done(Err(refusal.into()));
@@ -206,7 +207,7 @@ impl Offsets {
             return read(Ok(()));
         }
         let commands = commits(drain(&mut pending));
-        self.propose(commands, deadline, read);
+        self.propose(commands, deadline, |result| read(result.map(drop)));
     }
 
     /// Proposes commits. Queries wait until they are applied.
@@ -214,14 +215,14 @@ impl Offsets {
         &self,
         commands: Vec<Command>,
         deadline: Instant,
-        done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+        done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
         if commands.is_empty() {
-            return self.set.propose(commands, deadline, done);
+            return self.set.commit(commands, deadline, done);
         }
         self.on_the_way.fetch_add(1, Ordering::AcqRel);
         let on_the_way = self.on_the_way.clone();
-        self.set.propose(commands, deadline, move |result| {
+        self.set.commit(commands, deadline, move |result| {
             on_the_way.fetch_sub(1, Ordering::AcqRel);
             done(result);
         });

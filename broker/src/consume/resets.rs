@@ -18,6 +18,7 @@ use super::pull::Pulls;
 use crate::clients::line::{Notice, OffsetReset};
 use crate::clients::{Clients, Consumer};
 use crate::failure::{Failure, Reason, Refusal};
+use crate::set::evidence::Confirmed;
 use crate::set::{BrokerSet, expiring};
 
 /// From this client version on a broker may reset offsets and ask for them (V3_0_7_SNAPSHOT).
@@ -46,17 +47,18 @@ pub type NewOffsets = Vec<(i32, i64)>;
 /// Resets a group's offsets. `done` may run on another thread.
 pub fn reset<F>(pulls: &Arc<Pulls>, asked: ResetRequest, deadline: Instant, done: F)
 where
-    F: FnOnce(Result<NewOffsets, Failure>) + Send + 'static,
+    F: FnOnce(Result<(Confirmed, NewOffsets), Failure>) + Send + 'static,
 {
     let set = pulls.set.clone();
-    if !set.replica.is_serving() {
-        return done(Err(Failure::NoLease));
-    }
+    let lease = match set.lease() {
+        Ok(lease) => lease,
+        Err(failure) => return done(Err(failure)),
+    };
     let server_side = set.config().server_side_reset;
     let shared = pulls.clone();
     let work = move |(asked, done): (ResetRequest, F)| match server_side {
         true => store(&shared, &asked, deadline, done),
-        false => done(tell(&shared.set, &shared.clients, &asked)),
+        false => done(tell(&shared.set, &shared.clients, &asked).map(|targets| (lease, targets))),
     };
     // New offsets are compared with those that were committed last.
     pulls.offsets.after_commits(deadline, move |committed| {
@@ -78,7 +80,7 @@ fn store(
     pulls: &Arc<Pulls>,
     asked: &ResetRequest,
     deadline: Instant,
-    done: impl FnOnce(Result<NewOffsets, Failure>) + Send + 'static,
+    done: impl FnOnce(Result<(Confirmed, NewOffsets), Failure>) + Send + 'static,
 ) {
     let targets = match targets(&pulls.set, asked) {
         Ok(targets) => targets,
@@ -101,7 +103,7 @@ fn store(
                 let queues = targets.iter().map(|(queue_id, _)| *queue_id);
                 queues.for_each(|queue_id| shared.wake_for_reset(&group, &topic, queue_id));
             }
-            done(stored.map(|()| targets))
+            done(stored.map(|confirmed| (confirmed, targets)))
         });
 }
 

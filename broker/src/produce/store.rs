@@ -4,18 +4,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use raftmq_raft::{ProposeError, Short, Stored};
+use raftmq_raft::{ProposeError, Short};
 use raftmq_remoting::message::NewMessage;
 use raftmq_store::commitlog::draft::PlacedMessage;
 
 use super::{Prepared, Produce, Send, bad_timer};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::schedule::recall::{RecallError, RecalledMessage};
+use crate::set::evidence::{Confirmed, Written};
 use crate::set::quotas::{Sender, Sending, Turn};
 use crate::task::boxed;
 
 /// A send that was stored.
 pub struct Sent {
+    pub confirmed: Confirmed,
     /// Of each message.
     pub placed: Vec<PlacedMessage>,
     /// Stored, and short of a stronger wish.
@@ -44,10 +46,11 @@ impl Send {
         self.inner_batch.unwrap_or(self.messages.len()) as u64
     }
 
-    fn sent(self, kept: Stored) -> Sent {
+    fn sent(self, kept: Written) -> Sent {
         Sent {
-            placed: kept.placed,
-            short: kept.short,
+            confirmed: kept.confirmed,
+            placed: kept.stored.placed,
+            short: kept.stored.short,
             queue_id: self.queue_id,
             unique_id: self.transaction_id,
             is_batch: self.inner_batch.is_some(),
@@ -162,7 +165,7 @@ impl Produce {
         let proposal = self.set.messages(messages, send.wait, deadline);
         let produce = self.clone();
         self.under_way.fetch_add(1, Ordering::Relaxed);
-        self.set.replica.propose(proposal, move |result| {
+        self.set.write(proposal, move |result| {
             produce.under_way.fetch_sub(1, Ordering::Relaxed);
             let stats = &produce.set.stats;
             match result {
@@ -201,8 +204,7 @@ impl Produce {
             let refused = |remark: &str| Refusal::new(Reason::Other, remark).into();
             let taken = produce.timers.take_back(&wanted, messages, deadline).await;
             done(match taken {
-                Ok(Some(kept)) => Ok(send.sent(kept)),
-                Ok(None) => Err(refused("the message was not stored")),
+                Ok(kept) => Ok(send.sent(kept)),
                 Err(RecallError::TooLate) => Err(bad_timer(&produce.set).into()),
                 Err(RecallError::Contested) => Err(refused(
                     "the other message cannot be taken back now, try again",

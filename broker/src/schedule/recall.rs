@@ -11,7 +11,7 @@ use std::time::Instant;
 use base64::Engine;
 use base64::alphabet::URL_SAFE;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use raftmq_raft::{AckLevel, Proposal, ProposeError, Stored};
+use raftmq_raft::{AckLevel, Proposal, ProposeError};
 use raftmq_remoting::message::properties as prop;
 use raftmq_remoting::message::{NewMessage, StoredRecord};
 use raftmq_store::{Command, TimerKey};
@@ -21,6 +21,7 @@ use super::Timers;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
 use crate::set::BrokerSet;
+use crate::set::evidence::{Confirmed, Written};
 
 /// Requests under way at once.
 pub const MAX_UNDER_WAY: usize = 1_024;
@@ -162,13 +163,13 @@ impl Timers {
         topic: &str,
         handle: &str,
         deadline: Instant,
-    ) -> Result<String, Failure> {
+    ) -> Result<(Confirmed, String), Failure> {
         let wanted = check(&self.set, topic, handle)?;
         let Some(_place) = self.enter() else {
             return Err(ProposeError::Busy.into());
         };
         match self.take_back(&wanted, Vec::new(), deadline).await {
-            Ok(_) => Ok(wanted.id),
+            Ok(written) => Ok((written.confirmed, wanted.id)),
             Err(RecallError::TooLate) => {
                 Err(Refusal::new(Reason::IllegalOperation, TOO_LATE).into())
             }
@@ -191,13 +192,13 @@ pub enum RecallError {
 }
 
 impl Timers {
-    /// Removes the pending timers of a message, and stores `messages` with the same entry. None: there was nothing to do.
+    /// Removes the pending timers of a message, and stores `messages` with the same entry.
     pub async fn take_back(
         &self,
         wanted: &RecalledMessage,
         messages: Vec<NewMessage>,
         deadline: Instant,
-    ) -> Result<Option<Stored>, RecallError> {
+    ) -> Result<Written, RecallError> {
         let role = self.set.replica.role();
         if !role.serving {
             return Err(RecallError::Refused(ProposeError::WrongTerm));
@@ -210,7 +211,7 @@ impl Timers {
             only_term: Some(term),
             deadline,
         };
-        let ended = |result: Option<Result<Stored, ProposeError>>| {
+        let ended = |result: Option<Result<Written, ProposeError>>| {
             result
                 .unwrap_or(Err(ProposeError::Stopped))
                 .map_err(RecallError::Refused)
@@ -218,20 +219,20 @@ impl Timers {
         let mut keys = self.claim(term, wanted).await?;
         if keys.is_empty() {
             // With ASYNC_MASTER a send is answered before it is applied; it is applied when an entry behind it is.
-            ended(self.set.proposed(entry(Vec::new(), Vec::new())).await)?;
+            let barrier = ended(self.set.written(entry(Vec::new(), Vec::new())).await)?;
             keys = self.claim(term, wanted).await?;
             if keys.is_empty() && self.set.now_ms() >= wanted.at_ms {
                 return Err(RecallError::TooLate);
             }
+            if keys.is_empty() && messages.is_empty() {
+                return Ok(barrier);
+            }
         }
-        if keys.is_empty() && messages.is_empty() {
-            return Ok(None);
-        }
-        let result = self.set.proposed(entry(messages, keys.clone())).await;
+        let result = self.set.written(entry(messages, keys.clone())).await;
         if !matches!(result, None | Some(Err(ProposeError::Unknown))) {
             self.claims.lock().await.release(term, &keys);
         }
-        ended(result).map(Some)
+        ended(result)
     }
 
     /// Claims the pending timers of a message.

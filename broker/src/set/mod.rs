@@ -4,7 +4,7 @@
 //! from the connections' read tasks: locks are short and never held across I/O or an await.
 //!
 //! Invariants: only the leader creates, proposes and trims. A read that must not be stale checks the lease, too
-//! ([`raftmq_raft::Replica::is_serving`]).
+//! ([`BrokerSet::lease`]).
 
 mod caught_up;
 pub mod clock_steps;
@@ -14,6 +14,7 @@ pub mod counting;
 pub mod creation;
 pub mod disk;
 pub mod drain;
+pub mod evidence;
 pub mod expiring;
 pub mod fifo_sets;
 pub mod find_set;
@@ -51,6 +52,7 @@ use cold_reads::ColdReads;
 use counting::Elections;
 use creation::Creations;
 use disk::Disk;
+use evidence::Confirmed;
 use health::StatusCache;
 use quotas::Meter;
 use register::Registrations;
@@ -165,21 +167,9 @@ impl BrokerSet {
     }
 
     /// This replica leads and has applied the first entry of its term. Writes may be proposed. A read that must not be stale
-    /// needs [`Replica::is_serving`], too.
+    /// needs [`Self::lease`], too.
     pub fn leads(&self) -> bool {
         self.replica.role().serving
-    }
-
-    /// The outcome of a write that needs no entry, because the applied state has nothing to change. Without its lease this replica
-    /// may be replaced already, and the new leader may have something to change.
-    ///
-    /// # Errors
-    /// [`Failure::NoLease`]: the request starts again.
-    pub fn nothing_to_change(&self) -> Result<(), Failure> {
-        match self.replica.is_serving() {
-            true => Ok(()),
-            false => Err(Failure::NoLease),
-        }
     }
 
     /// Whether clients may write here at all.
@@ -233,17 +223,14 @@ impl BrokerSet {
         Instant::now() + self.config().ack_timeout()
     }
 
-    /// Proposes state changes; `done` runs on a raft thread.
+    /// Proposes state changes for which no client waits; `done` runs on a raft thread.
     pub fn propose(
         &self,
         commands: Vec<Command>,
         deadline: Instant,
         done: impl FnOnce(Result<(), Failure>) + Send + 'static,
     ) {
-        let proposal = self.commands(commands, deadline);
-        self.replica.propose(proposal, move |result| {
-            done(result.map(drop).map_err(Failure::from));
-        });
+        self.commit(commands, deadline, move |result| done(result.map(drop)));
     }
 
     /// Proposes changes of topics; `done` runs when the name servers have them.
@@ -251,11 +238,11 @@ impl BrokerSet {
         self: &Arc<Self>,
         commands: Vec<Command>,
         deadline: Instant,
-        done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+        done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
         let set = self.clone();
-        self.propose(commands, deadline, move |result| match result {
-            Ok(()) => set.when_registered(|| done(Ok(()))),
+        self.commit(commands, deadline, move |result| match result {
+            Ok(confirmed) => set.when_registered(move || done(Ok(confirmed))),
             failed => done(failed),
         });
     }

@@ -17,6 +17,7 @@ use raftmq_store::Command;
 use tokio::sync::watch;
 
 use super::BrokerSet;
+use super::evidence::Confirmed;
 use crate::config::{AckQuorum, Config, instead, is_unused};
 use crate::error::BrokerError;
 use crate::failure::{Failure, Reason, Refusal};
@@ -153,13 +154,13 @@ pub fn update(
     set: &Arc<BrokerSet>,
     pairs: HashMap<String, String>,
     deadline: Instant,
-    done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+    done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
 ) {
     if let Some(refusal) = not_here(set.led_by().as_deref(), &pairs) {
         return done(Err(refusal.into()));
     }
     let commands = match overrides(&set.settings.file, &set.config(), pairs) {
-        Ok(commands) if commands.is_empty() => return done(Ok(())),
+        Ok(commands) if commands.is_empty() => return done(set.nothing_to_change()),
         Ok(commands) => commands,
         Err(refusal) => return done(Err(refusal.into())),
     };
@@ -167,32 +168,17 @@ pub fn update(
         .iter()
         .any(|c| matches!(c, Command::PutKv { key, .. } | Command::DeleteKv { key, .. } if key == PERMISSION));
     let shared = set.clone();
-    set.propose(commands, deadline, move |result| {
-        let failed = result.is_err();
-        if !failed {
-            refresh(&shared);
-        }
-        if failed || !permission {
+    set.commit(commands, deadline, move |result| {
+        if result.is_err() {
             return done(result);
         }
-        register_again(&shared, deadline, done);
-    });
-}
-
-/// Gives the topics to the name servers with the permission that is in force. They accept a topic table only with a new
-/// version, and a registration with that version must not begin before the permission is in force.
-fn register_again(
-    set: &Arc<BrokerSet>,
-    deadline: Instant,
-    done: impl FnOnce(Result<(), Failure>) + Send + 'static,
-) {
-    let Some(command) = set.renewed_topics() else {
-        return done(Ok(()));
-    };
-    let shared = set.clone();
-    set.propose(vec![command], deadline, move |result| match result {
-        Ok(()) => shared.when_registered(|| done(Ok(()))),
-        failed => done(failed),
+        refresh(&shared);
+        // Name servers accept another permission only with a new version of the topic table, and a registration with that
+        // version must not begin before the permission is in force.
+        match shared.renewed_topics().filter(|_| permission) {
+            Some(command) => shared.propose_topics(vec![command], deadline, done),
+            None => done(result),
+        }
     });
 }
 

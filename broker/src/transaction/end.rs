@@ -16,6 +16,7 @@ use crate::message::copy;
 use crate::message::properties::{self, MAX_PROPERTIES, SendOptions};
 use crate::names;
 use crate::set::BrokerSet;
+use crate::set::evidence::{Confirmed, confirmed};
 
 /// A producer's decision about its half message.
 #[derive(Clone)]
@@ -40,7 +41,7 @@ impl Transactions {
         self: &Arc<Self>,
         end: TransactionEnd,
         deadline: Instant,
-        done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+        done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
         let position = end.position;
         let is_there = || matches!(self.set.state().transaction(position), Ok(Some(_)));
@@ -63,7 +64,7 @@ impl Transactions {
         end: &TransactionEnd,
         position: i64,
         deadline: Instant,
-        done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+        done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
         let role = self.set.replica.role();
         if !role.serving {
@@ -86,10 +87,10 @@ impl Transactions {
             only_term: Some(role.term),
             deadline,
         };
-        self.set.replica.propose(proposal, move |result| {
+        self.set.write(proposal, move |result| {
             claim.stays = matches!(result, Err(ProposeError::Unknown));
             drop(claim);
-            done(result.map(drop).map_err(Failure::from));
+            done(confirmed(result));
         });
     }
 }

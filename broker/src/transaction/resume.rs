@@ -18,6 +18,7 @@ use crate::failure::{Failure, Reason, Refusal};
 use crate::message::{copy, properties};
 use crate::names;
 use crate::set::BrokerSet;
+use crate::set::evidence::{Confirmed, confirmed};
 
 /// How a transaction is resumed.
 enum Resumption {
@@ -33,7 +34,7 @@ impl Transactions {
         self: &Arc<Self>,
         position: i64,
         deadline: Instant,
-        done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+        done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
         let role = self.set.replica.role();
         if !role.serving {
@@ -60,13 +61,13 @@ impl Transactions {
             only_term: Some(role.term),
             deadline,
         };
-        self.set.replica.propose(proposal, move |result| {
+        self.set.write(proposal, move |result| {
             claim.stays = matches!(result, Err(ProposeError::Unknown));
             drop(claim);
             if result.is_ok() {
                 tracing::info!(position, "the checks of a transaction begin again");
             }
-            done(result.map(drop).map_err(Failure::from));
+            done(confirmed(result));
         });
     }
 }

@@ -14,6 +14,7 @@ mod cluster;
 mod console;
 mod console_changes;
 mod consumer_admin;
+mod cut_off_leader;
 mod dead_letters;
 mod delay;
 #[path = "../../../raft/src/tests/free_port.rs"]

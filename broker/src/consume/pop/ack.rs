@@ -11,6 +11,7 @@ use raftmq_store::pops::{InFlight, PopAck, PopChange, PopId, Popped, bit};
 use super::Pops;
 use super::claims::Side;
 use crate::failure::Failure;
+use crate::set::evidence::{Confirmed, confirmed};
 
 /// A new invisible time for a message in flight.
 #[derive(Clone)]
@@ -30,7 +31,7 @@ impl Pops {
         self: &Arc<Self>,
         acks: Vec<PopAck>,
         deadline: Instant,
-        done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+        done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
         let popped = self.set.state().popped();
         let acks = acks.into_iter().flat_map(|ack| named(popped, ack));
@@ -42,7 +43,7 @@ impl Pops {
         self: &Arc<Self>,
         change: InvisibleTimeChange,
         deadline: Instant,
-        done: impl FnOnce(Result<(i64, i64), Failure>) + Send + 'static,
+        done: impl FnOnce(Result<(Confirmed, i64, i64), Failure>) + Send + 'static,
     ) {
         let popped = self.set.state().popped();
         let found = popped.find(&change.id, change.offset);
@@ -61,7 +62,7 @@ impl Pops {
         };
         let invisible_ms = visible_at.saturating_sub(pop_time);
         self.end(vec![ack], vec![changed], deadline, move |result| {
-            done(result.map(|()| (pop_time, invisible_ms)));
+            done(result.map(|confirmed| (confirmed, pop_time, invisible_ms)));
         });
     }
 
@@ -72,7 +73,7 @@ impl Pops {
         mut acks: Vec<PopAck>,
         changes: Vec<PopChange>,
         deadline: Instant,
-        done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+        done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
         let set = self.set.clone();
         let role = set.replica.role();
@@ -120,7 +121,7 @@ impl Pops {
             ..set.commands(vec![command], deadline)
         };
         let pops = self.clone();
-        set.replica.propose(proposal, move |result| {
+        set.write(proposal, move |result| {
             // A message whose end has no known outcome stays claimed in this term: it must not come back when it was acknowledged
             // after all. With a new invisible time it stays in flight, and later proposals come after this one in the log.
             let waiters = {
@@ -135,7 +136,7 @@ impl Pops {
             ordered
                 .iter()
                 .for_each(|topic| pops.waiting.wake_topic(topic));
-            done(result.map(drop).map_err(Failure::from));
+            done(confirmed(result));
         });
     }
 }

@@ -15,6 +15,7 @@ use crate::consume::give_back::dead_letter;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
 use crate::set::creation::plain_topic;
+use crate::set::evidence::{Confirmed, confirmed};
 use crate::set::expiring;
 
 /// A message in flight that becomes a dead letter.
@@ -32,7 +33,7 @@ impl Pops {
         self: &Arc<Self>,
         dead: DeadLetter,
         deadline: Instant,
-        done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+        done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
         let set = &self.set;
         let Some(id) = set.state().popped().find(&dead.id, dead.offset) else {
@@ -56,7 +57,7 @@ impl Pops {
         id: PopId,
         dead: DeadLetter,
         deadline: Instant,
-        done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+        done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
         let set = &self.set;
         let replica = &set.replica;
@@ -103,7 +104,7 @@ impl Pops {
         };
         let pops = self.clone();
         let (topic, group) = (dead.topic.clone(), dead.id.group.clone());
-        replica.propose(proposal, move |result| {
+        set.write(proposal, move |result| {
             let waiters = {
                 let mut claims = pops.claims.lock();
                 if !matches!(result, Err(ProposeError::Unknown)) {
@@ -118,7 +119,7 @@ impl Pops {
             if result.is_ok() {
                 pops.set.stats.sent_back(&topic, &group, true);
             }
-            done(result.map(drop).map_err(Failure::from));
+            done(confirmed(result));
         });
     }
 }

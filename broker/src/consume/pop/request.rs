@@ -8,6 +8,7 @@ use raftmq_remoting::slices::Slices;
 use raftmq_store::pops::InFlight;
 
 use crate::names::PopTopic;
+use crate::set::evidence::Confirmed;
 
 /// A pop as a consumer sends it.
 pub struct PopRequest {
@@ -59,6 +60,8 @@ pub enum PopOutcome {
 
 /// Messages that a consumer got.
 pub struct PoppedMessages {
+    /// By the entry that hands them out, or by the lease for a peek.
+    pub confirmed: Confirmed,
     /// ms since 1970.
     pub pop_time: i64,
     pub invisible_ms: i64,

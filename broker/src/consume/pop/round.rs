@@ -19,6 +19,7 @@ use crate::failure::{Reason, Refusal};
 use crate::message::priority::{self, PRIORITY_FACTOR};
 use crate::names::PopTopic;
 use crate::random::random_below;
+use crate::set::evidence::Confirmed;
 
 /// One pop in so many begins with messages that come back. So neither they nor new messages starve.
 const RETRIES_FIRST: i32 = 5;
@@ -59,10 +60,10 @@ impl Pops {
         waiting: Vec<WaitingPop>,
         disk: bool,
     ) {
-        if !self.set.replica.is_serving() {
+        let Ok(lease) = self.set.lease() else {
             self.end_round(&group, Vec::new(), None);
             return waiting.into_iter().for_each(|pop| self.release(pop));
-        }
+        };
         let round = match self.share(&group, waiting, disk) {
             Ok(round) => round,
             Err((waiting, OnDisk)) => {
@@ -79,7 +80,7 @@ impl Pops {
                 return;
             }
         };
-        self.hand_out(group, round);
+        self.hand_out(group, round, lease);
     }
 
     /// Reads the queues for all consumers.
@@ -253,7 +254,7 @@ impl Pops {
     }
 
     /// Proposes what all consumers get, and answers them when it is committed.
-    fn hand_out(self: &Arc<Self>, group: Arc<PopGroup>, round: Round) {
+    fn hand_out(self: &Arc<Self>, group: Arc<PopGroup>, round: Round, lease: Confirmed) {
         let Round {
             shares,
             mut rest,
@@ -278,7 +279,7 @@ impl Pops {
                 }
                 PopPurpose::Notice => share.pop.requester.answer(Ok(PopOutcome::Available)),
                 PopPurpose::Peek => {
-                    let (pop, messages) = share.messages(pop_time);
+                    let (pop, messages) = share.messages(lease, pop_time);
                     pop.requester.answer(Ok(PopOutcome::Messages(messages)));
                 }
             }
@@ -292,7 +293,7 @@ impl Pops {
             ..set.commands(vec![Command::Pop { pops: moves }], set.own_deadline())
         };
         let pops = self.clone();
-        set.replica.propose(proposal, move |result| {
+        set.write(proposal, move |result| {
             let popped = pops.set.state().popped();
             let unknown = matches!(result, Err(ProposeError::Unknown));
             if !claimed.is_empty() {
@@ -317,8 +318,8 @@ impl Pops {
                     parts.retain(|(_, handing)| popped.get(&handing.id).is_some());
                 }
                 match &result {
-                    Ok(_) if !share.parts.is_empty() => {
-                        let (pop, messages) = share.messages(pop_time);
+                    Ok(written) if !share.parts.is_empty() => {
+                        let (pop, messages) = share.messages(written.confirmed, pop_time);
                         let (topic, name) = (&pop.request.topic, &pop.request.group);
                         let records = messages.parts.iter().flat_map(|one| one.records.iter());
                         let bytes: usize = records.clone().map(Bytes::len).sum();
@@ -402,8 +403,9 @@ impl Pops {
 }
 
 impl Share {
-    fn messages(self, pop_time: i64) -> (WaitingPop, PoppedMessages) {
+    fn messages(self, confirmed: Confirmed, pop_time: i64) -> (WaitingPop, PoppedMessages) {
         let messages = PoppedMessages {
+            confirmed,
             pop_time,
             invisible_ms: self.pop.request.invisible_ms,
             parts: self.parts.into_iter().map(|(part, _)| part).collect(),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use raftmq_proto::rocketmq::{
     AckMessageEntry, AckMessageRequest, AckMessageResponse, AckMessageResultEntry,
-    ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse, Code,
+    ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse,
     ForwardMessageToDeadLetterQueueRequest, ForwardMessageToDeadLetterQueueResponse, Status,
 };
 use raftmq_store::pops::{PopAck, bit};
@@ -17,7 +17,7 @@ use tonic::{Request, Response};
 use super::GrpcDoor;
 use super::call::{Unary, outcome};
 use super::caller::Caller;
-use super::codes::{self, Refused};
+use super::codes::{self, Code, Refused};
 use super::message::length;
 use super::receive::bad_invisible_time;
 use super::route::{group_of, topic_of};
@@ -107,28 +107,28 @@ impl Unary for AckMessageRequest {
         let (mut acks, mut entries) = (Vec::new(), Vec::new());
         for entry in &self.entries {
             let handle = Handle::read(&entry.receipt_handle);
-            let status = match &handle {
-                None => unreadable(&entry.receipt_handle),
+            let refusal = match &handle {
+                None => Some(unreadable(&entry.receipt_handle)),
                 Some(handle) => {
                     let id = handle.pop(&group, &topic);
                     let lives = popped.find(&id, handle.offset).is_some();
                     let bits = bit(id.start, handle.offset).unwrap_or(0);
                     acks.push(PopAck { id, bits });
-                    match !lives && handle.is_over(door.set.now_ms()) {
-                        true => {
-                            codes::status(Code::InvalidReceiptHandle, "receipt handle is expired")
-                        }
-                        false => codes::ok(),
-                    }
+                    let expired =
+                        || codes::status(Code::InvalidReceiptHandle, "receipt handle is expired");
+                    (!lives && handle.is_over(door.set.now_ms())).then(expired)
                 }
             };
             entries.push(AckMessageResultEntry {
                 message_id: entry.message_id.clone(),
                 receipt_handle: entry.receipt_handle.clone(),
-                status: Some(status),
+                status: refusal,
             });
         }
-        outcome(door, |done| door.pops.ack(acks, caller.deadline, done)).await?;
+        let confirmed = outcome(door, |done| door.pops.ack(acks, caller.deadline, done)).await?;
+        for entry in &mut entries {
+            entry.status.get_or_insert_with(|| codes::ok(confirmed));
+        }
         let statuses = entries.iter().filter_map(|entry| entry.status.as_ref());
         Ok(AckMessageResponse {
             status: Some(codes::of_all(statuses, "ack message result is empty")),
@@ -173,7 +173,7 @@ impl Unary for ChangeInvisibleDurationRequest {
             suspended: self.suspend(),
         };
         let changed = outcome(door, |done| door.pops.change(change, caller.deadline, done));
-        let (pop_time, invisible_ms) = changed.await?;
+        let (confirmed, pop_time, invisible_ms) = changed.await?;
         // The old handle stays valid, too.
         let handle = Handle {
             pop_time,
@@ -181,7 +181,7 @@ impl Unary for ChangeInvisibleDurationRequest {
             ..handle
         };
         Ok(ChangeInvisibleDurationResponse {
-            status: Some(codes::ok()),
+            status: Some(codes::ok(confirmed)),
             receipt_handle: handle.to_string(),
         })
     }
@@ -217,8 +217,8 @@ impl Unary for ForwardMessageToDeadLetterQueueRequest {
             offset: handle.offset,
             topic,
         };
-        outcome(door, |done| door.pops.bury(dead, caller.deadline, done)).await?;
-        Ok(self.refuse(codes::ok()))
+        let confirmed = outcome(door, |done| door.pops.bury(dead, caller.deadline, done)).await?;
+        Ok(self.refuse(codes::ok(confirmed)))
     }
 
     fn refuse(&self, status: Status) -> ForwardMessageToDeadLetterQueueResponse {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prost::Message;
-use raftmq_proto::rocketmq::{Code, Status};
+use raftmq_proto::rocketmq::Status;
 use tokio::sync::oneshot;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -18,7 +18,7 @@ use tonic_prost::ProstCodec;
 
 use super::GrpcDoor;
 use super::caller::{Answers, Caller, metadata_bytes};
-use super::codes::{self, Refused};
+use super::codes::{self, Code, Refused};
 use super::permission::RequiresPermission;
 use crate::consume::account::Account;
 use crate::door::waiting_room::{self, NO_LEADER};

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::Stream;
 use parking_lot::RwLock;
-use raftmq_proto::rocketmq::{Code, Status};
+use raftmq_proto::rocketmq::Status;
 use raftmq_remoting::command::LanguageCode;
 use raftmq_remoting::version::{CURRENT_VERSION, V5_0_0};
 use tonic::metadata::{KeyAndValueRef, MetadataMap, MetadataValue};
@@ -16,6 +16,7 @@ use tonic::{Extensions, Request};
 
 use super::GrpcDoor;
 use super::codes;
+use super::codes::Code;
 use crate::access::Requester;
 use crate::door::entrance::ConnectionOrigin;
 

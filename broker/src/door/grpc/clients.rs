@@ -7,9 +7,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use raftmq_proto::rocketmq::settings::PubSub;
 use raftmq_proto::rocketmq::{
-    ClientType, Code, FilterType, HeartbeatRequest, HeartbeatResponse,
-    NotifyClientTerminationRequest, NotifyClientTerminationResponse, Settings, Status,
-    SubscriptionEntry,
+    ClientType, FilterType, HeartbeatRequest, HeartbeatResponse, NotifyClientTerminationRequest,
+    NotifyClientTerminationResponse, Settings, Status, SubscriptionEntry,
 };
 use raftmq_remoting::body::{
     ConsumeFromWhere, ConsumeType, ConsumerData, HeartbeatData, MessageModel, ProducerData,
@@ -21,12 +20,13 @@ use raftmq_remoting::message::java_hash;
 use super::GrpcDoor;
 use super::call::Unary;
 use super::caller::Caller;
-use super::codes::{self, Refused};
+use super::codes::{self, Code, Refused};
 use super::line::GrpcLine;
 use super::route::{group_of, topic_of};
 use crate::clients::HeartbeatSender;
 use crate::clients::line::Line;
 use crate::failure::Failure;
+use crate::set::evidence::LocalState;
 
 /// Telemetry streams of one client. It opens one to each address that it knows.
 const MAX_STREAMS: usize = 16;
@@ -208,7 +208,7 @@ impl Unary for HeartbeatRequest {
         for session in sessions {
             door.beat(caller, &session)?;
         }
-        Ok(self.refuse(codes::ok()))
+        Ok(self.refuse(codes::ok(LocalState::of(self))))
     }
 
     fn refuse(&self, status: Status) -> HeartbeatResponse {
@@ -237,7 +237,7 @@ impl Unary for NotifyClientTerminationRequest {
             door.clients.line_closed(session.line.id());
             *session.said.lock() = HeartbeatData::default();
         }
-        Ok(self.refuse(codes::ok()))
+        Ok(self.refuse(codes::ok(LocalState::of(self))))
     }
 
     fn refuse(&self, status: Status) -> NotifyClientTerminationResponse {

@@ -1,10 +1,38 @@
 //! Turns the failures of services into this protocol's status codes, as RocketMQ's proxy turns a broker's response
 //! codes.
 
-use raftmq_proto::rocketmq::{Code, Status};
+use raftmq_proto::rocketmq::{self, Status};
 use raftmq_raft::ProposeError;
 
 use crate::failure::{Failure, Reason};
+use crate::set::evidence::{Evidence, ServedLocally};
+
+macro_rules! error_codes {
+    ($($name:ident)*) => {
+        /// The protocol's codes without OK, which only [`ok`] returns.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Code {
+            $($name = rocketmq::Code::$name as isize,)*
+        }
+    };
+}
+
+error_codes! {
+    BadRequest ClientIdRequired ConsumerGroupNotFound Forbidden HaNotAvailable IllegalConsumerGroup IllegalDeliveryTime
+    IllegalFilterExpression IllegalInvisibleTime IllegalMessageGroup IllegalMessageId IllegalMessageKey IllegalMessagePropertyKey
+    IllegalMessageTag IllegalOffset IllegalPollingTime IllegalTopic InternalServerError InvalidReceiptHandle InvalidTransactionId
+    MasterPersistenceTimeout MessageBodyEmpty MessageBodyTooLarge MessageCorrupted MessageNotFound MessagePropertiesTooLarge
+    MessagePropertyConflictWithType MultipleResults OffsetNotFound PayloadTooLarge SlavePersistenceTimeout TooManyRequests
+    TopicNotFound Unauthorized UnrecognizedClientType Unsupported
+}
+
+// The calls that may succeed from local state. All others need a stored entry or the lease.
+impl ServedLocally for rocketmq::HeartbeatRequest {}
+impl ServedLocally for rocketmq::NotifyClientTerminationRequest {}
+impl ServedLocally for rocketmq::PullMessageRequest {}
+impl ServedLocally for rocketmq::QueryAssignmentRequest {}
+impl ServedLocally for rocketmq::QueryRouteRequest {}
+impl ServedLocally for rocketmq::telemetry_command::Command {}
 
 /// Why a call is not served.
 #[derive(Debug)]
@@ -17,13 +45,16 @@ pub enum Refused {
 
 pub fn status(code: Code, message: impl Into<String>) -> Status {
     Status {
-        code: code.into(),
+        code: code as i32,
         message: message.into(),
     }
 }
 
-pub fn ok() -> Status {
-    status(Code::Ok, "OK")
+pub fn ok(_: impl Evidence) -> Status {
+    Status {
+        code: rocketmq::Code::Ok.into(),
+        message: "OK".to_owned(),
+    }
 }
 
 /// One status for several results: their common code, or MULTIPLE_RESULTS.
@@ -32,7 +63,10 @@ pub fn of_all<'a>(mut all: impl Iterator<Item = &'a Status>, empty: &str) -> Sta
         return status(Code::InternalServerError, empty);
     };
     match all.all(|other| other.code == first.code) {
-        true => status(first.code(), first.code().as_str_name()),
+        true => Status {
+            code: first.code,
+            message: first.code().as_str_name().to_owned(),
+        },
         false => status(Code::MultipleResults, "MULTIPLE_RESULTS"),
     }
 }
@@ -113,17 +147,19 @@ fn not_logged(error: ProposeError) -> Refused {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::set::evidence::LocalState;
 
     #[test]
     fn several_results_have_one_status() {
+        let ok = || ok(LocalState::of(&rocketmq::HeartbeatRequest::default()));
         let busy = status(Code::TooManyRequests, "x");
         let code = |all: &[Status]| of_all(all.iter(), "none").code;
-        assert_eq!(code(&[]), i32::from(Code::InternalServerError));
-        assert_eq!(code(&[ok(), ok()]), i32::from(Code::Ok));
+        assert_eq!(code(&[]), Code::InternalServerError as i32);
+        assert_eq!(code(&[ok(), ok()]), rocketmq::Code::Ok as i32);
         assert_eq!(
             code(std::slice::from_ref(&busy)),
-            i32::from(Code::TooManyRequests)
+            Code::TooManyRequests as i32
         );
-        assert_eq!(code(&[ok(), busy, ok()]), i32::from(Code::MultipleResults));
+        assert_eq!(code(&[ok(), busy, ok()]), Code::MultipleResults as i32);
     }
 }

@@ -10,12 +10,13 @@
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use raftmq_proto::rocketmq::{Code, Status};
+use raftmq_proto::rocketmq::Status;
 use tonic::transport::Channel;
 use tonic::{Request, Response};
 
 use super::call::{Listed, Unary, did_nothing, forward, forward_listed, list};
 use super::caller::{Answers, has_hopped, passed_on, passed_on_undecided};
+use super::codes::Code;
 use super::sets::OfOneSet;
 use super::{GrpcDoor, codes, message_group};
 use crate::door::entrance::ConnectionOrigin;

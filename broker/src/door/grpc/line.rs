@@ -21,6 +21,7 @@ use super::{codes, transaction};
 use crate::access::Rights;
 use crate::access::policy::{Action, Resource};
 use crate::clients::line::{ClientQuestion, Line, Notice};
+use crate::set::evidence::LocalState;
 
 /// Commands to one client that are not answered yet.
 const MAX_ASKED: usize = 64;
@@ -70,7 +71,7 @@ impl GrpcLine {
     pub fn send(&self, command: Command) -> bool {
         let out = self.out.lock();
         let command = TelemetryCommand {
-            status: Some(codes::ok()),
+            status: Some(codes::ok(LocalState::of(&command))),
             command: Some(command),
         };
         out.as_ref()

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chrono::{DateTime, NaiveDateTime, Utc};
 use raftmq_proto::rocketmq::settings::PubSub;
 use raftmq_proto::rocketmq::telemetry_command::Command;
-use raftmq_proto::rocketmq::{self as calls, Code, Status};
+use raftmq_proto::rocketmq::{self as calls, Status};
 use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::signature::Key;
 use tonic::metadata::MetadataMap;
@@ -18,6 +18,8 @@ use crate::access::policy::{Action, Resource};
 use crate::access::{ClaimedIdentity, RequestName, Requester};
 use crate::failure::Refusal;
 use Action::{Pub, Sub};
+
+use super::codes::Code;
 
 /// A topic or group, and actions of which the user needs one.
 pub type RequiredPermission<'a> = (Resource<'a>, &'static [Action]);

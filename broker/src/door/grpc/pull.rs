@@ -6,7 +6,7 @@ use std::time::Duration;
 use raftmq_proto::Duration as Length;
 use raftmq_proto::rocketmq::pull_message_response::Content;
 use raftmq_proto::rocketmq::{
-    Code, FilterType, GetOffsetRequest, GetOffsetResponse, MessageQueue, PullMessageRequest,
+    FilterType, GetOffsetRequest, GetOffsetResponse, MessageQueue, PullMessageRequest,
     PullMessageResponse, QueryOffsetPolicy, QueryOffsetRequest, QueryOffsetResponse, Resource,
     Status, SyncLiteSubscriptionRequest, SyncLiteSubscriptionResponse, UpdateOffsetRequest,
     UpdateOffsetResponse,
@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 use super::GrpcDoor;
 use super::call::{Listed, Unary, outcome};
 use super::caller::Caller;
-use super::codes::{self, Refused};
+use super::codes::{self, Code, Refused};
 use super::message::{DeliveryFields, length, millis, show};
 use super::receive::{MAX_ANSWER, WAY_BACK};
 use super::route::{group_of, topic_of};
@@ -28,6 +28,7 @@ use crate::consume::account::Account;
 use crate::consume::pull::{PullRequest, PullResult, PullStatus, Selector};
 use crate::consume::waiting::ConsumerRequest;
 use crate::failure::Failure;
+use crate::set::evidence::LocalState;
 use crate::set::expiring;
 
 /// Messages of one answer.
@@ -63,14 +64,6 @@ fn known_group(door: &GrpcDoor, group: Option<&Resource>) -> Result<String, Refu
             let why = format!("subscription group [{group}] does not exist");
             Err(Refused::new(Code::ConsumerGroupNotFound, why))
         }
-    }
-}
-
-/// What a master knows is good while nobody else can be one.
-fn with_lease(door: &GrpcDoor) -> Result<(), Refused> {
-    match door.set.replica.is_serving() {
-        true => Ok(()),
-        false => Err(Refused::Elsewhere),
     }
 }
 
@@ -133,7 +126,12 @@ impl Listed for PullMessageRequest {
         let pulled = hears.await.map_err(|_| Refused::Elsewhere)??;
         let topic = self.message_queue.as_ref().and_then(|q| q.topic.clone());
         let max_body = door.set.config().max_message_size;
-        Ok(answer(&topic.unwrap_or_default(), max_body, &pulled))
+        Ok(answer(
+            LocalState::of(self),
+            &topic.unwrap_or_default(),
+            max_body,
+            &pulled,
+        ))
     }
 
     fn refuse(status: Status) -> Vec<PullMessageResponse> {
@@ -142,9 +140,14 @@ impl Listed for PullMessageRequest {
 }
 
 /// A status, the messages, and where the next ones are.
-fn answer(topic: &Resource, max_body: usize, pulled: &PullResult) -> Vec<PullMessageResponse> {
+fn answer(
+    local: LocalState,
+    topic: &Resource,
+    max_body: usize,
+    pulled: &PullResult,
+) -> Vec<PullMessageResponse> {
     let status = match pulled.status {
-        PullStatus::Found => codes::ok(),
+        PullStatus::Found => codes::ok(local),
         PullStatus::NotFound | PullStatus::Retry => {
             codes::status(Code::MessageNotFound, pulled.name)
         }
@@ -220,11 +223,11 @@ impl Unary for UpdateOffsetRequest {
             offset: self.offset,
         };
         // One that is older than a reset does not count, and is no error.
-        outcome(door, |done| {
+        let (confirmed, _) = outcome(door, |done| {
             door.offsets.commit(commit, caller.deadline, done)
         })
         .await?;
-        Ok(self.refuse(codes::ok()))
+        Ok(self.refuse(codes::ok(confirmed)))
     }
 
     fn refuse(&self, status: Status) -> UpdateOffsetResponse {
@@ -250,10 +253,10 @@ impl Unary for GetOffsetRequest {
             door.offsets.after_commits(caller.deadline, done)
         })
         .await?;
-        with_lease(door)?;
+        let lease = door.set.lease()?;
         match door.set.state().offset(&group, &queue.topic, queue.id) {
             Some(offset) => Ok(GetOffsetResponse {
-                status: Some(codes::ok()),
+                status: Some(codes::ok(lease)),
                 offset,
             }),
             None => {
@@ -287,7 +290,7 @@ impl Unary for QueryOffsetRequest {
             let _ = caught_up.send(());
         });
         hears.await.map_err(|_| Refused::Elsewhere)?;
-        with_lease(door)?;
+        let lease = door.set.lease()?;
         let (min, max) = door.set.queue_range(&topic, id);
         let offset = match (self.query_offset_policy(), &self.timestamp) {
             (QueryOffsetPolicy::Beginning, _) => {
@@ -312,7 +315,7 @@ impl Unary for QueryOffsetRequest {
             }
         };
         Ok(QueryOffsetResponse {
-            status: Some(codes::ok()),
+            status: Some(codes::ok(lease)),
             offset,
         })
     }

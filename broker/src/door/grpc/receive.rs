@@ -6,7 +6,7 @@ use std::time::Duration;
 use raftmq_proto::Duration as Length;
 use raftmq_proto::rocketmq::receive_message_response::Content;
 use raftmq_proto::rocketmq::{
-    Code, FilterType, Message, ReceiveMessageRequest, ReceiveMessageResponse, Resource, Status,
+    FilterType, Message, ReceiveMessageRequest, ReceiveMessageResponse, Resource, Status,
 };
 use raftmq_remoting::ByteStr;
 use raftmq_remoting::body::SubscriptionGroupConfig;
@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use super::GrpcDoor;
 use super::call::Listed;
 use super::caller::Caller;
-use super::codes::{self, Refused};
+use super::codes::{self, Code, Refused};
 use super::message::{DeliveryFields, length, show, timestamp};
 use super::route::{group_of, topic_of};
 use crate::consume::account::Account;
@@ -27,6 +27,7 @@ use crate::consume::pop::{
 };
 use crate::consume::waiting::ConsumerRequest;
 use crate::failure::Failure;
+use crate::set::evidence::Confirmed;
 
 /// How long a consumer waits for a message, ms.
 const POLL_MS: std::ops::RangeInclusive<i64> = 5_000..=20_000;
@@ -50,11 +51,11 @@ impl Listed for ReceiveMessageRequest {
         door: &Arc<GrpcDoor>,
         caller: &Caller,
     ) -> Result<Vec<ReceiveMessageResponse>, Refused> {
-        let messages = hand_out(door, caller, self).await?;
+        let (confirmed, messages) = hand_out(door, caller, self).await?;
         if messages.is_empty() {
             return Err(Refused::new(Code::MessageNotFound, "no match message"));
         }
-        Ok(told(codes::ok(), messages))
+        Ok(told(codes::ok(confirmed), messages))
     }
 
     fn refuse(status: Status) -> Vec<ReceiveMessageResponse> {
@@ -78,7 +79,7 @@ async fn hand_out(
     door: &Arc<GrpcDoor>,
     caller: &Caller,
     asked: &ReceiveMessageRequest,
-) -> Result<Vec<Message>, Refused> {
+) -> Result<(Confirmed, Vec<Message>), Refused> {
     let queue = asked.message_queue.as_ref();
     let topic = topic_of(door, queue.and_then(|queue| queue.topic.as_ref()))?;
     let group = group_of(asked.group.as_ref())?;
@@ -131,7 +132,7 @@ async fn hand_out(
                 resource: &queue.and_then(|q| q.topic.clone()).unwrap_or_default(),
                 config: &config,
             };
-            Ok(consumer.deliverable(door, messages))
+            Ok((messages.confirmed, consumer.deliverable(door, messages)))
         }
         PopOutcome::Full => Err(Refused::new(Code::TooManyRequests, "polling full")),
         PopOutcome::Available | PopOutcome::Nothing => {

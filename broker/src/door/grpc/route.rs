@@ -6,9 +6,8 @@
 use std::sync::Arc;
 
 use raftmq_proto::rocketmq::{
-    Assignment, Broker, Code, Endpoints, MessageQueue, MessageType, Permission,
-    QueryAssignmentRequest, QueryAssignmentResponse, QueryRouteRequest, QueryRouteResponse,
-    Resource, Status,
+    Assignment, Broker, Endpoints, MessageQueue, MessageType, Permission, QueryAssignmentRequest,
+    QueryAssignmentResponse, QueryRouteRequest, QueryRouteResponse, Resource, Status,
 };
 use raftmq_remoting::body::{QueueData, TopicRouteData};
 use raftmq_remoting::message::perm;
@@ -16,10 +15,11 @@ use tonic::{Request, Response};
 
 use super::GrpcDoor;
 use super::caller::Caller;
-use super::codes::{self, Refused};
+use super::codes::{self, Code, Refused};
 use super::permission::RequiresPermission;
 use crate::door::routes::NoRoute;
 use crate::names;
+use crate::set::evidence::LocalState;
 
 /// A call that any replica answers.
 pub trait Question: RequiresPermission + Sized + Send + Sync + 'static {
@@ -195,7 +195,7 @@ impl Question for QueryRouteRequest {
             }));
         }
         Ok(QueryRouteResponse {
-            status: Some(codes::ok()),
+            status: Some(codes::ok(LocalState::of(self))),
             message_queues: queues,
         })
     }
@@ -276,7 +276,7 @@ impl Question for QueryAssignmentRequest {
             return Err(codes::status(Code::Forbidden, "no readable queue"));
         }
         Ok(QueryAssignmentResponse {
-            status: Some(codes::ok()),
+            status: Some(codes::ok(LocalState::of(self))),
             assignments,
         })
     }

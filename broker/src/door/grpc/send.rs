@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use raftmq_proto::rocketmq::{
-    Code, Encoding, Message, MessageType, RecallMessageRequest, RecallMessageResponse,
+    Encoding, Message, MessageType, RecallMessageRequest, RecallMessageResponse,
     SendMessageRequest, SendMessageResponse, SendResultEntry, Status, SystemProperties,
 };
 use raftmq_raft::Short;
@@ -14,7 +14,7 @@ use raftmq_remoting::names::AUTO_CREATE_TOPIC;
 
 use super::call::{Unary, outcome};
 use super::caller::Caller;
-use super::codes::{self, Refused};
+use super::codes::{self, Code, Refused};
 use super::message::{length, millis};
 use super::route::{accepted, topic_of};
 use super::{GrpcDoor, MAX_REQUEST, message_group, transaction};
@@ -346,7 +346,7 @@ fn add_tag_and_keys(properties: &mut Properties, own: &SystemProperties) -> Resu
 fn entry(sent: Sent, message: &Message, set: &str) -> SendResultEntry {
     let short = |code, what: &str| codes::status(code, format!("stored, sendStatus={what}"));
     let status = match sent.short {
-        None => codes::ok(),
+        None => codes::ok(sent.confirmed),
         Some(Short::FlushDiskTimeout) => {
             short(Code::MasterPersistenceTimeout, "FLUSH_DISK_TIMEOUT")
         }
@@ -389,9 +389,10 @@ impl Unary for RecallMessageRequest {
         let handle = self.recall_handle.clone();
         let recalled = async move { door.timers.recall(&topic, &handle, deadline).await };
         let recalled = tokio::spawn(recalled).await;
+        let (confirmed, message_id) = recalled.map_err(|_| Refused::Elsewhere)??;
         Ok(RecallMessageResponse {
-            message_id: recalled.map_err(|_| Refused::Elsewhere)??,
-            status: Some(codes::ok()),
+            message_id,
+            status: Some(codes::ok(confirmed)),
         })
     }
 

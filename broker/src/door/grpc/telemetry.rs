@@ -26,6 +26,7 @@ use super::line::GrpcLine;
 use super::permission::RequiresPermission;
 use super::settings::merged;
 use crate::clients::line::Line;
+use crate::set::evidence::LocalState;
 use crate::task::boxed;
 
 pub const PATH: &str = "/apache.rocketmq.v2.MessagingService/Telemetry";
@@ -124,7 +125,7 @@ impl Stream {
         // So that the client connects to another replica now, and not after an error.
         let command = Command::ReconnectEndpointsCommand(Default::default());
         let command = TelemetryCommand {
-            status: Some(codes::ok()),
+            status: Some(codes::ok(LocalState::of(&command))),
             command: Some(command),
         };
         let _ = self.to_client.try_send(Ok(command));

@@ -6,14 +6,13 @@
 use std::sync::Arc;
 
 use raftmq_proto::rocketmq::{
-    Code, EndTransactionRequest, EndTransactionResponse, Status, TransactionResolution,
-    TransactionSource,
+    EndTransactionRequest, EndTransactionResponse, Status, TransactionResolution, TransactionSource,
 };
 
 use super::GrpcDoor;
 use super::call::{Unary, outcome};
 use super::caller::Caller;
-use super::codes::{self, Refused};
+use super::codes::{self, Code, Refused};
 use super::route::topic_of;
 use crate::transaction::TransactionEnd;
 
@@ -55,7 +54,9 @@ impl Unary for EndTransactionRequest {
                 TransactionResolution::Commit => true,
                 TransactionResolution::Rollback => false,
                 // The producer does not know yet. The broker asks again later.
-                TransactionResolution::Unspecified => return Ok(self.refuse(codes::ok())),
+                TransactionResolution::Unspecified => {
+                    return Ok(self.refuse(codes::ok(door.set.nothing_to_change()?)));
+                }
             },
             producer_group: topic,
             position,
@@ -63,11 +64,11 @@ impl Unary for EndTransactionRequest {
             unique_id: unique.to_owned(),
             from_check: self.source() == TransactionSource::SourceServerCheck,
         };
-        outcome(door, |done| {
+        let confirmed = outcome(door, |done| {
             door.transactions.end(end, caller.deadline, done)
         })
         .await?;
-        Ok(self.refuse(codes::ok()))
+        Ok(self.refuse(codes::ok(confirmed)))
     }
 
     fn refuse(&self, status: Status) -> EndTransactionResponse {

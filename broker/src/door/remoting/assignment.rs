@@ -17,6 +17,7 @@ use crate::consume::pop::is_retry;
 use crate::failure::{Reason, Refusal};
 use crate::names;
 use crate::set::consume_modes;
+use crate::set::evidence::LocalState;
 use crate::task::boxed;
 
 fn mode_of(door: &Door, group: &str, topic: &str) -> ConsumeMode {
@@ -28,7 +29,7 @@ fn mode_of(door: &Door, group: &str, topic: &str) -> ConsumeMode {
 }
 
 /// QUERY_ASSIGNMENT.
-pub fn query(door: &Arc<Door>, call: Call) {
+pub fn query(door: &Arc<Door>, call: Call, local: LocalState) {
     let Some((call, asked)) = call.body::<QueryAssignmentRequestBody>("question") else {
         return;
     };
@@ -39,9 +40,12 @@ pub fn query(door: &Arc<Door>, call: Call) {
     let door = door.clone();
     door.set.runtime.clone().spawn(boxed(async move {
         let assignments = assignments(&door, &asked).await;
-        call.found(&QueryAssignmentResponseBody {
-            message_queue_assignments: assignments,
-        });
+        call.found(
+            local,
+            &QueryAssignmentResponseBody {
+                message_queue_assignments: assignments,
+            },
+        );
     }));
 }
 
@@ -108,18 +112,18 @@ pub fn set_mode(door: &Arc<Door>, call: Call) {
     }
     let (shared, deadline) = (door.clone(), call.deadline);
     let commands = vec![consume_modes::put(&body)];
-    door.set.propose(commands, deadline, move |result| {
+    door.set.commit(commands, deadline, move |result| {
         shared.finish(call, result);
     });
 }
 
 /// GET_ALL_MESSAGE_REQUEST_MODE.
-pub fn all_modes(door: &Arc<Door>, call: Call) {
+pub fn all_modes(door: &Arc<Door>, call: Call, local: LocalState) {
     let mut modes: BTreeMap<String, BTreeMap<String, SetMessageRequestModeRequestBody>> =
         BTreeMap::new();
     for one in door.set.consume_modes() {
         let groups = modes.entry(one.topic.clone()).or_default();
         groups.insert(one.consumer_group.clone(), one);
     }
-    call.found(&BTreeMap::from([("messageRequestModeMap", modes)]));
+    call.found(local, &BTreeMap::from([("messageRequestModeMap", modes)]));
 }

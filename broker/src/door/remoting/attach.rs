@@ -6,14 +6,19 @@ use raftmq_remoting::header::{AttachRequestHeader, AttachStatusRequestHeader};
 
 use super::Door;
 use super::call::Call;
+use super::reads::with_lease;
 use crate::attach;
 use crate::failure::{Failure, Reason, Refusal};
+use crate::set::evidence::LocalState;
 use crate::task::boxed;
 
 /// ATTACH_STATUS.
-pub fn status(door: &Arc<Door>, call: Call) {
+pub fn status(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: AttachStatusRequestHeader = header!(call);
-    call.found(&attach::status(&door.attach, header.topic.as_deref()));
+    call.found(
+        local,
+        &attach::status(&door.attach, header.topic.as_deref()),
+    );
 }
 
 /// ATTACH.
@@ -29,7 +34,7 @@ pub fn change(door: &Arc<Door>, call: Call) {
         }
         let done = match action {
             "plan" => match attach.measured_plan(&source).await {
-                Ok(plan) => return call.found(&plan),
+                Ok(plan) => return with_lease(&door, call, |call, lease| call.found(lease, &plan)),
                 Err(why) => Err(refusal(why)),
             },
             "follow" => attach.follow(&source, header.accept).await,
@@ -40,9 +45,9 @@ pub fn change(door: &Arc<Door>, call: Call) {
             other => Err(refusal(format!("there is no action {other:?}"))),
         };
         match done {
-            Ok(()) => {
+            Ok(confirmed) => {
                 let shared = door.clone();
-                let answer = move || call.found(&attach::status(&shared.attach, None));
+                let answer = move || call.found(confirmed, &attach::status(&shared.attach, None));
                 door.set.when_registered(answer);
             }
             Err(failure) => door.failed(call, failure),

@@ -1,17 +1,16 @@
 //! `Call`: one client request on its way through the broker, with its client, user and deadline.
 //!
-//! A call is answered exactly once: answering consumes it. A oneway call is dropped without an answer. A call that
-//! another replica has forwarded is served or refused here, and never forwarded again.
+//! A call is answered exactly once: answering consumes it, and success needs [`Evidence`]. A oneway call is dropped
+//! without an answer. A call that another replica has forwarded is served or refused here, and never forwarded again.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raftmq_remoting::channel::Channel;
-use raftmq_remoting::codes::response;
 use raftmq_remoting::command::{Body, RemotingCommand};
 use raftmq_remoting::ext::ExtFields;
-use raftmq_remoting::frame::Answer;
+use raftmq_remoting::frame::{Answer, Value};
 use raftmq_remoting::handler::{Replier, Request};
 use raftmq_remoting::header::{Header, HeaderError};
 use raftmq_remoting::json::{self, Limits};
@@ -19,9 +18,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::large_answers::Ticket;
+use super::response::{self, Code, Response};
 use crate::access::Requester;
 use crate::consume::account::{Account, Seat};
 use crate::door::hop;
+use crate::set::evidence::Evidence;
 
 /// The latest deadline. Later ones would let clients fill the broker's memory with waiting requests.
 const MAX_LEFT: Duration = Duration::from_secs(120);
@@ -164,7 +165,8 @@ impl Call {
     }
 
     /// Answers.
-    pub fn reply(self, mut response: RemotingCommand) {
+    pub fn reply(self, response: Response) {
+        let mut response = response.into_command();
         if let Some(ticket) = &self.large {
             ticket.count(&mut response);
         }
@@ -172,13 +174,14 @@ impl Call {
     }
 
     /// Answers with fields that are encoded at once, without a command in between.
-    pub fn reply_with(self, answer: &Answer<'_>) {
-        self.replier.reply_with(answer);
+    pub fn reply_with(self, code: Code, fields: &[(&'static str, Value<'_>)]) {
+        let code = code.into();
+        self.replier.reply_with(&Answer { code, fields });
     }
 
     /// Answers success without header and body.
-    pub fn ok(self) {
-        self.reply(RemotingCommand::response(response::SUCCESS));
+    pub fn ok(self, evidence: impl Evidence) {
+        self.reply(Response::success(evidence));
     }
 
     /// Reads the JSON body. None: it cannot be read, and the client was told so.
@@ -194,13 +197,13 @@ impl Call {
     }
 
     /// Answers success with a body.
-    pub fn found<T: Serialize>(self, body: &T) {
-        self.reply(found(body));
+    pub fn found<T: Serialize>(self, evidence: impl Evidence, body: &T) {
+        self.reply(found(evidence, body));
     }
 
     /// Answers success with a header.
-    pub fn told(self, header: &impl Header) {
-        self.reply(RemotingCommand::response(response::SUCCESS).with_header(header));
+    pub fn told(self, evidence: impl Evidence, header: &impl Header) {
+        self.reply(Response::success(evidence).with_header(header));
     }
 
     /// Answers that this port does not serve the request code.
@@ -210,8 +213,8 @@ impl Call {
     }
 
     /// Answers with a code and a reason.
-    pub fn error(self, code: i32, remark: impl Into<String>) {
-        self.reply(RemotingCommand::response(code).with_remark(remark));
+    pub fn error(self, code: Code, remark: impl Into<String>) {
+        self.reply(Response::new(code).with_remark(remark));
     }
 
     /// Answers that the header cannot be read.
@@ -221,18 +224,17 @@ impl Call {
 
     /// Answers that nothing was done. A replica that has forwarded the request may start it again.
     pub fn refuse(self, remark: &str) {
-        let mut answer =
-            RemotingCommand::response(response::SERVICE_NOT_AVAILABLE).with_remark(remark);
+        let mut answer = Response::new(response::SERVICE_NOT_AVAILABLE).with_remark(remark);
         if self.hop_term.is_some() {
-            answer.ext.set(hop::REFUSED, "true");
+            answer = answer.with_ext(hop::REFUSED, "true");
         }
         self.reply(answer);
     }
 }
 
 /// Success with a JSON body.
-pub fn found<T: Serialize>(body: &T) -> RemotingCommand {
-    RemotingCommand::response(response::SUCCESS).with_body(json::to_bytes(body))
+pub fn found<T: Serialize>(evidence: impl Evidence, body: &T) -> Response {
+    Response::success(evidence).with_body(json::to_bytes(body))
 }
 
 /// Turns an IPv4-mapped IPv6 address into the IPv4 address, which is stored in 4 bytes and compared as such.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raftmq_remoting::body::GetConsumerStatusBody;
 use raftmq_remoting::channel::{Channel, RemotingError};
-use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{
     ConsumeMessageDirectlyResultRequestHeader, GetConsumerRunningInfoRequestHeader,
@@ -23,12 +23,14 @@ use tokio::task::JoinSet;
 use super::call::Call;
 use super::lines::RemotingLine;
 use super::reads::with_disk;
+use super::response::{self, Code, Response};
 use super::{Door, forward};
 use crate::access::policy::{Action, Resource};
 use crate::clients::Consumer;
 use crate::clients::line::ClientQuestion;
 use crate::consume::resets::too_old;
 use crate::door::hop;
+use crate::set::evidence::LocalState;
 use crate::task::boxed;
 
 /// How long the broker waits for a client's answer, as in RocketMQ.
@@ -41,18 +43,18 @@ const GROUP_TIME: Duration = Duration::from_secs(4);
 const ASKED_SINCE: i32 = 62;
 
 /// GET_CONSUMER_RUNNING_INFO.
-pub fn running_info(door: &Arc<Door>, call: Call) {
+pub fn running_info(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: GetConsumerRunningInfoRequestHeader = header!(call);
     let (group, client_id) = (&header.consumer_group, &header.client_id);
     if let Some((call, consumer)) = find(door, call, group, client_id) {
         let body = call.cmd.body.to_bytes();
         let request = passed_on(&call.cmd, body);
-        ask(call, group, consumer, request);
+        ask(call, local, group, consumer, request);
     }
 }
 
 /// CONSUME_MESSAGE_DIRECTLY: sends a stored message to the client, which consumes it at once.
-pub fn consume(door: &Arc<Door>, call: Call) {
+pub fn consume(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: ConsumeMessageDirectlyResultRequestHeader = header!(call);
     let Some(msg_id) = header.msg_id.clone() else {
         return call.bad_header(HeaderError::Missing("msgId"));
@@ -93,7 +95,7 @@ pub fn consume(door: &Arc<Door>, call: Call) {
                 .ext
                 .set_integer("groupSysFlag", group.group_sys_flag);
         }
-        ask(call, &header.consumer_group, consumer, request);
+        ask(call, local, &header.consumer_group, consumer, request);
     });
 }
 
@@ -117,7 +119,7 @@ fn find(door: &Arc<Door>, call: Call, group: &str, client_id: &str) -> Option<(C
 
 /// Answers that the consumer is not online. A follower forwards the call instead, because the leader may know the
 /// consumer.
-fn not_here(door: &Arc<Door>, call: Call, time: Duration, code: i32, remark: String) {
+fn not_here(door: &Arc<Door>, call: Call, time: Duration, code: Code, remark: String) {
     if door.set.leads() {
         return call.error(code, remark);
     }
@@ -146,10 +148,10 @@ fn passed_on(cmd: &RemotingCommand, body: Bytes) -> RemotingCommand {
 }
 
 /// Sends the request to the client and answers with the client's answer.
-fn ask(call: Call, group: &str, consumer: Consumer, request: RemotingCommand) {
+fn ask(call: Call, local: LocalState, group: &str, consumer: Consumer, request: RemotingCommand) {
     let who = format!("<{group}> <{}>", consumer.client_id);
     let answered = move |result: Result<RemotingCommand, RemotingError>| match result {
-        Ok(answer) => call.reply(answer),
+        Ok(answer) => call.reply(Response::relayed(local, answer)),
         Err(e @ RemotingError::Timeout { .. }) => {
             let remark = format!("consumer {who} Timeout: {e}");
             call.error(response::CONSUME_MSG_TIMEOUT, remark);
@@ -177,7 +179,7 @@ fn ask(call: Call, group: &str, consumer: Consumer, request: RemotingCommand) {
     tokio::spawn(boxed(async move {
         let heard = tokio::time::timeout(CLIENT_TIME, hears).await;
         answered(match heard {
-            Ok(Ok(body)) => Ok(RemotingCommand::response(response::SUCCESS).with_body(body)),
+            Ok(Ok(body)) => Ok(Response::success(local).with_body(body).into_command()),
             Ok(Err(_)) => Err(RemotingError::Closed {
                 addr,
                 why: "it has left".to_owned(),
@@ -191,7 +193,7 @@ fn ask(call: Call, group: &str, consumer: Consumer, request: RemotingCommand) {
 }
 
 /// INVOKE_BROKER_TO_GET_CONSUMER_STATUS: the offsets in the memory of one client of a group, or of all.
-pub fn status(door: &Arc<Door>, call: Call) {
+pub fn status(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: GetConsumerStatusRequestHeader = header!(call);
     let mut consumers = door.clients.consumers(&header.group);
     if consumers.is_empty() {
@@ -228,7 +230,7 @@ pub fn status(door: &Arc<Door>, call: Call) {
                 body.consumer_table.insert((*client_id).to_owned(), table);
             }
         }
-        call.found(&body);
+        call.found(local, &body);
     }));
 }
 
@@ -236,7 +238,7 @@ pub fn status(door: &Arc<Door>, call: Call) {
 async fn offsets_of(channel: Channel, request: RemotingCommand) -> Option<GetConsumerStatusBody> {
     let peer = channel.remote();
     let answer = match channel.invoke(request, GROUP_TIME).await {
-        Ok(answer) if answer.code == response::SUCCESS => answer,
+        Ok(answer) if response::is_success(&answer) => answer,
         Ok(answer) => {
             tracing::warn!(%peer, code = answer.code, "a client does not tell its offsets");
             return None;

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use raftmq_raft::ProposeError;
-use raftmq_remoting::codes::response;
 
 use super::call::{Call, OUTCOME_UNKNOWN};
+use super::response::{self, Code};
 use super::{Door, forward};
 use crate::door::waiting_room::NO_LEADER;
 use crate::failure::{Failure, Reason};
+use crate::set::evidence::Evidence;
 use crate::task::boxed;
 
 const DISK_FULL: &str = "service not available now: the broker's disk is full, messages are refused until there is room";
@@ -17,7 +18,7 @@ const DISK_FULL: &str = "service not available now: the broker's disk is full, m
 const OVERLOAD: &str = "[OVERLOAD]system busy, start flow control for a while";
 
 /// The response code for a refusal.
-pub fn code(reason: Reason) -> i32 {
+pub fn code(reason: Reason) -> Code {
     match reason {
         Reason::Other => response::SYSTEM_ERROR,
         Reason::Busy => response::SYSTEM_BUSY,
@@ -40,9 +41,9 @@ pub fn code(reason: Reason) -> i32 {
 
 impl Door {
     /// Answers success, or what [`Door::failed`] makes of a failure.
-    pub fn finish(self: &Arc<Self>, call: Call, result: Result<(), Failure>) {
+    pub fn finish(self: &Arc<Self>, call: Call, result: Result<impl Evidence, Failure>) {
         match result {
-            Ok(()) => call.ok(),
+            Ok(evidence) => call.ok(evidence),
             Err(failure) => self.failed(call, failure),
         }
     }

@@ -9,7 +9,6 @@ use raftmq_remoting::body::{
     ConsumerOffsets, QueryConsumeTimeSpanBody, QueryCorrectionOffsetBody,
     QuerySubscriptionResponseBody, TopicList,
 };
-use raftmq_remoting::codes::response;
 use raftmq_remoting::header::{
     CloneGroupOffsetRequestHeader, ConsumerSendMsgBackRequestHeader,
     GetBrokerConsumeStatsRequestHeader, QueryConsumeTimeSpanRequestHeader,
@@ -21,10 +20,12 @@ use raftmq_store::OffsetCommit;
 use super::Door;
 use super::call::{Call, found};
 use super::reads::{on_disk, with_lease};
+use super::response;
 use super::send::max_tries;
 use crate::access::policy::{Action, Resource};
 use crate::admin::consumption::{self, OffsetCopy};
 use crate::consume::give_back::{self, SentBackMessage};
+use crate::set::evidence::LocalState;
 
 /// CONSUMER_SEND_MSG_BACK.
 pub fn give_back(door: &Arc<Door>, call: Call) {
@@ -50,28 +51,34 @@ pub fn give_back(door: &Arc<Door>, call: Call) {
 }
 
 /// QUERY_TOPICS_BY_CONSUMER.
-pub fn topics(door: &Arc<Door>, call: Call) {
+pub fn topics(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: QueryTopicsByConsumerRequestHeader = header!(call);
-    call.found(&TopicList {
-        broker_addr: Some(door.set.client_addr.clone()),
-        topic_list: consumption::topics_of(&door.set, &header.group),
-    });
+    call.found(
+        local,
+        &TopicList {
+            broker_addr: Some(door.set.client_addr.clone()),
+            topic_list: consumption::topics_of(&door.set, &header.group),
+        },
+    );
 }
 
 /// QUERY_SUBSCRIPTION_BY_CONSUMER. The answer has no subscription when the group is not online or has not subscribed to
 /// the topic.
-pub fn subscription(door: &Arc<Door>, call: Call) {
+pub fn subscription(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: QuerySubscriptionByConsumerRequestHeader = header!(call);
     let topic = header.topic.unwrap_or_default();
-    call.found(&QuerySubscriptionResponseBody {
-        subscription_data: door.clients.subscription(&header.group, &topic),
-        group: header.group,
-        topic,
-    });
+    call.found(
+        local,
+        &QuerySubscriptionResponseBody {
+            subscription_data: door.clients.subscription(&header.group, &topic),
+            group: header.group,
+            topic,
+        },
+    );
 }
 
 /// GET_ALL_CONSUMER_OFFSET.
-pub fn all_offsets(door: &Arc<Door>, call: Call) {
+pub fn all_offsets(door: &Arc<Door>, call: Call, local: LocalState) {
     let mut body = ConsumerOffsets::default();
     for OffsetCommit {
         group,
@@ -83,11 +90,11 @@ pub fn all_offsets(door: &Arc<Door>, call: Call) {
         let queues = body.offset_table.entry(format!("{topic}@{group}"));
         queues.or_default().insert(queue_id, offset);
     }
-    call.found(&body);
+    call.found(local, &body);
 }
 
 /// QUERY_CONSUME_TIME_SPAN: when the messages of each queue were stored, and how far the group is behind.
-pub fn time_span(door: &Arc<Door>, call: Call) {
+pub fn time_span(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: QueryConsumeTimeSpanRequestHeader = header!(call);
     let Some(topic) = door.set.state().topic(&header.topic) else {
         let remark = format!("topic[{}] not exist", header.topic);
@@ -96,22 +103,28 @@ pub fn time_span(door: &Arc<Door>, call: Call) {
     on_disk(door, call, move |door| {
         let of = |queue| consumption::time_span(&door.set, &header.group, &header.topic, queue);
         let spans = (0..topic.write_queue_nums).map(of);
-        Ok(found(&QueryConsumeTimeSpanBody {
-            consume_time_span_set: spans.collect::<Result<_, _>>()?,
-        }))
+        Ok(found(
+            local,
+            &QueryConsumeTimeSpanBody {
+                consume_time_span_set: spans.collect::<Result<_, _>>()?,
+            },
+        ))
     });
 }
 
 /// QUERY_CORRECTION_OFFSET.
 pub fn correction(door: &Arc<Door>, call: Call) {
     let header: QueryCorrectionOffsetRequestHeader = header!(call);
-    with_lease(door, call, |call| {
+    with_lease(door, call, |call, lease| {
         let left_out = header.filter_groups.as_deref().unwrap_or_default();
         let left_out: HashSet<&str> = left_out.split(',').collect();
         let (topic, compared) = (&header.topic, &header.compare_group);
-        call.found(&QueryCorrectionOffsetBody {
-            correction_offsets: consumption::correction(&door.set, topic, compared, &left_out),
-        });
+        call.found(
+            lease,
+            &QueryCorrectionOffsetBody {
+                correction_offsets: consumption::correction(&door.set, topic, compared, &left_out),
+            },
+        );
     });
 }
 
@@ -125,7 +138,7 @@ pub fn clone_offsets(door: &Arc<Door>, call: Call) {
         to: header.dest_group,
         offline: header.offline,
     };
-    with_lease(door, call, move |call| {
+    with_lease(door, call, move |call, _| {
         let (shared, deadline) = (door.clone(), call.deadline);
         door.offsets.after_commits(deadline, move |committed| {
             if let Err(failure) = committed {
@@ -139,7 +152,7 @@ pub fn clone_offsets(door: &Arc<Door>, call: Call) {
 }
 
 /// GET_BROKER_CONSUME_STATS: the offsets of all groups; with `isOrder` only of ordered topics.
-pub fn broker_stats(door: &Arc<Door>, mut call: Call) {
+pub fn broker_stats(door: &Arc<Door>, mut call: Call, local: LocalState) {
     // In RocketMQ a missing field means false.
     if call.cmd.ext.get("isOrder").is_none() {
         call.cmd.ext.set("isOrder", "false");
@@ -148,6 +161,6 @@ pub fn broker_stats(door: &Arc<Door>, mut call: Call) {
     on_disk(door, call, move |door| {
         let (offsets, clients) = (&door.offsets, &door.clients);
         let stats = consumption::of_all_groups(offsets, clients, header.is_order)?;
-        Ok(found(&stats))
+        Ok(found(local, &stats))
     });
 }

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use raftmq_remoting::codes::response;
-
 use super::call::Call;
 use super::requests::{self, AnswerSize, Handler, LostAnswer, RunsOn};
+use super::response;
 use super::{Door, forward};
 use crate::task::boxed;
 

@@ -16,16 +16,17 @@ use parking_lot::Mutex;
 use raftmq_raft::{Member, PeerSecret};
 use raftmq_remoting::channel::{Channel, RemotingError};
 use raftmq_remoting::client::{ClientOptions, RemotingClient};
-use raftmq_remoting::codes::response;
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::message::sysflag::pull::COMMIT_OFFSET;
 
 use super::Door;
 use super::call::{Call, OUTCOME_UNKNOWN};
+use super::response::{self, Response};
 use crate::access::Requester;
 use crate::door::hop;
 use crate::door::peer_connector::peer_connector;
 use crate::door::waiting_room::NO_LEADER;
+use crate::set::evidence::Evidence;
 use crate::task::boxed;
 
 /// The leader answers before the deadline that it gets. This is the time for the answer's way back.
@@ -37,6 +38,12 @@ const NOT_BELIEVED: &str =
 
 /// Pause after a failed connection attempt.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
+
+/// The leader had the evidence for its response.
+#[derive(Clone, Copy)]
+struct FromLeader;
+
+impl Evidence for FromLeader {}
 
 /// The connection to the leader.
 pub struct Forwarder {
@@ -194,7 +201,7 @@ fn pass_on(door: &Arc<Door>, call: Call, leader: &Member, term: u64) {
 fn answered(door: &Arc<Door>, mut call: Call, result: Result<RemotingCommand, RemotingError>) {
     match result {
         Ok(answer) if answer.ext.contains(hop::REFUSED) => wait_for_leader(door, call),
-        Ok(answer) => call.reply(answer),
+        Ok(answer) => call.reply(Response::relayed(FromLeader, answer)),
         Err(e) if e.surely_not_sent() => wait_for_leader(door, call),
         Err(e) => {
             tracing::debug!(code = call.cmd.code, error = %e, "the leader's answer to a forwarded request is lost");

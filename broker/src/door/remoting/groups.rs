@@ -6,15 +6,16 @@ use raftmq_remoting::body::{
     DataVersion, DeleteSubscriptionGroupListRequestBody, SubscriptionGroupConfig,
     SubscriptionGroupList, SubscriptionGroupWrapper,
 };
-use raftmq_remoting::codes::response;
 use raftmq_remoting::header::{
     DeleteSubscriptionGroupRequestHeader, GetSubscriptionGroupConfigRequestHeader,
 };
 
 use super::Door;
 use super::call::Call;
+use super::response;
 use crate::access::policy::{Action, Resource};
 use crate::admin::groups;
+use crate::set::evidence::LocalState;
 
 /// UPDATE_AND_CREATE_SUBSCRIPTIONGROUP.
 pub fn put(door: &Arc<Door>, call: Call) {
@@ -77,27 +78,30 @@ fn delete_all(door: &Arc<Door>, call: Call, all: Vec<String>, clean_offset: bool
 }
 
 /// GET_ALL_SUBSCRIPTIONGROUP_CONFIG. The answer has all groups, so it needs no `totalGroupNum`.
-pub fn get_all(door: &Arc<Door>, call: Call) {
+pub fn get_all(door: &Arc<Door>, call: Call, local: LocalState) {
     let state = door.set.state();
     let groups = state.groups();
-    call.found(&SubscriptionGroupWrapper {
-        data_version: DataVersion {
-            state_version: door.set.replica.role().term as i64,
-            ..state.group_version()
+    call.found(
+        local,
+        &SubscriptionGroupWrapper {
+            data_version: DataVersion {
+                state_version: door.set.replica.role().term as i64,
+                ..state.group_version()
+            },
+            subscription_group_table: groups
+                .iter()
+                .map(|g| (g.group_name.clone(), SubscriptionGroupConfig::clone(g)))
+                .collect(),
+            ..Default::default()
         },
-        subscription_group_table: groups
-            .iter()
-            .map(|g| (g.group_name.clone(), SubscriptionGroupConfig::clone(g)))
-            .collect(),
-        ..Default::default()
-    });
+    );
 }
 
 /// GET_SUBSCRIPTIONGROUP_CONFIG. Creates the group when `autoCreateSubscriptionGroup` allows it.
-pub fn get(door: &Arc<Door>, call: Call) {
+pub fn get(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: GetSubscriptionGroupConfigRequestHeader = header!(call);
     match door.set.find_or_create_group(&header.group) {
-        Some(config) => call.found(config.as_ref()),
+        Some(config) => call.found(local, config.as_ref()),
         None => {
             let remark = format!("No group in this broker. group: {}", header.group);
             call.error(response::SUBSCRIPTION_GROUP_NOT_EXIST, remark)

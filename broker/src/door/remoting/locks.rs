@@ -24,7 +24,7 @@ pub fn lock(door: &Arc<Door>, call: Call) {
     if let Err(refusal) = permit(door, &call, &body) {
         return door.deny(call, refusal);
     }
-    with_lease(door, call, |call| {
+    with_lease(door, call, |call, lease| {
         let (group, client_id) = (&body.consumer_group, &body.client_id);
         if let Err(refusal) = check_names(group, client_id, &body.mq_set) {
             return door.failed(call, refusal.into());
@@ -37,9 +37,12 @@ pub fn lock(door: &Arc<Door>, call: Call) {
             (0..count).contains(&queue.queue_id)
         });
         let granted = door.locks.lock(group, client_id, queues, Instant::now());
-        call.found(&LockBatchResponseBody {
-            lock_ok_mq_set: granted,
-        });
+        call.found(
+            lease,
+            &LockBatchResponseBody {
+                lock_ok_mq_set: granted,
+            },
+        );
     });
 }
 
@@ -53,5 +56,8 @@ pub fn unlock(door: &Arc<Door>, call: Call) {
     }
     door.locks
         .unlock(&body.consumer_group, &body.client_id, &body.mq_set);
-    call.ok();
+    // A oneway request must not wait for the lease: it could start again after its client's next lock.
+    if !call.is_oneway() {
+        door.finish(call, door.set.lease());
+    }
 }

@@ -7,16 +7,17 @@ use std::time::Duration;
 
 use raftmq_raft::{ChangeError, Member, ReplicaRole, ReplicaStatus, SetStatus};
 use raftmq_remoting::body::{RaftReplica, RaftRole, RaftStatus};
-use raftmq_remoting::codes::response;
 use raftmq_remoting::header::{
     RaftAddReplicaRequestHeader, RaftDrainRequestHeader, RaftRemoveReplicaRequestHeader,
     RaftTransferLeaderRequestHeader,
 };
 
 use super::call::Call;
+use super::response;
 use super::{Door, forward};
 use crate::door::waiting_room::NO_LEADER;
 use crate::set::BrokerSet;
+use crate::set::evidence::{LocalState, MemberChange};
 use crate::task::boxed;
 
 /// The longest time for a change.
@@ -25,21 +26,13 @@ const CHANGE_TIME: Duration = Duration::from_secs(20);
 const MAX_MOVES: u8 = 2;
 
 /// RAFT_STATUS: the set as this replica sees it.
-pub fn status(door: &Arc<Door>, call: Call) {
+pub fn status(door: &Arc<Door>, call: Call, local: LocalState) {
     let shared = door.clone();
     door.set.runtime.spawn(boxed(async move {
         // This asks the other replicas twice a second at most, however many requests come.
         let set = shared.set.status.get(&shared.set).await;
-        call.found(&shape_of(&shared.set, &set));
+        call.found(local, &shape_of(&shared.set, &set));
     }));
-}
-
-/// A change of the set.
-enum MemberChange {
-    Transfer(Option<String>),
-    Add(String),
-    Remove(String, bool),
-    Finalize,
 }
 
 /// RAFT_TRANSFER_LEADER.
@@ -79,7 +72,7 @@ pub fn finalize(door: &Arc<Door>, call: Call) {
 }
 
 /// RAFT_DRAIN.
-pub fn drain(door: &Arc<Door>, call: Call) {
+pub fn drain(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: RaftDrainRequestHeader = header!(call);
     let door = door.clone();
     door.set.runtime.clone().spawn(boxed(async move {
@@ -94,7 +87,7 @@ pub fn drain(door: &Arc<Door>, call: Call) {
             }
         }
         let set = replica.set_status().await;
-        call.found(&shape_of(&door.set, &set));
+        call.found(local, &shape_of(&door.set, &set));
     }));
 }
 
@@ -104,17 +97,10 @@ fn execute(door: &Arc<Door>, mut call: Call, change: MemberChange) {
     }
     let door = door.clone();
     door.set.runtime.clone().spawn(boxed(async move {
-        let replica = &door.set.replica;
-        let done = match &change {
-            MemberChange::Transfer(to) => replica.transfer_leader(to.as_deref()).await.map(|_| ()),
-            MemberChange::Add(name) => replica.add_voter(name).await,
-            MemberChange::Remove(name, force) => replica.remove_replica(name, *force).await,
-            MemberChange::Finalize => replica.finalize_upgrade().await,
-        };
-        match done {
-            Ok(()) => {
+        match door.set.change_members(&change).await {
+            Ok(confirmed) => {
                 let set = door.set.replica.set_status().await;
-                call.found(&shape_of(&door.set, &set));
+                call.found(confirmed, &shape_of(&door.set, &set));
             }
             // Nothing has changed yet. The new leader makes the change.
             Err(ChangeError::NotLeader(_))

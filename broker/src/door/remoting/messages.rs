@@ -4,8 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raftmq_remoting::codes::response;
-use raftmq_remoting::command::{Body, RemotingCommand};
+use raftmq_remoting::command::Body;
 use raftmq_remoting::header::{
     QueryMessageRequestHeader, QueryMessageResponseHeader, ViewMessageRequestHeader, extra,
 };
@@ -16,8 +15,10 @@ use super::Door;
 use super::call::Call;
 use super::codes::code;
 use super::reads::{on_disk, with_lease};
+use super::response::{self, Response};
 use crate::access::policy::{Action, Resource};
 use crate::admin::stored::{Mark, Search, marked};
+use crate::set::evidence::{Confirmed, LocalState};
 
 /// QUERY_MESSAGE: messages with a key, a unique id or a tag, in the order in which they were stored. The leader needs
 /// its lease for this, so that every acknowledged message is found.
@@ -37,21 +38,21 @@ pub fn query(door: &Arc<Door>, call: Call) {
         most: usize::try_from(header.max_num).unwrap_or(0),
         deadline: call.deadline,
     };
-    with_lease(door, call, move |call| {
+    with_lease(door, call, move |call, lease| {
         on_disk(door, call, move |door| {
-            Ok(answer(door, marked(&door.set, &search)?))
+            Ok(answer(door, lease, marked(&door.set, &search)?))
         });
     });
 }
 
-fn answer(door: &Door, found: Vec<Bytes>) -> RemotingCommand {
+fn answer(door: &Door, lease: Confirmed, found: Vec<Bytes>) -> Response {
     if found.is_empty() {
         let remark = "can not find message, maybe time range not correct";
         let header = QueryMessageResponseHeader {
             index_last_update_timestamp: 0,
             index_last_update_phyoffset: 0,
         };
-        return RemotingCommand::response(response::QUERY_NOT_FOUND)
+        return Response::new(response::QUERY_NOT_FOUND)
             .with_remark(remark)
             .with_header(&header);
     }
@@ -60,13 +61,13 @@ fn answer(door: &Door, found: Vec<Bytes>) -> RemotingCommand {
         index_last_update_timestamp: timestamp,
         index_last_update_phyoffset: position as i64,
     };
-    RemotingCommand::response(response::SUCCESS)
+    Response::success(lease)
         .with_header(&header)
         .with_body(Body::Parts(Slices::of_files(found)))
 }
 
 /// VIEW_MESSAGE_BY_ID: the message at a physical offset.
-pub fn view(door: &Arc<Door>, call: Call) {
+pub fn view(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: ViewMessageRequestHeader = header!(call);
     let rights = door.access.rights(&call.requester);
     on_disk(door, call, move |door| {
@@ -74,16 +75,14 @@ pub fn view(door: &Arc<Door>, call: Call) {
         let is_meant = |record: &StoredRecord<'_>| named.is_empty() || record.topic() == named;
         let Some(record) = door.set.message_at(header.offset, is_meant) else {
             let remark = format!("can not find message by the offset, {}", header.offset);
-            return Ok(RemotingCommand::response(response::SYSTEM_ERROR).with_remark(remark));
+            return Ok(Response::new(response::SYSTEM_ERROR).with_remark(remark));
         };
         let topic = StoredRecord::parse(&record).map(|record| record.topic().to_owned());
         let topic = topic.unwrap_or_default();
         let may = rights.permit(Resource::topic(&topic), &[Action::Sub, Action::Get]);
         Ok(match may {
-            Ok(()) => RemotingCommand::response(response::SUCCESS).with_body(record),
-            Err(refusal) => {
-                RemotingCommand::response(code(refusal.reason)).with_remark(refusal.remark)
-            }
+            Ok(()) => Response::success(local).with_body(record),
+            Err(refusal) => Response::new(code(refusal.reason)).with_remark(refusal.remark),
         })
     });
 }
@@ -93,5 +92,5 @@ pub fn view(door: &Arc<Door>, call: Call) {
 pub fn delete_expired(door: &Arc<Door>, call: Call) {
     tracing::info!(client = %call.client, "an administrator asks to delete expired messages");
     door.retention.delete_expired();
-    call.ok();
+    door.finish(call, door.set.lease());
 }

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use raftmq_raft::Boundary;
-use raftmq_remoting::codes::response;
-use raftmq_remoting::command::{LanguageCode, RemotingCommand};
+use raftmq_remoting::command::LanguageCode;
 use raftmq_remoting::header::{
     GetEarliestMsgStoretimeRequestHeader, GetEarliestMsgStoretimeResponseHeader,
     GetMaxOffsetRequestHeader, GetMaxOffsetResponseHeader, GetMinOffsetRequestHeader,
@@ -18,26 +17,31 @@ use super::Door;
 use super::call::Call;
 use super::lines::reset_body;
 use super::reads::{on_disk, with_disk, with_lease};
+use super::response::{self, Response};
 use crate::admin::consumption::earliest_store_time;
 use crate::consume::resets::{self, NewOffsets, ResetRequest};
 use crate::failure::Failure;
+use crate::set::evidence::Confirmed;
 use crate::set::expiring;
 
 /// QUERY_CONSUMER_OFFSET.
 pub fn query(door: &Arc<Door>, call: Call) {
     let h: QueryConsumerOffsetRequestHeader = header!(call);
-    with_lease(door, call, |call| {
+    with_lease(door, call, |call, _| {
         let (shared, deadline) = (door.clone(), call.deadline);
         door.offsets
             .after_commits(deadline, move |committed| match committed {
-                Ok(()) => with_lease(&shared, call, |call| tell_offset(&shared, call, &h)),
+                Ok(()) => with_lease(&shared, call, |call, lease| {
+                    tell_offset(&shared, call, lease, &h)
+                }),
                 Err(failure) => shared.failed(call, failure),
             });
     });
 }
 
-fn tell_offset(door: &Door, call: Call, h: &QueryConsumerOffsetRequestHeader) {
-    let found = |call: Call, offset| call.told(&QueryConsumerOffsetResponseHeader { offset });
+fn tell_offset(door: &Door, call: Call, lease: Confirmed, h: &QueryConsumerOffsetRequestHeader) {
+    let found =
+        |call: Call, offset| call.told(lease, &QueryConsumerOffsetResponseHeader { offset });
     let state = door.set.state();
     if let Some(offset) = state.offset(&h.consumer_group, &h.topic, h.queue_id) {
         return found(call, offset);
@@ -92,9 +96,9 @@ pub fn update(door: &Arc<Door>, call: Call) {
     let (shared, deadline) = (door.clone(), call.deadline);
     door.offsets
         .commit(commit, deadline, move |committed| match committed {
-            Ok(true) => call.ok(),
-            Ok(false) => {
-                let answer = RemotingCommand::response(response::SUCCESS);
+            Ok((confirmed, true)) => call.ok(confirmed),
+            Ok((confirmed, false)) => {
+                let answer = Response::success(confirmed);
                 call.reply(answer.with_remark("Offset has been previously reset"));
             }
             Err(failure) => shared.failed(call, failure),
@@ -106,9 +110,9 @@ pub fn max(door: &Arc<Door>, call: Call) {
     let h: GetMaxOffsetRequestHeader = header!(call);
     let shared = door.clone();
     door.set.when_caught_up(move || {
-        with_lease(&shared, call, |call| {
+        with_lease(&shared, call, |call, lease| {
             let (_, offset) = shared.set.queue_range(&h.topic, h.queue_id);
-            call.told(&GetMaxOffsetResponseHeader { offset });
+            call.told(lease, &GetMaxOffsetResponseHeader { offset });
         });
     });
 }
@@ -116,10 +120,10 @@ pub fn max(door: &Arc<Door>, call: Call) {
 /// GET_MIN_OFFSET.
 pub fn min(door: &Arc<Door>, call: Call) {
     let h: GetMinOffsetRequestHeader = header!(call);
-    with_lease(door, call, |call| {
+    with_lease(door, call, |call, lease| {
         let (offset, _) = door.set.queue_range(&h.topic, h.queue_id);
         match expiring::checked_first(&door.set, &h.topic, h.queue_id, offset) {
-            Ok(offset) => call.told(&GetMinOffsetResponseHeader { offset }),
+            Ok(offset) => call.told(lease, &GetMinOffsetResponseHeader { offset }),
             Err(failure) => door.failed(call, failure),
         }
     });
@@ -132,14 +136,14 @@ pub fn search(door: &Arc<Door>, call: Call) {
         Some(b) if b.eq_ignore_ascii_case("upper") => Boundary::Upper,
         _ => Boundary::Lower,
     };
-    with_lease(door, call, |call| {
+    with_lease(door, call, |call, lease| {
         let replica = &door.set.replica;
         if replica.queue_range(&h.topic, h.queue_id).is_none() {
-            return call.told(&SearchOffsetResponseHeader { offset: 0 });
+            return call.told(lease, &SearchOffsetResponseHeader { offset: 0 });
         }
         with_disk(door, call, move |door, call| {
             match expiring::offset_at(&door.set, &h.topic, h.queue_id, h.timestamp, boundary) {
-                Ok(offset) => call.told(&SearchOffsetResponseHeader { offset }),
+                Ok(offset) => call.told(lease, &SearchOffsetResponseHeader { offset }),
                 Err(failure) => door.failed(call, failure),
             }
         });
@@ -149,11 +153,11 @@ pub fn search(door: &Arc<Door>, call: Call) {
 /// GET_EARLIEST_MSG_STORETIME: -1 for an empty queue.
 pub fn earliest(door: &Arc<Door>, call: Call) {
     let h: GetEarliestMsgStoretimeRequestHeader = header!(call);
-    with_lease(door, call, |call| {
+    with_lease(door, call, |call, lease| {
         on_disk(door, call, move |door| {
             let timestamp = earliest_store_time(&door.set, &h.topic, h.queue_id)?;
             let header = GetEarliestMsgStoretimeResponseHeader { timestamp };
-            Ok(RemotingCommand::response(response::SUCCESS).with_header(&header))
+            Ok(Response::success(lease).with_header(&header))
         });
     });
 }
@@ -172,8 +176,11 @@ pub fn reset(door: &Arc<Door>, call: Call) {
         for_c: call.cmd.language == LanguageCode::Cpp,
     };
     let (shared, deadline) = (door.clone(), call.deadline);
-    let done = move |result: Result<NewOffsets, Failure>| match result {
-        Ok(targets) => call.found(&reset_body(&topic, &shared.set.config().name, &targets)),
+    let done = move |result: Result<(Confirmed, NewOffsets), Failure>| match result {
+        Ok((confirmed, targets)) => call.found(
+            confirmed,
+            &reset_body(&topic, &shared.set.config().name, &targets),
+        ),
         Err(failure) => shared.failed(call, failure),
     };
     resets::reset(&door.pulls, asked, deadline, done);

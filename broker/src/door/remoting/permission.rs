@@ -4,8 +4,7 @@
 
 use std::sync::Arc;
 
-use raftmq_remoting::codes::{request, response};
-use raftmq_remoting::command::RemotingCommand;
+use raftmq_remoting::codes::request;
 use raftmq_remoting::header::extra;
 
 use super::Door;
@@ -43,6 +42,8 @@ pub enum Permission {
 
 use Field::{Group, Topic, Topics};
 use Permission::{AnyUser, ByHandler, Cluster, Named};
+
+use super::response::{self, Response};
 
 impl Permission {
     /// Whether the request changes topics, groups, settings or users: more than messages and offsets.
@@ -208,7 +209,7 @@ impl Door {
             .audit
             .refused(&call.requester, named, &refusal.remark);
         if call.cmd.code == request::RAFT_STATUS {
-            let answer = RemotingCommand::response(response::NO_PERMISSION);
+            let answer = Response::new(response::NO_PERMISSION);
             let answer = answer.with_remark(refusal.remark);
             let peer_port = find_set::own_peer_port(&self.set);
             return call.reply(answer.with_ext(OF_RAFTMQ, &peer_port));

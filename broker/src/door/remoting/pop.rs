@@ -11,8 +11,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use raftmq_remoting::body::{BatchAck, BatchAckMessageRequestBody};
 use raftmq_remoting::clock::machine_ms;
-use raftmq_remoting::codes::response;
-use raftmq_remoting::command::{Body, RemotingCommand};
+use raftmq_remoting::command::Body;
 use raftmq_remoting::ext::ExtFields;
 use raftmq_remoting::header::{
     AckMessageRequestHeader, ChangeInvisibleTimeRequestHeader, ChangeInvisibleTimeResponseHeader,
@@ -25,6 +24,7 @@ use raftmq_remoting::slices::Slices;
 use raftmq_store::pops::{PopAck, PopId, bit};
 
 use super::call::Call;
+use super::response::{self, Response};
 use super::{Door, forward};
 use crate::consume::pop::delivery::remoting_invisible_ms;
 use crate::consume::pop::handle::{Handle, IN_ORDER, REVIVE_QUEUE, mark, retries};
@@ -35,6 +35,7 @@ use crate::consume::waiting::ConsumerRequest;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::message::copy;
 use crate::names::PopTopic;
+use crate::set::evidence::LocalState;
 use crate::set::expiring::may_be_elsewhere;
 
 /// Longest wait a client may ask for.
@@ -89,7 +90,7 @@ pub fn pop(door: &Arc<Door>, call: Call) {
         purpose: PopPurpose::Take,
         consumer: call.client,
     };
-    run(door, call, request);
+    run(door, call, request, None);
 }
 
 /// PEEK_MESSAGE: what a pop would get.
@@ -100,11 +101,11 @@ pub fn peek(door: &Arc<Door>, call: Call) {
         purpose: PopPurpose::Peek,
         ..asked(&call, header.consumer_group, header.topic, header.queue_id)
     };
-    run(door, call, request);
+    run(door, call, request, None);
 }
 
 /// NOTIFICATION: answered when there is something to pop.
-pub fn notification(door: &Arc<Door>, call: Call) {
+pub fn notification(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: NotificationRequestHeader = header!(call);
     let Some(wait) = wait_of(header.poll_time, header.born_time, machine_ms()) else {
         return timed_out(call);
@@ -116,7 +117,7 @@ pub fn notification(door: &Arc<Door>, call: Call) {
         purpose: PopPurpose::Notice,
         ..asked(&call, header.consumer_group, header.topic, header.queue_id)
     };
-    run(door, call, request);
+    run(door, call, request, Some(local));
 }
 
 fn asked(
@@ -141,12 +142,12 @@ fn asked(
     }
 }
 
-fn run(door: &Arc<Door>, call: Call, request: PopRequest) {
+fn run(door: &Arc<Door>, call: Call, request: PopRequest, notification: Option<LocalState>) {
     let waiting = WaitingCall {
         door: door.clone(),
         call,
         wait: request.wait,
-        purpose: request.purpose,
+        notification,
         in_order: request.in_order.is_some(),
         topic: request.topic.to_string(),
         has_waited: false,
@@ -162,7 +163,8 @@ struct WaitingCall {
     door: Arc<Door>,
     call: Call,
     wait: Duration,
-    purpose: PopPurpose,
+    /// Only a NOTIFICATION succeeds without messages.
+    notification: Option<LocalState>,
     in_order: bool,
     topic: String,
     /// Nothing is left of its request.
@@ -205,22 +207,18 @@ impl ConsumerRequest<PopOutcome> for WaitingCall {
             Err(failure) if self.has_waited && failure.starts_over() => Ok(PopOutcome::Nothing),
             outcome => outcome,
         };
-        match outcome {
-            Ok(PopOutcome::Messages(messages)) => self.found(messages),
-            Ok(PopOutcome::Available) => self.call.told(&notice(true, false)),
-            Ok(PopOutcome::Nothing) if self.purpose == PopPurpose::Notice => {
-                self.call.told(&notice(false, false));
-            }
-            Ok(PopOutcome::Full) if self.purpose == PopPurpose::Notice => {
-                self.call.told(&notice(false, true))
-            }
-            Ok(PopOutcome::Nothing) => timed_out(self.call),
-            Ok(PopOutcome::Full) => {
+        match (outcome, self.notification) {
+            (Ok(PopOutcome::Messages(messages)), _) => self.found(messages),
+            (Ok(PopOutcome::Available), Some(local)) => self.call.told(local, &notice(true, false)),
+            (Ok(PopOutcome::Nothing), Some(local)) => self.call.told(local, &notice(false, false)),
+            (Ok(PopOutcome::Full), Some(local)) => self.call.told(local, &notice(false, true)),
+            (Ok(PopOutcome::Available | PopOutcome::Nothing), None) => timed_out(self.call),
+            (Ok(PopOutcome::Full), None) => {
                 let remark = "too many consumers wait for messages";
                 self.call.error(response::POLLING_FULL, remark);
             }
-            Err(Failure::NotMaster) => self.pass_on(),
-            Err(failure) => self.door.failed(self.call, failure),
+            (Err(Failure::NotMaster), _) => self.pass_on(),
+            (Err(failure), _) => self.door.failed(self.call, failure),
         }
     }
 }
@@ -307,10 +305,10 @@ impl WaitingCall {
                 }
             }
         }
-        let mut answer = RemotingCommand::response(response::SUCCESS)
+        let answer = Response::success(messages.confirmed)
             .with_remark("FOUND")
-            .with_header(&header);
-        answer.body = Body::Parts(parts);
+            .with_header(&header)
+            .with_body(Body::Parts(parts));
         self.call.reply(answer);
     }
 
@@ -479,21 +477,27 @@ pub fn change(door: &Arc<Door>, call: Call) {
     let (shared, deadline) = (door.clone(), call.deadline);
     door.pops
         .change(change, deadline, move |result| match result {
-            Ok((pop_time, invisible_ms)) => call.told(&ChangeInvisibleTimeResponseHeader {
-                pop_time,
-                invisible_time: told_invisible_ms(&shared, invisible_ms),
-                revive_qid: if in_order { IN_ORDER } else { REVIVE_QUEUE },
-            }),
+            Ok((confirmed, pop_time, invisible_ms)) => call.told(
+                confirmed,
+                &ChangeInvisibleTimeResponseHeader {
+                    pop_time,
+                    invisible_time: told_invisible_ms(&shared, invisible_ms),
+                    revive_qid: if in_order { IN_ORDER } else { REVIVE_QUEUE },
+                },
+            ),
             Err(failure) => shared.failed(call, failure),
         });
 }
 
 /// POLLING_INFO.
-pub fn polling_info(door: &Arc<Door>, call: Call) {
+pub fn polling_info(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: PollingInfoRequestHeader = header!(call);
     let waiting = &door.pops.waiting;
     let waiting = waiting.count(&header.consumer_group, &header.topic);
-    call.told(&PollingInfoResponseHeader {
-        polling_num: waiting as i32,
-    });
+    call.told(
+        local,
+        &PollingInfoResponseHeader {
+            polling_num: waiting as i32,
+        },
+    );
 }

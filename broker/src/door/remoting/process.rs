@@ -7,24 +7,24 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use raftmq_remoting::body::{ProcessStatus, ReplicaOfProcess};
-use raftmq_remoting::codes::response;
-use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{AddBrokerRequestHeader, RemoveBrokerRequestHeader};
 use raftmq_remoting::settings_text;
 use raftmq_server::logging;
 
 use super::Door;
 use super::call::Call;
+use super::response::Response;
 use crate::container::Container;
 use crate::failure::{Reason, Refusal};
 use crate::set::blocking;
+use crate::set::evidence::LocalState;
 use crate::task::boxed;
 
 /// Longest settings of a new set, bytes.
 const MAX_SETTINGS: u64 = 64 * 1024;
 
 /// PROCESS_STATUS.
-pub fn status(door: &Arc<Door>, call: Call) {
+pub fn status(door: &Arc<Door>, call: Call, local: LocalState) {
     let config = door.set.config();
     let stopped = door.process.container().map(|process| process.stopped());
     let mut stopped: BTreeMap<_, _> = stopped.unwrap_or_default().into_iter().collect();
@@ -46,26 +46,29 @@ pub fn status(door: &Arc<Door>, call: Call) {
         "" => own.name,
         name => name.to_owned(),
     };
-    call.found(&ProcessStatus {
-        name,
-        cluster: config.cluster.clone(),
-        rack: config.rack.clone(),
-        peer_addr: own.peer_addr,
-        sets,
-    });
+    call.found(
+        local,
+        &ProcessStatus {
+            name,
+            cluster: config.cluster.clone(),
+            rack: config.rack.clone(),
+            peer_addr: own.peer_addr,
+            sets,
+        },
+    );
 }
 
 /// RECENT_LOG: the last lines of the process's log, as text.
-pub fn recent_log(_: &Arc<Door>, call: Call) {
-    call.reply(RemotingCommand::response(response::SUCCESS).with_body(logging::recent()));
+pub fn recent_log(_: &Arc<Door>, call: Call, local: LocalState) {
+    call.reply(Response::success(local).with_body(logging::recent()));
 }
 
 /// ADD_BROKER.
-pub fn add(door: &Arc<Door>, call: Call) {
+pub fn add(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: AddBrokerRequestHeader = header!(call);
     let path = header.config_path.filter(|path| !path.is_empty());
     let body = call.cmd.body.to_bytes();
-    change(door, call, |container| {
+    change(door, call, local, |container| {
         Box::pin(async move {
             let text = match path {
                 Some(path) => blocking(move || file(Path::new(&path))).await,
@@ -80,9 +83,9 @@ pub fn add(door: &Arc<Door>, call: Call) {
 }
 
 /// REMOVE_BROKER.
-pub fn remove(door: &Arc<Door>, call: Call) {
+pub fn remove(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: RemoveBrokerRequestHeader = header!(call);
-    change(door, call, |container| {
+    change(door, call, local, |container| {
         container.remove_set(header.broker_name)
     });
 }
@@ -90,6 +93,7 @@ pub fn remove(door: &Arc<Door>, call: Call) {
 fn change(
     door: &Arc<Door>,
     call: Call,
+    local: LocalState,
     make: impl FnOnce(Arc<dyn Container>) -> BoxFuture<'static, Result<(), Refusal>>,
 ) {
     let door = door.clone();
@@ -106,7 +110,7 @@ fn change(
                 tracing::warn!(%client, code, reason = refusal.remark, "the sets of this process stay as they are");
             }
         }
-        door.finish(call, done.map_err(Into::into));
+        door.finish(call, done.map(|()| local).map_err(Into::into));
     }));
 }
 

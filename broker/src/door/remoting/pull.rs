@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::codes::request;
 use raftmq_remoting::command::{Body, RemotingCommand};
 use raftmq_remoting::ext::ExtFields;
 use raftmq_remoting::header::{Header, PullMessageRequestHeader, PullMessageResponseHeader};
@@ -13,12 +13,14 @@ use raftmq_remoting::message::{StoredRecord, move_record};
 
 use super::call::Call;
 use super::codes::code;
+use super::response::{self, Response};
 use super::{Door, forward};
 use crate::consume::check::ConsumerRefusal;
 use crate::consume::pull::{PullRequest, PullResult, PullStatus, Selector, TOO_MANY_WAIT};
 use crate::consume::replica_choice::LEADER;
 use crate::consume::waiting::ConsumerRequest;
 use crate::failure::Failure;
+use crate::set::evidence::LocalState;
 
 /// A forwarded pull may be held by the master for its suspend time; this much more for both ways.
 const FORWARD_GRACE: Duration = Duration::from_secs(5);
@@ -30,12 +32,13 @@ const MAX_SUSPEND: Duration = Duration::from_secs(60);
 const HELD_AS_IT_IS: usize = 4 << 10;
 
 /// PULL_MESSAGE, LITE_PULL_MESSAGE.
-pub fn pull(door: &Arc<Door>, call: Call) {
+pub fn pull(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: PullMessageRequestHeader = header!(call);
     let suspend = Duration::from_millis(header.suspend_timeout_millis.max(0) as u64);
     let waiting = WaitingCall {
         door: door.clone(),
         call,
+        local,
         suspend: suspend.min(MAX_SUSPEND),
     };
     let set = &door.set;
@@ -98,9 +101,9 @@ fn asked(waiting: &WaitingCall, header: PullMessageRequestHeader) -> PullRequest
 
 fn refuse(call: Call, refused: ConsumerRefusal) {
     let ConsumerRefusal { refusal, forbidden } = refused;
-    let mut answer = RemotingCommand::response(code(refusal.reason)).with_remark(refusal.remark);
+    let mut answer = Response::new(code(refusal.reason)).with_remark(refusal.remark);
     if let Some(kind) = forbidden {
-        answer.ext.set_display("forbiddenType", kind as i32);
+        answer = answer.with_ext("forbiddenType", &(kind as i32).to_string());
     }
     call.reply(answer)
 }
@@ -109,6 +112,8 @@ fn refuse(call: Call, refused: ConsumerRefusal) {
 struct WaitingCall {
     door: Arc<Door>,
     call: Call,
+    /// Every replica has committed messages, and may serve them.
+    local: LocalState,
     suspend: Duration,
 }
 
@@ -149,16 +154,16 @@ impl ConsumerRequest<PullResult> for WaitingCall {
 
     fn answer(self: Box<Self>, outcome: Result<PullResult, Failure>) {
         match outcome {
-            Ok(pulled) => reply(&self.door, self.call, pulled),
+            Ok(pulled) => reply(&self.door, self.call, self.local, pulled),
             Err(Failure::NotMaster) => self.pass_on(),
             Err(failure) => self.door.failed(self.call, failure),
         }
     }
 }
 
-fn reply(door: &Door, call: Call, pulled: PullResult) {
+fn reply(door: &Door, call: Call, local: LocalState, pulled: PullResult) {
     let code = match pulled.status {
-        PullStatus::Found => response::SUCCESS,
+        PullStatus::Found => response::success(local),
         PullStatus::NotFound => response::PULL_NOT_FOUND,
         PullStatus::Retry => response::PULL_RETRY_IMMEDIATELY,
         PullStatus::Moved => response::PULL_OFFSET_MOVED,
@@ -177,14 +182,14 @@ fn reply(door: &Door, call: Call, pulled: PullResult) {
         group_sys_flag: Some(pulled.group_sys_flag),
         forbidden_type: None,
     };
-    let mut answer = RemotingCommand::response(code)
+    let mut answer = Response::new(code)
         .with_remark(pulled.name)
         .with_header(&header);
     if !pulled.parts.is_empty() {
-        answer.body = match door.set.follows() {
+        answer = answer.with_body(match door.set.follows() {
             true => Body::One(without_positions(&pulled.parts)),
             false => Body::Parts(pulled.parts),
-        };
+        });
     }
     call.reply(answer);
 }

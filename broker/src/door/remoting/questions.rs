@@ -5,11 +5,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raftmq_remoting::codes::response;
-use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::message::StoredRecord;
 
 use super::call::Call;
+use super::response::{self, Response};
 use super::{Door, forward};
 use crate::access::policy::{Action, Resource, ResourceKind};
 use crate::admin::audit::{self, AskAudit};
@@ -26,6 +25,7 @@ use crate::admin::replica::{self, AskCourse, AskReplica};
 use crate::admin::settings_view::{self, AskSettings};
 use crate::admin::topic_view::{self, AskProducers, AskTopic};
 use crate::failure::{Failure, Refusal};
+use crate::set::evidence::LocalState;
 
 /// What a user must be allowed to read.
 enum Reads<'a> {
@@ -39,7 +39,7 @@ enum Reads<'a> {
 }
 
 /// ADMIN_QUESTION.
-pub fn ask(door: &Arc<Door>, call: Call) {
+pub fn ask(door: &Arc<Door>, call: Call, local: LocalState) {
     if call.cmd.ext.get(question::AT) == Some(question::LEADER) {
         if !door.set.leads() {
             return forward::to_leader(door, call);
@@ -49,7 +49,8 @@ pub fn ask(door: &Arc<Door>, call: Call) {
             return door.failed(call, Failure::NoLease);
         }
     }
-    let name = call.cmd.ext.get(question::NAME).unwrap_or_default();
+    let call = (call, local);
+    let name = call.0.cmd.ext.get(question::NAME).unwrap_or_default();
     match name {
         AskReplica::NAME => answer::<AskReplica>(
             door,
@@ -201,11 +202,11 @@ pub fn ask(door: &Arc<Door>, call: Call) {
             |door, asked| Ok(written(&life::life(&door.offsets, &door.clients, &asked)?)),
         ),
         _ => {
-            if let Err(refusal) = permitted(door, &call, Reads::Cluster) {
-                return door.deny(call, refusal);
+            if let Err(refusal) = permitted(door, &call.0, Reads::Cluster) {
+                return door.deny(call.0, refusal);
             }
             let remark = format!("this broker does not know the question {name:?}");
-            call.error(response::REQUEST_CODE_NOT_SUPPORTED, remark);
+            call.0.error(response::REQUEST_CODE_NOT_SUPPORTED, remark);
         }
     }
 }
@@ -213,7 +214,7 @@ pub fn ask(door: &Arc<Door>, call: Call) {
 /// Checks the permission, computes the answer and sends it. Runs on a thread that may block.
 fn answer<Q: Question>(
     door: &Arc<Door>,
-    call: Call,
+    (call, local): (Call, LocalState),
     reads: impl FnOnce(&Q) -> Reads<'_>,
     compute: impl FnOnce(&Arc<Door>, Q) -> Result<Bytes, Failure>,
 ) {
@@ -228,7 +229,7 @@ fn answer<Q: Question>(
         return door.deny(call, refusal);
     }
     match compute(door, asked) {
-        Ok(body) => call.reply(RemotingCommand::response(response::SUCCESS).with_body(body)),
+        Ok(body) => call.reply(Response::success(local).with_body(body)),
         Err(failure) => door.failed(call, failure),
     }
 }

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use raftmq_remoting::codes::response;
-use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{HeaderError, QueryConsumeQueueRequestHeader};
 use raftmq_remoting::json;
 
 use super::Door;
 use super::call::Call;
 use super::reads::on_disk;
+use super::response::{self, Response};
 use crate::admin::stored::queue_entries;
+use crate::set::evidence::LocalState;
 
 /// QUERY_CONSUME_QUEUE.
-pub fn query(door: &Arc<Door>, call: Call) {
+pub fn query(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: QueryConsumeQueueRequestHeader = header!(call);
     let Some(topic) = header.topic.clone() else {
         return call.bad_header(HeaderError::Missing("topic"));
@@ -25,9 +25,9 @@ pub fn query(door: &Arc<Door>, call: Call) {
         let found = queue_entries(&door.set, &door.clients, (&topic, queue_id), part, group)?;
         let Some(found) = found else {
             let remark = format!("{queue_id}@{topic} is not exist!");
-            return Ok(RemotingCommand::response(response::SYSTEM_ERROR).with_remark(remark));
+            return Ok(Response::new(response::SYSTEM_ERROR).with_remark(remark));
         };
-        let mut answer = RemotingCommand::response(response::SUCCESS);
+        let mut answer = Response::success(local);
         if !(found.min_queue_index..found.max_queue_index).contains(&index) {
             let remark = format!("Index {index} of {queue_id}@{topic} is not exist!");
             answer = answer.with_remark(remark);

@@ -2,19 +2,20 @@
 
 use std::sync::Arc;
 
-use raftmq_remoting::command::RemotingCommand;
 use raftmq_store::StoreError;
 
 use super::Door;
 use super::call::Call;
-use crate::failure::{Failure, Reason, Refusal};
+use super::response::Response;
+use crate::failure::{Reason, Refusal};
+use crate::set::evidence::Confirmed;
 
 /// Runs a read under the leader's lease, without which its result could be old. A leader without a lease lets the call
 /// wait.
-pub fn with_lease(door: &Arc<Door>, call: Call, read: impl FnOnce(Call)) {
-    match door.set.replica.is_serving() {
-        true => read(call),
-        false => door.failed(call, Failure::NoLease),
+pub fn with_lease(door: &Arc<Door>, call: Call, read: impl FnOnce(Call, Confirmed)) {
+    match door.set.lease() {
+        Ok(lease) => read(call, lease),
+        Err(failure) => door.failed(call, failure),
     }
 }
 
@@ -22,7 +23,7 @@ pub fn with_lease(door: &Arc<Door>, call: Call, read: impl FnOnce(Call)) {
 pub fn on_disk(
     door: &Arc<Door>,
     call: Call,
-    work: impl FnOnce(&Arc<Door>) -> Result<RemotingCommand, StoreError> + Send + 'static,
+    work: impl FnOnce(&Arc<Door>) -> Result<Response, StoreError> + Send + 'static,
 ) {
     with_disk(door, call, |door, call| match work(door) {
         Ok(answer) => call.reply(answer),

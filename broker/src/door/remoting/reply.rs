@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use raftmq_remoting::ByteStr;
 use raftmq_remoting::channel::RemotingError;
-use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{
     ReplyMessageRequestHeader, SendMessageRequestHeader, SendMessageResponseHeader,
@@ -21,13 +21,15 @@ use super::Door;
 use super::call::Call;
 use super::client_calls::CLIENT_TIME;
 use super::lines::RemotingLine;
+use super::response;
 use super::send::{answer, outgoing, refuse};
 use crate::access::policy::{Action, Resource};
 use crate::names;
 use crate::produce::{Found, find_queue, find_topic, stored_reply};
+use crate::set::evidence::LocalState;
 
 /// SEND_REPLY_MESSAGE, SEND_REPLY_MESSAGE_V2.
-pub fn reply(door: &Arc<Door>, call: Call) {
+pub fn reply(door: &Arc<Door>, call: Call, local: LocalState) {
     let header = match SendMessageRequestHeader::decode_for(call.cmd.code, &call.cmd.ext) {
         Ok(header) => header,
         Err(e) => return call.bad_header(e),
@@ -51,12 +53,18 @@ pub fn reply(door: &Arc<Door>, call: Call) {
         Err(refusal) => return refuse(door, call, refusal),
     };
     match find_queue(&out, &topic) {
-        Ok(queue_id) => push(door, call, header, queue_id),
+        Ok(queue_id) => push(door, call, local, header, queue_id),
         Err(refusal) => refuse(door, call, refusal),
     }
 }
 
-fn push(door: &Arc<Door>, call: Call, header: SendMessageRequestHeader, queue_id: i32) {
+fn push(
+    door: &Arc<Door>,
+    call: Call,
+    local: LocalState,
+    header: SendMessageRequestHeader,
+    queue_id: i32,
+) {
     let sent = header.properties.clone().map(ByteStr::into_bytes);
     let sent = sent.unwrap_or_default();
     let Some(client) = properties::get(&sent, prop::REPLY_TO_CLIENT).map(str::to_owned) else {
@@ -64,25 +72,25 @@ fn push(door: &Arc<Door>, call: Call, header: SendMessageRequestHeader, queue_id
             "reply message properties[{}] is null",
             prop::REPLY_TO_CLIENT
         );
-        return finish(door, call, header, queue_id, Some(why));
+        return finish(door, call, local, header, queue_id, Some(why));
     };
     let line = door.clients.producer(&client);
     let Some(channel) = line.as_deref().and_then(RemotingLine::channel) else {
         let why = format!("push reply message fail, channel of <{client}> not found.");
-        return finish(door, call, header, queue_id, Some(why));
+        return finish(door, call, local, header, queue_id, Some(why));
     };
     let pushed = pushed_header(door, &call, &header, &sent);
     let command = RemotingCommand::request_with(request::PUSH_REPLY_MESSAGE_TO_CLIENT, &pushed)
         .with_body(call.cmd.body.to_bytes());
     let shared = door.clone();
     let answered = move |result: Result<RemotingCommand, RemotingError>| {
-        let taken = matches!(&result, Ok(answer) if answer.code == response::SUCCESS);
+        let taken = result.as_ref().is_ok_and(response::is_success);
         if let Err(e) = &result {
             tracing::debug!(%client, error = %e, "a reply could not be handed over");
         }
         // RocketMQ's words, without a blank after the client.
         let why = (!taken).then(|| format!("push reply message to {client}fail."));
-        finish(&shared, call, header, queue_id, why);
+        finish(&shared, call, local, header, queue_id, why);
     };
     channel.invoke_with(command, CLIENT_TIME, answered);
 }
@@ -117,6 +125,7 @@ fn pushed_header(
 fn finish(
     door: &Arc<Door>,
     call: Call,
+    local: LocalState,
     header: SendMessageRequestHeader,
     queue_id: i32,
     failed: Option<String>,
@@ -129,7 +138,7 @@ fn finish(
     };
     let outcome = match failed {
         // Clients cannot read an answer without these fields.
-        None => answer(door, response::SUCCESS).with_header(&told("0".to_owned(), 0)),
+        None => answer(door, response::success(local)).with_header(&told("0".to_owned(), 0)),
         Some(why) => answer(door, response::SYSTEM_ERROR).with_remark(why),
     };
     let message = match door.set.config().store_replies {

@@ -78,12 +78,27 @@ const fn row(
     }
 }
 
+/// Private, so that only a row of this table gives a handler [`LocalState`].
+struct LocalRow;
+
+impl ServedLocally for LocalRow {}
+
+/// A row whose handler may respond from local state. The handler of a plain [`row`] can respond with success only after an entry
+/// is stored, or under the lease.
+macro_rules! local {
+    ($code:expr, $handler:path, $($rest:expr),*) => {
+        row($code, |door, call| $handler(door, call, LocalState::of(&LocalRow)), $($rest),*)
+    };
+}
+
 use Action::{Create, Delete, Get, Pub, Sub, Update};
 use AnswerSize::{Large, Poll, Small};
 use Field::{Group, Topic, Topics};
 use LostAnswer::{Once, Repeat};
 use Permission::{AnyUser, ByHandler, Cluster, Named};
 use RunsOn::{Any, Leader};
+
+use crate::set::evidence::{LocalState, ServedLocally};
 
 const GROUP: Field = Group("consumerGroup");
 const TOPIC: Field = Topic("topic");
@@ -93,105 +108,106 @@ const TOPIC: Field = Topic("topic");
 pub const REQUESTS: &[RequestRow] = &[
     row(SEND_MESSAGE,                             send::send,                 Leader, Once,   Small, Named(&[TOPIC], &[Pub])),
     // Followers may serve pulls themselves. They forward the others, and all pops, with a deadline of their own.
-    row(PULL_MESSAGE,                             pull::pull,                 Any,    Repeat, Poll,  Named(&[GROUP, TOPIC], &[Sub])),
+    local!(PULL_MESSAGE,                          pull::pull,                 Any,    Repeat, Poll,  Named(&[GROUP, TOPIC], &[Sub])),
     row(QUERY_MESSAGE,                            messages::query,            Leader, Repeat, Small, Named(&[TOPIC], &[Sub, Get])),
     row(QUERY_CONSUMER_OFFSET,                    offsets::query,             Leader, Repeat, Small, Named(&[GROUP, TOPIC], &[Sub, Get])),
     row(UPDATE_CONSUMER_OFFSET,                   offsets::update,            Leader, Once,   Small, Named(&[GROUP, TOPIC], &[Sub, Update])),
     row(UPDATE_AND_CREATE_TOPIC,                  topics::put,                Leader, Once,   Small, Named(&[TOPIC], &[Create])),
     row(UPDATE_AND_CREATE_TOPIC_LIST,             topics::put_list,           Leader, Once,   Small, ByHandler(&[Create], "each topic of the body")),
-    row(GET_ALL_TOPIC_CONFIG,                     topics::get_all,            Any,    Once,   Large, Cluster(&[Get])),
+    local!(GET_ALL_TOPIC_CONFIG,                  topics::get_all,            Any,    Once,   Large, Cluster(&[Get])),
     row(UPDATE_BROKER_CONFIG,                     settings::update,           Leader, Once,   Small, Cluster(&[Update])),
-    row(GET_BROKER_CONFIG,                        settings::get,              Any,    Once,   Small, Cluster(&[Get])),
-    row(GET_BROKER_RUNTIME_INFO,                  runtime_info::get,          Any,    Once,   Small, Cluster(&[Get])),
+    local!(GET_BROKER_CONFIG,                     settings::get,              Any,    Once,   Small, Cluster(&[Get])),
+    local!(GET_BROKER_RUNTIME_INFO,               runtime_info::get,          Any,    Once,   Small, Cluster(&[Get])),
     row(SEARCH_OFFSET_BY_TIMESTAMP,               offsets::search,            Leader, Repeat, Small, Named(&[TOPIC], &[Sub, Get])),
     row(GET_MAX_OFFSET,                           offsets::max,               Leader, Repeat, Small, Named(&[TOPIC], &[Sub, Get])),
     row(GET_MIN_OFFSET,                           offsets::min,               Leader, Repeat, Small, Named(&[TOPIC], &[Sub, Get])),
     row(GET_EARLIEST_MSG_STORETIME,               offsets::earliest,          Leader, Repeat, Small, Named(&[TOPIC], &[Sub, Get])),
-    row(VIEW_MESSAGE_BY_ID,                       messages::view,             Leader, Repeat, Small, ByHandler(&[Sub, Get], "the message's topic")),
-    row(HEART_BEAT,                               clients::heartbeat,         Any,    Once,   Small, ByHandler(&[Sub], "each consumer group and topic of the body")),
-    row(UNREGISTER_CLIENT,                        clients::unregister,        Any,    Once,   Small, AnyUser),
+    local!(VIEW_MESSAGE_BY_ID,                    messages::view,             Leader, Repeat, Small, ByHandler(&[Sub, Get], "the message's topic")),
+    local!(HEART_BEAT,                            clients::heartbeat,         Any,    Once,   Small, ByHandler(&[Sub], "each consumer group and topic of the body")),
+    local!(UNREGISTER_CLIENT,                     clients::unregister,        Any,    Once,   Small, AnyUser),
     row(CONSUMER_SEND_MSG_BACK,                   consumers::give_back,       Leader, Once,   Small, ByHandler(&[Sub], "the group and the message's topic")),
     row(END_TRANSACTION,                          transactions::end,          Leader, Once,   Small, ByHandler(&[Pub], "the message's topic")),
     // The leader knows all members of a group. A replica that has just started does not.
-    row(GET_CONSUMER_LIST_BY_GROUP,               clients::consumer_list,     Leader, Repeat, Small, Named(&[GROUP], &[Sub, Get])),
+    local!(GET_CONSUMER_LIST_BY_GROUP,            clients::consumer_list,     Leader, Repeat, Small, Named(&[GROUP], &[Sub, Get])),
     row(LOCK_BATCH_MQ,                            locks::lock,                Leader, Repeat, Small, ByHandler(&[Sub], "each consumer group and topic of the body")),
     row(UNLOCK_BATCH_MQ,                          locks::unlock,              Leader, Repeat, Small, ByHandler(&[Sub], "each consumer group and topic of the body")),
-    row(GET_ALL_CONSUMER_OFFSET,                  consumers::all_offsets,     Any,    Once,   Large, Cluster(&[Get])),
-    row(CHECK_CLIENT_CONFIG,                      clients::check_config,      Any,    Once,   Small, AnyUser),
+    local!(GET_ALL_CONSUMER_OFFSET,               consumers::all_offsets,     Any,    Once,   Large, Cluster(&[Get])),
+    local!(CHECK_CLIENT_CONFIG,                   clients::check_config,      Any,    Once,   Small, AnyUser),
     row(UPDATE_AND_CREATE_SUBSCRIPTIONGROUP,      groups::put,                Leader, Once,   Small, ByHandler(&[Create, Update], "each group of the body")),
-    row(GET_ALL_SUBSCRIPTIONGROUP_CONFIG,         groups::get_all,            Any,    Once,   Large, Cluster(&[Get])),
-    row(GET_TOPIC_STATS_INFO,                     stats::topic_stats,         Leader, Repeat, Large, Named(&[TOPIC], &[Get])),
-    row(GET_CONSUMER_CONNECTION_LIST,             clients::consumers,         Any,    Once,   Large, Named(&[GROUP], &[Get])),
-    row(GET_PRODUCER_CONNECTION_LIST,             clients::producers,         Any,    Once,   Large, Cluster(&[Get])),
+    local!(GET_ALL_SUBSCRIPTIONGROUP_CONFIG,      groups::get_all,            Any,    Once,   Large, Cluster(&[Get])),
+    local!(GET_TOPIC_STATS_INFO,                  stats::topic_stats,         Leader, Repeat, Large, Named(&[TOPIC], &[Get])),
+    local!(GET_CONSUMER_CONNECTION_LIST,          clients::consumers,         Any,    Once,   Large, Named(&[GROUP], &[Get])),
+    local!(GET_PRODUCER_CONNECTION_LIST,          clients::producers,         Any,    Once,   Large, Cluster(&[Get])),
     row(DELETE_SUBSCRIPTIONGROUP,                 groups::delete,             Leader, Once,   Small, Named(&[Group("groupName")], &[Delete])),
-    row(GET_CONSUME_STATS,                        stats::consume_stats,       Leader, Repeat, Large, Named(&[GROUP, TOPIC, Topics("topicList")], &[Get])),
+    local!(GET_CONSUME_STATS,                     stats::consume_stats,       Leader, Repeat, Large, Named(&[GROUP, TOPIC, Topics("topicList")], &[Get])),
     row(DELETE_TOPIC_IN_BROKER,                   topics::delete,             Leader, Once,   Small, Named(&[TOPIC], &[Delete])),
     row(INVOKE_BROKER_TO_RESET_OFFSET,            offsets::reset,             Leader, Once,   Large, Named(&[Group("group"), TOPIC], &[Update])),
-    row(INVOKE_BROKER_TO_GET_CONSUMER_STATUS,     client_calls::status,       Any,    Once,   Large, Named(&[Group("group"), TOPIC], &[Get])),
+    local!(INVOKE_BROKER_TO_GET_CONSUMER_STATUS,  client_calls::status,       Any,    Once,   Large, Named(&[Group("group"), TOPIC], &[Get])),
     row(UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST, groups::put_list,           Leader, Once,   Small, ByHandler(&[Create, Update], "each group of the body")),
-    row(QUERY_TOPIC_CONSUME_BY_WHO,               stats::consumed_by,         Any,    Once,   Large, Named(&[TOPIC], &[Get])),
-    row(QUERY_CONSUME_TIME_SPAN,                  consumers::time_span,       Leader, Repeat, Large, Named(&[Group("group"), TOPIC], &[Get])),
-    row(GET_SYSTEM_TOPIC_LIST_FROM_BROKER,        topics::system_topics,      Any,    Once,   Large, Cluster(&[Get])),
-    row(CLEAN_EXPIRED_CONSUMEQUEUE,               nothing_to_do,              Any,    Once,   Small, Cluster(&[Update])),
-    row(GET_CONSUMER_RUNNING_INFO,                client_calls::running_info, Any,    Once,   Small, Named(&[GROUP], &[Get])),
+    local!(QUERY_TOPIC_CONSUME_BY_WHO,            stats::consumed_by,         Any,    Once,   Large, Named(&[TOPIC], &[Get])),
+    local!(QUERY_CONSUME_TIME_SPAN,               consumers::time_span,       Leader, Repeat, Large, Named(&[Group("group"), TOPIC], &[Get])),
+    local!(GET_SYSTEM_TOPIC_LIST_FROM_BROKER,     topics::system_topics,      Any,    Once,   Large, Cluster(&[Get])),
+    local!(CLEAN_EXPIRED_CONSUMEQUEUE,            nothing_to_do,              Any,    Once,   Small, Cluster(&[Update])),
+    local!(GET_CONSUMER_RUNNING_INFO,             client_calls::running_info, Any,    Once,   Small, Named(&[GROUP], &[Get])),
     row(QUERY_CORRECTION_OFFSET,                  consumers::correction,      Leader, Repeat, Large, Named(&[Group("compareGroup"), TOPIC], &[Get])),
-    row(CONSUME_MESSAGE_DIRECTLY,                 client_calls::consume,      Any,    Once,   Small, Named(&[GROUP, TOPIC], &[Sub])),
+    local!(CONSUME_MESSAGE_DIRECTLY,              client_calls::consume,      Any,    Once,   Small, Named(&[GROUP, TOPIC], &[Sub])),
     row(SEND_MESSAGE_V2,                          send::send,                 Leader, Once,   Small, Named(&[Topic("b")], &[Pub])),
     row(CLONE_GROUP_OFFSET,                       consumers::clone_offsets,   Leader, Once,   Large, Named(&[Group("srcGroup"), Group("destGroup"), TOPIC], &[Update])),
-    row(VIEW_BROKER_STATS_DATA,                   stats::view_stats,          Any,    Once,   Small, Cluster(&[Get])),
-    row(CLEAN_UNUSED_TOPIC,                       nothing_to_do,              Any,    Once,   Small, Cluster(&[Update])),
-    row(GET_BROKER_CONSUME_STATS,                 consumers::broker_stats,    Leader, Repeat, Large, Cluster(&[Get])),
+    local!(VIEW_BROKER_STATS_DATA,                stats::view_stats,          Any,    Once,   Small, Cluster(&[Get])),
+    local!(CLEAN_UNUSED_TOPIC,                    nothing_to_do,              Any,    Once,   Small, Cluster(&[Update])),
+    local!(GET_BROKER_CONSUME_STATS,              consumers::broker_stats,    Leader, Repeat, Large, Cluster(&[Get])),
     row(SEND_BATCH_MESSAGE,                       send::send,                 Leader, Once,   Small, Named(&[Topic("b")], &[Pub])),
-    row(QUERY_CONSUME_QUEUE,                      queues::query,              Any,    Once,   Large, Named(&[TOPIC], &[Get])),
+    local!(QUERY_CONSUME_QUEUE,                   queues::query,              Any,    Once,   Large, Named(&[TOPIC], &[Get])),
     row(RESUME_CHECK_HALF_MESSAGE,                transactions::resume,       Leader, Once,   Small, Named(&[TOPIC], &[Update])),
-    row(SEND_REPLY_MESSAGE,                       reply::reply,               Leader, Once,   Small, ByHandler(&[Pub], "the topic, unless it is the cluster's topic for replies")),
-    row(SEND_REPLY_MESSAGE_V2,                    reply::reply,               Leader, Once,   Small, ByHandler(&[Pub], "the topic, unless it is the cluster's topic for replies")),
-    row(GET_ALL_PRODUCER_INFO,                    clients::all_producers,     Any,    Once,   Large, Cluster(&[Get])),
+    // Success means that the waiting client has the reply, whether or not a copy is stored.
+    local!(SEND_REPLY_MESSAGE,                    reply::reply,               Leader, Once,   Small, ByHandler(&[Pub], "the topic, unless it is the cluster's topic for replies")),
+    local!(SEND_REPLY_MESSAGE_V2,                 reply::reply,               Leader, Once,   Small, ByHandler(&[Pub], "the topic, unless it is the cluster's topic for replies")),
+    local!(GET_ALL_PRODUCER_INFO,                 clients::all_producers,     Any,    Once,   Large, Cluster(&[Get])),
     row(DELETE_EXPIRED_COMMITLOG,                 messages::delete_expired,   Leader, Repeat, Small, Cluster(&[Update])),
-    row(QUERY_TOPICS_BY_CONSUMER,                 consumers::topics,          Any,    Once,   Large, Named(&[Group("group")], &[Get])),
-    row(QUERY_SUBSCRIPTION_BY_CONSUMER,           consumers::subscription,    Any,    Once,   Small, Named(&[Group("group"), TOPIC], &[Get])),
-    row(GET_TOPIC_CONFIG,                         topics::get,                Any,    Once,   Small, Named(&[TOPIC], &[Get])),
-    row(GET_SUBSCRIPTIONGROUP_CONFIG,             groups::get,                Any,    Once,   Small, Named(&[Group("group")], &[Get])),
-    row(LITE_PULL_MESSAGE,                        pull::pull,                 Any,    Repeat, Poll,  Named(&[GROUP, TOPIC], &[Sub])),
+    local!(QUERY_TOPICS_BY_CONSUMER,              consumers::topics,          Any,    Once,   Large, Named(&[Group("group")], &[Get])),
+    local!(QUERY_SUBSCRIPTION_BY_CONSUMER,        consumers::subscription,    Any,    Once,   Small, Named(&[Group("group"), TOPIC], &[Get])),
+    local!(GET_TOPIC_CONFIG,                      topics::get,                Any,    Once,   Small, Named(&[TOPIC], &[Get])),
+    local!(GET_SUBSCRIPTIONGROUP_CONFIG,          groups::get,                Any,    Once,   Small, Named(&[Group("group")], &[Get])),
+    local!(LITE_PULL_MESSAGE,                     pull::pull,                 Any,    Repeat, Poll,  Named(&[GROUP, TOPIC], &[Sub])),
     row(RECALL_MESSAGE,                           send::recall,               Leader, Once,   Small, Named(&[TOPIC], &[Pub])),
-    row(QUERY_ASSIGNMENT,                         assignment::query,          Leader, Repeat, Small, ByHandler(&[Sub], "each consumer group and topic of the body")),
+    local!(QUERY_ASSIGNMENT,                      assignment::query,          Leader, Repeat, Small, ByHandler(&[Sub], "each consumer group and topic of the body")),
     row(SET_MESSAGE_REQUEST_MODE,                 assignment::set_mode,       Leader, Once,   Small, ByHandler(&[Update], "the group and topic of the body")),
-    row(GET_ALL_MESSAGE_REQUEST_MODE,             assignment::all_modes,      Any,    Once,   Small, Cluster(&[Get])),
-    row(ADD_BROKER,                               process::add,               Any,    Once,   Small, Cluster(&[Update])),
-    row(REMOVE_BROKER,                            process::remove,            Any,    Once,   Small, Cluster(&[Update])),
-    row(GET_BROKER_HA_STATUS,                     ha_status::status,          Any,    Once,   Small, Cluster(&[Get])),
+    local!(GET_ALL_MESSAGE_REQUEST_MODE,          assignment::all_modes,      Any,    Once,   Small, Cluster(&[Get])),
+    local!(ADD_BROKER,                            process::add,               Any,    Once,   Small, Cluster(&[Update])),
+    local!(REMOVE_BROKER,                         process::remove,            Any,    Once,   Small, Cluster(&[Update])),
+    local!(GET_BROKER_HA_STATUS,                  ha_status::status,          Any,    Once,   Small, Cluster(&[Get])),
     row(AUTH_CREATE_USER,                         users::create,              Leader, Once,   Small, Cluster(&[Update])),
     row(AUTH_UPDATE_USER,                         users::update,              Leader, Once,   Small, Cluster(&[Update])),
     row(AUTH_DELETE_USER,                         users::delete,              Leader, Once,   Small, Cluster(&[Update])),
-    row(AUTH_GET_USER,                            users::get,                 Leader, Repeat, Small, Cluster(&[Get])),
-    row(AUTH_LIST_USER,                           users::list,                Leader, Repeat, Small, Cluster(&[Get])),
+    local!(AUTH_GET_USER,                         users::get,                 Leader, Repeat, Small, Cluster(&[Get])),
+    local!(AUTH_LIST_USER,                        users::list,                Leader, Repeat, Small, Cluster(&[Get])),
     row(AUTH_CREATE_ACL,                          users::put_policies,        Leader, Once,   Small, Cluster(&[Update])),
     row(AUTH_UPDATE_ACL,                          users::put_policies,        Leader, Once,   Small, Cluster(&[Update])),
     row(AUTH_DELETE_ACL,                          users::delete_policies,     Leader, Once,   Small, Cluster(&[Update])),
-    row(AUTH_GET_ACL,                             users::get_policies,        Leader, Repeat, Small, Cluster(&[Get])),
-    row(AUTH_LIST_ACL,                            users::list_policies,       Leader, Repeat, Small, Cluster(&[Get])),
+    local!(AUTH_GET_ACL,                          users::get_policies,        Leader, Repeat, Small, Cluster(&[Get])),
+    local!(AUTH_LIST_ACL,                         users::list_policies,       Leader, Repeat, Small, Cluster(&[Get])),
     row(DELETE_TOPIC_IN_BROKER_LIST,              topics::delete_list,        Leader, Once,   Small, ByHandler(&[Delete], "each topic of the body")),
     row(DELETE_SUBSCRIPTION_GROUP_LIST,           groups::delete_list,        Leader, Once,   Small, ByHandler(&[Delete], "each group of the body")),
-    row(RAFT_STATUS,                              members::status,            Any,    Once,   Small, Cluster(&[Get])),
+    local!(RAFT_STATUS,                           members::status,            Any,    Once,   Small, Cluster(&[Get])),
     // Forwarded with a deadline of their own.
     row(RAFT_TRANSFER_LEADER,                     members::transfer,          Any,    Once,   Small, Cluster(&[Update])),
     row(RAFT_ADD_REPLICA,                         members::add,               Any,    Once,   Small, Cluster(&[Update])),
     row(RAFT_REMOVE_REPLICA,                      members::remove,            Any,    Once,   Small, Cluster(&[Update])),
     row(RAFT_FINALIZE_UPGRADE,                    members::finalize,          Any,    Once,   Small, Cluster(&[Update])),
-    row(AUTH_EXPLAIN,                             users::explain,             Leader, Repeat, Small, Cluster(&[Get])),
-    row(PROCESS_STATUS,                           process::status,            Any,    Once,   Small, Cluster(&[Get])),
-    row(RAFT_DRAIN,                               members::drain,             Any,    Once,   Small, Cluster(&[Update])),
-    row(ATTACH_STATUS,                            attach::status,             Leader, Repeat, Small, Cluster(&[Get])),
+    local!(AUTH_EXPLAIN,                          users::explain,             Leader, Repeat, Small, Cluster(&[Get])),
+    local!(PROCESS_STATUS,                        process::status,            Any,    Once,   Small, Cluster(&[Get])),
+    local!(RAFT_DRAIN,                            members::drain,             Any,    Once,   Small, Cluster(&[Update])),
+    local!(ATTACH_STATUS,                         attach::status,             Leader, Repeat, Small, Cluster(&[Get])),
     row(ATTACH,                                   attach::change,             Leader, Once,   Small, Cluster(&[Update])),
-    row(ADMIN_QUESTION,                           questions::ask,             Any,    Repeat, Large, ByHandler(&[Get], "what the question is about")),
-    row(RECENT_LOG,                               process::recent_log,        Any,    Once,   Large, Cluster(&[Get])),
+    local!(ADMIN_QUESTION,                        questions::ask,             Any,    Repeat, Large, ByHandler(&[Get], "what the question is about")),
+    local!(RECENT_LOG,                            process::recent_log,        Any,    Once,   Large, Cluster(&[Get])),
     row(POP_MESSAGE,                              pop::pop,                   Any,    Repeat, Poll,  Named(&[GROUP, TOPIC], &[Sub])),
     row(ACK_MESSAGE,                              pop::ack,                   Leader, Repeat, Small, Named(&[GROUP, TOPIC], &[Sub])),
     row(PEEK_MESSAGE,                             pop::peek,                  Any,    Repeat, Poll,  Named(&[GROUP, TOPIC], &[Sub])),
     row(CHANGE_MESSAGE_INVISIBLETIME,             pop::change,                Leader, Once,   Small, Named(&[GROUP, TOPIC], &[Sub])),
-    row(NOTIFICATION,                             pop::notification,          Any,    Repeat, Poll,  Named(&[GROUP, TOPIC], &[Sub])),
-    row(POLLING_INFO,                             pop::polling_info,          Leader, Repeat, Small, Named(&[GROUP, TOPIC], &[Get])),
-    row(POP_ROLLBACK,                             nothing_to_do,              Any,    Once,   Small, Cluster(&[Update])),
+    local!(NOTIFICATION,                          pop::notification,          Any,    Repeat, Poll,  Named(&[GROUP, TOPIC], &[Sub])),
+    local!(POLLING_INFO,                          pop::polling_info,          Leader, Repeat, Small, Named(&[GROUP, TOPIC], &[Get])),
+    local!(POP_ROLLBACK,                          nothing_to_do,              Any,    Once,   Small, Cluster(&[Update])),
     row(BATCH_ACK_MESSAGE,                        pop::batch_ack,             Leader, Repeat, Small, ByHandler(&[Sub], "each consumer group and topic of the body")),
 ];
 
@@ -205,8 +221,8 @@ pub fn find(code: i32) -> Option<&'static RequestRow> {
 
 /// Answers requests to clean up. This broker cleans up by itself: it deletes consume queues with the log and with their topic, and it has
 /// one store for messages in flight, not two.
-fn nothing_to_do(_: &Arc<Door>, call: Call) {
-    call.ok();
+fn nothing_to_do(_: &Arc<Door>, call: Call, local: LocalState) {
+    call.ok(local);
 }
 
 #[cfg(test)]

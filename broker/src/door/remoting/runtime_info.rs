@@ -10,14 +10,15 @@ use super::call::{Call, found};
 use super::reads::on_disk;
 use crate::admin::runtime;
 use crate::set::disk::used_percent;
+use crate::set::evidence::LocalState;
 
 /// GET_BROKER_RUNTIME_INFO. `mqadmin` and RocketMQ's exporter fail when one of their keys is missing.
-pub fn get(door: &Arc<Door>, call: Call) {
-    on_disk(door, call, |door| {
+pub fn get(door: &Arc<Door>, call: Call, local: LocalState) {
+    on_disk(door, call, move |door| {
         let table = KVTable {
             table: runtime_table(door).into_iter().collect(),
         };
-        Ok(found(&table))
+        Ok(found(local, &table))
     });
 }
 

@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use raftmq_raft::{ProposeError, Short};
-use raftmq_remoting::codes::response;
-use raftmq_remoting::command::RemotingCommand;
-use raftmq_remoting::frame::{Answer, Value};
+use raftmq_raft::ProposeError;
+use raftmq_remoting::frame::Value;
 use raftmq_remoting::header::{
     RecallMessageRequestHeader, RecallMessageResponseHeader, SendMessageRequestHeader, extra,
 };
@@ -14,6 +12,7 @@ use raftmq_remoting::message::push_offset_msg_id;
 use super::Door;
 use super::call::Call;
 use super::codes::code;
+use super::response::{self, Code, Response};
 use crate::config::Config;
 use crate::failure::{Failure, Refusal};
 use crate::produce::{Outgoing, Sent};
@@ -77,9 +76,9 @@ pub fn send(door: &Arc<Door>, mut call: Call) {
 }
 
 /// An answer with the two fields that Java clients expect in every answer to a send.
-pub fn answer(door: &Door, code: i32) -> RemotingCommand {
+pub fn answer(door: &Door, code: Code) -> Response {
     let config = door.set.config();
-    RemotingCommand::response(code)
+    Response::new(code)
         .with_ext(extra::MSG_REGION, &config.region)
         .with_ext(extra::TRACE_ON, trace_on(&config))
 }
@@ -101,13 +100,7 @@ fn answer_stored(door: &Door, call: Call, sent: &Sent) {
         }
         push_offset_msg_id(door.set.store_host, p.physical_offset, &mut msg_id);
     }
-    // The message is stored in all these cases. Clients give the code to the application in a SendResult.
-    let code = match sent.short {
-        None => response::SUCCESS,
-        Some(Short::FlushDiskTimeout) => response::FLUSH_DISK_TIMEOUT,
-        Some(Short::FlushSlaveTimeout) => response::FLUSH_SLAVE_TIMEOUT,
-        Some(Short::SlaveNotAvailable) => response::SLAVE_NOT_AVAILABLE,
-    };
+    let code = response::stored(sent.confirmed, sent.short);
     let config = door.set.config();
     let queue_offset = placed.first().map_or(0, |p| p.queue_offset);
     let mut fields = Vec::with_capacity(8);
@@ -127,10 +120,7 @@ fn answer_stored(door: &Door, call: Call, sent: &Sent) {
     for (name, value) in optional {
         fields.extend(value.map(|text| (name, Value::Text(text))));
     }
-    call.reply_with(&Answer {
-        code,
-        fields: &fields,
-    });
+    call.reply_with(code, &fields);
 }
 
 fn trace_on(config: &Config) -> &'static str {
@@ -144,13 +134,13 @@ pub fn recall(door: &Arc<Door>, call: Call) {
     door.set.runtime.clone().spawn(boxed(async move {
         let region = |code| {
             let region = &door.set.config().region;
-            RemotingCommand::response(code).with_ext(extra::MSG_REGION, region)
+            Response::new(code).with_ext(extra::MSG_REGION, region)
         };
         let (topic, handle) = (&header.topic, &header.recall_handle);
         match door.timers.recall(topic, handle, call.deadline).await {
-            Ok(msg_id) => {
+            Ok((confirmed, msg_id)) => {
                 let header = RecallMessageResponseHeader { msg_id };
-                call.reply(region(response::SUCCESS).with_header(&header));
+                call.reply(region(response::success(confirmed)).with_header(&header));
             }
             Err(Failure::Refused(refusal)) => {
                 call.reply(region(code(refusal.reason)).with_remark(refusal.remark));

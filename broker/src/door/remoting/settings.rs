@@ -3,29 +3,30 @@
 use std::sync::Arc;
 
 use raftmq_remoting::body::DataVersion;
-use raftmq_remoting::codes::{request, response};
-use raftmq_remoting::command::RemotingCommand;
+use raftmq_remoting::codes::request;
 use raftmq_remoting::header::GetBrokerConfigResponseHeader;
 use raftmq_remoting::json;
 use raftmq_remoting::settings_text;
 
 use super::Door;
 use super::call::Call;
+use super::response::Response;
 use crate::failure::{Failure, Reason, Refusal};
+use crate::set::evidence::LocalState;
 use crate::set::settings;
 
 /// Longest request, bytes.
 const MAX_BODY: usize = 64 * 1024;
 
 /// GET_BROKER_CONFIG.
-pub fn get(door: &Arc<Door>, call: Call) {
+pub fn get(door: &Arc<Door>, call: Call, local: LocalState) {
     let version = DataVersion {
         counter: 0,
         state_version: 0,
         timestamp: door.set.stats.boot_ms,
     };
     let version = String::from_utf8_lossy(&json::to_bytes(&version)).into_owned();
-    let answer = RemotingCommand::response(response::SUCCESS)
+    let answer = Response::success(local)
         .with_header(&GetBrokerConfigResponseHeader { version })
         .with_body(door.set.config().to_properties());
     call.reply(answer);
@@ -44,7 +45,7 @@ pub fn update(door: &Arc<Door>, call: Call) {
         .collect();
     let done = move |result| {
         match &result {
-            Ok(()) => {
+            Ok(_) => {
                 tracing::info!(%client, "an administrator has changed settings");
                 for line in &lines {
                     shared.note_change(&call.requester, request::UPDATE_BROKER_CONFIG, line);

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use raftmq_remoting::body::GroupList;
-use raftmq_remoting::codes::response;
 use raftmq_remoting::header::{
     GetConsumeStatsRequestHeader, GetTopicStatsInfoRequestHeader,
     QueryTopicConsumeByWhoRequestHeader, ViewBrokerStatsDataRequestHeader,
@@ -14,18 +13,20 @@ use raftmq_remoting::header::{
 use super::Door;
 use super::call::{Call, found};
 use super::reads::on_disk;
+use super::response;
 use crate::admin::consumption;
 use crate::admin::new_queues::WITH_OFFSETS;
+use crate::set::evidence::LocalState;
 
 /// GET_TOPIC_STATS_INFO.
-pub fn topic_stats(door: &Arc<Door>, call: Call) {
+pub fn topic_stats(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: GetTopicStatsInfoRequestHeader = header!(call);
     let Some(topic) = door.set.state().topic(&header.topic) else {
         let remark = format!("topic[{}] not exist", header.topic);
         return call.error(response::TOPIC_NOT_EXIST, remark);
     };
     on_disk(door, call, move |door| {
-        Ok(found(&consumption::topic_stats(&door.set, &topic)?))
+        Ok(found(local, &consumption::topic_stats(&door.set, &topic)?))
     });
 }
 
@@ -40,33 +41,33 @@ fn named(header: &GetConsumeStatsRequestHeader) -> Option<BTreeSet<String>> {
 }
 
 /// GET_CONSUME_STATS.
-pub fn consume_stats(door: &Arc<Door>, call: Call) {
+pub fn consume_stats(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: GetConsumeStatsRequestHeader = header!(call);
     on_disk(door, call, move |door| {
         let (offsets, clients) = (&door.offsets, &door.clients);
         let topics = named(&header);
         let stats = consumption::of_group(offsets, clients, &header.consumer_group, topics)?;
-        Ok(found(&stats))
+        Ok(found(local, &stats))
     });
 }
 
 /// QUERY_TOPIC_CONSUME_BY_WHO: the groups that are online or have an offset.
-pub fn consumed_by(door: &Arc<Door>, call: Call) {
+pub fn consumed_by(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: QueryTopicConsumeByWhoRequestHeader = header!(call);
     let mut group_list = BTreeSet::from_iter(door.set.state().groups_with_offsets(&header.topic));
     if !call.cmd.ext.contains(WITH_OFFSETS) {
         group_list.extend(door.clients.groups_of_topic(&header.topic));
     }
-    call.found(&GroupList { group_list });
+    call.found(local, &GroupList { group_list });
 }
 
 /// VIEW_BROKER_STATS_DATA of this replica. Without any event the answer is an error, which RocketMQ's tools expect.
-pub fn view_stats(door: &Arc<Door>, call: Call) {
+pub fn view_stats(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: ViewBrokerStatsDataRequestHeader = header!(call);
     let (name, key) = (&header.stats_name, &header.stats_key);
     let items = &door.set.stats.items;
     match items.view(name, key, &door.set.config().cluster) {
-        Some(data) => call.found(&data),
+        Some(data) => call.found(local, &data),
         None => {
             let remark = format!("The stats <{name}> <{key}> not exist");
             call.error(response::SYSTEM_ERROR, remark);

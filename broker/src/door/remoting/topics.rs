@@ -7,17 +7,18 @@ use std::sync::Arc;
 use raftmq_remoting::body::{
     CreateTopicListRequestBody, DeleteTopicListRequestBody, TopicConfig, TopicFilterType, TopicList,
 };
-use raftmq_remoting::codes::response;
 use raftmq_remoting::header::{
     CreateTopicRequestHeader, DeleteTopicRequestHeader, GetTopicConfigRequestHeader,
 };
 
 use super::Door;
 use super::call::Call;
+use super::response;
 use crate::access::policy::{Action, Resource};
 use crate::admin::new_queues::CONSUMER_GROUPS;
 use crate::admin::topics::{self, TopicAttributes};
 use crate::names;
+use crate::set::evidence::LocalState;
 
 /// UPDATE_AND_CREATE_TOPIC.
 pub fn put(door: &Arc<Door>, call: Call) {
@@ -112,15 +113,15 @@ fn delete_all(door: &Arc<Door>, call: Call, all: BTreeSet<String>) {
 }
 
 /// GET_ALL_TOPIC_CONFIG. The answer has all topics, so it needs no `totalTopicNum`.
-pub fn get_all(door: &Arc<Door>, call: Call) {
-    call.found(&door.set.topic_table());
+pub fn get_all(door: &Arc<Door>, call: Call, local: LocalState) {
+    call.found(local, &door.set.topic_table());
 }
 
 /// GET_TOPIC_CONFIG.
-pub fn get(door: &Arc<Door>, call: Call) {
+pub fn get(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: GetTopicConfigRequestHeader = header!(call);
     match door.set.state().topic(&header.topic) {
-        Some(config) => call.found(config.as_ref()),
+        Some(config) => call.found(local, config.as_ref()),
         None => {
             let remark = format!("No topic in this broker. topic: {}", header.topic);
             call.error(response::TOPIC_NOT_EXIST, remark)
@@ -129,11 +130,14 @@ pub fn get(door: &Arc<Door>, call: Call) {
 }
 
 /// GET_SYSTEM_TOPIC_LIST_FROM_BROKER.
-pub fn system_topics(door: &Arc<Door>, call: Call) {
-    call.found(&TopicList {
-        broker_addr: None,
-        topic_list: names::system_topics(&door.set.config())
-            .into_iter()
-            .collect(),
-    });
+pub fn system_topics(door: &Arc<Door>, call: Call, local: LocalState) {
+    call.found(
+        local,
+        &TopicList {
+            broker_addr: None,
+            topic_list: names::system_topics(&door.set.config())
+                .into_iter()
+                .collect(),
+        },
+    );
 }

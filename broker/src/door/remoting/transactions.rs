@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use raftmq_remoting::codes::response;
 use raftmq_remoting::header::EndTransactionRequestHeader;
 use raftmq_remoting::message::{parse_offset_msg_id, sysflag};
 
 use super::Door;
 use super::call::Call;
 use super::reads::with_disk;
+use super::response;
 use crate::transaction::TransactionEnd;
 
 /// END_TRANSACTION.
@@ -18,7 +18,7 @@ pub fn end(door: &Arc<Door>, call: Call) {
         sysflag::TRANSACTION_COMMIT => true,
         sysflag::TRANSACTION_ROLLBACK => false,
         // The producer does not know yet. The broker asks again later.
-        0 => return call.ok(),
+        0 => return door.finish(call, door.set.nothing_to_change()),
         other => {
             let remark = format!("commitOrRollback is {other}, not 0, 8 or 12");
             return call.error(response::SYSTEM_ERROR, remark);

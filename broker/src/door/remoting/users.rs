@@ -3,8 +3,6 @@
 use std::sync::Arc;
 
 use raftmq_remoting::body::{AclInfo, UserInfo};
-use raftmq_remoting::codes::response;
-use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{
     AclRequestHeader, ExplainAccessRequestHeader, ListAclsRequestHeader, ListUsersRequestHeader,
     UserRequestHeader,
@@ -12,8 +10,10 @@ use raftmq_remoting::header::{
 
 use super::Door;
 use super::call::Call;
+use super::response::{self, Response};
 use crate::access::{Access, Requester};
 use crate::failure::{Failure, Reason, Refusal};
+use crate::set::evidence::{Confirmed, LocalState};
 use crate::task::boxed;
 
 /// Runs a change and answers with its result.
@@ -22,7 +22,7 @@ fn change<F>(
     call: Call,
     change: impl FnOnce(Arc<Access>, Requester) -> F + Send + 'static,
 ) where
-    F: Future<Output = Result<(), Failure>> + Send + 'static,
+    F: Future<Output = Result<Confirmed, Failure>> + Send + 'static,
 {
     let door = door.clone();
     let doing = change(door.access.clone(), call.requester.clone());
@@ -86,28 +86,28 @@ pub fn delete(door: &Arc<Door>, call: Call) {
 }
 
 /// AUTH_GET_USER. The answer has no body when there is no such user.
-pub fn get(door: &Arc<Door>, call: Call) {
+pub fn get(door: &Arc<Door>, call: Call, local: LocalState) {
     if let Some((call, name)) = named(call) {
         match door.access.user(&call.requester, &name) {
-            Some(user) => call.found(&user),
-            None => call.ok(),
+            Some(user) => call.found(local, &user),
+            None => call.ok(local),
         }
     }
 }
 
 /// AUTH_LIST_USER.
-pub fn list(door: &Arc<Door>, call: Call) {
+pub fn list(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: ListUsersRequestHeader = header!(call);
     let filter = header.filter.unwrap_or_default();
     let users = door.access.users(&call.requester, filter.trim());
-    answer_list(call, users);
+    answer_list(call, local, users);
 }
 
 /// Java's tools cannot read an empty list, so the answer has no body then.
-fn answer_list<T: serde::Serialize>(call: Call, all: Vec<T>) {
+fn answer_list<T: serde::Serialize>(call: Call, local: LocalState, all: Vec<T>) {
     match all.is_empty() {
-        true => call.reply(RemotingCommand::response(response::SUCCESS)),
-        false => call.found(&all),
+        true => call.reply(Response::success(local)),
+        false => call.found(local, &all),
     }
 }
 
@@ -136,31 +136,31 @@ pub fn delete_policies(door: &Arc<Door>, call: Call) {
 }
 
 /// AUTH_GET_ACL. The answer has no body when the user has no policies.
-pub fn get_policies(door: &Arc<Door>, call: Call) {
+pub fn get_policies(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: AclRequestHeader = header!(call);
     match door.access.policies(header.subject.as_deref()) {
-        Ok(Some(info)) => call.found(&info),
-        Ok(None) => call.ok(),
+        Ok(Some(info)) => call.found(local, &info),
+        Ok(None) => call.ok(local),
         Err(refusal) => door.failed(call, refusal.into()),
     }
 }
 
 /// AUTH_EXPLAIN.
-pub fn explain(door: &Arc<Door>, call: Call) {
+pub fn explain(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: ExplainAccessRequestHeader = header!(call);
     let source = header.source_ip.as_deref();
     let (name, resource) = (&header.username, &header.resource);
     match door.access.explain(name, resource, &header.action, source) {
-        Ok(explained) => call.found(&explained),
+        Ok(explained) => call.found(local, &explained),
         Err(refusal) => door.failed(call, refusal.into()),
     }
 }
 
 /// AUTH_LIST_ACL.
-pub fn list_policies(door: &Arc<Door>, call: Call) {
+pub fn list_policies(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: ListAclsRequestHeader = header!(call);
     let subject = header.subject_filter.unwrap_or_default();
     let resource = header.resource_filter.unwrap_or_default();
     let all = door.access.all_policies(subject.trim(), resource.trim());
-    answer_list(call, all);
+    answer_list(call, local, all);
 }

@@ -1,0 +1,129 @@
+//! Evidence for a success response. Every function that builds one takes such a value, so a handler without evidence does not
+//! compile. The values have no size.
+//!
+//! A leader that is cut off or paused does not know that it was replaced, and its state may be old. So only a stored entry or a
+//! valid lease yields [`Confirmed`]. [`LocalState`] is the exception, for the requests that each protocol lists.
+
+use std::time::Instant;
+
+use raftmq_raft::{ChangeError, Proposal, ProposeError, Stored};
+use raftmq_store::Command;
+
+use super::BrokerSet;
+use crate::failure::Failure;
+
+/// A reason to respond with success.
+pub trait Evidence: Copy + Send + 'static {}
+
+/// An entry was stored at its acknowledgement level, or this replica held the leader's lease. Only this module constructs it.
+#[derive(Clone, Copy, Debug)]
+pub struct Confirmed(());
+
+impl Evidence for Confirmed {}
+
+/// The response only reports what this replica or its process knows: a follower's read, connected clients, statistics.
+#[derive(Clone, Copy, Debug)]
+pub struct LocalState(());
+
+impl Evidence for LocalState {}
+
+/// A request that writes nothing to the log and does not need the newest state.
+pub trait ServedLocally {}
+
+impl LocalState {
+    pub fn of(_request: &impl ServedLocally) -> Self {
+        Self(())
+    }
+}
+
+/// A proposal that is stored.
+pub struct Written {
+    pub stored: Stored,
+    pub confirmed: Confirmed,
+}
+
+impl Written {
+    fn new(stored: Stored) -> Self {
+        let confirmed = Confirmed(());
+        Self { stored, confirmed }
+    }
+}
+
+/// The outcome of a write, for callers that do not need the positions of its messages.
+///
+/// # Errors
+/// The proposal was refused, or its outcome is unknown.
+pub fn confirmed(result: Result<Written, ProposeError>) -> Result<Confirmed, Failure> {
+    Ok(result?.confirmed)
+}
+
+/// A change of the set that an operator asks for.
+pub enum MemberChange {
+    Transfer(Option<String>),
+    Add(String),
+    Remove(String, bool),
+    Finalize,
+}
+
+impl BrokerSet {
+    /// Checks the lease, for a read that must not be stale.
+    ///
+    /// # Errors
+    /// [`Failure::NoLease`]: the request starts again.
+    pub fn lease(&self) -> Result<Confirmed, Failure> {
+        match self.replica.is_serving() {
+            true => Ok(Confirmed(())),
+            false => Err(Failure::NoLease),
+        }
+    }
+
+    /// The outcome of a write that needs no entry, because the applied state has nothing to change. Without its lease this replica
+    /// may be replaced already, and the new leader may have something to change.
+    ///
+    /// # Errors
+    /// As [`Self::lease`].
+    pub fn nothing_to_change(&self) -> Result<Confirmed, Failure> {
+        self.lease()
+    }
+
+    /// Proposes for a client; `done` runs on a raft thread.
+    pub fn write(
+        &self,
+        proposal: Proposal,
+        done: impl FnOnce(Result<Written, ProposeError>) + Send + 'static,
+    ) {
+        self.replica
+            .propose(proposal, move |result| done(result.map(Written::new)));
+    }
+
+    /// As [`Self::write`], and waits for the outcome; `None`: the replica has ended.
+    pub async fn written(&self, proposal: Proposal) -> Option<Result<Written, ProposeError>> {
+        Some(self.proposed(proposal).await?.map(Written::new))
+    }
+
+    /// Proposes state changes for a client; `done` runs on a raft thread.
+    pub fn commit(
+        &self,
+        commands: Vec<Command>,
+        deadline: Instant,
+        done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
+    ) {
+        let proposal = self.commands(commands, deadline);
+        self.write(proposal, move |result| done(confirmed(result)));
+    }
+
+    /// Makes a change of the set. The replica checks its lease before each, also when there is nothing to change.
+    ///
+    /// # Errors
+    /// As [`ChangeError`] says.
+    pub async fn change_members(&self, change: &MemberChange) -> Result<Confirmed, ChangeError> {
+        let replica = &self.replica;
+        match change {
+            MemberChange::Transfer(to) => drop(replica.transfer_leader(to.as_deref()).await?),
+            MemberChange::Add(name) => replica.add_voter(name).await?,
+            MemberChange::Remove(name, force) => replica.remove_replica(name, *force).await?,
+            MemberChange::Finalize => replica.finalize_upgrade().await?,
+        }
+        Ok(Confirmed(()))
+    }
+}
