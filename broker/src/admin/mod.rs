@@ -10,7 +10,6 @@ pub mod groups;
 pub mod lags;
 pub mod life;
 pub mod messages;
-pub mod new_queues;
 pub mod offsets;
 pub mod pending;
 pub mod question;

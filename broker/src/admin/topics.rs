@@ -9,10 +9,10 @@ use raftmq_remoting::message::perm;
 use raftmq_store::{Command, version};
 
 use super::attributes::{self, OF_TOPICS};
-use super::new_queues::{self, NewQueues};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names::{self, PopTopic};
 use crate::set::evidence::Confirmed;
+use crate::set::new_queues::{self, NewQueues};
 use crate::set::{BrokerSet, fifo_sets};
 
 /// Queues of one topic. Each queue has files at every replica.
@@ -67,10 +67,9 @@ pub enum TopicAttributes {
 
 /// Creates or changes topics, all or none. `done` runs when the name servers have them.
 ///
-/// `siblings` are the sets of this process. `consumers` are groups that consume the topics in other sets.
+/// `consumers` are groups that consume the topics in other sets.
 pub fn put(
     set: &Arc<BrokerSet>,
-    siblings: &[Arc<BrokerSet>],
     topics: Vec<(TopicConfig, TopicAttributes)>,
     consumers: &[String],
     deadline: Instant,
@@ -102,14 +101,20 @@ pub fn put(
         if config.keeps_batches() {
             can_keep_batches(set)?;
         }
-        queues.extend(NewQueues::of(set, siblings, &config, consumers));
-        commands.extend(fifo_sets::with_change(set, siblings, &config));
+        queues.extend(NewQueues::of(set, &config, consumers));
+        commands.extend(fifo_sets::with_change(set, &config));
         let now_ms = set.now_ms();
         commands.push(Command::PutTopic { config, now_ms });
         Ok(())
     });
     match checked {
-        Ok(()) => new_queues::propose(set, queues, commands, deadline, Box::new(done)),
+        Ok(()) => new_queues::propose(
+            set,
+            queues,
+            commands,
+            deadline,
+            Box::new(set.after_registration(done)),
+        ),
         Err(failure) => done(Err(failure)),
     }
 }

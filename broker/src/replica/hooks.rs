@@ -3,6 +3,7 @@
 //! [`Hooks`] is the observer of the replica. Its methods run on a Raft thread, in the order of the log. They only look up
 //! waiting consumers, wake tasks and replace settings.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 
 use futures_util::future::BoxFuture;
@@ -69,6 +70,7 @@ impl Observer for Hooks {
 
     /// Applies settings at once: a replica that becomes the master must use all settings that were applied before.
     fn kv_changed(&self) {
+        self.changes.kv_configs.fetch_add(1, Ordering::Release);
         if let Some(set) = self.set.get().and_then(Weak::upgrade) {
             settings::refresh(&set);
         }

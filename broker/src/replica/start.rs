@@ -173,6 +173,14 @@ async fn serve(
     }
     let set = BrokerSet::new(config, place, store_host, replica, hooks.changes.clone());
     let set = Arc::new(set);
+    let siblings = shared.remoting.clone();
+    set.find_siblings_with(move || {
+        siblings
+            .doors()
+            .iter()
+            .map(|door| door.set.clone())
+            .collect()
+    });
     // In this order no change that is applied in between is missed.
     let _ = hooks.set.set(Arc::downgrade(&set));
     settings::refresh(&set);

@@ -12,6 +12,7 @@ use raftmq_remoting::body::{SubscriptionGroupConfig, TopicConfig};
 use raftmq_store::Command;
 
 use super::BrokerSet;
+use super::new_queues::{self, NewQueues};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
 
@@ -106,18 +107,23 @@ impl BrokerSet {
 }
 
 fn propose_topic(set: &Arc<BrokerSet>, name: String, config: TopicConfig) {
+    // Other sets may have the topic, and consumers of it. A retry topic is always consumed from its beginning.
+    let queues = match name.starts_with(names::RETRY_PREFIX) {
+        true => None,
+        false => NewQueues::of(set, &config, &[]),
+    };
     let command = Command::PutTopic {
         config,
         now_ms: set.now_ms(),
     };
     let shared = set.clone();
-    set.propose(vec![command], set.own_deadline(), move |result| {
+    let done = Box::new(move |result| {
         let waiters = shared.creations.topics.lock().remove(&name);
         let waiters = waiters.unwrap_or_default();
         let again =
             |waiters: Vec<Waiter>| waiters.into_iter().for_each(|told| told(Failure::Again));
         match result {
-            Ok(()) => {
+            Ok(_) => {
                 tracing::info!(topic = %name, "created topic");
                 if !waiters.is_empty() {
                     // A client that gets the first message's answer may ask for the route at once.
@@ -135,6 +141,8 @@ fn propose_topic(set: &Arc<BrokerSet>, name: String, config: TopicConfig) {
             }
         }
     });
+    let queues = Vec::from_iter(queues);
+    new_queues::propose(set, queues, vec![command], set.own_deadline(), done);
 }
 
 /// The answer to a request that waited: nothing of it was stored, whether or not the topic was created.

@@ -1,16 +1,17 @@
 //! The sets over which a FIFO topic spreads its message groups. Each set stores them with the topic, as a KV config.
 //!
-//! When a set gets the topic, it notes its *partners*: the sets whose voters are in the same processes. Two sets share the
-//! message groups while both take messages of the topic and one is a partner of the other. Members are never looked at
-//! again, so no change of members moves a group.
+//! When a set gets the topic, it notes its *partners*: the sets that are in the same processes, apart from replicas that
+//! join or leave. A partner's partner is one, too. Sets share the message groups while they are partners and take messages
+//! of the topic. Members are never looked at again, so no change of members moves a group.
 //!
 //! A process reads from its own replicas which partners take messages. The leader stores that, too, for the processes that
-//! have no replica of a partner, or one that is still catching up.
+//! have no replica of a partner, or one that is still catching up. If its own process has none, it takes what the other
+//! partners have stored.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use raftmq_raft::Member;
+use raftmq_raft::Role;
 use raftmq_remoting::body::TopicConfig;
 use raftmq_remoting::message::perm;
 use raftmq_store::Command;
@@ -24,7 +25,7 @@ const NAMESPACE: &str = "fifoSets";
 /// What a set stores with a topic. The names of the fields are stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FifoSets {
-    /// The sets that shared its processes when it got the topic, itself among them.
+    /// The sets that shared its processes when it got the topic, itself among them, and their partners.
     pub partners: BTreeSet<String>,
     /// The sets that share the message groups.
     pub sets: BTreeSet<String>,
@@ -40,25 +41,60 @@ fn name(set: &BrokerSet) -> String {
     set.config().name.clone()
 }
 
-/// The siblings that are in the same processes as a set, going by the members that `counts` selects.
+/// The peer addresses of a set's members.
+fn members(role: &Role) -> BTreeSet<&str> {
+    role.members.iter().map(|m| m.peer_addr.as_str()).collect()
+}
+
+/// The peer addresses of a set's voters.
+fn voters(role: &Role) -> BTreeSet<&str> {
+    let voters = role
+        .members
+        .iter()
+        .filter(|m| role.voters.contains(&m.node_id));
+    voters.map(|m| m.peer_addr.as_str()).collect()
+}
+
+/// Whether every voter of one of two sets is in a process with a replica of the other. Sets change their members one after
+/// the other, so their voters differ while a machine joins or leaves.
+fn share_processes(one: &Role, other: &Role) -> bool {
+    let within =
+        |voters: &BTreeSet<&str>, role| !voters.is_empty() && voters.is_subset(&members(role));
+    let (own, theirs) = (voters(one), voters(other));
+    // Sets of one replica may have different peer ports in one process.
+    within(&own, other) || within(&theirs, one) || own.len() == 1 && theirs.len() == 1
+}
+
+/// The rule of older programs.
+fn have_same_members(one: &Role, other: &Role) -> bool {
+    let (own, theirs) = (members(one), members(other));
+    own == theirs || own.len() == 1 && theirs.len() == 1
+}
+
+/// A set and the siblings that are linked to it, directly or through another sibling.
 fn partners(
     set: &BrokerSet,
     siblings: &[Arc<BrokerSet>],
-    counts: impl Fn(&Member, &[u64]) -> bool,
+    linked: fn(&Role, &Role) -> bool,
 ) -> BTreeSet<String> {
-    let processes = |set: &BrokerSet| -> BTreeSet<String> {
-        let role = set.replica.role();
-        let members = role.members.iter().filter(|m| counts(m, &role.voters));
-        members.map(|member| member.peer_addr.clone()).collect()
-    };
-    let own = processes(set);
-    let sharing = siblings.iter().filter(|sibling| {
-        let other = processes(sibling);
-        // Sets of one replica may have different peer ports in one process.
-        own == other || own.len() == 1 && other.len() == 1
-    });
-    let names = sharing.map(|sibling| name(sibling));
-    names.chain([name(set)]).collect()
+    let mut rest: Vec<_> = siblings
+        .iter()
+        .map(|set| (name(set), set.replica.role()))
+        .collect();
+    let mut names = BTreeSet::from([name(set)]);
+    let mut roles = vec![set.replica.role()];
+    while let Some(role) = roles.pop() {
+        for (name, other) in rest.extract_if(.., |(_, other)| linked(&role, other)) {
+            names.insert(name);
+            roles.push(other);
+        }
+    }
+    names
+}
+
+/// Whether a replica's state follows its set. One that was removed gets no entries any more.
+fn is_current(set: &BrokerSet) -> bool {
+    set.replica.has_caught_up() && !set.replica.role().removed
 }
 
 impl FifoSets {
@@ -70,7 +106,7 @@ impl FifoSets {
     /// For a topic of an older program, which stored nothing and compared all members for each message.
     pub fn by_members(set: &BrokerSet, siblings: &[Arc<BrokerSet>]) -> Self {
         Self {
-            partners: partners(set, siblings, |_, _| true),
+            partners: partners(set, siblings, have_same_members),
             sets: BTreeSet::new(),
         }
     }
@@ -89,9 +125,30 @@ impl FifoSets {
                 {
                     self.sets.insert(name);
                 }
-            } else if self.sets.contains(&name) && other.replica.has_caught_up() {
+            } else if self.sets.contains(&name) && is_current(other) {
                 self.sets.remove(&name);
             }
+        }
+        self
+    }
+
+    /// Adds the partners of partners, and those of their sets for which this process has no current replica to ask.
+    fn merged(mut self, siblings: &[Arc<BrokerSet>], topic: &str) -> Self {
+        let current = siblings.iter().filter(|set| is_current(set));
+        let known: BTreeSet<_> = current.clone().map(|set| name(set)).collect();
+        let takes_groups =
+            |set: &&Arc<BrokerSet>| set.state().topic(topic).is_some_and(|t| has_groups(&t));
+        let mut rest: Vec<_> = current
+            .filter(takes_groups)
+            .filter_map(|set| Self::stored(set, topic))
+            .collect();
+        while let Some(nth) = rest
+            .iter()
+            .position(|other| !other.partners.is_disjoint(&self.partners))
+        {
+            let other = rest.swap_remove(nth);
+            self.partners.extend(other.partners);
+            self.sets.extend(other.sets.difference(&known).cloned());
         }
         self
     }
@@ -107,11 +164,7 @@ impl FifoSets {
 }
 
 /// The command that goes with a change of a topic, if the topic begins or ceases to take message groups.
-pub fn with_change(
-    set: &BrokerSet,
-    siblings: &[Arc<BrokerSet>],
-    config: &TopicConfig,
-) -> Option<Command> {
+pub fn with_change(set: &BrokerSet, config: &TopicConfig) -> Option<Command> {
     let topic = &config.topic_name;
     if !has_groups(config) {
         return forget(set, topic);
@@ -119,13 +172,12 @@ pub fn with_change(
     if set.state().topic(topic).is_some_and(|now| has_groups(&now)) {
         return None;
     }
-    // A learner, such as a standby, does not separate a set from the others.
-    let is_voter = |member: &Member, voters: &[u64]| voters.contains(&member.node_id);
+    let siblings = &set.siblings();
     let new = FifoSets {
-        partners: partners(set, siblings, is_voter),
+        partners: partners(set, siblings, share_processes),
         sets: BTreeSet::new(),
     };
-    let mut new = new.updated(set, siblings, topic);
+    let mut new = new.merged(siblings, topic).updated(set, siblings, topic);
     // The topic is not applied here yet.
     new.sets.insert(name(set));
     Some(new.put(topic))
@@ -153,7 +205,8 @@ pub fn updates<'a>(
         let topic = &topic.topic_name;
         let stored = FifoSets::stored(set, topic);
         let first = || complete.then(|| FifoSets::by_members(set, siblings));
-        let now = stored.clone().or_else(first)?.updated(set, siblings, topic);
+        let now = stored.clone().or_else(first)?.merged(siblings, topic);
+        let now = now.updated(set, siblings, topic);
         (stored.as_ref() != Some(&now)).then(|| now.put(topic))
     })
 }

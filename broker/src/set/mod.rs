@@ -22,6 +22,7 @@ pub mod following;
 pub mod health;
 pub mod member_name_servers;
 pub mod name_servers;
+pub(crate) mod new_queues;
 pub mod quotas;
 pub mod register;
 pub mod settings;
@@ -29,7 +30,7 @@ pub mod system_topics;
 
 use std::any::Any;
 use std::net::SocketAddr;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
@@ -78,11 +79,17 @@ pub struct StateChanges {
     pub timers: Notify,
     /// Groups or settings changed. gRPC clients may need new settings.
     pub client_settings: Notify,
+    /// Counts changes of KV configs.
+    pub kv_configs: AtomicU64,
 }
+
+/// Lists the sets that run in a process.
+type SiblingList = Box<dyn Fn() -> Vec<Arc<BrokerSet>> + Send + Sync>;
 
 /// See the module's text.
 pub struct BrokerSet {
     pub place: Place,
+    siblings: OnceLock<SiblingList>,
     pub settings: Settings,
     /// Part of every message id.
     pub store_host: SocketAddr,
@@ -130,6 +137,7 @@ impl BrokerSet {
         let runtime = Handle::current();
         Self {
             place,
+            siblings: OnceLock::new(),
             client_addr: config.told(store_host.port()),
             store_host,
             replica,
@@ -149,6 +157,16 @@ impl BrokerSet {
             runtime,
             settings: Settings::new(config),
         }
+    }
+
+    /// Says, once, how to find the sets of this process.
+    pub fn find_siblings_with(&self, list: impl Fn() -> Vec<Arc<Self>> + Send + Sync + 'static) {
+        let _ = self.siblings.set(Box::new(list));
+    }
+
+    /// The sets that run in this process, this one among them once it has started.
+    pub fn siblings(&self) -> Vec<Arc<Self>> {
+        self.siblings.get().map_or_else(Vec::new, |list| list())
     }
 
     /// The settings in force. They may change: call this once where two settings must fit together.
@@ -240,11 +258,22 @@ impl BrokerSet {
         deadline: Instant,
         done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
+        self.commit(commands, deadline, self.after_registration(done));
+    }
+
+    /// Delays `done` after a successful change of topics, until the name servers have them.
+    pub fn after_registration<F>(
+        self: &Arc<Self>,
+        done: F,
+    ) -> impl FnOnce(Result<Confirmed, Failure>) + Send + use<F>
+    where
+        F: FnOnce(Result<Confirmed, Failure>) + Send + 'static,
+    {
         let set = self.clone();
-        self.commit(commands, deadline, move |result| match result {
+        move |result| match result {
             Ok(confirmed) => set.when_registered(move || done(Ok(confirmed))),
             failed => done(failed),
-        });
+        }
     }
 
     /// Proposes and waits for the outcome; `None`: the replica has ended.

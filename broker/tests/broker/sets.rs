@@ -1,5 +1,6 @@
 //! Several broker sets in one process, for clients that know one address.
 
+mod further_sets;
 mod spread_topics;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -17,9 +17,9 @@ use super::asked::{Asked, Reply};
 use super::changes::{self, ChangedValue, Undo, difference, differences};
 use super::merged::OF_LISTS;
 use super::reply::Problem;
-use crate::admin::new_queues::{CONSUMER_GROUPS, WITH_OFFSETS};
 use crate::admin::topic_view::{AskTopic, TopicHere, perm_name, type_of};
 use crate::admin::values::Text;
+use crate::set::new_queues::{CONSUMER_GROUPS, WITH_OFFSETS};
 
 /// What a request changes. Missing fields stay as they are.
 #[derive(Deserialize)]

@@ -149,7 +149,10 @@ impl GrpcDoor {
         };
         let addrs = self.addresses_of(set, request.get_ref().ordered_topic());
         let answer = self.at_any(addrs.await, set, attempt).await;
-        answer.unwrap_or_else(|| refuse(not_reached(set)))
+        answer.unwrap_or_else(|| match request.get_ref().ordered_topic() {
+            Some(topic) => refuse(group_not_reached(set, &self.set.config().cluster, topic)),
+            None => refuse(not_reached(set)),
+        })
     }
 
     /// Whether calls for a set can be passed on from here.
@@ -201,6 +204,16 @@ fn copy<Q: Clone>(request: &Request<Q>) -> Request<Q> {
 fn not_reached(set: &str) -> Status {
     let why = format!("no replica of the broker set {set} can be reached from here, try again");
     codes::status(Code::InternalServerError, why)
+}
+
+/// No single process can tell a set that is down from one that is gone, so an operator has to move its message groups.
+fn group_not_reached(set: &str, cluster: &str, topic: &str) -> Status {
+    let mut status = not_reached(set);
+    status.message += &format!(
+        ". The message group belongs to that set. If it is gone for good, move its message groups to the remaining sets: run \
+         `mqadmin updateTopic -c {cluster} -t {topic} -a +message.type=NORMAL`, then change the type back"
+    );
+    status
 }
 
 fn lost(set: &str) -> Status {

@@ -8,6 +8,7 @@
 //! process keeps its groups. Another process serves them, or they are refused.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raftmq_proto::rocketmq::Message;
@@ -93,7 +94,8 @@ pub async fn store_fifo_sets(here: Arc<GrpcDoor>) {
             && siblings.iter().all(|set| set.replica.has_caught_up());
         let versions = siblings.iter().map(|set| {
             let topics = set.state().topic_version().counter;
-            (topics, set.writable(), set.replica.has_caught_up())
+            let stored = set.changes.kv_configs.load(Ordering::Acquire);
+            (topics, stored, set.writable(), set.replica.has_caught_up())
         });
         let seen = Some((role.term, complete, versions.collect::<Vec<_>>()));
         if seen == stored_for {

@@ -15,8 +15,8 @@ use super::call::{Call, found};
 use super::reads::on_disk;
 use super::response;
 use crate::admin::consumption;
-use crate::admin::new_queues::WITH_OFFSETS;
 use crate::set::evidence::LocalState;
+use crate::set::new_queues::WITH_OFFSETS;
 
 /// GET_TOPIC_STATS_INFO.
 pub fn topic_stats(door: &Arc<Door>, call: Call, local: LocalState) {

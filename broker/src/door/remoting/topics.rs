@@ -15,10 +15,10 @@ use super::Door;
 use super::call::Call;
 use super::response;
 use crate::access::policy::{Action, Resource};
-use crate::admin::new_queues::CONSUMER_GROUPS;
 use crate::admin::topics::{self, TopicAttributes};
 use crate::names;
 use crate::set::evidence::LocalState;
+use crate::set::new_queues::CONSUMER_GROUPS;
 
 /// UPDATE_AND_CREATE_TOPIC.
 pub fn put(door: &Arc<Door>, call: Call) {
@@ -64,18 +64,11 @@ pub fn put_list(door: &Arc<Door>, call: Call) {
 
 fn put_all(door: &Arc<Door>, call: Call, all: Vec<(TopicConfig, TopicAttributes)>) {
     let (shared, deadline) = (door.clone(), call.deadline);
-    let doors = door.siblings.doors();
-    let siblings: Vec<_> = doors.iter().map(|door| door.set.clone()).collect();
     let consumers = call.cmd.ext.get(CONSUMER_GROUPS).unwrap_or_default();
     let consumers: Vec<_> = consumers.split_terminator(',').map(str::to_owned).collect();
-    topics::put(
-        &door.set,
-        &siblings,
-        all,
-        &consumers,
-        deadline,
-        move |put| shared.finish(call, put),
-    );
+    topics::put(&door.set, all, &consumers, deadline, move |put| {
+        shared.finish(call, put)
+    });
 }
 
 /// DELETE_TOPIC_IN_BROKER.

@@ -11,7 +11,7 @@ const SETS: [&str; 3] = ["a", "b", "c"];
 const GROUPS: usize = 12;
 
 /// Sends a message of each group to an address. Returns the queue of each, as a number over all sets.
-async fn places(leaders: &Process, addr: &str) -> Vec<usize> {
+pub async fn places(leaders: &Process, addr: &str) -> Vec<usize> {
     let counts = || SETS.map(|name| leaders.stored(name, "F")).concat();
     let mut client = Client::new(addr, "c").await;
     let mut places = Vec::new();
@@ -32,7 +32,7 @@ async fn places(leaders: &Process, addr: &str) -> Vec<usize> {
 }
 
 /// Waits until each set has stored these sets for the topic.
-async fn until_stored(process: &Process, sets: &str) {
+pub async fn until_stored(process: &Process, sets: &str) {
     eventually("the sets are stored", || async {
         let stored = |service: &Service| service.set().state().kv("fifoSets", "F");
         let mut all = process.services.values().map(stored);

@@ -11,9 +11,9 @@ use std::time::Instant;
 use raftmq_remoting::body::TopicConfig;
 use raftmq_store::{Command, OffsetCommit};
 
+use super::BrokerSet;
+use super::evidence::Confirmed;
 use crate::failure::Failure;
-use crate::set::BrokerSet;
-use crate::set::evidence::Confirmed;
 
 /// Header field of a request that creates topics: the groups that consume them in other sets, separated by commas.
 pub const CONSUMER_GROUPS: &str = "consumerGroups";
@@ -31,20 +31,16 @@ pub struct NewQueues {
 }
 
 impl NewQueues {
-    /// `siblings` are the sets of this process. `elsewhere` are groups that consume the topic in other sets.
+    /// `elsewhere` are groups that consume the topic in sets of other processes.
     /// None: the change adds no queue.
-    pub fn of(
-        set: &BrokerSet,
-        siblings: &[Arc<BrokerSet>],
-        config: &TopicConfig,
-        elsewhere: &[String],
-    ) -> Option<Self> {
+    pub fn of(set: &BrokerSet, config: &TopicConfig, elsewhere: &[String]) -> Option<Self> {
         let topic = config.topic_name.clone();
         let before = set.state().topic(&topic);
         let ids = before.map_or(0, |before| before.read_queue_nums)..config.read_queue_nums;
         if ids.is_empty() {
             return None;
         }
+        let siblings = set.siblings();
         let sets = siblings.iter().map(Arc::as_ref).chain([set]);
         let groups = sets.flat_map(|set| set.state().groups_with_offsets(&topic));
         let groups = groups.chain(elsewhere.iter().cloned()).collect();
@@ -66,7 +62,7 @@ impl NewQueues {
 }
 
 /// Proposes the offsets of new queues, and with the last of them the `commands` that change the topics. `done` runs when
-/// the name servers have the topics.
+/// they are applied.
 pub fn propose(
     set: &Arc<BrokerSet>,
     queues: Vec<NewQueues>,
@@ -85,7 +81,7 @@ pub fn propose(
         if count > 0 {
             commands.insert(0, assign);
         }
-        return set.propose_topics(commands, deadline, done);
+        return set.commit(commands, deadline, done);
     }
     let shared = set.clone();
     set.commit(vec![assign], deadline, move |result| match result {
