@@ -9,9 +9,10 @@ use raftmq_remoting::message::perm;
 use raftmq_store::{Command, version};
 
 use super::attributes::{self, OF_TOPICS};
-use super::new_queues::{self, NewQueues};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names::{self, PopTopic};
+use crate::set::evidence::Confirmed;
+use crate::set::new_queues::{self, NewQueues};
 use crate::set::{BrokerSet, fifo_sets};
 
 /// Queues of one topic. Each queue has files at every replica.
@@ -66,17 +67,16 @@ pub enum TopicAttributes {
 
 /// Creates or changes topics, all or none. `done` runs when the name servers have them.
 ///
-/// `siblings` are the sets of this process. `consumers` are groups that consume the topics in other sets.
+/// `consumers` are groups that consume the topics in other sets.
 pub fn put(
     set: &Arc<BrokerSet>,
-    siblings: &[Arc<BrokerSet>],
     topics: Vec<(TopicConfig, TopicAttributes)>,
     consumers: &[String],
     deadline: Instant,
-    done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+    done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
 ) {
     if topics.is_empty() {
-        return done(Ok(()));
+        return done(set.nothing_to_change());
     }
     if topics.len() > MAX_TOPICS {
         let remark = format!("at most {MAX_TOPICS} topics in one request");
@@ -101,14 +101,20 @@ pub fn put(
         if config.keeps_batches() {
             can_keep_batches(set)?;
         }
-        queues.extend(NewQueues::of(set, siblings, &config, consumers));
-        commands.extend(fifo_sets::with_change(set, siblings, &config));
+        queues.extend(NewQueues::of(set, &config, consumers));
+        commands.extend(fifo_sets::with_change(set, &config));
         let now_ms = set.now_ms();
         commands.push(Command::PutTopic { config, now_ms });
         Ok(())
     });
     match checked {
-        Ok(()) => new_queues::propose(set, queues, commands, deadline, Box::new(done)),
+        Ok(()) => new_queues::propose(
+            set,
+            queues,
+            commands,
+            deadline,
+            Box::new(set.after_registration(done)),
+        ),
         Err(failure) => done(Err(failure)),
     }
 }
@@ -133,7 +139,7 @@ pub fn delete(
     set: &Arc<BrokerSet>,
     topics: BTreeSet<String>,
     deadline: Instant,
-    done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+    done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
 ) {
     let refused = |remark: String| Err(Refusal::new(Reason::InvalidParameter, remark).into());
     let state = set.state();

@@ -4,7 +4,7 @@
 //! from the connections' read tasks: locks are short and never held across I/O or an await.
 //!
 //! Invariants: only the leader creates, proposes and trims. A read that must not be stale checks the lease, too
-//! ([`raftmq_raft::Replica::is_serving`]).
+//! ([`BrokerSet::lease`]).
 
 mod caught_up;
 pub mod clock_steps;
@@ -14,6 +14,7 @@ pub mod counting;
 pub mod creation;
 pub mod disk;
 pub mod drain;
+pub mod evidence;
 pub mod expiring;
 pub mod fifo_sets;
 pub mod find_set;
@@ -21,6 +22,7 @@ pub mod following;
 pub mod health;
 pub mod member_name_servers;
 pub mod name_servers;
+pub(crate) mod new_queues;
 pub mod quotas;
 pub mod register;
 pub mod settings;
@@ -28,7 +30,7 @@ pub mod system_topics;
 
 use std::any::Any;
 use std::net::SocketAddr;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
@@ -51,6 +53,7 @@ use cold_reads::ColdReads;
 use counting::Elections;
 use creation::Creations;
 use disk::Disk;
+use evidence::Confirmed;
 use health::StatusCache;
 use quotas::Meter;
 use register::Registrations;
@@ -76,11 +79,17 @@ pub struct StateChanges {
     pub timers: Notify,
     /// Groups or settings changed. gRPC clients may need new settings.
     pub client_settings: Notify,
+    /// Counts changes of KV configs.
+    pub kv_configs: AtomicU64,
 }
+
+/// Lists the sets that run in a process.
+type SiblingList = Box<dyn Fn() -> Vec<Arc<BrokerSet>> + Send + Sync>;
 
 /// See the module's text.
 pub struct BrokerSet {
     pub place: Place,
+    siblings: OnceLock<SiblingList>,
     pub settings: Settings,
     /// Part of every message id.
     pub store_host: SocketAddr,
@@ -128,6 +137,7 @@ impl BrokerSet {
         let runtime = Handle::current();
         Self {
             place,
+            siblings: OnceLock::new(),
             client_addr: config.told(store_host.port()),
             store_host,
             replica,
@@ -149,6 +159,16 @@ impl BrokerSet {
         }
     }
 
+    /// Says, once, how to find the sets of this process.
+    pub fn find_siblings_with(&self, list: impl Fn() -> Vec<Arc<Self>> + Send + Sync + 'static) {
+        let _ = self.siblings.set(Box::new(list));
+    }
+
+    /// The sets that run in this process, this one among them once it has started.
+    pub fn siblings(&self) -> Vec<Arc<Self>> {
+        self.siblings.get().map_or_else(Vec::new, |list| list())
+    }
+
     /// The settings in force. They may change: call this once where two settings must fit together.
     pub fn config(&self) -> arc_swap::Guard<Arc<Config>> {
         self.settings.now()
@@ -165,21 +185,9 @@ impl BrokerSet {
     }
 
     /// This replica leads and has applied the first entry of its term. Writes may be proposed. A read that must not be stale
-    /// needs [`Replica::is_serving`], too.
+    /// needs [`Self::lease`], too.
     pub fn leads(&self) -> bool {
         self.replica.role().serving
-    }
-
-    /// The outcome of a write that needs no entry, because the applied state has nothing to change. Without its lease this replica
-    /// may be replaced already, and the new leader may have something to change.
-    ///
-    /// # Errors
-    /// [`Failure::NoLease`]: the request starts again.
-    pub fn nothing_to_change(&self) -> Result<(), Failure> {
-        match self.replica.is_serving() {
-            true => Ok(()),
-            false => Err(Failure::NoLease),
-        }
     }
 
     /// Whether clients may write here at all.
@@ -233,17 +241,14 @@ impl BrokerSet {
         Instant::now() + self.config().ack_timeout()
     }
 
-    /// Proposes state changes; `done` runs on a raft thread.
+    /// Proposes state changes for which no client waits; `done` runs on a raft thread.
     pub fn propose(
         &self,
         commands: Vec<Command>,
         deadline: Instant,
         done: impl FnOnce(Result<(), Failure>) + Send + 'static,
     ) {
-        let proposal = self.commands(commands, deadline);
-        self.replica.propose(proposal, move |result| {
-            done(result.map(drop).map_err(Failure::from));
-        });
+        self.commit(commands, deadline, move |result| done(result.map(drop)));
     }
 
     /// Proposes changes of topics; `done` runs when the name servers have them.
@@ -251,13 +256,24 @@ impl BrokerSet {
         self: &Arc<Self>,
         commands: Vec<Command>,
         deadline: Instant,
-        done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+        done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
+        self.commit(commands, deadline, self.after_registration(done));
+    }
+
+    /// Delays `done` after a successful change of topics, until the name servers have them.
+    pub fn after_registration<F>(
+        self: &Arc<Self>,
+        done: F,
+    ) -> impl FnOnce(Result<Confirmed, Failure>) + Send + use<F>
+    where
+        F: FnOnce(Result<Confirmed, Failure>) + Send + 'static,
+    {
         let set = self.clone();
-        self.propose(commands, deadline, move |result| match result {
-            Ok(()) => set.when_registered(|| done(Ok(()))),
+        move |result| match result {
+            Ok(confirmed) => set.when_registered(move || done(Ok(confirmed))),
             failed => done(failed),
-        });
+        }
     }
 
     /// Proposes and waits for the outcome; `None`: the replica has ended.

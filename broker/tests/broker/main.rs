@@ -15,6 +15,7 @@ mod console;
 mod console_access;
 mod console_changes;
 mod consumer_admin;
+mod cut_off_leader;
 mod dead_letters;
 mod delay;
 #[path = "../../../raft/src/tests/free_port.rs"]
