@@ -13,7 +13,6 @@ from typing import Any
 Row = tuple[str, dict[str, Any]]  # where in the output, and the values by name
 Found = Iterator[str | Row]
 
-JSON = "application/json"
 JSON_TYPES = {bool: "boolean", int: "number", float: "number", str: "string", list: "array", dict: "object"}
 
 
@@ -168,7 +167,8 @@ def read_openapi(text: str) -> Found:
         for method, operation in methods.items():
             route = f"{method.upper()} {path}"
             yield from (f"{route} {p['in']} {p['name']}" for p in operation["parameters"])
-            yield from schema_facts(f"{route} body", operation["responses"]["200"]["content"][JSON]["schema"], ())
+            for content in operation["responses"]["200"]["content"].values():
+                yield from schema_facts(f"{route} body", content["schema"], ())
 
 
 READERS: dict[str, Callable[[str], Found]] = {

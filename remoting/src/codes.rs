@@ -194,6 +194,7 @@ pub mod request {
         ADMIN_QUESTION = 7020;
         /// Also of name servers.
         RECENT_LOG = 7021;
+        RESEND_DEAD_LETTERS = 7030;
         POP_MESSAGE = 200050;
         ACK_MESSAGE = 200051;
         PEEK_MESSAGE = 200052;

@@ -24,8 +24,9 @@ const pointed = new Map();
  * @param {Line[]} chart.lines
  * @param {Format} chart.format
  * @param {string} [chart.title]
+ * @param {boolean[]} [chart.incomplete]  for each time: a part of the sum is missing
  */
-export function lines({ id, at, lines, format, title }) {
+export function lines({ id, at, lines, format, title, incomplete = [] }) {
   const top = niceAbove(Math.max(1, ...lines.flatMap(line => line.values.map(value => value ?? 0))));
   const end = at.at(-1) ?? Date.now();
   const begin = Math.min(at[0] ?? end, end - 1);
@@ -49,6 +50,7 @@ export function lines({ id, at, lines, format, title }) {
           h('b', line.values[nearest] === null || nearest < 0 ? '?' : format(line.values[nearest] ?? 0)),
         ),
       ),
+      incomplete.includes(true) && h('span.key.incomplete', t('chart.incomplete')),
       h('span.time', chosen === undefined || nearest < 0 ? title : when(at[nearest])),
     ),
     h(
@@ -75,6 +77,10 @@ export function lines({ id, at, lines, format, title }) {
             redraw();
           },
         },
+        runs(incomplete).map(([first, after]) => {
+          const [from, to] = [x(at[first]), x(at[after] ?? end)];
+          return h('rect.incomplete', { x: from.toFixed(1), width: (to - from).toFixed(1), height: HEIGHT });
+        }),
         [0, HEIGHT / 2, HEIGHT].map(height => h('path.grid', { d: `M0 ${height}H${WIDTH}` })),
         lines.map((line, i) =>
           h(`path.line.line-${i}`, {
@@ -83,7 +89,15 @@ export function lines({ id, at, lines, format, title }) {
         ),
         chosen !== undefined && nearest >= 0 && h('path.cursor', { d: `M${x(at[nearest]).toFixed(1)} 0V${HEIGHT}` }),
       ),
+      h('span.axis', at.length > 1 && [begin, (begin + end) / 2, end].map(time => h('span', when(time)))),
     ),
+  );
+}
+
+/** @param {boolean[]} flags @returns {[first: number, after: number][]} where they are true */
+function runs(flags) {
+  return flags.flatMap((flag, first) =>
+    flag && !flags[first - 1] ? [[first, [...flags, false].indexOf(false, first)]] : [],
   );
 }
 
@@ -118,7 +132,7 @@ function closest(sorted, wanted) {
 
 /**
  * A bar of parts, each from 0 to 1. Its text stands beside it, so it has none.
- * @param {{from: number, to: number, kind: 'full' | 'soft' | 'lag' | 'warning' | 'bad' | 'mark'}[]} parts
+ * @param {{from: number, to: number, kind: 'full' | 'soft' | 'warning' | 'bad' | 'mark'}[]} parts
  */
 export function bar(parts) {
   return h(

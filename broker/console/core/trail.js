@@ -38,6 +38,7 @@ export function course(question, { at, values }) {
   return {
     at: [...points.map(point => Number(point.at)), ...at],
     values: [...points.map(point => (point.lag === null ? null : Number(point.lag))), ...values],
+    incomplete: points.map(point => point.lag !== null && !point.complete),
     title: t(points.length ? 'chart.lastHours' : 'chart.sinceOpen'),
   };
 }

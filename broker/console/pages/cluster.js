@@ -85,6 +85,7 @@ function traffic() {
     id: 'traffic',
     title: t('cluster.lastHour'),
     at: points.map(point => Number(point.at)),
+    incomplete: points.map(point => point.inPerSecond !== null && !point.complete),
     lines: [
       { name: t('cluster.in'), values: points.map(point => point.inPerSecond) },
       { name: t('cluster.out'), values: points.map(point => point.outPerSecond) },

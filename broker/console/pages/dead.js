@@ -1,4 +1,4 @@
-/** Dead letters: what consumers gave up, why, and how to send it back. */
+/** Dead letters: what consumers gave up, why, and how to resend it. */
 
 import { address, path } from '../core/api.js';
 import { ask } from '../core/ask.js';
@@ -6,18 +6,18 @@ import { nothing, refused } from '../core/answered.js';
 import { ago, bytes, count, rate, when } from '../core/format.js';
 import { icon } from '../core/icons.js';
 import { list, searchList } from '../core/list.js';
-import { head, headWithin, searchField } from '../core/parts.js';
+import { head, headWithin, searchField, state } from '../core/parts.js';
 import { pinButton } from '../core/pins.js';
 import { redraw } from '../core/redraw.js';
 import { amend, route, to } from '../core/router.js';
 import { search } from '../core/search.js';
 import { absent, listed, table } from '../core/table.js';
-import { shown } from '../core/value.js';
+import { quiet, shown } from '../core/value.js';
 import { h } from '../core/view.js';
 import { said, t } from '../core/words.js';
 import { beginning, key, mark, opened, withMessage } from './message.js';
 import { searched } from './messages.js';
-import { sendBack } from './send-back.js';
+import { progress, resend } from './resend.js';
 
 /** @param {import('../core/router.js').Route} route */
 export function view(route) {
@@ -44,6 +44,7 @@ const columns = [
     cell: row => h('a', { href: to(['dead', row.group]) }, row.group),
   },
   { title: 'dead.messages', sort: 'messages', kind: 'number', cell: row => shown(row.messages, count) },
+  { title: 'resend.resent', kind: 'number', cell: row => quiet(row.resent, count) },
   { title: 'dead.perHour', kind: 'number', room: 2, cell: row => shown(row.perHour, rate) },
   { title: 'dead.size', kind: 'number', room: 3, cell: row => shown(row.bytes, bytes) },
   {
@@ -69,6 +70,9 @@ function group(name) {
   const at = path('dead', name);
   const asked = { key: route.query.key };
   const found = /** @type {import('../core/search.js').Search<Api.MessageRow>} */ (search(at, asked));
+  /** @type {import('../core/ask.js').Answer<Api.ResendStatus>} */
+  const { value: status } = ask(`${at}/resend`);
+  const clear = () => void (chosen = { group: name, all: false, some: new Map() });
   const some = chosen.all ? null : [...chosen.some.values()];
   const number = some ? some.length : t('dead.every');
   return [
@@ -81,6 +85,7 @@ function group(name) {
     ),
     withMessage([
       absent(found.missing),
+      status && progress(name, status),
       found.error && refused(found.error, found.items.length > 0),
       found.items.length > 0 && [
         h(
@@ -98,12 +103,12 @@ function group(name) {
           h('span.soft', t('dead.number', { n: number })),
           h(
             'button.main',
-            { disabled: some?.length === 0, onclick: () => sendBack(name, asked, some) },
+            { disabled: some?.length === 0, onclick: () => resend(name, some ? { messages: some } : asked, clear) },
             icon('up'),
             t('dead.back'),
           ),
         ),
-        table({ name, rows: found.items, key, columns: letters, mark }),
+        table({ name, rows: found.items, key, columns: letters(status?.resent ?? []), mark }),
       ],
       !found.items.length && found.state === 'end'
         ? nothing(t(route.query.key ? 'dead.noMatch' : 'dead.noneHere'))
@@ -112,8 +117,20 @@ function group(name) {
   ];
 }
 
-/** @type {import('../core/table.js').Column<Api.MessageRow>[]} */
-const letters = [
+/**
+ * The rows are read once, and a job goes on marking them.
+ * @param {Api.MessageRow} row
+ * @param {Api.ResendStatus['resent']} ranges
+ */
+function isResent({ resent, set, queue, offset }, ranges) {
+  const at = Number(offset);
+  return (
+    resent || (queue === 0 && ranges.some(one => one.set === set && Number(one.from) <= at && at < Number(one.to)))
+  );
+}
+
+/** @type {(resent: Api.ResendStatus['resent']) => import('../core/table.js').Column<Api.MessageRow>[]} */
+const letters = resent => [
   {
     title: 'dead.choose',
     untitled: true,
@@ -129,13 +146,26 @@ const letters = [
         },
       }),
   },
-  { title: 'dead.since', cell: row => h('a', { href: opened(row) }, when(row.stored)) },
+  {
+    title: 'dead.since',
+    cell: row => [
+      h('a', { href: opened(row) }, when(row.stored)),
+      isResent(row, resent) && h('small', state('good', t('resend.resent'))),
+    ],
+  },
+  { title: 'message.id', room: 4, cell: row => h('span.code.soft', row.id ?? row.offsetId) },
   { title: 'dead.reason', cell: row => [row.reason && said(row.reason), h('small', row.from)] },
   {
     title: 'message.start',
     kind: 'wide',
     room: 2,
-    cell: row => [beginning(row), h('small', [row.tag, ...row.keys].filter(Boolean).join(' · '))],
+    cell: row => [
+      beginning(row),
+      h(
+        'small',
+        [row.tag, ...row.keys].filter(Boolean).map((text, i) => [i > 0 && ' · ', h('bdi', text)]),
+      ),
+    ],
   },
   { title: 'message.size', kind: 'number', room: 3, cell: row => bytes(row.size) },
 ];

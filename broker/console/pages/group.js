@@ -44,7 +44,7 @@ export function group(name) {
 /** @param {Api.Group} group */
 function about(group) {
   const seen = trail(`group ${group.name}`, group.asOf, numberOr(group.lag, null));
-  const { at, values, title } = course(path('groups', group.name, 'history'), seen);
+  const { at, values, incomplete, title } = course(path('groups', group.name, 'history'), seen);
   return [
     absent(group.missing),
     group.differing.map(differing),
@@ -64,12 +64,14 @@ function about(group) {
         [
           t('group.dead'),
           shown(group.dead, dead => (dead === '0' ? '0' : h('a', { href: to(['dead', group.name]) }, count(dead)))),
+          isKnown(group.deadResent) && group.deadResent !== '0' && t('resend.ofThem', { n: count(group.deadResent) }),
         ],
       ]),
       !group.broadcast &&
         lines({
           id: 'lag',
           at,
+          incomplete,
           lines: [{ name: t('group.behind'), values }],
           format: count,
           title,
@@ -123,21 +125,46 @@ function queues(group) {
   return table({
     name: t('group.progress'),
     rows,
-    columns: queueColumns,
+    columns: queueColumns(consumersOf(group)),
     key: queue => `${queue.set} ${queue.queue}`,
     parts: { of: queue => queue.topic, head: topic => h('a', { href: to(['topics', topic]) }, topic) },
   });
 }
 
-/** @type {import('../core/table.js').Column<Api.GroupQueue>[]} */
-const queueColumns = [
+/**
+ * Who has a queue. The broker knows the locks of FIFO consumers; other consumers that pull are asked.
+ * @param {Api.Group} group
+ * @returns {(queue: Api.GroupQueue) => import('../core/view.js').Child}
+ */
+function consumersOf({ name, memberList }) {
+  const members = isKnown(memberList) ? memberList : [];
+  const areShared = members.some(member => member.protocol === 'grpc');
+  /** @type {Api.Assignment | undefined} */
+  const assignment = members.some(member => member.protocol !== 'grpc')
+    ? ask(path('groups', name, 'assignment'), {}, { every: 10_000 }).value
+    : undefined;
+  /** @type {Map<string, string[]>} */
+  const assigned = new Map();
+  for (const { topic, set, queue, clientId } of assignment?.queues ?? []) {
+    const key = `${topic} ${set} ${queue}`;
+    assigned.set(key, [...(assigned.get(key) ?? []), clientId]);
+  }
+  return ({ topic, set, queue, owner }) => {
+    if (isKnown(owner)) return t('queue.owner', { client: owner });
+    const own = assigned.get(`${topic} ${set} ${queue}`);
+    if (own) return own.map((id, i) => [i > 0 && ', ', h('bdi', id)]);
+    if (areShared || assigned.has(`${topic} ${set} -1`)) return t('assignment.shared');
+    if (!assignment || topic.startsWith('%')) return null;
+    return t(assignment.unanswered.length || assignment.missing.length ? 'assignment.unknown' : 'assignment.none');
+  };
+}
+
+/** @type {(consumers: ReturnType<typeof consumersOf>) => import('../core/table.js').Column<Api.GroupQueue>[]} */
+const queueColumns = consumers => [
   {
     title: 'queue.name',
     kind: 'name',
-    cell: queue => [
-      `${queue.set} / ${queue.queue}`,
-      isKnown(queue.owner) && h('small', t('queue.owner', { client: queue.owner })),
-    ],
+    cell: queue => [`${queue.set} / ${queue.queue}`, h('small', consumers(queue))],
   },
   { title: 'queue.place', kind: 'span', room: 2, cell: place },
   { title: 'queue.committed', kind: 'number', cell: queue => shown(queue.committed, count) },
@@ -151,16 +178,13 @@ const queueColumns = [
   { title: 'queue.lastConsumed', kind: 'number', room: 3, cell: queue => shown(queue.lastConsumed, when) },
 ];
 
-/** What the queue holds, and where in it the group is. @param {Api.GroupQueue} queue */
+/** A progress bar: the consumed part of the queue is filled. @param {Api.GroupQueue} queue */
 function place({ first, end, committed, lost }) {
   const size = Number(end) - Number(first);
   if (!isKnown(committed)) return h('span.soft', t('queue.untouched'));
   const at = size ? (Number(committed) - Number(first)) / size : 1;
   return [
-    bar([
-      { from: 0, to: at, kind: 'soft' },
-      { from: at, to: at < 1 ? 1 : at, kind: at < 1 ? 'lag' : 'soft' },
-    ]),
+    bar(at > 0 ? [{ from: 0, to: at, kind: 'full' }] : []),
     h('span.unseen', t('queue.placeText', { committed: count(committed), first: count(first), end: count(end) })),
     lost !== '0' && h('small.state.warning', t('queue.lost', { n: count(lost) })),
   ];
@@ -200,9 +224,13 @@ function members(group, list) {
 /** @param {Api.Group} group */
 function events(group) {
   if (!group.events.length) return h('p.soft', t('group.noEvents'));
+  // Each set notes a consumer's joining and leaving by itself. The list is newest first, and the earliest one stays.
+  const changes = group.events.filter(
+    (event, i, all) => all.find((older, n) => n > i && older.clientId === event.clientId)?.what !== event.what,
+  );
   return h(
     'ol.events',
-    group.events
+    changes
       .slice(0, 12)
       .map(event =>
         h(

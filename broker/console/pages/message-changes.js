@@ -8,19 +8,19 @@ import { span } from '../core/format.js';
 import { isKnown } from '../core/value.js';
 import { h } from '../core/view.js';
 import { t } from '../core/words.js';
+import { resend } from './resend.js';
 
 /** Stores a copy of a message, which consumers get as a new one. @param {Api.MessageRow} message */
-export function sendAgain({ set, position, topic, reason }) {
+export function sendAgain({ set, position, topic, from }) {
+  if (topic.startsWith('%DLQ%')) return resend(topic.slice('%DLQ%'.length), { messages: [{ set, position }] });
   openChange({
     title: t('again.title'),
     verb: t('again.verb'),
     blind: true,
-    form: { topic: reason ? '' : topic },
+    form: { topic: from ?? topic },
     fields: form => [
       h('p', t('again.text')),
-      textField(t('again.topic'), form.value.topic, topic => form.set({ topic: topic.trim() }), {
-        hint: reason && t('sendBack.topicHint'),
-      }),
+      textField(t('again.topic'), form.value.topic, topic => form.set({ topic: topic.trim() })),
     ],
     request: value => ({
       method: 'POST',

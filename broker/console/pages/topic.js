@@ -78,6 +78,7 @@ function about(topic) {
             lines({
               id: 'lag',
               at: lag.at,
+              incomplete: lag.incomplete,
               lines: [{ name: t('topic.lag'), values: lag.values }],
               format: count,
               title: lag.title,

@@ -96,6 +96,9 @@ pub struct GroupNumbers {
     pub in_flight: i64,
     #[serde(rename = "d")]
     pub dead: i64,
+    /// Dead letters that were resent.
+    #[serde(rename = "r", default)]
+    pub resent: i64,
     /// How fast its offsets move, messages a second. None: it is too early to tell.
     #[serde(rename = "c")]
     pub consumed_per_second: Option<f64>,
@@ -329,6 +332,7 @@ pub fn groups(set: &BrokerSet, clients: &Clients) -> (Vec<GroupNumbers>, HashMap
             topics,
             in_flight: flying.map(|(_, messages)| messages).sum(),
             dead: dead_letters(set, &name),
+            resent: super::resend::resent_count(set, &name),
             consumed_per_second: None,
             drain_per_second: None,
             online: online.remove(&name).map(members),

@@ -116,6 +116,9 @@ answers! {
         from: Option<String>,
         /// Why it is a retry or a dead letter.
         reason: Option<Text>,
+        /// It is a dead letter that was resent.
+        #[serde(default)]
+        resent: bool,
     }
 
     /// A body.
@@ -181,7 +184,7 @@ fn reason(set: &BrokerSet, record: &StoredRecord<'_>) -> Option<Text> {
             Text::new("triesUsedUp", &[("tries", &tries)], sentence)
         }
         Some(_) => {
-            let sentence = "Its consumer wanted no further try after {tries}.";
+            let sentence = "Its consumer gave up after {tries} {tries|attempt|attempts}.";
             Text::new("givenUp", &[("tries", &tries)], sentence)
         }
         None => Text::new("notKnown", &[], "Its group does not exist any more."),
@@ -212,6 +215,7 @@ pub fn row(set: &BrokerSet, bytes: &Bytes, record: &StoredRecord<'_>) -> Message
         start: text(&start, SHOWN_CHARACTERS),
         from: property(prop::RETRY_TOPIC).filter(|_| is_copy),
         reason: reason(set, record),
+        resent: super::resend::is_resent(set, record),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The values of answers to administrators, and their description for `/api/v1/openapi.json`.
+//! The values of administrators' requests and of the answers, and their description for `/api/v1/openapi.json`.
 //!
 //! An answer travels between replicas and to browsers as JSON. Browsers read numbers as floats, so a 64-bit number is a
 //! string ([`Big`]). A missing value is [`Known::Unknown`] with the reason, and never 0.
@@ -130,6 +130,9 @@ pub type Schemas = serde_json::Map<String, Value>;
 
 /// A type that can describe its JSON.
 pub trait Shape {
+    /// A request may leave out a field of this type.
+    const IS_OPTIONAL: bool = false;
+
     /// The schema. Adds those of the types in it to `all`.
     fn shape(all: &mut Schemas) -> Value;
 }
@@ -147,10 +150,11 @@ macro_rules! simple_shapes {
 simple_shapes! {
     String: {"type": "string"};
     bool: {"type": "boolean"};
-    i32: {"type": "integer"};
-    u32: {"type": "integer"};
+    i32: {"type": "integer", "format": "int32"};
+    i64: {"type": "integer", "format": "int64"};
+    u32: {"type": "integer", "minimum": 0};
     f64: {"type": "number"};
-    Big: {"type": "string", "format": "int64"};
+    Big: {"type": "string", "format": "int64", "pattern": "^[-+]?[0-9]+$"};
     Value: {};
 }
 
@@ -161,6 +165,8 @@ impl<T: Shape> Shape for Vec<T> {
 }
 
 impl<T: Shape> Shape for Option<T> {
+    const IS_OPTIONAL: bool = true;
+
     fn shape(all: &mut Schemas) -> Value {
         json!({"anyOf": [T::shape(all), {"type": "null"}]})
     }
@@ -214,15 +220,86 @@ fn camel(name: &str) -> String {
     all
 }
 
+/// An attribute of a struct or of a field, as the macros below pass it on.
+pub enum Attribute {
+    /// A line of its comment.
+    Doc(&'static str),
+    /// Its source text, like `serde(default)`.
+    Other(&'static str),
+}
+
+/// Whether the attributes have this option of serde.
+fn has_option(attributes: &[Attribute], option: &str) -> bool {
+    let has = |one: &Attribute| matches!(one, Attribute::Other(text) if text.contains(option));
+    attributes.iter().any(has)
+}
+
+/// The schema with the comment as its description.
+fn described(mut schema: Value, attributes: &[Attribute]) -> Value {
+    let lines = attributes.iter().filter_map(|one| match one {
+        Attribute::Doc(line) => Some(line.trim()),
+        Attribute::Other(_) => None,
+    });
+    let text = lines.collect::<Vec<_>>().join(" ");
+    if !text.is_empty() {
+        schema["description"] = text.into();
+    }
+    schema
+}
+
+/// A field of a struct that [`answers`] or [`requests`] declares.
+pub struct Field {
+    pub name: &'static str,
+    pub attributes: &'static [Attribute],
+    pub is_optional: bool,
+    pub shape: fn(&mut Schemas) -> Value,
+}
+
+impl Field {
+    fn json_name(&self) -> String {
+        let renamed = self.attributes.iter().find_map(|one| match one {
+            Attribute::Other(text) => text.split_once("rename")?.1.split('"').nth(1),
+            Attribute::Doc(_) => None,
+        });
+        renamed.map_or_else(|| camel(self.name), str::to_owned)
+    }
+}
+
+fn fields_schema(all: &mut Schemas, fields: &[Field], is_required: fn(&Field) -> bool) -> Value {
+    let properties: Schemas = fields
+        .iter()
+        .map(|one| (one.json_name(), described((one.shape)(all), one.attributes)))
+        .collect();
+    let required = fields.iter().filter(|field| is_required(field));
+    let required: Vec<String> = required.map(Field::json_name).collect();
+    json!({"type": "object", "properties": properties, "required": required})
+}
+
 /// A field of an answer, and the function that describes it.
 pub type FieldShape = (&'static str, fn(&mut Schemas) -> Value);
 
-/// The schema of a struct that [`answers`] declares.
+/// The schema of an answer that [`answers`] cannot declare, because it is generic.
 pub fn object(
     all: &mut Schemas,
     name: &str,
     base: Option<fn(&mut Schemas) -> Value>,
     fields: &[FieldShape],
+) -> Value {
+    let fields = fields.iter().map(|&(name, shape)| Field {
+        name,
+        attributes: &[],
+        is_optional: false,
+        shape,
+    });
+    answer_schema(all, (name, &[]), base, &fields.collect::<Vec<_>>())
+}
+
+/// The schema of a struct that [`answers`] declares.
+pub fn answer_schema(
+    all: &mut Schemas,
+    (name, attributes): (&str, &[Attribute]),
+    base: Option<fn(&mut Schemas) -> Value>,
+    fields: &[Field],
 ) -> Value {
     let reference = json!({"$ref": format!("#/components/schemas/{name}")});
     if all.contains_key(name) {
@@ -230,35 +307,63 @@ pub fn object(
     }
     // The type may contain itself.
     all.insert(name.to_owned(), Value::Null);
-    let properties: Schemas = fields
-        .iter()
-        .map(|(field, shape)| (camel(field), shape(all)))
-        .collect();
-    let required: Vec<String> = fields.iter().map(|(field, _)| camel(field)).collect();
-    let own = json!({"type": "object", "properties": properties, "required": required});
+    let is_written = |field: &Field| !has_option(field.attributes, "skip");
+    let own = fields_schema(all, fields, is_written);
     let schema = match base {
         Some(base) => json!({"allOf": [base(all), own]}),
         None => own,
     };
-    all.insert(name.to_owned(), schema);
+    all.insert(name.to_owned(), described(schema, attributes));
     reference
 }
 
+/// The schema of a struct that [`requests`] declares. It has no name: generators name it after its operation.
+pub fn request_schema(all: &mut Schemas, attributes: &[Attribute], fields: &[Field]) -> Value {
+    let is_needed = |field: &Field| !field.is_optional && !has_option(field.attributes, "default");
+    let mut schema = fields_schema(all, fields, is_needed);
+    if has_option(attributes, "deny_unknown_fields") {
+        schema["additionalProperties"] = false.into();
+    }
+    described(schema, attributes)
+}
+
+macro_rules! attribute {
+    (doc = $line:literal) => {
+        $crate::admin::values::Attribute::Doc($line)
+    };
+    ($($other:tt)*) => {
+        $crate::admin::values::Attribute::Other(stringify!($($other)*))
+    };
+}
+pub(crate) use attribute;
+
+macro_rules! field {
+    ($(#[$($attribute:tt)*])* $name:ident: $type:ty) => {
+        $crate::admin::values::Field {
+            name: stringify!($name),
+            attributes: &[$($crate::admin::values::attribute!($($attribute)*)),*],
+            is_optional: <$type as $crate::admin::values::Shape>::IS_OPTIONAL,
+            shape: <$type as $crate::admin::values::Shape>::shape,
+        }
+    };
+}
+pub(crate) use field;
+
 /// Declares answers: JSON objects with names in camel case, which describe themselves. `struct One: Other` also has all
-/// fields of `Other`, in `base`.
+/// fields of `Other`, in `base`. Their comments become the descriptions in OpenAPI.
 macro_rules! answers {
     ($(
-        $(#[$meta:meta])*
+        $(#[$($meta:tt)*])*
         pub struct $name:ident $(: $base:ty)? {
-            $($(#[$field_meta:meta])* $field:ident: $type:ty),* $(,)?
+            $($(#[$($field_meta:tt)*])* $field:ident: $type:ty),* $(,)?
         }
     )*) => {$(
-        $(#[$meta])*
+        $(#[$($meta)*])*
         #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
         #[serde(rename_all = "camelCase")]
         pub struct $name {
             $(#[serde(flatten)] pub base: $base,)?
-            $($(#[$field_meta])* pub $field: $type,)*
+            $($(#[$($field_meta)*])* pub $field: $type,)*
         }
 
         impl $crate::admin::values::Shape for $name {
@@ -266,14 +371,45 @@ macro_rules! answers {
                 #[allow(unused_mut, unused_assignments)]
                 let mut base: Option<fn(&mut $crate::admin::values::Schemas) -> serde_json::Value> = None;
                 $(base = Some(<$base as $crate::admin::values::Shape>::shape);)?
-                let fields: &[$crate::admin::values::FieldShape] =
-                    &[$((stringify!($field), <$type as $crate::admin::values::Shape>::shape)),*];
-                $crate::admin::values::object(all, stringify!($name), base, fields)
+                $crate::admin::values::answer_schema(
+                    all,
+                    (stringify!($name), &[$($crate::admin::values::attribute!($($meta)*)),*]),
+                    base,
+                    &[$($crate::admin::values::field!($(#[$($field_meta)*])* $field: $type)),*],
+                )
             }
         }
     )*};
 }
 pub(crate) use answers;
+
+/// Declares the bodies of requests, as [`answers`] does answers. A field may be left out if it is an `Option` or has a default.
+macro_rules! requests {
+    ($(
+        $(#[$($meta:tt)*])*
+        $visibility:vis struct $name:ident {
+            $($(#[$($field_meta:tt)*])* $field_visibility:vis $field:ident: $type:ty),* $(,)?
+        }
+    )*) => {$(
+        #[derive(serde::Deserialize)]
+        #[serde(rename_all = "camelCase")]
+        $(#[$($meta)*])*
+        $visibility struct $name {
+            $($(#[$($field_meta)*])* $field_visibility $field: $type,)*
+        }
+
+        impl $crate::admin::values::Shape for $name {
+            fn shape(all: &mut $crate::admin::values::Schemas) -> serde_json::Value {
+                $crate::admin::values::request_schema(
+                    all,
+                    &[$($crate::admin::values::attribute!($($meta)*)),*],
+                    &[$($crate::admin::values::field!($(#[$($field_meta)*])* $field: $type)),*],
+                )
+            }
+        }
+    )*};
+}
+pub(crate) use requests;
 
 #[cfg(test)]
 mod tests {
@@ -320,6 +456,31 @@ mod tests {
         assert_eq!(all["Row"]["required"][0], "inFlight");
         assert!(all["Whole"]["allOf"][1]["properties"]["emptiedAt"].is_object());
         assert!(all.contains_key("Unknown"));
+    }
+
+    requests! {
+        #[serde(deny_unknown_fields)]
+        struct Change {
+            /// Not its default.
+            #[serde(rename = "type")]
+            message_type: String,
+            read_queues: Option<i32>,
+            #[serde(default)]
+            order: bool,
+        }
+    }
+
+    #[test]
+    fn a_request_describes_what_serde_reads() {
+        let least: Change = serde_json::from_str(r#"{"type": "FIFO"}"#).unwrap();
+        let fields = (least.message_type.as_str(), least.read_queues, least.order);
+        assert_eq!(fields, ("FIFO", None, false));
+        let schema = Change::shape(&mut Schemas::new());
+        assert_eq!(schema["required"], json!(["type"]));
+        assert_eq!(schema["additionalProperties"], false);
+        let properties = &schema["properties"];
+        assert_eq!(properties["type"]["description"], "Not its default.");
+        assert!(properties["readQueues"].is_object());
     }
 
     #[test]

@@ -26,6 +26,7 @@ use crate::access::Access;
 use crate::admin::board::Boards;
 use crate::admin::lags::Lags;
 use crate::admin::replica::OldestMessage;
+use crate::admin::resend::Resends;
 use crate::attach::Attach;
 use crate::clients::Clients;
 use crate::consume::locks::QueueLocks;
@@ -56,6 +57,7 @@ pub struct Services {
     pub transactions: Arc<Transactions>,
     pub produce: Arc<Produce>,
     pub retention: Arc<Retention>,
+    pub resends: Arc<Resends>,
     /// For the console.
     pub boards: Arc<Boards>,
     pub lags: Arc<Lags>,
@@ -94,6 +96,7 @@ impl Services {
                 timers.clone(),
                 transactions.clone(),
             )),
+            resends: Arc::new(Resends::new(set.clone(), clients.clone())),
             boards: Arc::default(),
             lags: Arc::default(),
             oldest: Arc::default(),

@@ -276,6 +276,7 @@ async fn serve(
             door.retention.clone(),
             shared.cleaners.clone(),
         )),
+        spawn(crate::admin::resend::job::run(door.resends.clone())),
         spawn(disk::watch(set.clone())),
         spawn(system_topics::run(set.clone())),
         spawn(grpc::store_fifo_sets(grpc_door)),

@@ -1,5 +1,6 @@
 //! Several broker sets in one process, for clients that know one address.
 
+mod dead_letters;
 mod spread_topics;
 
 use std::collections::{BTreeMap, BTreeSet};

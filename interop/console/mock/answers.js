@@ -98,6 +98,7 @@ function unlearned(value) {
     'late',
     'bytes',
     'perHour',
+    'resent',
     'committed',
   ];
   return Object.fromEntries(
@@ -119,6 +120,7 @@ export function answer(question) {
     return refusal(503, 'noLeader', 'No leader could be reached.', 'Look at the cluster page, or run: mqadmin check');
   if (question.scene === 'login' && !user && !['me', 'login'].includes(question.path[0]))
     return refusal(401, 'notLoggedIn', 'Log in first.');
+  if (question.path[0] === 'dead' && question.path[2] === 'resend') return { value: letters.resend(question) };
   const reply = question.method === 'GET' ? read(question) : write(question);
   return question.scene === 'unknown' && question.path[0] !== 'history'
     ? { ...reply, value: unlearned(reply.value) }
@@ -155,6 +157,7 @@ function read(question) {
         };
       const row = all.find(one => one.name === name);
       if (row && question.path[2] === 'history') return { value: world.lags(row.lag) };
+      if (row && question.path[2] === 'assignment') return { value: world.assignment(row) };
       return row ? { value: world.group(row) } : refusal(404, 'notFound', `There is no group ${name}.`);
     }
     case 'topics': {
@@ -271,7 +274,12 @@ function write({ path, query, method, body }) {
     return {
       value: {
         sent: body.messages.length,
-        results: body.messages.map((/** @type {object} */ one) => ({ ...one, id: 'A1', error: null })),
+        results: body.messages.map((/** @type {object} */ one) => ({
+          ...one,
+          id: 'A1',
+          topic: body.topic,
+          error: null,
+        })),
       },
     };
   }

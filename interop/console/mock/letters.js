@@ -53,6 +53,7 @@ export function row(i, topic) {
     start: body.slice(0, 200),
     from: null,
     reason: null,
+    resent: false,
   };
 }
 
@@ -163,6 +164,7 @@ export function found({ after = '0' }, count, make) {
 /** @param {number} i @returns {Api.MessageRow} */
 export const dead = i => ({
   ...row(i, '%DLQ%ledger'),
+  queue: 0,
   from: 'orders_created',
   reason:
     i % 5
@@ -184,3 +186,31 @@ export const half = i => ({
   checks: i % 4,
   target: 'orders_paid',
 });
+
+/** The resend job of each group. It stays at its second message until it is cancelled. @type {Map<string, Api.ResendJob>} */
+const jobs = new Map();
+
+/**
+ * @param {import('./answers.js').Question} question
+ * @returns {Api.ResendStatus | Api.ResendPreview}
+ */
+export function resend({ method, path: [, group], query, body }) {
+  if (method === 'POST') {
+    const [total, topics] = [String(body.messages?.length ?? 128), [body.topic ?? `%RETRY%${group}`]];
+    if (query.preview) return { preview: true, changes: [], warnings: [], messages: total, alreadyResent: '0', topics };
+    jobs.set(group, {
+      started: ago(0),
+      state: 'running',
+      user: null,
+      total,
+      sent: '1',
+      skipped: '0',
+      topics,
+      error: null,
+    });
+  }
+  const job = jobs.get(group) ?? null;
+  if (job && method === 'DELETE') job.state = 'cancelled';
+  const { set, offset } = dead(1);
+  return { job, resent: job ? [{ set, from: offset, to: String(Number(offset) + 1) }] : [], missing: [], asOf: ago(0) };
+}

@@ -138,6 +138,7 @@ export function groups(count) {
       emptyIn: mood.drain && mood.drain > 0 ? big((lag / mood.drain) * 1000) : null,
       retry: big(i % 5 === 3 ? 17 : 0),
       dead: big(i % 7 === 3 ? 128 + i : 0),
+      deadResent: big(i % 7 === 3 ? 40 : 0),
     };
   });
 }
@@ -381,6 +382,7 @@ export const deadRow = row => ({
   group: row.name,
   topic: `%DLQ%${row.name}`,
   messages: row.dead,
+  resent: row.deadResent,
   bytes: big(Number(row.dead) * 1180),
   oldest: ago(40 * HOUR),
   newest: ago(Number(row.dead) * 91_000),
@@ -415,7 +417,13 @@ export function history(scene) {
     const shape = 0.8 + 0.25 * Math.sin(at / 700_000) + 0.12 * Math.sin(at / 190_000) + 0.1 * chance(at / 10_000);
     /** @param {number} size */
     const value = size => (scene === 'unknown' ? null : scene === 'empty' ? 0 : Math.round(size * shape));
-    return { at: String(at), inPerSecond: value(3900), outPerSecond: value(5300) };
+    const complete = scene !== 'trouble' || at > newest - 900_000;
+    return {
+      at: String(at),
+      inPerSecond: value(complete ? 3900 : 2600),
+      outPerSecond: value(complete ? 5300 : 3500),
+      complete,
+    };
   });
   return { stepMs: '10000', asOf: ago(0), points };
 }
@@ -430,7 +438,15 @@ export function lags(lag) {
   const points = Array.from({ length: 180 }, (_, i) => {
     const at = newest - (179 - i) * 60_000;
     const size = Number(lag) * (1 + 2 * Math.max(0, Math.sin(i / 20)) * (1 - i / 180) + 0.1 * chance(i));
-    return { at: String(at), lag: i < 4 ? null : String(Math.round(size)) };
+    return { at: String(at), lag: i < 4 ? null : String(Math.round(size)), complete: i >= 4 };
   });
   return { stepMs: '60000', asOf: ago(0), points };
+}
+
+/** The consumers have the queues in turn. @param {Api.GroupRow} row @returns {Api.Assignment} */
+export function assignment(row) {
+  const { memberList, queueList } = group(row);
+  const ids = /** @type {Api.Member[]} */ (memberList).map(member => member.clientId);
+  const queues = queueList.map(({ topic, set, queue }, i) => ({ topic, set, queue, clientId: ids[i % ids.length] }));
+  return { queues: ids.length ? queues : [], unanswered: [], missing: [] };
 }

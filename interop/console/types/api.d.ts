@@ -119,7 +119,7 @@ declare namespace Api {
   type History = {
     stepMs: Dur;
     asOf: Ms;
-    points: { at: Ms; inPerSecond: number | null; outPerSecond: number | null }[];
+    points: { at: Ms; inPerSecond: number | null; outPerSecond: number | null; complete: boolean }[];
   };
   type Election = { at: Ms; set: string; term: Big; leader: string | null; before: string | null; reason: Text };
 
@@ -201,6 +201,12 @@ declare namespace Api {
     emptyIn: Maybe<Dur>;
     retry: Known<Big>;
     dead: Known<Big>;
+    deadResent: Known<Big>;
+  };
+  type Assignment = {
+    queues: { topic: string; set: string; queue: number; clientId: string }[];
+    unanswered: string[];
+    missing: Missing[];
   };
   type GroupQueue = {
     topic: string;
@@ -302,6 +308,7 @@ declare namespace Api {
     start: string;
     from: string | null;
     reason: Text | null;
+    resent: boolean;
   };
   type Found<T = MessageRow> = {
     items: T[];
@@ -328,12 +335,33 @@ declare namespace Api {
     message: { set: string; position: Big } | null;
   };
   type Life = { events: LifeStep[]; complete: boolean };
-  type Resent = { sent: number; results: { set: string; position: Big; id: string | null; error: string | null }[] };
+  type Resent = {
+    sent: number;
+    results: { set: string; position: Big; id: string | null; topic: string | null; error: string | null }[];
+  };
+  type ResendPreview = Preview & { messages: Big; alreadyResent: Big; topics: string[] };
+  type ResendJob = {
+    started: Ms;
+    state: 'running' | 'done' | 'cancelled' | 'failed';
+    user: string | null;
+    total: Big;
+    sent: Big;
+    skipped: Big;
+    topics: string[];
+    error: string | null;
+  };
+  type ResendStatus = {
+    job: ResendJob | null;
+    resent: { set: string; from: Big; to: Big }[];
+    missing: Missing[];
+    asOf: Ms;
+  };
 
   type DeadRow = {
     group: string;
     topic: string;
     messages: Known<Big>;
+    resent: Known<Big>;
     bytes: Maybe<Big>;
     oldest: Maybe<Ms>;
     newest: Maybe<Ms>;
@@ -362,7 +390,7 @@ declare namespace Api {
     client: Maybe<string>;
   };
 
-  type LagHistory = { stepMs: Dur; asOf: Ms; points: { at: Ms; lag: Big | null }[] };
+  type LagHistory = { stepMs: Dur; asOf: Ms; points: { at: Ms; lag: Big | null; complete: boolean }[] };
   type SettingChange = { at: Ms; set: string; user: string | null; from: string; value: string | null };
   type Setting = {
     key: string;

@@ -149,7 +149,9 @@ impl Pops {
                 disk,
             };
             let cursor = round.cursors.entry((retries, queue_id));
-            let cursor = cursor.or_insert_with(|| look.cursor(request.from_end));
+            // Every message of a retry topic is meant for the group, also if it was offline for long.
+            let from_end = request.from_end && retries == PopTopic::Own;
+            let cursor = cursor.or_insert_with(|| look.cursor(from_end));
             let kept = |id: &PopId, one: &InFlight| self.is_kept(id, one);
             let got = match &request.in_order {
                 Some(attempt) => look.in_order(cursor, attempt, kept, &mut round.look_at)?,
@@ -228,10 +230,7 @@ impl Pops {
             one => vec![one],
         };
         let own = own.into_iter().map(|queue| (PopTopic::Own, queue));
-        // Messages in order are not stored again: their queue waits.
-        if request.in_order.is_some() {
-            return own.collect();
-        }
+        // Messages in order are not stored again, but their group gets resent dead letters this way.
         let retries = [PopTopic::RetryV1, PopTopic::RetryV2].into_iter();
         let retries = retries.flat_map(|kind| (0..queues(kind)).map(move |queue| (kind, queue)));
         match random_below(RETRIES_FIRST) {

@@ -4,7 +4,6 @@ use raftmq_remoting::body::{AclInfo, PolicyEntryInfo, PolicyInfo, UserInfo};
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::json;
-use serde::Deserialize;
 use serde_json::json;
 
 use super::access::{PolicyView, policies_of_all};
@@ -13,7 +12,7 @@ use super::changes::{self, ChangedValue, Undo, difference};
 use super::reply::Problem;
 use super::{SLOW_ANSWER, encoded};
 use crate::access::policy::{Policies, ResourcePattern};
-use crate::admin::values::Text;
+use crate::admin::values::{Text, requests};
 
 /// Stands for a new password in a preview.
 const HIDDEN: &str = "…";
@@ -44,13 +43,14 @@ async fn users(asked: &Asked) -> Result<Vec<(String, Option<UserInfo>)>, Problem
     Ok(found)
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct WantedUser {
-    password: Option<String>,
-    #[serde(rename = "type")]
-    kind: Option<String>,
-    enabled: Option<bool>,
+requests! {
+    #[serde(deny_unknown_fields)]
+    pub struct WantedUser {
+        password: Option<String>,
+        #[serde(rename = "type")]
+        kind: Option<String>,
+        enabled: Option<bool>,
+    }
 }
 
 impl WantedUser {
@@ -159,14 +159,15 @@ pub async fn delete_user(asked: Asked) -> Result<Reply, Problem> {
     changes::done(None, Vec::new())
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct WantedPolicy {
-    resource: String,
-    actions: Vec<String>,
-    #[serde(default)]
-    sources: Vec<String>,
-    decision: String,
+requests! {
+    #[serde(deny_unknown_fields)]
+    pub struct WantedPolicy {
+        resource: String,
+        actions: Vec<String>,
+        #[serde(default)]
+        sources: Vec<String>,
+        decision: String,
+    }
 }
 
 /// A policy in one line: `Allow Pub, Sub from 10.0.0.0/8`.

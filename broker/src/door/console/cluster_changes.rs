@@ -8,7 +8,6 @@ use raftmq_remoting::header::{
     RaftTransferLeaderRequestHeader,
 };
 use raftmq_remoting::json;
-use serde::Deserialize;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,25 +17,24 @@ use super::changes::{self, ChangedValue, difference};
 use super::cluster::status;
 use super::reply::Problem;
 use super::sets::SetLine;
-use crate::admin::values::Text;
+use crate::admin::values::{Text, requests};
 
 /// Time for a change of a set's members or of its leader.
 const CHANGE_TIME: Duration = Duration::from_secs(20);
 
-#[derive(Deserialize)]
-struct To {
-    to: Option<String>,
-}
+requests! {
+    pub struct To {
+        to: Option<String>,
+    }
 
-#[derive(Deserialize)]
-struct Name {
-    name: String,
-}
+    pub struct Name {
+        name: String,
+    }
 
-#[derive(Deserialize)]
-struct Drain {
-    #[serde(default)]
-    undo: bool,
+    pub struct Drain {
+        #[serde(default)]
+        undo: bool,
+    }
 }
 
 /// The set that a path names, and its state.

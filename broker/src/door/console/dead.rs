@@ -1,5 +1,7 @@
 //! Dead letters over all groups.
 
+use std::collections::BTreeMap;
+
 use base64::Engine as _;
 use futures_util::stream;
 use http_body_util::{BodyExt, StreamBody};
@@ -7,10 +9,11 @@ use hyper::Response;
 use hyper::body::{Bytes, Frame};
 use hyper::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderValue};
 use raftmq_remoting::names::dlq_topic;
+use serde_json::json;
 
 use super::asked::{Asked, List, Reply};
 use super::merged::OF_LISTS;
-use super::messages::{browse, read};
+use super::messages::{Found, browse, read};
 use super::reply::{self, Problem};
 use crate::admin::details::AskDetails;
 use crate::admin::values::{Big, Known, Maybe, answers};
@@ -24,6 +27,8 @@ answers! {
         group: String,
         topic: String,
         messages: Known<Big>,
+        /// Those of them that were resent.
+        resent: Known<Big>,
         bytes: Maybe<Big>,
         /// Those of the last hour.
         per_hour: Known<Big>,
@@ -68,6 +73,7 @@ pub async fn list(asked: Asked) -> Result<Reply, Problem> {
             group: group.name.clone(),
             topic: dlq_topic(&group.name),
             messages: merged.whole(Big(dead)),
+            resent: merged.whole(merged.of_group(group).map(|(_, one)| Big(one.resent)).sum()),
             bytes: match bytes {
                 Some(bytes) => merged.whole(Some(Big(bytes))),
                 None => Known::unknown("there are too many to add their sizes"),
@@ -81,6 +87,70 @@ pub async fn list(asked: Asked) -> Result<Reply, Problem> {
     Reply::json(&list.map(row))
 }
 
+/// An export under way.
+struct Export {
+    asked: Asked,
+    topic: String,
+    exported: usize,
+    /// Why sets are left out. One that has missed a page has lost its place in the search, and stays out.
+    missing: BTreeMap<String, String>,
+    /// Messages that could not be read, and the last reason.
+    unread: Option<(usize, String)>,
+}
+
+impl Export {
+    /// The lines of a page, and the next page. The last line says so if anything is left out.
+    async fn page(&mut self, found: Found) -> (Vec<u8>, Option<Found>) {
+        let missing = found.missing.into_iter().map(|one| (one.set, one.why));
+        self.missing.extend(missing);
+        let mut text = Vec::new();
+        for row in &found.items {
+            if self.missing.contains_key(&row.set) {
+                continue;
+            }
+            self.asked.names = vec![row.set.clone(), row.position.0.to_string()];
+            let message = read(&self.asked, true).await;
+            match message.and_then(|message| reply::json(&message)) {
+                Ok(line) => {
+                    text.extend_from_slice(&line);
+                    text.push(b'\n');
+                    self.exported += 1;
+                }
+                Err(problem) => {
+                    let before = self.unread.as_ref().map_or(0, |(count, _)| *count);
+                    self.unread = Some((before + 1, problem.message));
+                }
+            }
+        }
+        let stopped = match found.next {
+            None => None,
+            Some(_) if self.exported >= MAX_EXPORTED => Some(format!(
+                "a file holds {MAX_EXPORTED} messages: export the rest with the parameter begin"
+            )),
+            Some(next) => {
+                self.asked.query.set("after", &next);
+                match browse(&self.asked, &self.topic).await {
+                    Ok(next) => return (text, Some(next)),
+                    Err(problem) => Some(problem.message),
+                }
+            }
+        };
+        let missing = self.missing.iter();
+        let unread = self.unread.iter();
+        let reasons: Vec<String> = missing
+            .map(|(set, why)| format!("{set}: {why}"))
+            .chain(unread.map(|(count, why)| format!("{count} could not be read: {why}")))
+            .chain(stopped)
+            .collect();
+        if !reasons.is_empty() {
+            let message = format!("this export is incomplete: {}", reasons.join("; "));
+            let error = json!({"error": {"code": "incomplete", "message": message, "next": ""}});
+            text.extend_from_slice(format!("{error}\n").as_bytes());
+        }
+        (text, None)
+    }
+}
+
 /// GET /dead/{group}/export
 pub async fn export(mut asked: Asked) -> Result<Reply, Problem> {
     let group = asked.name().to_owned();
@@ -88,29 +158,18 @@ pub async fn export(mut asked: Asked) -> Result<Reply, Problem> {
     asked.query.set("limit", "100");
     // The first part shows whether the user may read them.
     let first = browse(&asked, &topic).await?;
-    let lines = stream::unfold(Some((asked, topic, first, 0)), |state| async {
-        let (mut asked, topic, found, mut count) = state?;
-        let mut text = Vec::new();
-        for row in &found.items {
-            asked.names = vec![row.set.clone(), row.position.0.to_string()];
-            // A message may expire meanwhile.
-            if let Ok(message) = read(&asked, true).await
-                && let Ok(mut line) = serde_json::to_vec(&message)
-            {
-                line.push(b'\n');
-                text.extend(line);
-                count += 1;
-            }
-        }
-        let next = match found.next {
-            Some(next) if count < MAX_EXPORTED => {
-                asked.query.set("after", &next);
-                browse(&asked, &topic).await.ok()
-            }
-            _ => None,
-        };
+    let export = Export {
+        asked,
+        topic,
+        exported: 0,
+        missing: BTreeMap::new(),
+        unread: None,
+    };
+    let lines = stream::unfold(Some((export, first)), |state| async {
+        let (mut export, found) = state?;
+        let (text, next) = export.page(found).await;
         let frame = Ok::<_, std::convert::Infallible>(Frame::data(Bytes::from(text)));
-        Some((frame, next.map(|next| (asked, topic, next, count))))
+        Some((frame, next.map(|next| (export, next))))
     });
     let mut response = Response::new(StreamBody::new(lines).boxed_unsync());
     let headers = response.headers_mut();

@@ -17,20 +17,21 @@ use super::reply::Problem;
 use super::sets::{At, SetLine};
 use crate::admin::group_view::AskGroup;
 use crate::admin::offsets::{AskReset, QueueTarget, Target};
-use crate::admin::values::{Big, Maybe, Text, answers};
+use crate::admin::values::{Big, Maybe, Schemas, Shape, Text, answers, requests};
 
-/// What a request changes. Missing fields stay as they are.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct Wanted {
-    enabled: Option<bool>,
-    broadcast_enabled: Option<bool>,
-    orderly: Option<bool>,
-    consume_from_min: Option<bool>,
-    retry_queues: Option<i32>,
-    max_retries: Option<i32>,
-    attributes: Option<BTreeMap<String, String>>,
-    sets: Option<Vec<String>>,
+requests! {
+    /// What a request changes. Missing fields stay as they are.
+    #[serde(deny_unknown_fields)]
+    pub struct Wanted {
+        enabled: Option<bool>,
+        broadcast_enabled: Option<bool>,
+        orderly: Option<bool>,
+        consume_from_min: Option<bool>,
+        retry_queues: Option<i32>,
+        max_retries: Option<i32>,
+        attributes: Option<BTreeMap<String, String>>,
+        sets: Option<Vec<String>>,
+    }
 }
 
 impl Wanted {
@@ -192,25 +193,33 @@ enum To {
     Offsets { offsets: Vec<Place> },
 }
 
-#[derive(Deserialize)]
-struct Place {
-    set: String,
-    queue: i32,
-    offset: Big,
+impl Shape for To {
+    fn shape(all: &mut Schemas) -> serde_json::Value {
+        let with = |name: &str, schema| serde_json::json!({"type": "object", "properties": {name: schema}, "required": [name]});
+        let (time, offsets) = (Big::shape(all), Vec::<Place>::shape(all));
+        let word = serde_json::json!({"type": "string", "enum": ["start", "end"]});
+        serde_json::json!({"anyOf": [word, with("time", time), with("offsets", offsets)]})
+    }
 }
 
-#[derive(Deserialize)]
-struct OneQueue {
-    set: String,
-    queue: i32,
-}
+requests! {
+    struct Place {
+        set: String,
+        queue: i32,
+        offset: Big,
+    }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Reset {
-    topic: String,
-    to: To,
-    queues: Option<Vec<OneQueue>>,
+    struct OneQueue {
+        set: String,
+        queue: i32,
+    }
+
+    #[serde(deny_unknown_fields)]
+    pub struct Reset {
+        topic: String,
+        to: To,
+        queues: Option<Vec<OneQueue>>,
+    }
 }
 
 impl Reset {

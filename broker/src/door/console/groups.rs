@@ -48,6 +48,8 @@ answers! {
         empty_in: Maybe<Big>,
         retry: Known<Big>,
         dead: Known<Big>,
+        /// Those of the dead letters that were resent.
+        dead_resent: Known<Big>,
     }
 }
 
@@ -323,6 +325,7 @@ pub fn row(merged: &Merged, group: &Group, waits_since: Maybe<i64>) -> GroupRow 
         },
         retry: merged.whole(retries.filter_map(|(_, lag)| *lag).map(Big).sum()),
         dead: merged.whole(parts().map(|one| Big(one.dead)).sum()),
+        dead_resent: merged.whole(parts().map(|one| Big(one.resent)).sum()),
         lag,
     }
 }

@@ -1,7 +1,8 @@
 //! The last hours, for charts that have a line when somebody opens them: the cluster's rates, and the lag of groups and topics.
 //!
 //! Every replica counts what it stores and gives out, and the parts are added. A replica that does not answer may have led until
-//! the present leader was elected: before that time the sum is not known.
+//! the present leader was elected, and one that has restarted has lost its part. Points of those times have the sum of the
+//! others, and are marked as incomplete.
 
 use std::collections::BTreeMap;
 
@@ -26,6 +27,8 @@ answers! {
         at: Big,
         in_per_second: Option<f64>,
         out_per_second: Option<f64>,
+        /// False: the part of a replica is missing, so the real rates may be higher.
+        complete: bool,
     }
 
     /// The last hour.
@@ -60,10 +63,9 @@ fn steps(course: &[CoursePoint]) -> BTreeMap<i64, (f64, f64)> {
 pub async fn last_hour(asked: Asked) -> Result<Reply, Problem> {
     let (told, missing) = cluster::all(&asked.console, &asked.viewer).await;
     let now = machine_ms();
-    let newest = now / STEP;
-    let mut sums: BTreeMap<i64, (f64, f64)> = BTreeMap::new();
-    // Sums are known from here on.
-    let mut known_from = if missing.is_empty() { 0 } else { i64::MAX };
+    let mut all = Vec::new();
+    // Sums are complete from here on.
+    let mut complete_from = if missing.is_empty() { 0 } else { i64::MAX };
     for one in &told {
         let Some(line) = asked.console.line(&one.status.set).await else {
             continue;
@@ -74,32 +76,46 @@ pub async fn last_hour(asked: Asked) -> Result<Reply, Problem> {
         for course in join_all(courses).await {
             let Ok(course) = course else {
                 let since = cluster::set_view(one).leader_since;
-                known_from = known_from.max(match since {
+                complete_from = complete_from.max(match since {
                     Known::Value(Some(since)) => since.0,
                     _ => i64::MAX,
                 });
                 continue;
             };
-            for (nth, (stored, given)) in steps(&course) {
-                let sum = sums.entry(nth).or_default();
-                sum.0 += stored;
-                sum.1 += given;
-            }
+            all.push(course);
         }
     }
+    Reply::json(&History {
+        step_ms: Big(STEP),
+        as_of: Big(now),
+        points: points(&all, complete_from, now),
+    })
+}
+
+/// The sums of the replicas that have answered.
+fn points(courses: &[Vec<CoursePoint>], mut complete_from: i64, now: i64) -> Vec<HistoryPoint> {
+    let mut sums: BTreeMap<i64, (f64, f64)> = BTreeMap::new();
+    for course in courses {
+        let steps = steps(course);
+        let first = steps.keys().next().map_or(now, |nth| nth * STEP);
+        complete_from = complete_from.max(first);
+        for (nth, (stored, given)) in steps {
+            let sum = sums.entry(nth).or_default();
+            sum.0 += stored;
+            sum.1 += given;
+        }
+    }
+    let newest = now / STEP;
     let points = (newest - POINTS + 1..newest).map(|nth| {
-        let sum = sums.get(&nth).filter(|_| nth * STEP >= known_from);
+        let sum = sums.get(&nth);
         HistoryPoint {
             at: Big(nth * STEP),
             in_per_second: sum.map(|(stored, _)| *stored),
             out_per_second: sum.map(|(_, given)| *given),
+            complete: sum.is_some() && nth * STEP >= complete_from,
         }
     });
-    Reply::json(&History {
-        step_ms: Big(STEP),
-        as_of: Big(now),
-        points: points.collect(),
-    })
+    points.collect()
 }
 
 answers! {
@@ -107,6 +123,8 @@ answers! {
     pub struct PastLag {
         at: Big,
         lag: Option<Big>,
+        /// False: the part of a set is missing, so the real lag may be higher.
+        complete: bool,
     }
 
     /// The last three hours.
@@ -129,7 +147,7 @@ pub async fn of_topic(asked: Asked) -> Result<Reply, Problem> {
     lags(&asked, AskLags { group: None, topic }).await
 }
 
-/// The sums over all sets. A minute in which one of them knows nothing is not known.
+/// The sums over all sets. A minute in which one of them knows nothing is incomplete.
 async fn lags(asked: &Asked, question: AskLags) -> Result<Reply, Problem> {
     let lines = asked.console.lines().await;
     let told = lines
@@ -150,14 +168,7 @@ async fn lags(asked: &Asked, question: AskLags) -> Result<Reply, Problem> {
     let now = machine_ms();
     let newest = now / lags::STEP;
     let steps = newest - lags::POINTS as i64 + 1..=newest;
-    let points = steps.map(|nth| {
-        let parts = sets.iter().map(|set| set.get(&nth).copied().flatten());
-        let sum: Option<i64> = parts.sum();
-        PastLag {
-            at: Big(nth * lags::STEP),
-            lag: sum.map(Big),
-        }
-    });
+    let points = steps.map(|nth| past_lag(&sets, nth));
     // A chart begins with the first number.
     let points = points.skip_while(|point| point.lag.is_none());
     Reply::json(&LagHistory {
@@ -167,9 +178,64 @@ async fn lags(asked: &Asked, question: AskLags) -> Result<Reply, Problem> {
     })
 }
 
+/// The sum at one step. A set that says that the lag cannot be known, as of a broadcasting group, makes the sum unknown.
+fn past_lag(sets: &[BTreeMap<i64, Option<i64>>], nth: i64) -> PastLag {
+    let parts: Vec<Option<i64>> = sets
+        .iter()
+        .filter_map(|set| set.get(&nth).copied())
+        .collect();
+    let sum: Option<i64> = parts.iter().copied().sum();
+    let sum = sum.filter(|_| !parts.is_empty());
+    PastLag {
+        at: Big(nth * lags::STEP),
+        lag: sum.map(Big),
+        complete: sum.is_some() && parts.len() == sets.len(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rates_stay_when_a_replica_is_gone_or_has_restarted() {
+        let since = |first: i64| -> Vec<CoursePoint> {
+            let point = |nth| CoursePoint {
+                at: nth * STEP,
+                stored: 1.0,
+                given: 0.0,
+            };
+            (first..1_000).map(point).collect()
+        };
+        let last_two = |courses: &[Vec<CoursePoint>], complete_from| -> Vec<_> {
+            let points = points(courses, complete_from, 1_000 * STEP);
+            let points = points[points.len() - 2..].iter();
+            points
+                .map(|one| (one.in_per_second, one.complete))
+                .collect()
+        };
+        let gone = last_two(&[since(0)], 999 * STEP);
+        assert_eq!(gone, [(Some(1.0), false), (Some(1.0), true)]);
+        let restarted = last_two(&[since(0), since(999)], 0);
+        assert_eq!(restarted, [(Some(1.0), false), (Some(2.0), true)]);
+    }
+
+    #[test]
+    fn the_lag_of_the_other_sets_is_shown_as_incomplete() {
+        let sets = [
+            BTreeMap::from([(1, Some(5)), (2, Some(5)), (3, Some(5))]),
+            BTreeMap::from([(2, Some(2)), (3, None)]),
+        ];
+        let points = [0, 1, 2, 3].map(|nth| past_lag(&sets, nth));
+        let points = points.map(|point| (point.lag.map(|lag| lag.0), point.complete));
+        let wanted = [
+            (None, false),
+            (Some(5), false),
+            (Some(7), true),
+            (None, false),
+        ];
+        assert_eq!(points, wanted);
+    }
 
     #[test]
     fn every_step_has_one_value() {

@@ -1,27 +1,48 @@
 //! Questions to the clients of a group, and its producers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use raftmq_remoting::body::ConsumerRunningInfo;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::GetConsumerRunningInfoRequestHeader;
 use raftmq_remoting::json;
-use serde::Deserialize;
 use serde_json::Value;
 
-use super::asked::{Asked, List, Reply};
+use super::asked::{Asked, List, MissingSet, Reply};
 use super::changes::CHANGE_TIME;
 use super::each::ask_each;
 use super::messages::SetAndPosition;
 use super::reply::Problem;
 use super::sets::{At, SetLine};
-use super::{ANSWER, messages};
+use super::{ANSWER, SLOW_ANSWER, messages};
+use crate::admin::group_view::AskGroup;
 use crate::admin::topic_view::{AskProducers, ProducerSeen};
 use crate::admin::values::{Big, answers};
 
+/// Consumers that one request asks for their queues.
+const MAX_ASKED: usize = 64;
+
 answers! {
+    /// A queue, and the consumer that says it has it.
+    pub struct AssignedQueue {
+        topic: String,
+        set: String,
+        /// -1: it shares all queues of the set with the other consumers (POP).
+        queue: i32,
+        client_id: String,
+    }
+
+    /// Which consumer has which queue. Consumers that use POP over gRPC have none: they share all queues.
+    pub struct Assignment {
+        queues: Vec<AssignedQueue>,
+        /// Client IDs of the consumers whose queues are not known.
+        unanswered: Vec<String>,
+        missing: Vec<MissingSet>,
+    }
+
     /// What a consumer says of itself.
     pub struct Running {
         properties: BTreeMap<String, String>,
@@ -83,6 +104,54 @@ async fn ask(asked: &Asked, request: RemotingCommand) -> Result<ConsumerRunningI
     Err(last)
 }
 
+/// GET /groups/{group}/assignment
+///
+/// Consumers that pull divide the queues among themselves, so only they know the result.
+pub async fn assignment(asked: Asked) -> Result<Reply, Problem> {
+    let (asked, group) = (&asked, asked.name());
+    let question = &AskGroup {
+        group: group.to_owned(),
+    };
+    let of_set = |set: Arc<SetLine>| async move { set.ask_led(&asked.viewer, question).await };
+    let sets = ask_each(&asked.console.lines().await, of_set).await;
+    let (sets, missing) = sets.unless(Problem::is_forbidden)?;
+    let members = sets.iter().flat_map(|(_, group)| &group.members);
+    let members = members.filter(|member| member.protocol != "grpc");
+    let ids: BTreeSet<&String> = members.map(|member| &member.client_id).collect();
+    let mut questions = Vec::new();
+    for id in ids.iter().take(MAX_ASKED) {
+        let header = GetConsumerRunningInfoRequestHeader {
+            consumer_group: group.to_owned(),
+            client_id: (*id).clone(),
+            jstack_enable: false,
+        };
+        let request = RemotingCommand::request_with(request::GET_CONSUMER_RUNNING_INFO, &header);
+        questions.push(tokio::time::timeout(SLOW_ANSWER, ask(asked, request)));
+    }
+    let mut responses = join_all(questions).await.into_iter();
+    let (mut queues, mut unanswered) = (Vec::new(), Vec::new());
+    for id in ids {
+        let Some(Ok(Ok(info))) = responses.next() else {
+            unanswered.push(id.clone());
+            continue;
+        };
+        let own = info.mq_table.0.iter().chain(&info.mq_pop_table.0);
+        // Clients go on listing a queue that they have given up for a while.
+        let own = own.filter(|(_, state)| state["droped"] != true);
+        queues.extend(own.map(|(queue, _)| AssignedQueue {
+            topic: queue.topic.clone(),
+            set: queue.broker_name.clone(),
+            queue: queue.queue_id,
+            client_id: id.clone(),
+        }));
+    }
+    Reply::json(&Assignment {
+        queues,
+        unanswered,
+        missing,
+    })
+}
+
 /// GET /groups/{group}/members/{clientId}/running
 pub async fn running(asked: Asked) -> Result<Reply, Problem> {
     let (consumer_group, client_id) = names(&asked);
@@ -120,15 +189,9 @@ pub async fn running(asked: Asked) -> Result<Reply, Problem> {
     })
 }
 
-#[derive(Deserialize)]
-struct Wanted {
-    #[serde(flatten)]
-    message: SetAndPosition,
-}
-
 /// POST /groups/{group}/members/{clientId}/consume
 pub async fn consume(mut asked: Asked) -> Result<Reply, Problem> {
-    let Wanted { message } = asked.json()?;
+    let message: SetAndPosition = asked.json()?;
     let (group, client_id) = names(&asked);
     asked.names = vec![message.set.clone(), message.position.0.to_string()];
     let stored = messages::read(&asked, false).await?;

@@ -9,7 +9,6 @@ use hyper::StatusCode;
 use hyper::header::{CONTENT_DISPOSITION, HeaderValue};
 use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::names::dlq_topic;
-use serde::Deserialize;
 
 use super::SLOW_ANSWER;
 use super::asked::{Asked, MissingSet, Query, Reply};
@@ -18,7 +17,7 @@ use super::reply::{self, Problem};
 use super::sets::{At, SetLine};
 use crate::admin::life::AskLife;
 use crate::admin::messages::{AskBrowse, AskKeyed, AskMessage, MessageRow, MessageView, QueuePart};
-use crate::admin::values::{Big, Maybe, answers};
+use crate::admin::values::{Big, Maybe, answers, requests};
 
 /// Messages in one answer.
 const MAX_MESSAGES: usize = 100;
@@ -48,11 +47,12 @@ answers! {
     }
 }
 
-/// Names a message.
-#[derive(Clone, Debug, Deserialize)]
-pub struct SetAndPosition {
-    pub set: String,
-    pub position: Big,
+requests! {
+    /// Names a message.
+    pub struct SetAndPosition {
+        pub set: String,
+        pub position: Big,
+    }
 }
 
 /// Where each queue goes on, by set.
@@ -440,6 +440,7 @@ mod tests {
             start: String::new(),
             from: None,
             reason: None,
+            resent: false,
         }
     }
 

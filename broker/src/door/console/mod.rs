@@ -39,6 +39,7 @@ mod ordered;
 mod pending;
 mod port;
 mod reply;
+mod resend;
 pub mod routes;
 mod sending;
 mod session;

@@ -1,16 +1,18 @@
 //! The routes of the JSON API: one table for the server and for `/api/v1/openapi.json`.
 
+mod openapi;
+
 use std::pin::Pin;
 
 use hyper::Method;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::asked::{Asked, List, Query, Reply, decoded};
-use super::changes::Done;
+use super::changes::{Done, Preview};
 use super::reply::Problem;
 use super::{
     access, access_changes, cluster, cluster_changes, dead, group_changes, groups, history,
-    members, messages, pending, sending, session, settings, topic_changes, topics,
+    members, messages, pending, resend, sending, session, settings, topic_changes, topics,
 };
 use crate::admin::audit::AuditView;
 use crate::admin::life::Life;
@@ -19,11 +21,14 @@ use crate::admin::pending::{FlyingRow, HalfRow, TimerRow};
 use crate::admin::settings_view::SettingView;
 use crate::admin::topic_view::ProducerSeen;
 use crate::admin::values::{Schemas, Shape};
+pub use openapi::openapi;
 
 /// All routes begin with this.
 pub const BASE: &str = "/api/v1";
 
 type Served = Pin<Box<dyn Future<Output = Result<Reply, Problem>> + Send>>;
+
+type Describe = fn(&mut Schemas) -> Value;
 
 /// See the module's text.
 pub struct Route {
@@ -34,14 +39,46 @@ pub struct Route {
     pub does: &'static str,
     /// Parameters behind `?`, each with its meaning.
     pub parameters: &'static [(&'static str, &'static str)],
-    /// Describes the answer.
-    pub answer: fn(&mut Schemas) -> Value,
+    /// The parameters that it needs.
+    pub required: &'static [&'static str],
+    /// Describe the body, the answer, and the answer with `preview=true`.
+    pub body: Option<Describe>,
+    pub answer: Describe,
+    pub preview: Describe,
+    pub content_type: &'static str,
+    /// With `If-None-Match: *` it only creates.
+    pub creates: bool,
     pub serve: fn(Asked) -> Served,
     /// Everybody may use it, also without a session.
     pub is_open: bool,
 }
 
 impl Route {
+    const fn body<T: Shape>(mut self) -> Self {
+        self.body = Some(T::shape);
+        self
+    }
+
+    const fn preview<T: Shape>(mut self) -> Self {
+        self.preview = T::shape;
+        self
+    }
+
+    const fn requires(mut self, parameters: &'static [&'static str]) -> Self {
+        self.required = parameters;
+        self
+    }
+
+    const fn content_type(mut self, content_type: &'static str) -> Self {
+        self.content_type = content_type;
+        self
+    }
+
+    const fn creates(mut self) -> Self {
+        self.creates = true;
+        self
+    }
+
     /// Refuses parameters that this route does not have. A change must not ignore `preview=true`.
     pub fn check_parameters(&self, query: &Query) -> Result<(), Problem> {
         let is_known = |name: &str| self.parameters.iter().any(|(known, _)| *known == name);
@@ -68,7 +105,12 @@ macro_rules! route {
             path: $path,
             does: $does,
             parameters: &[$(($name, $meaning)),*],
+            required: &[],
+            body: None,
             answer: <$answer as Shape>::shape,
+            preview: Preview::shape,
+            content_type: openapi::JSON,
+            creates: false,
             serve: |asked| Box::pin($serve(asked)),
             is_open: $is_open,
         }
@@ -79,7 +121,8 @@ macro_rules! route {
 #[rustfmt::skip]
 pub static ROUTES: &[Route] = &[
     route!(open GET "/me", session::Me, session::me, "Who uses the console, and what that user may do."),
-    route!(open POST "/login", session::Me, session::login, "Starts a session: {user, password}."),
+    route!(open POST "/login", session::Me, session::login, "Starts a session.")
+        .body::<session::Login>(),
     route!(open POST "/logout", session::Me, session::logout, "Ends the session."),
     route!(GET "/overview", cluster::Overview, cluster::overview, "What is wrong, and what one more failure would cost."),
     route!(GET "/history", history::History, history::last_hour, "Messages a second in the last hour."),
@@ -87,44 +130,55 @@ pub static ROUTES: &[Route] = &[
     route!(GET "/sets/{set}", cluster::SetView, cluster::set, "One broker set."),
     route!(GET "/elections", List<crate::admin::replica::LeaderElected>, cluster::elections, "Changes of leaders, the newest first.",
         "set": "only of this set"),
-    route!(POST "/sets/{set}/transfer", Done, cluster_changes::transfer, "Makes another replica the leader: {to}.", "preview": "true: changes nothing"),
-    route!(POST "/sets/{set}/replicas", Done, cluster_changes::add, "Makes a replica a voter: {name}.", "preview": "true: changes nothing"),
+    route!(POST "/sets/{set}/transfer", Done, cluster_changes::transfer, "Makes another replica the leader.", "preview": "true: changes nothing")
+        .body::<cluster_changes::To>(),
+    route!(POST "/sets/{set}/replicas", Done, cluster_changes::add, "Makes a replica a voter.", "preview": "true: changes nothing")
+        .body::<cluster_changes::Name>(),
     route!(DELETE "/sets/{set}/replicas/{replica}", Done, cluster_changes::remove, "Removes a replica.", "force": "true: also if it does not answer",
         "preview": "true: changes nothing"),
     route!(POST "/sets/{set}/finalizeUpgrade", Done, cluster_changes::finalize, "Ends an upgrade.", "preview": "true: changes nothing"),
-    route!(POST "/replicas/{set}/{replica}/drain", Done, cluster_changes::drain, "Moves leadership away from a process: {undo}.",
-        "preview": "true: changes nothing"),
+    route!(POST "/replicas/{set}/{replica}/drain", Done, cluster_changes::drain, "Moves leadership away from a process.",
+        "preview": "true: changes nothing")
+        .body::<cluster_changes::Drain>(),
     route!(GET "/producers", List<ProducerSeen>, members::producers, "Producers.", "q": "part of the group or the client id",
         "offset": "rows to skip", "limit": "rows in the answer"),
+    route!(GET "/groups/{group}/assignment", members::Assignment, members::assignment, "Which consumer has which queue."),
     route!(GET "/groups/{group}/members/{clientId}/running", members::Running, members::running, "What a consumer says of itself.",
         "stack": "true: with its threads"),
-    route!(POST "/groups/{group}/members/{clientId}/consume", members::Consumed, members::consume, "Lets a consumer process a message now: {set, position}."),
+    route!(POST "/groups/{group}/members/{clientId}/consume", members::Consumed, members::consume, "Lets a consumer process a message now.")
+        .body::<messages::SetAndPosition>(),
     route!(GET "/topics", List<topics::TopicRow>, topics::list, "Topics.",
         "q": "part of the name", "kind": "normal, retry, dead, system or all", "type": "a message type", "group": "only topics of this group",
-        "sort": "name, inPerSecond, outPerSecond, messages, queues, groups or lag", "desc": "from the highest", "offset": "rows to skip",
+        "sort": "name, inPerSecond, outPerSecond, messages, queues, groups or lag", "desc": "true: from the highest", "offset": "rows to skip",
         "limit": "rows in the answer"),
     route!(GET "/topics/{topic}", topics::TopicView, topics::one, "One topic: its queues, groups, route and settings."),
     route!(GET "/groups", List<groups::GroupRow>, groups::list, "Consumer groups.",
         "q": "part of the name", "topic": "only groups of this topic", "state": "lagging, idle, dead or system",
-        "sort": "name, lag, members, inFlight, drainPerSecond, consumedPerSecond or dead", "desc": "from the highest",
+        "sort": "name, lag, members, inFlight, drainPerSecond, consumedPerSecond or dead", "desc": "true: from the highest",
         "offset": "rows to skip", "limit": "rows in the answer"),
-    route!(PUT "/topics/{topic}", Done, topic_changes::put, "Creates or changes a topic.", "preview": "true: changes nothing"),
+    route!(PUT "/topics/{topic}", Done, topic_changes::put, "Creates or changes a topic.", "preview": "true: changes nothing")
+        .body::<topic_changes::Wanted>().creates(),
     route!(DELETE "/topics/{topic}", Done, topic_changes::delete, "Deletes a topic.", "set": "only in this set", "preview": "true: changes nothing"),
-    route!(PUT "/groups/{group}", Done, group_changes::put, "Creates or changes a group.", "preview": "true: changes nothing"),
+    route!(PUT "/groups/{group}", Done, group_changes::put, "Creates or changes a group.", "preview": "true: changes nothing")
+        .body::<group_changes::Wanted>().creates(),
     route!(DELETE "/groups/{group}", Done, group_changes::delete, "Deletes a group.", "offsets": "true: its progress, too",
         "preview": "true: changes nothing"),
-    route!(POST "/groups/{group}/reset", Done, group_changes::reset, "Lets a group go on at other offsets.", "preview": "true: changes nothing"),
+    route!(POST "/groups/{group}/reset", Done, group_changes::reset, "Lets a group go on at other offsets.", "preview": "true: changes nothing")
+        .body::<group_changes::Reset>().preview::<group_changes::ResetPreview>(),
     route!(GET "/users", List<access::UserView>, access::users, "Users.", "q": "part of the name"),
-    route!(PUT "/users/{user}", Done, access_changes::put_user, "Creates or changes a user: {password, type, enabled}.",
-        "preview": "true: changes nothing"),
+    route!(PUT "/users/{user}", Done, access_changes::put_user, "Creates or changes a user.",
+        "preview": "true: changes nothing")
+        .body::<access_changes::WantedUser>(),
     route!(DELETE "/users/{user}", Done, access_changes::delete_user, "Deletes a user with all policies.", "preview": "true: changes nothing"),
     route!(GET "/policies", List<access::PolicyView>, access::policies, "What users may do.", "user": "only of this user", "q": "part of user or resource"),
     route!(PUT "/policies/{user}", Done, access_changes::put_policy,
-        "Adds or replaces a policy: {resource, actions, sources, decision}.", "preview": "true: changes nothing"),
+        "Adds or replaces a policy.", "preview": "true: changes nothing")
+        .body::<access_changes::WantedPolicy>(),
     route!(DELETE "/policies/{user}", Done, access_changes::delete_policy, "Removes policies.",
         "resource": "only that for this resource", "preview": "true: changes nothing"),
     route!(GET "/may", access::MayView, access::may, "Whether a user may do something, and which policy decides.",
-        "user": "needed", "resource": "Topic:orders", "action": "Pub, Sub, Create, …", "from": "an address"),
+        "user": "a user name", "resource": "Topic:orders", "action": "Pub, Sub, Create, …", "from": "an address")
+        .requires(&["user", "resource", "action"]),
     route!(GET "/audit", List<AuditView>, access::audit, "Refused requests and permitted changes.",
         "user": "only of this user", "decision": "allowed or refused"),
     route!(GET "/settings", List<SettingView>, settings::list, "Settings, and where they come from.",
@@ -134,32 +188,44 @@ pub static ROUTES: &[Route] = &[
         "set": "only in this set", "offset": "rows to skip", "limit": "rows in the answer"),
     route!(GET "/groups/{group}/history", history::LagHistory, history::of_group, "How far a group was behind in the last hours."),
     route!(GET "/topics/{topic}/history", history::LagHistory, history::of_topic, "How far a topic's groups were behind in the last hours."),
-    route!(PUT "/settings", Done, settings::put, "Changes settings for all replicas: {set, values}.", "preview": "true: changes nothing"),
+    route!(PUT "/settings", Done, settings::put, "Changes settings for all replicas.", "preview": "true: changes nothing")
+        .body::<settings::Wanted>(),
     route!(GET "/pending", pending::PendingView, pending::summary, "How much waits."),
     route!(GET "/pending/timers", pending::Rows<TimerRow>, pending::timers, "Delayed messages, the next ones first.",
         "topic": "only for this topic", "after": "next of an earlier answer", "limit": "rows in the answer"),
     route!(GET "/pending/half", pending::Rows<HalfRow>, pending::halves, "Half messages, the oldest first.",
         "after": "next of an earlier answer", "limit": "rows in the answer"),
     route!(GET "/pending/inflight", List<FlyingRow>, pending::flying, "Messages that clients have taken and not acknowledged.",
-        "group": "only of this group", "topic": "only of this topic", "sort": "taken, back or group", "desc": "from the highest",
+        "group": "only of this group", "topic": "only of this topic", "sort": "taken, back or group", "desc": "true: from the highest",
         "offset": "rows to skip", "limit": "rows in the answer"),
     route!(DELETE "/pending/timers/{set}/{position}", Done, pending::take_back, "Recalls a delayed message.",
         "preview": "true: changes nothing"),
     route!(GET "/dead", List<dead::DeadRow>, dead::list, "Groups with dead letters.", "q": "part of the name", "sort": "messages or group",
-        "desc": "from the highest", "offset": "rows to skip", "limit": "rows in the answer"),
-    route!(GET "/dead/{group}/export", MessageView, dead::export, "All dead letters of a group as a file, one JSON object a line.",
-        "begin": "ms since 1970", "end": "ms since 1970"),
-    route!(POST "/messages", sending::Sent, sending::one, "Sends a message: {topic, body, encoding, tag, keys, properties, delayMs, set}."),
-    route!(POST "/messages/resend", sending::Again, sending::again, "Sends messages again: {messages: [{set, position}], topic}."),
+        "desc": "true: from the highest", "offset": "rows to skip", "limit": "rows in the answer"),
+    route!(GET "/dead/{group}/export", MessageView, dead::export,
+        "All dead letters of a group as a file, one JSON object a line. If it is incomplete, its last line is an Error.",
+        "begin": "ms since 1970", "end": "ms since 1970")
+        .content_type("application/x-ndjson"),
+    route!(POST "/dead/{group}/resend", resend::ResendStatus, resend::start, "Starts a job that resends dead letters, the oldest first.",
+        "preview": "true: changes nothing")
+        .body::<resend::NewJob>().preview::<resend::ResendPreview>(),
+    route!(GET "/dead/{group}/resend", resend::ResendStatus, resend::status, "The latest resend job, and which dead letters were resent."),
+    route!(DELETE "/dead/{group}/resend", resend::ResendStatus, resend::cancel, "Cancels the resend job."),
+    route!(POST "/messages", sending::Sent, sending::one, "Sends a message.")
+        .body::<sending::Wanted>(),
+    route!(POST "/messages/resend", sending::Again, sending::again, "Sends messages again.")
+        .body::<sending::WantedAgain>(),
     route!(GET "/messages", messages::Found, messages::search, "Finds messages by id, key, place or time.",
         "topic": "needed, except with id", "id": "a unique id, or an offset message id", "key": "a key", "set": "with queue and from: a set",
         "queue": "only this queue", "from": "an offset", "begin": "ms since 1970", "end": "ms since 1970", "tag": "a||b", "sql": "a SQL92 filter",
-        "newest": "from the newest on", "limit": "messages in the answer", "after": "next of an earlier answer"),
+        "newest": "true: from the newest on", "limit": "messages in the answer", "after": "next of an earlier answer"),
     route!(GET "/messages/tail", messages::Found, messages::tail, "The messages that have come since the last request.",
-        "topic": "needed", "tag": "a||b", "sql": "a SQL92 filter", "after": "next of the last answer", "limit": "messages of each queue"),
+        "topic": "a topic", "tag": "a||b", "sql": "a SQL92 filter", "after": "next of the last answer", "limit": "messages of each queue")
+        .requires(&["topic"]),
     route!(GET "/messages/{set}/{position}", MessageView, messages::one, "One message."),
     route!(GET "/messages/{set}/{position}/life", Life, messages::life, "What has happened to a message."),
-    route!(GET "/messages/{set}/{position}/body", String, messages::body, "The whole body, as a file."),
+    route!(GET "/messages/{set}/{position}/body", String, messages::body, "The whole body, as a file.")
+        .content_type("application/octet-stream"),
     route!(GET "/dead/{group}", messages::Found, messages::dead, "Dead letters of a group, the newest first.",
         "id": "a unique id", "key": "a key", "begin": "ms since 1970", "end": "ms since 1970", "after": "next of an earlier answer",
         "limit": "messages in the answer"),
@@ -201,61 +267,6 @@ fn matches<'a>(pattern: &str, path: &'a str) -> Option<Vec<&'a str>> {
     }
 }
 
-/// The description of all routes (OpenAPI 3.1).
-pub fn openapi() -> Value {
-    let mut schemas = Schemas::new();
-    let mut paths = serde_json::Map::new();
-    for route in ROUTES {
-        let mut parameters: Vec<Value> = route
-            .path
-            .split('/')
-            .filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'))
-            .map(|name| json!({"name": name, "in": "path", "required": true, "schema": {"type": "string"}}))
-            .collect();
-        parameters.extend(route.parameters.iter().map(|(name, meaning)| {
-            json!({"name": name, "in": "query", "description": meaning, "schema": {"type": "string"}})
-        }));
-        let is_change = route.method != Method::GET;
-        if is_change {
-            parameters.push(json!({
-                "name": "X-RaftMQ", "in": "header", "required": true, "schema": {"type": "string", "const": "1"}
-            }));
-        }
-        let answer = (route.answer)(&mut schemas);
-        let mut operation = json!({
-            "summary": route.does,
-            "parameters": parameters,
-            "responses": {
-                "200": {"description": "The answer.", "content": {"application/json": {"schema": answer}}},
-                "default": {"description": "An error.", "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Error"}}}}
-            }
-        });
-        if is_change {
-            operation["requestBody"] =
-                json!({"content": {"application/json": {"schema": {"type": "object"}}}});
-        }
-        let path = paths.entry(route.path).or_insert_with(|| json!({}));
-        path[route.method.as_str().to_lowercase()] = operation;
-    }
-    let error = json!({
-        "type": "object",
-        "properties": {"error": {
-            "type": "object",
-            "properties": {"code": {"type": "string"}, "message": {"type": "string"}, "next": {"type": "string"}},
-            "required": ["code", "message", "next"]
-        }},
-        "required": ["error"]
-    });
-    schemas.insert("Error".to_owned(), error);
-    json!({
-        "openapi": "3.1.0",
-        "info": {"title": "RaftMQ", "version": "1"},
-        "servers": [{"url": BASE}],
-        "paths": paths,
-        "components": {"schemas": schemas}
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -278,33 +289,6 @@ mod tests {
                 "notFound",
                 "{none}"
             );
-        }
-    }
-
-    /// A program that is made from the description must reach every route and understand its answer.
-    #[test]
-    fn the_description_has_every_route() {
-        let described = openapi();
-        let paths = described["paths"].as_object().unwrap();
-        let operations: usize = paths
-            .values()
-            .map(|path| path.as_object().unwrap().len())
-            .sum();
-        assert_eq!(operations, ROUTES.len(), "two routes are the same");
-        for route in ROUTES {
-            let operation = &paths[route.path][route.method.as_str().to_lowercase()];
-            assert!(
-                !operation["summary"].as_str().unwrap().is_empty(),
-                "{}",
-                route.path
-            );
-        }
-        // Every reference leads to a schema that is there.
-        let text = described.to_string();
-        let schemas = described["components"]["schemas"].as_object().unwrap();
-        for part in text.split("#/components/schemas/").skip(1) {
-            let name = part.split('"').next().unwrap();
-            assert!(schemas.get(name).is_some_and(Value::is_object), "{name}");
         }
     }
 }

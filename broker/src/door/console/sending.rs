@@ -9,17 +9,17 @@ use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::message::{properties as prop, unique_id};
-use raftmq_remoting::names::{DLQ_PREFIX, is_dlq_topic, retry_topic};
-use serde::Deserialize;
+use raftmq_remoting::names::{DLQ_PREFIX, is_retry_topic};
 
 use super::asked::{Asked, Reply};
 use super::changes::CHANGE_TIME;
 use super::merged::{Merged, OF_LISTS};
 use super::messages::{SetAndPosition, read};
 use super::reply::Problem;
+use super::resend;
 use crate::admin::messages::MessageView;
-use crate::admin::values::{Big, answers};
-use crate::names::PopTopic;
+use crate::admin::resend::{OF_DELIVERY, ResendRequest};
+use crate::admin::values::{Big, answers, requests};
 use crate::random::random_below;
 
 /// Messages that one request sends again.
@@ -29,29 +29,6 @@ const LOOKS: u32 = 4;
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 /// The producer group of the console.
 const GROUP: &str = "RAFTMQ_CONSOLE";
-/// Properties that the broker or a library has set for the first delivery.
-const OF_DELIVERY: &[&str] = &[
-    prop::UNIQ_KEY,
-    prop::WAIT,
-    prop::DELAY,
-    prop::REAL_TOPIC,
-    prop::REAL_QID,
-    prop::TIMER_OUT_MS,
-    prop::TIMER_DELAY_MS,
-    prop::TIMER_DELAY_SEC,
-    prop::TIMER_DELIVER_MS,
-    prop::RECONSUME_TIME,
-    prop::MAX_RECONSUME_TIMES,
-    prop::TRAN_MSG,
-    prop::MIN_OFFSET,
-    prop::MAX_OFFSET,
-    prop::POP_CK,
-    prop::FIRST_POP_TIME,
-    prop::CLUSTER,
-    prop::MSG_REGION,
-    prop::TRACE_ON,
-    prop::CRC32,
-];
 
 answers! {
     /// Where a message was stored.
@@ -66,7 +43,9 @@ answers! {
     pub struct SentAgain {
         set: String,
         position: Big,
+        /// The message ID of the copy, and its topic.
         id: Option<String>,
+        topic: Option<String>,
         error: Option<String>,
     }
 
@@ -77,19 +56,30 @@ answers! {
     }
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct Wanted {
-    topic: String,
-    body: String,
-    encoding: Option<String>,
-    tag: Option<String>,
-    #[serde(default)]
-    keys: Vec<String>,
-    #[serde(default)]
-    properties: BTreeMap<String, String>,
-    delay_ms: Option<i64>,
-    set: Option<String>,
+requests! {
+    #[serde(deny_unknown_fields)]
+    pub struct Wanted {
+        topic: String,
+        body: String,
+        /// `text` or `base64`.
+        encoding: Option<String>,
+        tag: Option<String>,
+        #[serde(default)]
+        keys: Vec<String>,
+        #[serde(default)]
+        properties: BTreeMap<String, String>,
+        delay_ms: Option<i64>,
+        /// Without it: any set that has the topic.
+        set: Option<String>,
+    }
+
+    #[serde(deny_unknown_fields)]
+    pub struct WantedAgain {
+        /// At most 100.
+        messages: Vec<SetAndPosition>,
+        /// Without it a dead letter goes to its consumer group only, and any other message to the topic that it was sent to.
+        topic: Option<String>,
+    }
 }
 
 /// A message that is to be sent.
@@ -206,39 +196,6 @@ pub async fn one(asked: Asked) -> Result<Reply, Problem> {
     Reply::json(&send(&asked, &merged, message).await?)
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct WantedAgain {
-    messages: Vec<SetAndPosition>,
-    topic: Option<String>,
-}
-
-/// The topic in which the group of a dead letter finds it again, and no other group. The others send to the first topic.
-fn way_back(merged: &Merged, message: &MessageView) -> String {
-    let (topic, from) = (&message.base.topic, &message.base.from);
-    let first = from.clone().unwrap_or_else(|| topic.clone());
-    if !is_dlq_topic(topic) {
-        return first;
-    }
-    let group = topic.trim_start_matches(DLQ_PREFIX);
-    let has = |name: &String| merged.topics.iter().any(|one| one.name == *name);
-    // Groups that pop have a retry topic for each topic.
-    let of_pops =
-        [PopTopic::RetryV2, PopTopic::RetryV1].map(|retries| retries.topic(group, &first));
-    let known = merged.groups.iter().find(|one| one.name == group);
-    let pops = known.is_some_and(|known| {
-        let mut online = merged
-            .of_group(known)
-            .filter_map(|(_, one)| one.online.as_ref());
-        online
-            .any(|online| online.consumes == "pop" || online.protocols.iter().any(|p| p == "grpc"))
-    });
-    let found = of_pops.into_iter().filter(|_| pops).find(has);
-    found
-        .or_else(|| Some(retry_topic(group)).filter(has))
-        .unwrap_or(first)
-}
-
 /// POST /messages/resend
 pub async fn again(mut asked: Asked) -> Result<Reply, Problem> {
     let wanted: WantedAgain = asked.json()?;
@@ -252,14 +209,13 @@ pub async fn again(mut asked: Asked) -> Result<Reply, Problem> {
     for SetAndPosition { set, position } in &wanted.messages {
         asked.names = vec![set.clone(), position.0.to_string()];
         let sent = again_one(&asked, &merged, wanted.topic.as_deref()).await;
-        let (id, error) = match sent {
-            Ok(sent) => (Some(sent.id), None),
-            Err(problem) => (None, Some(problem.message)),
-        };
+        let error = sent.as_ref().err().map(|problem| problem.message.clone());
+        let (id, topic) = sent.ok().unzip();
         results.push(SentAgain {
             set: set.clone(),
             position: *position,
             id,
+            topic,
             error,
         });
     }
@@ -269,17 +225,54 @@ pub async fn again(mut asked: Asked) -> Result<Reply, Problem> {
     })
 }
 
-async fn again_one(asked: &Asked, merged: &Merged, topic: Option<&str>) -> Result<Sent, Problem> {
+/// Resends the message that the request names. Returns the message ID and the topic of the copy.
+async fn again_one(
+    asked: &Asked,
+    merged: &Merged,
+    topic: Option<&str>,
+) -> Result<(String, String), Problem> {
     let message = read(asked, true).await?;
+    let row = message.base.clone();
+    let Some(group) = row.topic.strip_prefix(DLQ_PREFIX) else {
+        let topic = topic.or(row.from.as_deref()).unwrap_or(&row.topic);
+        return send_copy(asked, merged, message, topic).await;
+    };
+    let set = asked.console.line(&row.set).await;
+    let set = set.ok_or_else(|| Problem::not_found(format!("no set {} is known", row.set)))?;
+    let position = row.position.0;
+    let Some(topic) = topic else {
+        let request = ResendRequest::One { position };
+        let mut sent = resend::invoke(asked, &set, group, &request).await?;
+        let topic = sent.topics.pop().unwrap_or_default();
+        return Ok((sent.id.unwrap_or_default(), topic));
+    };
+    // The topic may be in other sets only, so the copy and the mark are two entries.
+    let sent = send_copy(asked, merged, message, topic).await?;
+    let topic = topic.to_owned();
+    let mark = ResendRequest::Mark { position, topic };
+    if let Err(problem) = resend::invoke(asked, &set, group, &mark).await {
+        tracing::debug!(why = problem.message, "a resent dead letter is not marked");
+    }
+    Ok(sent)
+}
+
+async fn send_copy(
+    asked: &Asked,
+    merged: &Merged,
+    message: MessageView,
+    topic: &str,
+) -> Result<(String, String), Problem> {
     if message.body.cut {
         return Err(Problem::refused("the body cannot be decompressed"));
     }
     let body = STANDARD.decode(&message.body.content);
     let body = body.map_err(|e| Problem::refused(e.to_string()))?;
-    let topic = topic.map_or_else(|| way_back(merged, &message), str::to_owned);
     let mut properties = message.properties;
     for name in OF_DELIVERY {
         properties.remove(*name);
+    }
+    if !is_retry_topic(topic) {
+        properties.remove(prop::RETRY_TOPIC);
     }
     if let Some(id) = &message.base.id {
         let origin = properties.entry(prop::DLQ_ORIGIN_MESSAGE_ID.to_owned());
@@ -287,11 +280,11 @@ async fn again_one(asked: &Asked, merged: &Merged, topic: Option<&str>) -> Resul
     }
     properties.insert(prop::UNIQ_KEY.to_owned(), unique_id());
     let message = Outgoing {
-        topic: &topic,
+        topic,
         set: None,
         properties,
         flag: message.flag,
         body,
     };
-    send(asked, merged, message).await
+    Ok((send(asked, merged, message).await?.id, topic.to_owned()))
 }

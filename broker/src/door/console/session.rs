@@ -3,13 +3,12 @@
 use hyper::StatusCode;
 use hyper::header::{HeaderValue, SET_COOKIE};
 use raftmq_remoting::program_version;
-use serde::Deserialize;
 
 use super::asked::{Asked, Reply};
 use super::reply::{self, Problem};
 use super::sessions::{User, Viewer};
 use super::{Console, MayChange};
-use crate::admin::values::{Big, Text, answers};
+use crate::admin::values::{Big, Text, answers, requests};
 
 answers! {
     /// The viewer.
@@ -30,10 +29,11 @@ answers! {
     }
 }
 
-#[derive(Deserialize)]
-struct Login {
-    user: String,
-    password: String,
+requests! {
+    pub struct Login {
+        user: String,
+        password: String,
+    }
 }
 
 fn described(console: &Console, viewer: &Viewer) -> Me {

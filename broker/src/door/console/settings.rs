@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::ANSWER;
@@ -13,7 +12,7 @@ use super::changes::{self, Undo, difference};
 use super::reply::Problem;
 use super::sets::At;
 use crate::admin::settings_view::AskSettings;
-use crate::admin::values::{Big, answers};
+use crate::admin::values::{Big, answers, requests};
 use crate::config::Config;
 
 /// GET /settings
@@ -74,13 +73,14 @@ pub async fn history(asked: Asked) -> Result<Reply, Problem> {
     Reply::json(&List::part(changes.collect(), &asked.query, missing)?)
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Wanted {
-    /// A set, or `*` for all.
-    set: String,
-    /// None: back to the value in the files.
-    values: BTreeMap<String, Option<String>>,
+requests! {
+    #[serde(deny_unknown_fields)]
+    pub struct Wanted {
+        /// A set, or `*` for all.
+        set: String,
+        /// None: back to the value in the files.
+        values: BTreeMap<String, Option<String>>,
+    }
 }
 
 /// PUT /settings

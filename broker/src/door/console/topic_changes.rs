@@ -9,7 +9,6 @@ use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{DeleteTopicRequestHeader, QueryTopicConsumeByWhoRequestHeader};
 use raftmq_remoting::json;
 use raftmq_remoting::message::perm;
-use serde::Deserialize;
 use serde_json::json;
 
 use super::SLOW_ANSWER;
@@ -19,20 +18,21 @@ use super::merged::OF_LISTS;
 use super::reply::Problem;
 use crate::admin::new_queues::{CONSUMER_GROUPS, WITH_OFFSETS};
 use crate::admin::topic_view::{AskTopic, TopicHere, perm_name, type_of};
-use crate::admin::values::Text;
+use crate::admin::values::{Text, requests};
 
-/// What a request changes. Missing fields stay as they are.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct Wanted {
-    read_queues: Option<i32>,
-    write_queues: Option<i32>,
-    perm: Option<String>,
-    #[serde(rename = "type")]
-    message_type: Option<String>,
-    order: Option<bool>,
-    attributes: Option<BTreeMap<String, String>>,
-    sets: Option<Vec<String>>,
+requests! {
+    /// What a request changes. Missing fields stay as they are.
+    #[serde(deny_unknown_fields)]
+    pub struct Wanted {
+        read_queues: Option<i32>,
+        write_queues: Option<i32>,
+        perm: Option<String>,
+        #[serde(rename = "type")]
+        message_type: Option<String>,
+        order: Option<bool>,
+        attributes: Option<BTreeMap<String, String>>,
+        sets: Option<Vec<String>>,
+    }
 }
 
 fn permission(text: &str) -> Result<i32, Problem> {

@@ -49,6 +49,7 @@ mod queues;
 mod reads;
 mod reply;
 pub mod requests;
+mod resend;
 mod runtime_info;
 mod send;
 mod settings;

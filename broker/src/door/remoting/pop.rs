@@ -327,7 +327,7 @@ impl WaitingCall {
             start: taken.start,
             pop_time: messages.pop_time,
             invisible_ms: messages.invisible_ms,
-            in_order: false,
+            in_order: self.in_order,
             retries: taken.retries,
             broker: &self.door.set.config().name,
             queue_id: taken.queue_id,

@@ -12,8 +12,8 @@ use super::call::Call;
 use super::permission::{Field, Permission};
 use super::{
     Door, assignment, attach, client_calls, clients, consumers, groups, ha_status, locks, members,
-    messages, offsets, pop, process, pull, questions, queues, reply, runtime_info, send, settings,
-    stats, topics, transactions, users,
+    messages, offsets, pop, process, pull, questions, queues, reply, resend, runtime_info, send,
+    settings, stats, topics, transactions, users,
 };
 use crate::access::policy::Action;
 
@@ -185,6 +185,8 @@ pub const REQUESTS: &[RequestRow] = &[
     row(ATTACH,                                   attach::change,             Leader, Once,   Small, Cluster(&[Update])),
     row(ADMIN_QUESTION,                           questions::ask,             Any,    Repeat, Large, ByHandler(&[Get], "what the question is about")),
     row(RECENT_LOG,                               process::recent_log,        Any,    Once,   Large, Cluster(&[Get])),
+    // The handler also checks the dead letter topic, and the topic of the copies.
+    row(RESEND_DEAD_LETTERS,                      resend::serve,              Leader, Once,   Small, Named(&[GROUP], &[Sub, Get])),
     row(POP_MESSAGE,                              pop::pop,                   Any,    Repeat, Poll,  Named(&[GROUP, TOPIC], &[Sub])),
     row(ACK_MESSAGE,                              pop::ack,                   Leader, Repeat, Small, Named(&[GROUP, TOPIC], &[Sub])),
     row(PEEK_MESSAGE,                             pop::peek,                  Any,    Repeat, Poll,  Named(&[GROUP, TOPIC], &[Sub])),
