@@ -164,7 +164,7 @@ const queueColumns = consumers => [
   {
     title: 'queue.name',
     kind: 'name',
-    cell: queue => [`${queue.set} / ${queue.queue}`, h('small', consumers(queue))],
+    cell: queue => [`${queue.set} / ${queue.queue}`, h('small.consumer', consumers(queue))],
   },
   { title: 'queue.place', kind: 'span', room: 2, cell: place },
   { title: 'queue.committed', kind: 'number', cell: queue => shown(queue.committed, count) },

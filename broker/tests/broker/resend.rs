@@ -9,6 +9,7 @@ use crate::access::{allow, root, user, with_users};
 use crate::console::{ask, change, console, get, with_console};
 use crate::grpc_client::{self, message, named, own};
 use crate::harness::{Client, Pull, Send, TestBroker, eventually, records, remark};
+use crate::pop::{got, pop};
 use crate::replicas::{Cluster, transfer};
 
 async fn group(client: &Client, config: Value) {
@@ -124,6 +125,43 @@ async fn a_dead_letter_of_a_grpc_group_reaches_no_other_group() {
         assert_eq!(listed(service, 1).await[0]["resent"], true);
         broker.stop().await;
     }
+}
+
+/// A send to the retry topic of a group that holds locks would be a dead letter again at once.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_letter_reaches_a_group_that_pulls_in_order() {
+    let mut broker = TestBroker::start_with(with_console).await;
+    pulled_dead_letters(&broker.client, 1).await;
+    let service = broker.service();
+    let body = json!({"messages": [place(&listed(service, 1).await[0])]});
+    let queue = json!({"topic": "T", "brokerName": "broker-a", "queueId": 0});
+    let lock = json!({"consumerGroup": "G", "clientId": "c", "mqSet": [queue]}).to_string();
+    let locked = broker.client.ask_with(request::LOCK_BATCH_MQ, &[], lock);
+    assert_eq!(locked.await.code, 0);
+    change(service, "POST /messages/resend", body).await;
+    let pulled = records(&broker.pull("%RETRY%G", 0).await);
+    assert_eq!((pulled.len(), stored(service, "%DLQ%G")), (1, 1));
+    assert_eq!(pulled[0].property("RETRY_TOPIC"), Some("T"));
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_letter_reaches_a_group_that_pops_over_remoting() {
+    let mut broker = TestBroker::start_with(with_console).await;
+    let client = &broker.client;
+    pulled_dead_letters(client, 1).await;
+    let mode = r#"{"topic":"T","consumerGroup":"G","mode":"POP","popShareQueueNum":0}"#;
+    let set = client.ask_with(request::SET_MESSAGE_REQUEST_MODE, &[], mode);
+    assert_eq!(set.await.code, 0);
+    let in_order = || client.invoke(pop(&[("order", "true")]));
+    got(&in_order().await)[0].ack(client).await;
+    change(broker.service(), "POST /dead/G/resend", json!({})).await;
+    job(broker.service(), "done").await;
+    let resent = got(&in_order().await);
+    assert_eq!((resent.len(), &*resent[0].topic), (1, "%RETRY%G_T"));
+    resent[0].ack(client).await;
+    assert_eq!(broker.service().set().state().popped().messages(), 0);
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

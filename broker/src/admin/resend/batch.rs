@@ -1,7 +1,7 @@
 //! Copies of dead letters for one log entry, and the topic that each one goes to.
 
 use bytes::Bytes;
-use raftmq_remoting::body::ConsumeType;
+use raftmq_remoting::body::{ConsumeType, MessageRequestMode};
 use raftmq_remoting::message::{
     NewMessage, StoredRecord, inner_batch, perm, properties as prop, sysflag, unique_id,
 };
@@ -205,14 +205,14 @@ impl<'a> Destination<'a> {
     /// The retry topic that the group reads. Consumers that pull have one. Consumers that pop have one for each topic.
     fn retry_topic(&self, record: &StoredRecord<'_>) -> Result<String, String> {
         let state = self.set.state();
-        let pulled = names::retry_topic(self.group);
-        // Only a dead letter that was popped has this property. The first heartbeat of a consumer that pulls creates its topic.
+        let origin = record.property(prop::RETRY_TOPIC);
+        // Only a dead letter that was popped over gRPC has this property.
         let popped_from = record.property(prop::DLQ_ORIGIN_TOPIC);
-        let popped = || popped_from.is_some() || state.topic(&pulled).is_none();
-        if !self.pops.unwrap_or_else(popped) {
-            return Ok(pulled);
+        let has_popped = || popped_from.is_some() || origin.is_some_and(|one| self.only_pops(one));
+        if !self.pops.unwrap_or_else(has_popped) {
+            return Ok(names::retry_topic(self.group));
         }
-        let Some(origin) = record.property(prop::RETRY_TOPIC).or(popped_from) else {
+        let Some(origin) = origin.or(popped_from) else {
             return Err("the dead letter does not say which topic it came from".to_owned());
         };
         if state.topic(origin).is_none() {
@@ -224,6 +224,17 @@ impl<'a> Destination<'a> {
             false => PopTopic::RetryV1,
         };
         Ok(form.topic(self.group, origin))
+    }
+
+    /// Whether a group that is offline pops this topic, and does not pull its retry topic as Java's push consumer does beside.
+    fn only_pops(&self, origin: &str) -> bool {
+        let (state, group) = (self.set.state(), self.group);
+        let mode = self.set.consume_mode(group, origin);
+        let has_offset = |topic: String| state.offset(group, &topic, 0).is_some();
+        let pops = mode.is_some_and(|mode| mode.mode == MessageRequestMode::Pop)
+            || has_offset(PopTopic::RetryV1.topic(group, origin))
+            || has_offset(PopTopic::RetryV2.topic(group, origin));
+        pops && !has_offset(names::retry_topic(group))
     }
 
     /// Whether another group reads `%RETRY%group_topic`, too: `a_b` and `c` give the same name as `a` and `b_c`, or as `a_b_c`.

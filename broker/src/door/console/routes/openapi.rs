@@ -154,8 +154,8 @@ fn parameters(route: &Route, schemas: &mut Schemas) -> Vec<Value> {
     }
     if route.creates {
         all.push(json!({
-            "name": "If-None-Match", "in": "header", "description": "Only create it.",
-            "schema": {"type": "string", "enum": ["*"]}
+            "name": "If-None-Match", "in": "header", "description": "*: only create it.",
+            "schema": {"type": "string", "examples": ["*"]}
         }));
     }
     all
@@ -170,7 +170,7 @@ fn query_schema(name: &str, meaning: &str) -> Value {
     let is_word = |choice: &&str| choice.bytes().all(|b| b.is_ascii_alphabetic());
     match (name, meaning) {
         _ if meaning.starts_with("true:") => json!({"type": "boolean"}),
-        ("offset" | "limit", _) => json!({"type": "integer", "format": "int32", "minimum": 0}),
+        ("offset" | "limit", _) => json!({"type": "integer", "minimum": 0}),
         ("queue", _) => json!({"type": "integer", "format": "int32"}),
         (_, "ms since 1970" | "an offset") => json!({"type": "integer", "format": "int64"}),
         _ if choices.len() > 1 && choices.iter().all(is_word) => {
