@@ -119,6 +119,9 @@ answers! {
         from: Option<String>,
         /// Why it is a retry or a dead letter.
         reason: Option<Text>,
+        /// It is a dead letter that was resent.
+        #[serde(default)]
+        resent: bool,
     }
 
     /// A body.
@@ -226,6 +229,7 @@ pub fn row(set: &BrokerSet, bytes: &Bytes, record: &StoredRecord<'_>) -> Message
         start: text(&start, SHOWN_CHARACTERS),
         from: property(prop::RETRY_TOPIC).filter(|_| is_copy),
         reason: reason(set, record),
+        resent: super::resend::is_resent(set, record),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Several broker sets in one process, for clients that know one address.
 
+mod dead_letters;
 mod further_sets;
 mod spread_topics;
 

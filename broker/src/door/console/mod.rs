@@ -41,6 +41,7 @@ mod pending;
 mod permission;
 mod port;
 mod reply;
+mod resend;
 pub mod routes;
 mod sending;
 mod session;

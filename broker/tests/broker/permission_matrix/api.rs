@@ -159,6 +159,11 @@ impl Rows<'_> {
         self.add("POST /login", login, Nothing, NotRefused);
         self.add("POST /logout", json!({}), Own("mayLogin"), Succeeds);
         let place = json!({"set": "broker-a", "position": f.plain.position.to_string()});
+        let foreign = json!({"messages": [place]});
+        self.add("POST /dead/shop/resend", foreign, Refusal, NotRefused);
+        self.add("POST /dead/shop_hr/resend", json!({}), Refusal, Succeeds);
+        self.get("/dead/shop_hr/resend", Refusal, Succeeds);
+        self.add("DELETE /dead/shop_hr/resend", json!({}), Refusal, Succeeds);
         let resend = json!({"messages": [place], "topic": "orders"});
         self.add(
             "POST /messages/resend",

@@ -348,6 +348,8 @@ impl Rows<'_> {
             }
             self.add(send.command(), Refusal, control);
         }
+        let status = command(RESEND_DEAD_LETTERS, &[("consumerGroup", GROUP)]);
+        self.add(status.with_body(r#""status""#), Refusal, Succeeds);
         self.add(Send::to("%RETRY%shop_hr").command(), Refusal, Succeeds);
         for position in [
             f.plain.position,
