@@ -1,8 +1,7 @@
 //! The broker sets that a command addresses, and the requests to each of them.
 
-use std::collections::BTreeSet;
-
 use anyhow::{anyhow, bail};
+use raftmq_client::admin::{Failure, Responses};
 use raftmq_client::{Admin, ClientError};
 use raftmq_remoting::body::{ClusterInfo, TopicRouteData};
 use raftmq_remoting::response_code;
@@ -155,33 +154,16 @@ pub async fn of_topic(
     let route = route(admin, topic).await?;
     let wanted = route.broker_datas.into_iter();
     let wanted = wanted.filter(|set| cluster.is_none_or(|cluster| cluster == set.cluster));
-    let sets: Vec<_> = wanted
-        .map(|set| BrokerSet {
-            name: set.broker_name,
-            addrs: set.broker_addrs.into_values().collect(),
-        })
-        .collect();
+    let sets: Vec<_> = wanted.map(BrokerSet::from).collect();
     match (sets.is_empty(), cluster) {
         (true, Some(cluster)) => bail!("there is no topic {topic} in the cluster {cluster}"),
         _ => Ok(sets),
     }
 }
 
-/// The groups that consume a topic in these sets, and an error for the sets that do not answer.
-pub async fn consumers(
-    admin: &Admin,
-    sets: &[BrokerSet],
-    topic: &str,
-) -> (Vec<String>, anyhow::Result<()>) {
-    let ask = async |addr: &str| admin.groups_with_offsets_at(addr, topic).await;
-    let answers = ask_each(sets, ask).await;
-    let complete = answers.complete();
-    let groups = answers.found.into_iter().flat_map(|answer| answer.found);
-    (Vec::from_iter(BTreeSet::from_iter(groups)), complete)
-}
-
 /// The answer of one set.
 pub struct Answer<'a, T> {
+    pub set: &'a BrokerSet,
     /// The replica that answered.
     pub addr: &'a str,
     pub found: T,
@@ -190,7 +172,7 @@ pub struct Answer<'a, T> {
 /// The answers of the sets, and the errors of the others.
 pub struct Answers<'a, T> {
     pub found: Vec<Answer<'a, T>>,
-    failures: Vec<String>,
+    pub failures: Vec<Failure>,
 }
 
 impl<T> Answers<'_, T> {
@@ -199,8 +181,25 @@ impl<T> Answers<'_, T> {
     /// # Errors
     /// Some sets failed. The error names all of them with their reasons.
     pub fn complete(&self) -> anyhow::Result<()> {
-        sets::none_failed(&self.failures)
+        complete(&self.failures)
     }
+}
+
+/// # Errors
+/// There are failures. The error has a line for each.
+pub fn complete(failures: &[Failure]) -> anyhow::Result<()> {
+    let line = |(name, error): &Failure| match told(error) {
+        // The error may begin with the address, which is also the name of the set.
+        why if why.starts_with(name) => why,
+        why => format!("{name}: {why}"),
+    };
+    sets::none_failed(&Vec::from_iter(failures.iter().map(line)))
+}
+
+/// Prints a line for the address of each set that has accepted a change.
+pub fn print_accepted(responses: &Responses, line: impl Fn(&str) -> String) -> anyhow::Result<()> {
+    let mut accepted = responses.accepted.iter();
+    accepted.try_for_each(|one| output::print(&format!("{}\n", line(&one.addr))))
 }
 
 /// Asks every set, also after a failure. In each set the first replica that can be reached answers, beginning with the master.
@@ -212,17 +211,11 @@ pub async fn ask_each<'a, T>(
     for set in sets {
         match sets::reach(&set.addrs, &ask).await {
             Ok((addr, answer)) => found.push(Answer {
+                set,
                 addr,
                 found: answer,
             }),
-            Err(e) => {
-                let why = told(&e);
-                // The error may begin with the address, which is also the name of the set.
-                failures.push(match why.starts_with(&set.name) {
-                    true => why,
-                    false => format!("{}: {why}", set.name),
-                });
-            }
+            Err(e) => failures.push((set.name.clone(), e)),
         }
     }
     Answers { found, failures }
@@ -260,5 +253,5 @@ pub async fn show_each<'a, T, R: Serialize>(
         .map(|answer| row(answer.addr, answer.found));
     let rows: Vec<R> = rows.collect();
     output::show(&rows, |rows| rows.iter().map(render).collect())?;
-    sets::none_failed(&failures)
+    complete(&failures)
 }

@@ -5,25 +5,9 @@
 
 use anyhow::{Context, bail};
 use raftmq_client::ClientError;
+pub use raftmq_client::admin::BrokerSet;
 use raftmq_remoting::body::{ClusterInfo, RaftStatus};
 use raftmq_remoting::response_code;
-
-/// A broker set and its addresses, the master's first.
-#[derive(Debug, PartialEq)]
-pub struct BrokerSet {
-    pub name: String,
-    pub addrs: Vec<String>,
-}
-
-impl BrokerSet {
-    /// The broker at an address. The address is its name.
-    pub fn alone(addr: &str) -> Self {
-        Self {
-            name: addr.to_owned(),
-            addrs: vec![addr.to_owned()],
-        }
-    }
-}
 
 /// The sets of a cluster, or of all clusters.
 ///
@@ -58,10 +42,7 @@ pub fn named(info: &ClusterInfo, name: &str) -> anyhow::Result<BrokerSet> {
             listed(&known)
         );
     };
-    Ok(BrokerSet {
-        name: name.to_owned(),
-        addrs: set.broker_addrs.values().cloned().collect(),
-    })
+    Ok(set.clone().into())
 }
 
 /// `a, b, c`, or `none`.

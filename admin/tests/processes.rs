@@ -14,6 +14,8 @@ use tempfile::TempDir;
 #[path = "../../raft/src/tests/free_port.rs"]
 mod free_port;
 use free_port::{free_port, free_ports};
+#[path = "processes/console_and_mqadmin.rs"]
+mod console_and_mqadmin;
 #[path = "processes/new_sets.rs"]
 mod new_sets;
 #[path = "processes/replaced_machines.rs"]

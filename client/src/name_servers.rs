@@ -73,11 +73,7 @@ impl NameServers {
         topic: &str,
         timeout: Duration,
     ) -> Result<TopicRouteData, ClientError> {
-        let header = GetRouteInfoRequestHeader {
-            topic: topic.to_owned(),
-            accept_standard_json_only: Some(true),
-        };
-        let cmd = RemotingCommand::request_with(request_code::GET_ROUTEINFO_BY_TOPIC, &header);
+        let cmd = route_request(topic);
         let (addr, answer) = self
             .ask(remoting, &cmd, timeout, |a| {
                 a.code == response_code::SUCCESS
@@ -125,6 +121,14 @@ impl NameServers {
             }),
         }
     }
+}
+
+pub(crate) fn route_request(topic: &str) -> RemotingCommand {
+    let header = GetRouteInfoRequestHeader {
+        topic: topic.to_owned(),
+        accept_standard_json_only: Some(true),
+    };
+    RemotingCommand::request_with(request_code::GET_ROUTEINFO_BY_TOPIC, &header)
 }
 
 fn is_not_ready(answer: &RemotingCommand) -> bool {

@@ -3,6 +3,7 @@
 
 use anyhow::{Context, bail};
 use raftmq_client::Admin;
+use raftmq_client::admin::members::leader;
 use raftmq_remoting::body::{RaftReplica, RaftStatus};
 
 use super::replicas::question_before_removing;
@@ -74,11 +75,6 @@ pub async fn sync_state(admin: &Admin, args: &SyncArgs) -> anyhow::Result<()> {
         }
     }
     sets::none_failed(&silent)
-}
-
-fn leader(set: &RaftStatus) -> Option<&RaftReplica> {
-    let mut replicas = set.replicas.iter();
-    replicas.find(|r| r.node_id == set.leader_id)
 }
 
 fn render(set: &RaftStatus) -> String {

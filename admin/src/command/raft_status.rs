@@ -2,11 +2,11 @@
 
 use anyhow::bail;
 use raftmq_client::Admin;
+use raftmq_client::admin::health::{self, Level, SetState};
 use raftmq_remoting::body::{RaftReplica, RaftStatus};
 
 use crate::brokers;
 use crate::output;
-use crate::quorum::{Quorum, shortfall};
 use crate::sets;
 use crate::table::{self, Columns};
 
@@ -104,16 +104,15 @@ fn render(sets: &[RaftStatus], columns: Columns) -> String {
             table::render(table::pick(&HEADINGS, FEW), &rows)
         }
     };
-    for set in sets {
-        for warning in warnings(set) {
-            text.push_str(&format!("Warning: {}: {warning}\n", set.set));
-        }
-        if let Some(version) = newer_version(set) {
-            text.push_str(&format!(
-                "Note: {}: its version {} can be raised to {version}: every replica knows it (finalizeUpgrade; no older \
-                 program can be a member afterwards)\n",
-                set.set, set.set_version
-            ));
+    let states = Vec::from_iter(sets.iter().map(|status| SetState {
+        status,
+        stores: Default::default(),
+    }));
+    for finding in health::judge(&states) {
+        match finding.status {
+            Level::Ok => {}
+            Level::Note => text.push_str(&format!("Note: {}\n", finding.text)),
+            Level::Warn | Level::Fail => text.push_str(&format!("Warning: {}\n", finding.text)),
         }
     }
     text
@@ -149,63 +148,6 @@ fn row(set: &str, replica: &RaftReplica) -> [String; HEADINGS.len()] {
         },
         replica.client_addr.clone(),
     ]
-}
-
-/// The version to which the set can be raised: every member answers and knows it.
-pub fn newer_version(set: &RaftStatus) -> Option<i64> {
-    let all = set.replicas.iter().map(|r| match r.reachable {
-        true => r.newest_version,
-        false => -1,
-    });
-    all.min()
-        .filter(|known| *known > i64::from(set.set_version))
-}
-
-/// What an operator should look at, the worst first.
-fn warnings(set: &RaftStatus) -> Vec<String> {
-    let mut all = Vec::new();
-    if set.leader_id == 0 {
-        all.push("no leader is known, nothing can be written".to_owned());
-    }
-    for replica in &set.replicas {
-        if !replica.reachable {
-            all.push(format!("{} cannot be reached", replica.name));
-        }
-        if !replica.restriction.is_empty() {
-            all.push(format!(
-                "{} may neither vote nor lead: {}",
-                replica.name, replica.restriction
-            ));
-        }
-        if replica.drained {
-            all.push(format!(
-                "{} is drained and does not lead: it does after a restart, or mqadmin drainMachine --undo",
-                replica.name
-            ));
-        }
-        if replica.reachable && replica.voter && !replica.in_sync {
-            all.push(format!(
-                "{} is not in sync: it catches up, or is too slow",
-                replica.name
-            ));
-        }
-    }
-    let quorum = Quorum::of(set, None);
-    if quorum.reachable < quorum.voters {
-        all.push(match quorum.voters {
-            1 => format!("1 voter: {}", quorum.outlook()),
-            voters => format!("of {voters} voters, {}", quorum.outlook()),
-        });
-    }
-    all.extend(shortfall(set));
-    if quorum.voters > 0 && quorum.voters.is_multiple_of(2) {
-        all.push(format!(
-            "{} voters survive no more failures than {}: add one or remove one",
-            quorum.voters,
-            quorum.voters - 1
-        ));
-    }
-    all
 }
 
 #[cfg(test)]
@@ -305,66 +247,19 @@ broker-a    3  n2     follower      7  true    true      1234        1234      1
     }
 
     #[test]
-    fn warnings_say_what_is_wrong() {
-        let mut lost = status();
-        lost.replicas[2].reachable = false;
-        assert_eq!(
-            warnings(&lost),
-            [
-                "n2 cannot be reached",
-                "of 3 voters, one more failure stops writes"
-            ]
-        );
-        lost.replicas[1].reachable = false;
-        lost.leader_id = 0;
-        assert_eq!(
-            warnings(&lost),
-            [
-                "no leader is known, nothing can be written",
-                "n1 cannot be reached",
-                "n2 cannot be reached",
-                "of 3 voters, 1 of them can be reached and nothing can be written"
-            ]
-        );
-        let mut damaged = status();
-        damaged.replicas[1].restriction = "its log is damaged".into();
-        damaged.replicas[2].in_sync = false;
-        damaged.voters.push(4);
-        damaged.replicas.push(RaftReplica {
-            node_id: 4,
-            reachable: true,
-            ..Default::default()
-        });
-        assert_eq!(
-            warnings(&damaged),
-            [
-                "n1 may neither vote nor lead: its log is damaged",
-                "n2 is not in sync: it catches up, or is too slow",
-                "4 voters survive no more failures than 3: add one or remove one"
-            ]
-        );
-    }
-
-    #[test]
-    fn a_version_that_all_replicas_know_and_the_set_has_not_is_shown() {
-        let mut upgraded = status();
-        upgraded.set_version = 0;
-        let notes = |set: &RaftStatus| show(set).contains("Note: ");
-        assert!(notes(&upgraded) && warnings(&upgraded).is_empty());
-        upgraded.replicas[2].newest_version = 0;
-        assert!(!notes(&upgraded), "one is older");
-        upgraded.replicas[2].newest_version = 1;
-        upgraded.replicas[2].reachable = false;
-        assert_eq!(newer_version(&upgraded), None, "one is silent");
-    }
-
-    #[test]
-    fn several_sets_share_the_columns() {
+    fn warnings_and_notes_follow_the_table() {
         let mut other = status();
         other.set = "b".into();
-        other.replicas[0].reachable = false;
+        other.replicas[1].drained = true;
+        other.replicas[2].reachable = false;
         let text = render(&[status(), other], Columns::All);
-        assert_eq!(text.lines().count(), 1 + 6 + 2);
-        assert!(text.ends_with("Warning: b: of 3 voters, one more failure stops writes\n"));
+        assert_eq!(
+            Vec::from_iter(text.lines().skip(1 + 6)),
+            [
+                "Warning: b: 2 of 3 voters reachable; one more failure stops writes",
+                "Note: n1 of b is drained until a restart or mqadmin drainMachine --undo",
+                "Warning: n2 of b is unreachable"
+            ]
+        );
     }
 }

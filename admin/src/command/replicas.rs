@@ -2,12 +2,12 @@
 
 use anyhow::anyhow;
 use raftmq_client::Admin;
+use raftmq_client::admin::members::{Quorum, named, newer_version};
 use raftmq_remoting::body::{RaftReplica, RaftRole, RaftStatus};
 
-use super::raft_status::{newer_version, show};
+use super::raft_status::show;
 use crate::brokers::Target;
 use crate::output;
-use crate::quorum::Quorum;
 use crate::sets;
 use crate::words::counted;
 
@@ -129,11 +129,10 @@ pub async fn finalize(admin: &Admin, args: &FinalizeArgs) -> anyhow::Result<()> 
 /// The replica of that node id, or else of that name: the newest of them.
 fn find<'a>(status: &'a RaftStatus, wanted: &str) -> anyhow::Result<&'a RaftReplica> {
     let id = wanted.parse::<u64>().ok();
-    let named = status.replicas.iter().filter(|r| r.name == wanted);
     let mut replicas = status.replicas.iter();
     replicas
         .find(|r| Some(r.node_id) == id)
-        .or_else(|| named.max_by_key(|r| r.node_id))
+        .or_else(|| named(status, wanted))
         .ok_or_else(|| {
             let names: Vec<_> = status.replicas.iter().map(|r| &r.name[..]).collect();
             let known = sets::listed(&names);
@@ -167,7 +166,7 @@ pub fn question_before_removing(
 ) -> anyhow::Result<String> {
     let (name, set) = (&replica.name, &status.set);
     let state = match (replica.reachable, replica.role) {
-        (false, _) => "cannot be reached and is",
+        (false, _) => "is unreachable and",
         (true, RaftRole::Leader) => "leads and is",
         (true, _) => "is alive and",
     };
@@ -259,11 +258,11 @@ mod tests {
         three.replicas[1].reachable = false;
         assert_eq!(
             removing(&three, "n1"),
-            "Remove n1 of broker-a? It cannot be reached and is 1 of 3 voters; 2 voters remain, one more failure stops writes."
+            "Remove n1 of broker-a? It is unreachable and 1 of 3 voters; 2 voters remain, one more failure stops writes."
         );
         assert_eq!(
             removing(&three, "n2"),
-            "Remove n2 of broker-a? It is alive and 1 of 3 voters; 2 voters remain, 1 of them can be reached and nothing \
+            "Remove n2 of broker-a? It is alive and 1 of 3 voters; 2 voters remain, no majority is reachable and nothing \
              can be written."
         );
         assert_eq!(

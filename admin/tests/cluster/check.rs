@@ -12,7 +12,7 @@ async fn the_exit_status_says_how_it_is() {
         "answers and knows 1 broker\n",
         "n0 leads broker-a",
         "the log of n0 of broker-a is not damaged",
-        "0 consumer groups are at most 10000 messages behind",
+        "0 consumer groups with a lag of at most 10000 messages",
     ] {
         assert!(well.contains(text), "{text}: {well}");
     }
@@ -22,7 +22,8 @@ async fn the_exit_status_says_how_it_is() {
     cluster.out("resetOffsetByTime -g billing -t orders -s 0 -y");
     assert_eq!(cluster.run("check -l 6").code, 0);
     let told = cluster.run("check -l 5");
-    let warning = "WARN  the group billing is 6 messages behind, and nobody consumes\n";
+    let warning =
+        "WARN  the consumer group billing has a lag of 6 messages, and no consumer is connected\n";
     assert!(told.code == 1 && told.out.contains(warning), "{}", told.out);
     let told = cluster.run(&format!("check -n {};{DEAD}", cluster.names_addr()));
     let warning = format!("WARN  name server {DEAD} does not answer: ");

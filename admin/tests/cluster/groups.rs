@@ -87,7 +87,7 @@ async fn offsets_are_reset_after_a_yes() {
         told.out
     );
     let question =
-        "Reset billing in orders? 6 messages come again, 0 are skipped. There is no terminal";
+        "Reset billing in orders? 6 messages will be redelivered, 0 skipped. There is no terminal";
     assert!(told.err.contains(question), "{}", told.err);
     let total = |wanted: i64| {
         let progress = cluster.json("consumerProgress -g billing -t orders");

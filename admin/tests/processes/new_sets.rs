@@ -8,7 +8,7 @@ use super::Machines;
 /// The queues of a set in which billing has an offset for logs, each with the offset.
 async fn offsets(admin: &Admin, addr: &str) -> Vec<(i32, i64)> {
     if !admin
-        .groups_with_offsets_at(addr, "logs")
+        .groups_of_topic_at(addr, "logs")
         .await
         .unwrap()
         .contains("billing")

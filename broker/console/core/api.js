@@ -85,7 +85,7 @@ export function send(request, how = {}) {
   if (how.preview) url.searchParams.set('preview', 'true');
   return call(url.href, {
     method: request.method,
-    headers: { 'Content-Type': 'application/json', 'X-RaftMQ': '1' },
+    headers: { 'Content-Type': 'application/json', 'X-RaftMQ': '1', ...request.headers },
     body: JSON.stringify(request.body ?? {}),
     signal: how.signal,
   }).finally(() => {

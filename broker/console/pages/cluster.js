@@ -1,4 +1,4 @@
-/** Is the cluster well, and what would one more failure cost? Then its sets with their replicas, and its elections. */
+/** Is the cluster healthy, and what would one more failure cost? Then its sets with their replicas, and its elections. */
 
 import { ask } from '../core/ask.js';
 import { answered, nothing, refused, waiting } from '../core/answered.js';

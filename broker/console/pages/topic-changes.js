@@ -61,7 +61,11 @@ export function createTopic() {
       }),
       fields(form),
     ],
-    request,
+    request: wanted => {
+      const put = request(wanted);
+      // Without this header, the PUT would change a topic that exists.
+      return put && { ...put, headers: { 'If-None-Match': '*' } };
+    },
     done: (_, { name }) => t('topicCreate.done', { topic: name }),
   });
 }

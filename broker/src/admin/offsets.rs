@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use raftmq_store::StoreError;
 use raftmq_store::time_index::Boundary;
 use serde::{Deserialize, Serialize};
 
 use super::question::question;
+use crate::failure::Failure;
 use crate::set::{BrokerSet, expiring};
 
 /// Where queues are to go on.
@@ -44,8 +44,8 @@ pub struct QueueTarget {
 /// See [`AskReset`].
 ///
 /// # Errors
-/// I/O.
-pub fn targets(set: &BrokerSet, asked: &AskReset) -> Result<Option<Vec<QueueTarget>>, StoreError> {
+/// I/O, or a target lies before this replica's part of a queue and another member may have those messages.
+pub fn targets(set: &BrokerSet, asked: &AskReset) -> Result<Option<Vec<QueueTarget>>, Failure> {
     let AskReset { group, topic, .. } = asked;
     let Some(config) = set.state().topic(topic) else {
         return Ok(None);
@@ -58,13 +58,13 @@ pub fn targets(set: &BrokerSet, asked: &AskReset) -> Result<Option<Vec<QueueTarg
             _ if !is_wanted => continue,
             Target::End => max,
             Target::Offsets(offsets) => match offsets.get(&queue) {
-                Some(offset) => (*offset).clamp(min, max),
+                Some(offset) if *offset < min => expiring::checked_first(set, topic, queue, min)?,
+                Some(offset) => (*offset).min(max),
                 None => continue,
             },
-            Target::Time(..=0) => min,
+            Target::Time(..=0) => expiring::checked_first(set, topic, queue, min)?,
             Target::Time(time) => {
-                let at = || set.replica.offset_at(topic, queue, *time, Boundary::Lower);
-                expiring::retry_expired(at)?.clamp(min, max)
+                expiring::offset_at(set, topic, queue, *time, Boundary::Lower)?.clamp(min, max)
             }
         };
         found.push(QueueTarget {

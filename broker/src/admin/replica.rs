@@ -60,6 +60,8 @@ answers! {
         total: Big,
         free: Big,
         used_percent: f64,
+        /// From this use on, messages are deleted before they expire; null: an older replica does not report it.
+        clean_percent: Option<u32>,
         /// Messages are refused until there is room.
         full: bool,
         /// How fast it fills; null: it does not.
@@ -189,6 +191,7 @@ fn disk(set: &BrokerSet) -> Known<DiskSpace> {
         total: space.total.into(),
         free: space.available.into(),
         used_percent: (used_percent(space) * 10.0).round() / 10.0,
+        clean_percent: Some(set.config().disk_clean_forcibly),
         full: set.replica.is_full(),
         bytes_per_day: Known::or(growth.map(|_| grows.map(Big)), early),
         full_in: Known::or(growth.map(|_| grows.map(time)), early),

@@ -86,6 +86,11 @@ async fn leaders_and_members_of_a_set_are_changed() {
 
     // The machine of the new leader is emptied, and then serves again.
     let drain = format!("POST /replicas/broker-a/n{next}/drain");
+    eventually("another replica is in sync", || async {
+        let preview = format!("{drain}?preview=true");
+        ask(addr, &preview, nobody, &json!({})).await.status == 200
+    })
+    .await;
     let done = change(cluster.service(next), &drain, json!({})).await;
     eventually("it hands over", || async {
         !cluster.service(next).set().leads()

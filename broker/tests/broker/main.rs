@@ -12,6 +12,7 @@ mod clients;
 mod clocks;
 mod cluster;
 mod console;
+mod console_admin;
 mod console_changes;
 mod consumer_admin;
 mod dead_letters;

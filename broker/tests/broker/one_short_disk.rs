@@ -248,6 +248,13 @@ async fn consumers_wait_for_messages_that_a_silent_member_may_have() {
     let queue = [("topic", "T"), ("queueId", "0")];
     let answer = client.ask(request::GET_MIN_OFFSET, &queue).await;
     assert_eq!(answer.code, response::SERVICE_NOT_AVAILABLE);
+    // The console's reset asks this first.
+    for to in [r#"{"time":0}"#, r#"{"time":1}"#, r#"{"offsets":{"0":1}}"#] {
+        let question = crate::harness::command(request::ADMIN_QUESTION, &[("question", "reset")]);
+        let body = format!(r#"{{"group":"G","topic":"T","to":{to}}}"#);
+        let answer = client.invoke(question.with_body(body)).await;
+        assert_eq!(answer.code, response::SERVICE_NOT_AVAILABLE, "{to}");
+    }
     let soon = [("invisibleTime", "1")];
     let soon = in_flight.request(request::CHANGE_MESSAGE_INVISIBLETIME, &soon);
     let answer = client.invoke(soon).await;

@@ -23,8 +23,7 @@ impl Admin {
             topic: topic.map(str::to_owned),
         };
         let cmd = RemotingCommand::request_with(request_code::ATTACH_STATUS, &header);
-        let answer = self.call(addr, cmd).await?;
-        json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))
+        self.fetch(addr, cmd).await
     }
 
     /// What would come along from the broker at `source`, as the set of `addr` sees it.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use raftmq_remoting::body::{BrokerStatsData, HaRuntimeInfo, KVTable, ProducerTableInfo};
 use raftmq_remoting::header::ViewBrokerStatsDataRequestHeader;
-use raftmq_remoting::{RemotingCommand, json, request_code, response_code};
+use raftmq_remoting::{RemotingCommand, request_code, response_code};
 
 use super::Admin;
 use crate::error::ClientError;
@@ -12,13 +12,8 @@ use crate::error::ClientError;
 impl Admin {
     /// A broker's settings by key.
     pub async fn broker_config(&self, addr: &str) -> Result<BTreeMap<String, String>, ClientError> {
-        let answer = self
-            .call(
-                addr,
-                RemotingCommand::request(request_code::GET_BROKER_CONFIG),
-            )
-            .await?;
-        settings_in(addr, &answer)
+        let cmd = RemotingCommand::request(request_code::GET_BROKER_CONFIG);
+        settings_in(addr, &self.call(addr, cmd).await?)
     }
 
     /// Changes settings of a broker.
@@ -30,21 +25,14 @@ impl Admin {
         addr: &str,
         changes: &[(&str, &str)],
     ) -> Result<(), ClientError> {
-        let text = settings_text(changes)?;
-        let cmd = RemotingCommand::request(request_code::UPDATE_BROKER_CONFIG).with_body(text);
+        let cmd = update_request(request_code::UPDATE_BROKER_CONFIG, changes)?;
         self.call(addr, cmd).await.map(drop)
     }
 
     /// A broker's runtime figures by name.
     pub async fn runtime_info(&self, addr: &str) -> Result<BTreeMap<String, String>, ClientError> {
-        let answer = self
-            .call(
-                addr,
-                RemotingCommand::request(request_code::GET_BROKER_RUNTIME_INFO),
-            )
-            .await?;
-        let table: KVTable =
-            json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))?;
+        let cmd = RemotingCommand::request(request_code::GET_BROKER_RUNTIME_INFO);
+        let table: KVTable = self.fetch(addr, cmd).await?;
         Ok(table.table)
     }
 
@@ -61,27 +49,22 @@ impl Admin {
             stats_key: key.to_owned(),
         };
         let cmd = RemotingCommand::request_with(request_code::VIEW_BROKER_STATS_DATA, &header);
-        match self.call(addr, cmd).await {
-            Ok(answer) => {
-                json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))
-            }
+        match self.fetch(addr, cmd).await {
             Err(e) if e.code() == Some(response_code::SYSTEM_ERROR) => Ok(Default::default()),
-            Err(e) => Err(e),
+            data => data,
         }
     }
 
     /// The producers that are connected to a broker, by group.
     pub async fn producers_at(&self, addr: &str) -> Result<ProducerTableInfo, ClientError> {
         let cmd = RemotingCommand::request(request_code::GET_ALL_PRODUCER_INFO);
-        let answer = self.call(addr, cmd).await?;
-        json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))
+        self.fetch(addr, cmd).await
     }
 
     /// How far the replicas of a set are, in the form of RocketMQ's replication. [`Self::raft_status`] says more.
     pub async fn ha_status_at(&self, addr: &str) -> Result<HaRuntimeInfo, ClientError> {
         let cmd = RemotingCommand::request(request_code::GET_BROKER_HA_STATUS);
-        let answer = self.call(addr, cmd).await?;
-        json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))
+        self.fetch(addr, cmd).await
     }
 
     /// Asks a broker to tidy up now: CLEAN_EXPIRED_CONSUMEQUEUE, CLEAN_UNUSED_TOPIC, DELETE_EXPIRED_COMMITLOG or POP_ROLLBACK.
@@ -104,20 +87,20 @@ pub(super) fn settings_in(
         .collect())
 }
 
-/// Settings as lines `key=value`.
-///
-/// # Errors
-/// [`ClientError::Invalid`] for a key or value that does not fit on such a line.
-pub(super) fn settings_text(changes: &[(&str, &str)]) -> Result<String, ClientError> {
+/// A request with settings as lines `key=value`.
+pub(super) fn update_request(
+    code: i32,
+    changes: &[(&str, &str)],
+) -> Result<RemotingCommand, ClientError> {
     let mut text = String::new();
     for (key, value) in changes {
         if key.is_empty()
             || key.contains(['=', ':', '\n', '\r', ' '])
-            || value.contains(['\n', '\r', '\\'])
+            || value.contains(['\n', '\r'])
         {
             return Err(ClientError::Invalid(format!("setting {key:?}={value:?}")));
         }
-        text.extend([key, "=", value, "\n"]);
+        text.extend([key, "=", &value.replace('\\', "\\\\"), "\n"]);
     }
-    Ok(text)
+    Ok(RemotingCommand::request(code).with_body(text))
 }

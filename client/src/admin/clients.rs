@@ -29,8 +29,7 @@ impl Admin {
         };
         let cmd =
             RemotingCommand::request_with(request_code::GET_PRODUCER_CONNECTION_LIST, &header);
-        let answer = self.call(addr, cmd).await?;
-        json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))
+        self.fetch(addr, cmd).await
     }
 
     /// The state that a consumer reports, through a broker that it is connected to. With `stacks` also what its threads do.
@@ -77,9 +76,7 @@ impl Admin {
                 BTreeMap<String, BTreeMap<String, SetMessageRequestModeRequestBody>>,
         }
         let cmd = RemotingCommand::request(request_code::GET_ALL_MESSAGE_REQUEST_MODE);
-        let answer = self.call(addr, cmd).await?;
-        let modes: Modes =
-            json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))?;
+        let modes: Modes = self.fetch(addr, cmd).await?;
         let of_topics = modes.message_request_mode_map.into_values();
         Ok(of_topics.flat_map(BTreeMap::into_values).collect())
     }
@@ -104,7 +101,6 @@ impl Admin {
     ) -> Result<ResetOffsetBody, ClientError> {
         let cmd =
             RemotingCommand::request_with(request_code::INVOKE_BROKER_TO_RESET_OFFSET, header);
-        let answer = self.call(addr, cmd).await?;
-        json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))
+        self.fetch(addr, cmd).await
     }
 }

@@ -34,10 +34,7 @@ impl Admin {
         addr: &str,
         config: &SubscriptionGroupConfig,
     ) -> Result<(), ClientError> {
-        let cmd = RemotingCommand::request(request_code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP);
-        self.call(addr, cmd.with_body(json::to_bytes(config)))
-            .await
-            .map(drop)
+        self.call(addr, put_request(config)).await.map(drop)
     }
 
     /// Creates or changes several consumer groups at one broker, all or none of them.
@@ -60,14 +57,8 @@ impl Admin {
         group: &str,
         clean_offset: bool,
     ) -> Result<(), ClientError> {
-        let header = DeleteSubscriptionGroupRequestHeader {
-            group_name: group.to_owned(),
-            clean_offset,
-        };
         for (_, addr) in self.some_masters(cluster).await? {
-            let cmd =
-                RemotingCommand::request_with(request_code::DELETE_SUBSCRIPTIONGROUP, &header);
-            self.call(&addr, cmd).await?;
+            self.delete_group_at(&addr, group, clean_offset).await?;
         }
         Ok(())
     }
@@ -79,11 +70,7 @@ impl Admin {
         group: &str,
         clean_offset: bool,
     ) -> Result<(), ClientError> {
-        let header = DeleteSubscriptionGroupRequestHeader {
-            group_name: group.to_owned(),
-            clean_offset,
-        };
-        let cmd = RemotingCommand::request_with(request_code::DELETE_SUBSCRIPTIONGROUP, &header);
+        let cmd = delete_request(group, clean_offset);
         self.call(addr, cmd).await.map(drop)
     }
 
@@ -101,8 +88,7 @@ impl Admin {
         addr: &str,
     ) -> Result<SubscriptionGroupWrapper, ClientError> {
         let cmd = RemotingCommand::request(request_code::GET_ALL_SUBSCRIPTIONGROUP_CONFIG);
-        let answer = self.call(addr, cmd).await?;
-        json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))
+        self.fetch(addr, cmd).await
     }
 
     /// Copies the offsets that a group has in a topic of one broker to another group.
@@ -175,13 +161,8 @@ impl Admin {
             topic: topic.map(str::to_owned),
             topic_list: None,
         };
-        let answer = self
-            .call(
-                addr,
-                RemotingCommand::request_with(request_code::GET_CONSUME_STATS, &header),
-            )
-            .await?;
-        json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))
+        let cmd = RemotingCommand::request_with(request_code::GET_CONSUME_STATS, &header);
+        self.fetch(addr, cmd).await
     }
 
     /// The members of a group that one broker knows.
@@ -195,8 +176,7 @@ impl Admin {
         };
         let cmd =
             RemotingCommand::request_with(request_code::GET_CONSUMER_CONNECTION_LIST, &header);
-        let answer = self.call(addr, cmd).await?;
-        json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))
+        self.fetch(addr, cmd).await
     }
 
     /// The queue's broker as a name server has it now: an administrator must not act on an old route.
@@ -204,4 +184,17 @@ impl Admin {
         self.instance.refresh_route(&queue.topic).await?;
         self.instance.queue_addr(queue).await
     }
+}
+
+pub(super) fn put_request(config: &SubscriptionGroupConfig) -> RemotingCommand {
+    let cmd = RemotingCommand::request(request_code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP);
+    cmd.with_body(json::to_bytes(config))
+}
+
+pub(super) fn delete_request(group: &str, clean_offset: bool) -> RemotingCommand {
+    let header = DeleteSubscriptionGroupRequestHeader {
+        group_name: group.to_owned(),
+        clean_offset,
+    };
+    RemotingCommand::request_with(request_code::DELETE_SUBSCRIPTIONGROUP, &header)
 }

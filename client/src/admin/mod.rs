@@ -1,16 +1,24 @@
 //! Administration: topics, groups, offsets, configuration ([`topics`], [`groups`], [`brokers`]), clients and messages
 //! ([`clients`], [`messages`]), broker sets ([`raft`]), processes ([`process`]), name servers ([`name_servers`]).
+//!
+//! `mqadmin` and the console share [`changes`] that span sets, the rules about [`members`], and the judgement of [`health`].
+//! These reach the cluster through a [`Transport`].
 
 mod access;
 mod attach;
 mod brokers;
+pub mod changes;
 mod clients;
 mod groups;
+pub mod health;
+pub mod members;
 mod messages;
 mod name_servers;
 mod process;
 mod raft;
+mod routes;
 mod topics;
+mod transport;
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -20,12 +28,19 @@ use raftmq_remoting::{RemotingCommand, json, request_code};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub use self::routes::{ORDER_NAMESPACE, parse_order_conf};
+pub use self::transport::{BrokerSet, Call, Failure, Response, Responses, Transport, send_each};
 use crate::config::ClientConfig;
 use crate::error::ClientError;
 use crate::instance::Instance;
 
 /// Limit of an administrative request.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The JSON body of a response from `addr`.
+fn body_of<T: DeserializeOwned>(addr: &str, response: &RemotingCommand) -> Result<T, ClientError> {
+    json::from_slice(&response.body.to_bytes()).map_err(ClientError::json(addr))
+}
 
 /// Administrative calls. They hold no state but connections.
 pub struct Admin {
@@ -73,6 +88,15 @@ impl Admin {
         Box::pin(self.instance.call(addr, cmd))
     }
 
+    /// Sends a request whose response has a JSON body.
+    async fn fetch<T: DeserializeOwned>(
+        &self,
+        addr: &str,
+        cmd: RemotingCommand,
+    ) -> Result<T, ClientError> {
+        body_of(addr, &self.call(addr, cmd).await?)
+    }
+
     /// Asks the leader of the set of `addr` one of the questions of the console's API. Parameters and answer are JSON.
     pub async fn question_at<T: DeserializeOwned>(
         &self,
@@ -84,8 +108,7 @@ impl Admin {
             .with_ext("question", name)
             .with_ext("at", "leader")
             .with_body(json::to_bytes(parameters));
-        let answer = self.call(addr, cmd).await?;
-        json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))
+        self.fetch(addr, cmd).await
     }
 
     /// All broker sets and their clusters.
@@ -102,8 +125,7 @@ impl Admin {
     /// All broker sets and their clusters as one name server knows them.
     pub async fn cluster_info_at(&self, addr: &str) -> Result<ClusterInfo, ClientError> {
         let cmd = RemotingCommand::request(request_code::GET_BROKER_CLUSTER_INFO);
-        let answer = self.call(addr, cmd).await?;
-        json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))
+        self.fetch(addr, cmd).await
     }
 
     /// Broker name and address of every master of a cluster.

@@ -11,7 +11,8 @@ use raftmq_remoting::header::{
 use raftmq_remoting::{RemotingCommand, request_code, response_code};
 
 use super::Admin;
-use super::brokers::{settings_in, settings_text};
+use super::brokers::{settings_in, update_request};
+use super::transport::{Transport, gather};
 use crate::error::ClientError;
 
 impl Admin {
@@ -21,11 +22,7 @@ impl Admin {
         namespace: &str,
         key: &str,
     ) -> Result<Option<String>, ClientError> {
-        let header = GetKVConfigRequestHeader {
-            namespace: namespace.into(),
-            key: key.into(),
-        };
-        let cmd = RemotingCommand::request_with(request_code::GET_KV_CONFIG, &header);
+        let cmd = get_kv_request(namespace, key);
         let instance = &self.instance;
         let asked = instance
             .names
@@ -49,35 +46,18 @@ impl Admin {
         key: &str,
         value: &str,
     ) -> Result<(), ClientError> {
-        let header = PutKVConfigRequestHeader {
-            namespace: namespace.into(),
-            key: key.into(),
-            value: value.into(),
-        };
-        for addr in self.instance.names.all() {
-            self.call(
-                addr,
-                RemotingCommand::request_with(request_code::PUT_KV_CONFIG, &header),
-            )
-            .await?;
-        }
-        Ok(())
+        self.change_kv(put_kv_request(namespace, key, Some(value)))
+            .await
     }
 
     /// Deletes a key at every name server.
     pub async fn delete_kv_config(&self, namespace: &str, key: &str) -> Result<(), ClientError> {
-        let header = DeleteKVConfigRequestHeader {
-            namespace: namespace.into(),
-            key: key.into(),
-        };
-        for addr in self.instance.names.all() {
-            self.call(
-                addr,
-                RemotingCommand::request_with(request_code::DELETE_KV_CONFIG, &header),
-            )
-            .await?;
-        }
-        Ok(())
+        self.change_kv(put_kv_request(namespace, key, None)).await
+    }
+
+    async fn change_kv(&self, cmd: RemotingCommand) -> Result<(), ClientError> {
+        let mut failures = gather(self.to_name_servers(&cmd)).await.failed.into_iter();
+        failures.next().map_or(Ok(()), |(_, error)| Err(error))
     }
 
     /// The settings of one name server, by key.
@@ -98,8 +78,7 @@ impl Admin {
         addr: &str,
         changes: &[(&str, &str)],
     ) -> Result<(), ClientError> {
-        let cmd = RemotingCommand::request(request_code::UPDATE_NAMESRV_CONFIG);
-        let cmd = cmd.with_body(settings_text(changes)?);
+        let cmd = update_request(request_code::UPDATE_NAMESRV_CONFIG, changes)?;
         self.call(addr, cmd).await.map(drop)
     }
 
@@ -126,4 +105,25 @@ impl Admin {
             answer.header().map_err(ClientError::header(addr))?;
         Ok(header.add_topic_count)
     }
+}
+
+pub(super) fn get_kv_request(namespace: &str, key: &str) -> RemotingCommand {
+    let (namespace, key) = (namespace.to_owned(), key.to_owned());
+    let header = GetKVConfigRequestHeader { namespace, key };
+    RemotingCommand::request_with(request_code::GET_KV_CONFIG, &header)
+}
+
+/// Without a value the request deletes the key.
+pub(super) fn put_kv_request(namespace: &str, key: &str, value: Option<&str>) -> RemotingCommand {
+    let (namespace, key) = (namespace.to_owned(), key.to_owned());
+    let Some(value) = value.map(str::to_owned) else {
+        let header = DeleteKVConfigRequestHeader { namespace, key };
+        return RemotingCommand::request_with(request_code::DELETE_KV_CONFIG, &header);
+    };
+    let header = PutKVConfigRequestHeader {
+        namespace,
+        key,
+        value,
+    };
+    RemotingCommand::request_with(request_code::PUT_KV_CONFIG, &header)
 }

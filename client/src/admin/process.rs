@@ -2,7 +2,7 @@
 
 use raftmq_remoting::body::ProcessStatus;
 use raftmq_remoting::header::{AddBrokerRequestHeader, RemoveBrokerRequestHeader};
-use raftmq_remoting::{RemotingCommand, json, request_code};
+use raftmq_remoting::{RemotingCommand, request_code};
 
 use super::Admin;
 use super::raft::CHANGE_TIMEOUT;
@@ -12,8 +12,7 @@ impl Admin {
     /// The process that has this client port, and the sets of which it holds a replica.
     pub async fn process_status(&self, addr: &str) -> Result<ProcessStatus, ClientError> {
         let cmd = RemotingCommand::request(request_code::PROCESS_STATUS);
-        let answer = self.call(addr, cmd).await?;
-        json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))
+        self.fetch(addr, cmd).await
     }
 
     /// The last lines in the log of the process at `addr`, which may be a name server.

@@ -7,9 +7,9 @@ use raftmq_remoting::header::{
     Header, RaftAddReplicaRequestHeader, RaftDrainRequestHeader, RaftRemoveReplicaRequestHeader,
     RaftTransferLeaderRequestHeader,
 };
-use raftmq_remoting::{RemotingCommand, json, request_code};
+use raftmq_remoting::{RemotingCommand, request_code};
 
-use super::Admin;
+use super::{Admin, body_of};
 use crate::error::ClientError;
 
 /// Limit of a change: a new leader has to be elected, or a membership to be committed twice.
@@ -19,7 +19,7 @@ impl Admin {
     /// A broker set as the replica at `addr` sees it.
     pub async fn raft_status(&self, addr: &str) -> Result<RaftStatus, ClientError> {
         let cmd = RemotingCommand::request(request_code::RAFT_STATUS);
-        status_in(addr, self.call(addr, cmd).await?)
+        self.fetch(addr, cmd).await
     }
 
     /// Makes a replica (name or node id; empty: the most suitable one) the leader of the set of `addr`. Returns the new state, like
@@ -64,10 +64,8 @@ impl Admin {
     /// member. Refused while a member is silent or older.
     pub async fn finalize_upgrade(&self, addr: &str) -> Result<RaftStatus, ClientError> {
         let cmd = RemotingCommand::request(request_code::RAFT_FINALIZE_UPGRADE);
-        status_in(
-            addr,
-            self.instance.call_within(addr, cmd, CHANGE_TIMEOUT).await?,
-        )
+        let response = self.instance.call_within(addr, cmd, CHANGE_TIMEOUT).await?;
+        body_of(addr, &response)
     }
 
     /// Makes the replica at `addr` hand its leadership over. It does not lead again before its next start. With `undo` it may.
@@ -84,13 +82,7 @@ impl Admin {
         header: &impl Header,
     ) -> Result<RaftStatus, ClientError> {
         let cmd = RemotingCommand::request_with(code, header);
-        status_in(
-            addr,
-            self.instance.call_within(addr, cmd, CHANGE_TIMEOUT).await?,
-        )
+        let response = self.instance.call_within(addr, cmd, CHANGE_TIMEOUT).await?;
+        body_of(addr, &response)
     }
-}
-
-fn status_in(addr: &str, answer: RemotingCommand) -> Result<RaftStatus, ClientError> {
-    json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))
 }

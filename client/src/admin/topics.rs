@@ -7,14 +7,14 @@ use raftmq_remoting::body::{
     TopicConfig, TopicConfigSerializeWrapper, TopicList, TopicRouteData, TopicStatsTable,
 };
 use raftmq_remoting::header::{
-    CreateTopicRequestHeader, DeleteTopicFromNamesrvRequestHeader, DeleteTopicRequestHeader,
-    GetTopicConfigRequestHeader, GetTopicStatsInfoRequestHeader, GetTopicsByClusterRequestHeader,
-    QueryConsumeQueueRequestHeader, QueryTopicConsumeByWhoRequestHeader,
+    CreateTopicRequestHeader, GetTopicConfigRequestHeader, GetTopicStatsInfoRequestHeader,
+    GetTopicsByClusterRequestHeader, QueryConsumeQueueRequestHeader,
+    QueryTopicConsumeByWhoRequestHeader,
 };
 use raftmq_remoting::names::AUTO_CREATE_TOPIC;
 use raftmq_remoting::{RemotingCommand, json, request_code, response_code};
 
-use super::Admin;
+use super::{Admin, BrokerSet, body_of, changes};
 use crate::error::ClientError;
 use crate::route::TopicRoute;
 
@@ -49,24 +49,8 @@ impl Admin {
         config: &TopicConfig,
         groups: &[String],
     ) -> Result<(), ClientError> {
-        let attributes: Vec<_> = config
-            .attributes
-            .iter()
-            .map(|(k, v)| format!("+{}={v}", k.trim_start_matches('+')))
-            .collect();
-        let header = CreateTopicRequestHeader {
-            topic: config.topic_name.clone(),
-            default_topic: AUTO_CREATE_TOPIC.to_owned(),
-            read_queue_nums: config.read_queue_nums,
-            write_queue_nums: config.write_queue_nums,
-            perm: config.perm,
-            topic_filter_type: config.topic_filter_type.name().to_owned(),
-            topic_sys_flag: Some(config.topic_sys_flag),
-            order: config.order,
-            attributes: (!attributes.is_empty()).then(|| attributes.join(",")),
-            force: None,
-        };
-        self.put_consumed_topic_at(addr, &header, groups).await
+        let cmd = put_request(None, config, None, groups);
+        self.call(addr, cmd).await.map(drop)
     }
 
     /// Creates or changes a topic at one broker as the header says, which can also delete attributes.
@@ -75,20 +59,7 @@ impl Admin {
         addr: &str,
         header: &CreateTopicRequestHeader,
     ) -> Result<(), ClientError> {
-        self.put_consumed_topic_at(addr, header, &[]).await
-    }
-
-    /// As [`Self::put_topic_at`], with groups as in [`Self::create_consumed_topic_at`].
-    pub async fn put_consumed_topic_at(
-        &self,
-        addr: &str,
-        header: &CreateTopicRequestHeader,
-        groups: &[String],
-    ) -> Result<(), ClientError> {
-        let mut cmd = RemotingCommand::request_with(request_code::UPDATE_AND_CREATE_TOPIC, header);
-        if !groups.is_empty() {
-            cmd.ext.set("consumerGroups", groups.join(","));
-        }
+        let cmd = RemotingCommand::request_with(request_code::UPDATE_AND_CREATE_TOPIC, header);
         self.call(addr, cmd).await.map(drop)
     }
 
@@ -112,16 +83,13 @@ impl Admin {
         header: &QueryConsumeQueueRequestHeader,
     ) -> Result<QueryConsumeQueueResponseBody, ClientError> {
         let cmd = RemotingCommand::request_with(request_code::QUERY_CONSUME_QUEUE, header);
-        let answer = self.call(addr, cmd).await?;
-        json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))
+        self.fetch(addr, cmd).await
     }
 
     /// The topics of a broker that belong to the system.
     pub async fn system_topics_at(&self, addr: &str) -> Result<BTreeSet<String>, ClientError> {
         let cmd = RemotingCommand::request(request_code::GET_SYSTEM_TOPIC_LIST_FROM_BROKER);
-        let answer = self.call(addr, cmd).await?;
-        let list: TopicList =
-            json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))?;
+        let list: TopicList = self.fetch(addr, cmd).await?;
         Ok(list.topic_list)
     }
 
@@ -135,12 +103,9 @@ impl Admin {
             topic: topic.to_owned(),
         };
         let cmd = RemotingCommand::request_with(request_code::GET_TOPIC_CONFIG, &header);
-        match self.call(addr, cmd).await {
-            Ok(answer) => json::from_slice(&answer.body.to_bytes())
-                .map(Some)
-                .map_err(ClientError::json(addr)),
+        match self.fetch(addr, cmd).await {
             Err(e) if e.code() == Some(response_code::TOPIC_NOT_EXIST) => Ok(None),
-            Err(e) => Err(e),
+            config => config.map(Some),
         }
     }
 
@@ -158,8 +123,7 @@ impl Admin {
         addr: &str,
     ) -> Result<TopicConfigSerializeWrapper, ClientError> {
         let cmd = RemotingCommand::request(request_code::GET_ALL_TOPIC_CONFIG);
-        let answer = self.call(addr, cmd).await?;
-        json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))
+        self.fetch(addr, cmd).await
     }
 
     /// The groups that consume a topic, or have consumed it, at one broker.
@@ -168,51 +132,20 @@ impl Admin {
         addr: &str,
         topic: &str,
     ) -> Result<BTreeSet<String>, ClientError> {
-        let header = QueryTopicConsumeByWhoRequestHeader {
-            topic: topic.to_owned(),
-        };
-        let cmd = RemotingCommand::request_with(request_code::QUERY_TOPIC_CONSUME_BY_WHO, &header);
-        let answer = self.call(addr, cmd).await?;
-        let list: GroupList =
-            json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))?;
-        Ok(list.group_list)
-    }
-
-    /// As [`Self::groups_of_topic_at`], without the groups that have committed no offset. Other brokers than RaftMQ's
-    /// name those, too.
-    pub async fn groups_with_offsets_at(
-        &self,
-        addr: &str,
-        topic: &str,
-    ) -> Result<BTreeSet<String>, ClientError> {
-        let header = QueryTopicConsumeByWhoRequestHeader {
-            topic: topic.to_owned(),
-        };
-        let cmd = RemotingCommand::request_with(request_code::QUERY_TOPIC_CONSUME_BY_WHO, &header);
-        let answer = self.call(addr, cmd.with_ext("withOffsets", "true")).await?;
-        let list: GroupList =
-            json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))?;
+        let list: GroupList = self.fetch(addr, groups_request(topic)).await?;
         Ok(list.group_list)
     }
 
     /// Deletes a topic on every master of a cluster and at every name server.
     pub async fn delete_topic(&self, cluster: &str, topic: &str) -> Result<(), ClientError> {
-        let header = DeleteTopicRequestHeader {
-            topic: topic.to_owned(),
-        };
-        for (_, addr) in self.some_masters(cluster).await? {
-            let cmd = RemotingCommand::request_with(request_code::DELETE_TOPIC_IN_BROKER, &header);
-            self.call(&addr, cmd).await?;
-        }
-        let header = DeleteTopicFromNamesrvRequestHeader {
-            topic: topic.to_owned(),
-            cluster_name: Some(cluster.to_owned()),
-        };
-        for addr in self.instance.names.all() {
-            let cmd = RemotingCommand::request_with(request_code::DELETE_TOPIC_IN_NAMESRV, &header);
-            self.call(addr, cmd).await?;
-        }
-        Ok(())
+        let masters = self.some_masters(cluster).await?.into_iter();
+        let sets = Vec::from_iter(masters.map(|(name, addr)| BrokerSet {
+            name,
+            addrs: vec![addr],
+        }));
+        let outcome = changes::delete_topic(self, cluster, &sets, topic, false).await;
+        let mut failures = outcome.sets.failed.into_iter().chain(outcome.name_servers);
+        failures.next().map_or(Ok(()), |(_, error)| Err(error))
     }
 
     /// The route of a topic as a name server has it now.
@@ -266,8 +199,7 @@ impl Admin {
             topic: topic.to_owned(),
         };
         let cmd = RemotingCommand::request_with(request_code::GET_TOPIC_STATS_INFO, &header);
-        let answer = self.call(addr, cmd).await?;
-        json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))
+        self.fetch(addr, cmd).await
     }
 
     /// Offsets of all queues of a topic, from the master of each set.
@@ -290,8 +222,49 @@ impl Admin {
             .names
             .call(&instance.remoting, &cmd, instance.config.request_timeout)
             .await?;
-        let list: TopicList =
-            json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(&addr))?;
+        let list: TopicList = body_of(&addr, &answer)?;
         Ok(list.topic_list.into_iter().collect())
     }
+}
+
+/// The arguments are those of [`changes::put_topic`] and [`Admin::create_consumed_topic_at`].
+pub(super) fn put_request(
+    before: Option<&TopicConfig>,
+    after: &TopicConfig,
+    attributes: Option<&str>,
+    groups: &[String],
+) -> RemotingCommand {
+    // A broker refuses some attributes of an existing topic, also with their present value.
+    let changed = after.attributes.iter().filter_map(|(key, value)| {
+        let key = key.trim_start_matches('+');
+        match before.and_then(|before| before.attributes.get(key)) {
+            Some(old) if old == value => None,
+            _ if key.starts_with('-') => Some(key.to_owned()),
+            _ => Some(format!("+{key}={value}")),
+        }
+    });
+    let attributes = attributes.map_or_else(|| Vec::from_iter(changed).join(","), str::to_owned);
+    let header = CreateTopicRequestHeader {
+        topic: after.topic_name.clone(),
+        default_topic: AUTO_CREATE_TOPIC.to_owned(),
+        read_queue_nums: after.read_queue_nums,
+        write_queue_nums: after.write_queue_nums,
+        perm: after.perm,
+        topic_filter_type: after.topic_filter_type.name().to_owned(),
+        topic_sys_flag: Some(after.topic_sys_flag),
+        order: after.order,
+        attributes: Some(attributes).filter(|text| !text.is_empty()),
+        force: None,
+    };
+    let mut cmd = RemotingCommand::request_with(request_code::UPDATE_AND_CREATE_TOPIC, &header);
+    if !groups.is_empty() {
+        cmd.ext.set("consumerGroups", groups.join(","));
+    }
+    cmd
+}
+
+pub(super) fn groups_request(topic: &str) -> RemotingCommand {
+    let topic = topic.to_owned();
+    let header = QueryTopicConsumeByWhoRequestHeader { topic };
+    RemotingCommand::request_with(request_code::QUERY_TOPIC_CONSUME_BY_WHO, &header)
 }

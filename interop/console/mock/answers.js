@@ -11,6 +11,7 @@ import * as world from './world.js';
  * @property {string[]} path
  * @property {Record<string, string>} query
  * @property {any} [body]
+ * @property {boolean} [onlyIfNew]  the request has `If-None-Match: *`
  */
 
 /** @typedef {{status?: number, value: unknown}} Reply */
@@ -257,7 +258,9 @@ function pending({ path: [, kind], query, scene }) {
 }
 
 /** @param {Question} question @returns {Reply} */
-function write({ path, query, method, body }) {
+function write({ path, query, method, body, onlyIfNew }) {
+  if (onlyIfNew && world.topics(24).some(topic => topic.name === path[1]))
+    return refusal(412, 'exists', `${path[1]} already exists.`);
   if (path[0] === 'login') {
     if (body.password !== 'secret') return refusal(401, 'notLoggedIn', 'The user or the password is wrong.');
     user = body.user;
@@ -335,13 +338,13 @@ function overview({ scene }) {
   const empty = scene === 'empty';
   const gone = {
     code: 'replicaGone',
-    args: { set: 'broker-a', replica: 'n2' },
-    text: 'Replica n2 of broker-a does not answer.',
+    args: { set: 'broker-a, broker-b, broker-c', replica: 'n2' },
+    text: 'n2 of broker-a, broker-b, broker-c is unreachable.',
   };
   const fills = {
     code: 'diskFillsUp',
     args: { set: 'broker-b', replica: 'n1', ms: '273600000' },
-    text: 'The disk of n1 is full in 3 days.',
+    text: 'the disk of n1 of broker-b is 88 % full, and will be full in 3 days.',
   };
   return {
     asOf: now(),
@@ -351,18 +354,18 @@ function overview({ scene }) {
     level: trouble ? 'bad' : 'good',
     sentence: trouble
       ? { code: 'severalProblems', args: { count: '2', first: gone.text }, text: `2 problems. The worst: ${gone.text}` }
-      : { code: 'allGood', args: {}, text: 'Everything works.' },
+      : { code: 'allGood', args: {}, text: 'The cluster is healthy.' },
     oneMoreFailure: trouble
       ? {
           level: 'bad',
           code: 'setWouldStop',
           args: { sets: 'broker-a, broker-b, broker-c' },
-          text: 'If one more machine fails, broker-a, broker-b and broker-c stop: no message can be stored there.',
+          text: 'If one more machine fails, nothing can be written to broker-a, broker-b, broker-c.',
         }
-      : { level: 'good', code: 'nothingStops', args: {}, text: 'If one more machine fails, all sets go on.' },
+      : { level: 'good', code: 'nothingStops', args: {}, text: 'If one machine fails, all sets stay available.' },
     problems: trouble
       ? [
-          { ...gone, level: 'bad', set: 'broker-a', replica: 'n2' },
+          { ...gone, level: 'bad', set: null, replica: 'n2' },
           { ...fills, level: 'warning', set: 'broker-b', replica: 'n1' },
         ]
       : [],

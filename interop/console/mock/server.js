@@ -76,6 +76,7 @@ async function respond(request, response) {
     path: question.split('/').map(decodeURIComponent),
     query: Object.fromEntries(url.searchParams),
     body: body ? JSON.parse(body) : undefined,
+    onlyIfNew: request.headers['if-none-match'] === '*',
   });
   json(response, status, value);
 }

@@ -220,6 +220,7 @@ function replica(set, place, machine, trouble) {
           total: '512000000000',
           free: big(fills ? 61e9 : 297e9 - machine * 21e9),
           usedPercent: fills ? 88 : 42 + machine * 4,
+          cleanPercent: 90,
           full: false,
           bytesPerDay: fills ? '19000000000' : null,
           fullIn: fills ? big(76 * HOUR) : null,

@@ -51,3 +51,13 @@ test('what the broker says has a Chinese text', async () => {
     [],
   );
 });
+
+test('each health finding has a Chinese text', async () => {
+  const code = await readFile(new URL('../../../client/src/admin/health/mod.rs', import.meta.url), 'utf8');
+  const codes = [...code.matchAll(/(?:\.code\(|\(Level::\w+, )"(\w+)"\)/g)].map(found => found[1]);
+  assert.ok(codes.length > 10);
+  assert.deepEqual(
+    codes.filter(name => !zh[`said.${name}`]),
+    [],
+  );
+});

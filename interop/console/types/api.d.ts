@@ -17,7 +17,7 @@ declare namespace Api {
   type Text = { code: string; args: Record<string, string>; text: string };
   type Missing = { set: string; why: string };
   type List<T> = { items: T[]; total: number; asOf: Ms; missing: Missing[] };
-  type Request = { method: string; path: string; body?: unknown };
+  type Request = { method: string; path: string; body?: unknown; headers?: Record<string, string> };
   type Change = { set: string; what: string; from: string | null; to: string | null };
   type Preview = { preview: true; changes: Change[]; warnings: Text[] };
   type Done = { done: true; undo: Request | null; warnings: Text[] };
@@ -90,6 +90,7 @@ declare namespace Api {
     total: Big;
     free: Big;
     usedPercent: number;
+    cleanPercent: number | null;
     full: boolean;
     bytesPerDay: Maybe<Big>;
     fullIn: Maybe<Dur>;

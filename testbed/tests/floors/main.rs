@@ -110,9 +110,9 @@ const HOUSES: &[House] = &[
         "admin",
         &[
             "command",
-            "brokers progress quorum",
+            "brokers progress",
             "output",
-            "elsewhere java_text lag leadership sets spelling table times words",
+            "elsewhere java_text lag sets spelling table times words",
         ],
     ),
     (

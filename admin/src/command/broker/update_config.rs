@@ -1,6 +1,7 @@
 //! `updateBrokerConfig`: changes a setting while the set serves. RaftMQ keeps it for the whole set, over restarts.
 
 use raftmq_client::Admin;
+use raftmq_client::admin::changes;
 
 use crate::brokers::{self, Brokers};
 
@@ -31,9 +32,9 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         _ => args.brokers.sets(admin).await?,
     };
     let change = [(args.key.trim(), args.value.trim())];
-    let update = async |addr: &str| admin.update_broker_config(addr, &change).await;
-    brokers::change_each(&sets, update, |addr, _| {
+    let responses = changes::update_settings(admin, &sets, &change)?.await;
+    brokers::print_accepted(&responses, |addr| {
         format!("update broker config success, {addr}")
-    })
-    .await
+    })?;
+    brokers::complete(&responses.failed)
 }

@@ -93,23 +93,20 @@ fn judge(cluster: &str, sets: &[Contents]) -> Vec<Finding> {
         findings.extend(missing_groups(set, sets));
     }
     let topics = unequal(sets.iter().map(|set| &set.topics));
-    findings.extend(topics.first().map(|first| {
-        let text = format!(
-            "the sets have different settings for {}. To make one equal: mqadmin updateTopic -c {cluster} -t {first} \
-             with the wanted options",
-            named(&topics, "topic")
-        );
-        Finding::new(Level::Ok, "topics", text)
-    }));
     let groups = unequal(sets.iter().map(|set| &set.groups));
-    findings.extend(groups.first().map(|first| {
-        let text = format!(
-            "the sets have different settings for {}. To make one equal: mqadmin updateSubGroup -c {cluster} -g {first} \
-             with the wanted options",
-            named(&groups, "consumer group")
-        );
-        Finding::new(Level::Ok, "groups", text)
-    }));
+    for (names, check, noun, command, flag) in [
+        (topics, "topics", "topic", "updateTopic", "-t"),
+        (groups, "groups", "consumer group", "updateSubGroup", "-g"),
+    ] {
+        findings.extend(names.first().map(|first| {
+            let text = format!(
+                "the sets have different settings for {}. To make one equal: mqadmin {command} -c {cluster} {flag} {first} \
+                 with the wanted options",
+                named(&names, noun)
+            );
+            Finding::new(Level::Ok, check, text)
+        }));
+    }
     if findings.is_empty() && sets.len() > 1 {
         let text = format!(
             "{} of {cluster} have the same topics, consumer groups and run-time settings",

@@ -22,7 +22,7 @@ pub async fn look(admin: &Admin, leaders: &[(String, String)], most: i64) -> Vec
         match admin.all_consume_stats_at(addr, false, timeout).await {
             Ok(stats) => add(&mut behind, stats),
             Err(e) => {
-                let text = format!("{set} does not say how far its consumers are: {}", told(&e));
+                let text = format!("{set} does not report its consumer lag: {}", told(&e));
                 findings.push(Finding::new(Level::Warn, "lag", text));
             }
         }
@@ -38,12 +38,11 @@ pub async fn look(admin: &Admin, leaders: &[(String, String)], most: i64) -> Vec
         findings.push(judge(&group, lag, consumers));
     }
     if !leaders.is_empty() {
-        let are = if near.len() == 1 { "is" } else { "are" };
-        let text = format!(
-            "{} {are} at most {} behind",
+        let (groups, most) = (
             counted(near.len(), "consumer group"),
-            counted(most, "message")
+            counted(most, "message"),
         );
+        let text = format!("{groups} with a lag of at most {most}");
         findings.push(Finding::new(Level::Ok, "lag", text));
     }
     findings
@@ -63,12 +62,12 @@ pub fn add(behind: &mut BTreeMap<String, i64>, stats: ConsumeStatsList) {
 
 fn judge(group: &str, lag: i64, consumers: usize) -> Finding {
     let who = match consumers {
-        0 => "nobody consumes".to_owned(),
+        0 => "no consumer is connected".to_owned(),
         1 => "1 consumer is connected".to_owned(),
         n => format!("{n} consumers are connected"),
     };
-    let behind = counted(lag, "message");
-    let text = format!("the group {group} is {behind} behind, and {who}");
+    let lag = counted(lag, "message");
+    let text = format!("the consumer group {group} has a lag of {lag}, and {who}");
     Finding::new(Level::Warn, "lag", text)
 }
 
@@ -105,7 +104,7 @@ mod tests {
         assert_eq!(behind, BTreeMap::from([("billing".to_owned(), 12)]));
         assert_eq!(
             judge("billing", 12, 0).text,
-            "the group billing is 12 messages behind, and nobody consumes"
+            "the consumer group billing has a lag of 12 messages, and no consumer is connected"
         );
     }
 }

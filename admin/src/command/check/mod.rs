@@ -1,19 +1,20 @@
 //! `check`: a sentence for each checked thing, and an exit status for monitoring.
 //!
-//! It checks name servers ([`names`]), leaders and replicas of each set ([`set`]), damage and disks ([`store`]), how the sets differ
-//! ([`differences`]), and the lag of consumers ([`groups`]). The checks are functions of the answers, so that tests run them without a cluster.
+//! It checks name servers ([`names`]), the [`health`] of each set, how the sets differ ([`differences`]), and the lag of
+//! consumers ([`groups`]). The checks are functions of the responses, so that tests run them without a cluster.
 
 mod differences;
 pub mod groups;
 mod names;
-mod set;
-mod store;
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use raftmq_client::Admin;
+use raftmq_client::admin::health::{self, SetState, StoreState};
+pub use raftmq_client::admin::health::{Finding, Level};
+use raftmq_client::admin::members;
 use raftmq_remoting::body::RaftStatus;
-use serde::Serialize;
 
 use crate::output;
 use crate::sets::{self, told};
@@ -42,40 +43,6 @@ pub struct Args {
     lag: i64,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "UPPERCASE")]
-pub enum Level {
-    #[default]
-    Ok,
-    Warn,
-    Fail,
-}
-
-/// The result of one check.
-#[derive(Debug, PartialEq, Serialize)]
-pub struct Finding {
-    status: Level,
-    /// The checked thing: `nameServer`, `leader`, `voters`, `replica`, `version`, `damage`, `disk`, `sets`, `topics`, `groups`,
-    /// `settings` or `lag`.
-    check: &'static str,
-    text: String,
-}
-
-impl Finding {
-    /// Whether somebody should look at it.
-    pub fn is_wrong(&self) -> bool {
-        self.status != Level::Ok
-    }
-
-    fn new(status: Level, check: &'static str, text: String) -> Self {
-        Self {
-            status,
-            check,
-            text,
-        }
-    }
-}
-
 /// The exit status is the worst result, also when no server answers.
 ///
 /// # Errors
@@ -85,7 +52,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<ExitCode> {
     output::show(&findings, |findings| render(findings))?;
     let levels = findings.iter().map(|finding| finding.status);
     Ok(match levels.max().unwrap_or_default() {
-        Level::Ok => ExitCode::SUCCESS,
+        Level::Ok | Level::Note => ExitCode::SUCCESS,
         Level::Warn => ExitCode::from(1),
         Level::Fail => ExitCode::from(2),
     })
@@ -94,7 +61,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<ExitCode> {
 pub fn render(findings: &[Finding]) -> String {
     let line = |finding: &Finding| {
         let status = match finding.status {
-            Level::Ok => "OK",
+            Level::Ok | Level::Note => "OK",
             Level::Warn => "WARN",
             Level::Fail => "FAIL",
         };
@@ -130,55 +97,60 @@ async fn look(admin: &Admin, args: &Args) -> Vec<Finding> {
             return findings;
         }
     };
-    let mut leaders = Vec::new();
+    let (mut statuses, mut leaders) = (Vec::new(), Vec::new());
     for set in sets {
-        let ask = async |addr: &str| admin.raft_status(addr).await;
-        match sets::status(&set.addrs, ask).await {
+        match sets::status(&set.addrs, async |addr| admin.raft_status(addr).await).await {
             Ok(status) => {
-                findings.extend(set::judge(&status));
-                findings.extend(look_at_stores(admin, &status).await);
-                let leader = status
-                    .replicas
-                    .iter()
-                    .find(|r| r.node_id == status.leader_id);
+                let leader = members::leader(&status);
                 leaders.extend(leader.map(|leader| (set.name, leader.client_addr.clone())));
+                statuses.push(status);
             }
-            Err(e) => findings.push(Finding::new(
-                Level::Fail,
-                "leader",
-                format!("{}: {e:#}", set.name),
-            )),
+            Err(e) => findings.push(health::unavailable(&set.name, &format!("{e:#}"))),
         }
     }
+    let mut states = Vec::new();
+    for status in &statuses {
+        states.push(with_stores(admin, status, &mut findings).await);
+    }
+    findings.extend(health::judge(&states));
     findings.extend(differences::look(admin, &info, &leaders).await);
     findings.extend(groups::look(admin, &leaders, args.lag).await);
     findings
 }
 
-/// Logs and disks of the replicas that can be reached.
-async fn look_at_stores(admin: &Admin, status: &RaftStatus) -> Vec<Finding> {
-    let mut findings = Vec::new();
+/// Reads the logs and disks of the reachable replicas from their runtime figures. Each failure is a finding.
+async fn with_stores<'a>(
+    admin: &Admin,
+    status: &'a RaftStatus,
+    findings: &mut Vec<Finding>,
+) -> SetState<'a> {
+    let mut stores = BTreeMap::new();
     for replica in status.replicas.iter().filter(|replica| replica.reachable) {
-        let (name, addr) = (
-            format!("{} of {}", replica.name, status.set),
-            &replica.client_addr,
-        );
-        let asked = async {
-            let info = admin.runtime_info(addr).await?;
-            Ok((info, admin.broker_config(addr).await?))
-        };
-        match asked.await {
+        let addr = &replica.client_addr;
+        match tokio::try_join!(admin.runtime_info(addr), admin.broker_config(addr)) {
             Ok((info, config)) => {
-                findings.extend(store::damage(&name, status.voters.len(), &info));
-                findings.extend(store::disk(&name, &info, &config));
+                let number = |value: Option<&String>| value?.parse::<f64>().ok();
+                let store = StoreState {
+                    damaged_ranges: number(info.get("storeDamagedRanges")).map(|n| n as u32),
+                    used_percent: number(info.get("commitLogDiskRatio")).map(|used| used * 100.0),
+                    clean_percent: number(config.get("diskSpaceCleanForciblyRatio")),
+                    is_full: info.get("diskFull").is_some_and(|full| full == "true"),
+                    full_in_ms: None,
+                };
+                stores.insert(replica.node_id, store);
             }
             Err(e) => {
-                let text = format!("{name} does not answer: {}", told(&e));
+                let text = format!(
+                    "{} of {} does not respond: {}",
+                    replica.name,
+                    status.set,
+                    told(&e)
+                );
                 findings.push(Finding::new(Level::Warn, "replica", text));
             }
         }
     }
-    findings
+    SetState { status, stores }
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! `deleteSubGroup`.
 
 use raftmq_client::Admin;
+use raftmq_client::admin::changes;
 use raftmq_remoting::names::{dlq_topic, retry_topic};
 
 use crate::brokers::{self, Brokers};
@@ -24,15 +25,15 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let group = &args.group;
     let remove_offset = args.remove_offset.unwrap_or_default();
     let sets = args.brokers.sets(admin).await?;
-    let delete = async |addr: &str| admin.delete_group_at(addr, group, remove_offset).await;
+    let responses = changes::delete_group(admin, &sets, group, remove_offset).await;
     let place = match &args.brokers.cluster {
         Some(cluster) => format!(" in cluster [{cluster}]"),
         None => String::new(),
     };
-    brokers::change_each(&sets, delete, |addr, _| {
+    brokers::print_accepted(&responses, |addr| {
         format!("delete subscription group [{group}] from broker [{addr}]{place} success.")
-    })
-    .await?;
+    })?;
+    brokers::complete(&responses.failed)?;
     if let Some(cluster) = &args.brokers.cluster {
         for topic in [retry_topic(group), dlq_topic(group)] {
             admin.delete_topic(cluster, &topic).await?;

@@ -1,8 +1,9 @@
 //! `resetOffsetByTime`: sets the offsets of a group to a time. Shows the new offset of each queue, and asks first.
 
 use anyhow::{anyhow, bail};
+use raftmq_client::admin::changes;
 use raftmq_client::{Admin, ClientError};
-use raftmq_remoting::body::{MessageQueue, OffsetWrapper};
+use raftmq_remoting::body::{MessageQueue, OffsetWrapper, ResetOffsetBody};
 use raftmq_remoting::header::ResetOffsetRequestHeader;
 use serde::Serialize;
 
@@ -82,15 +83,14 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         timestamp: args.timestamp,
         is_force: args.force,
     };
-    let reset = async |addr: &str| admin.reset_offsets_at(addr, &header).await;
-    let answers = brokers::ask_each(&sets, reset).await;
-    let offsets = answers
-        .found
-        .iter()
-        .flat_map(|answer| answer.found.offset_table.iter());
-    let offsets: Vec<_> = offsets.map(Offset::of).collect();
+    let responses = changes::reset_offsets(admin, &sets, &header).await;
+    let mut offsets = Vec::new();
+    for response in &responses.accepted {
+        let body: ResetOffsetBody = response.body()?;
+        offsets.extend(body.offset_table.iter().map(Offset::of));
+    }
     output::show(&offsets, |offsets| render(offsets))?;
-    answers.complete()
+    brokers::complete(&responses.failed)
 }
 
 /// A queue before its offset is changed.
@@ -134,7 +134,7 @@ async fn look(admin: &Admin, set: &BrokerSet, args: &Args) -> anyhow::Result<Vec
 fn question(args: &Args, preview: &[OffsetChange]) -> String {
     let sum = |by: fn(&OffsetChange) -> i64| preview.iter().map(|c| by(c).max(0)).sum::<i64>();
     format!(
-        "Reset {} in {}? {} messages come again, {} are skipped.",
+        "Reset {} in {}? {} messages will be redelivered, {} skipped.",
         args.group,
         args.topic,
         sum(|c| c.now.consumer_offset.saturating_sub(c.then)),
@@ -221,7 +221,7 @@ mod tests {
         let cli = Cli::parse_from(["", "-g", "billing", "-t", "orders", "-s", "-1"]);
         assert_eq!(
             question(&cli.args, &preview),
-            "Reset billing in orders? 10 messages come again, 1 are skipped."
+            "Reset billing in orders? 10 messages will be redelivered, 1 skipped."
         );
         assert_eq!(
             render_preview(&preview[..1]),

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use raftmq_client::{Admin, ClientError};
+use raftmq_client::Admin;
+use raftmq_client::admin::changes::{self, Change};
 use raftmq_remoting::body::{GroupRetryPolicy, SubscriptionGroupConfig};
 
 use super::config::described;
@@ -81,27 +82,24 @@ fn attributes(text: &str) -> Result<Attributes, String> {
 /// A set refuses or cannot be reached; the others have the group.
 pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let sets = args.brokers.sets(admin).await?;
-    let answers = brokers::ask_each(&sets, async |addr| put(admin, addr, args).await).await;
-    for answer in &answers.found {
-        output::print(&format!(
-            "create subscription group to {} success.\n",
-            answer.addr
-        ))?;
-    }
-    output::print_different(answers.found.iter().map(|a| described(&a.found)))?;
-    answers.complete()
-}
-
-/// Creates or changes the group at one broker. Returns its new configuration.
-async fn put(
-    admin: &Admin,
-    addr: &str,
-    args: &Args,
-) -> Result<SubscriptionGroupConfig, ClientError> {
-    let known = admin.groups_at(addr).await?.remove(&args.group);
-    let config = args.change(known);
-    admin.create_group_at(addr, &config).await?;
-    Ok(config)
+    let known = brokers::ask_each(&sets, async |addr| admin.groups_at(addr).await).await;
+    let mut changes = Vec::from_iter(known.found.iter().map(|one| Change {
+        set: one.set.clone(),
+        before: one.found.get(&args.group).cloned(),
+        after: args.change(one.found.get(&args.group).cloned()),
+    }));
+    let responses = changes::put_group(admin, &changes).await;
+    brokers::print_accepted(&responses, |addr| {
+        format!("create subscription group to {addr} success.")
+    })?;
+    changes.retain(|change| {
+        responses
+            .accepted
+            .iter()
+            .any(|one| one.name == change.set.name)
+    });
+    output::print_different(changes.iter().map(|change| described(&change.after)))?;
+    brokers::complete(&[known.failures, responses.failed].concat())
 }
 
 impl Args {

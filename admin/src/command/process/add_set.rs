@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use raftmq_client::Admin;
+use raftmq_client::admin::members;
 use raftmq_remoting::body::{ClusterInfo, ProcessStatus};
 
 use super::fill_set;
@@ -170,10 +171,9 @@ async fn leader(admin: &Admin, args: &Args) -> anyhow::Result<Found<(String, Str
         }
         match admin.raft_status(&replica.client_addr).await {
             Ok(status) if status.leader_id != 0 => {
-                let mut replicas = status.replicas.iter();
-                let leader = replicas.find(|r| r.node_id == status.leader_id);
+                let leader = members::leader(&status);
                 let addr = leader.map_or(&replica.client_addr, |leader| &leader.client_addr);
-                return Ok(Found::Done((status.leader_name, addr.clone())));
+                return Ok(Found::Done((status.leader_name.clone(), addr.clone())));
             }
             Ok(_) => missing.push(format!("{} waits for the others", process.name)),
             Err(e) => missing.push(format!("{}: {}", process.name, told(&e))),

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftmq_client::Admin;
+use raftmq_client::admin::changes::consumer_groups;
 use raftmq_remoting::body::{SetMessageRequestModeRequestBody, TopicConfig};
 use raftmq_remoting::names::{
     SYSTEM_TOPIC_PREFIX, SYSTEM_TOPICS, is_client_group, is_dlq_topic, is_retry_topic,
@@ -51,8 +52,8 @@ pub async fn run(admin: &Admin, cluster: &str, name: &str, to: &str) -> anyhow::
         .filter(|topic| is_of_users(topic, &names) && !present.contains_key(&topic.topic_name))
         .partition(keeps_order);
     for topic in &free {
-        let (groups, complete) = brokers::consumers(admin, &others, &topic.topic_name).await;
-        complete?;
+        let (groups, failures) = consumer_groups(admin, &others, &topic.topic_name).await;
+        brokers::complete(&failures)?;
         let made = admin.create_consumed_topic_at(to, topic, &groups).await;
         made.map_err(|e| anyhow::anyhow!("{}: {}", topic.topic_name, told(&e)))?;
     }

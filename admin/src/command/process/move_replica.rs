@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use raftmq_client::Admin;
+use raftmq_client::admin::members::named;
 use raftmq_remoting::body::{ProcessStatus, RaftReplica, RaftStatus};
 use raftmq_remoting::header::RemoveBrokerRequestHeader;
 
 use super::add_set::process_at;
 use crate::brokers;
-use crate::leadership::named;
 use crate::output;
 use crate::progress::{self, Found};
 use crate::sets::{self, told};

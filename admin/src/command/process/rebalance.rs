@@ -1,14 +1,14 @@
 //! `rebalance`: brings each set's leadership to the replica that should have it.
 //!
-//! Leaders do this by themselves, once that replica has been well for half a minute. The command does not wait so long.
+//! Leaders do this by themselves, once that replica has been healthy for half a minute. The command does not wait so long.
 
 use anyhow::anyhow;
 use raftmq_client::Admin;
+use raftmq_client::admin::members;
 use raftmq_remoting::body::RaftStatus;
 use serde::Serialize;
 
 use crate::brokers;
-use crate::leadership;
 use crate::output;
 use crate::sets::{self, BrokerSet, told};
 use crate::table;
@@ -80,10 +80,9 @@ async fn hand_over(admin: &Admin, set: &BrokerSet) -> anyhow::Result<()> {
 }
 
 /// The state of a set as its leader sees it: the others do not know what it does next.
-async fn leaders_view(admin: &Admin, set: &BrokerSet) -> anyhow::Result<RaftStatus> {
+pub async fn leaders_view(admin: &Admin, set: &BrokerSet) -> anyhow::Result<RaftStatus> {
     let status = sets::status(&set.addrs, async |addr| admin.raft_status(addr).await).await?;
-    let mut replicas = status.replicas.iter();
-    match replicas.find(|r| r.node_id == status.leader_id) {
+    match members::leader(&status) {
         Some(leader) if leader.name != status.answered_by => {
             let view = admin.raft_status(&leader.client_addr).await;
             view.map_err(|e| anyhow!("{}", told(&e)))
@@ -94,8 +93,8 @@ async fn leaders_view(admin: &Admin, set: &BrokerSet) -> anyhow::Result<RaftStat
 
 impl Plan {
     fn of(set: &RaftStatus) -> Self {
-        let next = leadership::named(set, &set.next_leader);
-        let obstacle = next.and_then(leadership::obstacle);
+        let next = members::named(set, &set.next_leader);
+        let obstacle = next.and_then(members::obstacle);
         Self {
             set: set.set.clone(),
             leader: set.leader_name.clone(),

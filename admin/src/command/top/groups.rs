@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use raftmq_client::Admin;
+use raftmq_client::admin::health::duration;
 use serde::Serialize;
 
 use super::sets::OfSet;
@@ -77,21 +78,11 @@ impl Behind {
                 None => "-".to_owned(),
             },
             match (self.seconds_left, self.change_per_second) {
-                (Some(seconds), _) => span(seconds),
+                (Some(seconds), _) => duration(seconds),
                 (None, Some(_)) => "never, at this rate".to_owned(),
                 (None, None) => "-".to_owned(),
             },
         ]
-    }
-}
-
-/// A span in its largest unit.
-fn span(seconds: u64) -> String {
-    match seconds {
-        ..120 => format!("{seconds} s"),
-        120..7_200 => format!("{} min", seconds / 60),
-        7_200..172_800 => format!("{} h", seconds / 3_600),
-        _ => format!("{} days", seconds / 86_400),
     }
 }
 
@@ -123,7 +114,7 @@ mod tests {
         );
         assert_eq!(compare(None, &now, 1)[0].row(), ["b", "500", "-", "-"]);
         assert_eq!(
-            (&span(7_199)[..], &span(900_000)[..]),
+            (&duration(7_199)[..], &duration(900_000)[..]),
             ("119 min", "10 days")
         );
     }

@@ -65,7 +65,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
 
 fn render(screen: &Screen) -> String {
     let mut text = match screen.findings.is_empty() {
-        true => "All is well.\n".to_owned(),
+        true => "The cluster is healthy.\n".to_owned(),
         false => check::render(&screen.findings),
     };
     let sets: Vec<_> = screen.sets.iter().map(OfSet::row).collect();
@@ -74,7 +74,7 @@ fn render(screen: &Screen) -> String {
     }
     text.push_str(&match screen.groups.as_deref() {
         None => String::new(),
-        Some([]) => "\nNo consumer group is behind.\n".to_owned(),
+        Some([]) => "\nNo consumer group has lag.\n".to_owned(),
         Some(groups) => {
             let rows: Vec<_> = groups.iter().map(Behind::row).collect();
             format!("\n{}", table::render(groups::HEADINGS, &rows))
@@ -88,15 +88,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_known_is_said_to_be_well() {
+    fn only_what_is_known_is_called_healthy() {
         let mut screen = Screen {
             findings: Vec::new(),
             sets: Vec::new(),
             groups: Some(Vec::new()),
         };
-        let text = "All is well.\n\nNo consumer group is behind.\n";
+        let text = "The cluster is healthy.\n\nNo consumer group has lag.\n";
         assert_eq!(render(&screen), text);
         screen.groups = None;
-        assert_eq!(render(&screen), "All is well.\n");
+        assert_eq!(render(&screen), "The cluster is healthy.\n");
     }
 }

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use raftmq_client::Admin;
+use raftmq_client::admin::members::{Quorum, leader};
 use raftmq_remoting::body::RaftStatus;
 use serde::Serialize;
 
 use crate::brokers;
-use crate::quorum::Quorum;
 use crate::sets;
 
 pub const HEADINGS: [&str; 8] = [
@@ -67,12 +67,10 @@ pub async fn look(admin: &Admin, cluster: Option<&str>) -> Vec<OfSet> {
 impl OfSet {
     fn of(status: &RaftStatus) -> Self {
         let quorum = Quorum::of(status, None);
-        let mut replicas = status.replicas.iter();
-        let leader = replicas.find(|r| r.node_id == status.leader_id);
         let lags = status.replicas.iter().map(|r| r.lag_ms);
         Self {
             leader: status.leader_name.clone(),
-            leader_addr: leader.map(|leader| leader.client_addr.clone()),
+            leader_addr: leader(status).map(|leader| leader.client_addr.clone()),
             voters: Some(quorum.voters),
             reachable_voters: Some(quorum.reachable),
             lag_ms: lags.filter(|ms| *ms >= 0).max(),

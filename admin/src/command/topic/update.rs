@@ -1,12 +1,10 @@
 //! `updateTopic`: creates a topic, or changes some settings of an existing one.
 
-use raftmq_client::{Admin, ClientError};
+use raftmq_client::Admin;
+use raftmq_client::admin::changes::{self, Change};
 use raftmq_remoting::body::TopicConfig;
-use raftmq_remoting::header::CreateTopicRequestHeader;
-use raftmq_remoting::names::AUTO_CREATE_TOPIC;
-use tokio::sync::OnceCell;
 
-use super::{described, order};
+use super::described;
 use crate::brokers::{self, Brokers};
 use crate::output;
 
@@ -55,68 +53,44 @@ pub struct Args {
 /// A set refuses or cannot be reached; the others have the topic.
 pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let sets = args.brokers.sets(admin).await?;
-    let consumers = OnceCell::new();
-    let put = async |addr: &str| put(admin, addr, args, &consumers).await;
-    let answers = brokers::ask_each(&sets, put).await;
-    for answer in &answers.found {
-        output::print(&format!("create topic to {} success.\n", answer.addr))?;
-    }
-    if args.order == Some(true) {
-        let queues = answers
-            .found
-            .iter()
-            .map(|a| (a.addr, a.found.write_queue_nums));
-        let conf = order::put(admin, &args.topic, queues).await?;
-        output::print(&format!(
-            "set cluster orderConf. isOrder=true, orderConf=[{conf}]\n"
-        ))?;
-    }
-    output::print_different(answers.found.iter().map(|a| described(&a.found)))?;
-    answers.complete()
-}
-
-/// The groups that consume the topic in the sets that have it.
-async fn find_consumers(admin: &Admin, topic: &str) -> Vec<String> {
-    // A new topic has no route, and `-b ADDR` needs no name server.
-    let sets = brokers::of_topic(admin, topic, None).await;
-    let (groups, complete) = brokers::consumers(admin, &sets.unwrap_or_default(), topic).await;
-    if let Err(e) = complete {
+    let topic = &args.topic;
+    let known =
+        brokers::ask_each(&sets, async |addr| admin.topic_config_at(addr, topic).await).await;
+    let changes = Vec::from_iter(known.found.into_iter().map(|one| Change {
+        set: one.set.clone(),
+        after: args.change(one.found.clone()),
+        before: one.found,
+    }));
+    let (attributes, order) = (args.attributes.as_deref(), args.order == Some(true));
+    let outcome = changes::put_topic(admin, topic, &changes, attributes, order).await;
+    if let Err(e) = brokers::complete(&outcome.groups_unknown) {
         eprintln!(
             "mqadmin: a group that has consumed {topic} only in these sets may skip the first messages of the new queues:\n{e}"
         );
     }
-    groups
-}
-
-/// Creates or changes the topic at one broker. Returns its new configuration.
-async fn put(
-    admin: &Admin,
-    addr: &str,
-    args: &Args,
-    consumers: &OnceCell<Vec<String>>,
-) -> Result<TopicConfig, ClientError> {
-    let known = admin.topic_config_at(addr, &args.topic).await?;
-    let find = || find_consumers(admin, &args.topic);
-    let groups: &[String] = match known {
-        Some(_) => &[],
-        None => consumers.get_or_init(find).await,
-    };
-    let config = args.change(known);
-    let header = CreateTopicRequestHeader {
-        topic: config.topic_name.clone(),
-        default_topic: AUTO_CREATE_TOPIC.to_owned(),
-        read_queue_nums: config.read_queue_nums,
-        write_queue_nums: config.write_queue_nums,
-        perm: config.perm,
-        topic_filter_type: config.topic_filter_type.name().to_owned(),
-        topic_sys_flag: Some(config.topic_sys_flag),
-        order: config.order,
-        attributes: args.attributes.clone(),
-        force: None,
-    };
-    admin.put_consumed_topic_at(addr, &header, groups).await?;
-    let now = admin.topic_config_at(addr, &args.topic).await?;
-    Ok(now.unwrap_or(config))
+    brokers::print_accepted(&outcome.sets, |addr| {
+        format!("create topic to {addr} success.")
+    })?;
+    if let Some(conf) = outcome
+        .order_conf
+        .filter(|_| outcome.name_servers.is_empty())
+    {
+        output::print(&format!(
+            "set cluster orderConf. isOrder=true, orderConf=[{conf}]\n"
+        ))?;
+    }
+    // The broker has merged the attributes.
+    let mut stored = Vec::new();
+    for set in &outcome.sets.accepted {
+        stored.extend(
+            admin
+                .topic_config_at(&set.addr, topic)
+                .await
+                .unwrap_or_default(),
+        );
+    }
+    output::print_different(stored.iter().map(described))?;
+    brokers::complete(&[known.failures, outcome.sets.failed, outcome.name_servers].concat())
 }
 
 impl Args {

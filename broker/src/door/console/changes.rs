@@ -2,19 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::future::join_all;
+use hyper::StatusCode;
+use hyper::header::IF_NONE_MATCH;
+use raftmq_client::admin::{Responses, send_each};
 use raftmq_remoting::command::RemotingCommand;
 use serde_json::{Value, json};
 
 use super::asked::{Asked, Reply};
 use super::reply::Problem;
+pub use super::sets::CHANGE_TIME;
 use super::sets::SetLine;
+use crate::admin::question::Question;
 use crate::admin::values::{Text, answers};
-
-/// Time for a change.
-pub const CHANGE_TIME: Duration = Duration::from_secs(10);
 
 answers! {
     /// One thing that changes.
@@ -82,6 +82,9 @@ pub fn differences(
 /// One of them is not known.
 pub async fn chosen(asked: &Asked, sets: Option<&[String]>) -> Result<Vec<Arc<SetLine>>, Problem> {
     let mut lines = asked.console.lines().await;
+    if lines.is_empty() {
+        return Err(Problem::no_leader("no set of this process runs"));
+    }
     let Some(sets) = sets else {
         return Ok(lines);
     };
@@ -91,6 +94,31 @@ pub async fn chosen(asked: &Asked, sets: Option<&[String]>) -> Result<Vec<Arc<Se
     }
     lines.retain(|line| sets.contains(&line.name));
     Ok(lines)
+}
+
+/// With `If-None-Match: *`, refuses a name for which the response of any set `exists`.
+pub async fn check_is_new<Q: Question>(
+    asked: &Asked,
+    question: &Q,
+    exists: fn(&Q::Answer) -> bool,
+) -> Result<(), Problem> {
+    if asked
+        .headers
+        .get(IF_NONE_MATCH)
+        .is_none_or(|tag| tag != "*")
+    {
+        return Ok(());
+    }
+    for line in asked.console.lines().await {
+        if exists(&line.ask_before_change(asked, question).await?) {
+            return Err(Problem {
+                status: StatusCode::PRECONDITION_FAILED,
+                code: "exists",
+                ..Problem::refused(format!("{} already exists.", asked.name()))
+            });
+        }
+    }
+    Ok(())
 }
 
 impl Undo {
@@ -135,36 +163,31 @@ pub fn done(undo: Option<Undo>, warnings: Vec<Text>) -> Result<Reply, Problem> {
     })
 }
 
-/// Sends each set its request. The sets are independent: an error says which of them have changed.
+/// Sends each set its request.
 pub async fn send(
     asked: &Asked,
     requests: Vec<(&SetLine, RemotingCommand)>,
 ) -> Result<(), Problem> {
-    let names: Vec<&str> = requests
-        .iter()
-        .map(|(line, _)| line.name.as_str())
-        .collect();
-    let sent = requests
-        .into_iter()
-        .map(|(line, cmd)| line.invoke(&asked.viewer, cmd, CHANGE_TIME));
-    let results = join_all(sent).await;
-    let (mut changed, mut failed) = (Vec::new(), None);
-    for (name, result) in names.into_iter().zip(results) {
-        match result {
-            Ok(_) => changed.push(name),
-            Err(problem) => failed = failed.or(Some((name, problem))),
-        }
+    let (mut sets, mut commands) = (Vec::new(), Vec::new());
+    for (line, cmd) in requests {
+        sets.push(line.target());
+        commands.push(cmd);
     }
-    match failed {
-        None => Ok(()),
-        Some((_, problem)) if changed.is_empty() => Err(problem),
-        Some((set, problem)) => {
-            let changed = changed.join(", ");
-            let message = format!(
-                "{set}: {}. The change was made in {changed}.",
-                problem.message
-            );
-            Err(Problem { message, ..problem })
-        }
+    all_accepted(send_each(asked, sets.iter().zip(commands)).await)
+}
+
+/// The sets are independent: an error says which of them have changed.
+pub fn all_accepted(responses: Responses) -> Result<(), Problem> {
+    let Some((set, error)) = responses.failed.into_iter().next() else {
+        return Ok(());
+    };
+    let mut problem = Problem::from(error);
+    let changed = Vec::from_iter(responses.accepted.into_iter().map(|one| one.name)).join(", ");
+    if !changed.is_empty() {
+        problem.message = format!(
+            "{set}: {}. The change was made in {changed}.",
+            problem.message
+        );
     }
+    Err(problem)
 }

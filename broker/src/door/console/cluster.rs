@@ -1,6 +1,8 @@
 //! The cluster's page: sets, replicas and elections, and one sentence on top of all pages.
 
 use futures_util::future::join_all;
+use raftmq_client::admin::health::spare_voters;
+use raftmq_client::admin::members::{leader, newer_version};
 use raftmq_remoting::body::{RaftReplica, RaftRole, RaftStatus};
 use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::codes::request;
@@ -22,6 +24,7 @@ answers! {
     pub struct Trouble: Text {
         /// `warning` or `bad`.
         level: String,
+        /// null: it concerns several sets, which `args` lists.
         set: Option<String>,
         replica: Option<String>,
     }
@@ -106,7 +109,7 @@ answers! {
     }
 }
 
-const NO_ANSWER: &str = "this replica does not answer";
+const NO_ANSWER: &str = "this replica is unreachable";
 const NO_LEADER: &str = "the set has no leader";
 
 /// A set's status and what its replicas say of themselves.
@@ -146,19 +149,8 @@ fn positive(number: i64, why: &str) -> Known<Big> {
 
 fn replica_view(told: &Told, nth: usize) -> ReplicaView {
     let status = &told.status;
-    let RaftReplica {
-        name,
-        client_addr,
-        peer_addr,
-        role,
-        ..
-    } = status.replicas[nth].clone();
-    let replica = &status.replicas[nth];
-    let facts = &told.facts[nth];
-    let leader = status
-        .replicas
-        .iter()
-        .find(|one| one.node_id == status.leader_id);
+    let (replica, facts) = (&status.replicas[nth], &told.facts[nth]);
+    let leader = leader(status);
     let why = match replica.reachable {
         true => NO_LEADER,
         false => NO_ANSWER,
@@ -169,8 +161,8 @@ fn replica_view(told: &Told, nth: usize) -> ReplicaView {
     ReplicaView {
         set: status.set.clone(),
         id: u32::try_from(replica.broker_id).unwrap_or_default(),
-        address: client_addr,
-        peer_address: peer_addr,
+        address: replica.client_addr.clone(),
+        peer_address: replica.peer_addr.clone(),
         rack: Some(replica.rack.clone()).filter(|rack| !rack.is_empty()),
         voter: replica.voter,
         in_sync: replica.in_sync,
@@ -193,8 +185,8 @@ fn replica_view(told: &Told, nth: usize) -> ReplicaView {
             Known::Value(facts) => facts.disk,
             Known::Unknown { unknown } => Known::Unknown { unknown },
         },
-        role: role.name().to_owned(),
-        name,
+        role: replica.role.name().to_owned(),
+        name: replica.name.clone(),
     }
 }
 
@@ -226,7 +218,10 @@ pub fn set_view(told: &Told) -> SetView {
             false => None.into(),
         },
         leader_since: match led {
-            true => Known::or(since.map(|one| Some(one.at)), "the leader does not tell it"),
+            true => Known::or(
+                since.map(|one| Some(one.at)),
+                "the leader does not report it",
+            ),
             false => None.into(),
         },
         voters,
@@ -235,12 +230,8 @@ pub fn set_view(told: &Told) -> SetView {
             wanted => wanted,
         },
         version: status.set_version,
-        upgrade_to: {
-            let known = status.replicas.iter().map(|replica| replica.newest_version);
-            let common = known.min().and_then(|version| u32::try_from(version).ok());
-            // A new set gets its version in its first moments.
-            common.filter(|version| status.set_version > 0 && *version > status.set_version)
-        },
+        // A new set gets its version in its first moments.
+        upgrade_to: newer_version(status).filter(|_| status.set_version > 0),
         next_leader: NextLeader {
             name: Some(status.next_leader.clone()).filter(|name| !name.is_empty()),
             why: status.next_leader_why.clone(),
@@ -260,18 +251,24 @@ pub fn set_view(told: &Told) -> SetView {
     }
 }
 
-/// All sets of the cluster, and those that nobody could ask.
-pub async fn all(console: &Console, viewer: &Viewer) -> (Vec<Told>, Vec<MissingSet>) {
+/// All sets of the cluster, and those that do not respond.
+///
+/// # Errors
+/// The viewer may not see a set.
+pub async fn all(
+    console: &Console,
+    viewer: &Viewer,
+) -> Result<(Vec<Told>, Vec<MissingSet>), Problem> {
     let lines = console.lines().await;
     let told = ask_each(&lines, |line| async move { ask(&line, viewer).await }).await;
-    let (told, mut missing) = told.parts();
+    let (told, mut missing) = told.unless(Problem::is_forbidden)?;
     for (set, own) in console.own.all() {
         if own.is_none() && !lines.iter().any(|line| line.name == set) {
             let why = "it does not run in this process, and no other one is known".to_owned();
             missing.push(MissingSet { set, why });
         }
     }
-    (told.into_iter().map(|(_, one)| one).collect(), missing)
+    Ok((told.into_iter().map(|(_, one)| one).collect(), missing))
 }
 
 /// The list of sets as `GET /sets` and the stream give it.
@@ -281,7 +278,7 @@ pub fn listed(told: &[Told], missing: &[MissingSet]) -> List<SetView> {
 
 /// GET /sets
 pub async fn sets(asked: Asked) -> Result<Reply, Problem> {
-    let (told, missing) = all(&asked.console, &asked.viewer).await;
+    let (told, missing) = all(&asked.console, &asked.viewer).await?;
     Reply::json(&listed(&told, &missing))
 }
 
@@ -296,7 +293,7 @@ pub async fn set(asked: Asked) -> Result<Reply, Problem> {
 /// GET /elections
 pub async fn elections(asked: Asked) -> Result<Reply, Problem> {
     let wanted = asked.query.get("set");
-    let (told, missing) = all(&asked.console, &asked.viewer).await;
+    let (told, missing) = all(&asked.console, &asked.viewer).await?;
     let facts = told
         .iter()
         .flat_map(|one| &one.facts)
@@ -313,7 +310,7 @@ pub async fn elections(asked: Asked) -> Result<Reply, Problem> {
 
 /// GET /overview
 pub async fn overview(asked: Asked) -> Result<Reply, Problem> {
-    let (told, missing) = all(&asked.console, &asked.viewer).await;
+    let (told, missing) = all(&asked.console, &asked.viewer).await?;
     let overview = summary(&asked.console, &asked.viewer, &told, &missing).await;
     Reply::json(&overview)
 }
@@ -334,10 +331,10 @@ pub async fn summary(
         sentence,
         one_more_failure,
         problems,
-    } = health::judge(&views, missing);
+    } = health::verdict(told, missing);
     let silent = missing.first().map(|one| {
         let MissingSet { set, why } = one;
-        format!("{set} does not answer: {why}")
+        format!("{set} does not respond: {why}")
     });
     // A sum without one of its parts would be wrong.
     fn whole<T>(silent: &Option<String>, value: T) -> Known<T> {
@@ -361,9 +358,8 @@ pub async fn summary(
     }
     let replicas = || views.iter().flat_map(|set| &set.replicas);
     let up = replicas().filter(|r| r.role != RaftRole::Unreachable.name());
-    let with_leader = views
-        .iter()
-        .filter(|set| matches!(&set.leader, Known::Value(Some(_))));
+    // A leader without a majority stores nothing.
+    let with_leader = told.iter().filter_map(|set| spare_voters(&set.status));
     Overview {
         as_of: Big(machine_ms()),
         cluster: first.map_or(String::new(), |own| own.set.config().cluster.clone()),

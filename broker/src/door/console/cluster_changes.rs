@@ -1,5 +1,6 @@
 //! Changes of sets: who leads, who belongs to a set, and emptying a machine.
 
+use raftmq_client::admin::members::{self, Quorum};
 use raftmq_remoting::body::{ProcessStatus, RaftReplica, RaftStatus};
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
@@ -49,7 +50,7 @@ async fn set(asked: &Asked) -> Result<(Arc<SetLine>, RaftStatus), Problem> {
 }
 
 fn find<'a>(status: &'a RaftStatus, replica: &str) -> Result<&'a RaftReplica, Problem> {
-    let found = status.replicas.iter().find(|one| one.name == replica);
+    let found = members::named(status, replica);
     found.ok_or_else(|| Problem::not_found(format!("{} has no replica {replica}", status.set)))
 }
 
@@ -76,7 +77,8 @@ pub async fn transfer(asked: Asked) -> Result<Reply, Problem> {
         Some(to) => {
             let replica = find(&status, to)?;
             if !replica.in_sync {
-                let sentence = "{replica} does not keep up: the set waits until it does.";
+                let sentence =
+                    "{replica} is not in sync: the transfer waits until it has caught up.";
                 warnings.push(Text::new("notInSync", &[("replica", to)], sentence));
             }
             to.clone()
@@ -105,10 +107,11 @@ pub async fn add(asked: Asked) -> Result<Reply, Problem> {
     );
     let mut warnings = Vec::new();
     if voters % 2 == 1 {
-        let sentence = "With {voters} voters the set bears no more failures than with one less.";
+        let sentence =
+            "With {voters} voters the set tolerates no more failures than with one fewer.";
         warnings.push(Text::new(
             "evenVoters",
-            &[("voters", &(voters + 1))],
+            &[("set", &line.name), ("voters", &(voters + 1))],
             sentence,
         ));
     }
@@ -124,15 +127,11 @@ pub async fn remove(asked: Asked) -> Result<Reply, Problem> {
     let replica = find(&status, &name)?;
     let force = asked.query.flag("force");
     let change = difference(&line.name, "replica", Some(name.clone()), None);
-    let left = |one: &&RaftReplica| one.voter && one.node_id != replica.node_id;
-    let voters = status.replicas.iter().filter(left);
-    let (voters, up) = (
-        voters.clone().count(),
-        voters.filter(|one| one.reachable).count(),
-    );
+    let left = Quorum::of(&status, Some(replica.node_id));
+    let (voters, up) = (left.voters, left.reachable);
     let mut warnings = Vec::new();
-    if replica.voter && up <= voters / 2 + 1 {
-        let sentence = "Then {up} of {voters} voters are there: one more failure stops {set}.";
+    if replica.voter && left.spare().unwrap_or_default() == 0 {
+        let sentence = "Then {up} of {voters} voters are up: one more failure stops {set}.";
         let args: &[(&str, &dyn std::fmt::Display)] =
             &[("up", &up), ("voters", &voters), ("set", &line.name)];
         warnings.push(Text::new("noReserve", args, sentence));
@@ -148,8 +147,7 @@ pub async fn remove(asked: Asked) -> Result<Reply, Problem> {
 /// POST /sets/{set}/finalizeUpgrade
 pub async fn finalize(asked: Asked) -> Result<Reply, Problem> {
     let (line, status) = set(&asked).await?;
-    let newest = status.replicas.iter().map(|one| one.newest_version).min();
-    let newest = newest.unwrap_or(-1).max(i64::from(status.set_version));
+    let newest = members::newer_version(&status).unwrap_or(status.set_version);
     let change = difference(
         &line.name,
         "version",
@@ -174,44 +172,31 @@ pub async fn drain(asked: Asked) -> Result<Reply, Problem> {
         .await?;
     let process: ProcessStatus = json::from_slice(&told.body.to_bytes())
         .map_err(|e| Problem::refused(format!("the process cannot be understood: {e}")))?;
-    // The process holds a replica of each of these sets.
-    let mut places = Vec::new();
-    for set in process
-        .sets
-        .iter()
-        .filter(|set| !set.client_addr.is_empty())
-    {
-        let Some(line) = asked.console.line(&set.set).await else {
-            continue;
-        };
-        let status = super::cluster::status(&line, &asked.viewer).await?;
-        let own = status
-            .replicas
-            .iter()
-            .find(|one| one.client_addr == set.client_addr);
-        if let Some(own) = own.cloned() {
-            places.push((line, status.leader_id == own.node_id, own));
-        }
+    let sets = members::sets_of_process(&asked, &process).await?;
+    if !undo && let Some(refusal) = members::drain_refusal(&sets, &process.name) {
+        return Err(Problem::refused(refusal));
     }
-    let led = places.iter().filter(|(_, leads, _)| *leads && !undo);
-    let changes: Vec<ChangedValue> = led
-        .filter_map(|(line, _, own)| {
-            difference(
-                &line.name,
-                "leader",
-                Some(own.name.clone()),
-                Some("another replica".to_owned()),
-            )
-        })
-        .collect();
     if asked.is_preview() {
-        return changes::preview(changes, Vec::new());
+        let led = sets
+            .iter()
+            .filter(|set| !undo && set.leader_name == process.name);
+        let (from, to) = (
+            Some(process.name.clone()),
+            Some("another replica".to_owned()),
+        );
+        let changes =
+            led.filter_map(|set| difference(&set.set, "leader", from.clone(), to.clone()));
+        return changes::preview(changes.collect(), Vec::new());
     }
-    for (line, _, own) in &places {
-        let header = RaftDrainRequestHeader { undo };
-        let request = RemotingCommand::request_with(request::RAFT_DRAIN, &header);
-        line.invoke_at(own, &asked.viewer, request, CHANGE_TIME)
-            .await?;
+    let request =
+        RemotingCommand::request_with(request::RAFT_DRAIN, &RaftDrainRequestHeader { undo });
+    for set in &sets {
+        if let Some(line) = asked.console.line(&set.set).await
+            && let Some(own) = members::named(set, &process.name)
+        {
+            line.invoke_at(own, &asked.viewer, request.clone(), CHANGE_TIME)
+                .await?;
+        }
     }
     let path = format!(
         "/replicas/{}/{}/drain",

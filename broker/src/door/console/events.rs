@@ -69,7 +69,9 @@ async fn make(console: Arc<Console>, viewer: Viewer, frames: watch::Sender<Bytes
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        let (told, missing) = cluster::all(&console, &viewer).await;
+        let Ok((told, missing)) = cluster::all(&console, &viewer).await else {
+            return;
+        };
         let live = Live {
             overview: cluster::summary(&console, &viewer, &told, &missing).await,
             sets: cluster::listed(&told, &missing),

@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use raftmq_client::admin::changes::{Change, delete_group, put_group, reset_offsets};
 use raftmq_remoting::body::SubscriptionGroupConfig;
-use raftmq_remoting::codes::request;
-use raftmq_remoting::command::RemotingCommand;
-use raftmq_remoting::header::{DeleteSubscriptionGroupRequestHeader, ResetOffsetRequestHeader};
-use raftmq_remoting::json;
+use raftmq_remoting::header::ResetOffsetRequestHeader;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -93,27 +91,21 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
     let question = AskGroup {
         group: name.to_owned(),
     };
-    let (mut requests, mut all, mut before) = (Vec::new(), Vec::new(), Vec::new());
+    changes::check_is_new(&asked, &question, |group| group.config.is_some()).await?;
+    let (mut sets, mut all) = (Vec::new(), Vec::new());
     for line in &lines {
-        let here = line.ask_before_change(&asked, &question).await?;
-        let old = here
-            .config
-            .and_then(|config| serde_json::from_value(config).ok());
-        let new = wanted.applied(name, old.as_ref());
-        let changes = compare(&line.name, old.as_ref(), &new);
-        if !changes.is_empty() || old.is_none() {
-            let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-            let request = RemotingCommand::request(code).with_body(json::to_bytes(&new));
-            requests.push((&**line, request));
-        }
-        all.extend(changes);
-        before.push(old);
+        let config = line.ask_before_change(&asked, &question).await?.config;
+        let before = config.and_then(|config| serde_json::from_value(config).ok());
+        let (set, after) = (line.target(), wanted.applied(name, before.as_ref()));
+        all.extend(compare(&line.name, before.as_ref(), &after));
+        sets.push(Change { set, before, after });
     }
     if asked.is_preview() {
         return changes::preview(all, Vec::new());
     }
-    changes::send(&asked, requests).await?;
+    changes::all_accepted(put_group(&asked, &sets).await)?;
     let path = format!("/groups/{}", super::encoded(name));
+    let before = Vec::from_iter(sets.into_iter().map(|set| set.before));
     let back = Undo::to(path, &before, |old| values(old).into());
     changes::done(back, Vec::new())
 }
@@ -131,7 +123,7 @@ pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
         let group = line.ask_before_change(&asked, &question).await?;
         members = members.max(group.members.len());
         if group.config.is_some() || clean_offset && !group.queues.is_empty() {
-            here.push(&**line);
+            here.push(line.target());
         }
     }
     if here.is_empty() {
@@ -139,26 +131,20 @@ pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
     }
     let mut warnings = Vec::new();
     if members > 0 {
-        let sentence = "{members} {members|member is|members are} connected. The group is created again if autoCreateSubscriptionGroup allows it.";
+        let sentence = "{members} {members|consumer is|consumers are} connected. The group is created again if autoCreateSubscriptionGroup allows it.";
         warnings.push(Text::new("hasMembers", &[("members", &members)], sentence));
     }
     if clean_offset {
-        let sentence = "The group's progress is forgotten.";
+        let sentence = "The group's offsets are deleted.";
         warnings.push(Text::new("losesProgress", &[], sentence));
     }
     if asked.is_preview() {
         let gone = here
             .iter()
-            .filter_map(|line| difference(&line.name, "group", Some(name.to_owned()), None));
+            .filter_map(|set| difference(&set.name, "group", Some(name.to_owned()), None));
         return changes::preview(gone.collect(), warnings);
     }
-    let header = DeleteSubscriptionGroupRequestHeader {
-        group_name: name.to_owned(),
-        clean_offset,
-    };
-    let request = RemotingCommand::request_with(request::DELETE_SUBSCRIPTIONGROUP, &header);
-    let requests = here.into_iter().map(|line| (line, request.clone()));
-    changes::send(&asked, requests.collect()).await?;
+    changes::all_accepted(delete_group(&asked, &here, name, clean_offset).await)?;
     changes::done(None, warnings)
 }
 
@@ -182,6 +168,9 @@ answers! {
         skipped: Big,
     }
 }
+
+/// The timestamp that stands for the end of a queue.
+const END: i64 = -1;
 
 /// `"start"`, `"end"`, `{"time": ms}` or `{"offsets": […]}`
 #[derive(Deserialize)]
@@ -214,17 +203,26 @@ struct Reset {
 }
 
 impl Reset {
+    /// The time as a reset request has it. None: offsets are given.
+    fn timestamp(&self) -> Result<Option<i64>, Problem> {
+        Ok(match &self.to {
+            To::Word(word) if word == "start" => Some(0),
+            To::Word(word) if word == "end" => Some(END),
+            To::Word(word) => return Err(Problem::bad(format!("to={word:?} is not start or end"))),
+            To::Time { time } => Some(time.0.max(0)),
+            To::Offsets { .. } => None,
+        })
+    }
+
     /// Where the queues of a set are to go on.
     fn target(&self, set: &str) -> Result<Target, Problem> {
-        Ok(match &self.to {
-            To::Word(word) if word == "start" => Target::Time(0),
-            To::Word(word) if word == "end" => Target::End,
-            To::Word(word) => return Err(Problem::bad(format!("to={word:?} is not start or end"))),
-            To::Time { time } => Target::Time(time.0),
-            To::Offsets { offsets } => {
+        Ok(match (&self.to, self.timestamp()?) {
+            (To::Offsets { offsets }, _) => {
                 let own = offsets.iter().filter(|one| one.set == set);
                 Target::Offsets(own.map(|one| (one.queue, one.offset.0)).collect())
             }
+            (_, Some(time @ 0..)) => Target::Time(time),
+            _ => Target::End,
         })
     }
 
@@ -296,18 +294,24 @@ pub async fn reset(asked: Asked) -> Result<Reply, Problem> {
             skipped: Big(skipped),
         });
     }
-    for (line, queue) in &moves {
-        let header = ResetOffsetRequestHeader {
-            group: group.to_owned(),
-            topic: wanted.topic.clone(),
-            queue_id: Some(queue.queue),
-            offset: Some(queue.to),
-            timestamp: -1,
-            is_force: true,
-        };
-        let code = request::INVOKE_BROKER_TO_RESET_OFFSET;
-        let request = RemotingCommand::request_with(code, &header);
-        changes::send(&asked, vec![(*line, request)]).await?;
+    let mut header = ResetOffsetRequestHeader {
+        group: group.to_owned(),
+        topic: wanted.topic.clone(),
+        queue_id: None,
+        offset: None,
+        timestamp: wanted.timestamp()?.unwrap_or(END),
+        // Consumers that reset their offsets themselves go by the time alone, and must not skip to the end.
+        is_force: wanted.timestamp()?.is_some(),
+    };
+    if wanted.queues.is_none() && header.is_force {
+        let mut sets = Vec::from_iter(moves.iter().map(|(line, _)| line.target()));
+        sets.dedup();
+        changes::all_accepted(reset_offsets(&asked, &sets, &header).await)?;
+    } else {
+        for (line, queue) in &moves {
+            (header.queue_id, header.offset) = (Some(queue.queue), Some(queue.to));
+            changes::all_accepted(reset_offsets(&asked, &[line.target()], &header).await)?;
+        }
     }
     let known = moves.iter().filter_map(|(line, queue)| {
         let offset = Big(queue.committed?);

@@ -58,7 +58,7 @@ fn steps(course: &[CoursePoint]) -> BTreeMap<i64, (f64, f64)> {
 
 /// GET /history
 pub async fn last_hour(asked: Asked) -> Result<Reply, Problem> {
-    let (told, missing) = cluster::all(&asked.console, &asked.viewer).await;
+    let (told, missing) = cluster::all(&asked.console, &asked.viewer).await?;
     let now = machine_ms();
     let newest = now / STEP;
     let mut sums: BTreeMap<i64, (f64, f64)> = BTreeMap::new();

@@ -10,7 +10,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
 use hyper::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue, VARY};
 use hyper::{Response, StatusCode};
-use raftmq_remoting::channel::RemotingError;
+use raftmq_client::ClientError;
 use raftmq_remoting::codes::response as codes;
 use serde::Serialize;
 use serde_json::json;
@@ -144,12 +144,16 @@ impl Problem {
             _ => Self::refused(message),
         }
     }
+}
 
-    /// A broker that has not answered.
-    pub fn of_silence(error: &RemotingError) -> Self {
-        match error.surely_not_sent() {
-            true => Self::no_leader(error.to_string()),
-            false => Self::unknown_outcome(error.to_string()),
+impl From<ClientError> for Problem {
+    fn from(error: ClientError) -> Self {
+        match error {
+            ClientError::Broker { code, remark, .. } => Self::of_code(code, &remark),
+            ClientError::NotSent { why } => Self::no_leader(why),
+            ClientError::Unknown { why } => Self::unknown_outcome(why),
+            ClientError::Invalid(_) => Self::bad(error.to_string()),
+            _ => Self::refused(error.to_string()),
         }
     }
 }

@@ -7,6 +7,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_client::ClientError;
+use raftmq_client::admin::{self, Call, Transport};
 use raftmq_raft::PeerSecret;
 use raftmq_remoting::body::RaftReplica;
 use raftmq_remoting::client::{ClientOptions, RemotingClient};
@@ -30,6 +32,9 @@ use crate::set::BrokerSet;
 const PIPE: usize = 256 << 10;
 /// Time for the way back of an answer, beside the time that the replica gets.
 const WAY_BACK: Duration = Duration::from_millis(200);
+
+/// Time for a change.
+pub const CHANGE_TIME: Duration = Duration::from_secs(10);
 
 /// The replica that answers a question.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -173,14 +178,23 @@ impl SetLine {
         cmd: RemotingCommand,
         time: Duration,
     ) -> Result<RemotingCommand, Problem> {
+        Ok(self.call(viewer, cmd, time).await?)
+    }
+
+    async fn call(
+        &self,
+        viewer: &Viewer,
+        cmd: RemotingCommand,
+        time: Duration,
+    ) -> Result<RemotingCommand, ClientError> {
         if let Some((pipe, _)) = &self.pipe {
             return send(pipe, "", viewer, cmd, time).await;
         }
-        let mut last = Problem::no_leader("no replica of this set is known");
+        let mut last = no_replica();
         for addr in &self.addrs {
             match self.to_other(addr, viewer, cmd.clone(), time).await {
                 // The next replica may answer. A request that was perhaps executed is not repeated.
-                Err(problem) if problem.is_without_effect() => last = problem,
+                Err(error) if Problem::from(error.clone()).is_without_effect() => last = error,
                 done => return done,
             }
         }
@@ -193,10 +207,16 @@ impl SetLine {
         viewer: &Viewer,
         cmd: RemotingCommand,
         time: Duration,
-    ) -> Result<RemotingCommand, Problem> {
+    ) -> Result<RemotingCommand, ClientError> {
         if self.is_alone {
-            let why = "without peerSecretFile this process asks no other one for a user";
-            return Err(Problem::forbidden(why));
+            // Not NO_PERMISSION: no policy would help.
+            return Err(ClientError::Broker {
+                addr: addr.to_owned(),
+                code: response::SYSTEM_ERROR,
+                remark:
+                    "without peerSecretFile this process sends no request of a user to another one"
+                        .to_owned(),
+            });
         }
         send(&self.others, addr, viewer, cmd, time).await
     }
@@ -215,13 +235,18 @@ impl SetLine {
         if let Some((pipe, set)) = &self.pipe
             && set.replica.role().me.node_id == replica.node_id
         {
-            return send(pipe, "", viewer, cmd, time).await;
+            return Ok(send(pipe, "", viewer, cmd, time).await?);
         }
         let addr = match self.has_secret {
             true => &replica.peer_addr,
             false => &replica.client_addr,
         };
-        self.to_other(addr, viewer, cmd, time).await
+        Ok(self.to_other(addr, viewer, cmd, time).await?)
+    }
+
+    /// The set as [`Transport`] takes it.
+    pub fn target(&self) -> admin::BrokerSet {
+        admin::BrokerSet::alone(&self.name)
     }
 
     /// The set as one that has not told its part.
@@ -298,6 +323,37 @@ impl SetLine {
     }
 }
 
+/// Sets get a request as the viewer's. Name servers know no users: they get it as this broker's.
+impl Transport for Asked {
+    fn to_set<'a>(&'a self, set: &'a admin::BrokerSet, cmd: RemotingCommand) -> Call<'a> {
+        Box::pin(async move {
+            let line = self.console.line(&set.name).await.ok_or_else(no_replica)?;
+            let response = line.call(&self.viewer, cmd, CHANGE_TIME).await?;
+            Ok((set.name.clone(), response))
+        })
+    }
+
+    fn to_name_servers(&self, cmd: &RemotingCommand) -> Vec<(String, Call<'_>)> {
+        let mut calls: Vec<(String, Call<'_>)> = Vec::new();
+        for own in self.console.own.doors().iter().take(1) {
+            for addr in own.set.name_servers() {
+                let (client, to, cmd) = (own.name_servers.clone(), addr.clone(), cmd.clone());
+                let call = async move {
+                    let response = checked(&to, client.invoke(&to, cmd, SLOW_ANSWER).await?)?;
+                    Ok((to, response))
+                };
+                calls.push((addr, Box::pin(call)));
+            }
+        }
+        calls
+    }
+}
+
+fn no_replica() -> ClientError {
+    let why = "no replica of this set is known".to_owned();
+    ClientError::NotSent { why }
+}
+
 fn asked<Q: Question>(at: At, question: &Q) -> RemotingCommand {
     let body = serde_json::to_vec(question).unwrap_or_default();
     let cmd = RemotingCommand::request(request::ADMIN_QUESTION)
@@ -323,20 +379,24 @@ async fn send(
     viewer: &Viewer,
     mut cmd: RemotingCommand,
     time: Duration,
-) -> Result<RemotingCommand, Problem> {
+) -> Result<RemotingCommand, ClientError> {
     if let Some(user) = &viewer.user {
         user.credentials.sign(&mut cmd);
     }
     // These are not signed: the replica removes them before it checks the signature.
     cmd.ext.set_display(hop::CLIENT, viewer.from);
     cmd.ext.set_display(hop::LEFT_MS, time.as_millis());
-    let answer = client.invoke(addr, cmd, time + WAY_BACK).await;
-    let answer = answer.map_err(|error| Problem::of_silence(&error))?;
+    checked(addr, client.invoke(addr, cmd, time + WAY_BACK).await?)
+}
+
+/// Turns an error code into an error.
+fn checked(addr: &str, answer: RemotingCommand) -> Result<RemotingCommand, ClientError> {
     match answer.code {
         response::SUCCESS => Ok(answer),
-        code => Err(Problem::of_code(
+        code => Err(ClientError::Broker {
+            addr: addr.to_owned(),
             code,
-            answer.remark.as_deref().unwrap_or_default(),
-        )),
+            remark: answer.remark.unwrap_or_default(),
+        }),
     }
 }

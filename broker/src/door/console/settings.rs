@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use raftmq_client::admin::changes::update_settings;
 use raftmq_remoting::codes::request;
-use raftmq_remoting::command::RemotingCommand;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -57,6 +57,8 @@ pub async fn history(asked: Asked) -> Result<Reply, Problem> {
         .find(|row| row.key == key || row.aliases.contains(&key));
     let row = row.ok_or_else(|| Problem::not_found(format!("there is no setting {key}")))?;
     let set = asked.query.get("set");
+    // Refuses a viewer who may not see the cluster.
+    super::cluster::all(&asked.console, &asked.viewer).await?;
     let (records, missing) = super::access::records(&asked).await;
     let changes = records.into_iter().filter_map(|one| {
         let (key, value) = one.about.split_once('=')?;
@@ -86,14 +88,8 @@ struct Wanted {
 /// PUT /settings
 pub async fn put(asked: Asked) -> Result<Reply, Problem> {
     let wanted: Wanted = asked.json()?;
-    let mut lines = asked.console.lines().await;
-    lines.retain(|line| wanted.set == "*" || wanted.set == line.name);
-    if lines.is_empty() {
-        return Err(Problem::not_found(format!(
-            "no set {} is known",
-            wanted.set
-        )));
-    }
+    let only = (wanted.set != "*").then_some(std::slice::from_ref(&wanted.set));
+    let lines = changes::chosen(&asked, only).await?;
     let (mut all, mut before) = (Vec::new(), BTreeMap::new());
     for line in &lines {
         let known = line
@@ -123,17 +119,12 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
     if asked.is_preview() {
         return changes::preview(all, Vec::new());
     }
-    let mut text = String::new();
-    for (key, value) in &wanted.values {
-        let value = value.as_deref().unwrap_or_default();
-        if key.contains(['=', '\n', '\r', ':']) || value.contains(['\n', '\r']) {
-            return Err(Problem::bad("a setting has one line"));
-        }
-        text.push_str(&format!("{key}={}\n", value.replace('\\', "\\\\")));
-    }
-    let request = RemotingCommand::request(request::UPDATE_BROKER_CONFIG).with_body(text);
-    let requests = lines.iter().map(|line| (&**line, request.clone()));
-    changes::send(&asked, requests.collect()).await?;
+    let sets = Vec::from_iter(lines.iter().map(|line| line.target()));
+    let values = wanted.values.iter();
+    let values =
+        Vec::from_iter(values.map(|(key, value)| (&key[..], value.as_deref().unwrap_or_default())));
+    let update = update_settings(&asked, &sets, &values)?;
+    changes::all_accepted(update.await)?;
     let body = json!({"set": wanted.set, "values": before});
     let back = Undo::new("PUT", "/settings".to_owned(), body);
     changes::done(Some(back), Vec::new())

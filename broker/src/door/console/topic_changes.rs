@@ -1,24 +1,18 @@
 //! Creating, changing and deleting topics.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use futures_util::future::join_all;
-use raftmq_remoting::body::{CreateTopicListRequestBody, GroupList, TopicConfig};
-use raftmq_remoting::codes::request;
-use raftmq_remoting::command::RemotingCommand;
-use raftmq_remoting::header::{DeleteTopicRequestHeader, QueryTopicConsumeByWhoRequestHeader};
-use raftmq_remoting::json;
+use raftmq_client::admin::changes::{Change, TopicOutcome, delete_topic, put_topic};
+use raftmq_remoting::body::TopicConfig;
 use raftmq_remoting::message::perm;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::SLOW_ANSWER;
 use super::asked::{Asked, Reply};
 use super::changes::{self, ChangedValue, Undo, difference, differences};
 use super::merged::OF_LISTS;
 use super::reply::Problem;
-use crate::admin::new_queues::{CONSUMER_GROUPS, WITH_OFFSETS};
-use crate::admin::topic_view::{AskTopic, TopicHere, perm_name, type_of};
+use crate::admin::topic_view::{AskTopic, perm_name, type_of};
 use crate::admin::values::Text;
 
 /// What a request changes. Missing fields stay as they are.
@@ -101,39 +95,22 @@ fn compare(set: &str, before: Option<&TopicConfig>, after: &TopicConfig) -> Vec<
     differences(set, &old, &values(after))
 }
 
-fn body(config: &TopicConfig) -> RemotingCommand {
-    let list = CreateTopicListRequestBody {
-        topic_config_list: vec![config.clone()],
-    };
-    RemotingCommand::request(request::UPDATE_AND_CREATE_TOPIC_LIST).with_body(json::to_bytes(&list))
-}
-
-/// The groups that consume a topic in any set, as [`CONSUMER_GROUPS`] lists them. A set that does not answer adds a
-/// warning.
-async fn consumers(asked: &Asked, topic: &str, warnings: &mut Vec<Text>) -> String {
-    let header = QueryTopicConsumeByWhoRequestHeader {
-        topic: topic.to_owned(),
-    };
-    let request = RemotingCommand::request_with(request::QUERY_TOPIC_CONSUME_BY_WHO, &header)
-        .with_ext(WITH_OFFSETS, "true");
-    let sets = asked.console.lines().await;
-    let answers = sets
-        .iter()
-        .map(|set| set.invoke(&asked.viewer, request.clone(), SLOW_ANSWER));
-    let answers = join_all(answers).await;
-    let mut groups = BTreeSet::new();
-    for (set, answer) in sets.iter().zip(answers) {
-        let list = answer.map(|answer| json::from_slice::<GroupList>(&answer.body.to_bytes()));
-        match list {
-            Ok(Ok(list)) => groups.extend(list.group_list),
-            _ => warnings.push(Text::new(
-                "groupsUnknown",
-                &[("set", &set.name)],
-                "{set} does not answer. A group that consumes the topic only there may skip the first messages of the new queues.",
-            )),
-        }
-    }
-    Vec::from_iter(groups).join(",")
+/// The warnings about a change that all sets have accepted.
+fn warnings_of(outcome: TopicOutcome) -> Result<Vec<Text>, Problem> {
+    changes::all_accepted(outcome.sets)?;
+    let groups = outcome.groups_unknown.iter().map(|(set, _)| {
+        let sentence = "{set} does not respond. A consumer group that is known only there may skip the first messages of the new queues.";
+        Text::new("groupsUnknown", &[("set", set)], sentence)
+    });
+    let name_servers = outcome.name_servers.iter().map(|(addr, why)| {
+        let sentence = "Name server {address} keeps the old route or order configuration: {why}.";
+        Text::new(
+            "nameServerFailed",
+            &[("address", addr), ("why", why)],
+            sentence,
+        )
+    });
+    Ok(groups.chain(name_servers).collect())
 }
 
 /// PUT /topics/{topic}
@@ -144,45 +121,36 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
     let question = AskTopic {
         topic: name.to_owned(),
     };
-    let (mut requests, mut all, mut before) = (Vec::new(), Vec::new(), Vec::new());
+    changes::check_is_new(&asked, &question, Option::is_some).await?;
+    let (mut sets, mut all, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
     for line in &lines {
         let here = line.ask_before_change(&asked, &question).await?;
-        let old = here.and_then(|here| serde_json::from_value::<TopicConfig>(here.config).ok());
-        let new = wanted.applied(name, old.as_ref())?;
-        let changes = compare(&line.name, old.as_ref(), &new);
-        if !changes.is_empty() || old.is_none() {
-            requests.push((&**line, body(&new)));
+        let before = here.and_then(|here| serde_json::from_value::<TopicConfig>(here.config).ok());
+        let (set, after) = (line.target(), wanted.applied(name, before.as_ref())?);
+        all.extend(compare(&line.name, before.as_ref(), &after));
+        let (from, to) = (
+            before.as_ref().map(|old| old.read_queue_nums),
+            after.read_queue_nums,
+        );
+        if let Some(from) = from.filter(|from| to < *from && warnings.is_empty()) {
+            let sentence = "The queues shrink from {from} to {to}. Messages in the removed queues can no longer be consumed.";
+            warnings.push(Text::new(
+                "queuesShrink",
+                &[("from", &from), ("to", &to)],
+                sentence,
+            ));
         }
-        all.extend(changes);
-        before.push(old);
-    }
-    let mut warnings = Vec::new();
-    let fewer = all.iter().find(|change| {
-        let number =
-            |text: &Option<String>| text.as_ref().and_then(|text| text.parse::<i32>().ok());
-        change.what == "readQueues" && number(&change.to) < number(&change.from)
-    });
-    if let Some(change) = fewer {
-        let (from, to) = (change.from.clone(), change.to.clone());
-        let (from, to) = (from.unwrap_or_default(), to.unwrap_or_default());
-        let sentence = "Of {from} queues {to} stay. Messages in the others are not read any more.";
-        warnings.push(Text::new(
-            "queuesShrink",
-            &[("from", &from), ("to", &to)],
-            sentence,
-        ));
+        sets.push(Change { set, before, after });
     }
     if asked.is_preview() {
         return changes::preview(all, warnings);
     }
-    if before.iter().any(Option::is_none) {
-        let groups = consumers(&asked, name, &mut warnings).await;
-        for (_, request) in &mut requests {
-            request.ext.set(CONSUMER_GROUPS, &groups);
-        }
-    }
-    changes::send(&asked, requests).await?;
+    let order = wanted.order == Some(true);
+    warnings.extend(warnings_of(
+        put_topic(&asked, name, &sets, None, order).await,
+    )?);
     let path = format!("/topics/{}", super::encoded(name));
+    let before = Vec::from_iter(sets.into_iter().map(|set| set.before));
     let back = Undo::to(path, &before, |old| {
         json!({
             "readQueues": old.read_queue_nums,
@@ -204,17 +172,20 @@ pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
     let question = AskTopic {
         topic: name.to_owned(),
     };
-    let mut here: Vec<(&super::sets::SetLine, TopicHere)> = Vec::new();
+    let (mut sets, mut messages) = (Vec::new(), 0);
     for line in &lines {
         if let Some(topic) = line.ask_before_change(&asked, &question).await? {
-            here.push((line, topic));
+            sets.push(line.target());
+            messages += topic
+                .queues
+                .iter()
+                .map(|queue| queue.end.0 - queue.first.0)
+                .sum::<i64>();
         }
     }
-    if here.is_empty() {
+    if sets.is_empty() {
         return Err(Problem::not_found(format!("there is no topic {name}")));
     }
-    let queues = here.iter().flat_map(|(_, topic)| &topic.queues);
-    let messages: i64 = queues.map(|queue| queue.end.0 - queue.first.0).sum();
     let merged = asked.console.board(&asked.viewer, OF_LISTS).await;
     let topic = merged.topics.iter().find(|topic| topic.name == name);
     let groups = topic.map_or(0, |topic| topic.groups.len());
@@ -228,21 +199,19 @@ pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
         ));
     }
     if groups > 0 {
-        let sentence =
-            "{groups} {groups|group loses its|groups lose their} progress in this topic.";
+        let sentence = "{groups} {groups|group loses its|groups lose their} offsets in this topic.";
         warnings.push(Text::new("losesGroups", &[("groups", &groups)], sentence));
     }
     if asked.is_preview() {
-        let gone = here
+        let gone = sets
             .iter()
-            .filter_map(|(line, _)| difference(&line.name, "topic", Some(name.to_owned()), None));
+            .filter_map(|set| difference(&set.name, "topic", Some(name.to_owned()), None));
         return changes::preview(gone.collect(), warnings);
     }
-    let header = DeleteTopicRequestHeader {
-        topic: name.to_owned(),
-    };
-    let request = RemotingCommand::request_with(request::DELETE_TOPIC_IN_BROKER, &header);
-    let requests = here.iter().map(|(line, _)| (*line, request.clone()));
-    changes::send(&asked, requests.collect()).await?;
+    let own = asked.console.own.doors();
+    let cluster = own.first().map(|own| own.set.config().cluster.clone());
+    let cluster = cluster.ok_or_else(|| Problem::no_leader("no set of this process runs"))?;
+    let outcome = delete_topic(&asked, &cluster, &sets, name, only.is_some()).await;
+    warnings.extend(warnings_of(outcome)?);
     changes::done(None, warnings)
 }

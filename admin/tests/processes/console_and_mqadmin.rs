@@ -1,0 +1,256 @@
+//! The console and `mqadmin` change a cluster in the same way, and find the same problems in it.
+
+use std::collections::BTreeSet;
+
+use raftmq_broker::node::{cluster, rejoin};
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::*;
+
+const SETS: [&str; 3] = ["broker-a", "broker-b", "broker-c"];
+
+/// Three machines with three sets. Returns the port of n0's console, too.
+async fn three_machines() -> (Machines, u16) {
+    let dir = TempDir::new().unwrap();
+    let names = NameServer::start(NamesrvConfig {
+        listen_port: 0,
+        kv_config_path: dir.path().join("kv.json"),
+        ..NamesrvConfig::default()
+    });
+    let names = names.await.unwrap();
+    let ports = [(); 3].map(|()| free_ports(48) + 2);
+    let addrs = ports.map(|port| format!("127.0.0.1:{port}"));
+    let (console, mut nodes) = (free_port(), Vec::new());
+    for number in 0..3 {
+        let line = cluster::read(&addrs.join(","), Some(&addrs[number])).unwrap();
+        let store = dir.path().join(number.to_string());
+        let settings = [
+            ("raftSelfId", &format!("n{number}")[..]),
+            ("listenPort", &ports[number].to_string()),
+            ("consolePort", &[console, 0, 0][number].to_string()),
+            (
+                "namesrvAddr",
+                &format!("127.0.0.1:{}", names.local_addr().port()),
+            ),
+            ("storePathRootDir", &store.to_string_lossy()),
+            ("bindAddress", "127.0.0.1"),
+            ("brokerIP1", "127.0.0.1"),
+            ("grpcServerPort", "0"),
+            ("mappedFileSizeCommitLog", "4194304"),
+            ("drainTimeout", "0"),
+            ("electionTimeoutMinMs", "3000"),
+            ("electionTimeoutMaxMs", "4000"),
+            ("ackTimeoutMs", "20000"),
+            ("diskSpaceCleanForciblyRatio", "100"),
+            ("diskSpaceWarningLevelRatio", "100"),
+        ]
+        .map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let (mut settings, _) = NodeSettings::read(&line.settings, &[], &settings).unwrap();
+        rejoin::before_start(&mut settings, Some(&line))
+            .await
+            .unwrap();
+        let start = Start {
+            founding: Founding::FromPeers,
+            switch_bootstrap: false,
+            lost_log_end: LostLogEnd::Wait,
+            is_first: true,
+        };
+        nodes.push(Node::start(settings, start, Arc::new(|_: &str| {})).unwrap());
+    }
+    let machines = Machines {
+        names,
+        nodes,
+        addrs: addrs.into(),
+        dir,
+    };
+    let is_ready = |said: &str| {
+        let count = |text| said.matches(text).count();
+        count("is in sync") == 6 && count("knows 9 brokers") == 1 && count("WARN") == 0
+    };
+    machines.until("check", is_ready).await;
+    (machines, console)
+}
+
+/// The status and the body of the console's response.
+async fn request(port: u16, what: &str, body: &Value) -> (u16, Value) {
+    let (method, path) = what.split_once(' ').unwrap();
+    let body = body.to_string();
+    let text = format!(
+        "{method} /api/v1{path} HTTP/1.1\r\nHost: localhost\r\nX-RaftMQ: 1\r\nConnection: close\r\n\
+         Content-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", port))
+        .await
+        .unwrap();
+    stream.write_all(text.as_bytes()).await.unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
+    (
+        head[9..12].parse().unwrap(),
+        serde_json::from_str(body).unwrap(),
+    )
+}
+
+/// Repeats a request while it gets a server error, as it does during a change of a leader. Returns the last response.
+async fn settled(port: u16, what: &str, body: Value) -> (u16, Value) {
+    let end = Instant::now() + PATIENCE;
+    loop {
+        let (status, response) = request(port, what, &body).await;
+        if status < 500 {
+            return (status, response);
+        }
+        assert!(Instant::now() < end, "{what}: {response}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+async fn change(port: u16, what: &str, body: Value) {
+    let (status, response) = settled(port, what, body).await;
+    assert_eq!(
+        (status, &response["warnings"]),
+        (200, &json!([])),
+        "{what}: {response}"
+    );
+}
+
+/// Waits until both fronts report the same problems, one of them with this text. Returns the console's overview.
+async fn same_problems(machines: &Machines, console: u16, wanted: &str) -> Value {
+    let end = Instant::now() + PATIENCE;
+    loop {
+        let (_, overview) = request(console, "GET /overview", &json!({})).await;
+        let mut of_console = BTreeSet::new();
+        for problem in overview["problems"].as_array().unwrap() {
+            let level = if problem["level"] == "bad" {
+                "FAIL"
+            } else {
+                "WARN"
+            };
+            let text = problem["text"].as_str().unwrap().trim_end_matches('.');
+            of_console.insert(format!("{level}  {text}"));
+        }
+        let (_, said) = machines.run("check").await;
+        // The console does not check the lag of consumers.
+        let is_problem = |line: &&str| !line.starts_with("OK") && !line.contains("consumer lag");
+        let of_mqadmin = BTreeSet::from_iter(said.lines().filter(is_problem).map(str::to_owned));
+        if of_console == of_mqadmin && of_console.iter().any(|line| line.starts_with(wanted)) {
+            return overview;
+        }
+        assert!(
+            Instant::now() < end,
+            "{wanted}: {of_console:#?} {of_mqadmin:#?}"
+        );
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
+
+/// The sets in a topic's route, and its order configuration.
+async fn at_name_server(machines: &Machines, topic: &str) -> (Vec<&'static str>, String) {
+    let (_, route) = machines.run(&format!("topicRoute -t {topic}")).await;
+    let (_, conf) = machines
+        .run(&format!("updateOrderConf -m get -t {topic}"))
+        .await;
+    let conf = conf.split_once("orderConf=").unwrap_or_default().1;
+    let sets = SETS.into_iter().filter(|set| route.contains(set));
+    (sets.collect(), conf.trim().to_owned())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn both_fronts_keep_routes_and_order_configuration_in_step_with_topics() {
+    let (machines, console) = three_machines().await;
+    let ordered = json!({"readQueues": 4, "writeQueues": 4, "order": true});
+    change(console, "PUT /topics/web", ordered).await;
+    let create = "updateTopic -c DefaultCluster -t cli -r 4 -w 4 -o true";
+    machines
+        .until(create, |said| !said.contains("mqadmin:"))
+        .await;
+    let conf = "[broker-a:4;broker-b:4;broker-c:4]".to_owned();
+    for topic in ["web", "cli"] {
+        let is_complete = |said: &str| SETS.iter().all(|set| said.contains(set));
+        machines
+            .until(&format!("topicRoute -t {topic}"), is_complete)
+            .await;
+        assert_eq!(at_name_server(&machines, topic).await.1, conf, "{topic}");
+    }
+
+    // The set of an address is looked up, and the other sets keep their numbers.
+    let grow = format!(
+        "updateTopic -b {} -t cli -r 6 -w 6 -o true",
+        machines.addrs[0]
+    );
+    let is_grown = |said: &str| said.contains("orderConf=[broker-a:6;broker-b:4;broker-c:4]");
+    machines.until(&grow, is_grown).await;
+
+    change(console, "DELETE /topics/web?set=broker-b", json!({})).await;
+    let rest = (
+        vec!["broker-a", "broker-c"],
+        "[broker-a:4;broker-c:4]".to_owned(),
+    );
+    assert_eq!(at_name_server(&machines, "web").await, rest);
+
+    change(console, "DELETE /topics/web", json!({})).await;
+    let delete = "deleteTopic -c DefaultCluster -t cli -y";
+    machines
+        .until(delete, |said| said.contains("from NameServer success"))
+        .await;
+    for topic in ["web", "cli"] {
+        let nothing = (Vec::new(), String::new());
+        assert_eq!(at_name_server(&machines, topic).await, nothing, "{topic}");
+    }
+    machines.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn both_fronts_judge_a_failing_cluster_alike() {
+    let (machines, console) = three_machines().await;
+    let stop = async |number: usize| {
+        machines.nodes[number].drain();
+        machines.nodes[number].hurry();
+        machines.nodes[number].stopped().await.unwrap();
+    };
+    stop(2).await;
+    let all = SETS.join(", ");
+    let no_spare = format!("WARN  {all}: 2 of 3 voters reachable; one more failure stops writes");
+    let overview = same_problems(&machines, console, &no_spare).await;
+    let dead = format!("n2 of {all} is unreachable.");
+    let mut problems = overview["problems"].as_array().unwrap().iter();
+    assert!(problems.any(|one| one["text"] == dead), "{overview}");
+
+    // Both refuse to drain the last replica that can lead.
+    let drain = format!("drainMachine -b {}", machines.addrs[1]);
+    machines
+        .until(&drain, |said| said.contains("leads no set"))
+        .await;
+    let why = "n1 is drained, n2 is unreachable";
+    let drain = format!("drainMachine -b {}", machines.addrs[0]);
+    machines.until(&drain, |said| said.contains(why)).await;
+    let preview = "POST /replicas/broker-a/n0/drain?preview=true";
+    let (status, refusal) = settled(console, preview, json!({})).await;
+    assert_eq!(status, 409, "{refusal}");
+    assert!(
+        refusal.to_string().contains("no other replica could lead"),
+        "{refusal}"
+    );
+
+    let remove = "removeReplica -b broker-a -r n2 -y";
+    let is_removed = |said: &str| said.contains("is removed") || said.contains("has no replica n2");
+    machines.until(remove, is_removed).await;
+    same_problems(
+        &machines,
+        console,
+        "WARN  broker-a: 2 voters survive no more failures",
+    )
+    .await;
+
+    stop(1).await;
+    let no_majority = "FAIL  broker-b, broker-c: 1 of 3 voters reachable; no majority";
+    let overview = same_problems(&machines, console, no_majority).await;
+    assert_eq!(overview["level"], "bad", "{overview}");
+    assert_eq!(overview["oneMoreFailure"]["code"], "stopped", "{overview}");
+    machines.nodes[0].drain();
+    machines.nodes[0].hurry();
+    machines.nodes[0].stopped().await.unwrap();
+    machines.names.shutdown().await;
+}

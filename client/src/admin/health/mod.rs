@@ -1,0 +1,330 @@
+//! The health of broker sets, as `mqadmin check`, `top`, `raftStatus` and the console show it. No I/O.
+
+use std::collections::BTreeMap;
+
+use raftmq_remoting::body::{RaftReplica, RaftStatus};
+use serde::Serialize;
+
+use super::members::{Quorum, newer_version};
+
+/// Largest lag of a healthy replica. The brokers' log and the alert have the same limit.
+const MAX_LAG_MS: i64 = 5_000;
+/// A disk that will be full sooner is reported: three days.
+const FULL_SOON_MS: i64 = 3 * 86_400_000;
+/// Stands for the sets, or for a replica and its sets, until equal findings are merged.
+const IT: &str = "\0";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum Level {
+    #[default]
+    Ok,
+    /// Healthy, but an operator may want to know it.
+    #[serde(rename = "OK")]
+    Note,
+    Warn,
+    Fail,
+}
+
+/// The result of one check.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+pub struct Finding {
+    pub status: Level,
+    /// The checked thing, such as `leader`, `voters`, `replica`, `version`, `damage` or `disk`.
+    pub check: &'static str,
+    pub text: String,
+    /// The key of the text's translations, and the values in it.
+    #[serde(skip)]
+    pub code: &'static str,
+    #[serde(skip)]
+    pub args: Vec<(&'static str, String)>,
+    #[serde(skip)]
+    pub sets: Vec<String>,
+    /// Name and host of the replica. A process has one name in all its sets.
+    #[serde(skip)]
+    pub machine: Option<(String, String)>,
+}
+
+impl Finding {
+    pub fn new(status: Level, check: &'static str, text: String) -> Self {
+        Self {
+            status,
+            check,
+            text,
+            ..Self::default()
+        }
+    }
+
+    /// Whether somebody should look at it.
+    pub fn is_wrong(&self) -> bool {
+        self.status >= Level::Warn
+    }
+
+    fn code(self, code: &'static str) -> Self {
+        Self { code, ..self }
+    }
+
+    fn arg(mut self, name: &'static str, value: impl ToString) -> Self {
+        self.args.push((name, value.to_string()));
+        self
+    }
+
+    /// The sets of a machine share its disk, but measure it at different moments.
+    fn has_same_cause(&self, other: &Self) -> bool {
+        self.status != Level::Ok
+            && (self.code, &self.machine) == (other.code, &other.machine)
+            && (self.text == other.text || self.check == "disk")
+    }
+}
+
+/// A set's status, and the stores of its replicas by node id.
+pub struct SetState<'a> {
+    pub status: &'a RaftStatus,
+    pub stores: BTreeMap<u64, StoreState>,
+}
+
+/// Log and disk of one replica. An unknown value gives no finding.
+#[derive(Default)]
+pub struct StoreState {
+    pub damaged_ranges: Option<u32>,
+    pub used_percent: Option<f64>,
+    /// From this use of the disk on, messages are deleted before they expire.
+    pub clean_percent: Option<f64>,
+    pub is_full: bool,
+    pub full_in_ms: Option<i64>,
+}
+
+/// Checks the sets. A problem that several sets have for one reason, such as a dead machine, is one finding.
+pub fn judge(sets: &[SetState<'_>]) -> Vec<Finding> {
+    let mut all: Vec<Finding> = Vec::new();
+    for set in sets {
+        for finding in of_set(set) {
+            let same = all.iter().position(|one| one.has_same_cause(&finding));
+            let nth = same.unwrap_or(all.len());
+            all.extend(same.is_none().then_some(finding));
+            all[nth].sets.push(set.status.set.clone());
+        }
+    }
+    for finding in &mut all {
+        finding.sets.dedup();
+        let subject = match &finding.machine {
+            Some((replica, _)) => format!("{replica} of {}", finding.sets.join(", ")),
+            None => finding.sets.join(", "),
+        };
+        finding.text = finding.text.replacen(IT, &subject, 1);
+    }
+    all
+}
+
+/// A set whose status no replica reports.
+pub fn unavailable(set: &str, why: &str) -> Finding {
+    let finding = Finding {
+        sets: vec![set.to_owned()],
+        ..Finding::new(Level::Fail, "leader", format!("{set}: no status: {why}"))
+    };
+    finding.code("setSilent").arg("why", why)
+}
+
+/// The voters that may fail before writes stop. None: nothing can be written.
+pub fn spare_voters(set: &RaftStatus) -> Option<usize> {
+    Quorum::of(set, None).spare().filter(|_| set.leader_id != 0)
+}
+
+fn of_set(state: &SetState<'_>) -> Vec<Finding> {
+    let set = state.status;
+    let mut all = vec![voters(set)];
+    if set.leader_id == 0 {
+        let text = format!("{IT}: no leader, nothing can be written");
+        all.push(Finding::new(Level::Fail, "leader", text).code("noLeader"));
+    } else if spare_voters(set).is_some() {
+        let text = format!("{} leads {IT}", set.leader_name);
+        all.push(Finding::new(Level::Ok, "leader", text));
+    }
+    let voters = set.voters.len();
+    if voters > 0 && voters.is_multiple_of(2) {
+        let odd = voters - 1;
+        let text = format!(
+            "{IT}: {voters} voters survive no more failures than {odd}: add one or remove one"
+        );
+        let finding = Finding::new(Level::Warn, "voters", text);
+        all.push(finding.code("evenVoters").arg("voters", voters));
+    }
+    all.extend(shortfall(set));
+    for one in &set.replicas {
+        let host = one.peer_addr.rsplit_once(':').unwrap_or_default().0;
+        let store = state.stores.get(&one.node_id);
+        let damage = store.and_then(|store| damage(store, voters));
+        let found = [replica(set, one), damage, store.and_then(disk)];
+        all.extend(found.into_iter().flatten().map(|finding| Finding {
+            machine: Some((one.name.clone(), host.to_owned())),
+            ..finding
+        }));
+    }
+    all.push(versions(set));
+    all
+}
+
+fn voters(set: &RaftStatus) -> Finding {
+    let quorum @ Quorum { voters, reachable } = Quorum::of(set, None);
+    let (level, code) = match quorum.spare() {
+        None => (Level::Fail, "noMajority"),
+        Some(_) if reachable < voters => (Level::Warn, "votersDown"),
+        Some(_) => (Level::Ok, ""),
+    };
+    let mut text = format!(
+        "{IT}: {reachable} of {} reachable",
+        counted(voters, "voter")
+    );
+    // Without a leader, writes have stopped already.
+    if set.leader_id != 0 || level == Level::Fail {
+        text += &format!("; {}", quorum.outlook());
+    }
+    let finding = Finding::new(level, "voters", text).code(code);
+    finding.arg("up", reachable).arg("voters", voters)
+}
+
+/// Too few voters, with the command that helps. One voter with learners is always too few: a learner makes no message safer.
+/// An operator who wants one voter sets `raftReplicas` to 1.
+fn shortfall(set: &RaftStatus) -> Option<Finding> {
+    let (voters, members) = (set.voters.len(), set.replicas.len());
+    let wanted = match (set.wanted_voters as usize, voters) {
+        // The next odd number.
+        (0, 1) => members | 1,
+        (wanted, _) => wanted,
+    };
+    if voters == 0 || voters >= wanted {
+        return None;
+    }
+    let name = &set.set;
+    let command = |n| format!("`mqadmin updateBrokerConfig -b {name} -k raftReplicas -v {n}`");
+    let more = counted(wanted.saturating_sub(members), "more replica");
+    let fix = match (set.wanted_voters, members < wanted) {
+        (0, false) => command(wanted),
+        (0, true) => format!("{}, and start {more}", command(wanted)),
+        (_, false) => "the learners become voters when they have caught up".to_owned(),
+        (_, true) => format!(
+            "start {more}, or, if {members} will do, {}",
+            command(members)
+        ),
+    };
+    let risk = match voters {
+        1 => "a message is safe on one disk only; ",
+        _ => "",
+    };
+    let text = format!(
+        "{IT}: {} instead of {wanted}: {risk}{fix}",
+        counted(voters, "voter")
+    );
+    let finding = Finding::new(Level::Warn, "voters", text).code("fewVoters");
+    Some(finding.arg("voters", voters).arg("wanted", wanted))
+}
+
+/// None for a healthy leader.
+fn replica(set: &RaftStatus, replica: &RaftReplica) -> Option<Finding> {
+    let found = |level, text: &str| Finding::new(level, "replica", format!("{IT} {text}"));
+    let (why, ms) = (&replica.restriction, replica.lag_ms);
+    Some(match replica {
+        r if !r.reachable => found(Level::Warn, "is unreachable").code("replicaGone"),
+        _ if !why.is_empty() => {
+            let finding = found(Level::Warn, &format!("may neither vote nor lead: {why}"));
+            finding.code("replicaRestricted").arg("why", why)
+        }
+        r if ms > MAX_LAG_MS => {
+            let text = format!(
+                "has a lag of {ms} ms ({})",
+                counted(r.lag_messages, "message")
+            );
+            let finding = found(Level::Warn, &text).code("replicaBehind");
+            finding
+                .arg("ms", ms)
+                .arg("time", duration(ms as u64 / 1000))
+        }
+        r if r.drained => found(
+            Level::Note,
+            "is drained until a restart or mqadmin drainMachine --undo",
+        ),
+        r if r.node_id == set.leader_id => return None,
+        r if set.leader_id == 0 || !r.voter => found(Level::Ok, "is reachable"),
+        r if !r.in_sync => found(
+            Level::Note,
+            "is not in sync: it is catching up, or too slow",
+        ),
+        _ => found(Level::Ok, "is in sync"),
+    })
+}
+
+fn damage(store: &StoreState, voters: usize) -> Option<Finding> {
+    let ranges = store.damaged_ranges?;
+    let damaged = format!("has {}", counted(ranges, "damaged range"));
+    let (level, text) = match (ranges, voters) {
+        (0, _) => (Level::Ok, "is not damaged".to_owned()),
+        (_, 2..) => (Level::Warn, damaged + ": another replica repairs that"),
+        _ => (Level::Fail, damaged + ": messages there cannot be read"),
+    };
+    let finding = Finding::new(level, "damage", format!("the log of {IT} {text}"));
+    Some(finding.code("damaged").arg("ranges", ranges))
+}
+
+fn disk(store: &StoreState) -> Option<Finding> {
+    let percent = store.used_percent?;
+    let found = |level, effect: &str| {
+        let text = format!("the disk of {IT} is {percent:.0} % full{effect}");
+        Finding::new(level, "disk", text).arg("percent", percent.round())
+    };
+    Some(match store.full_in_ms.filter(|ms| *ms < FULL_SOON_MS) {
+        _ if store.is_full => found(Level::Fail, ": new messages are refused").code("diskFull"),
+        _ if store.clean_percent.is_some_and(|limit| percent >= limit) => found(
+            Level::Warn,
+            ": its oldest messages are deleted before they expire",
+        )
+        .code("diskShort"),
+        Some(ms) => {
+            let time = duration(ms.unsigned_abs() / 1000);
+            let finding = found(Level::Warn, &format!(", and will be full in {time}"));
+            finding.code("diskFillsUp").arg("ms", ms).arg("time", time)
+        }
+        None => found(Level::Ok, ""),
+    })
+}
+
+fn versions(set: &RaftStatus) -> Finding {
+    let found = |level, text: &str| Finding::new(level, "version", format!("{IT}: {text}"));
+    let reachable = set.replicas.iter().filter(|r| r.reachable);
+    let newest = reachable.clone().map(|r| r.newest_version).max();
+    let older = reachable.filter(|r| Some(r.newest_version) < newest);
+    let older = Vec::from_iter(older.map(|r| r.name.as_str())).join(", ");
+    match newer_version(set) {
+        _ if !older.is_empty() => {
+            let finding = found(
+                Level::Warn,
+                &format!("the replicas run different versions; older: {older}"),
+            );
+            finding.code("mixedVersions").arg("older", older)
+        }
+        // This is no fault: until the upgrade is finalized, the older program can come back.
+        Some(version) => found(
+            Level::Note,
+            &format!("mqadmin finalizeUpgrade can raise the version to {version}"),
+        ),
+        None => found(Level::Ok, "all replicas run one version"),
+    }
+}
+
+/// `1 voter`, `3 voters`.
+fn counted(count: impl ToString, noun: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
+}
+
+/// A time in its largest unit.
+pub fn duration(seconds: u64) -> String {
+    match seconds {
+        ..120 => format!("{seconds} s"),
+        120..7_200 => format!("{} min", seconds / 60),
+        7_200..172_800 => format!("{} h", seconds / 3_600),
+        _ => format!("{} days", seconds / 86_400),
+    }
+}
+
+#[cfg(test)]
+mod tests;
