@@ -13,6 +13,7 @@ mod clocks;
 mod cluster;
 mod console;
 mod console_access;
+mod console_admin;
 mod console_changes;
 mod console_gaps;
 mod consumer_admin;

@@ -111,10 +111,10 @@ const HOUSES: &[House] = &[
         "admin",
         &[
             "command",
-            "brokers progress quorum",
+            "brokers progress",
             "java_text table",
             "output",
-            "elsewhere lag leadership sets spelling times words",
+            "elsewhere lag sets spelling times words",
         ],
     ),
     (

@@ -61,7 +61,7 @@ fn steps(course: &[CoursePoint]) -> BTreeMap<i64, (f64, f64)> {
 
 /// GET /history
 pub async fn last_hour(asked: Asked) -> Result<Reply, Problem> {
-    let (told, missing) = cluster::all(&asked.console, &asked.viewer).await;
+    let (told, missing) = cluster::all(&asked.console, &asked.viewer).await?;
     let now = machine_ms();
     let mut all = Vec::new();
     // Sums are complete from here on.
