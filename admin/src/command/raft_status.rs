@@ -109,10 +109,12 @@ fn render(sets: &[RaftStatus], columns: Columns) -> String {
         stores: Default::default(),
     }));
     for finding in health::judge(&states) {
-        match finding.status {
-            Level::Ok => {}
-            Level::Note => text.push_str(&format!("Note: {}\n", finding.text)),
-            Level::Warn | Level::Fail => text.push_str(&format!("Warning: {}\n", finding.text)),
+        // A rolling restart or upgrade goes on when no warning is left. So a replica that is not in sync is one, and a
+        // difference of versions is none.
+        match (finding.status, finding.check) {
+            (Level::Ok, _) => {}
+            (_, "version") => text.push_str(&format!("Note: {}\n", finding.text)),
+            _ => text.push_str(&format!("Warning: {}\n", finding.text)),
         }
     }
     text
@@ -247,6 +249,15 @@ broker-a    3  n2     follower      7  true    true      1234        1234      1
     }
 
     #[test]
+    fn a_rolling_upgrade_waits_for_a_replica_that_is_not_in_sync_and_not_for_equal_versions() {
+        let mut set = status();
+        set.replicas[1].newest_version = 2;
+        assert!(!show(&set).contains("Warning:") && show(&set).contains("Note:"));
+        set.replicas[1].in_sync = false;
+        assert!(show(&set).contains("Warning: n1 of"));
+    }
+
+    #[test]
     fn warnings_and_notes_follow_the_table() {
         let mut other = status();
         other.set = "b".into();
@@ -257,7 +268,7 @@ broker-a    3  n2     follower      7  true    true      1234        1234      1
             Vec::from_iter(text.lines().skip(1 + 6)),
             [
                 "Warning: b: 2 of 3 voters reachable; one more failure stops writes",
-                "Note: n1 of b is drained until a restart or mqadmin drainMachine --undo",
+                "Warning: n1 of b is drained until a restart or mqadmin drainMachine --undo",
                 "Warning: n2 of b is unreachable"
             ]
         );

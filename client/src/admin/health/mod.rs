@@ -304,7 +304,7 @@ fn versions(set: &RaftStatus) -> Finding {
         // This is no fault: until the upgrade is finalized, the older program can come back.
         Some(version) => found(
             Level::Note,
-            &format!("mqadmin finalizeUpgrade can raise the version to {version}"),
+            &format!("its version can be raised to {version} (mqadmin finalizeUpgrade)"),
         ),
         None => found(Level::Ok, "all replicas run one version"),
     }

@@ -134,7 +134,7 @@ fn restrictions_and_versions_are_named() {
         set_version: 0,
         ..set("s")
     };
-    let note = "Note s: mqadmin finalizeUpgrade can raise the version to 1";
+    let note = "Note s: its version can be raised to 1 (mqadmin finalizeUpgrade)";
     assert_eq!(notable(&sets), [note]);
     assert_eq!(serde_json::to_string(&Level::Note).unwrap(), r#""OK""#);
 }
