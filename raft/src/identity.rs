@@ -11,6 +11,10 @@ use uuid::Uuid;
 
 use crate::options::Node;
 
+/// An empty directory with this file joins its set and never founds it. `mqstore restore` writes it for the other sets of
+/// the cluster.
+pub const JOIN_ONLY: &str = "join-only";
+
 /// Content of the `identity` file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {

@@ -178,13 +178,16 @@ impl Survivor {
             .any(|name| dir.join(name).exists());
         let mut text = format!(
             "{} is {} of the set {}.\n\
-             It has the log up to entry {last} of term {term} ({}); the last message was stored {}.\n\
+             It has the log up to entry {last} of term {term} ({}); {}.\n\
              Known to be committed are the entries up to {applied}{}.\n",
             dir.display(),
             belongs.name,
             self.set,
             HumanBytes(end.position),
-            time::show(end.stored_ms),
+            match end.stored_ms {
+                ..=0 => "it has no message".to_owned(),
+                ms => format!("the last message was stored {}", time::show(ms)),
+            },
             match applied < last {
                 true => "; those behind it will count as committed, too",
                 false => "",

@@ -27,6 +27,14 @@ pub fn show(ms: i64) -> String {
     )
 }
 
+/// When the last message of a log was stored, to follow a comma. A log without messages has the time 0.
+pub fn of_last_message(ms: i64) -> String {
+    match ms {
+        ..=0 => "without messages".to_owned(),
+        ms => format!("stored {}", show(ms)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -138,6 +138,8 @@ fn strange_in(dir: &Path, name: &str, strange: &mut Vec<String>) -> Result<()> {
         // RocketMQ's lock file is not empty.
         ("lock", false) if meta.len() == 0 => return Ok(()),
         ("abort" | "abort.tmp", false) => return Ok(()),
+        // A restore leaves it for a replica that has to join its set.
+        ("join-only", false) => return Ok(()),
         ("commitlog", true) => &["format.tmp"],
         ("snapshots", true) => &[],
         _ => {

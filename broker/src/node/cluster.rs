@@ -82,7 +82,9 @@ impl ClusterLine {
         let differs = |set: &str, listed: BTreeSet<String>| {
             let members = survey.members(set).iter().filter(|member| member.voter);
             let voters: BTreeSet<_> = members.map(|member| member.name.clone()).collect();
-            !voters.is_subset(&listed) && !listed.is_subset(&voters)
+            // A set may be restored on any machine, and the others join it one by one.
+            let is_successor = survey.sets.get(set).is_some_and(|set| set.is_successor);
+            !is_successor && !voters.is_subset(&listed) && !listed.is_subset(&voters)
         };
         let mut sets = placement(self.hosts.len());
         let is_other_cluster = sets
@@ -281,6 +283,8 @@ fn settings(hosts: &[Host], own: &Host) -> Vec<(String, String)> {
 mod tests {
     use std::collections::BTreeMap;
 
+    use raftmq_proto::raft::{SetMember, SetMembership};
+
     use super::*;
 
     fn of(list: &str, own: &str) -> BTreeMap<String, String> {
@@ -347,6 +351,28 @@ mod tests {
         );
         let which = read(list, None).unwrap_err().to_string();
         assert!(which.contains("--self HOST"), "{which}");
+    }
+
+    #[test]
+    fn a_set_that_was_restored_on_another_machine_is_no_sign_of_a_longer_list() {
+        let refuses = |is_successor| {
+            let set = SetMembership {
+                members: vec![SetMember {
+                    name: "n3".to_owned(),
+                    voter: true,
+                    ..SetMember::default()
+                }],
+                is_successor,
+                ..SetMembership::default()
+            };
+            let survey = Survey {
+                sets: [("broker-a".to_owned(), set)].into(),
+                ..Survey::default()
+            };
+            let line = read("a,b,c,d", Some("b")).unwrap();
+            line.refuse_new_machine(&survey).is_err()
+        };
+        assert!(refuses(false) && !refuses(true));
     }
 
     #[test]

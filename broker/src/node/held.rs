@@ -25,6 +25,9 @@ pub struct HeldSet {
     pub number: usize,
     /// Port for clients at the last start.
     pub port: u16,
+    /// Until its first start: the port that it had before `mqstore restore`, which did not know its number on this machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_port: Option<u16>,
     /// Its directory, below `storePathRootDir` unless it is absolute. Empty: `storePathRootDir` itself.
     pub dir: PathBuf,
     /// Settings that it got when it was added to the running process.
@@ -122,6 +125,22 @@ impl HeldSets {
         });
         let last = self.sets.len() - 1;
         &mut self.sets[last]
+    }
+
+    /// Gives restored sets the numbers of their former ports. A set that has run here keeps its number.
+    pub fn return_to_former_ports(&mut self, number_of: impl Fn(u16) -> Option<usize>) {
+        for nth in 0..self.sets.len() {
+            let Some(wanted) = self.sets[nth].former_port.take().and_then(&number_of) else {
+                continue;
+            };
+            let guessed = self.sets[nth].number;
+            match self.sets.iter_mut().find(|set| set.number == wanted) {
+                Some(other) if other.port != 0 => continue,
+                Some(other) => other.number = guessed,
+                None => {}
+            }
+            self.sets[nth].number = wanted;
+        }
     }
 
     pub fn find(&self, name: &str) -> Option<&HeldSet> {

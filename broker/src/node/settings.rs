@@ -358,6 +358,11 @@ fn sets_of(said: &Said, notes: &mut Notes) -> Result<(Vec<SetSettings>, Root), B
         Some(held) => held,
         None => HeldSets::new(present(&dir, &base)),
     };
+    held.return_to_former_ports(|port| {
+        let above = usize::from(port.checked_sub(base.listen_port)?);
+        let is_of_a_set = above.is_multiple_of(PORTS_APART) && above < MAX_SETS * PORTS_APART;
+        is_of_a_set.then_some(above / PORTS_APART)
+    });
     for (place, name) in named.iter().enumerate() {
         if held.find(name).is_none() {
             held.add(name, place);

@@ -1,15 +1,19 @@
 //! What the other processes know about the sets of the cluster and their members.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use raftmq_proto::raft::{SetMember, SetMembership};
-use raftmq_raft::rescue::memberships_at;
+use raftmq_raft::rescue::list_sets;
+use tokio::time::timeout;
 
 use super::{NodeSettings, directories, peer_address};
 
 /// Processes that are asked in one survey.
 const MAX_PROCESSES: usize = 64;
+/// Longest wait for the connection and the response together.
+const ANSWER: Duration = Duration::from_secs(3);
 
 /// See the module's text.
 #[derive(Default)]
@@ -42,9 +46,11 @@ impl Survey {
             if next.is_empty() {
                 return survey;
             }
-            let ask = |addr| memberships_at(addr, secret.as_ref());
+            let ask = |addr| timeout(ANSWER, list_sets(addr, secret.as_ref(), false));
             let responses = join_all(next.iter().map(String::as_str).map(ask)).await;
-            for (addr, sets) in next.iter().zip(responses) {
+            for (addr, response) in next.iter().zip(responses) {
+                let list = response.ok().and_then(Result::ok).flatten();
+                let sets = list.map(|list| list.memberships);
                 survey.alive.extend(sets.is_some().then(|| addr.clone()));
                 for set in sets.into_iter().flatten() {
                     known.extend(set.members.iter().map(|member| member.peer_addr.clone()));

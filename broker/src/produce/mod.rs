@@ -147,6 +147,9 @@ pub enum Found {
 /// The topic a send goes to, or how to create it. As in RocketMQ a permission is for the route: a broker or a topic that becomes
 /// read-only takes what clients send until they have read that, and no send fails.
 pub fn find_topic(set: &BrokerSet, out: &Outgoing) -> Result<Found, Refusal> {
+    if let Some(why) = set.registrations.conflicts.refusal() {
+        return Err(Refusal::new(Reason::Unavailable, why));
+    }
     let name = out.topic.as_str();
     // A topic that exists has a good name.
     let existing = set.state().topic(name);

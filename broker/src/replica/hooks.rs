@@ -12,7 +12,7 @@ use raftmq_remoting::channel::corked;
 use raftmq_remoting::server::Adopter;
 use tokio::runtime::Handle;
 
-use super::set_list;
+use super::{namesakes, set_list};
 use crate::access::Access;
 use crate::consume::pop::Pops;
 use crate::consume::pull::Pulls;
@@ -91,8 +91,15 @@ impl Observer for Hooks {
         Some(set.config().name.clone())
     }
 
-    fn list_sets(&self) -> Option<BoxFuture<'static, SetList>> {
-        set_list::of(&self.siblings)
+    fn list_sets(&self, ask_name_servers: bool) -> Option<BoxFuture<'static, SetList>> {
+        set_list::of(&self.siblings, ask_name_servers)
+    }
+
+    fn registered_peers(&self) -> BoxFuture<'static, Option<Vec<String>>> {
+        let set = self.set.get().and_then(Weak::upgrade);
+        // The caller is on a thread of Raft.
+        let asked = set.map(|set| set.runtime.spawn(namesakes::registered_peers(set.clone())));
+        Box::pin(async move { asked?.await.ok()? })
     }
 
     fn timers_changed(&self) {

@@ -8,6 +8,7 @@ mod addresses;
 pub mod exit;
 mod founding;
 mod hooks;
+mod namesakes;
 mod options;
 mod peer_port;
 mod prospect;

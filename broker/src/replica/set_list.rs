@@ -21,7 +21,10 @@ use crate::set::{BrokerSet, blocking};
 const ANSWER: Duration = Duration::from_secs(3);
 
 /// The list. None: the process has not named its sets yet.
-pub fn of(siblings: &Siblings<Door>) -> Option<BoxFuture<'static, SetList>> {
+pub fn of(
+    siblings: &Siblings<Door>,
+    ask_name_servers: bool,
+) -> Option<BoxFuture<'static, SetList>> {
     let all = siblings.all();
     if all.is_empty() {
         return None;
@@ -36,6 +39,7 @@ pub fn of(siblings: &Siblings<Door>) -> Option<BoxFuture<'static, SetList>> {
     });
     let held = held.collect();
     let running = all.iter().find_map(|(_, door)| door.as_ref());
+    let running = running.filter(|_| ask_name_servers);
     // The caller is on a thread of Raft.
     let asked = running.map(|door| door.set.runtime.spawn(registered(door.set.clone())));
     Some(Box::pin(async move {
@@ -45,8 +49,9 @@ pub fn of(siblings: &Siblings<Door>) -> Option<BoxFuture<'static, SetList>> {
         };
         SetList {
             held,
-            name_servers_silent: registered.is_none(),
+            name_servers_silent: ask_name_servers && registered.is_none(),
             registered: registered.into_iter().flatten().collect(),
+            ..SetList::default()
         }
     }))
 }

@@ -12,6 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use raftmq_remoting::body::{GetBrokerMemberGroupResponseBody, RaftStatus};
 use raftmq_remoting::client::{ClientOptions, RemotingClient};
 use raftmq_remoting::codes::{request, response};
@@ -71,6 +72,10 @@ impl BrokerClients {
         Self([usual].into_iter().chain(other).collect())
     }
 
+    pub fn close(&self) {
+        self.0.iter().for_each(RemotingClient::close);
+    }
+
     /// Peer addresses of the set to which the broker at a client address belongs. Empty: it is no RaftMQ broker.
     pub async fn peers_behind(&self, addr: &str) -> Vec<String> {
         for client in &self.0 {
@@ -115,10 +120,10 @@ fn peer_addr(client_addr: &str, told: Option<u16>) -> Option<String> {
 /// Client addresses of the other brokers of a name, as this broker's name servers know them.
 pub async fn brokers(set: &BrokerSet, name: &str, client: &RemotingClient) -> Vec<String> {
     let own = &set.client_addr;
-    let mut found = BTreeSet::new();
-    for name_server in set.name_servers() {
-        found.extend(brokers_at(set, name, client, &name_server).await);
-    }
+    let name_servers = set.name_servers();
+    let asked = name_servers.iter();
+    let found = join_all(asked.map(|addr| brokers_at(set, name, client, addr))).await;
+    let found: BTreeSet<String> = found.into_iter().flatten().collect();
     found
         .into_iter()
         .filter(|addr| addr != own)

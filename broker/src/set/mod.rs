@@ -20,6 +20,7 @@ pub mod find_set;
 pub mod following;
 pub mod health;
 pub mod member_name_servers;
+pub mod name_claim;
 pub mod name_servers;
 pub mod quotas;
 pub mod register;

@@ -31,6 +31,7 @@ use raftmq_remoting::message::body_crc;
 use tokio::sync::{Notify, watch};
 
 use super::BrokerSet;
+use super::name_claim::{self, NameConflicts};
 
 /// Topic changes that come within this time make one registration.
 const GATHER: Duration = Duration::from_millis(10);
@@ -82,6 +83,8 @@ struct NameServer {
     followed: bool,
     /// When it took over.
     took_over: Option<Instant>,
+    /// The registration was just refused, because the set of the broker at this address has the name.
+    name_held_by: Option<String>,
 }
 
 /// Which version of the topic table each name server has. One that does not answer is left out.
@@ -89,15 +92,23 @@ struct NameServer {
 pub struct Registrations {
     versions: Mutex<HashMap<String, i64>>,
     changed: Notify,
+    pub conflicts: NameConflicts,
 }
 
 impl Registrations {
     fn set(&self, addr: &str, counter: i64) {
+        self.conflicts.note(addr, None);
         self.versions.lock().insert(addr.to_owned(), counter);
         self.changed.notify_waiters();
     }
 
     pub fn forget(&self, addr: &str) {
+        self.failed(addr, None);
+    }
+
+    /// `holder` is the broker of another set that has the name there, if that is the reason.
+    fn failed(&self, addr: &str, holder: Option<&str>) {
+        self.conflicts.note(addr, holder);
         self.versions.lock().remove(addr);
         self.changed.notify_waiters();
     }
@@ -154,6 +165,7 @@ pub async fn run(
         deposed: None,
         followed: false,
         took_over: None,
+        name_held_by: None,
     };
     let mut pause = MIN_PAUSE;
     let mut warned: Option<Instant> = None;
@@ -178,7 +190,8 @@ pub async fn run(
             Ok(Step::Wait) => DEMOTION_LOOK,
             Ok(Step::Idle) => period.min(MAX_PAUSE),
             Err(why) => {
-                set.registrations.forget(&server.addr);
+                let holder = server.name_held_by.take();
+                set.registrations.failed(&server.addr, holder.as_deref());
                 if warned.is_none_or(|at| at.elapsed() >= MAX_PAUSE) {
                     warned = Some(Instant::now());
                     tracing::warn!(name_server = %server.addr, %why, "cannot register");
@@ -304,7 +317,7 @@ impl NameServer {
             .is_some_and(|addr| addr != own)
     }
 
-    async fn register(&self, id: i64) -> Result<(), String> {
+    async fn register(&mut self, id: i64) -> Result<(), String> {
         let config = self.set.config();
         let mut table = self.set.topic_table();
         // A permission of the broker is registered with each topic.
@@ -336,12 +349,16 @@ impl NameServer {
             body_crc32: body_crc(&body) as i32,
         };
         request = request.with_header(&header).with_body(body);
+        request = request.with_header(&name_claim::header(&self.set));
         request = request.with_ext(
             extra::REGISTER_PERIOD,
             config.register_period_ms.to_string(),
         );
         let timeout = Duration::from_millis(config.register_timeout_ms);
-        check(self.client.invoke(&self.addr, request, timeout).await)
+        let answer = self.client.invoke(&self.addr, request, timeout).await;
+        let ext = answer.as_ref().ok().map(|answer| &answer.ext);
+        self.name_held_by = ext.and_then(|ext| Some(ext.get(extra::NAME_HELD_BY)?.to_owned()));
+        check(answer)
     }
 
     async fn unregister(&self) {

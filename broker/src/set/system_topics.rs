@@ -6,7 +6,7 @@ use std::time::Duration;
 use raftmq_store::Command;
 
 use super::creation::{default_group, plain_topic};
-use super::{BrokerSet, settings};
+use super::{BrokerSet, name_claim, settings};
 use crate::names;
 
 /// Pause between attempts.
@@ -43,6 +43,7 @@ fn missing(set: &BrokerSet) -> Vec<Command> {
         }
     }
     commands.extend(settings::missing_rank(set));
+    commands.extend(name_claim::note_founding(set));
     commands
 }
 

@@ -48,6 +48,7 @@ mod resets;
 mod restart;
 mod retention;
 mod retries;
+mod second_sets;
 mod sends;
 mod sets;
 mod settings;

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use raftmq_remoting::body::{DataVersion, KVTable, RegisterBrokerBody};
+use raftmq_remoting::channel::RemotingError;
 use raftmq_remoting::header::{
     BrokerHeartbeatRequestHeader, NotifyMinBrokerIdChangeRequestHeader,
     QueryDataVersionRequestHeader, QueryDataVersionResponseHeader, RegisterBrokerRequestHeader,
@@ -11,10 +12,12 @@ use raftmq_remoting::header::{
 use raftmq_remoting::message::body_crc;
 use raftmq_remoting::{Channel, RemotingCommand, json, request_code};
 
-use super::{Answer, NamesrvHandler, Refused, parse, success};
+use super::{Answer, NamesrvHandler, Refused, parse, refusal, success};
 use crate::config::NamesrvConfig;
 use crate::kv_config::ORDER_TOPIC_CONFIG;
-use crate::route_table::{MASTER_ID, MinIdChange, Registered, Registration};
+use crate::route_table::{
+    MASTER_ID, MinIdChange, PROBE_TIMEOUT, Registered, Registration, RegistrationError,
+};
 
 impl NamesrvHandler {
     pub(super) fn register(
@@ -55,16 +58,22 @@ impl NamesrvHandler {
             enable_acting_master: h.enable_acting_master,
             delete_absent_topics: config.delete_topic_with_broker_registration,
             connection: channel.id(),
+            claim: cmd.header()?,
             body,
         };
         let Registered {
             master,
             min_id_change,
             stale,
-        } = self
-            .routes
-            .register(registration, Instant::now())
-            .map_err(Refused::system_error)?;
+            replaced,
+        } = match self.routes.register(registration, Instant::now()) {
+            Ok(registered) => registered,
+            Err(error) => return Ok(self.refuse_registration(&error)),
+        };
+        // These brokers register again at once, and learn that they must take no more messages.
+        for channel in self.channels_of(&replaced) {
+            channel.close("another set has the name of its broker now");
+        }
         // The topics of a set come with its master.
         if h.broker_id == MASTER_ID && !stale {
             let period_ms = cmd.ext.get(extra::REGISTER_PERIOD);
@@ -84,6 +93,30 @@ impl NamesrvHandler {
             response = response.with_body(json::to_bytes(&KVTable { table }));
         }
         Ok(response)
+    }
+
+    fn refuse_registration(&self, error: &RegistrationError) -> RemotingCommand {
+        let response = refusal(Refused::system_error(error));
+        let RegistrationError::NameTaken(taken) = error else {
+            return response;
+        };
+        for channel in self.channels_of(&taken.to_probe) {
+            // Any response shows that the broker is alive, also "not supported".
+            let probe = RemotingCommand::request(request_code::BROKER_HEARTBEAT);
+            let silent = channel.clone();
+            channel.invoke_with(probe, PROBE_TIMEOUT, move |result| {
+                if matches!(result, Err(RemotingError::Timeout { .. })) {
+                    silent.close("its broker does not answer, and another set wants the name");
+                }
+            });
+        }
+        response.with_ext(extra::NAME_HELD_BY, &taken.holder)
+    }
+
+    fn channels_of(&self, connections: &[u64]) -> Vec<Channel> {
+        let channels = self.channels.lock();
+        let open = connections.iter().filter_map(|id| channels.get(id));
+        open.cloned().collect()
     }
 
     pub(super) fn unregister(&self, cmd: &RemotingCommand) -> Answer {
@@ -122,14 +155,7 @@ impl NamesrvHandler {
         if !self.config.load().notify_min_broker_id_changed {
             return;
         }
-        let told: Vec<Channel> = {
-            let channels = self.channels.lock();
-            change
-                .connections
-                .iter()
-                .filter_map(|id| channels.get(id).cloned())
-                .collect()
-        };
+        let told = self.channels_of(&change.connections);
         let header = NotifyMinBrokerIdChangeRequestHeader {
             min_broker_id: Some(change.min_broker_id),
             broker_name: Some(change.broker_name),

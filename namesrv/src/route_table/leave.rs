@@ -17,7 +17,8 @@ impl RouteTable {
     /// Whether the last registration of a broker came on this connection.
     pub fn has_broker_on(&self, connection: u64) -> bool {
         let state = self.state.read();
-        let mut members = state.sets.values().flat_map(|set| set.members.values());
+        let sets = state.sets.values();
+        let mut members = sets.flat_map(|set| set.members.values().chain(&set.refused));
         members.any(|m| m.connection == connection)
     }
 
@@ -39,6 +40,9 @@ impl RouteTable {
 
     fn leave_where(&self, why: &str, gone: impl Fn(&super::Member) -> bool) -> Vec<MinIdChange> {
         let mut state = self.state.write();
+        for set in state.sets.values_mut() {
+            set.refused.retain(|m| !gone(m));
+        }
         let leaving: Vec<(String, String)> = state
             .sets
             .iter()

@@ -1,12 +1,14 @@
 //! The route table (`RouteInfoManager`): broker sets, their members, and the queues each set gives to a topic.
 //!
 //! One lock over plain maps. No code waits or does I/O under it. The time is a parameter, so tests check every rule without a network.
-//! [`register`] adds brokers, [`leave`] removes them, [`query`] reads, [`topics`] edits topics.
+//! [`register`] adds brokers, [`claims`] chooses between two sets with one name, [`leave`] removes them, [`query`] reads, [`topics`] edits topics.
 //!
 //! Invariants, checked by `Registrations::check` in tests:
 //! - a broker set has at least one member, and an address in it has one id;
+//! - the members of a set that name a set id name the same one;
 //! - a topic has queues at one broker set or more, and each of those sets exists.
 
+mod claims;
 mod leave;
 mod query;
 mod queues;
@@ -21,9 +23,11 @@ use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
 use raftmq_remoting::body::{BrokerData, DataVersion};
+use raftmq_remoting::header::SetClaimHeader;
 
 use queues::{Queues, TopicQueues};
 
+pub use claims::{NameTaken, PROBE_TIMEOUT};
 pub use query::UnitTopics;
 pub use register::{Registered, Registration, RegistrationError};
 
@@ -64,9 +68,14 @@ struct BrokerSet {
     write_wiped: bool,
     /// By broker id; an address occurs once.
     members: BTreeMap<i64, Member>,
+    /// Brokers of other sets that want this name. They are in no route.
+    refused: Vec<Member>,
+    /// When the members were last checked because of them.
+    probed: Option<Instant>,
 }
 
 /// One registered broker process.
+#[derive(Clone)]
 struct Member {
     addr: String,
     ha_addr: String,
@@ -77,6 +86,7 @@ struct Member {
     /// The connection of the last registration.
     connection: u64,
     filter_servers: Vec<String>,
+    claim: SetClaimHeader,
 }
 
 /// Tells members of a set that its lowest broker id changed (NOTIFY_MIN_BROKER_ID_CHANGE).
@@ -152,6 +162,10 @@ impl Registrations {
     fn check(&self) {
         for (name, set) in &self.sets {
             assert!(!set.members.is_empty(), "set {name} is empty");
+            let ids = set.members.values().map(|m| &m.claim.set_id);
+            let mut ids: Vec<_> = ids.filter(|id| !id.is_empty()).collect();
+            ids.dedup();
+            assert!(ids.len() <= 1, "set {name} has the ids {ids:?}");
             let mut addrs: Vec<_> = set.members.values().map(|m| &m.addr).collect();
             addrs.sort();
             addrs.dedup();

@@ -73,7 +73,13 @@ impl RouteTable {
                 .or_default()
                 .insert(name.clone());
         }
+        let contested = state.sets.iter().filter(|(_, set)| !set.refused.is_empty());
+        let refused = contested.map(|(name, set)| {
+            let addrs = set.refused.iter().map(|m| m.addr.clone());
+            (name.clone(), addrs.collect())
+        });
         ClusterInfo {
+            refused_brokers: refused.collect(),
             broker_addr_table: state
                 .sets
                 .iter()

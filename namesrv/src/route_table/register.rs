@@ -5,11 +5,12 @@ use std::time::{Duration, Instant};
 use raftmq_remoting::body::{
     DataVersion, QueueData, RegisterBrokerBody, TopicConfig, TopicConfigSerializeWrapper,
 };
+use raftmq_remoting::header::SetClaimHeader;
 use raftmq_remoting::message::perm;
 
 use super::{
     BrokerSet, DEFAULT_HEARTBEAT_TIMEOUT, MASTER_ID, MAX_BYTES, MAX_MEMBERS, Member, MinIdChange,
-    Registrations, RouteTable, TopicQueues, queues,
+    NameTaken, Registrations, RouteTable, TopicQueues, queues,
 };
 
 /// One registration.
@@ -29,6 +30,8 @@ pub struct Registration {
     pub delete_absent_topics: bool,
     /// The connection of the registration. When it closes, the broker is removed.
     pub connection: u64,
+    /// Which set of this name the broker belongs to.
+    pub claim: SetClaimHeader,
     pub body: RegisterBrokerBody,
 }
 
@@ -40,6 +43,8 @@ pub struct Registered {
     /// For a follower: address and HA address of its master, if there is one.
     pub master: Option<(String, String)>,
     pub min_id_change: Option<MinIdChange>,
+    /// The connections of the brokers of another set, which has lost the name to this one.
+    pub replaced: Vec<u64>,
 }
 
 /// Longest name or address, in bytes. One text may have several addresses.
@@ -63,6 +68,8 @@ pub enum RegistrationError {
     TooManyMembers,
     #[error("register broker failed: the topics of all brokers take more than {MAX_BYTES} bytes")]
     TooManyTopics,
+    #[error("register broker failed: another set has this name, with a broker at {}", .0.holder)]
+    NameTaken(NameTaken),
 }
 
 /// Whether a broker gets the id that it registers with. This is decided before the table changes.
@@ -79,6 +86,7 @@ impl RouteTable {
     /// Adds a broker, or renews its registration.
     ///
     /// The rules, in this order:
+    /// - Of two sets with one name, one is refused or removed (`claims.rs`).
     /// - An address has one id in its set. It loses its older id.
     /// - A broker gets the id of another address, unless the `stateVersion` of that address is higher. Brokers put their Raft term there: a new
     ///   master replaces an old one at once, and never the other way round. The loser gets no error. It is not in the table until it registers
@@ -87,7 +95,7 @@ impl RouteTable {
     ///   permission. They replace the known ones if the id is new, if the data version differs, or if the set did not have the topic.
     ///
     /// # Errors
-    /// The table is unchanged, except that the address may have lost its older id.
+    /// The table is unchanged, except that the address may have lost its older id, and another set the name.
     pub fn register(&self, r: Registration, now: Instant) -> Result<Registered, RegistrationError> {
         for (what, text) in [
             ("the cluster name", &r.cluster),
@@ -105,6 +113,7 @@ impl RouteTable {
             ("the address", &r.addr),
             ("the second address", &r.ha_addr),
             ("the zone", zone),
+            ("the set id", &r.claim.set_id),
         ];
         let wrapper = &r.body.topic_config_serialize_wrapper;
         let topics = wrapper.topic_config_table.keys();
@@ -134,6 +143,18 @@ impl Registrations {
         if !self.has_room_for(&r.broker_name, &wrapper) {
             return Err(RegistrationError::TooManyTopics);
         }
+        let member = Member {
+            addr: r.addr.clone(),
+            ha_addr: std::mem::take(&mut r.ha_addr),
+            data_version: version,
+            seen: now,
+            timeout: r.timeout.unwrap_or(DEFAULT_HEARTBEAT_TIMEOUT),
+            connection: r.connection,
+            filter_servers: std::mem::take(&mut r.body.filter_server_list),
+            claim: std::mem::take(&mut r.claim),
+        };
+        let settled = self.settle_name(&r.broker_name, &member, now);
+        let replaced = settled.map_err(RegistrationError::NameTaken)?;
 
         let set = self.sets.get(&r.broker_name);
         let old_id = set.and_then(|s| s.id_of(&r.addr));
@@ -158,6 +179,7 @@ impl Registrations {
             self.remove_member(&r.broker_name, &r.addr);
             return Ok(Registered {
                 stale: true,
+                replaced,
                 ..Registered::default()
             });
         }
@@ -176,18 +198,7 @@ impl Registrations {
         if old_id != Some(r.broker_id) {
             tracing::info!(broker = %r.broker_name, id = r.broker_id, addr = %r.addr, state_version = version.state_version, "broker registered");
         }
-        set.members.insert(
-            r.broker_id,
-            Member {
-                addr: r.addr,
-                ha_addr: r.ha_addr,
-                data_version: version,
-                seen: now,
-                timeout: r.timeout.unwrap_or(DEFAULT_HEARTBEAT_TIMEOUT),
-                connection: r.connection,
-                filter_servers: std::mem::take(&mut r.body.filter_server_list),
-            },
-        );
+        set.members.insert(r.broker_id, member);
         let is_master = r.broker_id == MASTER_ID;
         let is_prime_slave =
             !is_master && r.enable_acting_master.is_some() && set.min_id() == Some(r.broker_id);
@@ -228,6 +239,7 @@ impl Registrations {
             stale: false,
             master,
             min_id_change,
+            replaced,
         })
     }
 

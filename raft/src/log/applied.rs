@@ -35,9 +35,14 @@ pub trait Observer: Send + Sync + 'static {
     fn broker_name(&self) -> Option<String> {
         None
     }
-    /// A tool asks for the sets of this process and of its cluster. `None`: they are not known.
-    fn list_sets(&self) -> Option<BoxFuture<'static, SetList>> {
+    /// The sets of this process, and those of its cluster if the name servers are to be asked. `None`: they are not known.
+    fn list_sets(&self, _ask_name_servers: bool) -> Option<BoxFuture<'static, SetList>> {
         None
+    }
+    /// Before a set is founded: the peer addresses behind the brokers that are registered under its name. `None`: the name
+    /// servers cannot be asked yet.
+    fn registered_peers(&self) -> BoxFuture<'static, Option<Vec<String>>> {
+        Box::pin(std::future::ready(Some(Vec::new())))
     }
 }
 

@@ -22,6 +22,9 @@ use crate::log::applied::AppliedView;
 use crate::log::types::TypeConfig;
 use crate::options::Member;
 
+/// A term made from the clock grows by so much each second: more elections a second are impossible.
+pub const TERMS_A_SECOND: u64 = 1 << 20;
+
 /// This replica's view of its set.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Role {
@@ -49,6 +52,12 @@ impl Role {
     /// Whether this replica is the leader. It may not be serving yet.
     pub fn leads(&self) -> bool {
         self.state_is_leader
+    }
+
+    /// 0 for a set that was founded empty. A set that `mqstore` makes from another one or from a backup has a higher one than
+    /// its predecessor, because its first term comes from the clock (`rescue/alone.rs`).
+    pub fn generation(&self) -> u64 {
+        self.term / TERMS_A_SECOND
     }
 
     /// A member by node id or name. Of two with one name, the newer one.

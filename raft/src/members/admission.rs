@@ -16,6 +16,7 @@ use tonic::Status;
 use crate::error::ChangeError;
 use crate::log::Raft;
 use crate::log::types::Membership;
+use crate::members::founding::hello_request;
 use crate::members::membership::{
     AppliedMembership, MembershipChange, SILENT, answers, applied_membership, commit,
     final_membership,
@@ -187,14 +188,8 @@ async fn check_address(
 
 /// The replica that answers at a peer address.
 async fn replica_at(shared: &Shared, addr: &str) -> Result<pb::HelloResponse, String> {
-    let hello = pb::HelloRequest {
-        set: shared.options.set.clone(),
-        name: shared.options.self_name.clone(),
-        incarnation: shared.identity.lock().incarnation.clone(),
-        about: Some(shared.compatibility.message()),
-    };
     let answer = match dial_patiently(&shared.environment.net, addr, ANSWER).await {
-        Ok(mut client) => client.hello(hello).await,
+        Ok(mut client) => client.hello(hello_request(shared)).await,
         Err(status) => Err(status),
     };
     let answer = answer.map_err(|status| status.message().to_owned())?;
@@ -218,16 +213,20 @@ async fn add_learner(
     }
     let own = shared.role.borrow().me.node_id;
     let progress = shared.lag.progress(raft, own);
-    let mut nodes = before.membership.nodes();
-    let named =
-        nodes.find(|(id, n)| n.name == request.name && (**id == own || answers(&progress, id)));
-    if let Some((_, node)) = named {
+    let named = (before.membership.nodes())
+        .find(|(id, n)| n.name == request.name && (**id == own || answers(&progress, id)))
+        .map(|(id, node)| (*id, node.clone()));
+    if let Some((id, node)) = named {
+        let is_it = |there: pb::HelloResponse| there.incarnation == node.incarnation;
+        if id != own && !replica_at(shared, &node.peer_addr).await.is_ok_and(is_it) {
+            // It has died a moment ago, and is replaced when it has been silent for long enough.
+            return Err(ChangeError::Busy);
+        }
         return refuse(format!(
             "{} at {} is alive; another raftSelfId is needed",
             node.name, node.peer_addr
         ));
     }
-    drop(nodes);
     if shared.lag.led_for() < SILENT {
         // A new leader has not heard from every member yet.
         return Err(ChangeError::Busy);

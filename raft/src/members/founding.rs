@@ -2,19 +2,24 @@
 //! founds the set. It sends the random cluster id and the list of incarnations to all others, and initialises Raft when
 //! all have accepted. If a listed replica is silent or was used before, no set is founded: there may be a set with this
 //! name already.
+//!
+//! The set may also live on machines that the list does not name, after it was moved or restored there. So none is founded
+//! while a listed directory has the file [`JOIN_ONLY`], or while a member that the name servers know answers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use raftmq_proto::raft as pb;
 
 use crate::environment::{Net, PeerClient};
-use crate::identity::{Identity, OwnMembership, new_id};
+use crate::identity::{Identity, JOIN_ONLY, OwnMembership, new_id};
+use crate::log::applied::Observer;
 use crate::options::{Node, Peer};
 use crate::shared::Shared;
 use crate::wire::compatibility::Compatibility;
-use crate::wire::dial::{dial_patiently, may_lack_secret};
+use crate::wire::dial::{dial, dial_patiently, may_lack_secret};
 
 /// Pause between two rounds.
 const ROUND: Duration = Duration::from_millis(100);
@@ -22,6 +27,10 @@ const ROUND: Duration = Duration::from_millis(100);
 const REMIND_ROUNDS: u32 = 100;
 /// Longest wait for one answer.
 const ANSWER: Duration = Duration::from_secs(1);
+/// Longest wait for a replica that the name servers know. Only a set of this name that was registered lately costs it.
+const REGISTERED_ANSWER: Duration = Duration::from_secs(3);
+/// Rounds before the name servers are asked again, when they knew a living member.
+const RECHECK_ROUNDS: u32 = 10;
 
 /// Raft members by node id.
 pub type Members = BTreeMap<u64, Node>;
@@ -34,7 +43,17 @@ async fn connect(net: &Net, peer: &Peer) -> Result<PeerClient, String> {
 /// What this replica says of itself.
 pub fn introduction(shared: &Shared) -> pb::HelloResponse {
     let identity = shared.identity.lock().clone();
+    let marker = shared.options.store_dir.join(JOIN_ONLY);
+    let joins_only = identity.membership.is_none() && shared.environment.storage.fs.exists(&marker);
+    let will_not_found = joins_only.then(|| {
+        format!(
+            "the set existed before a restore: start the broker on which it was restored; if it is lost for good, \
+             delete {}",
+            marker.display()
+        )
+    });
     pb::HelloResponse {
+        will_not_found: will_not_found.unwrap_or_default(),
         name: shared.options.self_name.clone(),
         incarnation: identity.incarnation,
         cluster_id: identity
@@ -47,20 +66,24 @@ pub fn introduction(shared: &Shared) -> pb::HelloResponse {
     }
 }
 
-async fn hello(shared: &Shared, peer: &Peer) -> Result<pb::HelloResponse, String> {
-    if peer.name == shared.options.self_name {
-        return Ok(introduction(shared));
-    }
+/// The request that asks another replica who it is.
+pub fn hello_request(shared: &Shared) -> pb::HelloRequest {
     let identity = shared.identity.lock().clone();
-    let request = pb::HelloRequest {
+    pb::HelloRequest {
         set: identity.set,
         name: shared.options.self_name.clone(),
         incarnation: identity.incarnation,
         about: Some(shared.compatibility.message()),
-    };
+    }
+}
+
+async fn hello(shared: &Shared, peer: &Peer) -> Result<pb::HelloResponse, String> {
+    if peer.name == shared.options.self_name {
+        return Ok(introduction(shared));
+    }
     let answer = connect(&shared.environment.net, peer)
         .await?
-        .hello(request)
+        .hello(hello_request(shared))
         .await
         .map_err(|status| match may_lack_secret(&status) {
             true => "breaks off the connection: do all have the same peerSecretFile?".to_owned(),
@@ -102,13 +125,36 @@ fn by_name(peers: &[Peer]) -> Vec<Peer> {
     peers
 }
 
+/// Why one of the listed replicas founds no set.
+fn objection(answers: &[pb::HelloResponse]) -> Option<String> {
+    let answer = answers.iter().find(|a| !a.will_not_found.is_empty())?;
+    Some(format!("{}: {}", answer.name, answer.will_not_found))
+}
+
+/// The first of these peer addresses at which a member of a set with this name answers. A name server may still list the dead
+/// members of a set that was wiped, so its word alone does not count.
+async fn living_member(shared: &Shared, addrs: Vec<String>) -> Option<String> {
+    let ask = |addr: String| async move {
+        let client = dial(&shared.environment.net, &addr, REGISTERED_ANSWER).await;
+        let answer = client.ok()?.hello(hello_request(shared)).await.ok()?;
+        (!answer.into_inner().cluster_id.is_empty()).then_some(addr)
+    };
+    let answers = join_all(addrs.into_iter().map(ask)).await;
+    answers.into_iter().flatten().next()
+}
+
 /// Waits until this directory belongs to a set. The replica with the lowest name founds it.
-pub async fn until_founded(shared: &Arc<Shared>, peers: &[Peer]) -> OwnMembership {
+pub async fn until_founded(
+    shared: &Arc<Shared>,
+    peers: &[Peer],
+    observer: &dyn Observer,
+) -> OwnMembership {
     let peers = by_name(peers);
     let founds = peers
         .first()
         .is_some_and(|p| p.name == shared.options.self_name);
-    let mut round = 0u32;
+    let (mut round, mut recheck_at) = (0u32, 0u32);
+    let mut logged = String::new();
     if peers.is_empty() {
         return std::future::pending().await;
     }
@@ -116,19 +162,36 @@ pub async fn until_founded(shared: &Arc<Shared>, peers: &[Peer]) -> OwnMembershi
         if let Some(membership) = shared.identity.lock().membership.clone() {
             return membership;
         }
-        let missing = match hello_all(shared, &peers).await {
-            Ok(answers) => match answers.iter().find(|a| !a.cluster_id.is_empty()) {
-                // A founder that belongs to the new set already will send it. An older set has to let this replica join
-                // (`join.rs`).
-                Some(_) => None,
-                None if founds => match plan(shared, &answers) {
-                    Ok(()) => continue,
-                    Err(why) => Some(why),
-                },
-                None => None,
-            },
-            Err(why) => Some(why),
-        };
+        let (mut missing, mut exists) = (None, None);
+        match hello_all(shared, &peers).await {
+            Err(why) => missing = Some(why),
+            // A founder that belongs to the new set already will send it. An older set has to let this replica join
+            // (`join.rs`).
+            Ok(answers) if answers.iter().any(|a| !a.cluster_id.is_empty()) => {}
+            Ok(answers) => {
+                exists = objection(&answers);
+                let is_due = exists.is_none() && founds && round >= recheck_at;
+                if is_due && let Some(registered) = observer.registered_peers().await {
+                    match living_member(shared, registered).await {
+                        Some(addr) => {
+                            recheck_at = round + RECHECK_ROUNDS;
+                            exists = Some(format!("one of its members answers at {addr}"));
+                        }
+                        None => match plan(shared, &answers) {
+                            Ok(()) => continue,
+                            Err(why) => missing = Some(why),
+                        },
+                    }
+                }
+            }
+        }
+        if let Some(why) = exists.filter(|why| *why != logged) {
+            tracing::warn!(
+                why,
+                "the set exists elsewhere: this replica waits to join it"
+            );
+            logged = why;
+        }
         if let Some(why) = missing
             && round.is_multiple_of(REMIND_ROUNDS)
         {

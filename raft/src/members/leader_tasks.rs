@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_proto::raft::StandingRequest;
+
 use crate::environment::clock;
 use crate::log::Raft;
 use crate::log::lag::FollowerProgress;
@@ -13,7 +15,7 @@ use crate::members::hand_over::Preferred;
 use crate::members::{automatic_changes, log_ranges, transfer, upgrade, voter_count};
 use crate::shared::Shared;
 use crate::wire::Call;
-use crate::wire::dial::ask_to_lead;
+use crate::wire::dial::{ask_standing, dial};
 
 /// Time between two rounds.
 const MEMBERSHIP: Duration = Duration::from_millis(500);
@@ -147,7 +149,11 @@ async fn hand_over(
     };
     let (to, net) = (&due.to, &shared.environment.net);
     if !due.is_named {
-        let asked = ask_to_lead(net, &to.peer_addr, to.node_id, call, ANSWER).await;
+        let request = StandingRequest {
+            wants_to_hand_over: true,
+        };
+        let connected = dial(net, &to.peer_addr, ANSWER).await;
+        let asked = ask_standing(connected, to.node_id, call, request).await;
         let put_off = match asked {
             Ok(answer) => answer.not_now,
             Err(_) => "does not answer".to_owned(),

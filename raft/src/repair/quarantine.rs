@@ -19,7 +19,7 @@ use crate::log::Raft;
 use crate::members::transfer;
 use crate::shared::Shared;
 use crate::wire::Call;
-use crate::wire::dial::ask_status_patiently;
+use crate::wire::dial::{ask_standing, dial_patiently};
 
 /// How often this replica checks what it may do.
 const LOOK: Duration = Duration::from_millis(100);
@@ -134,7 +134,8 @@ async fn find_most_complete_log(
     let mut longest = own;
     let mut may_vote = 0;
     for (id, addr) in voters.iter().filter(|(id, _)| *id != call.from) {
-        let answer = ask_status_patiently(&shared.environment.net, addr, *id, call, ANSWER).await;
+        let connected = dial_patiently(&shared.environment.net, addr, ANSWER).await;
+        let answer = ask_standing(connected, *id, call, Default::default()).await;
         let Ok(standing) = answer else {
             // The log of a silent voter may be the most complete one.
             eligibility.set_least_log(None);

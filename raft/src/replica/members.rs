@@ -18,6 +18,13 @@ impl Replica {
         self.role().leader.is_some() && status::hears_leader(&self.shared)
     }
 
+    /// Whether this replica has led, or has heard from a leader, within `time`.
+    pub fn had_leader_within(&self, time: Duration) -> bool {
+        self.role().leads()
+            || self.shared.eligibility.has_heard_leader(time)
+            || self.last_led().is_some_and(|ago| ago < time)
+    }
+
     /// For how long this replica has been missing an entry that the leader has committed. `None`: it has not caught up
     /// since its start. Asks nobody.
     pub fn own_lag(&self) -> Option<Duration> {

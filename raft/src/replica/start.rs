@@ -112,8 +112,9 @@ fn listen(
 
 /// Waits until this directory belongs to a set, and starts the core.
 async fn found_or_join(shared: Arc<Shared>, parts: CoreParts, hints: watch::Receiver<Vec<String>>) {
+    let observer = parts.observer.clone();
     let belongs = tokio::select! {
-        belongs = founding::until_founded(&shared, &shared.options.peers) => Ok(belongs),
+        belongs = founding::until_founded(&shared, &shared.options.peers, observer.as_ref()) => Ok(belongs),
         joined = join::until_joined(&shared, hints) => joined,
     };
     let started = match belongs {

@@ -31,14 +31,13 @@ use raftmq_store::{Effects, Env, Machine, Store, StoreError};
 use super::{members, voters_to_be};
 use crate::error::RaftError;
 use crate::identity::{Identity, OwnMembership, new_id};
+use crate::log::role::TERMS_A_SECOND;
 use crate::log::types::{LeaderId, LogEntry, Membership, Vote, encode_membership, encode_stored};
 use crate::log::vote::{decode_vote, encode_vote};
 use crate::members::voter_count;
-use crate::options::Node;
+use crate::options::{Member, Node};
 use crate::wire::compatibility::refuse_newer;
 
-/// A term made from the clock grows by so much each second: more elections a second are impossible.
-const TERMS_A_SECOND: u64 = 1 << 20;
 /// Entries applied between two writes of the metadata.
 const APPLY_CHUNK: usize = 64;
 /// Bytes of log read at once.
@@ -57,8 +56,8 @@ pub struct Alone {
     pub last_index: u64,
     /// Number of voters of the old set. The new set gets as many when replicas have joined.
     pub voters: usize,
-    /// Names of the voters and learners of the old set.
-    pub old_members: Vec<String>,
+    /// The voters and learners of the old set.
+    pub old_members: Vec<Member>,
 }
 
 /// No clock and no election makes a term from here on, which stands for the year 4147: such a term is forged.
@@ -199,7 +198,7 @@ fn change(
         term,
         last_index: last.index + 2,
         voters,
-        old_members: old_members.map(|member| member.name).collect(),
+        old_members: old_members.collect(),
     })
 }
 

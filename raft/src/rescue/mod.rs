@@ -2,7 +2,6 @@
 //! copy a running replica. The tool has to hold the lock of the directory.
 
 mod alone;
-mod memberships;
 mod source;
 
 use std::path::Path;
@@ -11,9 +10,8 @@ use raftmq_store::Result;
 use raftmq_store::commitlog::vote;
 use raftmq_store::vfs::FileSystem;
 
-pub use crate::identity::{Identity, OwnMembership, new_id};
+pub use crate::identity::{Identity, JOIN_ONLY, OwnMembership, new_id};
 pub use alone::{Alone, go_alone};
-pub use memberships::memberships_at;
 pub use source::{Source, list_sets, running_sets, who_answers};
 
 use crate::log::types::{decode_stored, highest_id};

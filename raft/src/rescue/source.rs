@@ -86,11 +86,13 @@ fn explain(addr: &str, peer_secret: Option<&PeerSecret>, status: &Status) -> Str
 pub async fn list_sets(
     addr: &str,
     peer_secret: Option<&PeerSecret>,
+    ask_name_servers: bool,
 ) -> Result<Option<pb::SetList>, String> {
     let failed = |status| explain(addr, peer_secret, &status);
     let client = dial(&Net::Tcp(peer_secret.cloned()), addr, ANSWER).await;
     let mut client = client.map_err(failed)?;
-    match client.list_sets(pb::ListSetsRequest {}).await {
+    let request = pb::ListSetsRequest { ask_name_servers };
+    match client.list_sets(request).await {
         Ok(list) => Ok(Some(list.into_inner())),
         Err(status) if status.code() == Code::Unimplemented => Ok(None),
         Err(status) => Err(failed(status)),

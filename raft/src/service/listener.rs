@@ -16,7 +16,7 @@ use tonic::server::NamedService;
 
 use crate::environment::peer_stream::KEEP_ALIVE;
 use crate::service::incoming::incoming;
-use crate::service::peer_server::{Memberships, Others, PeerService};
+use crate::service::peer_server::{Others, PeerService, SetLister};
 use crate::service::ports::{Listener, Port};
 use crate::wire::dial::MAX_MESSAGE;
 use crate::wire::{SET, in_ascii};
@@ -99,11 +99,8 @@ impl Service<http::Request<Body>> for Calls {
             let find = move |set: &str| Some(port.find(Some(&in_ascii(set))).ok()?.peers.clone());
             request.extensions_mut().insert(Others(Arc::new(find)));
             let port = self.0.clone();
-            let list = Memberships(Arc::new(move || port.memberships()));
-            request.extensions_mut().insert(list);
-            if let Ok(first) = &found {
-                request.extensions_mut().insert(first.observer.clone());
-            }
+            let lister = SetLister(Arc::new(move |ask| port.list_sets(ask)));
+            request.extensions_mut().insert(lister);
         }
         match found {
             Ok(set) => calls_to(set.peers.clone()).call(request),

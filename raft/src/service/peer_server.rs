@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
 
+use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt};
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use parking_lot::Mutex;
@@ -18,7 +19,6 @@ use tonic::{Extensions, Request, Response, Status, Streaming};
 
 use crate::environment::{blocking, clock};
 use crate::log::Raft;
-use crate::log::applied::Observer;
 use crate::log::types::TypeConfig;
 use crate::members::admission;
 use crate::members::founding::introduction;
@@ -56,9 +56,9 @@ type FindSet = dyn Fn(&str) -> Option<PeerService> + Send + Sync;
 #[derive(Clone)]
 pub struct Others(pub Arc<FindSet>);
 
-/// Lists the members of all sets behind a port. It comes with calls whose metadata name no set.
+/// Answers `ListSets` for a port; the argument is `ask_name_servers`. It comes with calls whose metadata name no set.
 #[derive(Clone)]
-pub struct Memberships(pub Arc<dyn Fn() -> Vec<pb::SetMembership> + Send + Sync>);
+pub struct SetLister(pub Arc<dyn Fn(bool) -> BoxFuture<'static, pb::SetList> + Send + Sync>);
 
 impl PeerService {
     /// The members of the set. `None`: this replica does not vote, so it may know old members only.
@@ -80,6 +80,7 @@ impl PeerService {
             cluster_name: shared.options.cluster.clone(),
             segment_size: shared.options.segment_size,
             members: members.collect(),
+            is_successor: role.generation() > 0,
         })
     }
 
@@ -321,9 +322,9 @@ impl Peer for PeerService {
         &self,
         request: Request<pb::ListSetsRequest>,
     ) -> Result<Response<pb::SetList>, Status> {
-        let observer = request.extensions().get::<Arc<dyn Observer>>();
-        let list = observer.and_then(|observer| observer.list_sets());
-        let list = list.ok_or_else(|| Status::unimplemented("this program lists no sets"))?;
+        let lister = request.extensions().get::<SetLister>();
+        let lister = lister.ok_or_else(|| Status::invalid_argument("this call names no set"))?;
+        let list = lister.0(request.get_ref().ask_name_servers);
         Ok(Response::new(list.await))
     }
 
@@ -369,15 +370,6 @@ impl Peer for PeerService {
             )));
         }
         Ok(Response::new(introduction(&shared)))
-    }
-
-    async fn memberships(
-        &self,
-        request: Request<pb::MembershipsRequest>,
-    ) -> Result<Response<pb::MembershipsResponse>, Status> {
-        let list = request.extensions().get::<Memberships>();
-        let list = list.ok_or_else(|| Status::invalid_argument("this call names no set"))?;
-        Ok(Response::new(pb::MembershipsResponse { sets: list.0() }))
     }
 
     async fn found(

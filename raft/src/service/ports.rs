@@ -8,6 +8,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures_util::future::{BoxFuture, OptionFuture};
 use parking_lot::Mutex;
 use raftmq_proto::raft as pb;
 use tokio::sync::watch;
@@ -150,12 +151,21 @@ impl Drop for Entered {
 }
 
 impl Port {
-    /// The members of the sets that callers of this port may reach.
-    pub fn memberships(&self) -> Vec<pb::SetMembership> {
+    /// The sets of the process, with the members of those that callers of this port may reach.
+    pub fn list_sets(&self, ask_name_servers: bool) -> BoxFuture<'static, pb::SetList> {
         let mut sets = self.ports.0.lock().sets.clone();
         sets.retain(|set| same_secret(set.peer_secret.as_ref(), self.peer_secret.as_ref()));
         let of_set = |set: &Arc<PortSet>| set.peers.membership(set.observer.broker_name()?);
-        sets.iter().filter_map(of_set).collect()
+        let memberships = sets.iter().filter_map(of_set).collect();
+        let first = self.find(None).ok();
+        let list = first.and_then(|set| set.observer.list_sets(ask_name_servers));
+        Box::pin(async move {
+            let list = OptionFuture::from(list).await.unwrap_or_default();
+            pb::SetList {
+                memberships,
+                ..list
+            }
+        })
     }
 
     /// The set that a caller means. `name` is as in metadata; `None` for a caller that names none.

@@ -107,51 +107,22 @@ pub async fn ask_status(
     call: &Call,
     answer: Duration,
 ) -> Result<pb::StandingResponse, Status> {
-    let client = dial(net, addr, answer).await?;
-    ask(client, to, call, pb::StandingRequest::default()).await
+    let connected = dial(net, addr, answer).await;
+    ask_standing(connected, to, call, pb::StandingRequest::default()).await
 }
 
-/// As [`ask_status`], with [`dial_patiently`].
+/// As [`ask_status`], for callers that connect in another way or have another request.
 ///
 /// # Errors
 /// As [`ask_status`].
-pub async fn ask_status_patiently(
-    net: &Net,
-    addr: &str,
-    to: u64,
-    call: &Call,
-    answer: Duration,
-) -> Result<pb::StandingResponse, Status> {
-    let client = dial_patiently(net, addr, answer).await?;
-    ask(client, to, call, pb::StandingRequest::default()).await
-}
-
-/// As [`ask_status`], and asks whether it is a good moment to hand leadership over to it.
-///
-/// # Errors
-/// As [`ask_status`].
-pub async fn ask_to_lead(
-    net: &Net,
-    addr: &str,
-    to: u64,
-    call: &Call,
-    answer: Duration,
-) -> Result<pb::StandingResponse, Status> {
-    let request = pb::StandingRequest {
-        wants_to_hand_over: true,
-    };
-    ask(dial(net, addr, answer).await?, to, call, request).await
-}
-
-async fn ask(
-    mut client: PeerClient,
+pub async fn ask_standing(
+    connected: Result<PeerClient, Status>,
     to: u64,
     call: &Call,
     request: pb::StandingRequest,
 ) -> Result<pb::StandingResponse, Status> {
     let call = Call { to, ..call.clone() };
-    let request = call.sign(request)?;
-    let answer = client.standing(request).await?;
+    let answer = connected?.standing(call.sign(request)?).await?;
     Ok(answer.into_inner())
 }
 

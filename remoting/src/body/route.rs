@@ -44,6 +44,9 @@ shapes! {
     pub struct ClusterInfo {
         broker_addr_table: BTreeMap<String, BrokerData>,
         cluster_addr_table: BTreeMap<String, BTreeSet<String>>,
+        /// RaftMQ's name server: by broker name, the addresses that it refuses because they belong to a second set of that name.
+        #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+        refused_brokers: BTreeMap<String, BTreeSet<String>>,
     }
 
     #[derive(Default)]

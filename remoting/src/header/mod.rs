@@ -42,6 +42,8 @@ pub mod extra {
     pub const ZONE_MODE: &str = "__ZONE_MODE";
     /// REGISTER_BROKER of a RaftMQ broker: its `registerNameServerPeriod`, ms.
     pub const REGISTER_PERIOD: &str = "__RAFTMQ_PERIOD_MS";
+    /// The response that refuses a REGISTER_BROKER because another set has the name: the address of one of its brokers.
+    pub const NAME_HELD_BY: &str = "__RAFTMQ_NAME_HELD_BY";
     pub const ACCESS_KEY: &str = "AccessKey";
     pub const SIGNATURE: &str = "Signature";
     pub const SECURITY_TOKEN: &str = "SecurityToken";

@@ -21,4 +21,16 @@ headers! {
         /// Remove it although not all of the voters that remain answer; a majority of them must.
         force: bool = "force",
     }
+
+    /// Further fields of REGISTER_BROKER, by which a name server tells two sets with one name apart, and chooses one.
+    pub struct SetClaimHeader {
+        /// Made when the set was founded. Empty: the broker is an older one, or RocketMQ's.
+        set_id: String = "__RAFTMQ_SET_ID",
+        /// The set has had a leader lately.
+        has_leader: bool = "__RAFTMQ_HAS_LEADER",
+        /// 0 for a set that was founded empty. That of a restored set is higher than its predecessor's.
+        generation: i64 = "__RAFTMQ_GENERATION",
+        /// Ms since 1970. 0: before sets noted it.
+        founded_ms: i64 = "__RAFTMQ_FOUNDED_MS",
+    }
 }

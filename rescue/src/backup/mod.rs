@@ -101,9 +101,9 @@ fn copy_set(args: &Args, sets: &Sets, set: &Set) -> anyhow::Result<()> {
     let kept = if before > 0 { " more" } else { "" };
     let last = manifest.last.map_or("without an entry".to_owned(), |last| {
         format!(
-            "up to entry {}, stored {}",
+            "up to entry {}, {}",
             last.index,
-            time::show(last.store_timestamp)
+            time::of_last_message(last.store_timestamp)
         )
     });
     print(&format!(

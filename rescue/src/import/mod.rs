@@ -107,12 +107,15 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
     finish(into)?;
     drop(lock);
     print(&format!(
-        "Imported in {} s, up to a message stored {}. Taken over: {} delayed messages, {} transactions without an \
+        "Imported in {} s, {}. Taken over: {} delayed messages, {} transactions without an \
         end, {} messages that consumers took by POP and have not acknowledged.\n\
         {} is a new set {set} of one replica, {}: start a broker on it. Never start the old broker again under its \
         old name.\n",
         began.elapsed().as_secs(),
-        time::show(last_stored_ms),
+        match last_stored_ms {
+            ..=0 => "without messages".to_owned(),
+            ms => format!("up to a message stored {}", time::show(ms)),
+        },
         pending.delays + pending.timers,
         pending.transactions,
         pending.popped,

@@ -1,5 +1,5 @@
 //! `mqstore restore`: creates a store from a backup, and names the sets of the cluster that the store still lacks.
-//! Brokers would found those anew, without their messages.
+//! Each of those gets a directory with the file [`JOIN_ONLY`], so that the broker does not found it anew, without its messages.
 
 mod store;
 
@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use raftmq_raft::rescue::Identity;
+use raftmq_raft::rescue::{Identity, JOIN_ONLY};
+use raftmq_remoting::settings_text::host_and_port;
 use raftmq_store::DirectoryLock;
-use raftmq_store::vfs::{FileSystem, ReadOnlyFs};
+use raftmq_store::vfs::{FileSystem, ReadOnlyFs, RealFs};
 
 use crate::backup::layout::{self, SetCopy};
 use crate::backup::manifest::Manifest;
@@ -24,6 +25,11 @@ const SMALLEST_CLUSTER: usize = 3;
 /// What a root may have before its list of sets is written. `namesrv` belongs to the name server in the broker's
 /// process, and `sets.tmp` is a list that was not finished.
 const BEFORE_THE_LIST: [&str; 3] = [FOLDER, "namesrv", "sets.tmp"];
+/// Sets of the cluster that get the file [`JOIN_ONLY`]. The names come from name servers.
+const MAX_MARKED: usize = 1024;
+/// The content of that file, for an operator who finds it.
+const JOIN_ONLY_TEXT: &str = "This set existed before mqstore restore. The broker joins it, and does not found it anew.\n\
+    If the set is lost for good, delete this file on every machine that has it.\n";
 
 /// Arguments of `restore`.
 #[derive(clap::Args)]
@@ -61,10 +67,12 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
         [only] if is_one_store || is_in_a_root => {
             store::restorable(&only.dir)?;
             let _lock = begin(dir)?;
+            let root = dir.ancestors().nth(if is_in_a_root { 2 } else { 0 });
+            mark_other_sets(root.unwrap_or(dir), &copies, &chosen)?;
             let made = store::restore(&only.dir, dir, args.raft_self_id.as_deref())?;
             (Vec::new(), made.voters)
         }
-        _ => restore_into_root(args, &chosen)?,
+        _ => restore_into_root(args, &copies, &chosen)?,
     };
     name_missing_sets(args, &copies, &chosen, voters)?;
     sets::all_done(
@@ -73,41 +81,81 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
     )
 }
 
+/// Keeps the broker of `root` from founding the sets that the backup knows and that are not there. A set is founded only if
+/// all its listed replicas agree, so this holds back the other machines of those lists, too.
+fn mark_other_sets(root: &Path, copies: &[SetCopy], chosen: &[&SetCopy]) -> anyhow::Result<()> {
+    let recorded = copies.iter().flat_map(|copy| &copy.record);
+    let mut names: BTreeSet<&String> = recorded.flat_map(|record| &record.sets).collect();
+    names.extend(copies.iter().map(|copy| &copy.name));
+    names.retain(|name| chosen.iter().all(|copy| copy.name != **name));
+    // A name that no directory can have is no set of a process with several.
+    let dirs = names
+        .iter()
+        .flat_map(|name| root::directory_for(root, name));
+    for dir in dirs.take(MAX_MARKED) {
+        let identity = Identity::read(&ReadOnlyFs, &dir);
+        if identity.is_ok_and(|identity| identity.is_none_or(|own| own.membership.is_none())) {
+            let written = (RealFs.make_dir(&root.join(FOLDER)))
+                .and_then(|()| RealFs.make_dir(&dir))
+                .and_then(|()| RealFs.replace(&dir.join(JOIN_ONLY), JOIN_ONLY_TEXT.as_bytes()));
+            written.with_context(|| format!("write {}", dir.join(JOIN_ONLY).display()))?;
+        }
+    }
+    Ok(())
+}
+
 /// Restores each set into `sets/NAME`. Returns the sets that failed, and the most voters that a set had.
-fn restore_into_root(args: &Args, chosen: &[&SetCopy]) -> anyhow::Result<(Vec<String>, usize)> {
+fn restore_into_root(
+    args: &Args,
+    copies: &[SetCopy],
+    chosen: &[&SetCopy],
+) -> anyhow::Result<(Vec<String>, usize)> {
     let root = &args.dir;
     let _other_sets = claim_root(root, chosen)?;
     let mut list = SetList::read(root)?;
-    let mut chosen = chosen.to_vec();
+    let own_name = args.raft_self_id.as_ref();
+    // A damaged manifest is reported below.
+    let manifest = |copy: &SetCopy| Manifest::load(&copy.dir).ok().flatten();
+    // Each machine numbers its sets itself, so the number of a copy from another one is only a guess.
+    let is_from_elsewhere = |copy: &SetCopy| {
+        own_name.is_some_and(|name| manifest(copy).is_some_and(|of| of.replica != *name))
+    };
     let number = |copy: &SetCopy| copy.record.as_ref().and_then(|record| record.number);
-    chosen.sort_by_key(|copy| number(copy).unwrap_or(usize::MAX));
+    let mut in_order = chosen.to_vec();
+    in_order
+        .sort_by_cached_key(|copy| (is_from_elsewhere(copy), number(copy).unwrap_or(usize::MAX)));
     // All directories are marked as unfinished first: after an interruption no broker founds one of these sets anew.
     let mut targets = Vec::new();
-    for copy in chosen {
+    for copy in in_order {
         let dir = root::directory_for(root, &copy.name)?;
         let lock = begin(&dir)?;
-        // A damaged manifest is reported below.
-        let manifest = Manifest::load(&copy.dir).ok().flatten();
-        let group = manifest.map(|manifest| manifest.set);
+        let group = manifest(copy).map(|manifest| manifest.set);
         list.add(&copy.name, group.as_deref(), number(copy));
         targets.push((copy, dir, lock));
     }
+    mark_other_sets(root, copies, chosen)?;
     sync_dir(&root.join(FOLDER))?;
     list.write(root)?;
 
     let (mut failed, mut voters) = (Vec::new(), 0);
-    let own_name = args.raft_self_id.as_ref();
     for (copy, dir, _lock) in targets {
         match store::restore(&copy.dir, &dir, own_name.map(String::as_str)) {
             Ok(made) => {
                 voters = voters.max(made.voters);
-                if let Some(name) = own_name.filter(|name| !made.old_members.contains(name)) {
+                let mut members = made.old_members.iter();
+                let own = members.rfind(|member| Some(&member.name) == own_name);
+                let former_port = own.and_then(|own| host_and_port(&own.client_addr));
+                if let Some((_, port)) = former_port.filter(|_| is_from_elsewhere(copy)) {
+                    list.note_former_port(&copy.name, port);
+                    list.write(root)?;
+                }
+                if let Some(name) = own_name.filter(|_| own.is_none()) {
+                    let members = made.old_members.iter().map(|member| &member.name);
                     eprintln!(
-                        "mqstore: {name} was no member of {} ({}). That is right if the --cluster line or raftPeers \
-                        gives {name} this set. Otherwise restore it with --set on a machine to which they give it: \
-                        those machines found the set anew when all of them start empty",
+                        "mqstore: {name} was no member of {} ({}), and holds it now. To keep the set on its machines, \
+                        restore it with --set on one of them instead",
                         copy.name,
-                        made.old_members.join(", ")
+                        listed(members).unwrap_or_default()
                     );
                 }
             }
@@ -166,8 +214,10 @@ fn name_missing_sets(
     chosen: &[&SetCopy],
     voters: usize,
 ) -> anyhow::Result<()> {
-    const CONSEQUENCE: &str = "Restore them before the brokers start, unless their replicas still exist: \
-        brokers found a missing set anew, without topics and messages";
+    let consequence = format!(
+        "Restore them here or on other machines, unless their replicas still exist. This broker waits for them; to \
+        found a lost set anew, without topics and messages, delete {FOLDER}/NAME/{JOIN_ONLY}"
+    );
     let stored = root::sets(&args.dir, &[])?.into_iter();
     let stored = stored.chain(root::around(&args.dir));
     let stored = stored.filter(|set| set.directory().is_ok_and(is_occupied));
@@ -177,13 +227,13 @@ fn name_missing_sets(
     let is_missing = |name: &&String| !in_backup.contains(*name) && !handled.contains(*name);
     let backup = args.backup.display();
     if let Some(names) = listed(in_backup.difference(&handled)) {
-        eprintln!("mqstore: {backup} also has {names}. {CONSEQUENCE}");
+        eprintln!("mqstore: {backup} also has {names}. {consequence}");
     }
 
     let records: Vec<_> = copies.iter().flat_map(|copy| &copy.record).collect();
     let cluster: BTreeSet<&String> = records.iter().flat_map(|record| &record.sets).collect();
     if let Some(names) = listed(cluster.into_iter().filter(is_missing)) {
-        eprintln!("mqstore: {backup} lacks these sets of the cluster: {names}. {CONSEQUENCE}");
+        eprintln!("mqstore: {backup} lacks these sets of the cluster: {names}. {consequence}");
     }
     if records.iter().any(|record| !record.may_have_more) {
         return Ok(());
@@ -197,7 +247,9 @@ fn name_missing_sets(
         let founded: Vec<String> = default_names().take(SMALLEST_CLUSTER).collect();
         if let Some(names) = listed(founded.iter().filter(is_missing)) {
             eprintln!(
-                "mqstore: of a cluster that was started with --cluster it lacks at least {names}. {CONSEQUENCE}"
+                "mqstore: of a cluster that was started with --cluster it lacks at least {names}. Restore them before \
+                the brokers start, unless their replicas still exist: brokers found a missing set anew, without topics and \
+                messages"
             );
         }
     }

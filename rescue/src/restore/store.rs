@@ -8,7 +8,7 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 use indicatif::HumanBytes;
-use raftmq_raft::rescue::{Alone, go_alone};
+use raftmq_raft::rescue::{Alone, JOIN_ONLY, go_alone};
 use raftmq_store::commitlog::entry_index::EntryIndex;
 use raftmq_store::commitlog::format::{FORMAT_VERSION, segment_name};
 use raftmq_store::commitlog::marks::Mark;
@@ -26,7 +26,7 @@ use crate::{print, time};
 /// This file exists while a restore is unfinished.
 const UNFINISHED: &str = "restore-unfinished";
 /// A directory with nothing else counts as empty.
-pub const NO_CONTENT: [&str; 2] = ["lock", "lost+found"];
+pub const NO_CONTENT: [&str; 3] = ["lock", "lost+found", JOIN_ONLY];
 
 /// The manifest of a copy that can be restored, and its last entry.
 pub fn restorable(backup: &Path) -> anyhow::Result<(Manifest, Mark)> {
@@ -60,11 +60,11 @@ pub fn restore(backup: &Path, dir: &Path, name: Option<&str>) -> anyhow::Result<
         );
     }
     print(&format!(
-        "{} restored, up to entry {}, stored {}.\n{}{} is a new set {} of one replica, {name}, from term {} on: \
+        "{} restored, up to entry {}, {}.\n{}{} is a new set {} of one replica, {name}, from term {} on: \
         start a broker on it.\n",
         HumanBytes(total),
         last.index,
-        time::show(last.store_timestamp),
+        time::of_last_message(last.store_timestamp),
         before(made.voters),
         dir.display(),
         manifest.set,

@@ -25,7 +25,7 @@ async fn ask(
     peer_secret: Option<&PeerSecret>,
     expected: &[String],
 ) -> Result<Sets, String> {
-    let list = list_sets(addr, peer_secret).await?;
+    let list = list_sets(addr, peer_secret, true).await?;
     let Some(list) = list.filter(|list| !list.held.is_empty()) else {
         return ask_by_name(addr, peer_secret, expected).await;
     };

@@ -91,6 +91,15 @@ impl SetList {
         });
     }
 
+    /// Notes the port for clients that a set had on this machine, unless a broker has given it one. The broker derives the set's
+    /// number from it.
+    pub fn note_former_port(&mut self, name: &str, port: u16) {
+        let is_it = |set: &&mut Entry| set.name == name && set.other.get("port") == Some(&json!(0));
+        if let Some(set) = self.sets.iter_mut().find(is_it) {
+            set.other.insert("former_port".to_owned(), json!(port));
+        }
+    }
+
     /// Replaces the file, durably.
     pub fn write(&self, root: &Path) -> anyhow::Result<()> {
         let path = root.join(LIST);

@@ -8,7 +8,7 @@ use crate::tool::{Ran, mqstore, patiently, tree};
 const SETS: [&str; 3] = ["broker-a", "broker-b", "broker-c"];
 
 /// Sends some messages that name their set.
-async fn fill(port: u16, set: &str) -> Vec<String> {
+pub async fn fill(port: u16, set: &str) -> Vec<String> {
     let bodies: Vec<String> = (0..5).map(|n| format!("message {n} of {set}")).collect();
     for body in &bodies {
         send(port, body).await;
@@ -24,11 +24,11 @@ fn has_last(segments: &Path, bodies: &[String]) -> bool {
     files.any(|(_, (bytes, _))| memchr::memmem::find(&bytes, last).is_some())
 }
 
-fn in_backup(backup: &Path, set: &str, bodies: &[String]) -> bool {
+pub fn in_backup(backup: &Path, set: &str, bodies: &[String]) -> bool {
     has_last(&backup.join("sets").join(set).join("segments"), bodies)
 }
 
-fn at_peer_port(machines: &Machines, machine: usize, command: &str, dir: Option<&Path>) -> Ran {
+pub fn at_peer_port(machines: &Machines, machine: usize, command: &str, dir: Option<&Path>) -> Ran {
     let (addr, option, secret) = (
         machines.peer_addr(machine),
         "--peer-secret-file",

@@ -88,12 +88,29 @@ impl Machines {
     }
 
     pub fn start_all(&mut self) {
+        (0..self.ports.len()).for_each(|nth| self.start_one(nth));
+    }
+
+    pub fn start_one(&mut self, nth: usize) {
         let hosts: Vec<String> = self.ports.iter().map(|port| address(*port)).collect();
         let (list, secret) = (hosts.join(","), self.secret.display().to_string());
-        for (nth, host) in hosts.iter().enumerate() {
-            let line = ["--cluster", &list, "--self", host, "--secret", &secret];
-            self.running[nth] = Some(Broker::start(&self.store(nth), &line));
-        }
+        let line = [
+            "--cluster",
+            &list,
+            "--self",
+            &hosts[nth],
+            "--secret",
+            &secret,
+        ];
+        self.running[nth] = Some(Broker::start(&self.store(nth), &line));
+    }
+
+    pub fn kill(&mut self, nth: usize) {
+        self.running[nth] = None;
+    }
+
+    pub fn name_server(&self, machine: usize) -> String {
+        address(self.ports[machine] - NAME_SERVER_BELOW)
     }
 
     pub fn kill_all(&mut self) {

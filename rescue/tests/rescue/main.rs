@@ -15,6 +15,7 @@ mod clusters;
 mod imports;
 mod looks;
 mod machines;
+mod moved_sets;
 mod several_sets;
 mod tool;
 mod voters;

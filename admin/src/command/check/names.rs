@@ -1,6 +1,7 @@
-//! Name servers: each of them answers, and knows every broker that another one knows.
+//! Name servers: each of them answers, and knows every broker that another one knows. None refuses a second set with the name of
+//! another.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raftmq_client::Admin;
 use raftmq_remoting::body::ClusterInfo;
@@ -22,6 +23,7 @@ pub async fn look(admin: &Admin) -> (Vec<Finding>, ClusterInfo) {
         answers.push((addr.as_str(), answer.map_err(why)));
     }
     let mut findings = judge(&answers);
+    findings.extend(second_sets(&answers));
     let mut infos = answers.into_iter().filter_map(|(_, answer)| answer.ok());
     let info = infos.find(|info| !info.broker_addr_table.is_empty());
     if info.is_none() {
@@ -64,6 +66,28 @@ fn judge(answers: &[(&str, Answer)]) -> Vec<Finding> {
     answers.iter().map(finding).collect()
 }
 
+/// A failure for each name that two sets have.
+fn second_sets(answers: &[(&str, Answer)]) -> Vec<Finding> {
+    let mut names: BTreeMap<&str, [BTreeSet<&str>; 2]> = BTreeMap::new();
+    for info in answers.iter().flat_map(|(_, answer)| answer) {
+        for (name, addrs) in &info.refused_brokers {
+            let [kept, refused] = names.entry(name).or_default();
+            let set = info.broker_addr_table.get(name).into_iter();
+            kept.extend(set.flat_map(|set| set.broker_addrs.values().map(String::as_str)));
+            refused.extend(addrs.iter().map(String::as_str));
+        }
+    }
+    let finding = |(name, sides): (&str, [BTreeSet<&str>; 2])| {
+        let [kept, refused] = sides.map(|addrs| Vec::from_iter(addrs).join(", "));
+        let text = format!(
+            "two sets are named {name}: clients get the one at {kept}. The one at {refused} refuses sends, and \
+             consumers do not find its messages: stop it"
+        );
+        Finding::new(Level::Fail, "nameServer", text)
+    };
+    names.into_iter().map(finding).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use raftmq_remoting::body::BrokerData;
@@ -80,6 +104,26 @@ mod tests {
             broker_addr_table: [("broker-a".to_owned(), set)].into(),
             ..Default::default()
         })
+    }
+
+    #[test]
+    fn a_second_set_with_one_name_fails_once() {
+        let refuses = |addr: &str| {
+            knows(&["x:1", "y:1"]).map(|info| ClusterInfo {
+                refused_brokers: [("broker-a".to_owned(), [addr.to_owned()].into())].into(),
+                ..info
+            })
+        };
+        let answers = [
+            ("a:1", knows(&["x:1", "y:1"])),
+            ("b:1", refuses("v:1")),
+            ("c:1", refuses("w:1")),
+        ];
+        assert_eq!(second_sets(&answers[..1]), []);
+        let findings = second_sets(&answers);
+        assert!(matches!(&findings[..], [only] if only.status == Level::Fail));
+        let begins = "two sets are named broker-a: clients get the one at x:1, y:1. The one at v:1, w:1 refuses";
+        assert!(findings[0].text.starts_with(begins), "{findings:?}");
     }
 
     #[test]

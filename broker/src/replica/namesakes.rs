@@ -1,0 +1,32 @@
+//! Before a set is founded: asks the name servers whether brokers of its name are registered.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+
+use super::options;
+use crate::set::find_set::{self, BrokerClients};
+use crate::set::{BrokerSet, blocking};
+
+/// Peer addresses that are returned at most.
+const MAX_PEERS: usize = 64;
+
+/// The peer addresses of the sets to which those brokers belong. None: no client can be made.
+pub async fn registered_peers(set: Arc<BrokerSet>) -> Option<Vec<String>> {
+    let config = Arc::clone(&set.config());
+    let name = config.name.clone();
+    // New clients, because the set's own ones pause after a failed connection, and the name servers may have just started.
+    let clients = blocking(move || {
+        let unsigned = options::client(&config, false).ok()?;
+        let signed = options::client(&config, true).ok()?;
+        Some((signed, BrokerClients::new(&config, unsigned)))
+    });
+    let (client, broker_clients) = clients.await??;
+    let brokers = find_set::brokers(&set, &name, &client).await;
+    let peers = join_all(brokers.iter().map(|addr| broker_clients.peers_behind(addr))).await;
+    client.close();
+    broker_clients.close();
+    let peers: BTreeSet<String> = peers.into_iter().flatten().collect();
+    Some(peers.into_iter().take(MAX_PEERS).collect())
+}

@@ -1,0 +1,91 @@
+//! The claim of this set to its name. Name servers keep one of two sets with the same `brokerName`
+//! (`namesrv/src/route_table/claims.rs`). The other one takes no new messages, because consumers would not find them.
+//!
+//! Nothing is stored or deleted because of a refusal. It ends when the name server accepts the set, or does not answer any more.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use raftmq_remoting::header::SetClaimHeader;
+use raftmq_store::Command;
+
+use super::BrokerSet;
+use crate::names;
+
+/// The KV config with the time of the founding, ms since 1970.
+const NAMESPACE: &str = "founding";
+const FOUNDED_MS: &str = "timeMs";
+/// A set keeps its rank through elections. After so long without a leader it counts as dead.
+const LEADERLESS: Duration = Duration::from_secs(30);
+
+/// The fields with which this replica registers. They are empty while the set follows another broker, whose name it shares.
+pub fn header(set: &BrokerSet) -> SetClaimHeader {
+    if set.follows() {
+        return SetClaimHeader::default();
+    }
+    let founded_ms = set.state().kv(NAMESPACE, FOUNDED_MS);
+    SetClaimHeader {
+        set_id: set.replica.cluster_id().unwrap_or_default(),
+        has_leader: set.replica.had_leader_within(LEADERLESS),
+        generation: set.replica.role().generation() as i64,
+        founded_ms: founded_ms.and_then(|ms| ms.parse().ok()).unwrap_or(0),
+    }
+}
+
+/// The command that notes the time of the founding, for the entry that creates the system topics and groups. A set of an earlier
+/// version has those and no such time, and counts as older than all that have one.
+pub fn note_founding(set: &BrokerSet) -> Option<Command> {
+    let state = set.state();
+    let is_new = state.kv(NAMESPACE, FOUNDED_MS).is_none()
+        && state.topic(names::SELF_TEST_TOPIC).is_none()
+        && (names::SYSTEM_GROUPS.iter()).all(|name| state.group(name).is_none());
+    is_new.then(|| Command::PutKv {
+        namespace: NAMESPACE.to_owned(),
+        key: FOUNDED_MS.to_owned(),
+        value: set.now_ms().max(1).to_string(),
+    })
+}
+
+/// The name servers that refuse this set because another one has its name.
+#[derive(Default)]
+pub struct NameConflicts {
+    /// By name server: the address of a broker of the other set.
+    holders: Mutex<BTreeMap<String, String>>,
+    /// Whether there are any, for sends, which take no lock.
+    any: AtomicBool,
+}
+
+impl NameConflicts {
+    /// Notes the last response of a name server. `holder` is `None` unless it was such a refusal.
+    pub fn note(&self, name_server: &str, holder: Option<&str>) {
+        let mut holders = self.holders.lock();
+        match holder {
+            Some(holder) => holders.insert(name_server.to_owned(), holder.to_owned()),
+            None => holders.remove(name_server),
+        };
+        let any = !holders.is_empty();
+        match (self.any.swap(any, Ordering::Relaxed), any) {
+            (false, true) => tracing::error!(
+                name_server,
+                holder,
+                "another set has this brokerName: sends are refused"
+            ),
+            (true, false) => tracing::info!("no name server refuses this set: sends are accepted"),
+            _ => {}
+        }
+    }
+
+    /// Why sends are refused. `None`: they are not.
+    pub fn refusal(&self) -> Option<String> {
+        if !self.any.load(Ordering::Relaxed) {
+            return None;
+        }
+        let holders = self.holders.lock();
+        let holder = holders.values().next()?;
+        Some(format!(
+            "another set has this brokerName, with a broker at {holder}"
+        ))
+    }
+}

@@ -1,0 +1,152 @@
+//! Sets that are restored on other machines than those that founded them, and machines that start empty.
+
+use std::path::{Path, PathBuf};
+
+use raftmq_remoting::body::ClusterInfo;
+use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::command::RemotingCommand;
+use raftmq_remoting::json;
+
+use crate::clusters::{at_peer_port, fill, in_backup};
+use crate::harness::{Client, Send};
+use crate::machines::{
+    Broker, Machines, address, first_port, send, until_it_has, until_three_vote,
+};
+use crate::tool::{mqstore, patiently};
+
+/// Backs a machine up until the copy of `set` has these messages. Returns the backup.
+async fn back_up(machines: &Machines, machine: usize, set: &str, sent: &[String]) -> PathBuf {
+    let backup = machines.dir.path().join("backup");
+    patiently("the copied machine has applied all messages", async || {
+        let ran = at_peer_port(machines, machine, "backup", Some(&backup));
+        assert!(!ran.out.contains("1970-"), "{ran:#?}");
+        ran.code == Some(0) && in_backup(&backup, set, sent)
+    })
+    .await;
+    backup
+}
+
+fn restore(backup: &Path, set: &str, machines: &Machines, machine: usize) {
+    let (store, name) = (
+        machines.store(machine),
+        format!("--raft-self-id=n{machine}"),
+    );
+    let said = mqstore(&[&"restore", &backup, &store, &name, &"--set", &set]).good();
+    assert!(!said.contains("1970-"), "{said}");
+}
+
+/// Starts a machine that was added to a cluster of three, as `docs/operations.md` says.
+fn start_fourth(machines: &Machines, port: u16) -> Broker {
+    let name_servers = [0, 1, 2].map(|machine| machines.name_server(machine));
+    let line = [
+        "-n",
+        &name_servers.join(";"),
+        "brokerName=broker-a",
+        "raftSelfId=n3",
+        &format!("listenPort={port}"),
+        &format!("peerSecretFile={}", machines.secret.display()),
+    ];
+    Broker::start(&machines.store(3), &line)
+}
+
+fn log(machines: &Machines, machine: usize) -> String {
+    std::fs::read_to_string(machines.store(machine).with_extension("log")).expect("a log")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_set_that_is_restored_on_an_added_machine_is_not_founded_again() {
+    let mut machines = Machines::start(3);
+    let sent = fill(machines.port(0, 0), "broker-a").await;
+    let backup = back_up(&machines, 0, "broker-a", &sent).await;
+    machines.kill_all();
+    machines.delete_all_stores();
+    // The machine that would found the sets starts empty, and the one with broker-a starts last. broker-b is lost.
+    restore(&backup, "broker-a", &machines, 3);
+    restore(&backup, "broker-c", &machines, 2);
+    machines.start_all();
+    patiently("the first machine has decided on both sets", async || {
+        let log = log(&machines, 0);
+        let decided = ["the set exists elsewhere", "the set is founded"];
+        let counts = decided.map(|words| log.matches(words).count());
+        counts.iter().sum::<usize>() >= 2
+    })
+    .await;
+    assert!(!log(&machines, 0).contains("the set is founded"));
+
+    let _fourth = start_fourth(&machines, first_port());
+    for machine in 0..3 {
+        until_it_has(machines.port(machine, 0), &sent).await;
+    }
+    std::fs::remove_file(machines.store(2).join("sets/broker-b/join-only")).unwrap();
+    send(machines.port(0, 1), "founded anew").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_set_replaces_its_predecessor_which_keeps_its_messages() {
+    let machines = Machines::start(3);
+    let mut sent = fill(machines.port(0, 0), "broker-a").await;
+    let backup = back_up(&machines, 0, "broker-a", &sent).await;
+    restore(&backup, "broker-a", &machines, 3);
+    let port = first_port();
+    let fourth = start_fourth(&machines, port);
+    for machine in 0..3 {
+        let name_server = Client::new(&machines.name_server(machine));
+        patiently("each name server has chosen the restored set", async || {
+            let asked = RemotingCommand::request(request::GET_BROKER_CLUSTER_INFO);
+            let answer = name_server.try_invoke(asked).await;
+            let info = answer.and_then(|a| json::from_slice(&a.body.to_bytes()).ok());
+            let mut info: ClusterInfo = info.unwrap_or_default();
+            let kept = info.broker_addr_table.remove("broker-a");
+            let refused = info.refused_brokers.get("broker-a");
+            kept.is_some_and(|set| set.broker_addrs.into_values().eq([address(port)]))
+                && refused.is_some_and(|addrs| addrs.len() == 3)
+        })
+        .await;
+    }
+    let old = Client::new(&address(machines.port(1, 0)));
+    patiently("the old set refuses sends", async || {
+        let answer = old.try_invoke(Send::to("other").command()).await;
+        let answer = answer.filter(|answer| answer.code == response::SERVICE_NOT_AVAILABLE);
+        let remark = answer.and_then(|answer| answer.remark);
+        remark.is_some_and(|remark| remark.contains("another set has this brokerName"))
+    })
+    .await;
+    send(machines.port(1, 1), "the other sets serve").await;
+
+    drop(fourth);
+    send(machines.port(1, 0), "afterwards").await;
+    sent.push("afterwards".to_owned());
+    until_it_has(machines.port(1, 0), &sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wiped_machine_joins_without_a_warning_and_a_wiped_cluster_starts_anew() {
+    let mut machines = Machines::start(3);
+    let sent = fill(machines.port(0, 0), "broker-a").await;
+    until_it_has(machines.port(2, 0), &sent).await;
+    machines.kill(2);
+    std::fs::remove_dir_all(machines.store(2)).unwrap();
+    machines.start_one(2);
+    until_it_has(machines.port(2, 0), &sent).await;
+    assert!(!log(&machines, 2).contains("another raftSelfId is needed"));
+
+    machines.kill_all();
+    machines.delete_all_stores();
+    machines.start_all();
+    until_three_vote(machines.port(0, 0)).await;
+    send(machines.port(0, 0), "anew").await;
+    until_it_has(machines.port(0, 0), &["anew".to_owned()]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_set_gets_its_port_back_although_it_was_copied_from_another_machine() {
+    let mut machines = Machines::start(4);
+    // broker-c is the second set of the first machine, and the third set of the third machine.
+    let sent = fill(machines.port(0, 1), "broker-c").await;
+    let backup = back_up(&machines, 2, "broker-c", &sent).await;
+    machines.kill_all();
+    machines.delete_all_stores();
+    restore(&backup, "broker-c", &machines, 0);
+    machines.start_one(0);
+    until_it_has(machines.port(0, 1), &sent).await;
+}
