@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use raftmq_raft::rescue::{Identity, JOIN_ONLY};
+use raftmq_raft::Member;
+use raftmq_raft::rescue::{Alone, Identity, JOIN_ONLY};
 use raftmq_remoting::settings_text::host_and_port;
 use raftmq_store::DirectoryLock;
 use raftmq_store::vfs::{FileSystem, ReadOnlyFs, RealFs};
@@ -149,14 +150,8 @@ fn restore_into_root(
                     list.note_former_port(&copy.name, port);
                     list.write(root)?;
                 }
-                if let Some(name) = own_name.filter(|_| own.is_none()) {
-                    let members = made.old_members.iter().map(|member| &member.name);
-                    eprintln!(
-                        "mqstore: {name} was no member of {} ({}), and holds it now. To keep the set on its machines, \
-                        restore it with --set on one of them instead",
-                        copy.name,
-                        listed(members).unwrap_or_default()
-                    );
+                if let Some(name) = own_name {
+                    warn_of_other_founders(&copy.name, name, own, &made);
                 }
             }
             Err(error) => {
@@ -166,6 +161,27 @@ fn restore_into_root(
         }
     }
     Ok((failed, voters))
+}
+
+/// Warns if the replica `name`, which was the member `own`, may not be among those whose settings found the set. If all of
+/// them start empty, nothing tells them that it exists.
+fn warn_of_other_founders(set: &str, name: &str, own: Option<&Member>, made: &Alone) {
+    let doubt = match own {
+        // Founders have the node ids from 1 on.
+        Some(own) if own.node_id <= made.voters as u64 => return,
+        Some(_) => format!("{name} joined {set} after its founding"),
+        None => {
+            let members = listed(made.old_members.iter().map(|member| &member.name));
+            format!(
+                "{name} was no member of {set} ({})",
+                members.unwrap_or_default()
+            )
+        }
+    };
+    eprintln!(
+        "mqstore: {doubt}. If no machine that the --cluster line or raftPeers names for this set gets a restored \
+        store, create the file {FOLDER}/{set}/{JOIN_ONLY} in the store of one of them: otherwise they found the set anew"
+    );
 }
 
 /// Refuses a root that has one of the chosen sets, foreign files, or a running broker, which would overwrite the list of
