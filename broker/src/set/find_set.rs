@@ -102,8 +102,7 @@ impl BrokerClients {
 
 /// The port at which the other replicas reach this one.
 pub fn own_peer_port(set: &BrokerSet) -> String {
-    let role = set.replica.role();
-    let port = host_and_port(&role.me.peer_addr).map_or(0, |(_, port)| port);
+    let port = host_and_port(&set.replica.peer_addr()).map_or(0, |(_, port)| port);
     port.to_string()
 }
 

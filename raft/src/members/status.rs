@@ -180,6 +180,16 @@ pub fn without_set(shared: &Shared) -> SetStatus {
     }
 }
 
+/// This replica as a member. After a restore the membership has no address of it for a second, and empty replicas that look
+/// for the set have to find it already.
+pub fn with_own_peer_addr(shared: &Shared, me: &Member) -> Member {
+    let mut me = me.clone();
+    if me.peer_addr.is_empty() {
+        me.peer_addr.clone_from(&shared.options.peer_advertise);
+    }
+    me
+}
+
 /// Asks all members for their state. Takes as long as the slowest answer, half a second at most.
 pub async fn of_set(shared: &Shared) -> SetStatus {
     let role = shared.role.borrow().clone();
@@ -272,7 +282,10 @@ pub async fn of_set(shared: &Shared) -> SetStatus {
             newest_version: about.map(|about| about.newest),
             rack: answer.map(|a| a.rack.clone()).unwrap_or_default(),
             gives_up_leading: answer.is_some_and(|a| a.gives_up_leading),
-            member: member.clone(),
+            member: match id == call.from {
+                true => with_own_peer_addr(shared, member),
+                false => member.clone(),
+            },
         }
     });
     SetStatus {

@@ -18,6 +18,11 @@ impl Replica {
         self.role().leader.is_some() && status::hears_leader(&self.shared)
     }
 
+    /// The address at which the other replicas reach this one.
+    pub fn peer_addr(&self) -> String {
+        status::with_own_peer_addr(&self.shared, &self.role().me).peer_addr
+    }
+
     /// Whether this replica has led, or has heard from a leader, within `time`.
     pub fn had_leader_within(&self, time: Duration) -> bool {
         self.role().leads()

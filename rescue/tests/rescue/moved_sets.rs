@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use raftmq_remoting::body::ClusterInfo;
+use raftmq_remoting::body::{ClusterInfo, RaftStatus};
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::json;
@@ -89,6 +89,16 @@ async fn a_restored_set_replaces_its_predecessor_which_keeps_its_messages() {
     restore(&backup, "broker-a", &machines, 3);
     let port = first_port();
     let fourth = start_fourth(&machines, port);
+    let restored = Client::new(&address(port));
+    patiently("it says where empty replicas find it", async || {
+        let asked = RemotingCommand::request(request::RAFT_STATUS);
+        let answer = restored.try_invoke(asked).await;
+        let status = answer.and_then(|a| json::from_slice(&a.body.to_bytes()).ok());
+        let RaftStatus { replicas, .. } = status.unwrap_or_default();
+        assert!(replicas.iter().all(|r| r.peer_addr == address(port + 1)));
+        !replicas.is_empty()
+    })
+    .await;
     for machine in 0..3 {
         let name_server = Client::new(&machines.name_server(machine));
         patiently("each name server has chosen the restored set", async || {
