@@ -17,6 +17,7 @@ mod clusters;
 mod imports;
 mod looks;
 mod machines;
+mod moved_sets;
 mod several_sets;
 mod terminal;
 mod tool;
