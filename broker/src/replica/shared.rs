@@ -1,6 +1,7 @@
 //! What the broker sets of one process share. A process with one set has the same, for itself alone.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use raftmq_raft::environment::Environment;
 use raftmq_remoting::budget::Budget;
@@ -17,7 +18,9 @@ use crate::retention::Cleaners;
 use crate::set::member_name_servers::MemberNameServers;
 
 /// The ends of all logs together take one part in so many of the memory that the process may use.
-const TAILS_PART: u64 = 8;
+const TAILS_PART: usize = 8;
+/// The same for the caches and write buffers of all metadata stores.
+const METADATA_PART: usize = 16;
 
 /// See the module's text. Clones share everything.
 #[derive(Clone)]
@@ -47,8 +50,13 @@ pub struct Shared {
 impl Shared {
     /// For a process whose replicas run in this environment.
     pub fn new(environment: Environment) -> Self {
-        let for_tails = usize::try_from(limits::memory_bytes() / TAILS_PART).unwrap_or(usize::MAX);
-        environment.process.tail_budget.limit_to(for_tails);
+        let memory = usize::try_from(limits::memory_bytes()).unwrap_or(usize::MAX);
+        environment
+            .process
+            .tail_budget
+            .limit_to(memory / TAILS_PART);
+        let for_metadata = &environment.process.metadata_budget;
+        for_metadata.store(memory / METADATA_PART, Ordering::Relaxed);
         Self {
             environment,
             remoting: Arc::default(),

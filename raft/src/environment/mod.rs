@@ -68,15 +68,16 @@ impl Environment {
     /// The real machine, for a process with so many sets.
     pub fn for_sets(sets: usize) -> Self {
         let since_epoch = || SystemTime::now().duration_since(UNIX_EPOCH);
+        let process = Process::for_sets(sets);
         Self {
-            storage: Env::real(),
+            storage: Env::real_within(process.metadata_budget.clone()),
             boot: boot_id(),
             machine_ms: Arc::new(move || since_epoch().map_or(0, |d| d.as_millis() as i64)),
             slept: Arc::new(suspended::slept),
             net: Net::Tcp(None),
             drive: Drive::Threads,
             newest_version: version::NEWEST,
-            process: Process::for_sets(sets),
+            process,
         }
     }
 }

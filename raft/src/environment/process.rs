@@ -5,6 +5,7 @@
 
 use std::any::Any;
 use std::io;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -32,6 +33,8 @@ pub struct Process {
     pub direct_writes: Arc<DirectWrites>,
     /// Memory for the ends of the logs.
     pub tail_budget: Arc<TailBudget>,
+    /// Limit on the caches and write buffers of all metadata stores, bytes. It must be set before the first replica opens.
+    pub metadata_budget: Arc<AtomicUsize>,
 }
 
 impl Process {
@@ -47,6 +50,7 @@ impl Process {
             heartbeats: Arc::default(),
             direct_writes: Arc::new(DirectWrites::new(threads)),
             tail_budget: Arc::default(),
+            metadata_budget: Arc::new(AtomicUsize::new(usize::MAX)),
         })
     }
 

@@ -26,13 +26,12 @@ use crate::error::{Result, StoreError};
 use crate::io_error::{ErrorMeaning, is_no_space, meaning_of_text};
 use crate::vfs::{FileSystem, RealFs};
 
-/// Memory for recent writes, bytes for each family. The metadata is small, and the broker needs memory for its page
-/// cache.
-const WRITE_BUFFER_BYTES: usize = 8 * 1024 * 1024;
-/// Memory for recent writes of all stores of a process, bytes. Beyond it they are written to files earlier.
-const ALL_WRITE_BUFFERS_BYTES: usize = 64 * 1024 * 1024;
-/// Memory for cached reads of all stores of a process, bytes. RocksDB's default is this much for each family.
-const READ_CACHE_BYTES: usize = 32 * 1024 * 1024;
+/// Memory of all stores of a process, bytes: a third for cached reads, the rest for recent writes. The metadata is small,
+/// and the broker needs memory for its page cache. With less than the least, RocksDB would write tiny files all the time.
+const LEAST_MEMORY: usize = 24 * 1024 * 1024;
+const MOST_MEMORY: usize = 96 * 1024 * 1024;
+/// One family takes one part in so many of the memory for recent writes.
+const FAMILY_PART: usize = 8;
 /// Largest write-ahead log, bytes. A start writes it to new files, even on a full disk.
 const LOG_BYTES: u64 = 32 * 1024 * 1024;
 /// Disk space for opening it again, in addition to its log, bytes.
@@ -59,14 +58,33 @@ impl RocksShared {
     /// # Errors
     /// RocksDB's message.
     pub fn new() -> Result<Arc<Self>> {
+        Self::within(MOST_MEMORY)
+    }
+
+    /// For a process that can spare so many bytes of memory.
+    ///
+    /// # Errors
+    /// RocksDB's message.
+    pub fn within(memory: usize) -> Result<Arc<Self>> {
+        let third = memory.clamp(LEAST_MEMORY, MOST_MEMORY) / 3;
         Ok(Arc::new(Self {
-            read_cache: Cache::new_lru_cache(READ_CACHE_BYTES),
-            write_buffers: WriteBufferManager::new_write_buffer_manager(
-                ALL_WRITE_BUFFERS_BYTES,
-                false,
-            ),
+            read_cache: Cache::new_lru_cache(third),
+            write_buffers: WriteBufferManager::new_write_buffer_manager(2 * third, false),
             env: Mutex::new(Env::new().map_err(failed)?),
         }))
+    }
+
+    /// The families of the database in `dir`, with this memory. By default each would have a cache of its own.
+    fn families(&self, dir: &Path) -> Vec<ColumnFamilyDescriptor> {
+        let mut tables = BlockBasedOptions::default();
+        tables.set_block_cache(&self.read_cache);
+        let family = |name| {
+            let mut options = Options::default();
+            options.set_write_buffer_size(self.write_buffers.get_buffer_size() / FAMILY_PART);
+            options.set_block_based_table_factory(&tables);
+            ColumnFamilyDescriptor::new(name, options)
+        };
+        names_in(dir).into_iter().map(family).collect()
     }
 
     /// The background threads, one of each kind for each store: the disk of one may hang. RocksDB gives a store one of
@@ -200,15 +218,7 @@ impl RocksKv {
         options.set_max_background_jobs(2);
         options.set_paranoid_checks(true);
         options.set_max_total_wal_size(LOG_BYTES);
-        let mut tables = BlockBasedOptions::default();
-        tables.set_block_cache(&shared.read_cache);
-        let families = names_in(dir).into_iter().map(|name| {
-            let mut options = Options::default();
-            options.set_write_buffer_size(WRITE_BUFFER_BYTES);
-            options.set_block_based_table_factory(&tables);
-            ColumnFamilyDescriptor::new(name, options)
-        });
-        DB::open_cf_descriptors(&options, dir, families).map_err(failed)
+        DB::open_cf_descriptors(&options, dir, shared.families(dir)).map_err(failed)
     }
 
     /// Runs `work` on the database. Opens it again if that failed before.
@@ -287,8 +297,8 @@ impl Kv for RocksKv {
         })?;
         let (dir, shared) = (dir.to_path_buf(), self.shared.clone());
         Ok(Box::new(move || {
-            let names = names_in(&dir);
-            let db = DB::open_cf_for_read_only(&Options::default(), &dir, names, false);
+            let families = shared.families(&dir);
+            let db = DB::open_cf_descriptors_read_only(&Options::default(), &dir, families, false);
             Ok(Box::new(RocksKv {
                 db: RwLock::new(Some(db.map_err(failed)?)),
                 shared: shared.clone(),
@@ -303,6 +313,30 @@ impl Kv for RocksKv {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stores_and_their_frozen_copies_read_through_one_cache_of_the_given_size() {
+        let write_buffers = |memory| {
+            let shared = RocksShared::within(memory).expect("RocksDB");
+            shared.write_buffers.get_buffer_size() >> 20
+        };
+        assert_eq!([0, 48 << 20, usize::MAX].map(write_buffers), [16, 32, 64]);
+
+        let dir = tempfile::tempdir().expect("temp dir");
+        let shared = RocksShared::within(LEAST_MEMORY).expect("RocksDB");
+        let mut used = Vec::new();
+        for name in ["a", "b", "c"] {
+            let kv = RocksKv::open(&dir.path().join(name), shared.clone()).expect("opens");
+            let mut batch = Batch::default();
+            (0..4096_u32).for_each(|nth| batch.put(Family::Pops, nth.to_be_bytes(), vec![7; 1024]));
+            kv.write(&batch).expect("written");
+            let frozen = kv.freeze(&dir.path().join(format!("{name}.frozen")));
+            let frozen = frozen.expect("frozen")().expect("opens");
+            frozen.scan(Family::Pops, &[], usize::MAX).expect("reads");
+            used.push(shared.read_cache.get_usage() >> 20);
+        }
+        assert!(used.iter().all(|mib| (3..=8).contains(mib)), "{used:?}");
+    }
 
     #[test]
     fn small_content_is_frozen_without_files_and_large_content_with_them() {

@@ -28,6 +28,7 @@ pub use self::install::install;
 pub use self::last_stop::Stop;
 
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -97,12 +98,17 @@ pub struct Env {
 impl Env {
     /// The real disk and RocksDB. The stores of its clones share memory and background threads.
     pub fn real() -> Self {
+        Self::real_within(Arc::new(AtomicUsize::new(usize::MAX)))
+    }
+
+    /// As [`Env::real`], with a limit on RocksDB's memory, bytes. It is read when the first store is opened.
+    pub fn real_within(memory: Arc<AtomicUsize>) -> Self {
         let shared = OnceLock::new();
         let open_kv = move |dir: &Path| -> Result<Arc<dyn Kv>> {
             let shared = match shared.get() {
                 Some(shared) => shared,
                 None => {
-                    let new = RocksShared::new()?;
+                    let new = RocksShared::within(memory.load(Ordering::Relaxed))?;
                     shared.get_or_init(|| new)
                 }
             };
