@@ -47,6 +47,7 @@ pub use raftmq_store::consume_queue::QueueEntry;
 pub use raftmq_store::time_index::Boundary;
 pub use raftmq_store::vfs::Space;
 pub use raftmq_store::{AppliedState, Arrived, Command, OffsetCommit, StoreError, TimerKey};
+pub use repair::earlier_log::{FetchLimits, Fetched};
 pub use replica::{Leadership, Replica, TrimPoint};
 #[doc(hidden)]
 pub use wire::decoders;

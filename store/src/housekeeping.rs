@@ -6,8 +6,12 @@
 //! 2. Raft may purge the log up to the base. `log_start` is replaced first, then segments are deleted.
 //! 3. Consume queues, key index and older snapshots follow within about a second.
 //!
+//! The way back is in [`earlier_log`].
+//!
 //! Storing and reading messages never waits for this thread. It logs errors and tries again a second later. If a
 //! snapshot cannot be written, its boundary gets none, unless only disk space was missing.
+
+mod earlier_log;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,6 +19,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use self::earlier_log::EarlierLog;
 use crate::commitlog::CommitLog;
 use crate::consume_queue::QueueTable;
 use crate::error::Result;
@@ -34,6 +39,8 @@ pub const TICK: Duration = Duration::from_secs(1);
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(30);
 /// Bytes of log after which the queues get a checkpoint in any case. A start has to read this much again.
 const CHECKPOINT_BYTES: u64 = 256 * 1024 * 1024;
+/// Bytes of log whose keys one tick indexes again, and one segment at least. The other work must not wait for long.
+const INDEXED_AT_ONCE: u64 = 256 * 1024 * 1024;
 
 /// Does the background work.
 pub struct Housekeeper {
@@ -56,6 +63,10 @@ pub struct Housekeeper {
     /// Queues and key index are trimmed to this position.
     trimmed: u64,
     ticked: Instant,
+    /// The part of the log that is being fetched.
+    earlier: Option<EarlierLog>,
+    /// Gaps of the key index before this position belong to fetched parts, and are no damage.
+    fetched_until: u64,
 }
 
 impl Housekeeper {
@@ -78,6 +89,8 @@ impl Housekeeper {
             queued: store.queued,
             trimmed: 0,
             ticked: now,
+            earlier: None,
+            fetched_until: 0,
         }
     }
 
@@ -111,6 +124,7 @@ impl Housekeeper {
             warn("choosing a new start of the log", Err(error));
             false
         });
+        warn("purging a fetched part of the log", self.purge_fetched());
         warn("trimming queues, key index and snapshots", self.trim());
         warn("repairing queues and key index", self.repair());
         warn("verifying the store", self.scrub(elapsed));
@@ -266,11 +280,16 @@ impl Housekeeper {
             // There is no space for the rebuilt part either.
             return Ok(());
         }
-        for (from, to) in self.keys.gaps() {
+        let segments = (INDEXED_AT_ONCE / self.log.segment_size()).max(1);
+        for (from, to) in self.keys.gaps().into_iter().take(segments as usize) {
+            let is_damage = to > self.fetched_until;
+            if is_damage {
+                tracing::warn!(from, to, "a part of the key index is rebuilt from the log");
+            }
             repair::repair_keys(&self.log, &self.keys, from, to, applied)?;
             self.progress
                 .repaired_indexes
-                .fetch_add(1, Ordering::Relaxed);
+                .fetch_add(u64::from(is_damage), Ordering::Relaxed);
         }
         Ok(())
     }

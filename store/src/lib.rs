@@ -33,6 +33,8 @@
 //! - `log_start` names the last purged entry. It is replaced before a segment is deleted. Without it the oldest
 //!   snapshot gives the same answer.
 //! - `anchor` names the last entry of an installed snapshot. Only there may the log begin anew.
+//! - `earlier/` collects segments that are fetched from another replica, to be put in front of the log. A start deletes
+//!   it.
 //! - `reserve` keeps disk space for necessary writes on a full disk.
 //! - `damage` lists unreadable ranges of the log. Without it reads and the scrubber find them again.
 //! - `cut-off-<position>` is a copy of bytes that a start had to cut off although they had been written: at most four

@@ -107,7 +107,6 @@ pub fn repair_keys(
     to: u64,
     applied: u64,
 ) -> Result<()> {
-    tracing::warn!(from, to, "a part of the key index is rebuilt from the log");
     let mut builder = keys.rebuild(from, to);
     log.visit_records(log.index_at(from), applied, |entry, record| {
         let Record::Message { at, bytes } = record else {

@@ -26,9 +26,14 @@ pub struct Round {
     pub wanted_start: Option<u64>,
 }
 
-/// The cleaners of a process, by the device number of their disks.
+/// The cleaners of a process.
 #[derive(Default)]
-pub struct Cleaners(Mutex<HashMap<Option<u64>, Arc<Cleaner>>>);
+pub struct Cleaners {
+    /// By the device number of their disks.
+    by_disk: Mutex<HashMap<Option<u64>, Arc<Cleaner>>>,
+    /// Held by the set that fetches a part of its log.
+    pub(super) fetching: tokio::sync::Mutex<()>,
+}
 
 #[derive(Default)]
 struct Cleaner {
@@ -59,7 +64,7 @@ impl Cleaners {
         let dir = set.config().store_dir.clone();
         let device = blocking(move || std::fs::metadata(dir).ok().map(|dir| dir.dev()));
         let device = device.await.flatten();
-        let cleaner = self.0.lock().entry(device).or_default().clone();
+        let cleaner = self.by_disk.lock().entry(device).or_default().clone();
         let own = Arc::new(CleanedSet {
             set,
             rounds,

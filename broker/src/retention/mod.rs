@@ -13,9 +13,10 @@
 //!
 //! **A replica deletes alone** when its disk is short of space and most others are not. A leader hands over first
 //! ([`hand_over`]). The replica waits until the leader has copied the delayed and half messages of that part ([`pending`]). So
-//! replicas may differ in where their logs begin, and in nothing else.
+//! replicas may differ in where their logs begin, and in nothing else. With room the replica gets that part back ([`fetch`]).
 
 mod cleaner;
+mod fetch;
 mod hand_over;
 mod lost;
 mod pending;
@@ -77,6 +78,7 @@ pub async fn run(retention: Arc<Retention>, cleaners: Arc<Cleaners>) {
         clean(&retention, rounds),
         pending::run(&retention),
         hand_over::run(&retention.set),
+        fetch::run(&retention.set, &cleaners.fetching),
     );
 }
 

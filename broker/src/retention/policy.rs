@@ -91,6 +91,12 @@ impl RetentionPolicy {
             .is_some_and(|stored| stored.saturating_add(self.reserved_ms) < now.now_ms)
     }
 
+    /// Whether all messages before the log's start have expired.
+    pub fn has_start_expired(&self, now: &LogSituation<'_>) -> bool {
+        let start = now.boundaries.iter().find(|p| p.position >= now.log_start);
+        start.is_some_and(|point| self.has_expired(point, now))
+    }
+
     fn expired<'a>(&'a self, now: &'a LogSituation<'_>) -> impl Iterator<Item = &'a TrimPoint> {
         now.candidates().take_while(|p| self.has_expired(p, now))
     }

@@ -53,6 +53,7 @@ mod sets;
 mod settings;
 mod several_sets;
 mod short_disk;
+mod short_disks_in_turn;
 mod start;
 mod topics;
 mod transactions;

@@ -24,23 +24,25 @@ use crate::retention::{SMALL, range, small};
 use crate::transactions::{half, send_half};
 
 /// Messages that [`fill`] sends: more than four segments.
-const COUNT: i64 = 32;
-const ROOM: u64 = 50;
-const SHORT: u64 = 88;
+pub const COUNT: i64 = 32;
+pub const ROOM: u64 = 50;
+/// Not short of space, and without room for a fetch.
+pub const TIGHT: u64 = 82;
+pub const SHORT: u64 = 88;
 
 /// The real file system, of which other programs use as many percent as a test says.
-struct Disk(AtomicU64);
+pub struct Disk(AtomicU64);
 
 impl Disk {
-    fn new() -> Arc<Self> {
+    pub fn new() -> Arc<Self> {
         Arc::new(Self(AtomicU64::new(ROOM)))
     }
 
-    fn set_used(&self, percent: u64) {
+    pub fn set_used(&self, percent: u64) {
         self.0.store(percent, Ordering::SeqCst);
     }
 
-    fn machine(self: &Arc<Self>) -> Environment {
+    pub fn machine(self: &Arc<Self>) -> Environment {
         let mut machine = Environment::real();
         machine.storage.fs = self.clone();
         machine
@@ -85,14 +87,14 @@ impl FileSystem for Disk {
 }
 
 /// Small segments; nothing expires, and a short disk deletes all the same.
-fn unexpired(config: &mut Config) {
+pub fn unexpired(config: &mut Config) {
     small(config);
     config.file_reserved_hours = 72;
     config.clean_forcibly = true;
     (config.disk_clean_forcibly, config.disk_warning) = (85, 95);
 }
 
-async fn eventually<F: Future<Output = bool>>(what: &str, mut is_so: impl FnMut() -> F) {
+pub async fn eventually<F: Future<Output = bool>>(what: &str, mut is_so: impl FnMut() -> F) {
     let end = Instant::now() + Duration::from_secs(90);
     while !is_so().await {
         assert!(Instant::now() < end, "{what}");
@@ -100,7 +102,7 @@ async fn eventually<F: Future<Output = bool>>(what: &str, mut is_so: impl FnMut(
     }
 }
 
-async fn fill(client: &Client) {
+pub async fn fill(client: &Client) {
     for _ in 0..COUNT {
         let send = Send::to("T").body("x".repeat(8 << 10));
         let answer = client.invoke(send.command()).await;
@@ -108,12 +110,12 @@ async fn fill(client: &Client) {
     }
 }
 
-fn start(set: &BrokerSet) -> u64 {
+pub fn start(set: &BrokerSet) -> u64 {
     set.replica.log_range().0 as u64
 }
 
 /// Three replicas with a disk each, and which of them leads.
-async fn three(change: fn(&mut Config)) -> (Cluster, [Arc<Disk>; 3], usize) {
+pub async fn three(change: fn(&mut Config)) -> (Cluster, [Arc<Disk>; 3], usize) {
     let disks = [(); 3].map(|()| Disk::new());
     let cluster = Cluster::start_on(disks.iter().map(Disk::machine).collect(), change).await;
     let leader = cluster.wait_for_leader().await;
@@ -203,7 +205,8 @@ async fn a_preferred_replica_gets_no_leadership_while_it_lacks_messages() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn consumers_wait_for_messages_that_a_silent_member_may_have() {
-    let (mut cluster, _, whole) = three(unexpired).await;
+    let (mut cluster, disks, whole) = three(unexpired).await;
+    disks.iter().for_each(|disk| disk.set_used(TIGHT));
     let client = cluster.client(whole);
     grpc_client::group(&client).await;
     fill(&client).await;
@@ -269,7 +272,8 @@ async fn consumers_wait_for_messages_that_a_silent_member_may_have() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn consumers_are_moved_on_when_no_member_has_their_messages() {
-    let (cluster, _, leader) = three(unexpired).await;
+    let (cluster, disks, leader) = three(unexpired).await;
+    disks.iter().for_each(|disk| disk.set_used(TIGHT));
     let client = cluster.client(leader);
     fill(&client).await;
     eventually("the logs can begin later", || async {

@@ -126,10 +126,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
-        let purged = self.log.bounds().0;
+        let purged = self.log.bounds().0.map(|id| id.index);
+        // A follower with an older snapshot would need entries that openraft takes for purged.
+        let purged = purged.max(self.snapshots.purged_for_raft());
         // Without the base snapshot the next one: a new replica begins there.
-        let next = || purged.and_then(|p| self.snapshots.oldest_from(p.index));
-        let current = self.snapshots.base().or_else(next);
+        let next = || purged.and_then(|index| self.snapshots.oldest_from(index));
+        let current = self.snapshots.for_raft().or_else(next);
         match current.or_else(|| self.built.lock().clone()) {
             Some(stored) => Ok(Some(open(&self.snapshots, &stored)?)),
             // A follower needs one now: openraft would end this replica if there is none.
@@ -161,7 +163,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = SnapshotFile;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        if let Some(base) = self.snapshots.base() {
+        if let Some(base) = self.snapshots.for_raft().or_else(|| self.snapshots.base()) {
             return Ok(open(&self.snapshots, &base)?);
         }
         let (machine, snapshots) = (self.machine.clone(), self.snapshots.clone());

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use crate::environment::clock;
 use crate::log::lag::FollowerProgress;
+use crate::members::log_ranges::progress_of_learners;
 use crate::members::membership::{
     MembershipChange, SILENT, applied_membership, commit, has_caught_up,
 };
@@ -119,7 +120,7 @@ pub async fn next(shared: &Arc<Shared>) {
         .collect();
     let voters: BTreeSet<u64> = settled.membership.voter_ids().collect();
     let joint = settled.membership.get_joint_config().len() > 1;
-    let progress = shared.lag.progress(&raft, call.from);
+    let progress = progress_of_learners(shared, &raft, &call).await;
     // A new leader has not heard from every member yet.
     let evict_after = policy
         .evict_after

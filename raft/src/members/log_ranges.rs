@@ -1,12 +1,16 @@
 //! Which part of the log each other member has. Logs begin at different positions: a replica may have joined with a
 //! later snapshot, or it deleted its oldest part alone because its disk was full.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 
+use crate::environment::clock;
+use crate::log::Raft;
+use crate::log::lag::FollowerProgress;
 use crate::options::Member;
 use crate::shared::Shared;
 use crate::wire::Call;
@@ -14,6 +18,12 @@ use crate::wire::dial::ask_status;
 
 /// Longest wait for a member's answer.
 const ANSWER: Duration = Duration::from_millis(500);
+/// For so long after a fetch the log still counts as lacking messages. A request may have missed a message before the fetch
+/// ended, and ask afterwards whether it has expired.
+const AFTER_FETCH: Duration = Duration::from_secs(5);
+
+const LACKS_MESSAGES: &str = "lacks the oldest messages";
+const SHORT_OF_SPACE: &str = "is short of disk space";
 
 /// The log of another member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -32,6 +42,8 @@ pub struct MemberLog {
     pub wanted_start: u64,
     /// It knows that no delayed or half message lies before this position any more.
     pub no_pending_before: u64,
+    /// It lacks the oldest messages, and is fetching them.
+    pub fetches: bool,
 }
 
 impl MemberLog {
@@ -77,15 +89,58 @@ async fn of_member(shared: &Shared, call: &Call, member: &Member, voter: bool) -
         short_of_space: answer.short_of_space,
         wanted_start: answer.wanted_log_start,
         no_pending_before: answer.no_pending_before,
+        fetches: answer.fetches,
         ..silent
     }
 }
 
 /// Whether this replica's log begins later than the set has decided, and another member may have the part in between.
 pub fn lacks_messages(shared: &Shared) -> bool {
+    let is_recent = |at| clock::since(at) < AFTER_FETCH;
+    begins_late(shared) || shared.log_space.extended.lock().is_some_and(is_recent)
+}
+
+/// As [`lacks_messages`], at this very moment.
+fn begins_late(shared: &Shared) -> bool {
     let deleted = shared.log_space.deleted_everywhere.load(Ordering::Relaxed);
     shared.store.log.start() > shared.store.state.trim_to().max(deleted)
         && shared.role.borrow().members.len() > 1
+}
+
+/// Whether this replica lacks messages and has not given up fetching them.
+pub fn fetches(shared: &Shared) -> bool {
+    let ended_at = shared.log_space.fetch_ended_at.load(Ordering::Relaxed);
+    begins_late(shared) && shared.store.log.start() != ended_at
+}
+
+/// How far the other members are, for making learners voters. A leader cannot replicate a part of its log that it has
+/// fetched since its start, so a learner fetches that part itself. Until then it has not caught up: an operator would go on
+/// to replace the replicas that have the part.
+pub async fn progress_of_learners(
+    shared: &Shared,
+    raft: &Raft,
+    call: &Call,
+) -> BTreeMap<u64, FollowerProgress> {
+    let role = shared.role.borrow().clone();
+    let has_fetched = shared.store.snapshots.purged_for_raft().is_some();
+    let is_asked = |m: &&Member| has_fetched && !role.voters.contains(&m.node_id);
+    let learners = role.members.iter().filter(is_asked);
+    let learners = join_all(learners.map(|m| of_member(shared, call, m, false))).await;
+    let mut progress = shared.lag.progress(raft, call.from);
+    for learner in learners.iter().filter(|l| l.fetches || l.log.is_none()) {
+        if let Some(progress) = progress.get_mut(&learner.member.node_id) {
+            progress.matched = 0;
+        }
+    }
+    progress
+}
+
+/// Why this replica would hand the leadership on at once, as the end of a sentence that begins with its name.
+pub fn why_it_would_hand_over(shared: &Shared) -> Option<&'static str> {
+    match shared.log_space.is_short.load(Ordering::Relaxed) {
+        true => Some(SHORT_OF_SPACE),
+        false => begins_late(shared).then_some(LACKS_MESSAGES),
+    }
 }
 
 /// Why a voter would hand the leadership back to this replica, as the end of a sentence that begins with its name.
@@ -97,8 +152,8 @@ pub async fn why_unfit_to_lead(
     let other = of_member(shared, call, voter, true).await;
     let own_start = shared.store.log.start().max(shared.store.state.trim_to());
     if other.start().is_some_and(|start| start > own_start) {
-        return Some("lacks the oldest messages");
+        return Some(LACKS_MESSAGES);
     }
     let has_room = !shared.log_space.is_short.load(Ordering::Relaxed);
-    (other.short_of_space && has_room).then_some("is short of disk space")
+    (other.short_of_space && has_room).then_some(SHORT_OF_SPACE)
 }

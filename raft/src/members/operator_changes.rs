@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::error::ChangeError;
+use crate::members::log_ranges::progress_of_learners;
 use crate::members::membership::{
     MembershipChange, SILENT, answers, commit, final_membership, has_caught_up,
 };
@@ -16,13 +17,13 @@ use crate::shared::Shared;
 /// As [`ChangeError`] says.
 pub async fn promote(shared: &Arc<Shared>, replica: &str) -> Result<(), ChangeError> {
     let _one_at_a_time = shared.changing.lock().await;
-    let (raft, _) = shared.leading()?;
+    let (raft, call) = shared.leading()?;
     let role = shared.role.borrow().clone();
     let member = role.find(replica)?;
     if role.voters.contains(&member.node_id) {
         return Ok(());
     }
-    let progress = shared.lag.progress(&raft, role.me.node_id);
+    let progress = progress_of_learners(shared, &raft, &call).await;
     match progress.get(&member.node_id) {
         Some(progress) if has_caught_up(progress) => {}
         Some(progress) if progress.contact.is_some_and(|silent| silent > SILENT) => {

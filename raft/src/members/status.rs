@@ -10,6 +10,7 @@ use raftmq_proto::raft as pb;
 
 use crate::log::Raft;
 use crate::members::in_sync::left_out;
+use crate::members::log_ranges;
 use crate::members::voter_count::wanted;
 use crate::options::{AckLevel, Member};
 use crate::shared::Shared;
@@ -159,10 +160,26 @@ pub fn own_status(shared: &Shared, raft: &Raft, caller: u64) -> pb::StandingResp
         short_of_space: shared.log_space.is_short.load(Ordering::Relaxed),
         no_pending_before: shared.log_space.no_pending_before.load(Ordering::Relaxed),
         wanted_log_start: shared.log_space.wanted_start.load(Ordering::Relaxed),
+        fetches: log_ranges::fetches(shared),
         not_now: String::new(),
         gives_up_leading: eligibility.gives_up_leading(),
         rack: shared.policy.read().rack.clone(),
         caller_addr: member.map_or_else(String::new, |m| m.peer_addr.clone()),
+    }
+}
+
+/// Keeps a leader with an older program from handing over to this replica while it would hand over again at once. Such a
+/// leader knows nothing of disks, and would return the leadership to its preferred replica again and again.
+pub fn decline_leadership(shared: &Shared, caller: u64, status: &mut pb::StandingResponse) {
+    let Some(why) = log_ranges::why_it_would_hand_over(shared) else {
+        return;
+    };
+    status.not_now = why.to_owned();
+    // It does not ask the replica of `preferredLeaderId` whether this is a good moment. Only a restriction stops it.
+    let own_name = shared.role.borrow().me.name.clone();
+    let is_named = shared.policy.read().preferred_leader == Some(own_name);
+    if is_named && caller != 0 && caller == status.leader && status.restriction.is_empty() {
+        status.restriction = format!("it {why}");
     }
 }
 

@@ -72,7 +72,10 @@ impl BaseSnapshotRepair {
         let client = dial(&self.environment.net, addr, ANSWER).await;
         let mut client = client.map_err(said)?;
         // Without the name of its set the call would reach the first set of that process.
-        let request = self.call.sign(pb::ReadBaseRequest {}).map_err(said)?;
+        let request = self
+            .call
+            .sign(pb::ReadBaseRequest::default())
+            .map_err(said)?;
         let answer = client.read_base(request).await;
         let mut chunks = answer.map_err(said)?.into_inner();
         let mut next = async || {

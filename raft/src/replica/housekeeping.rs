@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 use crate::environment::clock;
 use crate::error::RaftError;
 use crate::log::Raft;
+use crate::repair::earlier_log::SharedHousekeeper;
 use crate::shared::Shared;
 
 /// A write to the log that takes longer is logged.
@@ -28,8 +29,8 @@ pub struct Housekeeping {
     /// Notified when the base snapshot has moved: openraft may purge the log up to it.
     pub base_moved: Arc<Notify>,
     thread: Mutex<Option<(Sender<()>, JoinHandle<()>)>>,
-    /// Without a thread: a simulation calls [`Self::tick`].
-    stepped: Mutex<Option<Housekeeper>>,
+    /// For the thread, or for a simulation that calls [`Self::tick`], and for a fetch of earlier entries.
+    pub housekeeper: SharedHousekeeper,
 }
 
 impl Housekeeping {
@@ -38,25 +39,22 @@ impl Housekeeping {
     /// # Errors
     /// There can be no more threads.
     pub fn start(shared: &Shared, base_moved: Arc<Notify>) -> Result<Self, RaftError> {
-        let mut housekeeper =
-            Housekeeper::new(&shared.store, shared.options.scrub_rate, clock::now());
+        let housekeeper = Housekeeper::new(&shared.store, shared.options.scrub_rate, clock::now());
         let housekeeping = Self {
             progress: housekeeper.progress(),
             own_trim: housekeeper.own_trim(),
             base_moved: base_moved.clone(),
             thread: Mutex::default(),
-            stepped: Mutex::default(),
+            housekeeper: Arc::new(Mutex::new(Some(housekeeper))),
         };
         if shared.environment.drive == Drive::Caller {
-            *housekeeping.stepped.lock() = Some(housekeeper);
             return Ok(housekeeping);
         }
         let (stop, stopped) = channel::<()>();
+        let housekeeper = housekeeping.housekeeper.clone();
         let run = move || {
             while stopped.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
-                if housekeeper.tick(clock::now()) {
-                    base_moved.notify_one();
-                }
+                tick(&housekeeper, &base_moved);
             }
         };
         let thread = std::thread::Builder::new().name("housekeeping".into());
@@ -69,13 +67,10 @@ impl Housekeeping {
 
     /// What the thread does at each tick, for a simulation.
     pub fn tick(&self) {
-        let mut housekeeper = self.stepped.lock();
-        if housekeeper.as_mut().is_some_and(|k| k.tick(clock::now())) {
-            self.base_moved.notify_one();
-        }
+        tick(&self.housekeeper, &self.base_moved);
     }
 
-    /// Ends the thread and waits for it.
+    /// Ends the thread and a fetch, and waits for them.
     pub fn stop(&self) {
         if let Some((stop, thread)) = self.thread.lock().take() {
             drop(stop);
@@ -83,6 +78,16 @@ impl Housekeeping {
                 tracing::error!("the housekeeping thread panicked");
             }
         }
+        if let Some(mut housekeeper) = self.housekeeper.lock().take() {
+            housekeeper.discard_fetch();
+        }
+    }
+}
+
+fn tick(housekeeper: &SharedHousekeeper, base_moved: &Notify) {
+    let mut housekeeper = housekeeper.lock();
+    if housekeeper.as_mut().is_some_and(|k| k.tick(clock::now())) {
+        base_moved.notify_one();
     }
 }
 

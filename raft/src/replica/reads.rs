@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use raftmq_remoting::message::StoredRecord;
 use raftmq_store::commitlog::LogWindow;
@@ -16,6 +17,8 @@ use raftmq_store::{AppliedState, StoreError, housekeeping, key_query};
 
 use crate::environment::clock;
 use crate::members::log_ranges;
+use crate::options::Member;
+use crate::repair::earlier_log::{self, FetchLimits, Fetched};
 use crate::replica::Replica;
 
 /// A learner that was silent for so long does not keep the log from being deleted.
@@ -265,6 +268,27 @@ impl Replica {
     /// has that part.
     pub fn lacks_messages(&self) -> bool {
         log_ranges::lacks_messages(&self.shared)
+    }
+
+    /// Fetches the last part of the log that this replica lacks from a member, and puts it in front of the log. The
+    /// replica votes and serves meanwhile. One fetch at a time.
+    ///
+    /// # Errors
+    /// Why it has failed. The log is as before, and the fetched files are deleted.
+    pub fn fetch_earlier_log(
+        &self,
+        from: Member,
+        limits: FetchLimits,
+    ) -> BoxFuture<'static, Result<Fetched, String>> {
+        let housekeeper = self.controls.housekeeping.housekeeper.clone();
+        let fetch = earlier_log::fetch(self.shared.clone(), housekeeper, from, limits);
+        Box::pin(fetch)
+    }
+
+    /// Notes that nothing before this start of the log is fetched for now. A learner may become a voter without it.
+    pub fn note_fetch_ended(&self, log_start: u64) {
+        let ended_at = &self.shared.log_space.fetch_ended_at;
+        ended_at.store(log_start, Ordering::Relaxed);
     }
 
     /// Whether the disk is so full that messages are deleted before they expire.

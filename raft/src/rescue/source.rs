@@ -159,7 +159,7 @@ impl Source {
         let mut client = dial(&Net::Tcp(peer_secret.cloned()), addr, ANSWER)
             .await
             .map_err(failed)?;
-        let mut request = Request::new(pb::ReadBaseRequest {});
+        let mut request = Request::new(pb::ReadBaseRequest::default());
         if let Some(set) = set {
             let name = in_ascii(set).parse().map_err(|e| format!("{set}: {e}"))?;
             request.metadata_mut().insert(SET, name);

@@ -9,18 +9,22 @@ use tonic::Status;
 use crate::log::snapshot::{SnapshotFile, chunks};
 use crate::shared::Shared;
 
-/// The head, then the base snapshot's bytes.
+/// The head, then the base snapshot's bytes. With `before`, those of the last boundary before that position, for a member
+/// that fetches the log step by step.
 ///
 /// # Errors
 /// This replica belongs to no set, or has lost the snapshot itself.
 pub fn chunks_of(
     shared: &Shared,
+    before: Option<u64>,
 ) -> Result<impl Stream<Item = pb::BaseChunk> + Send + use<>, Status> {
     let identity = shared.identity.lock().clone();
     let belongs = identity.membership;
     let belongs = belongs.ok_or_else(|| Status::unavailable("it belongs to no set yet"))?;
     let snapshots = &shared.store.snapshots;
-    let base = snapshots.base();
+    let segment_size = shared.options.segment_size;
+    let boundary = before.and_then(|position| snapshots.boundary_before(position, segment_size));
+    let base = boundary.or_else(|| snapshots.base());
     let purged = shared.store.log.bounds().0;
     if base.is_none() && purged.is_some() {
         let why = "the snapshot at its log's start is lost: copy another replica";

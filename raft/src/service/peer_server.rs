@@ -22,7 +22,7 @@ use crate::log::applied::Observer;
 use crate::log::types::TypeConfig;
 use crate::members::admission;
 use crate::members::founding::introduction;
-use crate::members::status::own_status;
+use crate::members::status::{decline_leadership, own_status};
 use crate::service::replication::{replicate, voted_term};
 use crate::service::{base_snapshot, founding, install_snapshot};
 use crate::shared::Shared;
@@ -311,9 +311,10 @@ impl Peer for PeerService {
 
     async fn read_base(
         &self,
-        _request: Request<pb::ReadBaseRequest>,
+        request: Request<pb::ReadBaseRequest>,
     ) -> Result<Response<BaseStream>, Status> {
-        let chunks = base_snapshot::chunks_of(&*self.shared()?)?;
+        let before = request.get_ref().before_position;
+        let chunks = base_snapshot::chunks_of(&*self.shared()?, before)?;
         Ok(Response::new(Box::pin(chunks.map(Ok))))
     }
 
@@ -335,7 +336,10 @@ impl Peer for PeerService {
         let (raft, _) = any_core(&shared, request.metadata())?;
         let caller = wire::caller(request.metadata());
         let mut status = own_status(&shared, raft, caller);
-        if request.get_ref().wants_to_hand_over {
+        if !request.get_ref().compares_logs {
+            decline_leadership(&shared, caller, &mut status);
+        }
+        if request.get_ref().wants_to_hand_over && status.not_now.is_empty() {
             status.not_now = may_take_over(&shared).err().unwrap_or_default();
         }
         Ok(Response::new(status))

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod conformance;
+mod earlier_log;
 mod emptied;
 mod former_port;
 mod free_port;
@@ -9,6 +10,7 @@ mod full_disk;
 mod hostile_peers;
 mod late_apply;
 mod membership;
+mod older_leader;
 mod peer_secret;
 mod reserved_ports;
 mod several_sets;

@@ -139,6 +139,7 @@ pub async fn ask_to_lead(
 ) -> Result<pb::StandingResponse, Status> {
     let request = pb::StandingRequest {
         wants_to_hand_over: true,
+        ..Default::default()
     };
     ask(dial(net, addr, answer).await?, to, call, request).await
 }
@@ -150,7 +151,10 @@ async fn ask(
     request: pb::StandingRequest,
 ) -> Result<pb::StandingResponse, Status> {
     let call = Call { to, ..call.clone() };
-    let request = call.sign(request)?;
+    let request = call.sign(pb::StandingRequest {
+        compares_logs: true,
+        ..request
+    })?;
     let answer = client.standing(request).await?;
     Ok(answer.into_inner())
 }

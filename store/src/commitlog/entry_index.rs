@@ -70,6 +70,11 @@ impl EntryIndex {
         self.points.dedup();
     }
 
+    /// Adds points that lie before all present ones.
+    pub fn prepend(&mut self, earlier: EntryIndex) {
+        self.points.splice(..0, earlier.points);
+    }
+
     /// The first point beyond a byte position.
     pub fn after_position(&self, position: u64) -> Option<IndexPoint> {
         let after = self.points.partition_point(|p| p.position <= position);

@@ -116,7 +116,8 @@ impl Segments {
         Ok(OpenedSegments { segments, damage })
     }
 
-    fn open_one(&self, base: u64) -> Result<(Arc<Segment>, u64)> {
+    /// Opens a file, and returns its length, too. It is not added to the list.
+    pub(super) fn open_one(&self, base: u64) -> Result<(Arc<Segment>, u64)> {
         let path = self.path(base);
         let failed = |e| StoreError::io(format!("open {}", path.display()), e);
         let file = self.fs.open(&path, false).map_err(failed)?;
@@ -168,6 +169,25 @@ impl Segments {
     /// First position of the first file.
     pub fn first_base(&self) -> Option<u64> {
         self.list.read().first().map(|s| s.base)
+    }
+
+    /// Whether the first file begins at this position, and no purged one waits for its deletion.
+    pub fn begins_at(&self, position: u64) -> bool {
+        let _making = self.making.lock();
+        self.first_base() == Some(position) && self.doomed.lock().is_empty()
+    }
+
+    /// Adds the segments that come right before the first one.
+    pub fn prepend(&self, earlier: Vec<Arc<Segment>>) {
+        self.list.write().splice(..0, earlier);
+    }
+
+    /// Deletes files before the first segment, as far as possible.
+    pub fn remove_unlisted(&self, bases: impl Iterator<Item = u64>) {
+        self.doomed.lock().extend(bases);
+        if let Err(error) = self.unlink_doomed() {
+            tracing::warn!(%error, "a fetched segment could not be deleted yet");
+        }
     }
 
     /// The segment for a write at `position`. Creates it when it is the next one. `None` when it was purged.

@@ -47,6 +47,23 @@ impl Gaps {
         self.any.store(true, Ordering::Release);
     }
 
+    /// Replaces the gaps of a queue before the offset `min`. The new ones are in order, and end there at the latest.
+    pub fn prepend(&self, topic: &Arc<str>, id: i32, mut earlier: Vec<Range<i64>>, min: i64) {
+        self.keep(topic, id, min..i64::MAX);
+        if earlier.is_empty() {
+            return;
+        }
+        let mut queues = self.queues.write();
+        let gaps = queues.entry((topic.clone(), id)).or_default();
+        if let Some(first) = gaps.first_mut()
+            && let Some(adjacent) = earlier.pop_if(|last| last.end == first.start)
+        {
+            first.start = adjacent.start;
+        }
+        gaps.splice(..0, earlier);
+        self.any.store(true, Ordering::Release);
+    }
+
     /// Keeps the gaps of a queue within `kept`.
     pub fn keep(&self, topic: &Arc<str>, id: i32, kept: Range<i64>) {
         if !self.any.load(Ordering::Acquire) {

@@ -86,7 +86,7 @@ impl ConsumeQueue {
         self.min.fetch_max(min, Ordering::AcqRel);
     }
 
-    /// Lowers `min`: the queue was cut back to before its first entry.
+    /// Lowers `min`: the queue was cut back to before its first entry, or has got earlier entries.
     pub(super) fn lower_min(&self, min: i64) {
         self.min.fetch_min(min, Ordering::AcqRel);
     }

@@ -98,7 +98,7 @@ impl ConsumeQueue {
     }
 
     /// Deletes the files before the one that contains `min`, also those of an interrupted trim.
-    fn delete_trimmed(&self) -> Result<()> {
+    pub(super) fn delete_trimmed(&self) -> Result<()> {
         let Some(_files) = self.own_files() else {
             return Ok(());
         };

@@ -207,6 +207,14 @@ impl KeyIndex {
         self.shared.trim(log_start)
     }
 
+    /// Lets the index begin with a log that has got earlier segments. They become [`KeyIndex::gaps`].
+    ///
+    /// # Errors
+    /// I/O. They are gaps all the same, until the next start.
+    pub fn extend_to(&self, log_start: u64) -> Result<()> {
+        self.shared.extend_to(log_start)
+    }
+
     /// Deletes everything. The index begins at 0 then.
     ///
     /// # Errors

@@ -376,6 +376,24 @@ impl IndexShared {
         drop_segments(self.fs.as_ref(), &self.dir, &bases)
     }
 
+    /// See [`super::KeyIndex::extend_to`].
+    pub fn extend_to(&self, position: u64) -> Result<()> {
+        let _held = self.maintenance.lock();
+        {
+            let mut state = self.state.lock();
+            if position >= state.base_of(state.start) {
+                return Ok(());
+            }
+            let bases = state.base_of(position)..state.start;
+            for base in bases.step_by(self.segment_size as usize) {
+                state.segments.entry(base).or_default().damaged = true;
+            }
+            state.start = position;
+        }
+        let dropping = false;
+        IndexStart { position, dropping }.store(self.fs.as_ref(), &self.dir)
+    }
+
     /// See [`super::KeyIndex::reset`].
     pub fn reset(&self, position: u64) -> Result<()> {
         // Cancels merges and rebuilds that have begun.

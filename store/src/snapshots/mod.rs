@@ -28,7 +28,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::commitlog::marks::Mark;
 use crate::commitlog::queue_offsets::QueueOffsets;
@@ -76,6 +76,8 @@ pub struct Snapshots {
     list: Mutex<List>,
     /// Number of temporary files for transfers. A start deletes those of earlier processes.
     transfers: AtomicU64,
+    /// See [`Snapshots::lock_start`].
+    start: Mutex<()>,
 }
 
 #[derive(Default)]
@@ -85,6 +87,8 @@ struct List {
     /// Position of the snapshot at which the log begins, or will begin after the next purge. `None` while the log must
     /// not be purged.
     base: Option<u64>,
+    /// See [`Snapshots::purged_for_raft`].
+    purged_for_raft: Option<u64>,
 }
 
 impl Snapshots {
@@ -127,8 +131,12 @@ impl Snapshots {
         Ok(Self {
             fs,
             dir,
-            list: Mutex::new(List { all, base: None }),
+            list: Mutex::new(List {
+                all,
+                ..List::default()
+            }),
             transfers: AtomicU64::new(0),
+            start: Mutex::default(),
         })
     }
 
@@ -174,6 +182,32 @@ impl Snapshots {
             .iter()
             .find(|s| s.header.mark.position == base)
             .cloned()
+    }
+
+    /// The last entry that Raft took for purged when the log got earlier entries. Raft neither reads nor purges up to it
+    /// until the replica starts again.
+    pub fn purged_for_raft(&self) -> Option<u64> {
+        self.list.lock().purged_for_raft
+    }
+
+    /// The snapshot at which the log begins for Raft: the base, unless that lies before [`Snapshots::purged_for_raft`].
+    pub fn for_raft(&self) -> Option<Snapshot> {
+        let base = self.base();
+        match self.purged_for_raft() {
+            Some(purged) if base.as_ref().is_none_or(|b| b.header.mark.index < purged) => self
+                .oldest_from(purged)
+                .filter(|s| s.header.mark.index == purged),
+            _ => base,
+        }
+    }
+
+    /// The newest snapshot between two segments that lies before `position`, and not before the base.
+    pub fn boundary_before(&self, position: u64, segment_size: u64) -> Option<Snapshot> {
+        let list = self.list.lock();
+        let range = list.base.unwrap_or(0)..position;
+        let fits = |at: u64| range.contains(&at) && at.is_multiple_of(segment_size);
+        let mut newest_first = list.all.iter().rev();
+        newest_first.find(|s| fits(s.header.mark.position)).cloned()
     }
 
     /// The oldest snapshot for a log whose last purged entry is `purged`.
@@ -224,6 +258,19 @@ impl Snapshots {
         }
         list.base = Some(at);
         Some(found)
+    }
+
+    /// The log has got earlier entries, up to the entry `purged`. It begins at the snapshot at `base` now, or with the
+    /// set's first entry.
+    pub(crate) fn lower_base(&self, base: Option<u64>, purged: Option<u64>) {
+        let mut list = self.list.lock();
+        list.base = base;
+        list.purged_for_raft = list.purged_for_raft.max(purged);
+    }
+
+    /// Held while a snapshot is installed, and while the log gets earlier entries.
+    pub(crate) fn lock_start(&self) -> MutexGuard<'_, ()> {
+        self.start.lock()
     }
 
     /// Writes a frozen state to a file, durably, unless that boundary has a snapshot already.
@@ -281,17 +328,30 @@ impl Snapshots {
         Ok(())
     }
 
+    /// Reads all of a received file.
+    ///
+    /// # Errors
+    /// [`StoreError::Corrupt`]; I/O.
+    pub fn check_received(&self, path: &Path) -> Result<Snapshot> {
+        let mut reader = SnapshotReader::open(self.fs.as_ref(), path)?;
+        while reader.next()?.is_some() {}
+        Ok(reader.snapshot(path.to_path_buf()))
+    }
+
+    /// Adds a received and checked file to the snapshots.
+    pub(crate) fn add_received(&self, snapshot: Snapshot) -> Result<()> {
+        self.take(snapshot.path, snapshot.header, snapshot.len)
+    }
+
     /// Accepts a received file after checking all of it. Its snapshot becomes the base: the present log and its
     /// snapshots will be replaced.
     ///
     /// # Errors
     /// [`StoreError::Corrupt`]; nothing has changed then.
     pub fn adopt(&self, path: &Path) -> Result<Snapshot> {
-        let mut reader = SnapshotReader::open(self.fs.as_ref(), path)?;
-        while reader.next()?.is_some() {}
-        let snapshot = reader.snapshot(path.to_path_buf());
+        let snapshot = self.check_received(path)?;
         let position = snapshot.header.mark.position;
-        self.take(path.to_path_buf(), snapshot.header, snapshot.len)?;
+        self.add_received(snapshot)?;
         self.list.lock().base = Some(position);
         let found = self.base();
         found.ok_or_else(|| StoreError::corrupt("snapshot", "lost while it was taken in"))
@@ -367,8 +427,8 @@ impl Snapshots {
             .map_err(|e| StoreError::io("sync the snapshot directory", e))
     }
 
-    /// Deletes snapshots when there are too many: those with the closest neighbours, never the oldest, the newest or
-    /// the base.
+    /// Deletes snapshots when there are too many: those with the closest neighbours, never the oldest, the newest, the
+    /// base or the one for Raft.
     fn thin(&self) -> Result<()> {
         let space = self.fs.space(&self.dir);
         let space = space.map_err(|e| StoreError::io("look at the disk of the snapshots", e))?;
@@ -384,6 +444,7 @@ impl Snapshots {
                 let middle = 1..list.all.len().saturating_sub(1);
                 middle
                     .filter(|i| Some(at(*i)) != list.base)
+                    .filter(|i| Some(list.all[*i].header.mark.index) != list.purged_for_raft)
                     .min_by_key(|i| at(i + 1) - at(i - 1))
                     .map(at)
             };

@@ -22,6 +22,7 @@ pub fn install(
     snapshots: &Snapshots,
     received: &Path,
 ) -> Result<()> {
+    let _no_fetch = snapshots.lock_start();
     let snapshot = snapshots.adopt(received)?;
     log.save_anchor(snapshot.header.mark)?;
     let mut machine = machine.lock();

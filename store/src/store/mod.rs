@@ -39,7 +39,7 @@ use self::last_stop::{abort_path, doubt_path, mark_running, write_abort};
 use self::metadata::{is_ahead, open_metadata, restore_state};
 use crate::commitlog::format::parse_segment_name;
 use crate::commitlog::reserve::Reserve;
-use crate::commitlog::{CommitLog, Drive, FlushPolicy, LogOptions};
+use crate::commitlog::{CommitLog, Drive, FlushPolicy, LogOptions, remove_earlier};
 use crate::consume_queue::QueueTable;
 use crate::directory::DirectoryLock;
 use crate::error::{Result, StoreError};
@@ -138,6 +138,7 @@ impl Store {
     /// # Errors
     /// As [`Store::open`].
     pub fn open_on(env: &Env, dir: &Path, options: &LogOptions) -> Result<Store> {
+        remove_earlier(env.fs.as_ref(), &dir.join("commitlog"));
         let reserve = Reserve::of(env.fs.clone(), &dir.join("commitlog"), options.segment_size);
         if env.fs.exists(dir) {
             reserve.give_up_if_full()?;
@@ -281,6 +282,8 @@ impl Store {
         if keys.covered() < start {
             keys.reset(start)?;
         }
+        // The last process may have ended right after it had put a fetched part in front of the log.
+        keys.extend_to(start)?;
         let queued = queued.map(|(index, _)| index);
         machine.replay(log, queued, keys.covered())?;
         let replayed = machine.applied().map(|a| a.index);

@@ -7,6 +7,7 @@
 
 mod crash;
 mod disk;
+mod earlier_log;
 mod full;
 mod imports;
 mod inner_batches;

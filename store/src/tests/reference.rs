@@ -108,6 +108,13 @@ impl Reference {
         self.ends
     }
 
+    /// Whether a queue keeps a void message that lies before this position. Random imports can do that, real ones cannot.
+    pub fn queues_void_before(&self, end: u64) -> bool {
+        let positions = self.queues.values().flatten();
+        let mut positions = positions.map(|entry| entry.physical_offset as u64);
+        positions.any(|position| position < end && self.state.is_void(position))
+    }
+
     /// Number of gaps between messages of a queue.
     pub fn gaps(&self) -> usize {
         let queues = self.queues.values();

@@ -44,7 +44,7 @@ pub struct World {
     pub kv: Arc<KvDisk>,
     pub policy: FlushPolicy,
     pub store: Option<Store>,
-    housekeeper: Option<Housekeeper>,
+    pub housekeeper: Option<Housekeeper>,
     /// The expected log, by index.
     pub entries: Vec<Bytes>,
     /// All versions of each entry that the log has ever got.
