@@ -122,7 +122,11 @@ pub async fn ask_standing(
     request: pb::StandingRequest,
 ) -> Result<pb::StandingResponse, Status> {
     let call = Call { to, ..call.clone() };
-    let answer = connected?.standing(call.sign(request)?).await?;
+    let request = call.sign(pb::StandingRequest {
+        compares_logs: true,
+        ..request
+    })?;
+    let answer = connected?.standing(request).await?;
     Ok(answer.into_inner())
 }
 
