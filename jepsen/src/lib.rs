@@ -6,7 +6,8 @@
 //! replicas' files.
 //!
 //! [`sim`] does the same with simulated machines, and repeats a run exactly. [`hostile`] sends servers every request
-//! they know, right and wrong. [`cli`] has the commands, [`run`] one run, [`report`] its page.
+//! they know, right and wrong. [`week`] runs README's cluster through faults and an operator's tasks.
+//! [`cli`] has the commands, [`run`] one run, [`report`] its page.
 
 pub mod checker;
 pub mod cli;
@@ -20,4 +21,5 @@ pub mod run;
 pub mod settings;
 pub mod sim;
 pub mod value;
+pub mod week;
 pub mod workload;

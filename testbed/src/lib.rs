@@ -1,5 +1,6 @@
 //! What benchmarks and fault tests share: clusters of real processes on this machine.
 //!
+//! - [`machines`] are bare machines with addresses, names and disks, for a test that starts the programs itself.
 //! - [`faults`] starts one broker set whose network, disks, clocks, files and members can be made to fail.
 //! - [`cluster`] starts a name server and broker sets and waits until they serve.
 //! - [`load`] sends and receives messages and counts what is lost; it also measures how long a set takes no writes.
@@ -14,6 +15,7 @@ pub mod cluster;
 mod error;
 pub mod faults;
 pub mod load;
+pub mod machines;
 pub mod netns;
 pub mod proc_stat;
 pub mod process;

@@ -11,7 +11,7 @@ use crate::ops::{OpOutcome, Ops};
 use crate::settings::Settings;
 
 /// Difference that clocks of one machine may show, ms.
-const SKEW_MS: u64 = 20;
+pub const SKEW_MS: u64 = 20;
 
 /// See the module's text.
 pub fn check(ops: &Ops, log: &FinalLog, settings: &Settings) -> Verdict {

@@ -48,7 +48,11 @@ pub fn check(logs: &[PathBuf], settings: &Settings) -> Verdict {
     found.verdict(if explained { &["fatal"] } else { &[] })
 }
 
-fn scan(path: &Path, found: &mut Anomalies) -> std::io::Result<()> {
+/// Adds the panics and fatal errors of one log.
+///
+/// # Errors
+/// I/O.
+pub fn scan(path: &Path, found: &mut Anomalies) -> std::io::Result<()> {
     let mut input = BufReader::new(File::open(path)?);
     let mut line = Vec::new();
     for number in 1_u64.. {

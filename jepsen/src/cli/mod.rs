@@ -6,6 +6,7 @@ mod matrix;
 mod programs;
 mod smoke;
 mod test;
+mod week;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -15,6 +16,7 @@ use raftmq_testbed::TestbedError;
 use raftmq_testbed::cluster::own_bin_dir;
 use raftmq_testbed::stop::StopSignal;
 use serde_json::Value;
+use tokio::runtime::{Builder, Runtime};
 
 use crate::checker::verdict::Valid;
 use crate::nemesis::catalogue;
@@ -55,6 +57,8 @@ enum What {
     Enemy(hostile::HostileArgs),
     /// Tests simulated sets instead of real processes.
     Simulate(SimulateArgs),
+    /// Runs README's cluster through faults and an operator's tasks, and checks what consumer groups received.
+    Week(week::WeekArgs),
 }
 
 /// How a history is judged.
@@ -94,7 +98,12 @@ pub fn main() -> ExitCode {
         What::Simulate(args) => return simulate(args),
         what => what,
     };
-    let done = tokio::runtime::Runtime::new()
+    let runtime = match what {
+        // Its push consumers call their listeners in order only on one thread.
+        What::Week(_) => Builder::new_current_thread().enable_all().build(),
+        _ => Runtime::new(),
+    };
+    let done = runtime
         .map_err(TestbedError::io("the runtime"))
         .and_then(|runtime| runtime.block_on(until_stopped(what)));
     match done {
@@ -146,6 +155,7 @@ async fn run(what: What) -> Result<Valid, TestbedError> {
             matrix::run(&args).await
         }
         What::Enemy(args) => hostile::run(args).await,
+        What::Week(args) => week::run(args).await,
         What::Smoke(args) => {
             programs::ensure(&own_bin_dir()?, !args.without_controls)?;
             smoke::run(&args).await

@@ -28,6 +28,17 @@ pub fn ensure(bin_dir: &Path, sabotaged: bool) -> Result<(), TestbedError> {
     present(bin_dir, sabotaged)
 }
 
+/// Builds these programs into `bin_dir`, the directory of this program, if `cargo run` has started it.
+///
+/// # Errors
+/// A program cannot be built.
+pub fn build_under_cargo(bin_dir: &Path, programs: &[&str]) -> Result<(), TestbedError> {
+    match std::env::var_os(CARGO) {
+        Some(cargo) => build(Path::new(&cargo), bin_dir, programs, None),
+        None => Ok(()),
+    }
+}
+
 /// # Errors
 /// A server is missing. The error says how to build it.
 fn present(bin_dir: &Path, sabotaged: bool) -> Result<(), TestbedError> {

@@ -171,7 +171,25 @@ impl ReplicaDisk {
         Ok(before.saturating_sub(self.room()?))
     }
 
-    /// Frees what [`Self::fill`] took.
+    /// Takes room until `percent` of the disk are used. Does nothing when they are.
+    ///
+    /// # Errors
+    /// I/O.
+    pub fn fill_to(&self, percent: u64) -> Result<(), TestbedError> {
+        let path = self.dir.join(FILLER);
+        let failed = |e: rustix::io::Errno| TestbedError::io(&path)(e.into());
+        let disk = statvfs(&self.dir).map_err(failed)?;
+        let leave = disk.f_blocks * disk.f_frsize / 100 * 100_u64.saturating_sub(percent);
+        let file = File::options().create(true).append(true).open(&path);
+        let file = file.map_err(TestbedError::io(&path))?;
+        let length = file.metadata().map_err(TestbedError::io(&path))?.len();
+        match self.room()?.saturating_sub(leave) {
+            0 => Ok(()),
+            more => fallocate(&file, FallocateFlags::empty(), length, more).map_err(failed),
+        }
+    }
+
+    /// Frees what [`Self::fill`] and [`Self::fill_to`] took.
     ///
     /// # Errors
     /// I/O.

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use raftmq_proto::rocketmq::messaging_service_client::MessagingServiceClient;
 use raftmq_proto::rocketmq::telemetry_command::Command;
 use raftmq_proto::rocketmq::{
-    AckMessageEntry, AckMessageRequest, Code, Encoding, FilterExpression, FilterType, Message,
-    MessageQueue, MessageType, PullMessageRequest, QueryOffsetPolicy, QueryOffsetRequest,
-    ReceiveMessageRequest, Resource, SendMessageRequest, Settings, Status, SystemProperties,
-    TelemetryCommand, pull_message_response, receive_message_response,
+    AckMessageEntry, AckMessageRequest, ClientType, Code, Encoding, EndTransactionRequest,
+    Endpoints, FilterExpression, FilterType, HeartbeatRequest, Message, MessageQueue, MessageType,
+    PullMessageRequest, QueryOffsetPolicy, QueryOffsetRequest, QueryRouteRequest,
+    ReceiveMessageRequest, Resource, SendMessageRequest, SendResultEntry, Settings, Status,
+    SystemProperties, TelemetryCommand, pull_message_response, receive_message_response,
 };
 use tokio::sync::mpsc;
 use tonic::metadata::AsciiMetadataValue;
@@ -131,15 +132,64 @@ impl GrpcClient {
             body,
             ..Message::default()
         };
+        Ok(self.send_message(message).await?.offset)
+    }
+
+    /// Sends a message of any type. The result has a status of its own.
+    ///
+    /// # Errors
+    /// The message may not be stored.
+    pub async fn send_message(&self, message: Message) -> Result<SendResultEntry, GrpcFailure> {
         let messages = vec![message];
         let request = self.ask(SendMessageRequest { messages }, Duration::ZERO);
         let answer = self.stub.clone().send_message(request).await;
         let answer = answer.map_err(lost)?.into_inner();
-        match answer.entries.first() {
-            // There is an entry for every stored message, whatever its status is.
-            Some(entry) => Ok(entry.offset),
-            None => Err(refused(answer.status)),
-        }
+        // There is an entry for every stored message, whatever its status is.
+        let entry = answer.entries.into_iter().next();
+        entry.ok_or_else(|| refused(answer.status))
+    }
+
+    /// Commits or rolls back a transaction.
+    ///
+    /// # Errors
+    /// The transaction may still be open.
+    pub async fn end_transaction(&self, end: EndTransactionRequest) -> Result<(), GrpcFailure> {
+        let request = self.ask(end, Duration::ZERO);
+        let answer = self.stub.clone().end_transaction(request).await;
+        succeeded(answer.map_err(lost)?.into_inner().status)
+    }
+
+    /// Keeps a producer registered.
+    ///
+    /// # Errors
+    /// The call failed.
+    pub async fn producer_heartbeat(&self) -> Result<(), GrpcFailure> {
+        let heartbeat = HeartbeatRequest {
+            group: None,
+            client_type: ClientType::Producer.into(),
+        };
+        let request = self.ask(heartbeat, Duration::ZERO);
+        let answer = self.stub.clone().heartbeat(request).await;
+        succeeded(answer.map_err(lost)?.into_inner().status)
+    }
+
+    /// The queues of a topic, for a client that is configured with `endpoints`.
+    ///
+    /// # Errors
+    /// The call failed, or the topic has no route.
+    pub async fn route(
+        &self,
+        topic: &str,
+        endpoints: Endpoints,
+    ) -> Result<Vec<MessageQueue>, GrpcFailure> {
+        let asked = QueryRouteRequest {
+            topic: Some(resource(topic)),
+            endpoints: Some(endpoints),
+        };
+        let request = self.ask(asked, Duration::ZERO);
+        let answer = self.stub.clone().query_route(request).await;
+        let answer = answer.map_err(lost)?.into_inner();
+        succeeded(answer.status).map(|()| answer.message_queues)
     }
 
     /// Pops messages; the result may be empty.
@@ -153,9 +203,24 @@ impl GrpcClient {
         invisible: Duration,
         wait: Duration,
     ) -> Result<Vec<Message>, GrpcFailure> {
+        let from = (group, queue(topic, -1));
+        self.receive_from(from, count, invisible, wait).await
+    }
+
+    /// As [`Self::receive`], with a queue of a route, which names the broker set.
+    ///
+    /// # Errors
+    /// As [`Self::receive`].
+    pub async fn receive_from(
+        &self,
+        (group, message_queue): (&str, Option<MessageQueue>),
+        count: i32,
+        invisible: Duration,
+        wait: Duration,
+    ) -> Result<Vec<Message>, GrpcFailure> {
         let asked = ReceiveMessageRequest {
             group: Some(resource(group)),
-            message_queue: queue(topic, -1),
+            message_queue,
             filter_expression: everything(),
             batch_size: count,
             invisible_duration: length(invisible),
@@ -202,10 +267,7 @@ impl GrpcClient {
         };
         let request = self.ask(asked, Duration::ZERO);
         let answer = self.stub.clone().ack_message(request).await;
-        match answer.map_err(lost)?.into_inner().status {
-            Some(status) if status.code() == Code::Ok => Ok(()),
-            status => Err(refused(status)),
-        }
+        succeeded(answer.map_err(lost)?.into_inner().status)
     }
 
     /// Pulls messages from an offset on, without waiting.
@@ -290,6 +352,13 @@ impl GrpcClient {
         request.metadata_mut().remove("grpc-timeout");
         let answer = self.stub.clone().telemetry(request).await;
         Ok((say, answer.map_err(lost)?.into_inner()))
+    }
+}
+
+fn succeeded(status: Option<Status>) -> Result<(), GrpcFailure> {
+    match status {
+        Some(status) if status.code() == Code::Ok => Ok(()),
+        status => Err(refused(status)),
     }
 }
 

@@ -128,6 +128,7 @@ const HOUSES: &[House] = &[
     (
         "testbed",
         &[
+            "machines",
             "faults",
             "cluster",
             "netns",
@@ -141,7 +142,7 @@ const HOUSES: &[House] = &[
         "jepsen",
         &[
             "cli",
-            "run",
+            "run week",
             "nemesis",
             "hostile report",
             "checker",

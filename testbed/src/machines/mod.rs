@@ -1,0 +1,161 @@
+//! Bare machines for a test that plays the operator. Each has an address, a DNS name and a disk, and runs one command
+//! line as a login shell would. Unlike [`crate::cluster`], this module knows no setting of a broker.
+//!
+//! The test itself must run [`isolated`], because it gets a DNS server of its own.
+
+mod dns;
+mod isolation;
+
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::TestbedError;
+use crate::faults::disk::ReplicaDisk;
+use crate::netns::{IP, NetworkNamespaces};
+use crate::process::{Program, ServerProcess};
+use dns::DnsServer;
+pub use isolation::isolated;
+
+/// The soft limit of open files in a login shell.
+const OPEN_FILES: u32 = 1024;
+const DISK_MIB: u64 = 1024;
+
+struct Machine {
+    /// Stands before the disk, which can be unmounted only after the process has ended.
+    process: Option<ServerProcess>,
+    disk: Arc<ReplicaDisk>,
+    namespace: usize,
+}
+
+/// Machines are numbered from 0. Methods panic on the number of a machine that was not made.
+pub struct Machines {
+    all: Vec<Machine>,
+    dns: DnsServer,
+    namespaces: NetworkNamespaces,
+    /// Namespaces whose addresses no machine has had yet.
+    spare: std::ops::Range<usize>,
+    dir: PathBuf,
+}
+
+impl Machines {
+    /// Makes `count` machines with their disks and logs in `dir`, and `spare` further addresses.
+    ///
+    /// # Errors
+    /// This process is not [`isolated`], or a namespace or disk cannot be made.
+    pub async fn make(dir: &Path, count: usize, spare: usize) -> Result<Self, TestbedError> {
+        isolation::require()?;
+        let namespaces = NetworkNamespaces::make(count + spare)?;
+        let dns = DnsServer::start(ipv4(&namespaces.own_host())?).await?;
+        isolation::use_dns_server(&namespaces.own_host())?;
+        let mut machines = Self {
+            all: Vec::new(),
+            dns,
+            namespaces,
+            spare: count..count + spare,
+            dir: dir.to_owned(),
+        };
+        for machine in 0..count {
+            let home = machines.home(machine);
+            let disk = ReplicaDisk::make(home.with_extension("ext4"), home, DISK_MIB)?;
+            machines.all.push(Machine {
+                process: None,
+                disk: Arc::new(disk),
+                namespace: machine,
+            });
+            machines.publish(machine)?;
+        }
+        Ok(machines)
+    }
+
+    /// The DNS name of a machine. It follows the machine to a new address.
+    pub fn name(machine: usize) -> String {
+        format!("mq{machine}.test")
+    }
+
+    pub fn address(&self, machine: usize) -> String {
+        self.namespaces.host(self.all[machine].namespace)
+    }
+
+    /// The mount point of its disk, and `$HOME` of its process.
+    pub fn home(&self, machine: usize) -> PathBuf {
+        self.dir.join(format!("machine-{machine}"))
+    }
+
+    /// The output of all processes that it has run.
+    pub fn log(&self, machine: usize) -> PathBuf {
+        self.home(machine).with_extension("log")
+    }
+
+    pub fn disk(&self, machine: usize) -> Arc<ReplicaDisk> {
+        self.all[machine].disk.clone()
+    }
+
+    /// The process that was started last, unless it was killed.
+    pub fn process(&self, machine: usize) -> Option<&ServerProcess> {
+        self.all[machine].process.as_ref()
+    }
+
+    /// Starts a program, after killing the one that still runs.
+    ///
+    /// # Errors
+    /// As [`ServerProcess::start`].
+    pub fn start(
+        &mut self,
+        machine: usize,
+        program: &Path,
+        args: &[String],
+    ) -> Result<(), TestbedError> {
+        self.kill(machine);
+        let namespace = self.namespaces.name(self.all[machine].namespace);
+        let login =
+            format!("ulimit -Sn {OPEN_FILES} && cd \"$0\" && exec env -i HOME=\"$0\" \"$@\"");
+        let home = self.home(machine);
+        let (home, program) = (home.to_string_lossy(), program.to_string_lossy());
+        let shell = [
+            "netns", "exec", &namespace, "sh", "-c", &login, &home, &program,
+        ];
+        let shell = shell.into_iter().map(str::to_owned);
+        self.all[machine].process = Some(ServerProcess::start(Program {
+            name: format!("the process of machine {machine}"),
+            path: IP.into(),
+            args: shell.chain(args.iter().cloned()).collect(),
+            log: self.log(machine),
+        })?);
+        Ok(())
+    }
+
+    /// `kill -9`.
+    pub fn kill(&mut self, machine: usize) {
+        if let Some(process) = self.all[machine].process.take() {
+            process.kill();
+        }
+    }
+
+    /// Gives a machine a new address, which its next process has. Connections to the old one are refused.
+    ///
+    /// # Errors
+    /// No spare address is left.
+    pub fn change_address(&mut self, machine: usize) -> Result<(), TestbedError> {
+        let none = || TestbedError::Failed("no spare address is left".to_owned());
+        self.all[machine].namespace = self.spare.next().ok_or_else(none)?;
+        self.publish(machine)
+    }
+
+    /// Delays every DNS response to the machines. This process gets its own at once.
+    pub fn delay_dns(&self, delay: Duration) {
+        self.dns.set_delay(delay);
+    }
+
+    fn publish(&self, machine: usize) -> Result<(), TestbedError> {
+        let address = ipv4(&self.address(machine))?;
+        self.dns.set_address(Self::name(machine), address);
+        Ok(())
+    }
+}
+
+fn ipv4(host: &str) -> Result<Ipv4Addr, TestbedError> {
+    let address = host.parse();
+    address.map_err(|_| TestbedError::Failed(format!("{host} is no IPv4 address")))
+}
