@@ -121,7 +121,7 @@ impl ClusterLine {
             &list.join(","),
             format!(
                 "the list that the cluster was founded with: a longer one adds no machine. To add {new}, start it with\n    \
-                 mqbroker -n '{name_servers}' brokerName=broker-a {own} peerSecretFile=FILE\n\
+                 mqbroker -n '{name_servers}' brokerName=broker-a {own} registerAtMemberNameServers=true peerSecretFile=FILE\n\
                  and give it replicas:\n    \
                  mqadmin moveReplica --set broker-a --from {first} --to {new}\n    \
                  mqadmin addSet {further} --on {first},{second},{new}"
@@ -361,5 +361,14 @@ mod tests {
             let refused = read(list, Some("x")).unwrap_err().to_string();
             assert!(refused.contains(why), "{refused}");
         }
+    }
+
+    /// Otherwise the name server of a machine with a new address would not know the sets that the added machine leads.
+    #[test]
+    fn an_added_machine_is_told_to_register_at_the_name_servers_of_members() {
+        let line = read("a,b,c,d", Some("d")).unwrap();
+        let advice = line.too_long(|_| false).to_string();
+        let setting = " registerAtMemberNameServers=true ";
+        assert!(advice.contains(setting), "{advice}");
     }
 }
