@@ -42,7 +42,7 @@ pub struct WeekArgs {
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
     jobs: u8,
 
-    /// Does these steps in this order, each at most once [default: three faults and three operations, by the seed].
+    /// Does these steps in this order, each at most once [default: four faults and four operations, by the seed].
     #[arg(long, value_delimiter = ',')]
     steps: Vec<Step>,
 

@@ -16,6 +16,8 @@ pub const SEGMENT_MIB: usize = 4;
 const CLIENT_PORT: u16 = 10911;
 const PEER_PORT: u16 = 10912;
 const NAME_SERVER_PORT: u16 = 9876;
+/// Lines of a command's output in the transcript and in a finding.
+const SHOWN_LINES: usize = 20;
 /// The longest run of a command.
 const COMMAND_LIMIT: Duration = Duration::from_secs(90);
 /// The time that a cluster gets to become healthy: two periods of registration at the name servers.
@@ -112,6 +114,7 @@ impl Cluster {
                 "brokerName=broker-a".to_owned(),
                 format!("raftSelfId=n{machine}"),
                 format!("brokerIP1={}", self.host(machine)),
+                "registerAtMemberNameServers=true".to_owned(),
                 format!("peerSecretFile={}", self.secret()),
             ],
         };
@@ -170,7 +173,8 @@ impl Cluster {
         let output = blocking(move || command.output().map_err(TestbedError::io("timeout")));
         let output = output.await?;
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        let notable: Vec<_> = text.lines().filter(|l| !l.starts_with("OK ")).collect();
+        let notable = text.lines().filter(|line| !line.starts_with("OK "));
+        let notable: Vec<_> = notable.take(SHOWN_LINES).collect();
         self.note(&format!("{}\n{}", output.status, notable.join("\n")));
         match output.status.success() {
             true => Ok(text),

@@ -10,7 +10,7 @@ use serde::Serialize;
 /// The machines in the list of `--cluster`. A fourth one comes with [`Step::MoveSets`].
 pub const FOUNDERS: usize = 3;
 /// A seed chooses so many faults, and as many operations.
-const STEPS_OF_EACH: usize = 3;
+const STEPS_OF_EACH: usize = 4;
 /// The slow groups work after this share of the steps. Otherwise their backlog is there during the next step, too.
 const SLOW_GROUPS_WORK: f64 = 0.3;
 
@@ -149,7 +149,10 @@ mod tests {
         let mut hits = 0;
         for seed in 0..200 {
             let steps = Plan::new(seed, &[]).unwrap().steps;
-            assert_eq!(steps.iter().filter(|s| s.step.is_fault()).count(), 3);
+            assert_eq!(
+                steps.iter().filter(|s| s.step.is_fault()).count(),
+                STEPS_OF_EACH
+            );
             if let Some(hit) = steps.iter().position(|s| s.machine == FOUNDERS) {
                 assert!(steps[..hit].iter().any(|s| s.step == Step::MoveSets));
                 hits += 1;
