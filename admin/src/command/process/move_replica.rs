@@ -8,6 +8,7 @@ use anyhow::{anyhow, bail};
 use raftmq_client::Admin;
 use raftmq_remoting::body::{ProcessStatus, RaftReplica, RaftStatus};
 use raftmq_remoting::header::RemoveBrokerRequestHeader;
+use raftmq_remoting::response_code;
 
 use super::add_set::process_at;
 use crate::brokers;
@@ -18,6 +19,8 @@ use crate::sets::{self, told};
 
 /// Longest time without progress while the new replica copies the log.
 const PATIENCE: Duration = Duration::from_secs(120);
+/// Longest time until the set has removed the old replica.
+const LEAVES: Duration = Duration::from_secs(30);
 /// Longest time until the old replica knows that it was removed.
 const HEARS_OF_REMOVAL: Duration = Duration::from_secs(30);
 /// A process says so of a replica that it does not stop.
@@ -73,10 +76,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     progress::until(PATIENCE, async || promote(admin, set, new).await).await?;
     output::print(&format!("{new} is a voter of {set}\n"))?;
     if let Some(old) = old {
-        let id = old.node_id.to_string();
-        let addrs = brokers::at(admin, set).await?.addrs;
-        let remove = async |addr: &str| admin.remove_replica(addr, &id, false).await;
-        sets::change(&addrs, remove).await?;
+        progress::until(LEAVES, async || remove(admin, set, old.node_id).await).await?;
         output::print(&format!("{} is removed from {set}\n", old.name))?;
     }
     let Some(from) = from.filter(holds) else {
@@ -92,8 +92,9 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         broker_name: set.clone(),
         broker_id: old.map_or(0, |old| old.broker_id),
     };
+    let addr = port_that_stays(&from, set).unwrap_or(&args.from);
     // The old replica hears a little later that it is removed, and is not stopped before.
-    let stop = async || match admin.remove_broker_at(&args.from, &header).await {
+    let stop = async || match admin.remove_broker_at(addr, &header).await {
         Ok(()) => Ok(Found::Done(())),
         Err(e) => Ok(Found::Missing(match told(&e) {
             why if why.contains(STILL_MEMBER) => {
@@ -177,8 +178,34 @@ async fn promote(admin: &Admin, set: &str, new: &str) -> anyhow::Result<Found<()
     }
 }
 
+/// Removes the old replica. If that is the leader, it hands over first, and the set may have no leader for a moment.
+async fn remove(admin: &Admin, set: &str, node_id: u64) -> anyhow::Result<Found<()>> {
+    let replicas = status(admin, set).await?.replicas;
+    if replicas.iter().all(|replica| replica.node_id != node_id) {
+        return Ok(Found::Done(()));
+    }
+    let (id, addrs) = (node_id.to_string(), brokers::at(admin, set).await?.addrs);
+    let send = async |addr: &str| admin.remove_replica(addr, &id, false).await;
+    match sets::reach(&addrs, send).await {
+        Ok(_) => Ok(Found::Done(())),
+        Err(e) if e.code() == Some(response_code::SERVICE_NOT_AVAILABLE) => {
+            Ok(Found::Missing(told(&e)))
+        }
+        Err(e) => bail!("{}", told(&e)),
+    }
+}
+
+/// The client port of another set of a process. The port of `set` closes with its replica, maybe before the response is sent.
+fn port_that_stays<'a>(process: &'a ProcessStatus, set: &str) -> Option<&'a str> {
+    let mut others = process.sets.iter().filter(|replica| replica.set != set);
+    let running = others.find(|replica| !replica.client_addr.is_empty());
+    running.map(|replica| replica.client_addr.as_str())
+}
+
 #[cfg(test)]
 mod tests {
+    use raftmq_remoting::body::ReplicaOfProcess;
+
     use super::*;
 
     fn set() -> RaftStatus {
@@ -216,6 +243,21 @@ mod tests {
             refused.to_string(),
             "a has a replica n1 already: give the process another raftSelfId"
         );
+    }
+
+    #[test]
+    fn the_old_replica_is_stopped_through_the_port_of_another_set() {
+        let replica = |(set, addr): (&str, &str)| ReplicaOfProcess {
+            set: set.into(),
+            client_addr: addr.into(),
+            ..Default::default()
+        };
+        let process = ProcessStatus {
+            sets: [("a", "h:1"), ("b", ""), ("c", "h:3")].map(replica).into(),
+            ..Default::default()
+        };
+        assert_eq!(port_that_stays(&process, "a"), Some("h:3"));
+        assert_eq!(port_that_stays(&process, "c"), Some("h:1"));
     }
 
     #[test]
