@@ -13,7 +13,6 @@ use raftmq_testbed::system::blocking;
 use super::plan::{FOUNDERS, Plan, Step};
 
 pub const SEGMENT_MIB: usize = 4;
-const CLIENT_PORT: u16 = 10911;
 const PEER_PORT: u16 = 10912;
 const NAME_SERVER_PORT: u16 = 9876;
 /// Lines of a command's output in the transcript and in a finding.
@@ -87,8 +86,13 @@ impl Cluster {
         }
     }
 
-    pub fn client_addr(&self, machine: usize) -> String {
-        format!("{}:{CLIENT_PORT}", self.host(machine))
+    /// The first client port of a machine in `clusterList`. The port of a replica that was moved away is closed.
+    pub async fn client_addr(&self, machine: usize) -> Result<String, StepError> {
+        let list = self.mqadmin("clusterList").await?;
+        let host = format!("{}:", self.host(machine));
+        let addr = list.split_whitespace().find(|word| word.starts_with(&host));
+        let missing = || StepError::Product(format!("clusterList lacks machine {machine}"));
+        addr.map(str::to_owned).ok_or_else(missing)
     }
 
     pub fn peer_addr(&self, machine: usize) -> String {

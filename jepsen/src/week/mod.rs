@@ -44,6 +44,8 @@ pub async fn run(plan: &Plan, bin_dir: &Path, dir: &Path) -> Result<Valid, Testb
     let mut found = Anomalies::default();
     for log in (0..cluster.size).map(|machine| cluster.machines.log(machine)) {
         panics::scan(&log, &mut found).map_err(TestbedError::io(&log))?;
+        let text = std::fs::read(&log).map_err(TestbedError::io(&log))?;
+        checker::check_open_files(&String::from_utf8_lossy(&text), &mut found);
     }
     let steps: Vec<_> = plan.steps.iter().map(|planned| planned.step).collect();
     let verdict = history.read(|all| checker::check(all, &GROUPS, &steps, found));

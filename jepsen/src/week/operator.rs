@@ -36,8 +36,8 @@ const DOWNTIME: Duration = Duration::from_secs(3);
 const TRAFFIC: Duration = Duration::from_secs(5);
 /// Between the limits for deleting unexpired messages and for refusing new ones.
 const FULL_PERCENT: u64 = 88;
-/// Two rounds of `cleanResourceInterval`.
-const FULL_TIME: Duration = Duration::from_secs(22);
+/// Three rounds of `cleanResourceInterval`: the first ones only copy pending messages out of the way.
+const FULL_TIME: Duration = Duration::from_secs(32);
 /// Longer than an election timeout.
 const DNS_DELAY: Duration = Duration::from_millis(700);
 /// How long a stopping broker may forward requests, and how long it may take after the second SIGTERM.
@@ -62,7 +62,7 @@ pub struct Operator<'a> {
 }
 
 impl<'a> Operator<'a> {
-    /// Starts the cluster, makes topics and groups, and starts the clients.
+    /// Starts the cluster, makes topics and groups, and starts the consumers.
     pub async fn found(cluster: &'a mut Cluster, history: Arc<History>) -> Result<Self, StepError> {
         cluster.start_all()?;
         cluster.wait_until_healthy(RECOVERY_LIMIT).await?;
@@ -93,10 +93,20 @@ impl<'a> Operator<'a> {
         })
     }
 
-    /// Lets all groups consume until each has received from every topic and set. Before that they are new groups, which may
-    /// skip messages.
-    pub async fn warm_up(&self) -> Result<(), StepError> {
+    /// Starts the producers, and waits until each group has received from every topic and set. Before that they are new
+    /// groups, which may skip messages.
+    pub async fn warm_up(&mut self) -> Result<(), StepError> {
         let began = Instant::now();
+        // A new push consumer begins at the end of a queue, so it would skip a message that is stored while it starts.
+        let queues = Topic::ALL.len() * self.cluster.sets.len() * QUEUES as usize;
+        while !self.clients.push_consumers_have(queues) {
+            if began.elapsed() > RECOVERY_LIMIT {
+                let why = "the push consumers do not get all queues".to_owned();
+                return Err(StepError::Product(why));
+            }
+            sleep(POLL / 10).await;
+        }
+        self.clients.start_producers();
         loop {
             sleep(POLL).await;
             let mut idle = BTreeSet::new();
@@ -224,7 +234,7 @@ impl<'a> Operator<'a> {
 
     async fn fill_disk(&self, machine: usize) -> Result<(), StepError> {
         // Only whole segments are deleted, so the slow groups' backlog has to lie in older ones.
-        sleep(DOWNTIME).await;
+        sleep(TRAFFIC).await;
         for set in &self.cluster.sets {
             self.send_bulk(set, 3 * SEGMENT_MIB).await?;
         }
@@ -244,7 +254,10 @@ impl<'a> Operator<'a> {
     }
 
     async fn run_add_set(&self) -> Result<(), StepError> {
-        let on: Vec<_> = (0..FOUNDERS).map(|m| self.cluster.client_addr(m)).collect();
+        let mut on = Vec::new();
+        for machine in 0..FOUNDERS {
+            on.push(self.cluster.client_addr(machine).await?);
+        }
         let add = format!("addSet {ADDED_SET} --on {}", on.join(","));
         self.cluster.mqadmin(&add).await.map(drop)
     }
@@ -254,9 +267,9 @@ impl<'a> Operator<'a> {
         self.cluster.start(FOUNDERS)?;
         sleep(TRAFFIC).await;
         self.cluster.wait_until_healthy(RECOVERY_LIMIT).await?;
-        let to = self.cluster.client_addr(FOUNDERS);
+        let to = self.cluster.client_addr(FOUNDERS).await?;
         for (set, from) in [("broker-a", first), ("broker-b", (first + 1) % FOUNDERS)] {
-            let from = self.cluster.client_addr(from);
+            let from = self.cluster.client_addr(from).await?;
             let command = format!("moveReplica --set {set} --from {from} --to {to}");
             self.cluster.mqadmin(&command).await?;
         }
@@ -351,6 +364,8 @@ impl<'a> Operator<'a> {
 
     /// A restore may lose what was sent after the backup. Producers pause for that time, so nothing has to be excused.
     async fn backup_and_restore(&mut self, machine: usize) -> Result<(), StepError> {
+        // The slow groups get a backlog, which only the backup will have.
+        sleep(TRAFFIC).await;
         let _paused = self.clients.pause_producers().await;
         let backup = format!("{}/backup", self.cluster.dir.display());
         let (size, secret) = (self.cluster.size, self.cluster.secret());

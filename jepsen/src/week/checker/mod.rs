@@ -1,4 +1,4 @@
-//! Judges a week by what its consumer groups received. No file of a broker is read.
+//! Judges a week by what its consumer groups received. No store is read.
 //!
 //! | anomaly | meaning |
 //! |---|---|
@@ -8,6 +8,7 @@
 //! | `rolled-back` | a message of a transaction that was rolled back was received |
 //! | `never-sent` | a group received a message that nobody sent to that topic |
 //! | `failed-step` | a documented command failed, or the cluster did not become healthy |
+//! | `out-of-files` | a broker has logged that it cannot open more files |
 //! | `not-covered` | a producer has no acknowledged message, or a planned step was not done: the run is undecided |
 //!
 //! A message may be delivered more than once. One that was not acknowledged may be delivered or not.
@@ -46,6 +47,13 @@ pub fn check(history: &[Entry], groups: &[Group], steps: &[Step], mut found: Ano
     verdict
         .with("acknowledged-count", messages.acknowledged.len())
         .with("received-count", messages.received.len())
+}
+
+/// A broker without free file descriptors fails at random, so clients need not notice it within one run.
+pub fn check_open_files(log: &str, found: &mut Anomalies) {
+    for line in log.lines().filter(|l| l.contains("Too many open files")) {
+        found.add("out-of-files", || json!(line));
+    }
 }
 
 /// The messages of a history, or of a part of it.

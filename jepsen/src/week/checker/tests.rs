@@ -131,6 +131,20 @@ fn a_failed_step_is_invalid() {
 }
 
 #[test]
+fn a_broker_must_not_run_out_of_files() {
+    let verdict = |log| {
+        let mut found = Anomalies::default();
+        check_open_files(log, &mut found);
+        check(&valid_history(), &GROUPS, &[], found).valid
+    };
+    assert_eq!(verdict("boot success\n"), Valid::True);
+    assert_eq!(
+        verdict("accept failed: Too many open files\n"),
+        Valid::False
+    );
+}
+
+#[test]
 fn a_run_without_a_step_or_a_workload_is_undecided() {
     assert_verdict(|h| drop(h.remove(0)), Valid::Unknown, &["not-covered"]);
     let no_commits = |h: &mut Vec<Entry>| {

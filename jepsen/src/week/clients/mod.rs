@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raftmq_client::{ClientError, MessageQueue, PushConsumer};
+use raftmq_remoting::names::is_retry_topic;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
 use tokio::task::JoinSet;
 
@@ -43,7 +44,7 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Starts all consumers and producers. The topics must have routes.
+    /// Starts all consumers. The topics must have routes.
     pub async fn start(
         hosts: &[String],
         name_servers: String,
@@ -59,17 +60,31 @@ impl Clients {
             tasks: JoinSet::new(),
         };
         let (remoting, grpc) = (clients.remoting.clone(), clients.grpc.clone());
-        clients.tasks.spawn(remoting.clone().stay_registered());
+        clients.tasks.spawn(remoting.stay_registered());
         clients.tasks.spawn(grpc.clone().follow_routes());
-        clients.tasks.spawn(grpc.clone().answer_checks());
+        clients.tasks.spawn(grpc.answer_checks());
         clients.run_groups(|_| true).await?;
+        Ok(clients)
+    }
+
+    /// Whether each push consumer has this many queues, besides those for retries.
+    pub fn push_consumers_have(&self, queues: usize) -> bool {
+        self.consumers.values().all(|consumer| match consumer {
+            Consumer::Push(push) => {
+                let assigned = push.assigned().into_iter();
+                assigned.filter(|q| !is_retry_topic(&q.topic)).count() == queues
+            }
+            Consumer::Grpc { .. } => true,
+        })
+    }
+
+    pub fn start_producers(&mut self) {
         for (sender, (protocol, topic)) in (0..).zip(workloads()) {
             match protocol {
-                Protocol::Remoting => clients.produce(remoting.clone(), topic, sender),
-                Protocol::Grpc => clients.produce(grpc.clone(), topic, sender),
+                Protocol::Remoting => self.produce(self.remoting.clone(), topic, sender),
+                Protocol::Grpc => self.produce(self.grpc.clone(), topic, sender),
             }
         }
-        Ok(clients)
     }
 
     fn produce<T: Transport>(&mut self, transport: Arc<T>, topic: Topic, sender: u32) {
