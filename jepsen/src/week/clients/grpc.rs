@@ -28,7 +28,7 @@ const BATCH: i32 = 32;
 /// The shortest time that brokers accept.
 const INVISIBLE: Duration = Duration::from_secs(10);
 const LONG_POLL: Duration = Duration::from_secs(10);
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(500);
 
 /// The routes and connections of all gRPC clients of a run.
@@ -186,9 +186,10 @@ impl GrpcClients {
         self.for_each_set(Topic::Transactional, of_set).await;
     }
 
-    /// Serves one telemetry stream until it fails.
+    /// Serves one telemetry stream until it fails, or the route has other addresses for the set. The old address may be
+    /// one that stood for all sets, and now leads to another one.
     async fn answer_checks_of(&self, set: &str, failures: usize) -> Option<()> {
-        let (_, client) = self.set(Topic::Transactional, set, failures)?;
+        let (broker, client) = self.set(Topic::Transactional, set, failures)?;
         let settings = Settings {
             client_type: Some(ClientType::Producer.into()),
             pub_sub: Some(PubSub::Publishing(Publishing {
@@ -199,7 +200,7 @@ impl GrpcClients {
         };
         let (_open, mut commands) = client.present(settings).await.ok()?;
         let mut heartbeat = tokio::time::interval(HEARTBEAT_INTERVAL);
-        loop {
+        while addresses(&self.set(Topic::Transactional, set, 0)?.0) == addresses(&broker) {
             let command = tokio::select! {
                 command = commands.message() => command.ok()??.command,
                 _ = heartbeat.tick() => client.producer_heartbeat().await.ok().map(|()| None)?,
@@ -217,7 +218,14 @@ impl GrpcClients {
                 let _ = client.end_transaction(end).await;
             }
         }
+        Some(())
     }
+}
+
+/// The addresses of a set, whichever replica leads.
+fn addresses(set: &Broker) -> BTreeSet<(&str, i32)> {
+    let all = set.endpoints.iter().flat_map(|all| &all.addresses);
+    all.map(|one| (one.host.as_str(), one.port)).collect()
 }
 
 fn end_request(message_id: String, transaction_id: String, commit: bool) -> EndTransactionRequest {
