@@ -130,6 +130,7 @@ const HOUSES: &[House] = &[
     (
         "testbed",
         &[
+            "machines",
             "faults",
             "cluster",
             "netns",
@@ -143,7 +144,7 @@ const HOUSES: &[House] = &[
         "jepsen",
         &[
             "cli",
-            "run",
+            "run week",
             "nemesis",
             "hostile report",
             "checker",
