@@ -17,6 +17,7 @@ async fn a_set_that_does_not_answer_loses_its_name() {
             set_id: set_id.to_owned(),
             has_leader: true,
             generation: 0,
+            has_messages: false,
             founded_ms,
         };
         let body = table(1, &["T1", "T2"]).encode();

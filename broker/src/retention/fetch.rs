@@ -19,6 +19,8 @@ use crate::set::{BrokerSet, blocking};
 const PERIOD: Duration = Duration::from_secs(10);
 /// Longest pause after a fetch that failed. Each pause is twice as long as the one before.
 const LONGEST_PAUSE: Duration = Duration::from_secs(600);
+/// Failures in a row after which a learner may become a voter without the missing messages.
+const MAX_FAILURES: u32 = 3;
 /// Bytes a second, unless `maxHaTransferByteInSecond` is lower: less than half of a gigabit.
 const RATE: u64 = 50 << 20;
 /// A step leaves so many percent of the disk free below the limit.
@@ -29,7 +31,7 @@ const LAST_MARGIN: f64 = 2.0;
 /// Fetches what is missing; for the life of the set. The sets of a process take turns at holding `fetching`: they share
 /// the free space and the network.
 pub async fn run(set: &Arc<BrokerSet>, fetching: &tokio::sync::Mutex<()>) {
-    let (mut pause, mut last) = (Duration::ZERO, Fetched::Nothing);
+    let (mut pause, mut last, mut failures) = (Duration::ZERO, Fetched::Nothing, 0u32);
     loop {
         let period = PERIOD.min(Duration::from_millis(set.config().clean_interval_ms));
         if last != Fetched::Extended || !pause.is_zero() {
@@ -44,7 +46,10 @@ pub async fn run(set: &Arc<BrokerSet>, fetching: &tokio::sync::Mutex<()>) {
             true => step(set, fetching).await,
             false => Ok(Fetched::Nothing),
         };
-        if fetched != Ok(Fetched::Extended) {
+        failures = fetched.map_or(failures.saturating_add(1), |_| 0);
+        if fetched.map_or(failures >= MAX_FAILURES, |fetched| {
+            fetched != Fetched::Extended
+        }) {
             set.replica.note_fetch_ended(start);
         }
         let Ok(fetched) = fetched else {

@@ -1,11 +1,12 @@
 //! The claim of this set to its name. Name servers keep one of two sets with the same `brokerName`
 //! (`namesrv/src/route_table/claims.rs`). The other one takes no new messages, because consumers would not find them.
 //!
-//! Nothing is stored or deleted because of a refusal. It ends when the name server accepts the set, or does not answer any more.
+//! Nothing is stored or deleted because of a refusal. It ends when the name server accepts the set, or has not repeated it for a
+//! while.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use raftmq_remoting::header::SetClaimHeader;
@@ -19,6 +20,8 @@ const NAMESPACE: &str = "founding";
 const FOUNDED_MS: &str = "timeMs";
 /// A set keeps its rank through elections. After so long without a leader it counts as dead.
 const LEADERLESS: Duration = Duration::from_secs(30);
+/// A refusal outlasts a restart of its name server by so long. Messages accepted meanwhile would be in no route afterwards.
+const REFUSAL_KEPT: Duration = Duration::from_secs(60);
 
 /// The fields with which this replica registers. They are empty while the set follows another broker, whose name it shares.
 pub fn header(set: &BrokerSet) -> SetClaimHeader {
@@ -30,6 +33,7 @@ pub fn header(set: &BrokerSet) -> SetClaimHeader {
         set_id: set.replica.cluster_id().unwrap_or_default(),
         has_leader: set.replica.had_leader_within(LEADERLESS),
         generation: set.replica.role().generation() as i64,
+        has_messages: set.replica.last_stored_ms().is_some(),
         founded_ms: founded_ms.and_then(|ms| ms.parse().ok()).unwrap_or(0),
     }
 }
@@ -51,8 +55,8 @@ pub fn note_founding(set: &BrokerSet) -> Option<Command> {
 /// The name servers that refuse this set because another one has its name.
 #[derive(Default)]
 pub struct NameConflicts {
-    /// By name server: the address of a broker of the other set.
-    holders: Mutex<BTreeMap<String, String>>,
+    /// By name server: the address of a broker of the other set, and the time of the last refusal.
+    holders: Mutex<BTreeMap<String, (String, Instant)>>,
     /// Whether there are any, for sends, which take no lock.
     any: AtomicBool,
 }
@@ -62,7 +66,9 @@ impl NameConflicts {
     pub fn note(&self, name_server: &str, holder: Option<&str>) {
         let mut holders = self.holders.lock();
         match holder {
-            Some(holder) => holders.insert(name_server.to_owned(), holder.to_owned()),
+            Some(holder) => {
+                holders.insert(name_server.to_owned(), (holder.to_owned(), Instant::now()))
+            }
             None => holders.remove(name_server),
         };
         let any = !holders.is_empty();
@@ -77,13 +83,21 @@ impl NameConflicts {
         }
     }
 
+    /// Notes that a name server has not responded.
+    pub fn note_silence(&self, name_server: &str) {
+        let refused_at = self.holders.lock().get(name_server).map(|(_, at)| *at);
+        if refused_at.is_some_and(|at| at.elapsed() >= REFUSAL_KEPT) {
+            self.note(name_server, None);
+        }
+    }
+
     /// Why sends are refused. `None`: they are not.
     pub fn refusal(&self) -> Option<String> {
         if !self.any.load(Ordering::Relaxed) {
             return None;
         }
         let holders = self.holders.lock();
-        let holder = holders.values().next()?;
+        let (holder, _) = holders.values().next()?;
         Some(format!(
             "another set has this brokerName, with a broker at {holder}"
         ))

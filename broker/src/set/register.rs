@@ -103,12 +103,16 @@ impl Registrations {
     }
 
     pub fn forget(&self, addr: &str) {
+        self.conflicts.note(addr, None);
         self.failed(addr, None);
     }
 
     /// `holder` is the broker of another set that has the name there, if that is the reason.
     fn failed(&self, addr: &str, holder: Option<&str>) {
-        self.conflicts.note(addr, holder);
+        match holder {
+            Some(_) => self.conflicts.note(addr, holder),
+            None => self.conflicts.note_silence(addr),
+        }
         self.versions.lock().remove(addr);
         self.changed.notify_waiters();
     }

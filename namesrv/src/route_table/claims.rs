@@ -27,11 +27,17 @@ pub struct NameTaken {
 /// The order of sets with one name:
 /// 1. One that has a leader. A single replica that is left of a wiped set must not stop the new one.
 /// 2. The later generation: a restored set replaces its predecessor, and a set that was founded in its place.
-/// 3. The one that was founded earlier.
-/// 4. The lower id, so that all name servers agree.
+/// 3. One that has messages, so that no clock can prefer an empty one.
+/// 4. The one that was founded earlier.
+/// 5. The lower id, so that all name servers agree.
 fn rank(claim: &SetClaimHeader) -> impl Ord + '_ {
     let founded = Reverse((claim.founded_ms, claim.set_id.as_str()));
-    (claim.has_leader, claim.generation, founded)
+    (
+        claim.has_leader,
+        claim.generation,
+        claim.has_messages,
+        founded,
+    )
 }
 
 impl Member {

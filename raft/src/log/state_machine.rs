@@ -136,8 +136,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             Some(stored) => Ok(Some(open(&self.snapshots, &stored)?)),
             // A follower needs one now: openraft would end this replica if there is none.
             None if purged.is_some() => {
-                let mut builder = self.get_snapshot_builder().await;
-                builder.build_snapshot().await.map(Some)
+                let builder = self.get_snapshot_builder().await;
+                builder.of_present_state().await.map(Some)
             }
             None => Ok(None),
         }
@@ -166,6 +166,12 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         if let Some(base) = self.snapshots.for_raft().or_else(|| self.snapshots.base()) {
             return Ok(open(&self.snapshots, &base)?);
         }
+        self.of_present_state().await
+    }
+}
+
+impl Builder {
+    async fn of_present_state(&self) -> Result<Snapshot, io::Error> {
         let (machine, snapshots) = (self.machine.clone(), self.snapshots.clone());
         let built = crate::environment::blocking::run(move || -> raftmq_store::Result<Stored> {
             let pending = {

@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use crate::environment::clock;
 use crate::log::Raft;
 use crate::log::lag::FollowerProgress;
+use crate::members::membership::has_caught_up;
 use crate::options::Member;
 use crate::shared::Shared;
 use crate::wire::Call;
@@ -123,11 +124,15 @@ pub async fn progress_of_learners(
 ) -> BTreeMap<u64, FollowerProgress> {
     let role = shared.role.borrow().clone();
     let has_fetched = shared.store.snapshots.purged_for_raft().is_some();
-    let is_asked = |m: &&Member| has_fetched && !role.voters.contains(&m.node_id);
+    let mut progress = shared.lag.progress(raft, call.from);
+    // Also without a fetch of its own: an earlier leader may have sent the learner its late snapshot.
+    let is_asked = |m: &&Member| {
+        !role.voters.contains(&m.node_id) && progress.get(&m.node_id).is_some_and(has_caught_up)
+    };
     let learners = role.members.iter().filter(is_asked);
     let learners = join_all(learners.map(|m| of_member(shared, call, m, false))).await;
-    let mut progress = shared.lag.progress(raft, call.from);
-    for learner in learners.iter().filter(|l| l.fetches || l.log.is_none()) {
+    let is_behind = |l: &&MemberLog| l.fetches || has_fetched && l.log.is_none();
+    for learner in learners.iter().filter(is_behind) {
         if let Some(progress) = progress.get_mut(&learner.member.node_id) {
             progress.matched = 0;
         }

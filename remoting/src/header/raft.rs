@@ -30,6 +30,8 @@ headers! {
         has_leader: bool = "__RAFTMQ_HAS_LEADER",
         /// 0 for a set that was founded empty. That of a restored set is higher than its predecessor's.
         generation: i64 = "__RAFTMQ_GENERATION",
+        /// Its log has had a message.
+        has_messages: bool = "__RAFTMQ_HAS_MESSAGES",
         /// Ms since 1970. 0: before sets noted it.
         founded_ms: i64 = "__RAFTMQ_FOUNDED_MS",
     }

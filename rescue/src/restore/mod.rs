@@ -231,8 +231,8 @@ fn name_missing_sets(
     voters: usize,
 ) -> anyhow::Result<()> {
     let consequence = format!(
-        "Restore them here or on other machines, unless their replicas still exist. This broker waits for them; to \
-        found a lost set anew, without topics and messages, delete {FOLDER}/NAME/{JOIN_ONLY}"
+        "Restore them here or on other machines, unless their replicas still exist. This broker waits for them, \
+        unless it is started with --bootstrap or --standalone; to found a lost set anew, without topics and messages, delete {FOLDER}/NAME/{JOIN_ONLY}"
     );
     let stored = root::sets(&args.dir, &[])?.into_iter();
     let stored = stored.chain(root::around(&args.dir));

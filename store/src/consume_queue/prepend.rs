@@ -90,15 +90,15 @@ impl EarlierEntries {
     }
 
     /// Lets the queues begin with these entries, for a log that is about to begin at `log_start`. The next checkpoint
-    /// makes that durable, and a trim takes it back.
+    /// makes that durable, and a trim takes it back. Only the queues of an import `may_have_gaps`.
     ///
     /// # Errors
-    /// I/O; [`StoreError::Refused`] when a queue has lost entries at its front meanwhile.
-    pub fn publish(&mut self, log_start: u64) -> Result<()> {
+    /// I/O; [`StoreError::Refused`] when a queue has lost entries at its front meanwhile, or lacks some of its log.
+    pub fn publish(&mut self, log_start: u64, may_have_gaps: bool) -> Result<()> {
         self.write()?;
         self.table.log_start.store(log_start, Ordering::Release);
         let mut fronts = self.topics.values().flat_map(HashMap::values);
-        fronts.try_for_each(QueueFront::publish)
+        fronts.try_for_each(|front| front.publish(may_have_gaps))
     }
 
     /// Deletes the files that have only entries which are not published.
@@ -138,7 +138,7 @@ impl QueueFront {
         self.queue.write_runs(&entries)
     }
 
-    fn publish(&self) -> Result<()> {
+    fn publish(&self, may_have_gaps: bool) -> Result<()> {
         let queue = &self.queue;
         let Some(_files) = queue.own_files() else {
             return Ok(());
@@ -159,7 +159,12 @@ impl QueueFront {
             .iter()
             .zip(later)
             .map(|(range, next)| range.end..next);
-        let gaps = gaps.filter(|gap| !gap.is_empty()).collect();
+        let gaps: Vec<_> = gaps.filter(|gap| !gap.is_empty()).collect();
+        // A queue that was rebuilt without the base snapshot begins after messages of its log. Consumers would skip them.
+        if let Some(gap) = gaps.first().filter(|_| !may_have_gaps) {
+            let why = format!("{} lacks the offsets {gap:?}", queue.name());
+            return Err(StoreError::Refused(why));
+        }
         queue.shared.gaps.prepend(&queue.topic, queue.id, gaps, min);
         queue.lower_min(first.start);
         Ok(())

@@ -8,6 +8,7 @@ fn founded(set_id: &str, founded_ms: i64) -> SetClaimHeader {
         set_id: set_id.to_owned(),
         has_leader: true,
         generation: 0,
+        has_messages: false,
         founded_ms,
     }
 }
@@ -69,6 +70,10 @@ fn every_name_server_keeps_the_same_set_whichever_comes_first() {
     let from_the_highest = [
         restored("restored again", 8),
         restored("restored", 7),
+        SetClaimHeader {
+            has_messages: true,
+            ..founded("with messages", 900)
+        },
         founded("without a time 1", 0),
         founded("without a time 2", 0),
         founded("earlier", 100),
