@@ -151,6 +151,7 @@ async fn hand_over(
     if !due.is_named {
         let request = StandingRequest {
             wants_to_hand_over: true,
+            ..Default::default()
         };
         let connected = dial(net, &to.peer_addr, ANSWER).await;
         let asked = ask_standing(connected, to.node_id, call, request).await;
