@@ -3,7 +3,7 @@
 use raftmq_proto::raft as pb;
 use tonic::Status;
 
-use crate::identity::OwnMembership;
+use crate::identity::{JOIN_ONLY, OwnMembership};
 use crate::shared::Shared;
 use crate::wire::compatibility::Compatibility;
 
@@ -24,6 +24,11 @@ pub fn accept(shared: &Shared, request: pb::FoundRequest) -> Result<Option<Strin
     if let Some(membership) = &identity.membership {
         let same = membership.cluster_id == request.cluster_id;
         return Ok((!same).then(|| format!("already a member of {}", membership.cluster_id)));
+    }
+    // A founder with an older program does not heed the objection in this replica's introduction.
+    let marker = shared.options.store_dir.join(JOIN_ONLY);
+    if shared.environment.storage.fs.exists(&marker) {
+        return Ok(Some(format!("it has the file {}", marker.display())));
     }
     if let Some(why) = malformed(&request) {
         return Err(Status::invalid_argument(why));
