@@ -24,6 +24,7 @@ use crate::admin::values::{Text, requests};
 const CHANGE_TIME: Duration = Duration::from_secs(20);
 
 requests! {
+    #[serde(deny_unknown_fields)]
     pub struct To {
         to: Option<String>,
     }
@@ -32,6 +33,7 @@ requests! {
         name: String,
     }
 
+    #[serde(deny_unknown_fields)]
     pub struct Drain {
         #[serde(default)]
         undo: bool,
