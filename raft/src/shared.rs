@@ -28,7 +28,7 @@ use crate::wire::compatibility::Compatibility;
 /// Newcomers that the leader examines at once.
 const MAX_JOINS: usize = 4;
 
-/// What decides how much of the log this replica keeps, compared with the other members.
+/// The facts that decide how much of the log this replica keeps, compared with the other members.
 #[derive(Default)]
 pub struct LogSpace {
     /// The disk is so full that messages are deleted before they expire.

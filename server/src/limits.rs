@@ -1,4 +1,4 @@
-//! What the operating system allows this process: open files and memory.
+//! The operating system's limits for this process: open files and memory.
 
 use std::path::Path;
 

@@ -18,7 +18,7 @@ pub fn set_in(dir: &Path) -> Option<String> {
     (!removed).then_some(identity.set)
 }
 
-/// What the directory of a set says about its replica. None: it belongs to no set yet, or its identity cannot be read.
+/// The replica's identity, as the directory of a set stores it. None: it belongs to no set yet, or its identity cannot be read.
 pub fn membership(config: &Config) -> Option<OwnMembership> {
     let identity = Identity::read(&ReadOnlyFs, Path::new(&config.store_dir));
     identity.ok()??.membership

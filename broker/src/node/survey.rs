@@ -1,4 +1,4 @@
-//! What the other processes know about the sets of the cluster and their members.
+//! Asks the other processes for the sets of the cluster and their members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -17,7 +17,7 @@ use crate::set::{BrokerSet, blocking, disk};
 /// no leader, or pending messages that cannot be copied.
 const STUCK: Duration = Duration::from_secs(30);
 
-/// What a set learns from its cleaner in each round.
+/// The cleaner's report to a set in each round.
 #[derive(Clone, Copy, Default)]
 pub struct Round {
     /// How full the disk is, percent.

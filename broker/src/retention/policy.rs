@@ -119,7 +119,7 @@ pub struct LogOnDisk<'a> {
     pub is_stuck: bool,
 }
 
-/// What the logs on a disk give up in one round.
+/// The parts of the logs on a disk that one round deletes.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Room {
     /// The new beginning of each log; `None`: it stays.
@@ -128,7 +128,7 @@ pub struct Room {
     pub unexpired_bytes: u64,
 }
 
-/// What to delete from a disk of `total` bytes. Nothing unless it is nearly full. Then the expired messages of all logs, and
+/// Chooses the deletions for a disk of `total` bytes. Nothing unless it is nearly full. Then the expired messages of all logs, and
 /// when there are none, the oldest messages of all logs: as many boundaries as are needed, and as there are logs at most.
 pub fn make_room(logs: &[LogOnDisk<'_>], total: u64) -> Room {
     let forces = |log: &LogOnDisk<'_>| log.policy.forces(log.now.used);

@@ -22,7 +22,7 @@ use super::BrokerSet;
 /// The namespace of the KV configs. The key is the topic.
 const NAMESPACE: &str = "fifoSets";
 
-/// What a set stores with a topic. The names of the fields are stored.
+/// The record that a set stores with a topic. The names of the fields are stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FifoSets {
     /// The sets that shared its processes when it got the topic, itself among them, and their partners.
@@ -98,7 +98,7 @@ fn is_current(set: &BrokerSet) -> bool {
 }
 
 impl FifoSets {
-    /// What a set has stored for a topic.
+    /// The stored record of a topic.
     pub fn stored(set: &BrokerSet, topic: &str) -> Option<Self> {
         serde_json::from_str(&set.state().kv(NAMESPACE, topic)?).ok()
     }

@@ -21,7 +21,7 @@ pub const BELOW_PEER_PORT: u16 = 1036;
 /// Time between two checks of the members.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// What each set of a process has found. All sets register at all of them: with more than three machines, a set is not on each.
+/// The name servers that each set of a process has found. All sets register at all of them: with more than three machines, a set is not on each.
 #[derive(Default)]
 pub struct MemberNameServers(watch::Sender<BTreeMap<String, BTreeSet<String>>>);
 

@@ -52,7 +52,7 @@ impl FollowerProgress {
     }
 }
 
-/// What a follower knows of its own lag.
+/// A follower's own view of its lag.
 #[derive(Default)]
 struct OwnLag {
     /// Commit indexes of the leader that the own log has not reached, and when each was noted. Oldest first.

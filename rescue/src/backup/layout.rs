@@ -17,7 +17,7 @@ use crate::sets::{Set, Sets};
 /// A file of its own: older programs would take a manifest with more fields for damaged.
 const RECORD: &str = "cluster.json";
 
-/// What the last run knew about the cluster of a set.
+/// The cluster of a set, as the last run knew it.
 #[derive(Serialize, Deserialize)]
 pub struct ClusterRecord {
     /// `brokerName` of the set.

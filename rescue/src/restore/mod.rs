@@ -23,7 +23,7 @@ pub use store::{begin, finish};
 
 /// `mqbroker --cluster` founds at least so many sets, each with so many voters.
 const SMALLEST_CLUSTER: usize = 3;
-/// What a root may have before its list of sets is written. `namesrv` belongs to the name server in the broker's
+/// Entries that a root may have before its list of sets is written. `namesrv` belongs to the name server in the broker's
 /// process, and `sets.tmp` is a list that was not finished.
 const BEFORE_THE_LIST: [&str; 3] = [FOLDER, "namesrv", "sets.tmp"];
 /// Sets of the cluster that get the file [`JOIN_ONLY`]. The names come from name servers.

@@ -28,7 +28,7 @@ const PROTECT_MESSAGES: &[&str] = &[
     "minInSyncReplicas",
 ];
 
-/// What is compared of one set. Topics and groups of the system are left out.
+/// The topics, groups and settings of one set that are compared. Topics and groups of the system are left out.
 #[derive(Clone, Default)]
 struct Contents {
     name: String,

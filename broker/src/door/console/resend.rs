@@ -41,7 +41,7 @@ requests! {
 }
 
 answers! {
-    /// What a job would do.
+    /// The preview of a job.
     pub struct ResendPreview: Preview {
         messages: Big,
         /// Left out, because they were resent before.

@@ -34,7 +34,7 @@ enum Status {
 /// The status, and all that the response holds.
 type Outcome = (Status, String);
 
-/// What `shop` gets.
+/// The expected response for `shop`.
 #[derive(Clone, Copy, Debug)]
 enum Expected {
     Refusal,
@@ -44,7 +44,7 @@ enum Expected {
     Nothing,
 }
 
-/// What `root` gets.
+/// The expected response for `root`.
 #[derive(Clone, Copy, Debug)]
 enum Control {
     /// Success with this text.
