@@ -39,6 +39,8 @@ pub struct LogSpace {
     pub no_pending_before: AtomicU64,
     /// No member has the log before this position.
     pub deleted_everywhere: AtomicU64,
+    /// A task fetches the entries that this replica lacks. Without one, a learner has nothing to wait for.
+    pub has_fetcher: AtomicBool,
     /// The log's start when the last attempt to fetch earlier entries got none.
     pub fetch_ended_at: AtomicU64,
     /// When the log last got earlier entries.

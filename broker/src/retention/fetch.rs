@@ -31,6 +31,7 @@ const LAST_MARGIN: f64 = 2.0;
 /// Fetches what is missing; for the life of the set. The sets of a process take turns at holding `fetching`: they share
 /// the free space and the network.
 pub async fn run(set: &Arc<BrokerSet>, fetching: &tokio::sync::Mutex<()>) {
+    set.replica.note_fetcher();
     let (mut pause, mut last, mut failures) = (Duration::ZERO, Fetched::Nothing, 0u32);
     loop {
         let period = PERIOD.min(Duration::from_millis(set.config().clean_interval_ms));

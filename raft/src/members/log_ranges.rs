@@ -111,7 +111,9 @@ fn begins_late(shared: &Shared) -> bool {
 /// Whether this replica lacks messages and has not given up fetching them.
 pub fn fetches(shared: &Shared) -> bool {
     let ended_at = shared.log_space.fetch_ended_at.load(Ordering::Relaxed);
-    begins_late(shared) && shared.store.log.start() != ended_at
+    shared.log_space.has_fetcher.load(Ordering::Relaxed)
+        && begins_late(shared)
+        && shared.store.log.start() != ended_at
 }
 
 /// How far the other members are, for making learners voters. A leader cannot replicate a part of its log that it has

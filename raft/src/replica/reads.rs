@@ -285,6 +285,12 @@ impl Replica {
         Box::pin(fetch)
     }
 
+    /// Notes that the caller fetches what this replica lacks. A learner becomes a voter only after that.
+    pub fn note_fetcher(&self) {
+        let has_fetcher = &self.shared.log_space.has_fetcher;
+        has_fetcher.store(true, Ordering::Relaxed);
+    }
+
     /// Notes that nothing before this start of the log is fetched for now. A learner may become a voter without it.
     pub fn note_fetch_ended(&self, log_start: u64) {
         let ended_at = &self.shared.log_space.fetch_ended_at;

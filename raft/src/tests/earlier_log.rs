@@ -42,6 +42,7 @@ async fn a_new_replica_becomes_a_voter_when_it_has_the_part_that_its_leader_has_
     assert!(bodies(leader, 0) == sent);
 
     let new = open_with(newcomer(dir.path(), 3)).await;
+    new.note_fetcher();
     new.suggest_peers(vec![peers[nth].addr.clone()]);
     until("it has the end of the log", || {
         new.has_caught_up() && new.role().members.len() == 4 && new.log_range().0 > 0

@@ -12,7 +12,6 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::Console;
 use super::reply::{self, Problem};
-use super::routes::Route;
 use super::sessions::Viewer;
 use crate::admin::values::{Big, Schemas, Shape, answers, object};
 
@@ -54,14 +53,14 @@ impl Asked {
     }
 
     /// Refuses a change whose body holds a parameter, like `{"preview": true}`. A route that reads no body would ignore it.
-    pub fn check_misplaced_parameters(&self, route: &Route) -> Result<(), Problem> {
-        if route.parameters.is_empty() {
-            return Ok(());
-        }
+    pub fn check_misplaced_parameters(
+        &self,
+        route_takes: impl Fn(&Query) -> bool,
+    ) -> Result<(), Problem> {
         let fields: Option<BTreeMap<String, IgnoredAny>> = self.json()?;
         let is_misplaced = |name: &String| {
             let alone = Query(vec![(name.clone(), String::new())]);
-            route.check_parameters(&alone).is_ok() && self.query.names().all(|known| known != name)
+            route_takes(&alone) && self.query.names().all(|known| known != name)
         };
         match fields.unwrap_or_default().into_keys().find(is_misplaced) {
             Some(name) => Err(Problem::bad(format!(

@@ -385,8 +385,8 @@ impl Console {
             headers: head.headers,
             body,
         };
-        if is_change {
-            asked.check_misplaced_parameters(route)?;
+        if is_change && !route.parameters.is_empty() {
+            asked.check_misplaced_parameters(|query| route.check_parameters(query).is_ok())?;
         }
         let served = (route.serve)(asked).await;
         if is_change && !route.is_open {

@@ -91,6 +91,7 @@ impl Rows<'_> {
             ("/topics/payroll", Shows(GROUP)),
             ("/topics/payroll/history", Succeeds),
             ("/groups/shop_hr", Shows(TOPIC)),
+            ("/groups/shop_hr/assignment", Succeeds),
             ("/groups/shop_hr/history", Succeeds),
             ("/groups/shop_hr/members/c/running", Shows("threads")),
         ] {
