@@ -87,6 +87,6 @@ pub use command::{Command, DecodedCommand, OffsetCommit, PendingTransaction, Tim
 pub use directory::{DirectoryLock, refuse_foreign};
 pub use error::{Result, StoreError};
 pub use machine::{Applied, Arrived, Effects, LastApplied, Machine};
-pub use state::{AppliedState, Import, Rewind, pops};
+pub use state::{AppliedState, Import, Rewind, pops, stored_trim};
 pub use store::{Env, Stop, Store, install};
 pub use testing::sabotage;

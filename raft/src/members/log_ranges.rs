@@ -103,9 +103,14 @@ pub fn lacks_messages(shared: &Shared) -> bool {
 
 /// As [`lacks_messages`], at this very moment.
 fn begins_late(shared: &Shared) -> bool {
+    set_start(shared).is_some_and(|start| start < shared.store.log.start())
+}
+
+/// The position from which other members may have the log. `None`: there are none.
+pub fn set_start(shared: &Shared) -> Option<u64> {
     let deleted = shared.log_space.deleted_everywhere.load(Ordering::Relaxed);
-    shared.store.log.start() > shared.store.state.trim_to().max(deleted)
-        && shared.role.borrow().members.len() > 1
+    let has_others = shared.role.borrow().members.len() > 1;
+    has_others.then(|| shared.store.state.trim_to().max(deleted))
 }
 
 /// Whether this replica lacks messages and has not given up fetching them.

@@ -140,6 +140,8 @@ pub struct Source {
     pub segment_size: u64,
     /// The start of its log, byte position.
     pub start: u64,
+    /// Other members may have the log from this position on. `None`: there are none, or its program does not say.
+    pub set_start: Option<u64>,
     /// The end of the entries that were applied at the start of the copy, byte position.
     pub applied: u64,
     /// Bytes of the snapshot at the log's start; 0 when the log begins at 0.
@@ -190,6 +192,7 @@ impl Source {
             name: head.name,
             segment_size: about.segment_size,
             start: head.start,
+            set_start: head.set_start,
             applied: head.applied,
             snapshot_len: head.snapshot_len,
             snapshot,

@@ -7,6 +7,7 @@ use raftmq_proto::raft as pb;
 use tonic::Status;
 
 use crate::log::snapshot::{SnapshotFile, chunks};
+use crate::members::log_ranges::set_start;
 use crate::shared::Shared;
 
 /// The head, then the base snapshot's bytes. With `before`, those of the last boundary before that position, for a member
@@ -42,6 +43,7 @@ pub fn chunks_of(
             .applied()
             .map_or(0, |applied| applied.position),
         snapshot_len: base.as_ref().map_or(0, |base| base.len),
+        set_start: set_start(shared),
     };
     let head = pb::BaseChunk {
         head: Some(head),

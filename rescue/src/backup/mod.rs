@@ -97,6 +97,28 @@ fn copy_set(args: &Args, sets: &Sets, set: &Set) -> anyhow::Result<()> {
     target.copy(source.as_mut(), args.rate)?;
     target.follow_start()?;
     let manifest = &target.manifest;
+    if manifest.start() > source.set_start() {
+        let (start, (source_start, _)) = (manifest.start(), source.range());
+        let fix = match source_start < start {
+            true => "Back up into an empty directory".to_owned(),
+            false => format!(
+                "{} has deleted them for lack of disk space, or never had them: back up another replica into an empty \
+                directory",
+                manifest.replica
+            ),
+        };
+        let lacks = format!(
+            "{} lacks the messages before position {start}, which other replicas of {} may have; the later ones are \
+            copied. {fix}",
+            dir.display(),
+            manifest.set
+        );
+        match set.location {
+            Location::PeerPort(_) => bail!(lacks),
+            // After a power cut its metadata may not know the set's last deletion.
+            Location::Directory(_) => eprintln!("mqstore: {lacks}"),
+        }
+    }
     let added = manifest.end() - already;
     let kept = if before > 0 { " more" } else { "" };
     let last = manifest.last.map_or("without an entry".to_owned(), |last| {
@@ -191,7 +213,8 @@ impl Target {
                 last.term
             );
         }
-        if start > self.manifest.start() {
+        // A replica that has deleted messages alone must not take them from the copy.
+        if start > self.manifest.start() && start <= source.set_start() {
             self.next_base = self.take_base(source)?;
         }
         Ok(())

@@ -7,7 +7,9 @@ use anyhow::{Context, anyhow, bail};
 use raftmq_raft::rescue::{Identity, Source as Replica};
 use raftmq_store::commitlog::marks::Mark;
 use raftmq_store::commitlog::tail::RawEntry;
+use raftmq_store::kv::ReadOnlyKv;
 use raftmq_store::snapshots;
+use raftmq_store::stored_trim;
 use raftmq_store::vfs::ReadOnlyFs;
 use tokio::runtime::Runtime;
 
@@ -30,6 +32,9 @@ pub trait Source {
     fn manifest(&self) -> &Manifest;
     /// First position and end of its log, bytes.
     fn range(&self) -> (u64, u64);
+    /// The position from which a complete copy has the log. It lies before the source's own start if that replica has deleted
+    /// messages which the other members keep.
+    fn set_start(&self) -> u64;
     /// Copies the snapshot at the log's start. Returns false when the log begins at its first entry.
     fn copy_base(&mut self, to: &Path) -> anyhow::Result<bool>;
     /// Whether its log has this entry.
@@ -45,6 +50,7 @@ pub struct StoppedStore {
     /// The snapshot at the log's start.
     base: Option<std::path::PathBuf>,
     range: (u64, u64),
+    set_start: u64,
 }
 
 impl StoppedStore {
@@ -80,7 +86,11 @@ impl StoppedStore {
             (start, base) = (position, Some(path));
         }
         let end = directory.bound().max(start);
+        let metadata = ReadOnlyKv::open(&dir.join("metadata")).ok();
+        let trimmed = metadata.and_then(|kv| stored_trim(&kv).ok());
+        let trimmed = trimmed.filter(|_| belongs.members.len() > 1);
         Ok(Self {
+            set_start: trimmed.unwrap_or(start),
             directory,
             manifest,
             base,
@@ -96,6 +106,10 @@ impl Source for StoppedStore {
 
     fn range(&self) -> (u64, u64) {
         self.range
+    }
+
+    fn set_start(&self) -> u64 {
+        self.set_start
     }
 
     fn copy_base(&mut self, to: &Path) -> anyhow::Result<bool> {
@@ -157,6 +171,7 @@ pub struct RunningReplica {
     replica: Option<Replica>,
     manifest: Manifest,
     range: (u64, u64),
+    set_start: u64,
     runtime: Runtime,
 }
 
@@ -177,6 +192,7 @@ impl RunningReplica {
         Ok(Self {
             manifest,
             range: (replica.start, replica.applied),
+            set_start: replica.set_start.unwrap_or(replica.start),
             replica: Some(replica),
             runtime,
         })
@@ -188,6 +204,10 @@ impl RunningReplica {
 }
 
 impl Source for RunningReplica {
+    fn set_start(&self) -> u64 {
+        self.set_start
+    }
+
     fn manifest(&self) -> &Manifest {
         &self.manifest
     }

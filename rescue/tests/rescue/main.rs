@@ -19,6 +19,7 @@ mod looks;
 mod machines;
 mod moved_sets;
 mod several_sets;
+mod shortened;
 mod terminal;
 mod tool;
 mod voters;

@@ -83,7 +83,11 @@ pub fn stored_version(kv: &dyn Kv) -> Result<u32> {
     Ok(row.map_or(version::FIRST, u32::from_be_bytes))
 }
 
-fn stored_trim(kv: &dyn Kv) -> Result<u64> {
+/// The position up to which the set has deleted its log, as a metadata store has it.
+///
+/// # Errors
+/// [`StoreError::Metadata`].
+pub fn stored_trim(kv: &dyn Kv) -> Result<u64> {
     let row = kv.get(Family::Meta, TRIM_TO)?;
     let row = row.and_then(|bytes| bytes.try_into().ok());
     Ok(row.map_or(0, u64::from_be_bytes))
