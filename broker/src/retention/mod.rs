@@ -23,7 +23,7 @@ mod pending;
 mod policy;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -41,6 +41,9 @@ use policy::{LogSituation, RetentionPolicy, start_by_majority};
 
 /// Rounds for which a manual delete lasts, as in RocketMQ.
 const MANUAL_ROUNDS: u32 = 20;
+
+/// Each replica has measured its disk again after this time.
+const MEASURED_AGAIN: Duration = Duration::from_millis(2_500);
 
 /// How long a leader with a damaged log waits for another replica that repairs the log or takes leadership.
 const REPAIR_WAIT: Duration = Duration::from_secs(600);
@@ -68,6 +71,8 @@ pub struct Retention {
     /// Rounds left in which a manual delete is in force.
     manual: AtomicU32,
     damaged: Mutex<DamagedLeader>,
+    /// A majority of the voters was short of space in the last round.
+    majority_was_short: AtomicBool,
 }
 
 /// Deletes the oldest part of the log, and keeps pending messages on all replicas; for the life of the broker.
@@ -92,7 +97,10 @@ async fn clean(retention: &Retention, mut rounds: watch::Receiver<Round>) {
             .is_some_and(|l| l.node_id != role.me.node_id);
         if role.serving {
             retention.lead(round, role.term).await;
-        } else if other_leads && let Some(position) = round.wanted_start {
+            continue;
+        }
+        retention.majority_was_short.store(false, Ordering::Relaxed);
+        if other_leads && let Some(position) = round.wanted_start {
             retention.trim_alone(position, round.used).await;
         }
     }
@@ -120,6 +128,7 @@ impl Retention {
             transactions,
             manual: AtomicU32::new(0),
             damaged: Mutex::default(),
+            majority_was_short: AtomicBool::new(false),
         }
     }
 
@@ -131,11 +140,23 @@ impl Retention {
     /// One round of the leader.
     async fn lead(&self, round: Round, term: u64) {
         let (set, replica) = (&self.set, &self.set.replica);
-        let others = replica.member_logs().await;
         let start = replica.log_range().0 as u64;
         let wanted = round.wanted_start.unwrap_or(0);
-        let is_short = replica.is_short_of_space();
-        let by_majority = start_by_majority(is_short.then_some(start.max(wanted)), &others);
+        let ask = async || {
+            let others = replica.member_logs().await;
+            let is_short = replica.is_short_of_space();
+            let by_majority = start_by_majority(is_short.then_some(start.max(wanted)), &others);
+            (others, is_short, by_majority)
+        };
+        let (mut others, mut is_short, mut by_majority) = ask().await;
+        // Disks are measured at different moments. Two that were short one after the other can look like a majority.
+        let is_new = by_majority.is_some() && !self.majority_was_short.load(Ordering::Relaxed);
+        if is_new && others.iter().any(|other| other.voter) {
+            tokio::time::sleep(MEASURED_AGAIN).await;
+            (others, is_short, by_majority) = ask().await;
+        }
+        self.majority_was_short
+            .store(by_majority.is_some(), Ordering::Relaxed);
         // When a majority is short, the set makes room for all. Only a leader that refuses messages cannot wait for that.
         let needs_room = is_short && (by_majority.is_none() || replica.is_full());
         if needs_room && hand_over::attempt(set, &others, true).await == Ok(true) {
