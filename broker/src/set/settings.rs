@@ -103,12 +103,16 @@ pub fn refresh(set: &BrokerSet) {
     }
 }
 
+/// The number of the set among those of its cluster, equal on all replicas.
+pub fn rank(set: &BrokerSet) -> Option<usize> {
+    set.state().kv(NAMESPACE, RANK)?.parse().ok()
+}
+
 /// Passes the settings in force on to the replica and to the log.
 fn apply(set: &BrokerSet) {
     let config = set.config();
-    let rank = set.state().kv(NAMESPACE, RANK);
     set.replica.set_policy(Policy {
-        rank: rank.and_then(|rank| rank.parse().ok()),
+        rank: rank(set),
         ..policy(&config)
     });
     if set.led_by().is_none() {

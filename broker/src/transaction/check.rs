@@ -17,10 +17,22 @@ use crate::clients::line::{HalfMessage, Line, Notice};
 use crate::message::copy;
 use crate::names;
 use crate::set::creation::plain_topic;
-use crate::set::{BrokerSet, blocking};
+use crate::set::{BrokerSet, blocking, settings};
 
 /// Longest sleep, because the interval may be made shorter meanwhile.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
+
+/// The sets of a cluster begin their rounds in turn, within a tenth of the interval. Java's gRPC client blocks a thread for each
+/// set that asks, and hangs for good when all its threads are blocked.
+const TURNS: u64 = 8;
+
+/// The time until the turn of the set with this rank. It begins at once in the first half of its turn.
+fn until_turn(now_ms: u64, rank: u64, interval_ms: u64) -> Duration {
+    let turn = (interval_ms / 10 / TURNS).clamp(1, 500);
+    let cycle = turn * TURNS;
+    let since = (now_ms % cycle + cycle - rank % TURNS * turn) % cycle;
+    Duration::from_millis(if since <= turn / 2 { 0 } else { cycle - since })
+}
 
 /// Checks transactions while this replica leads; for the life of the broker.
 pub async fn run(of: Arc<Transactions>) {
@@ -32,6 +44,8 @@ pub async fn run(of: Arc<Transactions>) {
         if last.elapsed() < interval {
             continue;
         }
+        let (now_ms, rank) = (of.set.now_ms() as u64, settings::rank(&of.set).unwrap_or(0));
+        tokio::time::sleep(until_turn(now_ms, rank as u64, interval.as_millis() as u64)).await;
         last = Instant::now();
         let role = of.set.replica.role();
         if role.serving {
@@ -244,6 +258,22 @@ async fn check(of: &Arc<Transactions>, term: u64, batch: CheckBatch) -> bool {
         Some(Err(e)) => {
             tracing::debug!(error = %e, "transactions were not checked, trying again");
             false
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sets_that_are_due_together_ask_one_after_the_other() {
+        for now in (1_000_000..1_003_000).step_by(7) {
+            let begins = |rank| until_turn(now, rank, 30_000).as_millis();
+            let mut all = [0, 1, 2].map(begins);
+            all.sort();
+            assert!(all[1] - all[0] > 180 && all[2] - all[1] > 180, "{all:?}");
+            assert!(all[2] < 3_000, "{all:?}");
         }
     }
 }
