@@ -305,11 +305,13 @@ impl Node {
     pub fn hurry(&self) -> bool {
         let waits = |state: &SetState| state.runs() && !matches!(state, SetState::Stops);
         let wishes = self.wishes.lock();
+        // Before the wish is sent: a set may react to it at once.
+        let any_waits = self.states.0.borrow().values().any(waits);
         let mut is_new = false;
         for wish in wishes.values() {
             is_new |= wish.send_replace(Wish::Stop) < Wish::Stop;
         }
-        is_new && self.states.0.borrow().values().any(waits)
+        is_new && any_waits
     }
 
     /// Closes the sets that still run, when the process cannot go on. A disk that hangs is not waited for.
