@@ -3,8 +3,8 @@
 //! `--json` and `--watch` belong to the command line, and no command knows of them: it prints with [`show`] and [`print`].
 //!
 //! At a terminal, control characters in all text are escaped here. Only line breaks and tabs pass, because they are the layout.
-//! So a value from a client goes through [`inline`] or [`line`] before it is laid out; tables do that for their cells. Pipes, files and
-//! `--json` get every byte unchanged.
+//! So a value from a client goes through [`inline`] or [`line`] before it is laid out; tables do that for their cells. `--json` keeps
+//! its values, in JSON's own escapes. Pipes and files get every byte unchanged.
 
 use std::borrow::Cow;
 use std::io::{BufRead, IsTerminal, Write};
@@ -112,8 +112,12 @@ static TIME_IS_DUE: AtomicBool = AtomicBool::new(false);
 
 /// Writes to stdout. Error: it is closed. This also ends a repeated command.
 fn write(text: &str) -> anyhow::Result<()> {
-    match printable::lines(text) {
-        Cow::Owned(escaped) if escapes() => write_unchanged(&escaped),
+    let printable = match is_json() {
+        true => printable::json(text),
+        false => printable::lines(text),
+    };
+    match printable {
+        Cow::Owned(escaped) if is_terminal() => write_unchanged(&escaped),
         _ => write_unchanged(text),
     }
 }

@@ -45,7 +45,16 @@ async fn a_message_is_escaped_at_a_terminal_and_unchanged_for_scripts() {
         let words = |text: &str| text.split_whitespace().collect::<String>();
         assert_eq!(words(&screen), words(&piped.replace(TEXT, ESCAPED)));
         let json = format!("{args} --json");
-        assert_eq!(at_terminal(cluster.command(&json)), cluster.out(&json));
+        let screen = at_terminal(cluster.command(&json));
+        assert!(
+            !screen.contains(['\u{9b}', '\u{202e}']),
+            "{json}: {screen:?}"
+        );
+        let values = |text: &str| -> Vec<serde_json::Value> {
+            let lines = text.lines().map(serde_json::from_str);
+            lines.collect::<Result<_, _>>().unwrap()
+        };
+        assert_eq!(values(&screen), values(&cluster.out(&json)));
     }
 
     let args = "tail -t orders -b 0 -m 1";

@@ -7,6 +7,7 @@ import { Refusal, send } from './api.js';
 import { why } from './answered.js';
 import { openDialog } from './dialog.js';
 import { redraw } from './redraw.js';
+import { go } from './router.js';
 import { toast } from './toast.js';
 import { h } from './view.js';
 import { said, t } from './words.js';
@@ -35,6 +36,7 @@ const TYPING_MS = 250;
  * @param {(preview: any) => Child} [change.preview]     how the preview is shown; by default old and new values
  * @param {boolean} [change.blind]                       there is nothing to preview
  * @param {(answer: any, value: F) => string} change.done    the note afterwards
+ * @param {string} [change.next]    the address to go to afterwards, when the page shows what is deleted
  */
 export function openChange(change) {
   /**
@@ -88,6 +90,7 @@ export function openChange(change) {
     try {
       const answer = await send(request);
       close();
+      if (change.next) go(change.next);
       toast(change.done(answer, form.value), { undo: answer.undo ?? null });
     } catch (error) {
       state.refusal = /** @type {Refusal} */ (error);

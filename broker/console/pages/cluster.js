@@ -67,11 +67,7 @@ function summary(overview) {
       shown(overview.groups, n => t('cluster.groups', { n: count(n) })),
     ],
     [t('cluster.dead'), h('a', { href: to(['dead']) }, shown(overview.dead, count))],
-    [
-      t('cluster.clients'),
-      shown(overview.clients, count),
-      shown(overview.topics, n => t('cluster.topics', { n: count(n) })),
-    ],
+    [t('cluster.clients'), shown(overview.clients, count)],
     [t('cluster.leaders'), [shown(setsWithLeader, count), h('span.soft', ` / ${count(sets)}`)]],
     [t('cluster.replicas'), [shown(replicasUp, count), h('span.soft', ` / ${count(replicas)}`)]],
   ]);

@@ -3,6 +3,7 @@
 import { path } from '../core/api.js';
 import { openChange } from '../core/change.js';
 import { checkField, textField } from '../core/form.js';
+import { to } from '../core/router.js';
 import { isKnown } from '../core/value.js';
 import { h } from '../core/view.js';
 import { t } from '../core/words.js';
@@ -54,6 +55,7 @@ export function deleteGroup(group) {
   const busy = isKnown(group.members) && group.members > 0;
   openChange({
     title: t('groupDelete.title', { group: group.name }),
+    next: to(['groups']),
     verb: t('dialog.delete'),
     danger: true,
     form: { offsets: true },

@@ -3,6 +3,7 @@
 import { path } from '../core/api.js';
 import { openChange } from '../core/change.js';
 import { checkField, choiceField, textField } from '../core/form.js';
+import { to } from '../core/router.js';
 import { h } from '../core/view.js';
 import { t } from '../core/words.js';
 
@@ -99,5 +100,6 @@ export function deleteTopic(topic) {
     fields: () => h('p', t('topicDelete.text')),
     request: () => ({ method: 'DELETE', path: path('topics', topic.name) }),
     done: () => t('topicDelete.done', { topic: topic.name }),
+    next: to(['topics']),
   });
 }

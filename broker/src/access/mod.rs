@@ -339,11 +339,6 @@ impl Access {
         !self.directory().users.is_empty()
     }
 
-    /// Whether there is a user of this name.
-    pub fn has_user(&self, name: &str) -> bool {
-        self.directory().users.contains_key(name)
-    }
-
     /// Whether there is an enabled super user of this name.
     pub fn is_super_user(&self, name: &str) -> bool {
         let directory = self.directory();

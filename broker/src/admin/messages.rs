@@ -198,7 +198,7 @@ fn reason(set: &BrokerSet, record: &StoredRecord<'_>) -> Option<Text> {
             Text::new("triesUsedUp", &[("tries", &tries)], sentence)
         }
         Some(_) => {
-            let sentence = "Its consumer gave up after {tries} {tries|attempt|attempts}.";
+            let sentence = "Its consumer sent it to the dead letter queue.";
             Text::new("givenUp", &[("tries", &tries)], sentence)
         }
         None => Text::new("notKnown", &[], "Its consumer group no longer exists."),

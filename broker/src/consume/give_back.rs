@@ -216,7 +216,11 @@ pub fn dead_letter(
         limit: 0,
     };
     let mut message = rewrite(set, &back, bytes, record, None);
-    let id = record.property(prop::UNIQ_KEY).unwrap_or_default();
+    // A resent dead letter has a new id.
+    let first_id = record.property(prop::DLQ_ORIGIN_MESSAGE_ID);
+    let id = first_id
+        .or(record.property(prop::UNIQ_KEY))
+        .unwrap_or_default();
     let origin = [
         (prop::RETRY_TOPIC, topic),
         (prop::DLQ_ORIGIN_TOPIC, topic),

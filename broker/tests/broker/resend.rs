@@ -120,11 +120,46 @@ async fn a_dead_letter_of_a_grpc_group_reaches_no_other_group() {
         assert_eq!(got.len(), 1);
         assert_eq!(answer["results"][0]["id"], own(&got[0]).message_id);
         assert_eq!(own(&got[0]).delivery_attempt(), 1);
+        assert_eq!(got[0].user_properties["DLQ_ORIGIN_MESSAGE_ID"], "01");
         assert_eq!(client.ack("T", &got[0]).await, Code::Ok);
         assert_eq!(service.set().state().popped().messages(), 0);
         assert_eq!(listed(service, 1).await[0]["resent"], true);
         broker.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_dead_letter_of_a_group_does_not_wait_for_its_invisible_time() {
+    let mut broker = TestBroker::start_with(with_console).await;
+    group(
+        &broker.client,
+        json!({"groupName": "G", "retryMaxTimes": 0}),
+    )
+    .await;
+    let mut client = grpc_client::Client::new(&broker.addr(), "c").await;
+    client.send(message("T", "01", "bad")).await;
+    let got = receive(&mut client, "G").await;
+    let request = client.ask(raftmq_proto::rocketmq::ChangeInvisibleDurationRequest {
+        group: Some(named("G")),
+        topic: Some(named("T")),
+        receipt_handle: own(&got[0]).receipt_handle().to_owned(),
+        invisible_duration: Some(Default::default()),
+        ..Default::default()
+    });
+    client
+        .stub
+        .change_invisible_duration(request)
+        .await
+        .unwrap();
+    let client = tokio::sync::Mutex::new(client);
+    eventually("it is a dead letter", || async {
+        let mut client = client.lock().await;
+        let (_, got) = client.receive_from(named("G"), named("T"), 3600).await;
+        assert!(got.is_empty());
+        stored(broker.service(), "%DLQ%G") == 1
+    })
+    .await;
+    broker.stop().await;
 }
 
 /// A send to the retry topic of a group that holds locks would be a dead letter again at once.

@@ -19,6 +19,7 @@ use crate::set::evidence::{Confirmed, confirmed};
 use crate::set::expiring;
 
 /// A message in flight that becomes a dead letter.
+#[derive(Clone)]
 pub struct DeadLetter {
     pub id: PopId,
     pub offset: i64,

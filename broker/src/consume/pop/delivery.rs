@@ -13,6 +13,7 @@ use raftmq_store::pops::PopId;
 
 use super::request::PoppedMessages;
 use super::{DeadLetter, InvisibleTimeChange, Pops, pop_id};
+use crate::failure::Failure;
 
 /// Over remoting, ms: up to ten years, as for timers. Other times become the nearest one of these.
 const REMOTING_MS: RangeInclusive<i64> = 1..=315_360_000_000;
@@ -96,10 +97,29 @@ impl Pops {
     ) -> bool {
         let is_exhausted = attempt > group.retry_max_times.saturating_add(1);
         if is_exhausted {
-            // When that fails the message comes back, and is tried again.
-            self.bury(letter(), self.set.own_deadline(), |_| {});
+            self.bury_unasked(letter(), true);
         }
         is_exhausted
+    }
+
+    /// No client repeats this request, and the invisible time of the message may be hours.
+    fn bury_unasked(self: &Arc<Self>, dead: DeadLetter, is_first_try: bool) {
+        let (pops, again) = (self.clone(), dead.clone());
+        let done: Box<dyn FnOnce(_) + Send> = Box::new(move |result| match result {
+            Ok(_) => {}
+            // The dead letter topic was created.
+            Err(Failure::Again) if is_first_try => pops.bury_unasked(again, false),
+            Err(_) => {
+                let change = InvisibleTimeChange {
+                    id: again.id,
+                    offset: again.offset,
+                    invisible_ms: *GRPC_MS.start(),
+                    suspended: true,
+                };
+                pops.change(change, Instant::now() + GIVE_BACK, |_| {});
+            }
+        });
+        self.bury(dead, self.set.own_deadline(), done);
     }
 }
 

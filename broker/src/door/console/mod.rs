@@ -247,8 +247,7 @@ impl Console {
     fn check_password(&self, name: &str, password: &str, from: IpAddr) -> Result<(), Problem> {
         static REFUSED: LogLimit = LogLimit::new();
         let sets = self.own.doors();
-        let exists = sets.iter().any(|own| own.access.has_user(name));
-        let source = (from, exists.then(|| name.to_owned()));
+        let source = (from, shortened(name));
         self.sessions.may_try(&source)?;
         let mut last = "no set of this process runs".to_owned();
         for own in sets {

@@ -63,8 +63,9 @@ impl std::fmt::Debug for Token {
 /// Viewers with the same key get the same answers from the sets, so they may share a cached one. None: no user.
 pub type ViewerKey = Option<(String, PasswordProof, IpAddr)>;
 
-/// The address of a login, and its name if there is such a user. Many people share the address of a proxy.
-pub type LoginSource = (IpAddr, Option<String>);
+/// The address and the name of a login. Many people share the address of a proxy. Unknown names count like the others, so that
+/// the limit does not reveal which users exist.
+pub type LoginSource = (IpAddr, String);
 
 impl User {
     /// For one request.
@@ -221,8 +222,13 @@ impl Sessions {
         if wrong.len() >= MAX_ADDRESSES {
             wrong.retain(|_, (since, _)| since.elapsed() < WINDOW);
         }
-        if wrong.len() >= MAX_ADDRESSES {
-            return;
+        // Invented names must not end the counting, nor push out a name that is being guessed.
+        if wrong.len() >= MAX_ADDRESSES
+            && !wrong.contains_key(&from)
+            && let Some((least, _)) = wrong.iter().min_by_key(|(_, (_, count))| *count)
+        {
+            let least = least.clone();
+            wrong.remove(&least);
         }
         let (since, count) = wrong.entry(from).or_insert((Instant::now(), 0));
         if since.elapsed() >= WINDOW {
@@ -288,7 +294,7 @@ mod tests {
     #[test]
     fn guessing_has_to_wait() {
         let sessions = Sessions::new(1);
-        let source = |host: u8, name: &str| (IpAddr::from([10, 0, 0, host]), Some(name.to_owned()));
+        let source = |host: u8, name: &str| (IpAddr::from([10, 0, 0, host]), name.to_owned());
         let one = source(1, "alice");
         for _ in 0..MAX_WRONG {
             assert!(sessions.may_try(&one).is_ok());

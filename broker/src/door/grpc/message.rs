@@ -113,8 +113,13 @@ pub fn show(bytes: &Bytes, fields: DeliveryFields<'_>) -> Option<Message> {
         _ => MessageType::Normal,
     };
     own.message_type = kind.into();
-    if let (Some(topic), Some(message_id)) = dead {
-        own.dead_letter_queue = Some(DeadLetterQueue { topic, message_id });
+    match dead {
+        (Some(topic), Some(message_id)) => {
+            own.dead_letter_queue = Some(DeadLetterQueue { topic, message_id });
+        }
+        // A resent dead letter: its consumer recognises it by the first id.
+        (None, Some(id)) => drop(user.insert(prop::DLQ_ORIGIN_MESSAGE_ID.to_owned(), id)),
+        _ => {}
     }
     let (body, encoding) = body(bytes, &record, fields.max_body);
     own.body_encoding = encoding.into();

@@ -205,9 +205,12 @@ impl Door {
     /// Answers a request that the user may not send, and records that in the audit log.
     pub fn deny(self: &Arc<Self>, call: Call, refusal: Refusal) {
         let named = name(call.cmd.code);
-        self.access
-            .audit
-            .refused(&call.requester, named, &refusal.remark);
+        // Brokers ask each other so whether they are RaftMQ's, and need only the refusal.
+        let is_probe = call.cmd.code == request::RAFT_STATUS && call.requester.user.is_none();
+        if !is_probe {
+            let audit = &self.access.audit;
+            audit.refused(&call.requester, named, &refusal.remark);
+        }
         if call.cmd.code == request::RAFT_STATUS {
             let answer = Response::new(response::NO_PERMISSION);
             let answer = answer.with_remark(refusal.remark);
