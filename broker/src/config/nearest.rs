@@ -1,6 +1,8 @@
 //! Numbers that RocketMQ starts with and that are out of range here. A settings file with one of them starts this broker with
 //! the nearest value that works.
 
+use raftmq_remoting::settings_text::narrow;
+
 use super::Config;
 
 /// RocketMQ's settings that only tune. Ports are not among them, nor settings whose nearest value could lose a message that
@@ -40,7 +42,7 @@ const TUNING: &[&str] = &[
 /// The value to use instead of one that is out of range. None: the value is used as it is, or refused.
 pub fn nearest(key: &str, value: &str) -> Option<i64> {
     let row = Config::row(key).filter(|row| TUNING.contains(&row.key))?;
-    let (range, number) = ((row.range)()?, value.parse::<i64>().ok()?);
+    let (range, number) = ((row.range)()?, narrow(value).parse::<i64>().ok()?);
     match number {
         _ if range.contains(&number) => None,
         // For RocketMQ 0 means that idle connections are never closed.
@@ -69,6 +71,7 @@ mod tests {
             ("maxTransferBytesOnMessageInMemory", "10485760", "8388608"),
             ("maxMessageSize", "16777216", "15728640"),
             ("registerNameServerPeriod", "5000", "10000"),
+            ("registerNameServerPeriod", "５０００", "10000"),
             ("flushIntervalCommitLog", "0", "1"),
             ("serverChannelMaxIdleTimeSeconds", "0", "3600"),
         ] {

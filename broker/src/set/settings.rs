@@ -218,10 +218,9 @@ fn overrides(
             continue;
         }
         let instead = instead(key, value);
-        if (is_unused(key) || note(key).is_some()) && !Config::has(key) && !FORBIDDEN.contains(&key)
-        {
+        if is_unused(key) && !Config::has(key) && !FORBIDDEN.contains(&key) {
             // As in a settings file: RocketMQ has such a setting, and it has no effect here.
-            match instead.or(note(key)) {
+            match instead {
                 Some(instead) => tracing::warn!("{key}={value} has no effect: {instead}"),
                 None => tracing::info!(
                     "{key}={value}: a RocketMQ setting that this broker does not need"
@@ -271,11 +270,12 @@ fn check(now: &Config, key: &str, value: &str) -> Result<(), Refusal> {
         ));
     }
     if !Config::LIVE.contains(&key) {
-        return refused(match Config::has(key) {
-            true => {
+        return refused(match (Config::has(key), note(key)) {
+            (true, _) => {
                 format!("{key} needs a restart: change it in the settings file of each replica")
             }
-            false => format!("unknown setting {key}{}", Config::proposal(key)),
+            (false, Some(note)) => format!("{key}: {note}"),
+            (false, None) => format!("unknown setting {key}{}", Config::proposal(key)),
         });
     }
     if value.len() > MAX_VALUE {
@@ -415,6 +415,11 @@ mod tests {
                 Reason::InvalidParameter,
                 "at least 5000",
             ),
+            (
+                ("waitTimeMillsInSendQueue", "1000"),
+                Reason::InvalidParameter,
+                "ackTimeoutMs bounds",
+            ),
             (("configBlackList", "x"), Reason::NoPermission, "black list"),
         ] {
             let refused = refusal(&[good, bad]);
@@ -443,7 +448,6 @@ mod tests {
         let pairs = [
             ("estimateAccumulation", "false"),
             ("enableLmq", "true"),
-            ("waitTimeMillsInSendQueue", "1000"),
             ("fetchNamesrvAddrInterval", "5000"),
             ("brokerRole", "ASYNC_MASTER"),
         ];
