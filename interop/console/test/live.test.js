@@ -75,7 +75,7 @@ test('a topic is made, and a message sent, found and followed', { skip }, async 
 
     await page.goto(`${CONSOLE}/#/topics/${TOPIC}`);
     await page.getByRole('button', { name: 'Send…' }).click();
-    await page.getByRole('textbox', { name: 'Message' }).fill('{"n": 9007199254740993}');
+    await page.getByRole('textbox', { name: 'Body' }).fill('{"n": 9007199254740993}');
     await page.getByLabel('Keys').fill('first');
     await press(page, 'Send', 'Stored at');
 
