@@ -206,6 +206,20 @@ async fn strangers_do_not_lock_a_user_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_limit_on_logins_does_not_reveal_which_users_exist() {
+    let (_broker, _root, addr) = start().await;
+    for nth in 0..25 {
+        let invented = format!("nobody{nth}");
+        assert_eq!(log_in(addr, &invented, "guess").await.status(), 401);
+    }
+    assert_eq!(log_in(addr, "shop", "guess").await.status(), 401);
+    eventually("an unknown name has to wait, too", || async {
+        log_in(addr, "nobody", "guess").await.status() == 429
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_unclear_request_changes_nothing() {
     let broker = TestBroker::start_with(with_console).await;
     let (service, addr) = (broker.service(), console(broker.service()));

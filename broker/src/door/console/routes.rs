@@ -136,14 +136,14 @@ pub static ROUTES: &[Route] = &[
         .body::<cluster_changes::Name>(),
     route!(DELETE "/sets/{set}/replicas/{replica}", Done, cluster_changes::remove, "Removes a replica.", "force": "true: also if it does not answer",
         "preview": "true: changes nothing"),
-    route!(POST "/sets/{set}/finalizeUpgrade", Done, cluster_changes::finalize, "Ends an upgrade.", "preview": "true: changes nothing"),
+    route!(POST "/sets/{set}/finalizeUpgrade", Done, cluster_changes::finalize, "Finalizes an upgrade.", "preview": "true: changes nothing"),
     route!(POST "/replicas/{set}/{replica}/drain", Done, cluster_changes::drain, "Moves leadership away from a process.",
         "preview": "true: changes nothing")
         .body::<cluster_changes::Drain>(),
     route!(GET "/producers", List<ProducerSeen>, members::producers, "Producers.", "q": "part of the group or the client id",
         "offset": "rows to skip", "limit": "rows in the answer"),
     route!(GET "/groups/{group}/assignment", members::Assignment, members::assignment, "Which consumer has which queue."),
-    route!(GET "/groups/{group}/members/{clientId}/running", members::Running, members::running, "What a consumer says of itself.",
+    route!(GET "/groups/{group}/members/{clientId}/running", members::Running, members::running, "The running information of a consumer.",
         "stack": "true: with its threads"),
     route!(POST "/groups/{group}/members/{clientId}/consume", members::Consumed, members::consume, "Lets a consumer process a message now.")
         .body::<messages::SetAndPosition>(),
@@ -163,7 +163,7 @@ pub static ROUTES: &[Route] = &[
         .body::<group_changes::Wanted>().creates(),
     route!(DELETE "/groups/{group}", Done, group_changes::delete, "Deletes a group.", "offsets": "true: its progress, too",
         "preview": "true: changes nothing"),
-    route!(POST "/groups/{group}/reset", Done, group_changes::reset, "Lets a group go on at other offsets.", "preview": "true: changes nothing")
+    route!(POST "/groups/{group}/reset", Done, group_changes::reset, "Resets the consumer offsets of a group.", "preview": "true: changes nothing")
         .body::<group_changes::Reset>().preview::<group_changes::ResetPreview>(),
     route!(GET "/users", List<access::UserView>, access::users, "Users.", "q": "part of the name"),
     route!(PUT "/users/{user}", Done, access_changes::put_user, "Creates or changes a user.",
@@ -186,11 +186,11 @@ pub static ROUTES: &[Route] = &[
         "offset": "rows to skip", "limit": "rows in the answer"),
     route!(GET "/settings/{key}/history", List<settings::SettingChange>, settings::history, "Changes of a setting while the set ran.",
         "set": "only in this set", "offset": "rows to skip", "limit": "rows in the answer"),
-    route!(GET "/groups/{group}/history", history::LagHistory, history::of_group, "How far a group was behind in the last hours."),
-    route!(GET "/topics/{topic}/history", history::LagHistory, history::of_topic, "How far a topic's groups were behind in the last hours."),
+    route!(GET "/groups/{group}/history", history::LagHistory, history::of_group, "The lag of a group in the last hours."),
+    route!(GET "/topics/{topic}/history", history::LagHistory, history::of_topic, "The lag of a topic's groups in the last hours."),
     route!(PUT "/settings", Done, settings::put, "Changes settings for all replicas.", "preview": "true: changes nothing")
         .body::<settings::Wanted>(),
-    route!(GET "/pending", pending::PendingView, pending::summary, "How much waits."),
+    route!(GET "/pending", pending::PendingView, pending::summary, "Numbers of delayed, half and in-flight messages."),
     route!(GET "/pending/timers", pending::Rows<TimerRow>, pending::timers, "Delayed messages, the next ones first.",
         "topic": "only for this topic", "after": "next of an earlier answer", "limit": "rows in the answer"),
     route!(GET "/pending/half", pending::Rows<HalfRow>, pending::halves, "Half messages, the oldest first.",
@@ -213,9 +213,9 @@ pub static ROUTES: &[Route] = &[
     route!(DELETE "/dead/{group}/resend", resend::ResendStatus, resend::cancel, "Cancels the resend job."),
     route!(POST "/messages", sending::Sent, sending::one, "Sends a message.")
         .body::<sending::Wanted>(),
-    route!(POST "/messages/resend", sending::Again, sending::again, "Sends messages again.")
+    route!(POST "/messages/resend", sending::Again, sending::again, "Resends messages.")
         .body::<sending::WantedAgain>(),
-    route!(GET "/messages", messages::Found, messages::search, "Finds messages by id, key, place or time.",
+    route!(GET "/messages", messages::Found, messages::search, "Finds messages by message ID, key, offset or time.",
         "topic": "needed, except with id", "id": "a unique id, or an offset message id", "key": "a key", "set": "with queue and from: a set",
         "queue": "only this queue", "from": "an offset", "begin": "ms since 1970", "end": "ms since 1970", "tag": "a||b", "sql": "a SQL92 filter",
         "newest": "true: from the newest on", "limit": "messages in the answer", "after": "next of an earlier answer"),
@@ -229,7 +229,7 @@ pub static ROUTES: &[Route] = &[
     route!(GET "/dead/{group}", messages::Found, messages::dead, "Dead letters of a group, the newest first.",
         "id": "a unique id", "key": "a key", "begin": "ms since 1970", "end": "ms since 1970", "after": "next of an earlier answer",
         "limit": "messages in the answer"),
-    route!(GET "/groups/{group}", groups::GroupView, groups::one, "One group: its members, queues, retries and events."),
+    route!(GET "/groups/{group}", groups::GroupView, groups::one, "One group: its consumers, queues, retries and events."),
 ];
 
 /// The route of a request, and the names in its path.
