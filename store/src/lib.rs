@@ -63,6 +63,7 @@ mod error;
 pub mod housekeeping;
 pub mod io_error;
 pub mod java_log;
+mod key_hash;
 pub mod key_index;
 pub mod key_query;
 pub mod kv;

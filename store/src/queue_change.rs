@@ -77,4 +77,16 @@ impl ImportedRun {
         self.left = left.unwrap_or(0);
         left.is_some()
     }
+
+    /// Splits the next messages into the imported ones and the others.
+    pub fn split<'a, M>(
+        &mut self,
+        messages: &'a [M],
+        size: impl Fn(&M) -> usize,
+    ) -> (&'a [M], &'a [M]) {
+        let imported = messages
+            .iter()
+            .take_while(|message| self.has(size(message)));
+        messages.split_at(imported.count())
+    }
 }

@@ -1,7 +1,7 @@
 //! The meaning of a stored message for its queue. The log, apply, repairs and checks all use these functions, so their
 //! results agree.
 
-use raftmq_remoting::message::{StoredRecord, properties, sysflag};
+use raftmq_remoting::message::{StoredRecord, properties, sysflag, tags_code};
 use raftmq_remoting::names::{SCHEDULE_TOPIC, TIMER_TOPIC};
 
 /// Highest queue id of a topic; RocketMQ topics have at most a few thousand queues.
@@ -31,6 +31,11 @@ pub(crate) fn is_queued(sys_flag: i32) -> bool {
 /// Whether a message can be found by its keys. Rollbacks cannot: they only end the transaction of another message.
 pub fn has_keys(view: &StoredRecord<'_>) -> bool {
     view.sys_flag() & sysflag::TRANSACTION_MASK != sysflag::TRANSACTION_ROLLBACK
+}
+
+/// The tags code in the queue entry of a message with these tags. A delayed message has its due time there.
+pub(crate) fn queue_tags_code(view: &StoredRecord<'_>, tags: Option<&str>) -> i64 {
+    timer_due(view).unwrap_or_else(|| tags_code(tags))
 }
 
 /// When a delayed message is due, milliseconds since the epoch.

@@ -56,6 +56,13 @@ impl Observer for Hooks {
         }
     }
 
+    fn wants_messages(&self) -> bool {
+        let pulls = self.pulls.get().and_then(Weak::upgrade);
+        let pops = || self.pops.get().and_then(Weak::upgrade);
+        pulls.is_some_and(|pulls| !pulls.waiting.account.is_empty())
+            || pops().is_some_and(|pops| !pops.waiting.account.is_empty())
+    }
+
     fn answering(&self, run: &mut dyn FnMut()) {
         corked(run);
     }

@@ -17,6 +17,10 @@ use crate::log::types::{decode_stored, highest_id};
 pub trait Observer: Send + Sync + 'static {
     /// These messages can be consumed from now on.
     fn messages_applied(&self, arrived: &[Arrived]);
+    /// Whether [`Self::messages_applied`] is to be called for the messages that have just become readable.
+    fn wants_messages(&self) -> bool {
+        true
+    }
     /// Has to call `run`, which answers the requests of applied entries.
     fn answering(&self, run: &mut dyn FnMut()) {
         run();

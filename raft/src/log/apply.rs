@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use raftmq_store::commitlog::{CommitLog, EntryId};
+use raftmq_store::commitlog::{CommitLog, EntryId, ParsedEntry};
 use raftmq_store::io_error::is_no_space;
-use raftmq_store::{Effects, Machine, StoreError};
+use raftmq_store::{Arrived, Effects, Machine, StoreError};
 
 use crate::log::applied::{AppliedView, Observer};
 use crate::log::types::{EntryBody, LogEntry, encode_stored};
@@ -22,6 +22,13 @@ const LOOK_FOR_SPACE: Duration = Duration::from_millis(500);
 pub const APPLY_CHUNK: usize = 64;
 /// Bytes of log read at once, to apply the entries that waited.
 const READ_BYTES: usize = 4 * 1024 * 1024;
+
+/// What some entries changed, until the observer is told.
+#[derive(Default)]
+pub struct Changes {
+    effects: Effects,
+    entries: Vec<ParsedEntry>,
+}
 
 /// See the module's text.
 pub struct Applier {
@@ -53,7 +60,7 @@ impl Applier {
 
     /// Applies these entries. `None`: their requests cannot be answered yet, because the entries wait for room or need
     /// a newer program.
-    pub fn apply(self: &Arc<Self>, chunk: &[LogEntry]) -> raftmq_store::Result<Option<Effects>> {
+    pub fn apply(self: &Arc<Self>, chunk: &[LogEntry]) -> raftmq_store::Result<Option<Changes>> {
         let Some(last) = chunk.last().map(|entry| entry.log_id.index) else {
             return Ok(None);
         };
@@ -106,8 +113,8 @@ impl Applier {
         &self,
         machine: &mut Machine,
         chunk: &[LogEntry],
-    ) -> raftmq_store::Result<(usize, Effects)> {
-        let mut effects = Effects::default();
+    ) -> raftmq_store::Result<(usize, Changes)> {
+        let mut changes = Changes::default();
         let mut applied = 0;
         for entry in chunk {
             let encoded = match &entry.body {
@@ -122,13 +129,20 @@ impl Applier {
             };
             match &entry.body {
                 EntryBody::Stored(raw, _) => {
-                    match machine.apply(raw, encoded.as_deref(), &mut effects) {
+                    let parsed = self.log.take_parsed(raw);
+                    match machine.apply_parsed(
+                        raw,
+                        &parsed,
+                        encoded.as_deref(),
+                        &mut changes.effects,
+                    ) {
                         Err(StoreError::Newer(what)) => {
                             self.view.end_applying(what);
                             break;
                         }
                         done => done?,
                     }
+                    changes.entries.push(parsed);
                 }
                 EntryBody::Membership(_) | EntryBody::Blank | EntryBody::Proposed(_) => {
                     machine.apply_without_records(id, encoded.as_deref())
@@ -140,7 +154,7 @@ impl Applier {
         if let Some(applied) = machine.applied() {
             self.log.set_committed(applied.position, applied.index);
         }
-        Ok((applied, effects))
+        Ok((applied, changes))
     }
 
     /// Makes applied changes visible and saves them. After an error for lack of room it can be called again.
@@ -153,7 +167,7 @@ impl Applier {
     }
 
     /// Tells the observer of these changes.
-    pub fn tell(&self, effects: &Effects) {
+    pub fn tell(&self, Changes { effects, entries }: &Changes) {
         if effects.touched.kv {
             self.observer.kv_changed();
         }
@@ -163,8 +177,11 @@ impl Applier {
         if effects.touched.groups {
             self.observer.groups_changed();
         }
-        if !effects.arrived.is_empty() {
-            self.observer.messages_applied(&effects.arrived);
+        if self.observer.wants_messages() {
+            let arrived: Vec<Arrived> = entries.iter().flat_map(Arrived::all_of).collect();
+            if !arrived.is_empty() {
+                self.observer.messages_applied(&arrived);
+            }
         }
         if effects.touched.timers {
             self.observer.timers_changed();
@@ -172,7 +189,7 @@ impl Applier {
     }
 
     /// Saves the applied changes as soon as there is room, and applies the entries that were committed since.
-    async fn catch_up(self: Arc<Self>, mut effects: Effects) {
+    async fn catch_up(self: Arc<Self>, mut effects: Changes) {
         loop {
             match self.finish() {
                 Ok(()) => self.tell(&std::mem::take(&mut effects)),
@@ -195,7 +212,7 @@ impl Applier {
     }
 
     /// Applies some of the entries that waited. `None`: there are no more.
-    fn apply_next(&self) -> raftmq_store::Result<Option<Effects>> {
+    fn apply_next(&self) -> raftmq_store::Result<Option<Changes>> {
         let next = |machine: &Machine| machine.applied().map_or(0, |applied| applied.index + 1);
         let from = next(&self.machine.lock());
         let last = {
@@ -215,7 +232,7 @@ impl Applier {
         let mut machine = self.machine.lock();
         if next(&machine) != from {
             // Meanwhile a snapshot was installed.
-            return Ok(Some(Effects::default()));
+            return Ok(Some(Changes::default()));
         }
         if entries.is_empty() {
             return Err(StoreError::corrupt(

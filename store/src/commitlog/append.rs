@@ -1,5 +1,8 @@
 //! Appending. A leader's drafts get their position and stamps. A follower's entries are checked against the log. Only
 //! the Raft core's task calls this. The storage thread gets one operation for each batch.
+//!
+//! Readers of the tail need the lock of the log's state. So no byte of an entry is read or written while it is held. The end of
+//! the log does not move meanwhile, because the same task truncates.
 
 use std::sync::atomic::Ordering;
 
@@ -7,9 +10,10 @@ use bytes::Bytes;
 
 use super::draft::{Draft, EntryPlace, PlacedMessage};
 use super::format::{EntryKind, PAD_HEADER_LEN, pad_header};
-use super::log_time::{last_timestamp, log_time};
+use super::log_time::log_time;
 use super::ops::{Append, Done, LogOp, Write};
-use super::tail::RawEntry;
+use super::parsed::ParsedEntry;
+use super::tail::{Appender, RawEntry};
 use super::{CommitLog, EntryId, LogState};
 use crate::error::{Result, StoreError};
 
@@ -49,13 +53,16 @@ impl AppendBatch<'_> {
             previous_crc: last.map_or(0, |l| l.crc),
             store_timestamp,
         };
-        let (header, bytes, placed) = draft.stamp(place, &mut state.offsets);
+        let placed = draft.take_offsets(place, &mut state.offsets);
+        drop(state);
+        let (header, bytes) = draft.seal(place, &placed);
+        let parsed = (ParsedEntry::of(&header, &bytes), Appender::Leader);
         let entry = RawEntry { header, bytes };
         let before = last.map_or(0, |l| l.store_timestamp);
         let timestamp = placed
             .last()
             .map_or(before, |message| log_time(before, message.store_timestamp));
-        self.finish(&mut state, entry.clone(), timestamp);
+        self.finish(&mut shared.state.lock(), entry.clone(), parsed, timestamp);
         Ok((entry, placed))
     }
 
@@ -67,6 +74,7 @@ impl AppendBatch<'_> {
     /// stop.
     pub fn push_encoded(&mut self, id: EntryId, entry: RawEntry) -> Result<()> {
         let RawEntry { header, bytes } = entry;
+        let parsed = ParsedEntry::of(&header, &bytes);
         let shared = &self.log.shared;
         let mut state = shared.state.lock();
         if !follows(&state, id) {
@@ -95,10 +103,12 @@ impl AppendBatch<'_> {
                 ),
             ));
         }
-        state.offsets.follow(&header, &bytes)?;
+        state.offsets.follow_parsed(header.index, &bytes, &parsed)?;
         let before = state.last.map_or(0, |l| l.store_timestamp);
-        let timestamp = last_timestamp(&bytes).map_or(before, |time| log_time(before, time));
-        self.finish(&mut state, RawEntry { header, bytes }, timestamp);
+        let timestamp = parsed.last_timestamp();
+        let timestamp = timestamp.map_or(before, |time| log_time(before, time));
+        let parsed = (parsed, Appender::Follower);
+        self.finish(&mut state, RawEntry { header, bytes }, parsed, timestamp);
         Ok(())
     }
 
@@ -124,19 +134,21 @@ impl AppendBatch<'_> {
         Ok(end + left)
     }
 
-    fn finish(&mut self, state: &mut LogState, entry: RawEntry, store_timestamp: i64) {
+    fn finish(
+        &mut self,
+        state: &mut LogState,
+        entry: RawEntry,
+        parsed: (ParsedEntry, Appender),
+        store_timestamp: i64,
+    ) {
         self.writes.push(Write {
             position: entry.header.position,
             bytes: entry.bytes.clone(),
         });
         let written = self.log.shared.progress.written.load(Ordering::Acquire);
         self.durable |= entry.header.kind == EntryKind::Membership;
-        state.note(
-            &entry,
-            store_timestamp,
-            self.log.shared.segments.size(),
-            written,
-        );
+        state.note(&entry, store_timestamp, self.log.shared.segments.size());
+        state.tail.push_parsed(entry, Some(parsed), written);
     }
 
     /// Submits the writes; calls `done` when they are persisted. The caller may perform small ones itself: then `done`

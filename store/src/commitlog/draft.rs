@@ -1,6 +1,8 @@
 //! An entry that has no position in the log yet. The propose loop copies messages into its buffer once. `append` stamps
 //! that buffer in place. The same buffer is written, replicated and kept for readers.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use raftmq_remoting::ByteStr;
 use raftmq_remoting::message::{self, NewMessage, inner_batch};
@@ -54,20 +56,31 @@ pub struct Draft {
     buf: Vec<u8>,
     /// The records that change queue offsets, in order.
     steps: Vec<Step>,
+    /// The messages of all [`Step::Messages`].
+    messages: Vec<DraftMessage>,
     records: u32,
     /// Why no message can be added.
     closed: Option<&'static str>,
 }
 
-/// Each message has one, so the large variants are boxed.
 #[derive(Debug)]
 enum Step {
-    /// A message record begins here in `buf`. With its queue, unless it belongs to none.
-    Message(u32, Option<(ByteStr, i32)>),
+    /// Consecutive messages of a topic.
+    Messages(ByteStr, Range<usize>),
     /// A command changes queues.
     Change(Box<QueueChange>),
     /// Messages of another broker.
     Imported(Box<ImportedMessages>),
+}
+
+#[derive(Debug)]
+struct DraftMessage {
+    /// Its record begins here in `buf`.
+    at: u32,
+    /// `None`: it belongs to no queue.
+    queue_id: Option<i32>,
+    /// The number of messages in it, if it is a batch that is stored as one.
+    inner_batch: Option<u16>,
 }
 
 impl Draft {
@@ -96,6 +109,7 @@ impl Draft {
             set_version: version::NEWEST,
             buf,
             steps: Vec::new(),
+            messages: Vec::new(),
             records: 0,
             closed: None,
         }
@@ -139,20 +153,32 @@ impl Draft {
             return Err(StoreError::Unstorable(why.to_owned()));
         }
         // Most messages of an entry belong to the topic of the message before them.
-        let is_known = matches!(self.steps.last(), Some(Step::Message(_, Some((topic, _)))) if *topic == message.topic);
+        let is_known =
+            matches!(self.steps.last(), Some(Step::Messages(topic, _)) if *topic == message.topic);
         match is_known {
             true => storable::queue_id(message.queue_id)?,
             false => storable::message(message, self.set_version)?,
         }
-        if inner_batch::count(message.sys_flag, &message.properties).is_some() {
+        let inner_batch = inner_batch::count(message.sys_flag, &message.properties);
+        if inner_batch.is_some() {
             storable::inner_batches(&message.topic, self.set_version)?;
         }
         self.room_for(message.encoded_len())?;
         let at = self.buf.len() as u32;
         let encoded = message.try_encode_into(&mut self.buf);
         encoded.map_err(|e| StoreError::Unstorable(e.to_string()))?;
-        let queue = is_queued(message.sys_flag).then(|| (message.topic.clone(), message.queue_id));
-        self.steps.push(Step::Message(at, queue));
+        let nth = self.messages.len();
+        self.messages.push(DraftMessage {
+            at,
+            queue_id: is_queued(message.sys_flag).then_some(message.queue_id),
+            inner_batch: inner_batch.map(|count| count as u16),
+        });
+        match self.steps.last_mut() {
+            Some(Step::Messages(_, messages)) if is_known => messages.end += 1,
+            _ => self
+                .steps
+                .push(Step::Messages(message.topic.clone(), nth..nth + 1)),
+        }
         self.records += 1;
         Ok(())
     }
@@ -230,47 +256,59 @@ impl Draft {
         self.records == 0
     }
 
-    /// Gives every message its queue offset, physical offset and store time, then seals the entry.
-    pub(crate) fn stamp(
-        mut self,
+    /// Takes the queue offsets of its messages, and returns their places. It reads no record, so it is quick.
+    pub(super) fn take_offsets(
+        &self,
         place: EntryPlace,
         offsets: &mut QueueOffsets,
-    ) -> (EntryHeader, Bytes, Vec<PlacedMessage>) {
-        let mut placed = Vec::with_capacity(self.steps.len());
+    ) -> Vec<PlacedMessage> {
+        let mut placed = Vec::with_capacity(self.messages.len());
         for step in &self.steps {
-            let (at, queue) = match step {
-                Step::Message(at, queue) => (*at as usize, queue),
-                Step::Change(change) => {
-                    offsets.change(place.index, change);
-                    continue;
+            match step {
+                Step::Messages(topic, messages) => {
+                    let mut next = offsets.of_topic(topic);
+                    let place_one = |message: &DraftMessage| {
+                        let count = message.inner_batch.map_or(1, i64::from);
+                        PlacedMessage {
+                            queue_offset: message.queue_id.map_or(0, |id| next.take(id, count)),
+                            physical_offset: (place.position + u64::from(message.at)) as i64,
+                            store_timestamp: place.store_timestamp,
+                        }
+                    };
+                    placed.extend(self.messages[messages.clone()].iter().map(place_one));
                 }
-                Step::Imported(messages) => {
-                    placed.push(messages.stamp(&mut self.buf, place, offsets));
-                    continue;
-                }
-            };
-            let record = &mut self.buf[at..];
-            let batch = inner_batch::queue_offsets(record);
-            let count = batch.as_ref().map_or(1, |batch| batch.end - batch.start);
-            let queue_offset = match queue {
-                Some((topic, queue_id)) => offsets.take_next(topic, *queue_id, count),
-                None => 0,
-            };
-            let one = PlacedMessage {
-                queue_offset,
-                physical_offset: (place.position + at as u64) as i64,
-                store_timestamp: place.store_timestamp,
-            };
+                Step::Change(change) => offsets.change(place.index, change),
+                Step::Imported(messages) => placed.push(messages.take_offsets(place, offsets)),
+            }
+        }
+        placed
+    }
+
+    /// Stamps the messages with the result of [`Self::take_offsets`], and seals the entry.
+    pub(super) fn seal(
+        mut self,
+        place: EntryPlace,
+        placed: &[PlacedMessage],
+    ) -> (EntryHeader, Bytes) {
+        let mut placed = placed.iter();
+        // Imported messages come first, and have one place together.
+        for step in &self.steps {
+            if let Step::Imported(messages) = step {
+                messages.stamp(&mut self.buf, place);
+                placed.next();
+            }
+        }
+        for (message, one) in self.messages.iter().zip(placed) {
+            let record = &mut self.buf[message.at as usize..];
             message::stamp(
                 record,
                 one.queue_offset,
                 one.physical_offset,
                 one.store_timestamp,
             );
-            if batch.is_some() {
-                inner_batch::stamp(record, queue_offset);
+            if message.inner_batch.is_some() {
+                inner_batch::stamp(record, one.queue_offset);
             }
-            placed.push(one);
         }
         let header = EntryHeader {
             size: self.buf.len() as u32,
@@ -284,6 +322,6 @@ impl Draft {
             kind: self.kind,
         }
         .seal(&mut self.buf);
-        (header, Bytes::from(self.buf), placed)
+        (header, Bytes::from(self.buf))
     }
 }

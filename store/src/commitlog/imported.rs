@@ -102,27 +102,25 @@ impl ImportedMessages {
         self.queues.iter().all(fits)
     }
 
-    /// Gives them their positions in the entry `buf`. Returns the place of the first one.
-    pub fn stamp(
-        &self,
-        buf: &mut [u8],
-        place: EntryPlace,
-        offsets: &mut QueueOffsets,
-    ) -> PlacedMessage {
-        let position = |at: usize| (place.position + at as u64) as i64;
+    /// Gives them their positions in the entry `buf`.
+    pub fn stamp(&self, buf: &mut [u8], place: EntryPlace) {
         let (mut at, end) = (self.at, self.at + self.len);
         while at < end {
             let size = read_u32(buf, at).unwrap_or(0) as usize;
-            move_record(&mut buf[at..at + size], position(at));
+            move_record(&mut buf[at..at + size], (place.position + at as u64) as i64);
             at += size;
         }
+    }
+
+    /// Moves their queues behind them. Returns the place of the first one.
+    pub fn take_offsets(&self, place: EntryPlace, offsets: &mut QueueOffsets) -> PlacedMessage {
         for part in &self.queues {
             let taken = part.first..part.next;
             offsets.take_imported(place.index, &part.topic, part.queue_id, taken);
         }
         PlacedMessage {
             queue_offset: self.queues.first().map_or(0, |part| part.first),
-            physical_offset: position(self.at),
+            physical_offset: (place.position + self.at as u64) as i64,
             store_timestamp: self.last_stored_ms,
         }
     }

@@ -21,6 +21,7 @@ pub mod marks;
 mod open;
 mod ops;
 mod options;
+pub(crate) mod parsed;
 mod prepend;
 mod progress;
 pub mod queue_offsets;
@@ -62,6 +63,7 @@ use self::marks::Mark;
 pub use self::ops::Done;
 use self::ops::{Append, LogOp, Purge, SegmentsOp};
 pub use self::options::{Drive, FlushEvery, FlushPolicy, LogOptions};
+pub use self::parsed::ParsedEntry;
 pub use self::prepend::EarlierSegments;
 pub(crate) use self::prepend::remove_earlier;
 pub use self::progress::WriteProgress;
@@ -119,7 +121,8 @@ impl LogState {
         })
     }
 
-    fn note(&mut self, entry: &RawEntry, store_timestamp: i64, segment_size: u64, written: u64) {
+    /// Makes it the last entry. The caller adds it to the tail.
+    fn note(&mut self, entry: &RawEntry, store_timestamp: i64, segment_size: u64) {
         let h = &entry.header;
         self.index.add(h.index, h.position, segment_size);
         self.last = Some(Mark {
@@ -130,7 +133,6 @@ impl LogState {
             crc: h.crc,
             store_timestamp,
         });
-        self.tail.push(entry.clone(), written);
     }
 }
 
@@ -260,6 +262,13 @@ impl CommitLog {
             writes: Vec::new(),
             durable: false,
         }
+    }
+
+    /// The parsed form of an entry, for apply. The log has it only once, and only for an entry in memory. Otherwise the entry is
+    /// parsed now.
+    pub fn take_parsed(&self, entry: &RawEntry) -> ParsedEntry {
+        let kept = self.shared.state.lock().tail.take_parsed(&entry.header);
+        kept.unwrap_or_else(|| ParsedEntry::of(&entry.header, &entry.bytes))
     }
 
     /// Performs the waiting operations when no thread does ([`Drive::Caller`]). Returns the number of groups.

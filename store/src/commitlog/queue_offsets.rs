@@ -2,10 +2,10 @@
 //! leader and followers. `append` increases it, `truncate_after` restores it.
 
 use std::collections::{HashMap, VecDeque};
-
-use raftmq_remoting::message::StoredRecord;
+use std::ops::Range;
 
 use super::format::{EntryHeader, EntryKind, Record, records};
+use super::parsed::{ParsedEntry, ParsedMessage, Part, Queueing};
 use crate::command::import::QueueEnd;
 use crate::error::{Result, StoreError};
 use crate::queue_change::{ImportedRun, QueueChange};
@@ -35,13 +35,29 @@ pub struct QueueOffsets {
     changes: VecDeque<Changed>,
 }
 
+/// The next offsets of the queues of one topic.
+pub(super) struct TopicOffsets<'a>(&'a mut Vec<i64>);
+
+impl<'a> TopicOffsets<'a> {
+    /// As [`QueueOffsets::take_next`].
+    pub fn take(&mut self, queue_id: i32, count: i64) -> i64 {
+        let slot = TopicOffsets(self.0).slot(queue_id);
+        std::mem::replace(slot, slot.saturating_add(count))
+    }
+
+    fn slot(self, queue_id: i32) -> &'a mut i64 {
+        let id = queue_id.clamp(0, MAX_QUEUE_ID) as usize;
+        if self.0.len() <= id {
+            self.0.resize(id + 1, 0);
+        }
+        &mut self.0[id]
+    }
+}
+
 impl QueueOffsets {
     /// Returns the offset for the next message of this queue, and increases it by `count`, the offsets that it takes.
     pub fn take_next(&mut self, topic: &str, queue_id: i32, count: i64) -> i64 {
-        let slot = self.slot(topic, queue_id);
-        let offset = *slot;
-        *slot = slot.saturating_add(count);
-        offset
+        self.of_topic(topic).take(queue_id, count)
     }
 
     /// Sets the next offset of a queue.
@@ -69,7 +85,10 @@ impl QueueOffsets {
     }
 
     fn slot(&mut self, topic: &str, queue_id: i32) -> &mut i64 {
-        let id = queue_id.clamp(0, MAX_QUEUE_ID) as usize;
+        self.of_topic(topic).slot(queue_id)
+    }
+
+    pub(super) fn of_topic(&mut self, topic: &str) -> TopicOffsets<'_> {
         // A new topic is looked up twice: the entry API would need an owned key every time.
         if !self.next.contains_key(topic) {
             self.next.insert(topic.to_owned(), Vec::new());
@@ -77,10 +96,7 @@ impl QueueOffsets {
         let Some(queues) = self.next.get_mut(topic) else {
             unreachable!("inserted above")
         };
-        if queues.len() <= id {
-            queues.resize(id + 1, 0);
-        }
-        &mut queues[id]
+        TopicOffsets(queues)
     }
 
     /// Follows a command of the entry at `index`.
@@ -123,7 +139,7 @@ impl QueueOffsets {
         index: u64,
         topic: &str,
         queue_id: i32,
-        offsets: std::ops::Range<i64>,
+        offsets: Range<i64>,
     ) {
         if self.get(topic, queue_id) != offsets.start {
             let end = QueueEnd {
@@ -142,45 +158,59 @@ impl QueueOffsets {
     /// [`StoreError::Corrupt`] when a message's queue offset is not the next one. Records that no version can read are
     /// ignored, as apply ignores them.
     pub fn follow(&mut self, header: &EntryHeader, entry: &[u8]) -> Result<()> {
-        if header.kind != EntryKind::Normal {
-            return Ok(());
-        }
+        self.follow_parsed(header.index, entry, &ParsedEntry::of(header, entry))
+    }
+
+    /// As [`Self::follow`], for the entry at `index`. It reads only the bytes of commands.
+    pub(super) fn follow_parsed(
+        &mut self,
+        index: u64,
+        entry: &[u8],
+        parsed: &ParsedEntry,
+    ) -> Result<()> {
         let mut run = ImportedRun::default();
-        for record in records(entry) {
-            match record {
-                Ok(Record::Message { bytes, .. }) => {
-                    let imported = run.has(bytes.len());
-                    let Some(view) = queued_view(bytes) else {
-                        continue;
-                    };
-                    let taken = view.queue_offsets();
-                    if imported && self.take_later(header.index, &view) {
-                        continue;
+        for part in parsed.parts() {
+            match part {
+                Part::Messages(topic, messages) => {
+                    let (imported, own) = run.split(messages, |message| message.size as usize);
+                    for message in imported.iter().filter(|m| m.queueing == Queueing::Queued) {
+                        if !self.take_later(index, topic, message.queue_id, message.queue_offsets())
+                        {
+                            self.follow_messages(index, topic, std::slice::from_ref(message))?;
+                        }
                     }
-                    let count = taken.end - taken.start;
-                    let expected = self.take_next(view.topic(), view.queue_id(), count);
-                    if taken.start != expected {
-                        return Err(StoreError::corrupt(
-                            format!("entry {}", header.index),
-                            format!(
-                                "queue offset {} of {}-{}, expected {expected}",
-                                view.queue_offset(),
-                                view.topic(),
-                                view.queue_id()
-                            ),
-                        ));
-                    }
+                    self.follow_messages(index, topic, own)?;
                 }
-                Ok(Record::Command(bytes)) => self.follow_command(header.index, bytes, &mut run),
-                Err(_) => {}
+                Part::Command(place) => self.follow_command(index, &entry[place], &mut run),
+                Part::Unreadable(place) => _ = run.has(place.len()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds messages that must have the next offsets of their queues.
+    fn follow_messages(
+        &mut self,
+        index: u64,
+        topic: &str,
+        messages: &[ParsedMessage],
+    ) -> Result<()> {
+        let mut next = self.of_topic(topic);
+        for message in messages.iter().filter(|m| m.queueing == Queueing::Queued) {
+            let (id, found) = (message.queue_id, message.queue_offset);
+            let expected = next.take(id, message.offsets.into());
+            if found != expected {
+                return Err(StoreError::corrupt(
+                    format!("entry {index}"),
+                    format!("queue offset {found} of {topic}-{id}, expected {expected}"),
+                ));
             }
         }
         Ok(())
     }
 
     /// Adds an imported message unless its offset is before the next one.
-    fn take_later(&mut self, index: u64, view: &StoredRecord<'_>) -> bool {
-        let (topic, id, offsets) = (view.topic(), view.queue_id(), view.queue_offsets());
+    fn take_later(&mut self, index: u64, topic: &str, id: i32, offsets: Range<i64>) -> bool {
         let later = offsets.start >= self.get(topic, id);
         if later {
             self.take_imported(index, topic, id, offsets);
@@ -199,7 +229,14 @@ impl QueueOffsets {
                 Ok(Record::Message { bytes, .. }) => {
                     let imported = run.has(bytes.len());
                     if let Some(view) = queued_view(bytes) {
-                        if imported && self.take_later(header.index, &view) {
+                        if imported
+                            && self.take_later(
+                                header.index,
+                                view.topic(),
+                                view.queue_id(),
+                                view.queue_offsets(),
+                            )
+                        {
                             continue;
                         }
                         let next = view.queue_offsets().end;

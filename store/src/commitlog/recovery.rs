@@ -174,7 +174,8 @@ fn scan(segments: &Segments, from: u64, state: &mut LogState, known: i64) -> Res
         newest = newest.max(last_timestamp(&entry.bytes).unwrap_or(0));
         again.push(&entry)?;
         let written = entry.end();
-        state.note(&entry, newest, segments.size(), written);
+        state.note(&entry, newest, segments.size());
+        state.tail.push(entry, written);
         entries += 1;
     }
     again.write()?;

@@ -1,5 +1,5 @@
 //! The end of the log in memory: all entries that are not yet in their file, and recent ones up to a limit. Replication
-//! and apply read here, without copies.
+//! and apply read here, without copies. An entry keeps its [`ParsedEntry`] until apply takes it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -8,6 +8,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 
 use super::format::EntryHeader;
+use super::parsed::ParsedEntry;
+
+/// Bytes of applied entries that a follower keeps. It serves neither other replicas nor the consumers of the newest
+/// messages. With a short tail, it receives entries into memory that is still in the processor's cache.
+const FOLLOWER_BYTES: usize = 4 * 1024 * 1024;
 
 /// An entry with its decoded header.
 #[derive(Debug, Clone)]
@@ -53,10 +58,30 @@ impl TailBudget {
     }
 }
 
+/// Why a replica has appended an entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Appender {
+    Leader,
+    Follower,
+}
+
+#[derive(Debug)]
+struct TailEntry {
+    raw: RawEntry,
+    /// `None`: apply has taken it, or the entry was read from a file.
+    parsed: Option<ParsedEntry>,
+}
+
+impl TailEntry {
+    fn memory(&self) -> usize {
+        self.raw.bytes.len() + self.parsed.as_ref().map_or(0, ParsedEntry::memory)
+    }
+}
+
 /// Consecutive entries up to the last one.
 #[derive(Debug)]
 pub struct LogTail {
-    entries: VecDeque<RawEntry>,
+    entries: VecDeque<TailEntry>,
     bytes: usize,
     limit: usize,
     budget: Arc<TailBudget>,
@@ -82,54 +107,80 @@ impl LogTail {
 
     /// Adds the new last entry. Drops old entries that lie below `written`.
     pub fn push(&mut self, entry: RawEntry, written: u64) {
-        self.bytes += entry.bytes.len();
+        self.push_parsed(entry, None, written);
+    }
+
+    /// As [`Self::push`], and keeps the parsed entry for [`Self::take_parsed`].
+    pub(super) fn push_parsed(
+        &mut self,
+        raw: RawEntry,
+        parsed: Option<(ParsedEntry, Appender)>,
+        written: u64,
+    ) {
+        let (parsed, appender) = parsed.unzip();
+        let entry = TailEntry { raw, parsed };
+        self.bytes += entry.memory();
         self.entries.push_back(entry);
         let limit = self.limit.min(self.budget.share());
-        while self.bytes > limit && self.entries.len() > 1 {
-            match self.entries.front() {
-                Some(front) if front.end() <= written => {
-                    self.bytes -= front.bytes.len();
-                    self.entries.pop_front();
-                }
-                _ => break,
-            }
+        let limit_if_applied = match appender {
+            Some(Appender::Follower) => limit.min(FOLLOWER_BYTES),
+            _ => limit,
+        };
+        while self.entries.len() > 1
+            && let Some(front) = self.entries.front()
+            && front.raw.end() <= written
+            && (self.bytes > limit || (self.bytes > limit_if_applied && front.parsed.is_none()))
+        {
+            self.bytes -= front.memory();
+            self.entries.pop_front();
         }
+    }
+
+    /// Takes the parsed form of exactly this entry, if the tail has it.
+    pub(super) fn take_parsed(&mut self, header: &EntryHeader) -> Option<ParsedEntry> {
+        let nth = self.nth(header.index)?;
+        let entry = self.entries.get_mut(nth)?;
+        let parsed = entry.parsed.take_if(|_| entry.raw.header == *header)?;
+        self.bytes -= parsed.memory();
+        Some(parsed)
+    }
+
+    fn nth(&self, index: u64) -> Option<usize> {
+        usize::try_from(index.checked_sub(self.first_index()?)?).ok()
     }
 
     /// Index of its first entry.
     pub fn first_index(&self) -> Option<u64> {
-        self.entries.front().map(|e| e.header.index)
+        self.entries.front().map(|e| e.raw.header.index)
     }
 
     /// Position of its first entry.
     pub fn first_position(&self) -> Option<u64> {
-        self.entries.front().map(|e| e.header.position)
+        self.entries.front().map(|e| e.raw.header.position)
     }
 
     /// The entry at `index`.
     pub fn get(&self, index: u64) -> Option<&RawEntry> {
-        let first = self.first_index()?;
-        self.entries
-            .get(usize::try_from(index.checked_sub(first)?).ok()?)
+        self.entries.get(self.nth(index)?).map(|e| &e.raw)
     }
 
     /// The entry whose bytes contain `position`.
     pub fn containing(&self, position: u64) -> Option<&RawEntry> {
         let after = self
             .entries
-            .partition_point(|e| e.header.position <= position);
-        let entry = self.entries.get(after.checked_sub(1)?)?;
+            .partition_point(|e| e.raw.header.position <= position);
+        let entry = &self.entries.get(after.checked_sub(1)?)?.raw;
         (position < entry.end()).then_some(entry)
     }
 
     /// Removes and returns the last entry when its index is greater than `last`.
     pub fn pop_after(&mut self, last: Option<u64>) -> Option<RawEntry> {
         let back = self.entries.back()?;
-        if last.is_some_and(|last| back.header.index <= last) {
+        if last.is_some_and(|last| back.raw.header.index <= last) {
             return None;
         }
-        self.bytes -= back.bytes.len();
-        self.entries.pop_back()
+        self.bytes -= back.memory();
+        self.entries.pop_back().map(|e| e.raw)
     }
 
     /// Removes all entries.

@@ -1,10 +1,10 @@
 //! An entry of a queue and its 20 bytes.
 
 use bytes::{BufMut, BytesMut};
-use raftmq_remoting::message::{StoredRecord, properties, tags_code};
+use raftmq_remoting::message::{StoredRecord, properties};
 
 use super::ENTRY_LEN;
-use crate::stored::timer_due;
+use crate::stored::queue_tags_code;
 
 /// One entry of a queue: where the message lies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,29 +45,11 @@ impl QueueEntry {
 
     /// The entry at a message's first queue offset.
     pub(crate) fn first_of(view: &StoredRecord<'_>, physical_offset: i64) -> Self {
-        let tags = view.property(properties::TAGS);
-        Self::with(
-            view,
-            timer_due(view),
-            tags,
-            physical_offset,
-            view.total_size(),
-        )
-    }
-
-    /// As [`QueueEntry::first_of`], for a caller that knows already when the message is due and which tags it has.
-    pub(crate) fn with(
-        view: &StoredRecord<'_>,
-        due: Option<i64>,
-        tags: Option<&str>,
-        physical_offset: i64,
-        size: usize,
-    ) -> Self {
         Self {
             queue_offset: view.queue_offset(),
             physical_offset,
-            size: size as u32,
-            tags_code: due.unwrap_or_else(|| tags_code(tags)),
+            size: view.total_size() as u32,
+            tags_code: queue_tags_code(view, view.property(properties::TAGS)),
         }
     }
 

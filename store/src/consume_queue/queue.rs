@@ -124,6 +124,12 @@ impl ConsumeQueue {
         self.tail.lock().stage(entry)
     }
 
+    /// As [`ConsumeQueue::stage`], for several entries.
+    pub(crate) fn stage_all(&self, entries: impl Iterator<Item = QueueEntry>) -> bool {
+        let mut tail = self.tail.lock();
+        entries.fold(false, |is_first, entry| tail.stage(entry) | is_first)
+    }
+
     /// Empties the queue and lets it continue at the offset `next`, after a snapshot was installed.
     ///
     /// # Errors

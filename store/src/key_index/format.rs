@@ -15,6 +15,7 @@
 //! return such a message wrongly, but never misses it.
 
 use crate::error::{Result, StoreError};
+use crate::key_hash::hashes;
 
 /// Bytes of a block.
 pub const BLOCK: usize = 4096;
@@ -215,41 +216,6 @@ pub fn check_block(block: &[u8], number: u64, what: &str) -> Result<()> {
     Ok(())
 }
 
-/// Hash of a key within a topic: FNV-1a over `topic#key`, then a finalizer that spreads it over all 64 bits. The search
-/// in a file needs uniform hashes. This function is part of the format.
-pub fn key_hash(topic: &str, key: &str) -> u64 {
-    spread(fnv(topic_hash(topic), key.as_bytes()))
-}
-
-fn topic_hash(topic: &str) -> u64 {
-    fnv(fnv(0xCBF2_9CE4_8422_2325, topic.as_bytes()), b"#")
-}
-
-fn fnv(hash: u64, bytes: &[u8]) -> u64 {
-    bytes.iter().fold(hash, |hash, byte| {
-        (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01B3)
-    })
-}
-
-fn spread(mut hash: u64) -> u64 {
-    hash = (hash ^ (hash >> 33)).wrapping_mul(0xFF51_AFD7_ED55_8CCD);
-    hash = (hash ^ (hash >> 33)).wrapping_mul(0xC4CE_B9FE_1A85_EC53);
-    hash ^ (hash >> 33)
-}
-
-/// The hashes of a message: of its unique id and of each blank-separated key.
-pub fn hashes<'a>(
-    topic: &str,
-    unique: Option<&'a [u8]>,
-    keys: Option<&'a [u8]>,
-) -> impl Iterator<Item = u64> + 'a {
-    let topic = topic_hash(topic);
-    let tokens = keys.into_iter().flat_map(|keys| keys.split(|b| *b == b' '));
-    let all = unique.into_iter().chain(tokens);
-    all.filter(|key| !key.is_empty())
-        .map(move |key| spread(fnv(topic, key)))
-}
-
 /// Keys of consecutive messages.
 #[derive(Debug, Default)]
 pub struct MessageKeys(pub(super) Vec<KeyEntry>);
@@ -270,6 +236,15 @@ impl MessageKeys {
             timestamp: store_timestamp_ms,
         };
         self.0.extend(hashes(topic, unique, keys).map(entry));
+    }
+
+    /// Adds a key of a message by its hash.
+    pub(crate) fn push_hash(&mut self, hash: u64, position: u64, store_timestamp_ms: i64) {
+        self.0.push(KeyEntry {
+            hash,
+            position,
+            timestamp: store_timestamp_ms,
+        });
     }
 
     /// Number of keys.
@@ -298,12 +273,6 @@ fn u64_at(bytes: &[u8], at: usize) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_hash_never_changes() {
-        assert_eq!(key_hash("topic", "key"), 0x98CF_EFC9_EF74_D7A3);
-        assert_ne!(key_hash("a", "b#c"), key_hash("a#b", "d"));
-    }
 
     #[test]
     fn far_times_are_never_missed() {

@@ -28,7 +28,8 @@ mod state;
 mod tests;
 mod write;
 
-pub use format::{MessageKeys, hashes, key_hash};
+pub use crate::key_hash::{hashes, key_hash};
+pub use format::MessageKeys;
 pub use inspect::{Inspected, inspect, segments};
 pub use rebuild::GapBuilder;
 
@@ -195,7 +196,7 @@ impl KeyIndex {
         end_ms: i64,
         visit: &mut dyn FnMut(u64) -> Result<ControlFlow<()>>,
     ) -> Result<()> {
-        let hash = format::key_hash(topic, key);
+        let hash = key_hash(topic, key);
         self.shared.query(hash, begin_ms, end_ms, visit)
     }
 

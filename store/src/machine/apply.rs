@@ -9,29 +9,22 @@
 
 use std::sync::Arc;
 
-use raftmq_remoting::ByteStr;
-use raftmq_remoting::message::{FIXED_LENGTH, StoredRecord, properties};
-use raftmq_remoting::names::HALF_TOPIC;
+use raftmq_remoting::message::StoredRecord;
 
 use super::{Arrived, Effects, LEFT_OUT, Machine};
-use crate::command::{Command, DecodedCommand, PendingTransaction, TimerKey};
+use crate::command::{Command, DecodedCommand};
 use crate::commitlog::format::{self, EntryHeader, EntryKind, Record};
 use crate::commitlog::marks::Mark;
+use crate::commitlog::parsed::{ParsedEntry, Part};
 use crate::commitlog::tail::RawEntry;
 use crate::commitlog::{EntryId, log_time};
-use crate::consume_queue::{ConsumeQueue, QueueEntry, QueueMove};
+use crate::consume_queue::{ConsumeQueue, QueueMove};
 use crate::error::{Result, StoreError};
 use crate::kv::Family;
 use crate::queue_change::{ImportedRun, QueueChange};
-use crate::state::timers;
-use crate::storable::MAX_FIRST_TOPIC_LEN;
-use crate::stored::{has_keys, has_queue, is_queued, timer_due};
-use crate::testing::sabotage::{self, Sabotage};
 
 /// An estimate. Most messages have fewer keys.
 const KEYS_OF_A_MESSAGE: usize = 4;
-/// Keys given to the index at once. An entry may have millions.
-const KEYS_AT_ONCE: usize = 4096;
 
 impl Machine {
     /// Moves past an entry without records, whose bytes are not at hand: a blank one or a membership.
@@ -57,6 +50,24 @@ impl Machine {
         membership: Option<&[u8]>,
         effects: &mut Effects,
     ) -> Result<()> {
+        let parsed = ParsedEntry::of(&entry.header, &entry.bytes);
+        self.apply_parsed(entry, &parsed, membership, effects)?;
+        effects.arrived.extend(Arrived::all_of(&parsed));
+        Ok(())
+    }
+
+    /// As [`Machine::apply`], with the parsed form of this entry. It does not fill [`Effects::arrived`]: a caller that needs
+    /// the list makes it with [`Arrived::all_of`].
+    ///
+    /// # Errors
+    /// As [`Machine::apply`].
+    pub fn apply_parsed(
+        &mut self,
+        entry: &RawEntry,
+        parsed: &ParsedEntry,
+        membership: Option<&[u8]>,
+        effects: &mut Effects,
+    ) -> Result<()> {
         let id = EntryId {
             term: entry.header.term,
             index: entry.header.index,
@@ -70,36 +81,40 @@ impl Machine {
                 ),
             ));
         }
-        let commands = commands_of(entry)?;
+        let mut commands = commands_of(entry, parsed)?.into_iter();
         self.freeze_at_boundary(entry.header.position)?;
         let mut newest = self.applied.map_or(0, |a| a.store_timestamp);
-        let most = entry.bytes.len() / FIXED_LENGTH;
-        let messages = most.min(entry.header.records as usize);
-        effects.arrived.reserve(messages);
         self.sends.clear();
-        if entry.header.kind == EntryKind::Normal {
-            let mut commands = commands.into_iter();
-            let mut run = ImportedRun::default();
-            for record in format::records(&entry.bytes) {
-                match record {
-                    Ok(Record::Message { at, bytes }) => {
-                        let imported = run.has(bytes.len());
-                        let time = self.apply_message(entry, at, bytes, imported, effects)?;
-                        newest = time.map_or(newest, |time| log_time(newest, time));
-                    }
-                    Ok(Record::Command(_)) => match commands.next() {
-                        Some(Ok(command)) => {
-                            if let Command::Imported { source, end } = &command {
-                                run.begin(end.saturating_sub(*source));
-                            }
-                            self.apply_command(&entry.header, command, effects)?;
+        let mut run = ImportedRun::default();
+        for part in parsed.parts() {
+            match part {
+                Part::Messages(topic, messages) => {
+                    let (imported, own) = run.split(messages, |message| message.size as usize);
+                    self.apply_imported(entry, topic, imported)?;
+                    self.apply_messages(entry, topic, own, effects)?;
+                    let times = messages.iter().map(|message| message.store_timestamp);
+                    newest = times.fold(newest, log_time);
+                }
+                Part::Command(_) => match commands.next() {
+                    Some(Ok(command)) => {
+                        if let Command::Imported { source, end } = &command {
+                            run.begin(end.saturating_sub(*source));
                         }
-                        Some(Err(why)) => self.leave_out(entry, &why),
-                        None => {}
-                    },
-                    Err(error) => self.leave_out(entry, &error.to_string()),
+                        self.apply_command(&entry.header, command, effects)?;
+                    }
+                    Some(Err(why)) => self.leave_out(entry, &why),
+                    None => {}
+                },
+                Part::Unreadable(place) => {
+                    run.has(place.len());
+                    if let Err(error) = StoredRecord::parse(&entry.bytes[place]) {
+                        self.leave_out(entry, &error.to_string());
+                    }
                 }
             }
+        }
+        if let Some(why) = parsed.cut_off() {
+            self.leave_out(entry, why);
         }
         self.parts.state.recent_sends().note(entry, &self.sends);
         if self.indexing {
@@ -135,7 +150,7 @@ impl Machine {
     }
 
     /// Counts a record without an effect. Its bytes alone decide this.
-    fn leave_out(&mut self, entry: &RawEntry, why: &str) {
+    pub(super) fn leave_out(&mut self, entry: &RawEntry, why: &str) {
         let (index, position) = (entry.header.index, entry.header.position);
         tracing::error!(index, position, why, "a record of the log has no effect");
         self.left_out = self.left_out.saturating_add(1);
@@ -151,137 +166,12 @@ impl Machine {
         from / size != end / size || self.parts.keys.may_write(end, records * KEYS_OF_A_MESSAGE)
     }
 
-    /// Returns the message's store time; `None` for an unreadable message. The broker from which a message is imported
-    /// delivers it if it is delayed, and ends its transaction.
-    fn apply_message(
-        &mut self,
-        entry: &RawEntry,
-        at: usize,
-        bytes: &[u8],
-        imported: bool,
-        effects: &mut Effects,
-    ) -> Result<Option<i64>> {
-        let view = match StoredRecord::parse(bytes) {
-            Ok(view) => view,
-            Err(error) => {
-                self.leave_out(entry, &error.to_string());
-                return Ok(None);
-            }
-        };
-        let timestamp = view.store_timestamp();
-        let physical_offset = (entry.header.position + at as u64) as i64;
-        let names = [properties::TAGS, properties::UNIQ_KEY, properties::KEYS];
-        let [tags, unique, keys] = properties::get_all(view.properties(), names);
-        if self.indexing {
-            let indexed = self.index_keys(&view, unique, keys, physical_offset);
-            self.keep_indexing(indexed);
-        }
-        if !is_queued(view.sys_flag()) {
-            return Ok(Some(timestamp));
-        }
-        if !has_queue(&view) {
-            let (id, offset) = (view.queue_id(), view.queue_offset());
-            self.leave_out(
-                entry,
-                &format!("no queue has the id {id} or offset {offset}"),
-            );
-            return Ok(Some(timestamp));
-        }
-        if !imported && self.parts.state.recent_sends().is_on() {
-            self.sends.push(at..at + bytes.len());
-        }
-        let due = timer_due(&view);
-        if let Some(deliver_at_ms) = due.filter(|_| !imported) {
-            let key = TimerKey {
-                deliver_at_ms,
-                physical_offset,
-            };
-            let value = timers::value_of(&view);
-            self.batch.put(Family::Timers, key.encode(), value);
-            effects.touched.timers = true;
-        }
-        if view.topic() == HALF_TOPIC && !imported {
-            let checks = view.property(properties::TRANSACTION_CHECK_TIMES);
-            let pending = PendingTransaction {
-                position: physical_offset,
-                checks: checks.and_then(|n| n.parse().ok()).unwrap_or(0),
-                since_ms: timestamp,
-            };
-            let key = PendingTransaction::key(physical_offset);
-            self.batch.put(Family::Transactions, key, pending.value());
-        }
-        let tags = tags.and_then(|tags| std::str::from_utf8(tags).ok());
-        let queue_entry = QueueEntry::with(&view, due, tags, physical_offset, bytes.len());
-        if Some(entry.header.index) > self.queued {
-            self.queue_message(&view, queue_entry, imported)?;
-        }
-        // Most messages have the topic of the message before them.
-        let topic = match effects.arrived.last() {
-            Some(last) if *last.topic == *view.topic() => last.topic.clone(),
-            _ => ByteStr::from(view.topic()),
-        };
-        effects.arrived.push(Arrived {
-            topic,
-            queue_id: view.queue_id(),
-            queue_offset: view.queue_offset(),
-            tags_code: queue_entry.tags_code,
-            store_timestamp: timestamp,
-        });
-        Ok(Some(timestamp))
-    }
-
     /// Stops indexing after an error. The next start indexes the missing messages.
-    fn keep_indexing(&mut self, result: Result<()>) {
+    pub(super) fn keep_indexing(&mut self, result: Result<()>) {
         if let Err(error) = result {
             tracing::error!(%error, "the key index has failed: new messages cannot be found by key until the next start");
             self.indexing = false;
         }
-    }
-
-    pub(super) fn index_keys(
-        &mut self,
-        view: &StoredRecord<'_>,
-        unique: Option<&[u8]>,
-        keys: Option<&[u8]>,
-        physical_offset: i64,
-    ) -> Result<()> {
-        if !has_keys(view) {
-            return Ok(());
-        }
-        let (position, time) = (physical_offset as u64, view.store_timestamp());
-        self.keys.push(view.topic(), unique, keys, position, time);
-        match self.keys.len() >= KEYS_AT_ONCE {
-            true => self.parts.keys.add(&mut self.keys),
-            false => Ok(()),
-        }
-    }
-
-    /// Stages the entry of a message in its queue, at each of the message's offsets. Only imported messages can leave a
-    /// gap before them.
-    pub(super) fn queue_message(
-        &mut self,
-        view: &StoredRecord<'_>,
-        entry: QueueEntry,
-        imported: bool,
-    ) -> Result<()> {
-        if sabotage::on(Sabotage::FragileApply) && view.topic().len() > MAX_FIRST_TOPIC_LEN {
-            return Err(StoreError::corrupt("message", "its topic is too long"));
-        }
-        let queue = self
-            .parts
-            .queues
-            .get_or_create(view.topic(), view.queue_id())?;
-        let is_first = match imported {
-            true => queue.stage_imported(entry),
-            false => queue.stage(entry),
-        };
-        for offset in view.queue_offsets().skip(1) {
-            queue.stage(entry.at(offset));
-        }
-        if is_first {
-            self.staged.push(queue);
-        }
-        Ok(())
     }
 
     fn apply_command(
@@ -339,12 +229,12 @@ impl Machine {
 ///
 /// # Errors
 /// [`StoreError::Newer`].
-fn commands_of(entry: &RawEntry) -> Result<Vec<std::result::Result<Command, String>>> {
-    if entry.header.kind != EntryKind::Normal {
-        return Ok(Vec::new());
-    }
-    let commands = format::records(&entry.bytes).filter_map(|record| match record {
-        Ok(Record::Command(bytes)) => Some(Command::read(bytes)),
+fn commands_of(
+    entry: &RawEntry,
+    parsed: &ParsedEntry,
+) -> Result<Vec<std::result::Result<Command, String>>> {
+    let commands = parsed.parts().filter_map(|part| match part {
+        Part::Command(place) => Some(Command::read(&entry.bytes[place])),
         _ => None,
     });
     let commands = commands.map(|reading| match reading {

@@ -5,12 +5,13 @@
 //! as the change that it covers. For entries of messages alone it may lag behind: after a restart they are applied
 //! again, to the same effect.
 //!
-//! - [`apply`] says what a committed entry does.
+//! - [`apply`] says what a committed entry does, [`messages`] what its messages do.
 //! - [`boundary`] freezes the state between two segments, for a snapshot.
 //! - [`restore`] brings the state up to date at a start, or replaces it by a snapshot's.
 
 mod apply;
 mod boundary;
+mod messages;
 mod restore;
 
 use std::collections::VecDeque;
@@ -20,6 +21,7 @@ use std::sync::Arc;
 use raftmq_remoting::ByteStr;
 
 use crate::commitlog::marks::Mark;
+use crate::commitlog::parsed::{ParsedEntry, ParsedMessage, Part, Queueing};
 use crate::commitlog::queue_offsets::QueueOffsets;
 use crate::consume_queue::{ConsumeQueue, QueueTable, TableCut};
 use crate::error::{Result, StoreError};
@@ -73,6 +75,26 @@ pub struct Arrived {
     pub tags_code: i64,
     /// When the leader stored it, milliseconds since the epoch.
     pub store_timestamp: i64,
+}
+
+impl Arrived {
+    /// The messages of an entry that go to a queue, in their order.
+    pub fn all_of(entry: &ParsedEntry) -> impl Iterator<Item = Self> {
+        let groups = entry.parts().filter_map(|part| match part {
+            Part::Messages(topic, messages) => Some((ByteStr::from(topic), messages)),
+            _ => None,
+        });
+        groups.flat_map(|(topic, messages)| {
+            let queued = messages.iter().filter(|m| m.queueing == Queueing::Queued);
+            queued.map(move |message: &ParsedMessage| Self {
+                topic: topic.clone(),
+                queue_id: message.queue_id,
+                queue_offset: message.queue_offset,
+                tags_code: message.tags_code,
+                store_timestamp: message.store_timestamp,
+            })
+        })
+    }
 }
 
 /// What a batch of entries changed, for the observers.

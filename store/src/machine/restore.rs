@@ -3,7 +3,7 @@
 
 use std::ops::ControlFlow;
 
-use raftmq_remoting::message::{StoredRecord, properties};
+use raftmq_remoting::message::StoredRecord;
 
 use super::{APPLIED, MEMBERSHIP, Machine, read_left_out};
 use crate::commitlog::CommitLog;
@@ -55,13 +55,11 @@ impl Machine {
                     };
                     let physical_offset = (entry.header.position + at as u64) as i64;
                     if physical_offset as u64 >= indexed {
-                        let names = [properties::UNIQ_KEY, properties::KEYS];
-                        let [unique, keys] = properties::get_all(view.properties(), names);
-                        self.index_keys(&view, unique, keys, physical_offset)?;
+                        self.index_keys(&view, physical_offset as u64)?;
                     }
                     if queues && has_queue(&view) {
-                        let entry = QueueEntry::first_of(&view, physical_offset);
-                        self.queue_message(&view, entry, imported)?;
+                        let entries = QueueEntry::all_of(&view, physical_offset);
+                        self.stage(view.topic(), view.queue_id(), entries, imported)?;
                         staged += view.queue_offsets().count();
                     }
                 }
