@@ -139,29 +139,53 @@ impl<'a> SendOptions<'a> {
 
 /// Builds the stored form: the sent pairs without the broker's own and without `drop`, then `add`, then the stamps.
 pub fn build(stamps: &Stamps, sent: &[u8], drop: &[&str], add: &[(&str, &str)]) -> Bytes {
-    build_of(stamps, &[sent], drop, add)
-}
-
-/// [`build`] for pairs that were sent in several places, in this order.
-pub fn build_of(stamps: &Stamps, sent: &[&[u8]], drop: &[&str], add: &[(&str, &str)]) -> Bytes {
     let extra: usize = add.iter().map(|(k, v)| k.len() + v.len() + 2).sum();
-    let all: usize = sent.iter().map(|pairs| pairs.len() + 1).sum();
-    let mut out = Vec::with_capacity(all + extra + stamps.0.len());
-    for pairs in sent {
-        copy(&mut out, pairs, |name, value| {
-            !BROKERS_OWN.contains(&name)
-                // Nearly every message says that it waits; as in RocketMQ only those that do not are stored with it.
-                && (name != names::WAIT || value != "true")
-                && !name.starts_with(TRANSIENT_PREFIX)
-                && !drop.contains(&name)
-                && !add.iter().any(|(k, _)| *k == name)
-        });
-    }
+    let mut out = Vec::with_capacity(sent.len() + 1 + extra + stamps.0.len());
+    copy(&mut out, sent, |name, value| {
+        is_stored(name, value) && !drop.contains(&name) && !add.iter().any(|(k, _)| *k == name)
+    });
     for (name, value) in add {
         put(&mut out, name, value);
     }
     out.extend_from_slice(&stamps.0);
     out.into()
+}
+
+/// Builds the stored form for each message of a batch: its own pairs, those of the `envelope`, then the stamps. They share
+/// one buffer.
+pub fn build_batch<'a, I: ExactSizeIterator<Item = &'a [u8]> + Clone>(
+    stamps: &Stamps,
+    envelope: &[u8],
+    own: I,
+) -> Vec<Bytes> {
+    let common = build(stamps, envelope, &[], &[]);
+    let size = own.clone().map(|pairs| pairs.len() + 1 + common.len());
+    let mut out = Vec::with_capacity(size.sum());
+    let mut places = Vec::with_capacity(own.len());
+    for pairs in own {
+        let start = out.len();
+        match std::str::from_utf8(pairs) {
+            Ok(_) => copy(&mut out, pairs, is_stored),
+            // Bytes that are no text become the mark that a consumer would read them as; RocketMQ stores the bytes.
+            Err(_) => copy(
+                &mut out,
+                String::from_utf8_lossy(pairs).as_bytes(),
+                is_stored,
+            ),
+        }
+        out.extend_from_slice(&common);
+        places.push(start..out.len());
+    }
+    let all = Bytes::from(out);
+    places.into_iter().map(|place| all.slice(place)).collect()
+}
+
+/// Whether a pair that a client has sent is stored.
+fn is_stored(name: &str, value: &str) -> bool {
+    !BROKERS_OWN.contains(&name)
+        // Nearly every message says that it waits; as in RocketMQ only those that do not are stored with it.
+        && (name != names::WAIT || value != "true")
+        && !name.starts_with(TRANSIENT_PREFIX)
 }
 
 /// A stored message's properties with some dropped and some added; its stamps stay, and a batch stays one.

@@ -74,11 +74,9 @@ pub fn prepare(
         return Err(too_big(set));
     }
     let mut messages = Vec::with_capacity(items.len());
-    for item in items {
-        // Bytes that are no text become the mark that a consumer would read them as; RocketMQ stores the bytes.
-        let own = String::from_utf8_lossy(&item.properties);
-        let pairs = [own.as_bytes(), sent];
-        let properties = properties::build_of(&set.stamps, &pairs, &[], &[]);
+    let own = items.iter().map(|item| &*item.properties);
+    let stored = properties::build_batch(&set.stamps, sent, own);
+    for (item, properties) in items.into_iter().zip(stored) {
         if properties.len() > MAX_PROPERTIES {
             return Err(too_big(set));
         }
