@@ -8,7 +8,7 @@ use raftmq_raft::{ProposeError, Short};
 use raftmq_remoting::message::NewMessage;
 use raftmq_store::commitlog::draft::PlacedMessage;
 
-use super::{Prepared, Produce, Send, bad_timer};
+use super::{Prepared, Produce, RepeatCheck, Send, bad_timer};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::schedule::recall::{RecallError, RecalledMessage};
 use crate::set::evidence::{Confirmed, Written};
@@ -157,7 +157,8 @@ impl Produce {
         deadline: Instant,
         done: impl FnOnce(Result<Sent, Failure>) + std::marker::Send + 'static,
     ) {
-        if self.under_way() >= self.set.config().send_capacity {
+        let config = self.set.config();
+        if self.under_way() >= config.send_capacity {
             return done(Err(ProposeError::Busy.into()));
         }
         let count = send.count();
@@ -168,7 +169,9 @@ impl Produce {
         let proposal = self.set.messages(messages, send.wait, deadline);
         let produce = self.clone();
         self.under_way.fetch_add(1, Ordering::Relaxed);
-        self.set.write(proposal, move |result| {
+        // With a check for repeats or a quota, another thread may propose something that has to come after this send.
+        let may_be_overtaken = send.repeat_check == RepeatCheck::Off && config.quotas.is_empty();
+        let done = move |result: Result<Written, ProposeError>| {
             produce.under_way.fetch_sub(1, Ordering::Relaxed);
             let stats = &produce.set.stats;
             match result {
@@ -185,7 +188,11 @@ impl Produce {
                     done(Err(e.into()));
                 }
             }
-        });
+        };
+        match may_be_overtaken {
+            true => self.set.write_deferred(proposal, done),
+            false => self.set.write(proposal, done),
+        }
     }
 
     /// Stores a message that takes another one back, together with the end of that one.

@@ -145,6 +145,16 @@ impl BrokerSet {
             .propose(proposal, move |result| done(result.map(Written::new)));
     }
 
+    /// As [`Self::write`], for a proposal that one of another thread may overtake ([`raftmq_raft::Replica::propose_deferred`]).
+    pub fn write_deferred(
+        &self,
+        proposal: Proposal,
+        done: impl FnOnce(Result<Written, ProposeError>) + Send + 'static,
+    ) {
+        let done = move |result: Result<Stored, _>| done(result.map(Written::new));
+        self.replica.propose_deferred(proposal, done);
+    }
+
     /// As [`Self::write`], and waits for the outcome; `None`: the replica has ended.
     pub async fn written(&self, proposal: Proposal) -> Option<Result<Written, ProposeError>> {
         Some(self.proposed(proposal).await?.map(Written::new))

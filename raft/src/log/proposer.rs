@@ -1,6 +1,6 @@
 //! Takes proposals for the log, and wakes the propose loop ([`super::propose`]).
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
@@ -20,7 +20,12 @@ thread_local! {
     /// The proposer whose [`Proposer::quietly`] runs on this thread, by its address; null for none. A process may have
     /// several sets.
     static QUIET: Cell<*const Proposer> = const { Cell::new(std::ptr::null()) };
+    /// The proposals of [`Proposer::propose_deferred`] that this thread has not handed over yet, and their proposer.
+    static DEFERRED: RefCell<Option<(Arc<Proposer>, Vec<QueuedProposal>)>> = const { RefCell::new(None) };
 }
+
+/// Proposals that a thread defers before it hands them over in any case.
+const MAX_DEFERRED: usize = 256;
 
 /// See the module's text.
 pub struct Proposer {
@@ -109,17 +114,43 @@ impl Proposer {
         if let Some(foreign) = foreign {
             pending = pending.with_foreign(foreign);
         }
+        hand_over_deferred();
+        self.admit([pending]);
+    }
+
+    /// As [`Self::propose`], for messages alone. Within [`Self::quietly`], all such proposals enter the queue together, so
+    /// that many threads do not compete for its lock. They keep their order with all proposals of this thread. A later
+    /// proposal of another thread may overtake them.
+    pub fn propose_deferred(self: &Arc<Self>, proposal: Proposal, done: Done) {
+        if !self.is_quiet() || !proposal.commands.is_empty() {
+            return self.propose(proposal, done);
+        }
+        let pending = QueuedProposal::new(proposal, done, &self.limits);
+        let is_full = DEFERRED.with_borrow_mut(|deferred| {
+            let (_, all) = deferred.get_or_insert_with(|| (self.clone(), Vec::new()));
+            all.push(pending);
+            all.len() >= MAX_DEFERRED
+        });
+        if is_full {
+            hand_over_deferred();
+        }
+    }
+
+    fn is_quiet(&self) -> bool {
+        std::ptr::eq(QUIET.get(), self)
+    }
+
+    fn admit(&self, proposals: impl IntoIterator<Item = QueuedProposal>) {
         let (refused, wake) = {
             let mut queue = self.queue.lock();
-            let refused = queue.admit(pending, &self.limits);
-            let wakes_later = std::ptr::eq(QUIET.get(), self);
-            (refused, !wakes_later && queue.must_wake())
+            let refuse = |pending| queue.admit(pending, &self.limits);
+            let refused: Refused = proposals.into_iter().filter_map(refuse).collect();
+            (refused, !self.is_quiet() && queue.must_wake())
         };
-        match refused {
-            Some((error, pending)) => pending.refuse(error),
-            None if wake => self.wake(),
-            None => {}
+        if wake {
+            self.wake();
         }
+        refuse(refused);
     }
 
     /// Runs code that proposes many times, and wakes the loop once after it.
@@ -141,9 +172,13 @@ impl Proposer {
         struct Before(*const Proposer);
         impl Drop for Before {
             fn drop(&mut self) {
+                // The answer to a refused proposal may propose again.
+                while hand_over_deferred() {}
                 QUIET.set(self.0);
             }
         }
+        // So deferred proposals always belong to the quiet proposer.
+        while hand_over_deferred() {}
         let _before = Before(QUIET.replace(self));
         run()
     }
@@ -198,6 +233,14 @@ impl Proposer {
     }
 }
 
+/// Moves the deferred proposals of this thread to their queue. Returns whether there were any.
+fn hand_over_deferred() -> bool {
+    let deferred = DEFERRED.take();
+    deferred
+        .map(|(proposer, all)| proposer.admit(all))
+        .is_some()
+}
+
 /// Answers refused proposals. The lock of the queue must not be held.
 pub fn refuse(refused: Refused) {
     refused
@@ -207,7 +250,7 @@ pub fn refuse(refused: Refused) {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use std::time::{Duration, Instant};
 
     use futures_util::FutureExt;
     use raftmq_store::Command;
@@ -253,5 +296,66 @@ mod tests {
             assert!(!is_woken(&first));
         });
         assert!(is_woken(&first));
+    }
+
+    /// A proposal that is known by its deadline.
+    fn numbered(start: Instant, number: u64) -> Proposal {
+        Proposal {
+            messages: Vec::new(),
+            commands: Vec::new(),
+            ack: None,
+            only_term: None,
+            deadline: start + Duration::from_secs(100 + number),
+        }
+    }
+
+    fn take_numbers(from: &Proposer, start: Instant) -> Vec<u64> {
+        let taken = from.queue().take_what_fits(&from.limits, start).proposals;
+        let number = |p: &QueuedProposal| (p.proposal.deadline - start).as_secs() - 100;
+        taken.iter().map(number).collect()
+    }
+
+    #[test]
+    fn deferred_proposals_enter_together_and_keep_their_order_and_their_set() {
+        let (first, second, start) = (proposer(), proposer(), clock::now());
+        let defer =
+            |to: &Arc<Proposer>, n| to.propose_deferred(numbered(start, n), Box::new(|_| {}));
+        first.together(&mut || {
+            (0..3).for_each(|n| defer(&first, n));
+            assert_eq!(first.queue().len(), 0);
+            first.propose(numbered(start, 3), Box::new(|_| {}));
+            defer(&first, 4);
+            defer(&second, 0);
+            defer(&first, 5);
+            second.together(&mut || {
+                defer(&second, 1);
+                defer(&first, 6);
+                defer(&second, 2);
+            });
+            defer(&first, 7);
+        });
+        defer(&first, 8);
+        assert_eq!(take_numbers(&first, start), Vec::from_iter(0..9));
+        assert_eq!(take_numbers(&second, start), [0, 1, 2]);
+        first.together(&mut || {
+            (0..=MAX_DEFERRED as u64).for_each(|n| defer(&first, n));
+            assert_eq!(first.queue().len(), MAX_DEFERRED);
+        });
+    }
+
+    #[test]
+    fn a_deferred_proposal_is_answered_also_when_it_is_proposed_by_an_answer() {
+        let (stopped, start) = (proposer(), clock::now());
+        stopped.stop();
+        let (answer, answers) = std::sync::mpsc::channel();
+        stopped.together(&mut || {
+            let (again, answer) = (stopped.clone(), answer.clone());
+            let repeat = move |_| {
+                let done = move |result: Result<_, _>| answer.send(result).expect("is received");
+                again.propose_deferred(numbered(start, 1), Box::new(done));
+            };
+            stopped.propose_deferred(numbered(start, 0), Box::new(repeat));
+        });
+        assert!(matches!(answers.try_recv(), Ok(Err(ProposeError::Stopped))));
     }
 }

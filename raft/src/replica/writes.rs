@@ -36,19 +36,42 @@ impl Replica {
         proposal: Proposal,
         done: impl FnOnce(Result<Stored, ProposeError>) + Send + 'static,
     ) {
+        match self.check_proposal(&proposal) {
+            Ok(()) => self.shared.proposer.propose(proposal, Box::new(done)),
+            Err(error) => done(Err(error)),
+        }
+    }
+
+    /// As [`Replica::propose`]. Within [`Replica::together`], all such proposals enter the queue at once, at its end or
+    /// before the next other proposal of this thread. So a later proposal of another thread may overtake them.
+    pub fn propose_deferred(
+        &self,
+        proposal: Proposal,
+        done: impl FnOnce(Result<Stored, ProposeError>) + Send + 'static,
+    ) {
+        match self.check_proposal(&proposal) {
+            Ok(()) => self
+                .shared
+                .proposer
+                .propose_deferred(proposal, Box::new(done)),
+            Err(error) => done(Err(error)),
+        }
+    }
+
+    fn check_proposal(&self, proposal: &Proposal) -> Result<(), ProposeError> {
         // Commands are small: their size does not matter.
-        if !DiskUse::of(&proposal).finds_place(&self.shared.store.log, 0) {
-            return done(Err(ProposeError::DiskFull));
+        if !DiskUse::of(proposal).finds_place(&self.shared.store.log, 0) {
+            return Err(ProposeError::DiskFull);
         }
         if !proposal.messages.is_empty() {
             if self.is_full() {
-                return done(Err(ProposeError::DiskFull));
+                return Err(ProposeError::DiskFull);
             }
-            if self.has_too_few_in_sync_for(&proposal) {
-                return done(Err(ProposeError::NotEnoughInSync));
+            if self.has_too_few_in_sync_for(proposal) {
+                return Err(ProposeError::NotEnoughInSync);
             }
         }
-        self.shared.proposer.propose(proposal, Box::new(done));
+        Ok(())
     }
 
     /// Whether messages with the acknowledgement level of this proposal are refused because of `minInSyncReplicas`.
