@@ -2,8 +2,8 @@
 //!
 //! Consumers of one group that wait for the same messages form a [`WaitingGroup`]. A wait ends in one of three ways:
 //!
-//! - A message arrives. The apply path notes that, for one atomic read when no consumer waits. One task ([`run_woken`])
-//!   then serves the group.
+//! - A message arrives. The apply path notes that, for one atomic read when no consumer waits. A task ([`run_woken`])
+//!   then serves the group. Many woken groups are shared among one such task for each thread.
 //! - The consumer's time is over ([`watch`]).
 //! - This replica stops leading, or loses its lease for longer than [`LEASE_GRACE`]. All consumers are released. They
 //!   ask again, and reach the new leader.
@@ -16,7 +16,7 @@
 //!   order in which they came. A round also moves the offsets over messages that no filter matches, so every message
 //!   starts one.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -32,6 +32,9 @@ use crate::set::BrokerSet;
 
 /// Locks over which the groups are spread, so that applying and consuming rarely meet.
 const SHARDS: usize = 64;
+
+/// Woken groups that a task takes at once. Fewer are not worth waking another thread.
+const GROUPS_AT_ONCE: usize = 32;
 
 /// Tags codes of a group's new messages that are told apart.
 const MAX_CODES: usize = 16;
@@ -236,7 +239,7 @@ pub struct WaitingConsumers<C> {
     pub account: Arc<Account>,
     /// Consumers of one group, at most.
     max_in_group: usize,
-    woken: Mutex<Groups<C>>,
+    woken: Mutex<VecDeque<Arc<WaitingGroup<C>>>>,
     wake: Notify,
 }
 
@@ -292,19 +295,16 @@ impl<C: WaitingConsumer> WaitingConsumers<C> {
             return;
         }
         let mut woken = Vec::new();
-        let mut before: Option<&Arrived> = None;
+        // Hundreds of groups may wait for a queue, so each queue is looked at only once for each tag.
+        let mut seen = HashSet::with_hasher(self.hasher.clone());
+        let mut before = None;
         for message in messages {
             let (queue_id, code) = match C::FOR_ONE_QUEUE {
                 true => (message.queue_id, Some(message.tags_code)),
                 false => (ALL_QUEUES, None),
             };
-            // Neighbours often tell the groups nothing new.
-            let is_alike = |before: &Arrived| {
-                let same_queue =
-                    (before.queue_id, before.tags_code) == (message.queue_id, message.tags_code);
-                before.topic == message.topic && (same_queue || !C::FOR_ONE_QUEUE)
-            };
-            if before.replace(message).is_some_and(is_alike) {
+            let news = (message.topic.as_str(), queue_id, code);
+            if before.replace(news) == Some(news) || (messages.len() > 1 && !seen.insert(news)) {
                 continue;
             }
             let source = (message.topic.clone(), queue_id);
@@ -330,10 +330,28 @@ impl<C: WaitingConsumer> WaitingConsumers<C> {
     }
 
     /// Has [`run_woken`] serve these groups.
-    pub fn serve_soon(&self, mut groups: Groups<C>) {
+    pub fn serve_soon(&self, groups: Groups<C>) {
         if !groups.is_empty() {
-            self.woken.lock().append(&mut groups);
+            self.woken.lock().extend(groups);
             self.wake.notify_one();
+        }
+    }
+
+    /// Waits for woken groups, and takes a share of them. If more are left, another caller is woken.
+    async fn next_woken(&self) -> Groups<C> {
+        loop {
+            let (share, more) = {
+                let mut woken = self.woken.lock();
+                let count = woken.len().min(GROUPS_AT_ONCE);
+                (Vec::from_iter(woken.drain(..count)), !woken.is_empty())
+            };
+            if more {
+                self.wake.notify_one();
+            }
+            match share.is_empty() {
+                true => self.wake.notified().await,
+                false => return share,
+            }
         }
     }
 
@@ -420,13 +438,14 @@ fn remove<C>(
     }
 }
 
-/// Serves groups for which messages have arrived; for the life of the set.
+/// Serves groups for which messages have arrived; for the life of the set. It can run on several threads at once.
 pub async fn run_woken<S: LongPolling>(service: Arc<S>) {
     let waiting = service.waiting();
     loop {
-        waiting.wake.notified().await;
-        let woken = std::mem::take(&mut *waiting.woken.lock());
+        let woken = waiting.next_woken().await;
         woken.iter().for_each(|group| service.serve(group));
+        // Groups may be woken as fast as they are served, and their answers have to be written.
+        tokio::task::consume_budget().await;
     }
 }
 

@@ -302,9 +302,7 @@ async fn serve(
     };
     let mut tasks = vec![
         spawn(door.waiting_room.clone().run(reaches_leader)),
-        spawn(consume::waiting::run_woken(door.pulls.clone())),
         spawn(consume::waiting::watch(door.pulls.clone())),
-        spawn(consume::waiting::run_woken(door.pops.clone())),
         spawn(consume::waiting::watch(door.pops.clone())),
         spawn(consume::pop::revive::run(door.pops.clone())),
         spawn(consume::pop::set_back::run(door.pops.clone())),
@@ -347,6 +345,10 @@ async fn serve(
         spawn(find_set::run(set.clone(), client.clone(), unsigned)),
         spawn(attach::run(door.attach.clone(), client.clone())),
     ];
+    for _ in 0..set.runtime.metrics().num_workers() {
+        tasks.push(spawn(consume::waiting::run_woken(door.pulls.clone())));
+        tasks.push(spawn(consume::waiting::run_woken(door.pops.clone())));
+    }
     if grpc_place.is_none() {
         let (place, door) = (shared.grpc_port.clone(), door.clone());
         tasks.push(spawn(take_grpc_port(place, door, entrance.clone(), bind)));

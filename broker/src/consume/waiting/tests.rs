@@ -71,7 +71,7 @@ fn names<const ONE_QUEUE: bool>(all: &[Fake<ONE_QUEUE>]) -> Vec<&'static str> {
 impl<C> WaitingConsumers<C> {
     /// The groups that [`run_woken`] would serve now.
     fn take_woken(&self) -> Vec<Arc<WaitingGroup<C>>> {
-        std::mem::take(&mut *self.woken.lock())
+        std::mem::take(&mut *self.woken.lock()).into()
     }
 }
 
@@ -99,6 +99,26 @@ fn a_message_wakes_the_consumers_of_its_queue_and_tells_its_tags() {
     let woken = waiting.take_woken();
     assert_eq!(woken.len(), 1);
     assert_eq!(woken[0].take(wants(9)).len(), 1);
+}
+
+#[test]
+fn the_groups_of_one_queue_are_shared_among_tasks() {
+    use futures_util::FutureExt;
+
+    let (waiting, _seat) = waiting::<true>();
+    for n in 0..2 * GROUPS_AT_ONCE + 1 {
+        assert!(waiting.enter(fake(&format!("G{n}"), "one")).is_ok());
+    }
+    let mut tasks = [(); 4].map(|()| Box::pin(waiting.next_woken()));
+    assert!(tasks.iter_mut().all(|task| task.now_or_never().is_none()));
+    waiting.arrived(&[message("T", 1, 7), message("T", 0, 7), message("T", 1, 7)]);
+    let shares = tasks
+        .each_mut()
+        .map(|task| task.now_or_never().map(|share| share.len()));
+    assert_eq!(
+        shares,
+        [Some(GROUPS_AT_ONCE), Some(GROUPS_AT_ONCE), Some(1), None]
+    );
 }
 
 #[test]
