@@ -25,7 +25,7 @@ use std::sync::atomic::{AtomicIsize, AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
 
-/// Bytes that all client connections of a process may hold. With more, they are not read.
+/// Bytes that all client connections of a process may hold, except on a large machine. With more, they are not read.
 pub const INBOUND_BYTES: usize = 96 * 1024 * 1024;
 /// Sum of the floors of all connections, in bytes.
 const FLOORS: usize = 32 * 1024 * 1024;

@@ -186,7 +186,7 @@ impl Node {
         environment.process.on_thread_start(use_common_arena);
         let node = Arc::new(Self {
             settings: Mutex::new(settings),
-            shared: Shared::new(environment),
+            shared: Shared::sized_to_machine(environment),
             start,
             say,
             states: States(Arc::new(watch::Sender::new(states))),

@@ -9,6 +9,7 @@ pub mod default_name;
 pub mod exit;
 mod founding;
 mod hooks;
+mod machine_size;
 mod namesakes;
 mod options;
 mod peer_port;

@@ -5,10 +5,10 @@ use std::sync::atomic::Ordering;
 
 use raftmq_raft::environment::Environment;
 use raftmq_remoting::budget::Budget;
-use raftmq_server::limits;
 use raftmq_tiered::TieredStore;
 use tokio::sync::Semaphore;
 
+use super::machine_size::MachineSize;
 use super::tiered::Stores;
 use crate::container::OwnProcess;
 use crate::door::console::ConsoleDoor;
@@ -61,7 +61,7 @@ pub struct Shared {
 impl Shared {
     /// For a process whose replicas run in this environment.
     pub fn new(environment: Environment) -> Self {
-        let memory = usize::try_from(limits::memory_bytes()).unwrap_or(usize::MAX);
+        let memory = MachineSize::of_process().memory;
         environment
             .process
             .tail_budget
@@ -82,6 +82,17 @@ impl Shared {
             tiered_stores: Arc::default(),
             process: OwnProcess::default(),
             grpc_port: Arc::new(Semaphore::new(1)),
+        }
+    }
+
+    /// For a process that has its machine to itself: some bounds grow with that machine.
+    pub(crate) fn sized_to_machine(environment: Environment) -> Self {
+        let machine = MachineSize::of_process();
+        let entries = &environment.process.entries_in_flight;
+        entries.store(machine.entries_in_flight(), Ordering::Relaxed);
+        Self {
+            request_memory: Arc::new(Budget::new(machine.request_memory())),
+            ..Self::new(environment)
         }
     }
 

@@ -16,6 +16,9 @@ use crate::environment::heartbeats::Heartbeats;
 use crate::environment::locks::Locks;
 use crate::environment::take_overs::TakeOvers;
 
+/// The entries that a leader has in flight on a small machine: disk, network and apply work on different ones.
+pub const ENTRIES_IN_FLIGHT: usize = 4;
+
 /// See the module's text.
 pub struct Process {
     /// Threads of the runtime.
@@ -38,6 +41,8 @@ pub struct Process {
     pub tail_budget: Arc<TailBudget>,
     /// Limit on the caches and write buffers of all metadata stores, bytes. It must be set before the first replica opens.
     pub metadata_budget: Arc<AtomicUsize>,
+    /// The entries that each leader may have in flight. It must be set before the first replica opens.
+    pub entries_in_flight: AtomicUsize,
 }
 
 impl Process {
@@ -55,6 +60,7 @@ impl Process {
             direct_writes: Arc::new(DirectWrites::new(threads)),
             tail_budget: Arc::default(),
             metadata_budget: Arc::new(AtomicUsize::new(usize::MAX)),
+            entries_in_flight: AtomicUsize::new(ENTRIES_IN_FLIGHT),
         })
     }
 

@@ -28,8 +28,6 @@ use crate::log::ticket::{Acknowledge, InFlight, Ticket};
 use crate::log::types::{CommittedLeaderId, Proposed};
 use crate::options::Member;
 
-/// Entries in flight at once: disk, network and apply work on different ones.
-const MAX_ENTRIES_IN_FLIGHT: usize = 4;
 /// Another entry is started beside one in flight only with so much in it. Fewer requests wait until that one is answered,
 /// and by then there are more.
 const WORTH_AN_ENTRY: Amount = Amount {
@@ -55,6 +53,8 @@ pub struct ProposeLoop {
     pub state: Arc<AppliedState>,
     /// The Raft core, once this replica belongs to a set.
     pub core: Arc<OnceLock<Raft>>,
+    /// Entries in flight at once.
+    pub max_entries: usize,
 }
 
 impl ProposeLoop {
@@ -99,7 +99,10 @@ impl ProposeLoop {
                         let waiting = self.proposer.queue().len();
                         delay.worth(waiting, now).unwrap_or(Amount::ANY)
                     }
-                    1..MAX_ENTRIES_IN_FLIGHT if in_flight.bytes() < MAX_BYTES_IN_FLIGHT => {
+                    entries
+                        if entries < self.max_entries
+                            && in_flight.bytes() < MAX_BYTES_IN_FLIGHT =>
+                    {
                         WORTH_AN_ENTRY
                     }
                     _ => Amount::NEVER,
@@ -265,6 +268,7 @@ mod tests {
             lease: Arc::new(Lease::new(Duration::from_secs(1))),
             state: Arc::new(state),
             core: Arc::default(),
+            max_entries: 1,
         }
     }
 

@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use tokio::sync::watch;
 use tonic::codegen::Service;
@@ -48,6 +49,11 @@ pub async fn start(
         lease: shared.lease.clone(),
         state: shared.store.state.clone(),
         core: parts.propose_to.clone(),
+        max_entries: shared
+            .environment
+            .process
+            .entries_in_flight
+            .load(Ordering::Relaxed),
     };
     shared.tasks.spawn(propose.run(shared.role.subscribe()));
     let membership = shared.identity.lock().membership.clone();
