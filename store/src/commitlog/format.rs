@@ -14,6 +14,8 @@
 //! one. So after a truncation, an old entry with the right position and index does not count as the successor of a new
 //! one. An entry never spans two segments.
 
+use crc_fast::{CrcAlgorithm, Digest};
+
 use crate::error::{Result, StoreError};
 
 /// "RMQ1": begins an entry.
@@ -141,9 +143,12 @@ impl EntryHeader {
 
 /// CRC32C of a whole entry, its CRC field counted as zero.
 pub fn compute_crc(entry: &[u8]) -> u32 {
-    let crc = crc32c::crc32c(&entry[..CRC_AT]);
-    let crc = crc32c::crc32c_append(crc, &[0; 4]);
-    crc32c::crc32c_append(crc, &entry[CRC_AT + 4..])
+    // With vector instructions this library is four times as fast as `crc32c` on long entries.
+    let mut crc = Digest::new(CrcAlgorithm::Crc32Iscsi);
+    crc.update(&entry[..CRC_AT]);
+    crc.update(&[0; 4]);
+    crc.update(&entry[CRC_AT + 4..]);
+    crc.finalize() as u32
 }
 
 /// Decodes and checks a whole entry.
