@@ -189,3 +189,63 @@ impl LogTail {
         self.bytes = 0;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::draft::{Draft, EntryPlace};
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    /// An entry of a little more than 1 MiB. Positions only have to grow.
+    fn entry(index: u64, term: u64) -> RawEntry {
+        let place = EntryPlace {
+            index,
+            term,
+            position: 2 * MIB * index,
+            previous: 0,
+            previous_crc: 0,
+            store_timestamp: 0,
+        };
+        let (header, bytes) = Draft::membership(&[0; MIB as usize]).seal(place, &[]);
+        RawEntry { header, bytes }
+    }
+
+    fn push(tail: &mut LogTail, entry: &RawEntry, appender: Appender, written: u64) {
+        let parsed = Some((ParsedEntry::default(), appender));
+        tail.push_parsed(entry.clone(), parsed, written);
+    }
+
+    #[test]
+    fn a_follower_keeps_few_entries_once_they_are_written_and_applied() {
+        let first_kept = |appender, applied: u64, written: u64| {
+            let mut tail = LogTail::new(16 * MIB as usize, Arc::default());
+            for entry in (0..20).map(|index| entry(index, 1)) {
+                push(&mut tail, &entry, appender, 2 * MIB * written);
+                if entry.header.index < applied {
+                    assert!(tail.take_parsed(&entry.header).is_some());
+                }
+            }
+            tail.first_index()
+        };
+        assert_eq!(first_kept(Appender::Leader, 20, 20), Some(5));
+        assert_eq!(first_kept(Appender::Follower, 20, 20), Some(17));
+        assert_eq!(first_kept(Appender::Follower, 10, 20), Some(10));
+        assert_eq!(first_kept(Appender::Follower, 0, 20), Some(5));
+        assert_eq!(first_kept(Appender::Follower, 20, 2), Some(2));
+    }
+
+    #[test]
+    fn the_parsed_form_of_a_truncated_entry_is_not_given_for_its_replacement() {
+        let mut tail = LogTail::new(usize::MAX, Arc::default());
+        let (truncated, replacement) = (entry(0, 1), entry(0, 2));
+        push(&mut tail, &truncated, Appender::Follower, 0);
+        assert!(tail.take_parsed(&replacement.header).is_none());
+        assert!(tail.pop_after(None).is_some());
+        assert_eq!(tail.bytes, 0);
+        push(&mut tail, &replacement, Appender::Follower, 0);
+        assert!(tail.take_parsed(&truncated.header).is_none());
+        assert!(tail.take_parsed(&replacement.header).is_some());
+        assert!(tail.take_parsed(&replacement.header).is_none());
+    }
+}

@@ -127,6 +127,64 @@ fn entries_roll_over_segments_and_come_back_after_a_kill() {
 }
 
 #[test]
+fn an_entry_is_parsed_into_groups_of_one_topic() {
+    use super::parsed::{Part, Queueing};
+    use raftmq_remoting::message::{properties, sysflag, tags_code};
+
+    let dir = tempfile::tempdir().expect("temp dir");
+    let log = open(dir.path());
+    let keyed = |topic, queue_id, id: &str| NewMessage {
+        properties: properties::encode([("UNIQ_KEY", id), ("TAGS", "tag")]),
+        ..message(topic, queue_id, b"body")
+    };
+    let rolled_back = NewMessage {
+        sys_flag: sysflag::TRANSACTION_ROLLBACK,
+        ..keyed("T", 0, "c")
+    };
+    let mut draft = Draft::new(0);
+    let first = [keyed("T", 1, "a"), keyed("T", 0, "b"), rolled_back];
+    for message in first.iter().chain([&keyed("U", 1, "a")]) {
+        draft.push_message(message).expect("fits");
+    }
+    let command = Command::TimerDone { keys: Vec::new() };
+    draft.push_command(&command).expect("fits");
+    for message in [keyed("U", 1, "d"), keyed("T", 1, "e")] {
+        draft.push_message(&message).expect("fits");
+    }
+    let placed = append_draft(&log, 1, 0, draft).expect("persisted");
+    let offsets: Vec<i64> = placed.iter().map(|one| one.queue_offset).collect();
+    assert_eq!(offsets, [0, 0, 0, 0, 1, 1]);
+
+    let entry = log.read_entries(0, 1, usize::MAX).expect("reads").remove(0);
+    // First the form that the log has kept, then one that is made anew.
+    for parsed in [log.take_parsed(&entry), log.take_parsed(&entry)] {
+        let (mut groups, mut places) = (Vec::new(), placed.iter());
+        for part in parsed.parts() {
+            match part {
+                Part::Messages(topic, messages) => {
+                    groups.push(format!("{topic}{}", messages.len()));
+                    for (message, place) in messages.iter().zip(&mut places) {
+                        let view = StoredRecord::parse(&entry.bytes[message.place()]);
+                        let view = view.expect("a record");
+                        assert_eq!(view.physical_offset(), place.physical_offset);
+                        assert_eq!(message.queue_offset, place.queue_offset);
+                        assert_eq!(message.tags_code, tags_code(Some("tag")));
+                        let id = view.property("UNIQ_KEY").filter(|id| *id != "c");
+                        let hash = id.map(|id| crate::key_index::key_hash(topic, id));
+                        assert_eq!(message.unique_hash, hash);
+                        assert_eq!(message.queueing == Queueing::Queued, id.is_some());
+                    }
+                }
+                Part::Command(place) => assert_eq!(entry.bytes[place], command.encode()[..]),
+                Part::Unreadable(_) => panic!("every record is readable"),
+            }
+        }
+        assert_eq!(groups, ["T3", "U1", "U1", "T1"]);
+    }
+    log.close();
+}
+
+#[test]
 fn times_do_not_go_back_unless_a_clock_was_far_ahead() {
     let (leads, follows) = (
         tempfile::tempdir().expect("temp dir"),
