@@ -1,7 +1,7 @@
 //! Appending. A leader's drafts get their position and stamps. A follower's entries are checked against the log. Only
 //! the Raft core's task calls this. The storage thread gets one operation for each batch.
 //!
-//! Readers of the tail need the lock of the log's state. So no byte of an entry is read or written while it is held. The end of
+//! Readers of the tail need the lock of the log's state. So no message record is read or written while it is held. The end of
 //! the log does not move meanwhile, because the same task truncates.
 
 use std::sync::atomic::Ordering;
@@ -13,7 +13,7 @@ use super::format::{EntryKind, PAD_HEADER_LEN, pad_header};
 use super::log_time::log_time;
 use super::ops::{Append, Done, LogOp, Write};
 use super::parsed::ParsedEntry;
-use super::tail::{Appender, RawEntry};
+use super::tail::RawEntry;
 use super::{CommitLog, EntryId, LogState};
 use crate::error::{Result, StoreError};
 
@@ -56,7 +56,7 @@ impl AppendBatch<'_> {
         let placed = draft.take_offsets(place, &mut state.offsets);
         drop(state);
         let (header, bytes) = draft.seal(place, &placed);
-        let parsed = (ParsedEntry::of(&header, &bytes), Appender::Leader);
+        let parsed = ParsedEntry::of(&header, &bytes);
         let entry = RawEntry { header, bytes };
         let before = last.map_or(0, |l| l.store_timestamp);
         let timestamp = placed
@@ -107,7 +107,6 @@ impl AppendBatch<'_> {
         let before = state.last.map_or(0, |l| l.store_timestamp);
         let timestamp = parsed.last_timestamp();
         let timestamp = timestamp.map_or(before, |time| log_time(before, time));
-        let parsed = (parsed, Appender::Follower);
         self.finish(&mut state, RawEntry { header, bytes }, parsed, timestamp);
         Ok(())
     }
@@ -138,7 +137,7 @@ impl AppendBatch<'_> {
         &mut self,
         state: &mut LogState,
         entry: RawEntry,
-        parsed: (ParsedEntry, Appender),
+        parsed: ParsedEntry,
         store_timestamp: i64,
     ) {
         self.writes.push(Write {

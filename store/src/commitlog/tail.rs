@@ -10,10 +10,6 @@ use bytes::Bytes;
 use super::format::EntryHeader;
 use super::parsed::ParsedEntry;
 
-/// Bytes of applied entries that a follower keeps. It serves neither other replicas nor the consumers of the newest
-/// messages. With a short tail, it receives entries into memory that is still in the processor's cache.
-const FOLLOWER_BYTES: usize = 4 * 1024 * 1024;
-
 /// An entry with its decoded header.
 #[derive(Debug, Clone)]
 pub struct RawEntry {
@@ -56,13 +52,6 @@ impl TailBudget {
     fn share(&self) -> usize {
         self.bytes.load(Ordering::Relaxed) / self.tails.load(Ordering::Relaxed).max(1)
     }
-}
-
-/// Why a replica has appended an entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Appender {
-    Leader,
-    Follower,
 }
 
 #[derive(Debug)]
@@ -111,25 +100,15 @@ impl LogTail {
     }
 
     /// As [`Self::push`], and keeps the parsed entry for [`Self::take_parsed`].
-    pub(super) fn push_parsed(
-        &mut self,
-        raw: RawEntry,
-        parsed: Option<(ParsedEntry, Appender)>,
-        written: u64,
-    ) {
-        let (parsed, appender) = parsed.unzip();
+    pub(super) fn push_parsed(&mut self, raw: RawEntry, parsed: Option<ParsedEntry>, written: u64) {
         let entry = TailEntry { raw, parsed };
         self.bytes += entry.memory();
         self.entries.push_back(entry);
         let limit = self.limit.min(self.budget.share());
-        let limit_if_applied = match appender {
-            Some(Appender::Follower) => limit.min(FOLLOWER_BYTES),
-            _ => limit,
-        };
-        while self.entries.len() > 1
+        while self.bytes > limit
+            && self.entries.len() > 1
             && let Some(front) = self.entries.front()
             && front.raw.end() <= written
-            && (self.bytes > limit || (self.bytes > limit_if_applied && front.parsed.is_none()))
         {
             self.bytes -= front.memory();
             self.entries.pop_front();
@@ -194,56 +173,38 @@ impl LogTail {
 mod tests {
     use super::super::draft::{Draft, EntryPlace};
     use super::*;
+    use crate::command::Command;
 
-    const MIB: u64 = 1 << 20;
-
-    /// An entry of a little more than 1 MiB. Positions only have to grow.
-    fn entry(index: u64, term: u64) -> RawEntry {
+    fn entry(term: u64) -> RawEntry {
         let place = EntryPlace {
-            index,
+            index: 0,
             term,
-            position: 2 * MIB * index,
+            position: 0,
             previous: 0,
             previous_crc: 0,
             store_timestamp: 0,
         };
-        let (header, bytes) = Draft::membership(&[0; MIB as usize]).seal(place, &[]);
+        let mut draft = Draft::new(0);
+        let command = Command::TimerDone { keys: Vec::new() };
+        draft.push_command(&command).expect("fits");
+        let (header, bytes) = draft.seal(place, &[]);
         RawEntry { header, bytes }
     }
 
-    fn push(tail: &mut LogTail, entry: &RawEntry, appender: Appender, written: u64) {
-        let parsed = Some((ParsedEntry::default(), appender));
-        tail.push_parsed(entry.clone(), parsed, written);
-    }
-
-    #[test]
-    fn a_follower_keeps_few_entries_once_they_are_written_and_applied() {
-        let first_kept = |appender, applied: u64, written: u64| {
-            let mut tail = LogTail::new(16 * MIB as usize, Arc::default());
-            for entry in (0..20).map(|index| entry(index, 1)) {
-                push(&mut tail, &entry, appender, 2 * MIB * written);
-                if entry.header.index < applied {
-                    assert!(tail.take_parsed(&entry.header).is_some());
-                }
-            }
-            tail.first_index()
-        };
-        assert_eq!(first_kept(Appender::Leader, 20, 20), Some(5));
-        assert_eq!(first_kept(Appender::Follower, 20, 20), Some(17));
-        assert_eq!(first_kept(Appender::Follower, 10, 20), Some(10));
-        assert_eq!(first_kept(Appender::Follower, 0, 20), Some(5));
-        assert_eq!(first_kept(Appender::Follower, 20, 2), Some(2));
+    fn push(tail: &mut LogTail, entry: &RawEntry) {
+        let parsed = ParsedEntry::of(&entry.header, &entry.bytes);
+        tail.push_parsed(entry.clone(), Some(parsed), 0);
     }
 
     #[test]
     fn the_parsed_form_of_a_truncated_entry_is_not_given_for_its_replacement() {
         let mut tail = LogTail::new(usize::MAX, Arc::default());
-        let (truncated, replacement) = (entry(0, 1), entry(0, 2));
-        push(&mut tail, &truncated, Appender::Follower, 0);
+        let (truncated, replacement) = (entry(1), entry(2));
+        push(&mut tail, &truncated);
         assert!(tail.take_parsed(&replacement.header).is_none());
         assert!(tail.pop_after(None).is_some());
         assert_eq!(tail.bytes, 0);
-        push(&mut tail, &replacement, Appender::Follower, 0);
+        push(&mut tail, &replacement);
         assert!(tail.take_parsed(&truncated.header).is_none());
         assert!(tail.take_parsed(&replacement.header).is_some());
         assert!(tail.take_parsed(&replacement.header).is_none());
