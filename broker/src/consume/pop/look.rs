@@ -12,6 +12,7 @@ use raftmq_store::pops::{InFlight, InOrder, PLACES, Pop as Handing, PopId, bit};
 use raftmq_tiered::read::ColdMessages;
 
 use super::Pops;
+use super::proposed::Progress;
 use crate::consume::replica_choice::is_first_offset;
 use crate::filter::MessageFilter;
 use crate::set::BrokerSet;
@@ -32,6 +33,8 @@ pub struct QueueCursor {
     pub next: i64,
     /// It is consumed in order, and another consumer has its messages.
     pub blocked: bool,
+    /// Messages that earlier rounds have in flight.
+    in_flight: usize,
 }
 
 /// The next message may be on disk only.
@@ -108,15 +111,14 @@ pub struct QueueReader<'a> {
 }
 
 impl QueueReader<'_> {
-    /// The group's position in the queue.
-    pub fn cursor(&self, from_end: bool) -> QueueCursor {
-        let stored = self
-            .set
-            .state()
-            .offset(self.group, self.topic, self.queue_id);
+    /// The group's position in the queue, behind the pops that are proposed in this term.
+    pub fn cursor(&self, term: u64, from_end: bool) -> QueueCursor {
+        let queue = (self.group, self.topic, self.queue_id);
+        let Progress { offset, in_flight } = self.pops.progress(term, queue);
         QueueCursor {
-            from: stored.unwrap_or(-1),
-            next: stored.unwrap_or_else(|| self.first(from_end)),
+            from: offset.unwrap_or(-1),
+            next: offset.unwrap_or_else(|| self.first(from_end)),
+            in_flight,
             blocked: false,
         }
     }
@@ -177,8 +179,7 @@ impl QueueReader<'_> {
                 Again::Repaired | Again::Gone => {}
             }
         }
-        let limit = self.set.config().pop_inflight_threshold;
-        if popped.in_flight(self.group, self.topic, self.queue_id) >= limit {
+        if cursor.in_flight >= self.set.config().pop_inflight_threshold {
             return Ok(None);
         }
         let found = self.read(cursor.next, None)?;

@@ -6,9 +6,9 @@
 //! whichever replica dies. Only the leader serves pops.
 //!
 //! All pops of a group for a topic are served together, one round at a time ([`round`]). A round reads the queues once
-//! for all consumers that wait, in the order in which they came, and proposes everything that they get in one entry. A
-//! consumer that gets nothing waits until a message arrives, a queue in order is free again, or its time is over
-//! ([`crate::consume::waiting`]).
+//! for all consumers that wait, in the order in which they came, and proposes everything that they get in one entry
+//! ([`hand_out`]). The next round does not wait for that commit ([`proposed`]). A consumer that gets nothing waits until a
+//! message arrives, a queue in order is free again, or its time is over ([`crate::consume::waiting`]).
 //!
 //! [`revive`] stores messages again that were not acknowledged in time. [`claims::Claims`] keeps that and
 //! acknowledgements apart.
@@ -19,8 +19,10 @@ mod bury;
 mod claims;
 mod cold;
 pub mod delivery;
+mod hand_out;
 pub mod handle;
 mod look;
+mod proposed;
 mod request;
 pub mod revive;
 mod round;
@@ -31,7 +33,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use parking_lot::Mutex;
-use raftmq_store::pops::PopId;
+use raftmq_store::pops::{InFlight, PopId};
 use raftmq_store::{storable, version};
 
 pub use ack::InvisibleTimeChange;
@@ -39,6 +41,7 @@ use auto_renewal::AutoRenewals;
 pub use bury::DeadLetter;
 use claims::Claims;
 use cold::ColdPops;
+use proposed::{Progress, ProposedPops};
 pub use request::{PopOutcome, PopPurpose, PopRequest, PoppedMessages, PoppedPart};
 pub use waiting::WaitingPop;
 
@@ -59,6 +62,8 @@ pub struct Pops {
     /// With the account of all pops that are not answered yet.
     pub waiting: WaitingConsumers<WaitingPop>,
     claims: Mutex<Claims>,
+    /// Locked after `claims`, and before applied state.
+    proposed: Mutex<ProposedPops>,
     auto_renewals: AutoRenewals,
     cold: ColdPops,
 }
@@ -69,6 +74,7 @@ impl Pops {
             set,
             waiting: waiting::waiting_pops(),
             claims: Mutex::default(),
+            proposed: Mutex::default(),
             auto_renewals: AutoRenewals::new(clients),
             cold: ColdPops::default(),
         }
@@ -153,6 +159,22 @@ impl Pops {
             false => pop.requester.answer(Ok(PopOutcome::Nothing)),
         };
         set.wait_for_quota(owed, longest, enter);
+    }
+
+    /// How far a group is in a queue when all pops of this term are applied.
+    fn progress(&self, term: u64, queue: (&str, &str, i32)) -> Progress {
+        let (state, (group, topic, queue_id)) = (self.set.state(), queue);
+        let proposed = self.proposed.lock();
+        // In this order, a pop that is being applied is not counted twice.
+        let in_flight = state.popped().in_flight(group, topic, queue_id);
+        let offset = state.offset(group, topic, queue_id);
+        proposed.progress(term, queue, Progress { offset, in_flight })
+    }
+
+    /// The messages of a pop that is proposed or applied.
+    fn in_flight(&self, id: &PopId) -> Option<InFlight> {
+        let proposed = self.proposed.lock().get(id).cloned();
+        proposed.or_else(|| self.set.state().popped().get(id))
     }
 }
 

@@ -1,29 +1,23 @@
-//! One round for the pops of a group and a topic: it reads the queues for all consumers that wait, and proposes
-//! everything that they get in one entry.
+//! One round for the pops of a group and a topic: it reads the queues for all consumers that wait.
+//! [`super::hand_out`] proposes what they get.
 
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raftmq_raft::{Proposal, ProposeError};
-use raftmq_store::Command;
-use raftmq_store::pops::{InFlight, Pop as Handing, PopAck, PopId};
+use raftmq_store::pops::{InFlight, Pop as Handing, PopId};
 
 use super::Pops;
-use super::claims::Side;
 use super::look::{OnDisk, QueueCursor, QueueReader, look_again};
-use super::request::{PopOutcome, PopPurpose, PopRequest, PoppedMessages, PoppedPart};
+use super::request::{PopPurpose, PopRequest, PoppedPart};
 use super::waiting::{PopGroup, WaitingPop};
 use crate::consume::waiting::LongPolling;
 use crate::failure::{Reason, Refusal};
 use crate::message::priority::{self, PRIORITY_FACTOR};
 use crate::names::PopTopic;
 use crate::random::random_below;
-use crate::set::evidence::Confirmed;
 
-/// How soon a queue is looked at again whose messages were being acknowledged, ms.
-const CLAIMED_LOOK_MS: i64 = 100;
 /// How soon a cold queue is looked at again if no arriving block wakes the group, ms.
 const COLD_LOOK_MS: i64 = 500;
 
@@ -31,29 +25,31 @@ const COLD_LOOK_MS: i64 = 500;
 type Queue = (PopTopic, i32);
 
 /// A consumer with the messages that it gets.
-struct Share {
-    pop: WaitingPop,
-    parts: Vec<(PoppedPart, Handing)>,
-    rest: i64,
+pub struct Share {
+    pub pop: WaitingPop,
+    pub parts: Vec<(PoppedPart, Handing)>,
+    pub rest: i64,
 }
 
 /// A round so far.
 #[derive(Default)]
-struct Round {
+pub struct Round {
+    /// The term in which it began.
+    pub term: u64,
     cursors: HashMap<Queue, QueueCursor>,
-    shares: Vec<Share>,
+    pub shares: Vec<Share>,
     /// Consumers that get nothing.
-    rest: Vec<WaitingPop>,
+    pub rest: Vec<WaitingPop>,
     /// Offsets that moved over messages which no consumer wants.
-    moves: Vec<Handing>,
+    pub moves: Vec<Handing>,
     /// When a queue in order is free, ms since 1970.
-    look_at: Option<i64>,
+    pub look_at: Option<i64>,
     /// A consumer without a filter has found nothing: neither will the next one.
     empty: bool,
     /// Messages were left out because they have to come from the bucket first.
     has_missed: Cell<bool>,
     /// Cold queues in which the group's offset moves, with the new offset.
-    cold_moves: Vec<(PopId, i64)>,
+    pub cold_moves: Vec<(PopId, i64)>,
 }
 
 impl Pops {
@@ -64,11 +60,13 @@ impl Pops {
         waiting: Vec<WaitingPop>,
         disk: bool,
     ) {
+        // Read before the lease: a term that has begun since may not have applied the earlier ones yet.
+        let term = self.set.replica.role().term;
         let Ok(lease) = self.set.lease() else {
             self.end_round(&group, Vec::new(), None);
             return waiting.into_iter().for_each(|pop| self.release(pop));
         };
-        let round = match self.share(&group, waiting, disk) {
+        let round = match self.share(&group, term, waiting, disk) {
             Ok(round) => round,
             Err((waiting, OnDisk)) => {
                 let pops = self.clone();
@@ -91,10 +89,14 @@ impl Pops {
     fn share(
         self: &Arc<Self>,
         group: &PopGroup,
+        term: u64,
         waiting: Vec<WaitingPop>,
         disk: bool,
     ) -> Result<Round, (Vec<WaitingPop>, OnDisk)> {
-        let mut round = Round::default();
+        let mut round = Round {
+            term,
+            ..Round::default()
+        };
         let mut waiting = waiting.into_iter();
         while let Some(pop) = waiting.next() {
             let request = &pop.request;
@@ -163,7 +165,7 @@ impl Pops {
             let cursor = round.cursors.entry((retries, queue_id));
             // Every message of a retry topic is meant for the group, also if it was offline for long.
             let from_end = request.from_end && retries == PopTopic::Own;
-            let cursor = cursor.or_insert_with(|| look.cursor(from_end));
+            let cursor = cursor.or_insert_with(|| look.cursor(round.term, from_end));
             let kept = |id: &PopId, one: &InFlight| self.is_kept(id, one);
             let got = match &request.in_order {
                 Some(attempt) => look.in_order(cursor, attempt, kept, &mut round.look_at)?,
@@ -256,185 +258,5 @@ impl Pops {
         let group = state.group(&consumers.name);
         let factor = group.and_then(|group| group.attributes.get(PRIORITY_FACTOR)?.parse().ok());
         random_below(100) < factor.unwrap_or(100)
-    }
-
-    /// Proposes what all consumers get, and answers them when it is committed.
-    fn hand_out(self: &Arc<Self>, group: Arc<PopGroup>, round: Round, lease: Confirmed) {
-        let Round {
-            shares,
-            mut rest,
-            mut moves,
-            mut look_at,
-            cold_moves,
-            ..
-        } = round;
-        let term = self.set.replica.role().term;
-        let (mut takers, mut claimed) = (Vec::new(), Vec::new());
-        for mut share in shares {
-            let pop_time = self.stamp(&mut share);
-            match share.pop.request.purpose {
-                PopPurpose::Take => {
-                    self.claim(term, &mut share, &mut claimed);
-                    if share.parts.is_empty() {
-                        look_again(&mut look_at, self.set.now_ms() + CLAIMED_LOOK_MS);
-                        rest.push(share.pop);
-                        continue;
-                    }
-                    moves.extend(share.parts.iter().map(|(_, handing)| handing.clone()));
-                    takers.push((share, pop_time));
-                }
-                PopPurpose::Notice => share.pop.requester.answer(Ok(PopOutcome::Available)),
-                PopPurpose::Peek => {
-                    let (pop, messages) = share.messages(lease, pop_time);
-                    pop.requester.answer(Ok(PopOutcome::Messages(messages)));
-                }
-            }
-        }
-        if moves.is_empty() {
-            return self.end_round(&group, rest, look_at);
-        }
-        let set = &self.set;
-        let proposal = Proposal {
-            only_term: Some(term),
-            ..set.commands(vec![Command::Pop { pops: moves }], set.own_deadline())
-        };
-        let pops = self.clone();
-        set.write(proposal, move |result| {
-            let popped = pops.set.state().popped();
-            let unknown = matches!(result, Err(ProposeError::Unknown));
-            if !claimed.is_empty() {
-                let mut claims = pops.claims.lock();
-                if !unknown {
-                    claims.release(term, Side::Revival, &claimed);
-                }
-                let waiters = claims.waiters();
-                drop(claims);
-                waiters.into_iter().for_each(|waiter| waiter());
-            }
-            for (mut share, pop_time) in takers {
-                if unknown {
-                    let kept = share.parts.iter().map(|(_, handing)| handing);
-                    let kept = kept.filter(|handing| handing.taken.renewed_for.is_some());
-                    pops.lose(kept.map(|handing| handing.id.clone()));
-                }
-                // A reset or a commit came first where nothing is in flight now. A consumer that has nothing waits for the next
-                // round.
-                if result.is_ok() {
-                    let parts = &mut share.parts;
-                    parts.retain(|(_, handing)| popped.get(&handing.id).is_some());
-                }
-                match &result {
-                    Ok(written) if !share.parts.is_empty() => {
-                        let (pop, messages) = share.messages(written.confirmed, pop_time);
-                        pops.count(&pop.request, &messages);
-                        pop.requester.answer(Ok(PopOutcome::Messages(messages)));
-                    }
-                    Ok(_) => {
-                        group.repeat_round();
-                        rest.push(share.pop);
-                    }
-                    Err(error) => share.pop.requester.answer(Err(error.clone().into())),
-                }
-            }
-            for (id, next) in cold_moves {
-                // No arriving message starts the next round of a backlog whose messages the filter has passed over.
-                if pops.set.state().offset(&id.group, &id.topic, id.queue_id) == Some(next) {
-                    pops.end_turns(&id.group, &id.topic);
-                    group.repeat_round();
-                }
-            }
-            pops.end_round(&group, rest, look_at);
-        });
-    }
-
-    /// Counts handed out messages, those that came back apart from the new ones.
-    fn count(&self, request: &PopRequest, messages: &PoppedMessages) {
-        for is_retry in [false, true] {
-            let parts = messages.parts.iter();
-            let parts = parts.filter(|part| (part.retries != PopTopic::Own) == is_retry);
-            let records = parts.flat_map(|part| part.records.iter());
-            let bytes = records.clone().map(Bytes::len).sum::<usize>() as u64;
-            let (topic, group, count) = (&request.topic, &request.group, records.count() as u64);
-            if count > 0 {
-                self.set.stats.pulled(topic, group, is_retry, count, bytes);
-                self.set.charge_group(group, count, bytes);
-            }
-        }
-    }
-
-    /// Claims messages that are handed out once more, as when they are stored again: acknowledgements that come meanwhile
-    /// wait for the outcome. None is handed out while one of them is being acknowledged, or when anything has changed since
-    /// they were read.
-    fn claim(&self, term: u64, share: &mut Share, claimed: &mut Vec<PopAck>) {
-        let popped = self.set.state().popped();
-        let mut claims = self.claims.lock();
-        // A queue whose first messages are left out gives none: later ones must not pass them.
-        let mut left_out = Vec::new();
-        share.parts.retain_mut(|(part, handing)| {
-            let queue = (part.retries, part.queue_id);
-            if left_out.contains(&queue) {
-                return false;
-            }
-            let (Some(was), Some(pop_time)) = (part.was.take(), handing.again) else {
-                return true;
-            };
-            let id = PopId {
-                pop_time,
-                ..handing.id.clone()
-            };
-            let bits = claims.take(term, Side::Revival, &id, was.bits);
-            let is_free = bits == was.bits && popped.get(&id) == Some(was);
-            let ack = PopAck { id, bits };
-            match is_free {
-                true => claimed.push(ack),
-                false => {
-                    claims.release(term, Side::Revival, &[ack]);
-                    left_out.push(queue);
-                }
-            }
-            is_free
-        });
-    }
-
-    /// Gives a consumer's messages their time: one for all of them, which names no other pop.
-    fn stamp(&self, share: &mut Share) -> i64 {
-        let popped = self.set.state().popped();
-        let mut pop_time = self.set.now_ms();
-        let is_taken = |handing: &Handing, pop_time| {
-            let id = PopId {
-                pop_time,
-                ..handing.id.clone()
-            };
-            handing.again >= Some(pop_time) || popped.get(&id).is_some()
-        };
-        while share.parts.iter().any(|(_, h)| is_taken(h, pop_time)) {
-            pop_time += 1;
-        }
-        let visible_at = pop_time.saturating_add(share.pop.request.invisible_ms);
-        let renewed_for = share
-            .pop
-            .request
-            .renewed_for
-            .as_ref()
-            .map(ToString::to_string);
-        for (_, handing) in &mut share.parts {
-            handing.id.pop_time = pop_time;
-            handing.taken.visible_at = visible_at;
-            handing.taken.renewed_for = renewed_for.clone();
-        }
-        pop_time
-    }
-}
-
-impl Share {
-    fn messages(self, confirmed: Confirmed, pop_time: i64) -> (WaitingPop, PoppedMessages) {
-        let messages = PoppedMessages {
-            confirmed,
-            pop_time,
-            invisible_ms: self.pop.request.invisible_ms,
-            parts: self.parts.into_iter().map(|(part, _)| part).collect(),
-            rest: self.rest,
-        };
-        (self.pop, messages)
     }
 }

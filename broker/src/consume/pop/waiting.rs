@@ -120,8 +120,17 @@ impl LongPolling for Pops {
 
     fn serve(self: &Arc<Self>, group: &Arc<PopGroup>) {
         let pops = group.begin_round();
-        if !pops.is_empty() {
+        if pops.is_empty() {
+            return;
+        }
+        let in_order = pops.iter().any(|pop| pop.request.in_order.is_some());
+        let of = (group.name.clone(), group.topic.clone());
+        let may_begin = self.proposed.lock().may_begin(&of, in_order);
+        if may_begin {
             self.round(group.clone(), pops, false);
+        } else if group.end_round(pops, None) {
+            // Otherwise the end of an earlier round wakes them.
+            self.waiting.serve_soon(vec![group.clone()]);
         }
     }
 

@@ -1,0 +1,274 @@
+//! The end of a round: it proposes everything that its consumers get, and answers them when that is committed.
+//!
+//! The next round usually begins at once, behind the proposed pops ([`super::proposed`]).
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use raftmq_raft::ProposeError;
+use raftmq_store::Command;
+use raftmq_store::pops::{Pop as Handing, PopAck, PopId};
+
+use super::Pops;
+use super::claims::Side;
+use super::look::look_again;
+use super::proposed::ProposedRound;
+use super::request::{PopOutcome, PopPurpose, PopRequest, PoppedMessages};
+use super::round::{Round, Share};
+use super::waiting::{PopGroup, WaitingPop};
+use crate::consume::waiting::LongPolling;
+use crate::names::PopTopic;
+use crate::set::evidence::{Confirmed, Written};
+use crate::task::boxed;
+
+/// How soon a queue is looked at again whose messages were being acknowledged, ms.
+const CLAIMED_LOOK_MS: i64 = 100;
+/// Pause between two tries to learn an unknown outcome.
+const UNKNOWN_PAUSE: Duration = Duration::from_millis(100);
+
+/// Consumers that get messages, each with the time of its pop.
+type Takers = Vec<(Share, i64)>;
+
+impl Pops {
+    /// Proposes what all consumers get, and ends the round.
+    pub(super) fn hand_out(self: &Arc<Self>, group: Arc<PopGroup>, round: Round, lease: Confirmed) {
+        let Round {
+            term,
+            shares,
+            mut rest,
+            mut moves,
+            mut look_at,
+            cold_moves,
+            ..
+        } = round;
+        let (mut takers, mut claimed) = (Vec::new(), Vec::new());
+        for mut share in shares {
+            let pop_time = self.stamp(&mut share);
+            match share.pop.request.purpose {
+                PopPurpose::Take => {
+                    self.claim(term, &mut share, &mut claimed);
+                    if share.parts.is_empty() {
+                        look_again(&mut look_at, self.set.now_ms() + CLAIMED_LOOK_MS);
+                        rest.push(share.pop);
+                        continue;
+                    }
+                    moves.extend(share.parts.iter().map(|(_, handing)| handing.clone()));
+                    takers.push((share, pop_time));
+                }
+                PopPurpose::Notice => share.pop.requester.answer(Ok(PopOutcome::Available)),
+                PopPurpose::Peek => {
+                    let (pop, messages) = share.messages(lease, pop_time);
+                    pop.requester.answer(Ok(PopOutcome::Messages(messages)));
+                }
+            }
+        }
+        if moves.is_empty() {
+            return self.end_round(&group, rest, look_at);
+        }
+        // Only plain pops of local messages overlap. The next round needs applied state after a group's first offset, messages
+        // that are handed out again or in order, and the turns of cold queues.
+        let is_plain = |pop: &Handing| pop.from >= 0 && pop.taken.order.is_none();
+        let overlaps = !takers.is_empty() && cold_moves.is_empty() && moves.iter().all(is_plain);
+        let of = (group.name.clone(), group.topic.clone());
+        let round = self.proposed.lock().add(of, term, &moves, !overlaps);
+        let commands = vec![Command::Pop { pops: moves }];
+        let proposal = self.set.entry(term, Vec::new(), commands);
+        let pops = self.clone();
+        if overlaps {
+            self.set.write(proposal, move |result| {
+                pops.settle(round, takers, &claimed, &result);
+            });
+            return self.end_round(&group, rest, look_at);
+        }
+        self.set.write(proposal, move |result| {
+            pops.settle(round, takers, &claimed, &result);
+            for (id, next) in cold_moves {
+                // No arriving message starts the next round of a backlog whose messages the filter has passed over.
+                if pops.set.state().offset(&id.group, &id.topic, id.queue_id) == Some(next) {
+                    pops.end_turns(&id.group, &id.topic);
+                    group.repeat_round();
+                }
+            }
+            pops.end_round(&group, rest, look_at);
+        });
+    }
+
+    /// Answers the consumers of a round by the outcome of its proposal. Runs on a raft thread.
+    fn settle(
+        self: &Arc<Self>,
+        round: ProposedRound,
+        mut takers: Takers,
+        claimed: &[PopAck],
+        result: &Result<Written, ProposeError>,
+    ) {
+        let (popped, term) = (self.set.state().popped(), round.term);
+        let unknown = matches!(result, Err(ProposeError::Unknown));
+        let mut is_void = result.is_err() && !takers.is_empty();
+        for (Share { parts, .. }, _) in &mut takers {
+            if unknown {
+                let kept = parts.iter().map(|(_, handing)| handing);
+                let kept = kept.filter(|handing| handing.taken.renewed_for.is_some());
+                self.lose(kept.map(|handing| handing.id.clone()));
+            }
+            // Where nothing is in flight now, a reset or a commit came first, or an earlier round has failed.
+            let before = parts.len();
+            parts.retain(|(_, handing)| popped.get(&handing.id).is_some());
+            is_void |= parts.len() < before;
+        }
+        match unknown {
+            true => drop(self.set.runtime.spawn(boxed(self.clone().outwait(round)))),
+            false => self.remove_round(&round, is_void),
+        }
+        let mut claims = self.claims.lock();
+        if !unknown {
+            claims.release(term, Side::Revival, claimed);
+        }
+        let waiters = claims.waiters();
+        drop(claims);
+        waiters.into_iter().for_each(|waiter| waiter());
+        for (share, pop_time) in takers {
+            match result {
+                Ok(_) if share.parts.is_empty() => self.wait_again(share.pop),
+                Ok(written) => self.deliver(share, written.confirmed, pop_time),
+                Err(error) => share.pop.requester.answer(Err(error.clone().into())),
+            }
+        }
+    }
+
+    /// Removes a round from the proposed ones. If it `is_void`, consumers that found nothing behind it may find its messages now.
+    fn remove_round(&self, round: &ProposedRound, is_void: bool) {
+        let is_awaited = self.proposed.lock().remove(round);
+        let (group, topic) = &round.of;
+        if (is_awaited || is_void)
+            && let Some(group) = self.waiting.find(group, topic, None)
+        {
+            self.waiting.wake(&group);
+        }
+    }
+
+    /// Keeps a round with an unknown outcome among the proposed ones, because it may still be applied. That is decided when a
+    /// later entry is applied, or the term is over.
+    async fn outwait(self: Arc<Self>, round: ProposedRound) {
+        loop {
+            let role = self.set.replica.role();
+            if role.term != round.term || !role.serving {
+                break;
+            }
+            let nothing = vec![Command::Pop { pops: Vec::new() }];
+            let later = self.set.entry(round.term, Vec::new(), nothing);
+            match self.set.proposed(later).await {
+                None | Some(Ok(_) | Err(ProposeError::Stopped)) => break,
+                Some(Err(_)) => tokio::time::sleep(UNKNOWN_PAUSE).await,
+            }
+        }
+        self.remove_round(&round, true);
+    }
+
+    /// Lets a consumer whose pop had no effect wait for the next round.
+    fn wait_again(self: &Arc<Self>, pop: WaitingPop) {
+        if pop.until <= Instant::now() {
+            return self.time_out(pop);
+        }
+        match self.waiting.enter(pop) {
+            Ok(group) => self.waiting.wake(&group),
+            Err(pop) => pop.requester.answer(Ok(PopOutcome::Full)),
+        }
+    }
+
+    fn deliver(&self, share: Share, confirmed: Confirmed, pop_time: i64) {
+        let (pop, messages) = share.messages(confirmed, pop_time);
+        self.count(&pop.request, &messages);
+        pop.requester.answer(Ok(PopOutcome::Messages(messages)));
+    }
+
+    /// Counts handed out messages, those that came back apart from the new ones.
+    fn count(&self, request: &PopRequest, messages: &PoppedMessages) {
+        for is_retry in [false, true] {
+            let parts = messages.parts.iter();
+            let parts = parts.filter(|part| (part.retries != PopTopic::Own) == is_retry);
+            let records = parts.flat_map(|part| part.records.iter());
+            let bytes = records.clone().map(Bytes::len).sum::<usize>() as u64;
+            let (topic, group, count) = (&request.topic, &request.group, records.count() as u64);
+            if count > 0 {
+                self.set.stats.pulled(topic, group, is_retry, count, bytes);
+                self.set.charge_group(group, count, bytes);
+            }
+        }
+    }
+
+    /// Claims messages that are handed out once more, as when they are stored again: acknowledgements that come meanwhile
+    /// wait for the outcome. None is handed out while one of them is being acknowledged, or when anything has changed since
+    /// they were read.
+    fn claim(&self, term: u64, share: &mut Share, claimed: &mut Vec<PopAck>) {
+        let popped = self.set.state().popped();
+        let mut claims = self.claims.lock();
+        // A queue whose first messages are left out gives none: later ones must not pass them.
+        let mut left_out = Vec::new();
+        share.parts.retain_mut(|(part, handing)| {
+            let queue = (part.retries, part.queue_id);
+            if left_out.contains(&queue) {
+                return false;
+            }
+            let (Some(was), Some(pop_time)) = (part.was.take(), handing.again) else {
+                return true;
+            };
+            let id = PopId {
+                pop_time,
+                ..handing.id.clone()
+            };
+            let bits = claims.take(term, Side::Revival, &id, was.bits);
+            let is_free = bits == was.bits && popped.get(&id) == Some(was);
+            let ack = PopAck { id, bits };
+            match is_free {
+                true => claimed.push(ack),
+                false => {
+                    claims.release(term, Side::Revival, &[ack]);
+                    left_out.push(queue);
+                }
+            }
+            is_free
+        });
+    }
+
+    /// Gives a consumer's messages their time: one for all of them, which names no other pop.
+    fn stamp(&self, share: &mut Share) -> i64 {
+        let mut pop_time = self.set.now_ms();
+        let is_taken = |handing: &Handing, pop_time| {
+            let id = PopId {
+                pop_time,
+                ..handing.id.clone()
+            };
+            handing.again >= Some(pop_time) || self.in_flight(&id).is_some()
+        };
+        while share.parts.iter().any(|(_, h)| is_taken(h, pop_time)) {
+            pop_time += 1;
+        }
+        let visible_at = pop_time.saturating_add(share.pop.request.invisible_ms);
+        let renewed_for = share
+            .pop
+            .request
+            .renewed_for
+            .as_ref()
+            .map(ToString::to_string);
+        for (_, handing) in &mut share.parts {
+            handing.id.pop_time = pop_time;
+            handing.taken.visible_at = visible_at;
+            handing.taken.renewed_for = renewed_for.clone();
+        }
+        pop_time
+    }
+}
+
+impl Share {
+    fn messages(self, confirmed: Confirmed, pop_time: i64) -> (WaitingPop, PoppedMessages) {
+        let messages = PoppedMessages {
+            confirmed,
+            pop_time,
+            invisible_ms: self.pop.request.invisible_ms,
+            parts: self.parts.into_iter().map(|(part, _)| part).collect(),
+            rest: self.rest,
+        };
+        (self.pop, messages)
+    }
+}
