@@ -344,6 +344,9 @@ raftmq_server::settings! {
 
     /// Messages of a queue that a group may have in flight with POP. Default 10000, from 1 to ten million.
     @live pop_inflight_threshold: usize = "popInflightMessageThreshold", 10_000, 1..=10_000_000;
+    /// Whether a pop that is not ordered is answered before a majority has stored it. After a fail-over, the messages of the last pops
+    /// then come again before their invisible time is over. Default false.
+    @live pop_answer_before_commit: bool = "popAnswerBeforeCommit", false;
     /// Whether the greatest priority is the most urgent one. Default true.
     @live priority_asc: bool = "priorityOrderAsc", true;
     /// Share of the pops that begin with messages that came back, percent. The others begin with new messages. Default 20, from 0 to 100.

@@ -57,6 +57,7 @@ mod pairs;
 mod peer_secret;
 mod permission_matrix;
 mod pop;
+mod pop_before_commit;
 mod pop_overlap;
 mod pulls;
 mod queries;

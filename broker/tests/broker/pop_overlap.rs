@@ -44,7 +44,7 @@ impl HeldSet {
         }
     }
 
-    fn followers(&self) -> [usize; 2] {
+    pub fn followers(&self) -> [usize; 2] {
         [(self.leader + 1) % 3, (self.leader + 2) % 3]
     }
 

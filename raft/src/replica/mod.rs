@@ -179,6 +179,11 @@ impl Replica {
         self.shared.role.borrow().serving && self.shared.lease.is_valid()
     }
 
+    /// Whether this leader is handing over. It appends no further proposal, although it may still hold its lease.
+    pub fn is_handing_over(&self) -> bool {
+        self.shared.proposer.is_paused()
+    }
+
     /// Whether this replica serves, or the leader has sent something within one and a half heartbeats. A dead leader
     /// stays in [`Self::role`] until the next election.
     pub fn hears_leader(&self) -> bool {

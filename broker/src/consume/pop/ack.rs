@@ -1,4 +1,7 @@
 //! Acknowledging popped messages, and changing their invisible time.
+//!
+//! A pop that was answered before its commit may not be applied yet. It was proposed before its answer, so these proposals
+//! follow it in the log, and need not wait for it.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -6,7 +9,7 @@ use std::time::Instant;
 use raftmq_raft::ProposeError;
 use raftmq_remoting::ByteStr;
 use raftmq_store::Command;
-use raftmq_store::pops::{InFlight, PopAck, PopChange, PopId, Popped, bit};
+use raftmq_store::pops::{InFlight, PopAck, PopChange, PopId, bit};
 
 use super::Pops;
 use super::claims::Side;
@@ -33,8 +36,7 @@ impl Pops {
         deadline: Instant,
         done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
-        let popped = self.set.state().popped();
-        let acks = acks.into_iter().flat_map(|ack| named(popped, ack));
+        let acks = acks.into_iter().flat_map(|ack| named(self, ack));
         self.end(acks.collect(), Vec::new(), deadline, done);
     }
 
@@ -45,8 +47,7 @@ impl Pops {
         deadline: Instant,
         done: impl FnOnce(Result<(Confirmed, i64, i64), Failure>) + Send + 'static,
     ) {
-        let popped = self.set.state().popped();
-        let found = popped.find(&change.id, change.offset);
+        let found = self.find(&change.id, change.offset);
         let id = found.unwrap_or(change.id);
         let pop_time = id.pop_time;
         let visible_at = self.set.now_ms().saturating_add(change.invisible_ms);
@@ -80,7 +81,6 @@ impl Pops {
         if !role.serving {
             return done(Err(Failure::NotMaster));
         }
-        let popped = set.state().popped();
         let mut ordered: Vec<ByteStr> = Vec::new();
         let mut claims = self.claims.lock();
         claims.enter(role.term);
@@ -96,7 +96,7 @@ impl Pops {
         }
         let asked: u32 = acks.iter().map(|ack| ack.bits.count_ones()).sum();
         acks.retain_mut(|ack| {
-            let Some(one) = popped.get(&ack.id) else {
+            let Some(one) = self.in_flight(&ack.id) else {
                 return false;
             };
             if one.order.is_some() {
@@ -143,15 +143,15 @@ impl Pops {
 
 /// The acknowledgements with the ids under which their pops are in flight. RocketMQ's clients name a message with a changed time by
 /// its own offset, and all messages that an answer has of a queue by the first one.
-fn named(popped: &Popped, ack: PopAck) -> Vec<PopAck> {
+fn named(pops: &Pops, ack: PopAck) -> Vec<PopAck> {
     let has_all = |one: InFlight| one.bits & ack.bits == ack.bits;
-    if popped.get(&ack.id).is_some_and(has_all) {
+    if pops.in_flight(&ack.id).is_some_and(has_all) {
         return vec![ack];
     }
     let offsets = (0..64).filter(|place| ack.bits >> place & 1 == 1);
     let offsets = offsets.map(|place| ack.id.start.saturating_add(place));
     let own = |offset| {
-        let id = popped.find(&ack.id, offset)?;
+        let id = pops.find(&ack.id, offset)?;
         let bits = bit(id.start, offset)?;
         Some(PopAck { id, bits })
     };

@@ -39,6 +39,17 @@ impl Pops {
         done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
         let set = &self.set;
+        let mut claims = self.claims.lock();
+        if self.proposed.lock().find(&dead.id, dead.offset).is_some() {
+            if Instant::now() >= deadline {
+                drop(claims);
+                return done(Err(ProposeError::Late.into()));
+            }
+            // The pop was answered before its commit. If it has no effect, the message comes again and must not be a dead letter too.
+            let pops = self.clone();
+            return claims.wait(Box::new(move || pops.bury(dead, deadline, done)));
+        }
+        drop(claims);
         let Some(id) = set.state().popped().find(&dead.id, dead.offset) else {
             return done(set.nothing_to_change());
         };

@@ -1,12 +1,15 @@
 //! The end of a round: it proposes everything that its consumers get, and answers them when that is committed.
 //!
-//! The next round usually begins at once, behind the proposed pops ([`super::proposed`]).
+//! The next round usually begins at once, behind the proposed pops ([`super::proposed`]). With `popAnswerBeforeCommit`
+//! the consumers of such a round are answered at once, too.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use raftmq_raft::ProposeError;
+use parking_lot::Mutex;
+use raftmq_raft::{Proposal, ProposeError};
 use raftmq_store::Command;
 use raftmq_store::pops::{Pop as Handing, PopAck, PopId};
 
@@ -71,9 +74,14 @@ impl Pops {
         let is_plain = |pop: &Handing| pop.from >= 0 && pop.taken.order.is_none();
         let overlaps = !takers.is_empty() && cold_moves.is_empty() && moves.iter().all(is_plain);
         let of = (group.name.clone(), group.topic.clone());
+        let is_early = overlaps && self.may_answer_early(term, &moves);
         let round = self.proposed.lock().add(of, term, &moves, !overlaps);
         let commands = vec![Command::Pop { pops: moves }];
         let proposal = self.set.entry(term, Vec::new(), commands);
+        if is_early {
+            self.propose_and_answer(round, proposal, takers);
+            return self.end_round(&group, rest, look_at);
+        }
         let pops = self.clone();
         if overlaps {
             self.set.write(proposal, move |result| {
@@ -94,6 +102,45 @@ impl Pops {
         });
     }
 
+    /// Whether these pops may be answered before their commit. They must be expected to take effect: a reset or a refused round
+    /// may have moved an offset since they were read, and a leader that hands over drops new proposals.
+    fn may_answer_early(&self, term: u64, pops: &[Handing]) -> bool {
+        if !self.set.config().pop_answer_before_commit || self.set.replica.is_handing_over() {
+            return false;
+        }
+        let mut checked = HashSet::new();
+        pops.iter().all(|Handing { id, from, .. }| {
+            let queue = (id.group.as_str(), id.topic.as_str(), id.queue_id);
+            // Later pops of a queue continue its first one.
+            !checked.insert(queue) || self.progress(term, queue).offset == Some(*from)
+        })
+    }
+
+    /// Proposes a round, and then answers its consumers under the lease. In this order their acknowledgements follow it in the
+    /// log. If the outcome comes first, as a refusal does, or the lease has ended, the outcome decides the answer.
+    fn propose_and_answer(
+        self: &Arc<Self>,
+        round: ProposedRound,
+        proposal: Proposal,
+        takers: Takers,
+    ) {
+        let (pops, term) = (self.clone(), round.term);
+        let takers = Arc::new(Mutex::new(takers));
+        let unanswered = takers.clone();
+        self.set.write(proposal, move |result| {
+            let takers = std::mem::take(&mut *unanswered.lock());
+            pops.settle(round, takers, &[], &result);
+        });
+        if let Ok(lease) = self.set.lease()
+            && self.set.replica.role().term == term
+        {
+            let takers = std::mem::take(&mut *takers.lock());
+            for (share, pop_time) in takers {
+                self.deliver(share, lease, pop_time);
+            }
+        }
+    }
+
     /// Answers the consumers of a round by the outcome of its proposal. Runs on a raft thread.
     fn settle(
         self: &Arc<Self>,
@@ -104,7 +151,8 @@ impl Pops {
     ) {
         let (popped, term) = (self.set.state().popped(), round.term);
         let unknown = matches!(result, Err(ProposeError::Unknown));
-        let mut is_void = result.is_err() && !takers.is_empty();
+        // Waking after a failed exclusive round could repeat it without a pause, and no round has read behind it.
+        let mut is_void = result.is_err() && !round.is_exclusive;
         for (Share { parts, .. }, _) in &mut takers {
             if unknown {
                 let kept = parts.iter().map(|(_, handing)| handing);

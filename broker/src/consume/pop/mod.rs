@@ -3,7 +3,8 @@
 //! A consumer takes messages of any queue, and acknowledges each. Until then, or until the message's invisible time
 //! ([`delivery`]) is over, no other consumer gets it. Messages in flight are state of the log
 //! ([`raftmq_store::pops`]). Nothing is answered before it is committed, so an acknowledged message does not come back,
-//! whichever replica dies. Only the leader serves pops.
+//! whichever replica dies. Only the leader serves pops. With `popAnswerBeforeCommit` it answers most pops under its lease
+//! instead. If such a pop is never committed, its messages come again, acknowledged or not.
 //!
 //! All pops of a group for a topic are served together, one round at a time ([`round`]). A round reads the queues once
 //! for all consumers that wait, in the order in which they came, and proposes everything that they get in one entry
@@ -175,6 +176,12 @@ impl Pops {
     fn in_flight(&self, id: &PopId) -> Option<InFlight> {
         let proposed = self.proposed.lock().get(id).cloned();
         proposed.or_else(|| self.set.state().popped().get(id))
+    }
+
+    /// The proposed or applied pop of this time that has a message in flight. `id` may have another first offset.
+    pub fn find(&self, id: &PopId, offset: i64) -> Option<PopId> {
+        let proposed = self.proposed.lock().find(id, offset);
+        proposed.or_else(|| self.set.state().popped().find(id, offset))
     }
 }
 

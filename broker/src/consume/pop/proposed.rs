@@ -10,7 +10,7 @@ use std::collections::HashMap;
 
 use ahash::RandomState;
 use raftmq_remoting::ByteStr;
-use raftmq_store::pops::{InFlight, Pop, PopId};
+use raftmq_store::pops::{InFlight, Pop, PopId, bit};
 
 /// Rounds of one group and topic whose outcome is not known yet. Further consumers wait, and then share one round.
 const MAX_ROUNDS: usize = 32;
@@ -32,6 +32,7 @@ pub struct Progress {
 pub struct ProposedRound {
     pub of: GroupTopic,
     pub term: u64,
+    pub is_exclusive: bool,
     number: u64,
     queues: Vec<QueueName>,
 }
@@ -127,6 +128,7 @@ impl ProposedPops {
         ProposedRound {
             of,
             term,
+            is_exclusive,
             number: round,
             queues,
         }
@@ -158,6 +160,15 @@ impl ProposedPops {
         let mut all = self.of_queue(|| queue_of(id)).iter().map(|one| &one.pop);
         let pop = all.find(|pop| pop.id == *id && pop.taken.bits != 0)?;
         Some(&pop.taken)
+    }
+
+    /// The proposed pop of this time that has a message. `id` may have another first offset.
+    pub fn find(&self, id: &PopId, offset: i64) -> Option<PopId> {
+        let has =
+            |pop: &Pop| bit(pop.id.start, offset).is_some_and(|bit| pop.taken.bits & bit != 0);
+        let mut all = self.of_queue(|| queue_of(id)).iter().map(|one| &one.pop);
+        let pop = all.find(|pop| pop.id.pop_time == id.pop_time && has(pop))?;
+        Some(pop.id.clone())
     }
 }
 

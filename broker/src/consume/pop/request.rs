@@ -60,7 +60,7 @@ pub enum PopOutcome {
 
 /// Messages that a consumer got.
 pub struct PoppedMessages {
-    /// By the entry that hands them out, or by the lease for a peek.
+    /// By the entry that hands them out, or by the lease for a peek and for an answer before the commit.
     pub confirmed: Confirmed,
     /// ms since 1970.
     pub pop_time: i64,

@@ -145,12 +145,11 @@ struct RevivedBatch {
 impl Pops {
     /// Has requests check their outcome again that wait for one. An outcome may become known without a notice.
     fn ask_again(self: &Arc<Self>) {
-        let popped = self.set.state().popped();
         let waiters = {
             let mut claims = self.claims.lock();
             let waiters = claims.waiters();
             if !waiters.is_empty() {
-                claims.keep(|id| popped.get(id).is_some());
+                claims.keep(|id| self.in_flight(id).is_some());
             }
             waiters
         };
@@ -159,11 +158,10 @@ impl Pops {
 
     /// Stores as many messages again as fit into one proposal. True: there may be more.
     async fn revive(self: &Arc<Self>, term: u64, due: Due, cold: ColdRecords) -> bool {
-        let popped = self.set.state().popped();
         if due.is_empty() {
             return false;
         }
-        self.claims.lock().keep(|id| popped.get(id).is_some());
+        self.claims.lock().keep(|id| self.in_flight(id).is_some());
         let pops = self.clone();
         let Some(batch) = blocking(move || pops.read(term, due, &cold)).await else {
             return false;

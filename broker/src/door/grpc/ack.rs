@@ -103,7 +103,6 @@ impl Unary for AckMessageRequest {
             let why = format!("more than {MAX_ACKS} acknowledgements in one request");
             return Err(Refused::new(Code::BadRequest, why));
         }
-        let popped = door.set.state().popped();
         let (mut acks, mut entries) = (Vec::new(), Vec::new());
         for entry in &self.entries {
             let handle = Handle::read(&entry.receipt_handle);
@@ -111,7 +110,7 @@ impl Unary for AckMessageRequest {
                 None => Some(unreadable(&entry.receipt_handle)),
                 Some(handle) => {
                     let id = handle.pop(&group, &topic);
-                    let lives = popped.find(&id, handle.offset).is_some();
+                    let lives = door.pops.find(&id, handle.offset).is_some();
                     let bits = bit(id.start, handle.offset).unwrap_or(0);
                     acks.push(PopAck { id, bits });
                     let expired =
@@ -162,7 +161,7 @@ impl Unary for ChangeInvisibleDurationRequest {
             return Err(Refused::With(unreadable(&self.receipt_handle)));
         };
         let id = handle.pop(&group, &topic);
-        if door.set.state().popped().find(&id, handle.offset).is_none() {
+        if door.pops.find(&id, handle.offset).is_none() {
             let why = "the message is not in flight any more";
             return Err(Refused::new(Code::InvalidReceiptHandle, why));
         }

@@ -67,6 +67,8 @@ fn the_prediction_is_what_the_log_applies_and_no_message_is_skipped_or_doubled()
                     let pop = pop(from, 1 + below(3) as i64, step);
                     let round = table.add(of(), term, std::slice::from_ref(&pop), false);
                     assert_eq!(table.get(&pop.id), Some(&pop.taken));
+                    assert_eq!(table.find(&pop.id, pop.next - 1), Some(pop.id.clone()));
+                    assert_eq!(table.find(&pop.id, pop.next), None);
                     log.push_back((round, pop));
                 }
                 9..=12 => {
