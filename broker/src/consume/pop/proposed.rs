@@ -86,7 +86,11 @@ impl ProposedPops {
     ) -> Progress {
         let mut progress = applied;
         let all = self.of_queue(|| (group.to_owned(), topic.to_owned(), queue_id));
-        for ProposedPop { pop, .. } in all.iter().filter(|one| one.term == term) {
+        // The pop that led to the applied offset may still be here. Those before it have had their turn.
+        let is_applied =
+            |one: &ProposedPop| one.term == term && Some(one.pop.next) == applied.offset;
+        let first = all.iter().rposition(is_applied).map_or(0, |nth| nth + 1);
+        for ProposedPop { pop, .. } in all.iter().skip(first).filter(|one| one.term == term) {
             if pop.again.is_none() && pop.from == progress.offset.unwrap_or(-1) {
                 progress.offset = Some(pop.next);
                 progress.in_flight += pop.taken.count();
