@@ -101,6 +101,8 @@ pub struct Settings {
     /// The sets have a tiered store, and keep hardly any log that is uploaded.
     pub bucket: bool,
     pub cold_reads: ColdReads,
+    /// The brokers run with `popAnswerBeforeCommit`.
+    pub pop_before_commit: bool,
     /// Timers that wait during the whole run.
     pub pending_timers: u32,
     /// Resident memory of each replica when the clients stopped, MiB.

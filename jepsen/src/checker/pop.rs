@@ -1,15 +1,18 @@
 //! Popped messages: every acknowledged message comes to a consumer; none comes again after its consumer acknowledged it
 //! in time; no two consumers have the same message at a time; an unacknowledged message comes again soon after its
 //! invisible time. In a group that consumes in order, no message overtakes another one of its queue.
+//!
+//! With `popAnswerBeforeCommit`, a fault may lose the unordered pops around its start. Their messages may then come again early,
+//! not counted as a retry, and acknowledgements that end after that start may do nothing.
 
 use std::collections::{HashMap, HashSet};
 
 use serde_json::json;
 
 use super::final_log::{FinalLog, NOTHING};
-use super::recovery::{FaultFreePeriod, fault_free_periods};
+use super::recovery::{FaultFreePeriod, fault_free_periods, fault_starts};
 use super::verdict::{Anomalies, Verdict};
-use crate::ops::{NEVER, OpOutcome, Ops, PopOp};
+use crate::ops::{AckOp, NEVER, OpOutcome, OpSpan, Ops, PopOp};
 use crate::settings::{ClientProtocol, Settings};
 
 /// Difference between the clocks of replicas, ns. In a run they use one machine's clock.
@@ -20,6 +23,49 @@ const LATE: u64 = 1_500_000_000;
 /// Over gRPC each queue is a topic. A consumer may wait this long at another one, ns.
 const LONGEST_POLL: u64 = 5_000_000_000;
 
+/// How long before or after the start of a fault an answered pop may be uncommitted, ns: more than the leader's lease.
+const UNCOMMITTED: u64 = 1_000_000_000;
+
+/// The pops that faults may have lost.
+#[derive(Default)]
+struct LostPops {
+    fault_starts: Vec<u64>,
+    /// The requests that returned each message.
+    requests: HashMap<u64, Vec<OpSpan>>,
+}
+
+impl LostPops {
+    fn of(ops: &Ops, settings: &Settings) -> Self {
+        let mut lost = Self::default();
+        if settings.pop_before_commit && !settings.consumes_in_order() {
+            lost.fault_starts = fault_starts(ops);
+            for pop in &ops.pops {
+                for (_, value) in ops.messages.get(pop.messages.clone()).unwrap_or(&[]) {
+                    lost.requests.entry(*value).or_default().push(pop.span);
+                }
+            }
+        }
+        lost
+    }
+
+    /// Whether a fault that began before `time` may have lost this pop.
+    fn has(&self, pop: OpSpan, time: u64) -> bool {
+        let around =
+            pop.invoked.saturating_sub(UNCOMMITTED)..=pop.completed.saturating_add(UNCOMMITTED);
+        let loses = |start: &u64| *start < time && around.contains(start);
+        self.fault_starts.iter().any(loses)
+    }
+
+    /// Whether this acknowledgement may be for a pop that was lost before it ended.
+    fn voids(&self, ack: &AckOp) -> bool {
+        let asked = (ack.span.completed).saturating_sub(u64::from(ack.took_ms) * 1_000_000);
+        let requests = self.requests.get(&ack.value).into_iter().flatten();
+        let earlier = requests.filter(|pop| pop.completed <= ack.span.invoked);
+        let own = earlier.min_by_key(|pop| pop.invoked.abs_diff(asked));
+        own.is_some_and(|pop| self.has(*pop, ack.span.completed))
+    }
+}
+
 /// What the history shows of a message.
 #[derive(Default)]
 struct Known {
@@ -27,8 +73,8 @@ struct Known {
     done: Option<u64>,
     /// The first request of its acknowledgement.
     ending: Option<u64>,
-    /// Start and end of the last request that returned it.
-    taken: Option<(u64, u64)>,
+    /// The last request that returned it, and its number of retries then.
+    taken: Option<(OpSpan, i64)>,
 }
 
 /// See the module's text.
@@ -40,10 +86,12 @@ pub fn check(ops: &Ops, log: &FinalLog, settings: &Settings) -> Verdict {
         ClientProtocol::Grpc => LATE + LONGEST_POLL,
     };
     let mut known: HashMap<u64, Known> = HashMap::new();
+    let lost = LostPops::of(ops, settings);
     for ack in &ops.acks {
         let about = known.entry(ack.value).or_default();
         about.ending = about.ending.into_iter().chain([ack.span.invoked]).min();
-        if ack.outcome == OpOutcome::Ok && ack.took_ms < settings.invisible_ms() {
+        if ack.outcome == OpOutcome::Ok && ack.took_ms < settings.invisible_ms() && !lost.voids(ack)
+        {
             about.done = about.done.into_iter().chain([ack.span.completed]).min();
         }
     }
@@ -56,7 +104,7 @@ pub fn check(ops: &Ops, log: &FinalLog, settings: &Settings) -> Verdict {
         let covers = |period: &FaultFreePeriod| period.from + rested <= from && to < period.until;
         to < first || fault_free_periods.iter().any(covers)
     };
-    let (mut again, mut slowest) = (0_u64, 0_u64);
+    let (mut again, mut early, mut slowest) = (0_u64, 0_u64, 0_u64);
     for pop in &pops {
         for (times, value) in ops.messages.get(pop.messages.clone()).unwrap_or(&[]) {
             let example = || json!({"v": value, "times": times, "at": pop.span.completed});
@@ -64,15 +112,20 @@ pub fn check(ops: &Ops, log: &FinalLog, settings: &Settings) -> Verdict {
             if about.done.is_some_and(|at| pop.span.invoked > at) {
                 found.add("came-back-after-its-end", example);
             }
-            let Some((asked, came)) = about.taken.replace((pop.span.invoked, pop.span.completed))
-            else {
+            let Some((before, retries)) = about.taken.replace((pop.span, *times)) else {
                 continue;
             };
             again += 1;
-            if pop.span.completed + SKEW < asked + invisible {
-                found.add("with-two-consumers", example);
+            if pop.span.completed + SKEW < before.invoked + invisible {
+                let is_lost = |one| lost.has(one, pop.span.completed);
+                // The answer of a paused leader may arrive after that of its successor.
+                let is_overtaken = pop.span.invoked < before.completed && is_lost(pop.span);
+                match retries == *times && (is_lost(before) || is_overtaken) {
+                    true => early += 1,
+                    false => found.add("with-two-consumers", example),
+                }
             }
-            let due = came + invisible;
+            let due = before.completed + invisible;
             if is_fault_free(due, pop.span.completed) {
                 let late = pop.span.completed.saturating_sub(due);
                 slowest = slowest.max(late);
@@ -102,6 +155,7 @@ pub fn check(ops: &Ops, log: &FinalLog, settings: &Settings) -> Verdict {
         .verdict(&allowed)
         .with("acknowledged-by-consumers-count", acknowledged)
         .with("came-again-count", again)
+        .with("came-early-after-a-fault-count", early)
         .with("slowest-return-ms", slowest / 1_000_000)
 }
 
@@ -211,6 +265,38 @@ mod tests {
             let verdict = judged(&(SENT.to_owned() + &rest));
             assert_eq!(verdict["anomaly-types"].to_string(), what, "{verdict}");
         }
+    }
+
+    #[test]
+    fn only_pops_around_a_fault_may_be_lost_and_only_with_the_setting() {
+        const S: u64 = 1_000_000_000;
+        let anomalies = |pop_before_commit, fault_at, rest: &str| {
+            let history = SENT.trim_start().to_owned() + rest;
+            let mut ops = Ops::read(history.as_bytes()).expect("a history");
+            ops.faults.push(crate::ops::FaultEvent {
+                time: fault_at,
+                f: "kill".to_owned(),
+                targets: Vec::new(),
+                detail: String::new(),
+            });
+            let settings = Settings {
+                pop_before_commit,
+                ..Settings::default()
+            };
+            check(&ops, &FinalLog::of(&ops), &settings).json()["anomaly-types"].to_string()
+        };
+        let (two, both) = (
+            r#"["with-two-consumers"]"#,
+            r#"["came-back-after-its-end","with-two-consumers"]"#,
+        );
+        let acknowledged = pop(3, 4, 7) + &ack(10, 20, 0) + &pop(3 * S, 3 * S + 1, 7);
+        assert_eq!(anomalies(true, 15, &acknowledged), "[]");
+        assert_eq!(anomalies(false, 15, &acknowledged), both);
+        assert_eq!(anomalies(true, 2 * S, &acknowledged), both);
+        // The acknowledgement was committed before the fault, and so was its pop.
+        let ended = r#"["came-back-after-its-end"]"#;
+        assert_eq!(anomalies(true, 30, &acknowledged), ended);
+        assert_eq!(anomalies(true, 30, &(pop(3, 4, 7) + &pop(5, 6, 7))), two);
     }
 
     #[test]

@@ -26,6 +26,13 @@ const REMARKS: [&str; 7] = [
     STOPPED,
 ];
 
+/// When each fault began.
+pub(super) fn fault_starts(ops: &Ops) -> Vec<u64> {
+    let is_start = |f: &str| !f.starts_with(HEAL) && !REMARKS.iter().any(|r| f.starts_with(r));
+    let starts = ops.faults.iter().filter(|fault| is_start(&fault.f));
+    starts.map(|fault| fault.time).collect()
+}
+
 /// A time without any fault.
 pub(super) struct FaultFreePeriod {
     name: String,

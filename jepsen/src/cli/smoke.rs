@@ -76,7 +76,7 @@ const BUCKET: &str = "--nemesis bucket-errors,bucket-slow,bucket-wrong-bytes,buc
 const BUCKET_DOWN: &str = "--nemesis bucket-down,bucket-hang,kill:leader --overlap --sets 3 --queues 6 --flush async --seconds 24 --hold 4 --interval 1";
 
 /// All runs. Some come with and without the broken promise.
-const RUNS: [Run; 27] = [
+const RUNS: [Run; 28] = [
     run_of(
         "kill-and-pause",
         "--workload log --door grpc --nemesis kill:leader,pause:leader --flush async --seconds 16",
@@ -90,6 +90,10 @@ const RUNS: [Run; 27] = [
         "--workload log --nemesis power:all,power:leader --seconds 18",
     ),
     run_of("pop", "--workload pop --nemesis kill:leader --seconds 10"),
+    run_of(
+        "pop-before-commit",
+        "--workload pop --pop-before-commit --nemesis kill:leader,pause:leader --seconds 16 --hold 2 --interval 1",
+    ),
     run_of(
         "pop-fifo",
         "--workload pop-fifo --nemesis kill:leader --seconds 10",

@@ -69,6 +69,10 @@ pub struct TestArgs {
     #[arg(long)]
     bucket: bool,
 
+    /// Sets popAnswerBeforeCommit. Messages that were popped just before a fault may then come again early.
+    #[arg(long)]
+    pop_before_commit: bool,
+
     /// Queues of the topic.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=64))]
     queues: u32,
@@ -163,6 +167,7 @@ pub async fn run(args: TestArgs) -> Result<Valid, TestbedError> {
         }),
         bucket: args.bucket || args.nemesis.iter().any(|f| f.starts_with("bucket-")),
         sabotage: args.sabotage.clone(),
+        pop_before_commit: args.pop_before_commit,
         pending_timers: args.pending_timers,
         ..Settings::default()
     };
@@ -182,6 +187,10 @@ pub async fn run(args: TestArgs) -> Result<Valid, TestbedError> {
             own
         }
     };
+    let mut broker_settings = args.settings.clone();
+    if args.pop_before_commit {
+        broker_settings.push(("popAnswerBeforeCommit".to_owned(), "true".to_owned()));
+    }
     let options = RunOptions {
         bin_dir: match args.sabotage {
             Some(_) => sabotaged(&bin_dir, &dir.join("bin"))?,
@@ -193,7 +202,7 @@ pub async fn run(args: TestArgs) -> Result<Valid, TestbedError> {
         interval: seconds(args.interval)?,
         hold: seconds(args.hold)?,
         overlap: args.overlap,
-        broker_settings: args.settings.clone(),
+        broker_settings,
         keep: args.keep,
         judge: args.judge.judge(),
     };
