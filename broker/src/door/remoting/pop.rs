@@ -291,8 +291,11 @@ impl WaitingCall {
             msg_offset_info: Some(offsets),
             order_count_info: self.in_order.then_some(counts),
         };
-        let count = messages.parts.iter().map(|one| one.records.len()).sum();
-        let mut parts = Slices::with_capacity(count);
+        // Most pops have one part, whose records need no second reference.
+        let mut parts = match messages.parts.first_mut() {
+            Some(first) if first.retries == PopTopic::Own => std::mem::take(&mut first.records),
+            _ => Slices::default(),
+        };
         for one in &messages.parts {
             match one.retries {
                 PopTopic::Own => parts.extend(&one.records),
