@@ -155,6 +155,16 @@ impl BrokerSet {
         self.replica.propose_deferred(proposal, done);
     }
 
+    /// As [`Self::write`], for a proposal whose outcome no client waits for ([`raftmq_raft::Replica::propose_unhurried`]).
+    pub fn write_unhurried(
+        &self,
+        proposal: Proposal,
+        done: impl FnOnce(Result<Written, ProposeError>) + Send + 'static,
+    ) {
+        let done = move |result: Result<Stored, _>| done(result.map(Written::new));
+        self.replica.propose_unhurried(proposal, done);
+    }
+
     /// As [`Self::write`], and waits for the outcome; `None`: the replica has ended.
     pub async fn written(&self, proposal: Proposal) -> Option<Result<Written, ProposeError>> {
         Some(self.proposed(proposal).await?.map(Written::new))

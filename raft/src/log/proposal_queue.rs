@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use raftmq_store::commitlog::format::{HEADER_LEN, MAX_ENTRY_LEN};
 
+use crate::environment::clock;
 use crate::error::ProposeError;
 use crate::log::proposal::Proposal;
 use crate::log::queued_proposal::{Limits, QueuedProposal};
@@ -22,6 +23,9 @@ const HANDED_BACK: usize = 1024;
 /// Shortest time between two checks of all proposals that wait for a leader. A proposal that expires out of order is
 /// answered later by so much at most.
 const SWEEP: Duration = Duration::from_millis(100);
+/// Longest time that an unhurried proposal waits for others.
+const UNHURRIED_WAIT: Duration = Duration::from_millis(2);
+
 /// An amount of proposals: it is reached by their number or by their bytes.
 #[derive(Clone, Copy, Default)]
 pub struct Amount {
@@ -64,12 +68,24 @@ pub struct ProposalQueue {
     waiting: VecDeque<QueuedProposal>,
     bytes: usize,
     stopped: bool,
-    /// Proposals that came, ever.
+    /// The number of the next proposal.
+    next_number: u64,
+    /// Proposals that ever came, without the unhurried ones.
     came: u64,
+    /// The waiting proposals that do not count as a reason for an entry yet.
+    unhurried: Option<Unhurried>,
     /// The propose loop sleeps until so much waits.
     wake_at: Amount,
     /// Set while this replica cannot append.
     closed: Option<Closed>,
+}
+
+/// It is dropped whenever a proposal leaves the queue. Then all others count.
+struct Unhurried {
+    count: usize,
+    until: Instant,
+    /// The propose loop has seen `until`.
+    is_timed: bool,
 }
 
 /// The queue while this replica cannot append. New proposals do not wake the propose loop then: they are answered at
@@ -135,8 +151,18 @@ impl ProposalQueue {
         if let Some(closed) = &mut self.closed {
             closed.expires(pending.expires);
         }
-        pending.number = self.came;
-        self.came += 1;
+        pending.number = self.next_number;
+        self.next_number += 1;
+        if pending.is_unhurried {
+            let first = || Unhurried {
+                count: 0,
+                until: clock::now() + UNHURRIED_WAIT,
+                is_timed: false,
+            };
+            self.unhurried.get_or_insert_with(first).count += 1;
+        } else {
+            self.came += 1;
+        }
         self.bytes += pending.size;
         self.waiting.push_back(pending);
         None
@@ -184,7 +210,7 @@ impl ProposalQueue {
     /// Refuses new proposals from now on. Returns all that waited.
     pub fn stop(&mut self) -> VecDeque<QueuedProposal> {
         self.stopped = true;
-        self.bytes = 0;
+        (self.bytes, self.unhurried) = (0, None);
         std::mem::take(&mut self.waiting)
     }
 
@@ -193,12 +219,25 @@ impl ProposalQueue {
         self.stopped
     }
 
-    /// Number of waiting proposals.
+    /// Number of waiting proposals, without the unhurried ones that may still wait.
     pub fn len(&self) -> usize {
-        self.waiting.len()
+        let unhurried = self.unhurried.as_ref().map_or(0, |some| some.count);
+        self.waiting.len().saturating_sub(unhurried)
     }
 
-    /// Proposals that came, ever.
+    /// Lets the unhurried proposals count if their time is over.
+    pub fn end_unhurried(&mut self, now: Instant) {
+        self.unhurried.take_if(|some| some.until <= now);
+    }
+
+    /// When the time of the unhurried proposals is over. The propose loop sets its timer for that.
+    pub fn time_unhurried(&mut self) -> Option<Instant> {
+        let unhurried = self.unhurried.as_mut()?;
+        unhurried.is_timed = true;
+        Some(unhurried.until)
+    }
+
+    /// Proposals that ever came, without the unhurried ones.
     pub fn came(&self) -> u64 {
         self.came
     }
@@ -211,13 +250,19 @@ impl ProposalQueue {
     }
 
     fn has(&self, amount: Amount) -> bool {
-        self.waiting.len() >= amount.requests || self.bytes >= amount.bytes
+        self.len() >= amount.requests || self.bytes >= amount.bytes
+    }
+
+    fn needs_timer(&self) -> bool {
+        self.unhurried.as_ref().is_some_and(|some| !some.is_timed)
     }
 
     /// Whether the propose loop has to be woken.
     pub fn must_wake(&self) -> bool {
         match &self.closed {
             Some(closed) => closed.late,
+            // A loop that waits for more than one request has a timer, or an entry in flight whose answer wakes it.
+            None if self.wake_at.requests <= 1 && self.needs_timer() => true,
             None => !self.waiting.is_empty() && self.has(self.wake_at),
         }
     }
@@ -230,6 +275,7 @@ impl ProposalQueue {
     /// This replica cannot append: returns proposals that another `leader` can take, and expired ones. Whether there
     /// are more to return.
     pub fn turn_away(&mut self, leader: Option<&Member>, now: Instant) -> (Refused, bool) {
+        self.unhurried = None;
         let mut refused = Vec::new();
         let known = self.closed.take();
         let known = known.filter(|c| c.leader.as_ref() == leader);
@@ -289,6 +335,7 @@ impl ProposalQueue {
 
     /// Takes as many proposals as fit into one entry. All of them are bound to the same term, or to none.
     pub fn take_what_fits(&mut self, limits: &Limits, now: Instant) -> Taken {
+        self.unhurried = None;
         let mut taken = Taken::default();
         while self
             .waiting

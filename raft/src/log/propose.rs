@@ -93,11 +93,13 @@ impl ProposeLoop {
                 in_flight.fail_appended();
                 return;
             }
+            let mut unhurried_until = None;
             if let Some(raft) = core {
                 let worth = match in_flight.len() {
                     0 => {
-                        let waiting = self.proposer.queue().len();
-                        delay.worth(waiting, now).unwrap_or(Amount::ANY)
+                        let mut queue = self.proposer.queue();
+                        queue.end_unhurried(now);
+                        delay.worth(queue.len(), now).unwrap_or(Amount::ANY)
                     }
                     entries
                         if entries < self.max_entries
@@ -107,7 +109,12 @@ impl ProposeLoop {
                     }
                     _ => Amount::NEVER,
                 };
-                let has = self.proposer.queue().has_or_sleeps(worth);
+                let has = {
+                    let mut queue = self.proposer.queue();
+                    // Beside an entry in flight no timer is needed, because its answer wakes this loop.
+                    unhurried_until = queue.time_unhurried().filter(|_| in_flight.len() == 0);
+                    queue.has_or_sleeps(worth)
+                };
                 if has && let Some((proposed, term)) = self.next_entry() {
                     delay.taken(self.proposer.came(), now);
                     let ticket = proposed.ticket.clone();
@@ -143,7 +150,7 @@ impl ProposeLoop {
                 () = self.proposer.woken() => {}
                 changed = role.changed() => if changed.is_err() { return },
                 () = later.until(next) => {}
-                () = timer.until(delay.until()) => {}
+                () = timer.until(delay.until().into_iter().chain(unhurried_until).min()) => {}
             }
         }
     }

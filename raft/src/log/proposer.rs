@@ -103,16 +103,28 @@ impl Proposer {
 
     /// As [`Self::propose`], with messages of another broker.
     pub fn propose_with(&self, foreign: Option<ForeignMessages>, proposal: Proposal, done: Done) {
+        let pending = QueuedProposal::new(proposal, done, &self.limits);
+        self.propose_queued(match foreign {
+            Some(foreign) => pending.with_foreign(foreign),
+            None => pending,
+        });
+    }
+
+    /// As [`Self::propose`], for a proposal whose outcome no client waits for. It begins no entry for a moment, because a request
+    /// that follows it would have to wait for that entry first.
+    pub fn propose_unhurried(&self, proposal: Proposal, done: Done) {
+        let mut pending = QueuedProposal::new(proposal, done, &self.limits);
+        pending.is_unhurried = true;
+        self.propose_queued(pending);
+    }
+
+    fn propose_queued(&self, pending: QueuedProposal) {
         // Refused here, a proposal does not delay others. Some limits depend on the set's version: they are checked when
         // the entry is made.
-        let mut commands = proposal.commands.iter();
+        let mut commands = pending.proposal.commands.iter();
         let storable = commands.try_for_each(|c| storable::command(c, version::NEWEST));
         if let Err(StoreError::Unstorable(why)) = storable {
-            return done(Err(ProposeError::Unstorable(why)));
-        }
-        let mut pending = QueuedProposal::new(proposal, done, &self.limits);
-        if let Some(foreign) = foreign {
-            pending = pending.with_foreign(foreign);
+            return pending.refuse(ProposeError::Unstorable(why));
         }
         hand_over_deferred();
         self.admit([pending]);
@@ -341,6 +353,30 @@ mod tests {
             (0..=MAX_DEFERRED as u64).for_each(|n| defer(&first, n));
             assert_eq!(first.queue().len(), MAX_DEFERRED);
         });
+    }
+
+    #[test]
+    fn an_unhurried_proposal_waits_for_another_one_or_for_its_time() {
+        let (proposer, start) = (proposer(), clock::now());
+        let is_woken = || proposer.woken().now_or_never().is_some();
+        let has_work = || proposer.queue().has_or_sleeps(Amount::ANY);
+        let unhurried = |n| proposer.propose_unhurried(numbered(start, n), Box::new(|_| {}));
+        assert!(!has_work());
+        unhurried(0);
+        assert!(is_woken(), "to set its timer");
+        assert!(proposer.queue().time_unhurried().is_some());
+        unhurried(1);
+        assert!(!is_woken() && !has_work());
+        proposer.propose(numbered(start, 2), Box::new(|_| {}));
+        assert!(is_woken() && has_work());
+        assert_eq!(take_numbers(&proposer, start), [0, 1, 2]);
+
+        unhurried(3);
+        let until = proposer.queue().time_unhurried().expect("one waits");
+        proposer.queue().end_unhurried(start);
+        assert!(!has_work());
+        proposer.queue().end_unhurried(until);
+        assert!(has_work());
     }
 
     #[test]

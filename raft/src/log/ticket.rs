@@ -36,6 +36,7 @@ struct AppendedProposal {
     placed: Vec<PlacedMessage>,
     ack: AckLevel,
     done: Option<Done>,
+    is_unhurried: bool,
 }
 
 /// The requests of one entry.
@@ -106,6 +107,7 @@ impl Ticket {
                 .collect(),
             ack: pending.proposal.ack.unwrap_or(default),
             done: Some(pending.done),
+            is_unhurried: pending.is_unhurried,
         });
         let waiting: Vec<AppendedProposal> = waiting.collect();
         let leader_alone = waiting.iter().any(|w| w.ack == AckLevel::Leader);
@@ -139,7 +141,9 @@ impl Ticket {
         let stage = std::mem::replace(&mut *self.stage.lock(), Stage::Settled);
         if let Stage::Appended(index, waiting) = stage {
             let proposer = self.proposer.upgrade();
-            let now = waiting.iter().filter(|w| w.done.is_some());
+            let now = waiting
+                .iter()
+                .filter(|w| w.done.is_some() && !w.is_unhurried);
             let now = now.filter(|w| w.ack != AckLevel::All).count();
             self.answered.store(now, Ordering::Release);
             let came = proposer.as_ref().map_or(0, |proposer| proposer.came());

@@ -58,6 +58,22 @@ impl Replica {
         }
     }
 
+    /// As [`Replica::propose`], for a proposal whose outcome no client waits for. It waits up to 2 ms to share an entry with
+    /// a later proposal. The order of proposals stays.
+    pub fn propose_unhurried(
+        &self,
+        proposal: Proposal,
+        done: impl FnOnce(Result<Stored, ProposeError>) + Send + 'static,
+    ) {
+        match self.check_proposal(&proposal) {
+            Ok(()) => self
+                .shared
+                .proposer
+                .propose_unhurried(proposal, Box::new(done)),
+            Err(error) => done(Err(error)),
+        }
+    }
+
     fn check_proposal(&self, proposal: &Proposal) -> Result<(), ProposeError> {
         // Commands are small: their size does not matter.
         if !DiskUse::of(proposal).finds_place(&self.shared.store.log, 0) {

@@ -127,7 +127,8 @@ impl Pops {
         let (pops, term) = (self.clone(), round.term);
         let takers = Arc::new(Mutex::new(takers));
         let unanswered = takers.clone();
-        self.set.write(proposal, move |result| {
+        // A quick acknowledgement then shares its entry, instead of waiting for two commits.
+        self.set.write_unhurried(proposal, move |result| {
             let takers = std::mem::take(&mut *unanswered.lock());
             pops.settle(round, takers, &[], &result);
         });
