@@ -140,7 +140,7 @@ async fn uncommitted_pops_count_for_the_limit_of_messages_in_flight() {
 async fn a_round_with_an_unknown_outcome_keeps_its_messages() {
     let change = |config: &mut Config| {
         long_lease(config);
-        config.ack_timeout_ms = 5_000;
+        config.ack_timeout_ms = 20_000;
     };
     let mut set = HeldSet::start(change, 3).await;
     set.hold_commits().await;

@@ -3,7 +3,7 @@
 //! The next round usually begins at once, behind the proposed pops ([`super::proposed`]). With `popAnswerBeforeCommit`
 //! the consumers of such a round are answered at once, too.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ use super::Pops;
 use super::claims::Side;
 use super::look::look_again;
 use super::proposed::ProposedRound;
-use super::request::{PopOutcome, PopPurpose, PopRequest, PoppedMessages};
+use super::request::{PopOutcome, PopPurpose, PopRequest, PoppedMessages, PoppedPart};
 use super::round::{Round, Share};
 use super::waiting::{PopGroup, WaitingPop};
 use crate::consume::waiting::LongPolling;
@@ -73,6 +73,10 @@ impl Pops {
         // that are handed out again or in order, and the turns of cold queues.
         let is_plain = |pop: &Handing| pop.from >= 0 && pop.taken.order.is_none();
         let overlaps = !takers.is_empty() && cold_moves.is_empty() && moves.iter().all(is_plain);
+        if overlaps {
+            // Moves over messages that no filter wants were collected apart. Each pop must follow the one it was read behind.
+            moves.sort_by_key(|pop| pop.from);
+        }
         let of = (group.name.clone(), group.topic.clone());
         let is_early = overlaps && self.may_answer_early(term, &moves);
         let round = self.proposed.lock().add(of, term, &moves, !overlaps);
@@ -108,11 +112,11 @@ impl Pops {
         if !self.set.config().pop_answer_before_commit || self.set.replica.is_handing_over() {
             return false;
         }
-        let mut checked = HashSet::new();
-        pops.iter().all(|Handing { id, from, .. }| {
+        let mut offsets = HashMap::new();
+        pops.iter().all(|Handing { id, from, next, .. }| {
             let queue = (id.group.as_str(), id.topic.as_str(), id.queue_id);
-            // Later pops of a queue continue its first one.
-            !checked.insert(queue) || self.progress(term, queue).offset == Some(*from)
+            let before = offsets.insert(queue, *next);
+            before.or_else(|| self.progress(term, queue).offset) == Some(*from)
         })
     }
 
@@ -283,14 +287,16 @@ impl Pops {
     /// Gives a consumer's messages their time: one for all of them, which names no other pop.
     fn stamp(&self, share: &mut Share) -> i64 {
         let mut pop_time = self.set.now_ms();
-        let is_taken = |handing: &Handing, pop_time| {
+        let is_taken = |(part, handing): &(PoppedPart, Handing), pop_time| {
             let id = PopId {
                 pop_time,
                 ..handing.id.clone()
             };
-            handing.again >= Some(pop_time) || self.in_flight(&id).is_some()
+            // A proposed pop behind a failed one may have the same messages.
+            let proposed = || self.proposed.lock().has_any(&id, &part.offsets);
+            handing.again >= Some(pop_time) || self.in_flight(&id).is_some() || proposed()
         };
-        while share.parts.iter().any(|(_, h)| is_taken(h, pop_time)) {
+        while share.parts.iter().any(|part| is_taken(part, pop_time)) {
             pop_time += 1;
         }
         let visible_at = pop_time.saturating_add(share.pop.request.invisible_ms);

@@ -166,6 +166,15 @@ impl ProposedPops {
         Some(&pop.taken)
     }
 
+    /// Whether a proposed pop of this time may have one of these offsets, which are in ascending order.
+    pub fn has_any(&self, id: &PopId, offsets: &[i64]) -> bool {
+        let (Some(first), Some(last)) = (offsets.first(), offsets.last()) else {
+            return false;
+        };
+        let mut all = self.of_queue(|| queue_of(id)).iter().map(|one| &one.pop);
+        all.any(|pop| pop.id.pop_time == id.pop_time && pop.id.start <= *last && *first < pop.next)
+    }
+
     /// The proposed pop of this time that has a message. `id` may have another first offset.
     pub fn find(&self, id: &PopId, offset: i64) -> Option<PopId> {
         let has =
