@@ -6,6 +6,7 @@ use raftmq_proto::rocketmq::{
 };
 use raftmq_remoting::codes::{request, response};
 
+use crate::batches::{batch, item};
 use crate::grpc_client::{self, named, own, seconds};
 use crate::harness::{Send, eventually};
 use crate::pop::{got, pop_all};
@@ -126,5 +127,26 @@ async fn a_pop_that_a_fail_over_loses_comes_again_and_its_handle_does_nothing() 
     assert_eq!(again[0].message.reconsume_times, 0);
     lost[0].ack(&client).await;
     assert_eq!(set.applied(), (Some(3), 2));
+    set.cluster.stop().await;
+}
+
+/// In one round, the first and the third consumer only move over unwanted messages, and the other two get one each.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sparse_filter_delivers_each_message_once() {
+    let set = HeldSet::start(early, 1).await;
+    let pops = [(); 4].map(|()| set.ask(pop_one(&[("exp", "wanted")])));
+    let door = set.cluster.service(set.leader).door();
+    let account = &door.pops.waiting.account;
+    eventually("all pops wait", async || account.len() == 4).await;
+    let message = |n: i32| match n % 900 {
+        0 => item(n.to_string().as_bytes(), b"TAGS\x01wanted\x02"),
+        _ => item(b"other", b""),
+    };
+    let send = batch("T", (1..2000).flat_map(message).collect()).with("e", "0");
+    assert_eq!(set.client.invoke(send.command()).await.code, 0);
+    let is_done = async || set.applied() == (Some(2000), 2) && account.len() <= 2;
+    eventually("the group has passed all messages", is_done).await;
+    assert_eq!(account.len(), 2, "two consumers have got nothing");
+    pops.iter().for_each(|pop| pop.abort());
     set.cluster.stop().await;
 }
