@@ -134,7 +134,7 @@ struct Args {
 
     /// With --mode end-to-end: number of consumer groups. Further ones get -1, -2, … after the name. Each group reads
     /// everything.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=256))]
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=4_096))]
     consumers: u32,
 
     /// Tags to consume, separated by ||.
