@@ -27,8 +27,8 @@ bench:            ## micro-benchmarks
 	cargo bench -p raftmq-benches
 bench-gate:       ## instructions and allocations of a message against the accepted ones
 	./benches/gate
-bench-compare:    ## side by side with the Java broker; FULL=1: the whole matrix (hours)
-	./benches/compare $(if $(FULL),--full)
+bench-compare:    ## every mode beside the Java broker; RIVALS=1: and beside Kafka and NATS; FULL=1: more and longer rounds
+	./benches/compare $(if $(FULL),--full) $(if $(RIVALS),--rivals)
 bench-store:      ## the storage without a broker around it
 	./benches/store-all
 bench-cold-reads: ## producers while a consumer drains what is only on disk

@@ -145,9 +145,11 @@ impl ClusterOptions {
         Ok(ports)
     }
 
+    /// Checks that all ports of the cluster are free.
+    ///
     /// # Errors
     /// A port is taken, or is used twice.
-    fn check_ports(&self) -> Result<(), TestbedError> {
+    pub fn check_ports(&self) -> Result<(), TestbedError> {
         let ports = self.ports()?;
         if ports.iter().collect::<BTreeSet<_>>().len() < ports.len() {
             return Err(TestbedError::Failed(format!(

@@ -104,9 +104,9 @@ struct Args {
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
 
-    /// Time before the measurement, seconds.
-    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(0..=3_600))]
-    warm_up: u64,
+    /// Time before the measurement, seconds; also a fraction.
+    #[arg(long, default_value_t = 2.0, value_parser = warm_up_seconds)]
+    warm_up: f64,
 
     /// Longest wait for an answer, ms.
     #[arg(long, default_value_t = 3000, value_parser = clap::value_parser!(u64).range(1..=600_000))]
@@ -178,6 +178,11 @@ impl Args {
     fn timeout(&self) -> Duration {
         Duration::from_millis(self.timeout_ms)
     }
+}
+
+fn warm_up_seconds(text: &str) -> Result<f64, &'static str> {
+    let seconds = text.parse().ok().filter(|s| (0.0..=3_600.0).contains(s));
+    seconds.ok_or("a number from 0 to 3600 is wanted")
 }
 
 fn namesrv() -> String {

@@ -91,7 +91,7 @@ pub async fn run(args: &Args) -> Result<Report, TestbedError> {
         };
         tasks.spawn(consumer.run());
     }
-    let warm_up = Duration::from_secs(args.warm_up);
+    let warm_up = Duration::from_secs_f64(args.warm_up);
     let measured = measure::measure(args, &shared, warm_up, pops.all_done.notified()).await?;
     tasks.shutdown().await;
     Ok(produce::report("pop", args, measured))

@@ -37,7 +37,7 @@ pub async fn run(args: &Args) -> Result<Report, TestbedError> {
     let lanes = start(args, &shared, &plan, &mut tasks)?;
     measure::connected(&shared, lanes.count).await;
     lanes.begin(args, &shared, &mut tasks);
-    let warm_up = Duration::from_secs(args.warm_up);
+    let warm_up = Duration::from_secs_f64(args.warm_up);
     let mut measured = measure::measure(args, &shared, warm_up, std::future::pending()).await?;
     finish(&shared, &mut measured.total).await;
     sleep(LINGER).await;

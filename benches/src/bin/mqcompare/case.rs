@@ -1,63 +1,120 @@
-//! The clusters that are compared: one broker set each, of RaftMQ or Apache RocketMQ, with its settings.
+//! The clusters that are compared, with their settings.
 
-use std::path::PathBuf;
-
-use raftmq_testbed::programs::Servers;
-use serde::{Deserialize, Serialize};
-
-/// A cluster to measure.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+/// A cluster to measure. The order is that of the table's columns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Case {
-    #[serde(rename = "raftmq-1")]
     Raftmq1,
-    #[serde(rename = "raftmq-3-sync")]
     Raftmq3Sync,
-    #[serde(rename = "raftmq-3-async")]
     Raftmq3Async,
-    /// As `Raftmq3Sync`, with a delay of 2 ms between replicas.
-    #[serde(rename = "raftmq-3-delayed")]
-    Raftmq3Delayed,
+    Raftmq3All,
+    Raftmq3Flush,
+    RaftmqPair,
+    Raftmq3EarlyPop,
+    Raftmq3Before,
+    Raftmq3JavaClient,
     JavaAsync,
-    #[serde(rename = "java-sync2")]
     JavaSync2,
     JavaDledger,
+    Kafka,
+    Nats,
+    Bare,
+    /// This one is the last, because its relay needs the ports above its own.
+    Raftmq3Delayed,
+}
+
+/// The programs that a cluster runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum System {
+    RaftMq,
+    RocketMq,
+    Kafka,
+    Nats,
+    /// `mqfloor`
+    Bare,
 }
 
 impl Case {
-    /// The clusters of the main table.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 16] = [
         Self::Raftmq1,
-        Self::JavaAsync,
         Self::Raftmq3Sync,
+        Self::Raftmq3Async,
+        Self::Raftmq3All,
+        Self::Raftmq3Flush,
+        Self::RaftmqPair,
+        Self::Raftmq3EarlyPop,
+        Self::Raftmq3Before,
+        Self::Raftmq3JavaClient,
+        Self::JavaAsync,
         Self::JavaSync2,
         Self::JavaDledger,
-        Self::Raftmq3Async,
+        Self::Kafka,
+        Self::Nats,
+        Self::Bare,
+        Self::Raftmq3Delayed,
     ];
 
-    /// Its name in tables and directories.
+    /// Its name in tables, results and directories.
     pub fn name(self) -> &'static str {
+        self.texts().0
+    }
+
+    pub fn description(self) -> &'static str {
+        self.texts().1
+    }
+
+    #[rustfmt::skip]
+    fn texts(self) -> (&'static str, &'static str) {
         match self {
-            Self::Raftmq1 => "raftmq-1",
-            Self::Raftmq3Sync => "raftmq-3-sync",
-            Self::Raftmq3Async => "raftmq-3-async",
-            Self::Raftmq3Delayed => "raftmq-3-delayed",
-            Self::JavaAsync => "java-async",
-            Self::JavaSync2 => "java-sync2",
-            Self::JavaDledger => "java-dledger",
+            Self::Raftmq1 => ("raftmq-1", "RaftMQ, one replica"),
+            Self::Raftmq3Sync => ("raftmq-3-sync", "RaftMQ, three replicas, SYNC_MASTER (the default)"),
+            Self::Raftmq3Async => ("raftmq-3-async", "RaftMQ, three replicas, ASYNC_MASTER"),
+            Self::Raftmq3All => ("raftmq-3-all", "RaftMQ, three replicas, ackQuorum=all"),
+            Self::Raftmq3Flush => ("raftmq-3-flush", "RaftMQ, three replicas, SYNC_MASTER with SYNC_FLUSH"),
+            Self::RaftmqPair => ("raftmq-pair", "RaftMQ, a SYNC_MASTER and its SLAVE"),
+            Self::Raftmq3EarlyPop => ("raftmq-3-early-pop", "raftmq-3-sync with popAnswerBeforeCommit=true"),
+            Self::Raftmq3Before => ("raftmq-3-before", "raftmq-3-sync of another build (--before)"),
+            Self::Raftmq3JavaClient => ("raftmq-3-java-client", "raftmq-3-sync, loaded by RocketMQ's Java client"),
+            Self::JavaAsync => ("java-async", "RocketMQ 5.3.3, one broker"),
+            Self::JavaSync2 => ("java-sync2", "RocketMQ 5.3.3, a SYNC_MASTER and its SLAVE, inSyncReplicas=2"),
+            Self::JavaDledger => ("java-dledger", "RocketMQ 5.3.3, three brokers with DLedger"),
+            Self::Kafka => ("kafka", "Kafka 4.4.0, three replicas, acks=all, loaded by its Java client"),
+            Self::Nats => ("nats", "NATS JetStream 2.15.3, three replicas in files, loaded by nats.go 1.56.0"),
+            Self::Bare => ("mqfloor", "a bare TCP server that writes what it gets to a file"),
+            Self::Raftmq3Delayed => ("raftmq-3-delayed", "raftmq-3-sync with 2 ms between the replicas"),
         }
     }
 
-    pub fn is_java(self) -> bool {
-        matches!(self, Self::JavaAsync | Self::JavaSync2 | Self::JavaDledger)
+    pub fn system(self) -> System {
+        match self {
+            Self::JavaAsync | Self::JavaSync2 | Self::JavaDledger => System::RocketMq,
+            Self::Kafka => System::Kafka,
+            Self::Nats => System::Nats,
+            Self::Bare => System::Bare,
+            _ => System::RaftMq,
+        }
     }
 
-    /// Processes of the set.
+    /// Whether its servers are JVMs, which are slow until they have been loaded for a while.
+    pub fn is_java(self) -> bool {
+        matches!(self.system(), System::RocketMq | System::Kafka)
+    }
+
+    /// The program of `rivals/run` that loads it in place of mqbench. Such a cluster needs `--rivals`.
+    pub fn driver(self) -> Option<&'static str> {
+        match self {
+            Self::Raftmq3JavaClient => Some("rocketmq-driver"),
+            Self::Kafka => Some("kafka-driver"),
+            Self::Nats => Some("nats-driver"),
+            _ => None,
+        }
+    }
+
+    /// Processes that store messages.
     pub fn replicas(self) -> usize {
         match self {
-            Self::Raftmq1 | Self::JavaAsync => 1,
-            Self::JavaSync2 => 2,
-            Self::Raftmq3Sync | Self::Raftmq3Async | Self::Raftmq3Delayed | Self::JavaDledger => 3,
+            Self::Raftmq1 | Self::JavaAsync | Self::Bare => 1,
+            Self::RaftmqPair | Self::JavaSync2 => 2,
+            _ => 3,
         }
     }
 
@@ -66,26 +123,24 @@ impl Case {
         (self == Self::Raftmq3Delayed).then_some(2)
     }
 
-    /// The programs: RaftMQ's in `bin_dir`, or Java's through the script `java_run`.
-    pub fn servers(self, bin_dir: PathBuf, java_run: PathBuf) -> Servers {
-        match self {
-            Self::JavaDledger => Servers::JavaDledger(java_run),
-            Self::JavaAsync | Self::JavaSync2 => Servers::JavaMaster(java_run),
-            _ => Servers::RaftMq(bin_dir),
-        }
-    }
-
-    /// Settings that [`Servers`] does not make.
+    /// The settings of a RaftMQ or RocketMQ broker that differ from the testbed's defaults.
     pub fn settings(self, flush: Flush) -> Vec<(String, String)> {
-        let role = match self {
-            Self::Raftmq3Sync | Self::Raftmq3Delayed => Some("SYNC_MASTER"),
-            Self::Raftmq1 | Self::Raftmq3Async => Some("ASYNC_MASTER"),
-            _ => None,
+        let flush = match self {
+            Self::Raftmq3Flush => Flush::Sync,
+            _ => flush,
         };
-        let role = role.map(|role| ("brokerRole", role));
-        let settings = [("flushDiskType", flush.name())].into_iter().chain(role);
+        let own: &[_] = match self {
+            Self::Raftmq1 | Self::Raftmq3Async => &[("brokerRole", "ASYNC_MASTER")],
+            Self::Raftmq3All => &[("ackQuorum", "all")],
+            // Otherwise the master would count as healthy before its slave has joined.
+            Self::RaftmqPair => &[("inSyncReplicas", "2")],
+            Self::Raftmq3EarlyPop => &[("popAnswerBeforeCommit", "true")],
+            _ => &[],
+        };
+        let flush = [("flushDiskType", flush.name())];
+        let settings = flush.iter().chain(own);
         settings
-            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
             .collect()
     }
 }
@@ -102,6 +157,27 @@ impl Flush {
         match self {
             Self::Async => "ASYNC_FLUSH",
             Self::Sync => "SYNC_FLUSH",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_descriptions_name_the_versions_that_are_installed() {
+        let installed = concat!(
+            include_str!("../../../java-peer/pom.xml"),
+            include_str!("../../../rivals/pom.xml"),
+            include_str!("../../../rivals/install"),
+            include_str!("../../../rivals/nats/go.mod"),
+        );
+        for case in Case::ALL {
+            let words = case.description().split([' ', ',']);
+            for version in words.filter(|word| word.matches('.').count() == 2) {
+                assert!(installed.contains(version), "{version}");
+            }
         }
     }
 }

@@ -1,368 +1,281 @@
-//! Runs the compared clusters side by side, each in its own directory, and loads one at a time.
+//! Keeps the compared clusters side by side, each in its own directory, and loads one at a time.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use raftmq_benches::page_cache::evict;
-use raftmq_testbed::proc_stat::ProcessUsage;
-use raftmq_testbed::process::{Program, ServerProcess};
-use raftmq_testbed::{Cluster, ClusterOptions, Layout, TestbedError};
-use rustix::process::{Pid, Signal, kill_process};
+use raftmq_testbed::TestbedError;
 use serde_json::Value;
 
-use super::case::{Case, Flush};
+use super::case::{Case, Flush, System};
+use super::driver::Driver;
+use super::servers::{LOOK_EVERY, Paths, Running, TOPIC, words};
+use super::works::Work;
 
-/// From the start of the processes to the first accepted message; JVMs are slow.
-const START_LIMIT: Duration = Duration::from_secs(120);
-/// Longest time for a broker to stop before it is killed.
-const STOP_LIMIT: Duration = Duration::from_secs(60);
-/// How often the end of a program is looked for.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
-/// Pause after a stopped cluster continues, in which replicated ones elect a leader.
-const SETTLE: Duration = Duration::from_millis(500);
-/// Distance from a replica's advertised port to the one it listens on behind a relay.
-const BEHIND_RELAY: u16 = 50;
-/// Distance of the ports of two cases.
-const PORT_STEP: u16 = 100;
-/// A cluster with more data than this starts again with an empty directory, because the disk is limited. For Java
-/// clusters the limit is higher, because a new one must be warmed up first.
-const MOST_KEPT: u64 = 4 << 30;
-const MOST_KEPT_JAVA: u64 = 8 << 30;
+/// Additional time for a load: electing, creating topics, opening connections.
+const ASIDE: Duration = Duration::from_secs(60);
+/// A cluster with more data than this is ended, and starts with an empty directory for its next turn. RocketMQ may keep
+/// more while the disk has room, because a new JVM must be warmed up first.
+const MOST_KEPT: u64 = 2 << 30;
+const MOST_KEPT_JAVA: u64 = 20 << 30;
+const LEAST_FREE: u64 = 16 << 30;
+/// Kafka and NATS have deleted a load's messages when they store less than this.
+const EMPTY: u64 = 64 << 20;
+const DELETE_LIMIT: Duration = Duration::from_secs(30);
+/// A cluster whose start has failed so often is not started again.
+const MOST_FAILED_STARTS: u32 = 2;
+/// Bytes of a body in a load that only warms. A JVM compiles by the number of calls, so the disk need not fill.
+pub const REHEARSAL_BODY: u32 = 128;
+/// The loads that warm a driver and its servers: requests in flight, messages in a request, seconds.
+const DRIVER_REHEARSALS: [(u32, u32, u64); 4] = [(64, 1, 4), (1024, 1, 3), (64, 256, 2), (1, 1, 4)];
 
-/// Paths and times that all clusters share.
-pub struct Paths {
-    /// `mqbroker`, `mqnamesrv`, `mqbench`.
-    pub bin_dir: PathBuf,
-    /// The script that starts a Java server.
-    pub java_run: PathBuf,
-    /// Directory for all data. It is removed at the end.
-    pub work: PathBuf,
-    /// The first of 100 ports for each cluster; None: free ones.
-    pub port: Option<u16>,
-    /// Load before the first measurement of a Java cluster, seconds.
-    pub first_load: u64,
-    /// The same for RaftMQ.
-    pub own_first_load: u64,
+/// The length of the load before a cluster's first measurement, seconds.
+#[derive(Clone, Copy)]
+pub struct FirstLoads {
+    pub own: u64,
+    pub rocketmq: u64,
+    pub kafka: u64,
 }
 
-impl Paths {
-    /// Runs a program of `bin_dir`, at most for `limit`. Returns the JSON in its last line.
-    ///
-    /// # Errors
-    /// It fails, takes too long, or prints no JSON.
-    pub async fn tool(
-        &self,
-        name: &str,
-        args: &[String],
-        limit: Duration,
-    ) -> Result<Value, TestbedError> {
-        let log = self.work.join(format!("{name}.out"));
-        // The program appends to this file.
-        let _ = std::fs::remove_file(&log);
-        let process = ServerProcess::start(Program {
-            name: name.to_owned(),
-            path: self.bin_dir.join(name),
-            args: args.to_vec(),
-            log: log.clone(),
-        })?;
-        let deadline = Instant::now() + limit;
-        let status = loop {
-            match process.ended() {
-                Some(status) => break status,
-                None if Instant::now() >= deadline => {
-                    let what = format!("{name} {} did not end", args.join(" "));
-                    let seconds = limit.as_secs();
-                    return Err(TestbedError::Timeout { what, seconds });
-                }
-                None => tokio::time::sleep(LOOK_EVERY).await,
-            }
-        };
-        let text = std::fs::read_to_string(&log).map_err(TestbedError::io(&log))?;
-        let last = text.lines().last().unwrap_or_default();
-        match serde_json::from_str(last) {
-            Ok(report) if status.success() => Ok(report),
-            _ if status.success() && last.is_empty() => Ok(Value::Null),
-            _ => {
-                let first = text.lines().next().unwrap_or_default();
-                Err(TestbedError::Failed(format!("{name} failed: {first}")))
-            }
+/// One run of mqbench or of a driver.
+#[derive(Clone)]
+pub struct Load {
+    pub size: u32,
+    pub in_flight: u32,
+    pub batch: u32,
+    /// Further flags of mqbench. Drivers have none.
+    pub flags: String,
+    /// The time before the measured one.
+    pub lead_in: Duration,
+    pub seconds: u64,
+}
+
+impl Load {
+    pub fn sends(size: u32, in_flight: u32, seconds: u64) -> Self {
+        Self {
+            size,
+            in_flight,
+            batch: 1,
+            flags: String::new(),
+            lead_in: Duration::ZERO,
+            seconds,
+        }
+    }
+
+    pub fn of(work: &Work, seconds: u64) -> Self {
+        Self {
+            batch: work.batch,
+            flags: work.flags.to_owned(),
+            ..Self::sends(work.size, work.in_flight, seconds)
         }
     }
 }
 
-/// A running cluster.
-struct Running {
-    cluster: Cluster,
-    dir: PathBuf,
-    /// The relay between its replicas.
-    _relay: Option<ServerProcess>,
-}
-
-impl Running {
-    fn pids(&self) -> Vec<u32> {
-        let brokers = self.cluster.brokers.iter();
-        brokers.filter_map(|b| b.process.pid()).collect()
-    }
-}
-
-/// Running cases of one flush mode.
+/// The running clusters. All have the same flush mode.
 pub struct RunningCases<'a> {
-    pub paths: &'a Paths,
-    pub flush: Flush,
+    paths: &'a Paths,
+    first_loads: FirstLoads,
+    flush: Flush,
     running: BTreeMap<Case, Running>,
-    /// Clusters whose brokers are stopped (SIGSTOP) while another one is measured. Three idle JVMs would use half a
-    /// processor.
-    held: BTreeSet<Case>,
+    /// A driver outlives the restarts of its cluster, so that it stays warm.
+    drivers: BTreeMap<Case, Driver>,
+    /// The clusters that have had their first load.
+    warmed: BTreeSet<Case>,
+    /// The preparations that each cluster has had since its start.
+    prepared: BTreeSet<(Case, &'static str)>,
+    /// The number of failed starts, and the last reason.
+    failed_starts: BTreeMap<Case, (u32, String)>,
 }
 
 impl<'a> RunningCases<'a> {
-    pub fn new(paths: &'a Paths, flush: Flush) -> Self {
+    pub fn new(paths: &'a Paths, first_loads: FirstLoads) -> Self {
         Self {
             paths,
-            flush,
+            first_loads,
+            flush: Flush::Async,
             running: BTreeMap::new(),
-            held: BTreeSet::new(),
+            drivers: BTreeMap::new(),
+            warmed: BTreeSet::new(),
+            prepared: BTreeSet::new(),
+            failed_starts: BTreeMap::new(),
         }
     }
 
-    /// Starts a cluster with empty directories, unless it runs. Returns the time until it accepted a message.
+    /// Gives a cluster the machine: pauses all others, and starts or continues this one until it is warm and healthy.
     ///
     /// # Errors
-    /// A process cannot be started, or no message is accepted in time.
-    pub async fn start(&mut self, case: Case) -> Result<Option<Duration>, TestbedError> {
-        if self.running.contains_key(&case) {
-            return Ok(None);
+    /// It does not start or recover, or its first load fails.
+    pub async fn activate(&mut self, case: Case) -> Result<(), TestbedError> {
+        let others = self.running.iter_mut().filter(|(other, _)| **other != case);
+        others.for_each(|(_, running)| running.pause());
+        self.write_back()?;
+        if let Some(running) = self.running.get_mut(&case) {
+            return running.resume().await;
         }
-        let dir = self.paths.work.join(case.name());
-        let mut options = ClusterOptions {
-            servers: case.servers(self.paths.bin_dir.clone(), self.paths.java_run.clone()),
-            dir: dir.clone(),
-            namesrv_port: 0,
-            port_base: 0,
-            sets: 1,
-            replicas: case.replicas(),
-            layout: Layout::Replicas,
-            settings: case.settings(self.flush),
-            namespaces: None,
-            peers_listen_behind: 0,
-            wrappers: Vec::new(),
-        };
-        match self.paths.port {
-            Some(first) => {
-                options.namesrv_port =
-                    first.checked_add(case as u16 * PORT_STEP).ok_or_else(|| {
-                        TestbedError::Failed(format!("no room for ports from {first}"))
-                    })?;
-                options.port_base = options.namesrv_port.saturating_add(11);
-            }
-            None => options.choose_ports()?,
+        if let Some((MOST_FAILED_STARTS.., why)) = self.failed_starts.get(&case) {
+            return Err(TestbedError::Failed(why.clone()));
         }
-        let relay = case
-            .peer_delay_ms()
-            .map(|ms| self.relay(&mut options, ms))
-            .transpose()?;
-        let began = Instant::now();
-        let cluster = Cluster::start(options)?;
-        let args = ["--mode", "probe", "-t", "probe", "-n"].map(str::to_owned);
-        let mut args = args.to_vec();
-        args.push(cluster.namesrv_addr());
-        args.extend(["--seconds".to_owned(), START_LIMIT.as_secs().to_string()]);
-        let running = self.running.entry(case).or_insert(Running {
-            cluster,
-            dir,
-            _relay: relay,
-        });
-        self.paths
-            .tool("mqbench", &args, START_LIMIT + Duration::from_secs(10))
-            .await?;
-        let took = began.elapsed();
-        running.cluster.wait_ready(START_LIMIT).await?;
-        Ok(Some(took))
-    }
-
-    /// Starts a relay in front of every replica's replication port.
-    fn relay(&self, options: &mut ClusterOptions, ms: u32) -> Result<ServerProcess, TestbedError> {
-        let mut args = vec!["--delay-ms".to_owned(), ms.to_string()];
-        for port in options.peer_ports()? {
-            args.extend(["--listen".to_owned(), format!("127.0.0.1:{port}")]);
-            let behind = port.saturating_add(BEHIND_RELAY);
-            args.extend(["--to".to_owned(), format!("127.0.0.1:{behind}")]);
-        }
-        options.peers_listen_behind = BEHIND_RELAY;
-        ServerProcess::start(Program {
-            name: "mqdelay".to_owned(),
-            path: self.paths.bin_dir.join("mqdelay"),
-            args,
-            log: self.paths.work.join("mqdelay.out"),
+        self.start(case).await.inspect_err(|e| {
+            self.end(case);
+            let (count, why) = self.failed_starts.entry(case).or_default();
+            (*count, *why) = (*count + 1, e.to_string());
         })
     }
 
-    /// Continues one cluster and stops all others.
-    async fn only(&mut self, case: Case) -> Result<(), TestbedError> {
-        let others: Vec<_> = self
-            .running
-            .keys()
-            .copied()
-            .filter(|c| *c != case)
-            .collect();
-        for other in others {
-            if self.held.insert(other) {
-                self.signal(other, Signal::STOP);
+    async fn start(&mut self, case: Case) -> Result<(), TestbedError> {
+        let (running, _) = Running::start(self.paths, case, self.flush).await?;
+        self.running.insert(case, running);
+        // After a restart, the lead-in of the next load is enough unless there is a new JVM.
+        let new_driver = case.driver().is_some() && !self.drivers.contains_key(&case);
+        if self.warmed.insert(case) || case.is_java() || new_driver {
+            self.warm(case).await?;
+            self.write_back()?;
+        }
+        Ok(())
+    }
+
+    /// At first memory and files are new, and a JVM has not compiled its code.
+    async fn warm(&mut self, case: Case) -> Result<(), TestbedError> {
+        let FirstLoads {
+            own,
+            rocketmq,
+            kafka,
+        } = self.first_loads;
+        let mut left = match case {
+            Case::Kafka => kafka,
+            Case::Raftmq3JavaClient => kafka.div_ceil(3),
+            _ => {
+                let seconds = if case.is_java() { rocketmq } else { own };
+                return self
+                    .load(case, &Load::sends(1024, 64, seconds))
+                    .await
+                    .map(drop);
             }
-        }
-        if self.go_on(case) {
-            let args = ["--mode", "probe", "-t", "probe", "--seconds", "60", "-n"];
-            let mut args = args.map(str::to_owned).to_vec();
-            args.push(self.get(case)?.cluster.namesrv_addr());
-            self.paths.tool("mqbench", &args, START_LIMIT).await?;
-            tokio::time::sleep(SETTLE).await;
-        }
-        Ok(())
-    }
-
-    fn go_on(&mut self, case: Case) -> bool {
-        let was_held = self.held.remove(&case);
-        if was_held {
-            self.signal(case, Signal::CONT);
-        }
-        was_held
-    }
-
-    fn signal(&self, case: Case, signal: Signal) {
-        let pids = self
-            .running
-            .get(&case)
-            .map(Running::pids)
-            .unwrap_or_default();
-        for pid in pids.into_iter().filter_map(|p| Pid::from_raw(p as i32)) {
-            // This fails when the process has ended, which its next use reports.
-            let _ = kill_process(pid, signal);
-        }
-    }
-
-    /// Starts a cluster and loads it for a while. At first memory and files are new, and a JVM has not compiled its
-    /// code.
-    ///
-    /// # Errors
-    /// As [`Self::start`], or the load fails.
-    pub async fn start_warm(&mut self, case: Case) -> Result<(), TestbedError> {
-        if self.start(case).await?.is_some() {
-            let seconds = match case.is_java() {
-                true => self.paths.first_load,
-                false => self.paths.own_first_load,
+        };
+        for (in_flight, batch, seconds) in DRIVER_REHEARSALS.into_iter().cycle() {
+            if left == 0 {
+                break;
+            }
+            let load = Load {
+                batch,
+                ..Load::sends(REHEARSAL_BODY, in_flight, seconds.min(left))
             };
-            let flags = ["-t", "first", "--warm-up", "0", "--seconds"].map(str::to_owned);
-            let mut flags = flags.to_vec();
-            flags.push(seconds.to_string());
-            let limit = Duration::from_secs(seconds + 60);
-            self.mqbench(case, &flags, limit).await?;
+            self.load(case, &load).await?;
+            left -= load.seconds;
         }
         Ok(())
     }
 
-    /// Runs mqbench against a cluster. Returns its report.
+    /// Writes all dirty pages, so that no load pays for the one before it.
     ///
     /// # Errors
-    /// The cluster does not run, or mqbench fails or takes too long.
-    pub async fn mqbench(
-        &mut self,
-        case: Case,
-        flags: &[String],
-        limit: Duration,
-    ) -> Result<Value, TestbedError> {
-        self.only(case).await?;
+    /// The disk fails.
+    pub fn write_back(&self) -> Result<(), TestbedError> {
+        let dir = std::fs::File::open(&self.paths.work);
+        let synced = dir.and_then(|dir| Ok(rustix::fs::syncfs(dir)?));
+        synced.map_err(TestbedError::io(&self.paths.work))
+    }
+
+    /// Whether the cluster still lacks this preparation. It counts as done from now on.
+    pub fn first_time(&mut self, case: Case, preparation: &'static str) -> bool {
+        self.prepared.insert((case, preparation))
+    }
+
+    /// Loads the active cluster. Returns the report.
+    ///
+    /// # Errors
+    /// The load fails or takes too long, or a server ends.
+    pub async fn load(&mut self, case: Case, load: &Load) -> Result<Value, TestbedError> {
         let running = self.get(case)?;
         let pids: Vec<_> = running.pids().iter().map(u32::to_string).collect();
-        let mut args = vec!["-n".to_owned(), running.cluster.namesrv_addr()];
-        args.extend(["--json".to_owned(), "--pids".to_owned(), pids.join(",")]);
-        args.extend_from_slice(flags);
-        self.paths.tool("mqbench", &args, limit).await
+        let (addr, pids) = (running.addr.clone(), pids.join(","));
+        let Load {
+            size,
+            in_flight,
+            batch,
+            flags,
+            lead_in,
+            seconds,
+        } = load;
+        let limit = Duration::from_secs(*seconds) + *lead_in + ASIDE;
+        let report = if let Some(program) = case.driver() {
+            let driver = match self.drivers.entry(case) {
+                Entry::Occupied(driver) => driver.into_mut(),
+                Entry::Vacant(place) => place.insert(Driver::start(self.paths, program)?),
+            };
+            let (lead_in, ms) = (lead_in.as_millis(), seconds * 1000);
+            let request =
+                format!("{addr} {pids} {TOPIC} {size} {in_flight} {batch} {lead_in} {ms}");
+            let report = driver.load(&request, limit).await;
+            if report.is_err() {
+                self.drivers.remove(&case);
+            }
+            report
+        } else {
+            let target = if case == Case::Bare {
+                "--raw-addr"
+            } else {
+                "-n"
+            };
+            let mut args = words(&format!(
+                "{target} {addr} --json --pids {pids} -s {size} -w {in_flight} --send-batch {batch} --seconds {seconds} --warm-up {} {flags}",
+                lead_in.as_secs_f64()
+            ));
+            // mqbench accepts this option only once.
+            if !args.iter().any(|arg| arg == "-t") {
+                args.extend(["-t", TOPIC].map(str::to_owned));
+            }
+            self.paths.tool("mqbench", &args, limit).await
+        };
+        // The figures of a cluster that has lost a replica would look better than they are.
+        self.get(case)?.check()?;
+        report
     }
 
-    fn get(&self, case: Case) -> Result<&Running, TestbedError> {
+    /// # Errors
+    /// The cluster does not run.
+    pub fn get(&self, case: Case) -> Result<&Running, TestbedError> {
         let missing = || TestbedError::Failed(format!("{} does not run", case.name()));
         self.running.get(&case).ok_or_else(missing)
     }
 
-    /// Processor time so far and current memory of a cluster's brokers.
-    pub fn usage(&self, case: Case) -> ProcessUsage {
-        let running = self.running.get(&case);
-        running.map_or_else(ProcessUsage::default, |r| ProcessUsage::of_all(&r.pids()))
-    }
-
-    /// Starts a cluster again with empty directories when it has too much data.
-    ///
-    /// # Errors
-    /// As [`Self::start_warm`].
-    pub async fn make_room(&mut self, case: Case) -> Result<(), TestbedError> {
-        let most = match case.is_java() {
-            true => MOST_KEPT_JAVA,
-            false => MOST_KEPT,
+    /// Frees the disk after a load. Deleted files need no write-back either.
+    pub async fn make_room(&mut self, case: Case) {
+        let Some(running) = self.running.get(&case) else {
+            return;
         };
-        if self
-            .running
-            .get(&case)
-            .is_some_and(|r| disk_bytes(&r.dir) > most)
-        {
-            self.end(case);
-            self.start_warm(case).await?;
+        if matches!(case.system(), System::Kafka | System::Nats) {
+            // The driver has deleted the topic, and the servers remove its files in the background.
+            let deadline = Instant::now() + DELETE_LIMIT;
+            while running.stored_bytes() > EMPTY && Instant::now() < deadline {
+                tokio::time::sleep(LOOK_EVERY * 4).await;
+            }
         }
-        Ok(())
+        let free =
+            rustix::fs::statvfs(&self.paths.work).map_or(0, |disk| disk.f_bavail * disk.f_frsize);
+        let most = match case.system() {
+            System::RocketMq if free >= LEAST_FREE => MOST_KEPT_JAVA,
+            _ => MOST_KEPT,
+        };
+        if running.stored_bytes() > most {
+            self.end(case);
+        }
     }
 
     /// Kills a cluster and removes its data.
     pub fn end(&mut self, case: Case) {
-        self.go_on(case);
-        if let Some(Running { cluster, dir, .. }) = self.running.remove(&case) {
-            drop(cluster);
-            // The end of the program removes what is left.
-            let _ = std::fs::remove_dir_all(dir);
-        }
+        self.running.remove(&case);
+        self.prepared.retain(|(of, _)| *of != case);
     }
 
-    /// Ends all clusters but these.
-    pub fn end_others(&mut self, cases: &[Case]) {
-        let others: Vec<_> = self.running.keys().copied().collect();
-        for case in others.into_iter().filter(|c| !cases.contains(c)) {
-            self.end(case);
-        }
-    }
-
-    /// Stops a cluster's brokers in order, drops their files from the page cache and starts them again.
-    ///
-    /// # Errors
-    /// A file cannot be read, or the brokers do not come back in time.
-    pub async fn restart_cold(&mut self, case: Case) -> Result<(), TestbedError> {
-        self.only(case).await?;
-        let Some(Running { cluster, dir, .. }) = self.running.get_mut(&case) else {
-            return Ok(());
-        };
-        let deadline = Instant::now() + STOP_LIMIT;
-        let mut brokers = cluster.brokers.iter_mut().map(|b| &mut b.process);
-        brokers.by_ref().for_each(|p| p.ask_to_stop());
-        for broker in &mut cluster.brokers {
-            while broker.process.ended().is_none() && Instant::now() < deadline {
-                tokio::time::sleep(LOOK_EVERY).await;
+    /// Ends all clusters that are not needed any more, or have another flush mode.
+    pub fn keep_only(&mut self, flush: Flush, needed: &BTreeSet<Case>) {
+        for case in Case::ALL {
+            if flush != self.flush || !needed.contains(&case) {
+                self.end(case);
+                self.drivers.remove(&case);
             }
-            broker.process.finish(Instant::now());
         }
-        evict(dir)?;
-        for broker in &mut cluster.brokers {
-            broker.process.restart()?;
-        }
-        cluster.wait_ready(START_LIMIT).await
+        self.flush = flush;
     }
-}
-
-/// Bytes on the disk of all files below `dir`. Files may disappear meanwhile.
-fn disk_bytes(dir: &Path) -> u64 {
-    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    let of = |path: PathBuf| match std::fs::symlink_metadata(&path) {
-        Ok(meta) if meta.is_dir() => disk_bytes(&path),
-        Ok(meta) => meta.blocks() * 512,
-        Err(_) => 0,
-    };
-    entries.map(|entry| of(entry.path())).sum()
 }

@@ -1,32 +1,42 @@
-//! `mqcompare`: measures RaftMQ and Apache RocketMQ side by side on this machine, with the same driver and settings.
+//! `mqcompare`: measures RaftMQ's modes beside Apache RocketMQ, Kafka and NATS on this machine.
 //!
-//! [`works`] lists what is measured, [`case`] the clusters. [`clusters`] runs them, [`run`] loads them in turn, [`results`]
-//! stores the reports, and [`table`] prints the table.
+//! [`works`] lists what is measured, [`case`] the clusters, and [`plan`] chooses among them. [`servers`] starts one cluster,
+//! [`clusters`] keeps them all, and [`run`] loads them in turn, with mqbench or a [`driver`]. [`results`] stores the reports,
+//! [`table`] and [`page`] show them, and [`goals`] judges them.
 
 mod case;
 mod clusters;
+mod curves;
+mod driver;
+mod goals;
+mod page;
+mod plan;
 mod results;
+mod rivals;
 mod run;
+mod servers;
 mod table;
 mod works;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{Parser, ValueEnum};
+use clap::Parser;
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::cluster::own_bin_dir;
 use raftmq_testbed::stop::StopSignal;
 
-use clusters::Paths;
+use case::Case;
+use plan::Plan;
 use results::Results;
-use run::{Plan, Run};
+use run::Run;
+use servers::Paths;
 use works::Group;
 
 /// Exit status after Ctrl-C, as shells have it.
 const INTERRUPTED: u8 = 130;
 
-/// Runs our brokers and the Java ones side by side, loads them in turn with mqbench, and writes one table of ratios. The last line
+/// Runs our brokers and others side by side, loads them in turn, and writes one table and one HTML page. The last line
 /// is key=value: ratios of median sends with 1 KiB and 64 in flight, and our processor time a message with 1024.
 #[derive(Parser)]
 #[command(name = "mqcompare", version)]
@@ -38,6 +48,18 @@ struct Args {
     /// Clusters and works to leave out, by the names that --list shows.
     #[arg(long, num_args = 1.., value_parser = known_name)]
     without: Vec<String>,
+
+    /// Measures only these clusters, only these works, or both.
+    #[arg(long, num_args = 1.., value_parser = known_name)]
+    pick: Vec<String>,
+
+    /// Also Kafka, NATS JetStream, and RaftMQ with RocketMQ's Java client. benches/rivals/install installs them.
+    #[arg(long)]
+    rivals: bool,
+
+    /// Also three replicas of another build: the folder with its mqbroker and mqnamesrv.
+    #[arg(long, value_name = "DIR", value_parser = build_dir)]
+    before: Option<PathBuf>,
 
     /// The whole matrix, 5 rounds of 3 s; without it what matters most, 3 rounds of 2 s.
     #[arg(long)]
@@ -51,7 +73,7 @@ struct Args {
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: Option<u32>,
 
-    /// Time of each load, s; another one before it is not measured.
+    /// Time of each load, s; up to one more before it is not measured.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: Option<u64>,
 
@@ -63,19 +85,23 @@ struct Args {
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=600))]
     own_first_load: u64,
 
+    /// The same for Kafka, s. RocketMQ's Java client gets a third of it.
+    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=600))]
+    kafka_first_load: u64,
+
     /// Shows groups, works and cases, and ends.
     #[arg(long)]
     list: bool,
 
-    /// Keeps the results of groups that are not measured now.
+    /// Keeps the results of cells that are not measured now.
     #[arg(long)]
     append: bool,
 
-    /// Measures nothing: only the table, of the results that are there.
+    /// Measures nothing: only the table and the page, of the results that are there.
     #[arg(long)]
     table_only: bool,
 
-    /// Lines of JSON, one for each load.
+    /// Lines of JSON, one for each load. The page is written beside them, as .html.
     #[arg(long, default_value = "compare.jsonl")]
     results: PathBuf,
 
@@ -91,6 +117,10 @@ struct Args {
     #[arg(long, default_value = "benches/java-peer/run")]
     java_run: PathBuf,
 
+    /// The script that starts Kafka, NATS and the drivers.
+    #[arg(long, default_value = "benches/rivals/run")]
+    rivals_run: PathBuf,
+
     /// Ports from here on, 1000 of them [default: free ones].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1024..=64_000))]
     port: Option<u16>,
@@ -101,6 +131,17 @@ fn known_name(name: &str) -> Result<String, &'static str> {
     match works::WORKS.iter().any(has) {
         true => Ok(name.to_owned()),
         false => Err("no cluster and no work has this name: see --list"),
+    }
+}
+
+fn build_dir(dir: &str) -> Result<PathBuf, String> {
+    let dir = std::path::absolute(dir).map_err(|e| e.to_string())?;
+    match ["mqbroker", "mqnamesrv"]
+        .into_iter()
+        .find(|name| !dir.join(name).is_file())
+    {
+        Some(name) => Err(format!("there is no {name} in it")),
+        None => Ok(dir),
     }
 }
 
@@ -116,13 +157,9 @@ async fn main() -> ExitCode {
 }
 
 async fn run(args: Args) -> Result<ExitCode, TestbedError> {
-    let groups: Vec<_> = match (args.table_only, args.only.is_empty()) {
-        (true, _) => Vec::new(),
-        (_, true) => Group::value_variants().to_vec(),
-        _ => args.only.clone(),
-    };
+    let plan = Plan::of(&args);
     if args.list {
-        list(&groups);
+        list(&plan);
         return Ok(ExitCode::SUCCESS);
     }
     let mut stop = StopSignal::new()?;
@@ -133,55 +170,53 @@ async fn run(args: Args) -> Result<ExitCode, TestbedError> {
     let paths = Paths {
         bin_dir: own_bin_dir()?,
         java_run: std::path::absolute(&args.java_run).map_err(TestbedError::io(&args.java_run))?,
+        rivals_run: std::path::absolute(&args.rivals_run)
+            .map_err(TestbedError::io(&args.rivals_run))?,
+        before: args.before.clone(),
         work: work.path().to_owned(),
         port: args.port,
-        first_load: args.first_load,
-        own_first_load: args.own_first_load,
     };
-    let names: Vec<_> = groups.iter().map(|g| g.name()).collect();
     let keep = args.append || args.table_only;
-    let results = Results::open(&args.results, &args.commit, &names, keep)?;
-    let (rounds, seconds) = if args.full { (5, 3) } else { (3, 2) };
-    let mut run = Run {
-        paths: &paths,
-        plan: Plan {
-            groups,
-            without: args.without.clone(),
-            full: args.full,
-            rounds: args.rounds.unwrap_or(rounds),
-            seconds: args.seconds.unwrap_or(seconds),
-            warm_up: 1,
-            drained: if args.full { 2_000_000 } else { 200_000 },
-            backlog: if args.full { 10 << 30 } else { 1 << 30 },
-        },
-        results,
-    };
+    let mut results = Results::open(&args.results, &args.commit, keep, |line| {
+        plan.replaces(line)
+    })?;
+    let run = Run::new(&paths, &plan, &mut results);
     tokio::select! {
         // Everything that was started ends with the future that holds it.
         done = run.all() => done?,
         () = stop.received() => return Ok(ExitCode::from(INTERRUPTED)),
     }
-    let table = table::markdown(&run.results, &facts(&run));
+    let facts = facts(&results);
+    let table = table::markdown(&results, &facts);
     println!("{table}");
+    let page = args.results.with_extension("html");
+    if page != args.results {
+        std::fs::write(&page, page::html(&results, &facts)).map_err(TestbedError::io(&page))?;
+        println!("The page with charts: {}", page.display());
+    }
     if let Some(document) = &args.write {
         table::write_into(document, &table)?;
     }
-    println!("{}", table::last_line(&run.results));
+    println!("{}", table::last_line(&results));
     Ok(ExitCode::SUCCESS)
 }
 
-fn list(groups: &[Group]) {
-    for group in groups {
-        println!("{}", group.name());
-        for work in works::of(*group) {
-            let cases: Vec<_> = work.cases.iter().map(|c| c.name()).collect();
-            println!("  {}: {}", work.name, cases.join(", "));
+fn list(plan: &Plan) {
+    for jobs in plan.jobs.chunk_by(|a, b| a.work.group == b.work.group) {
+        println!("{}", jobs[0].work.group.name());
+        for job in jobs {
+            let cases: Vec<_> = job.cases.iter().map(|c| c.name()).collect();
+            println!("  {}: {}", job.work.name, cases.join(", "));
         }
+    }
+    println!("\nclusters");
+    for case in Case::ALL {
+        println!("  {}: {}", case.name(), case.description());
     }
 }
 
 /// What the figures belong to.
-fn facts(run: &Run<'_>) -> Vec<String> {
+fn facts(results: &Results) -> Vec<String> {
     let file = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let field = |text: &str, name: &str| {
         let line = text.lines().find(|l| l.starts_with(name));
@@ -190,22 +225,15 @@ fn facts(run: &Run<'_>) -> Vec<String> {
     };
     let memory = field(&file("/proc/meminfo"), "MemTotal");
     let memory = memory.trim_end_matches(" kB").parse().unwrap_or(0.0) / 1_048_576.0;
-    let mut of: Vec<_> = run.results.all.iter().map(|l| l.commit.as_str()).collect();
+    let mut of: Vec<_> = results.all.iter().map(|l| l.commit.as_str()).collect();
     of.sort();
     of.dedup();
-    let rounds = run.results.all.iter().map(|l| l.round).max().unwrap_or(0);
-    vec![
-        format!(
-            "{} processors ({}), {memory:.0} GiB, Linux {}; load average {} at the end. Commit {}.",
-            std::thread::available_parallelism().map_or(0, usize::from),
-            field(&file("/proc/cpuinfo"), "model name"),
-            file("/proc/sys/kernel/osrelease").trim(),
-            file("/proc/loadavg").split(' ').next().unwrap_or_default(),
-            of.join(", "),
-        ),
-        format!(
-            "{rounds} rounds of {} s each, after {} s that do not count.",
-            run.plan.seconds, run.plan.warm_up
-        ),
-    ]
+    vec![format!(
+        "{} processors ({}), {memory:.0} GiB, Linux {}; load average {} at the end. Commit {}.",
+        std::thread::available_parallelism().map_or(0, usize::from),
+        field(&file("/proc/cpuinfo"), "model name"),
+        file("/proc/sys/kernel/osrelease").trim(),
+        file("/proc/loadavg").split(' ').next().unwrap_or_default(),
+        of.join(", "),
+    )]
 }

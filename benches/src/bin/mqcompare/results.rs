@@ -8,6 +8,9 @@ use raftmq_testbed::TestbedError;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::case::Case;
+use super::works::{Figure, Work};
+
 /// One measurement.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Measurement {
@@ -19,6 +22,12 @@ pub struct Measurement {
     pub subject: String,
     /// Rounds count from 1. Lines of one round were measured one after the other.
     pub round: u32,
+    /// The start of its run, ms since 1970. Older files have none; they hold only one run of each work.
+    #[serde(default)]
+    pub run: u64,
+    /// The planned length of its load, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seconds: Option<u64>,
     /// mqbench's report, or an object with figures.
     pub report: Value,
 }
@@ -28,21 +37,42 @@ pub struct Results {
     pub all: Vec<Measurement>,
     path: PathBuf,
     commit: String,
+    run: u64,
+}
+
+/// One figure of one cluster over its rounds, in the table's unit.
+#[derive(Clone, Copy, Debug)]
+pub struct Cell {
+    /// The median, or the worst round for [`Figure::WorstP99`].
+    pub value: f64,
+    pub spread: Spread,
+    pub rounds: usize,
+    pub seconds: Option<u64>,
+    pub run: u64,
+}
+
+impl Cell {
+    /// None unless both were measured in turn: the machine's speed varies too much between runs.
+    pub fn divided_by(self, other: Self) -> Option<f64> {
+        Some(self.value / other.value).filter(|ratio| self.run == other.run && ratio.is_finite())
+    }
 }
 
 impl Results {
-    /// With `keep`, begins with the lines in `path` of groups other than `groups`; otherwise with none.
+    /// With `keep`, begins with the lines in `path` that are not `replaced`; otherwise with none.
     ///
     /// # Errors
     /// The file cannot be read or written, or has other lines.
     pub fn open(
         path: &Path,
         commit: &str,
-        groups: &[&str],
         keep: bool,
+        replaced: impl Fn(&Measurement) -> bool,
     ) -> Result<Self, TestbedError> {
         let mut all = if keep { read(path)? } else { Vec::new() };
-        all.retain(|line| !groups.contains(&line.group.as_str()));
+        let after_last = all.iter().map(|line| line.run.saturating_add(1)).max();
+        let now = u64::try_from(raftmq_remoting::clock::machine_ms()).unwrap_or(1);
+        all.retain(|line| !replaced(line));
         let text: String = all.iter().map(to_text).collect();
         if let Some(dir) = path.parent() {
             std::fs::create_dir_all(dir).map_err(TestbedError::io(dir))?;
@@ -52,6 +82,7 @@ impl Results {
             all,
             path: path.to_owned(),
             commit: commit.to_owned(),
+            run: now.max(after_last.unwrap_or(0)),
         })
     }
 
@@ -61,18 +92,20 @@ impl Results {
     /// The file cannot be written.
     pub fn push(
         &mut self,
-        group: &str,
-        work: &str,
-        subject: &str,
+        work: &Work,
+        case: Case,
         round: u32,
+        seconds: Option<u64>,
         report: Value,
     ) -> Result<(), TestbedError> {
         let line = Measurement {
             commit: self.commit.clone(),
-            group: group.to_owned(),
-            work: work.to_owned(),
-            subject: subject.to_owned(),
+            group: work.group.name().to_owned(),
+            work: work.name.to_owned(),
+            subject: case.name().to_owned(),
             round,
+            run: self.run,
+            seconds,
             report,
         };
         let mut file = File::options()
@@ -85,11 +118,24 @@ impl Results {
         Ok(())
     }
 
-    /// The figure at `pointer` (RFC 6901) in each round that has it.
-    pub fn rounds(&self, work: &str, subject: &str, pointer: &str) -> Vec<(u32, f64)> {
-        let of = |l: &&Measurement| l.work == work && l.subject == subject;
-        let figure = |l: &Measurement| Some((l.round, l.report.pointer(pointer)?.as_f64()?));
-        self.all.iter().filter(of).filter_map(figure).collect()
+    /// None when no round has this figure.
+    pub fn cell(&self, work: &str, case: Case, figure: Figure) -> Option<Cell> {
+        let facts = figure.facts();
+        let of_cell = |line: &&Measurement| line.work == work && line.subject == case.name();
+        let last = self.all.iter().rfind(of_cell)?;
+        let value = |line: &Measurement| line.report.pointer(facts.pointer)?.as_f64();
+        let values: Vec<_> = self.all.iter().filter(of_cell).filter_map(value).collect();
+        let spread = Spread::of(values.iter().map(|value| value * facts.factor))?;
+        Some(Cell {
+            value: match figure {
+                Figure::WorstP99 => spread.max,
+                _ => spread.median,
+            },
+            spread,
+            rounds: values.len(),
+            seconds: last.seconds,
+            run: last.run,
+        })
     }
 }
 
@@ -140,6 +186,22 @@ impl Spread {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::works::{BASE, WORKS};
+
+    impl Results {
+        /// Adds a round for each rate. The rate is also its latency and its processor time in µs.
+        pub fn add_sends(&mut self, work: &str, case: Case, seconds: u64, rates: &[f64]) {
+            let work = WORKS.iter().find(|w| w.name == work).unwrap();
+            for (round, rate) in (1..).zip(rates) {
+                let report = serde_json::json!({
+                    "messages_per_second": rate,
+                    "latency_us": {"p50": rate, "p99": rate},
+                    "servers": {"cpu_us_per_message": rate},
+                });
+                self.push(work, case, round, Some(seconds), report).unwrap();
+            }
+        }
+    }
 
     #[test]
     fn spreads() {
@@ -150,20 +212,29 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_is_measured_again_replaces_its_lines() {
+    fn a_file_of_an_earlier_version_is_read_and_appended_to() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("results/lines");
-        let open = |keep| Results::open(&path, "c", &["send"], keep).unwrap();
-        let mut lines = open(false);
-        let report = serde_json::json!({"a": {"b": 7}});
-        for (group, round) in [("send", 1), ("start", 1), ("start", 2)] {
-            lines
-                .push(group, group, "us", round, report.clone())
-                .unwrap();
-        }
-        let kept = open(true);
-        assert_eq!(kept.rounds("start", "us", "/a/b"), [(1, 7.0), (2, 7.0)]);
-        assert!(kept.rounds("send", "us", "/a/b").is_empty());
-        assert!(open(false).all.is_empty());
+        let path = dir.path().join("lines");
+        let line = |subject: &str, rate: u32| {
+            format!(
+                r#"{{"commit":"old","group":"send","work":"{BASE}","subject":"{subject}","round":1,"report":{{"messages_per_second":{rate}}}}}"#
+            ) + "\n"
+        };
+        std::fs::write(&path, line("raftmq-1", 300) + &line("java-async", 100)).unwrap();
+        let sends = |results: &Results, case| results.cell(BASE, case, Figure::Sends).unwrap();
+        let ratio = |results: &Results| {
+            sends(results, Case::Raftmq1).divided_by(sends(results, Case::JavaAsync))
+        };
+        let old = Results::open(&path, "new", true, |_| false).unwrap();
+        assert_eq!(ratio(&old), Some(3.0));
+
+        let mut results = Results::open(&path, "new", true, |l| l.subject == "raftmq-1").unwrap();
+        results.add_sends(BASE, Case::Raftmq1, 10, &[500.0]);
+        let results = Results::open(&path, "new", true, |_| false).unwrap();
+        assert_eq!(sends(&results, Case::Raftmq1).value, 500.0);
+        assert_eq!(sends(&results, Case::JavaAsync).value, 100.0);
+        assert_eq!(ratio(&results), None, "they were not measured in turn");
+        let emptied = Results::open(&path, "new", false, |_| false).unwrap();
+        assert!(emptied.all.is_empty());
     }
 }

@@ -1,412 +1,290 @@
 //! Measures all works: round after round, and in each round all clusters in turn, so that the machine's changing speed
 //! affects all alike. A failed measurement is recorded, and the run continues.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use raftmq_testbed::TestbedError;
-use raftmq_testbed::process::{Program, ServerProcess};
+use raftmq_testbed::proc_stat::ProcessUsage;
 use serde_json::{Value, json};
 
-use super::case::{Case, Flush};
-use super::clusters::{Paths, RunningCases};
-use super::results::{Results, Spread};
-use super::works::{self, Group, Pace, Work};
+use super::case::{Case, Flush, System};
+use super::clusters::{Load, REHEARSAL_BODY, RunningCases};
+use super::plan::{Job, Plan};
+use super::results::Results;
+use super::servers::{Paths, Running};
+use super::works::{self, Figure, Group, Pace, Work};
 
 /// Pause after a cluster's start, and length of the measurement of the idle cluster.
 const SETTLE: Duration = Duration::from_secs(1);
 const WATCH: Duration = Duration::from_secs(2);
-/// Additional time for a load: creating topics, opening connections.
-const ASIDE: Duration = Duration::from_secs(60);
+/// A cell that has failed so often is not tried again, because a failure can take minutes.
+const MOST_FAILURES: u32 = 2;
 /// The topic that is read has bodies of 1 KiB. The rest of a backlog has larger ones, which are written faster.
 const DRAIN_TOPIC: &str = "drain";
-const FILL_BODY: u64 = 16 << 10;
-
-/// The works to measure, and the number of rounds.
-pub struct Plan {
-    pub groups: Vec<Group>,
-    /// Names of clusters and works that are left out.
-    pub without: Vec<String>,
-    pub full: bool,
-    pub rounds: u32,
-    /// Length of a load and of the time before it, seconds.
-    pub seconds: u64,
-    pub warm_up: u64,
-    /// Messages in the topic that is read.
-    pub drained: u64,
-    /// Bytes that are sent after them, before they are read from the disk.
-    pub backlog: u64,
-}
-
-impl Plan {
-    fn has(&self, name: &str) -> bool {
-        self.without.iter().all(|left_out| left_out != name)
-    }
-
-    fn works(&self, group: Group) -> Vec<&'static Work> {
-        works::of(group).filter(|w| self.has(w.name)).collect()
-    }
-
-    /// The clusters of these works, each once, in the order of their turns.
-    fn cases(&self, works: &[&Work]) -> Vec<Case> {
-        let mut all = Vec::new();
-        for case in works.iter().flat_map(|work| work.cases) {
-            if self.has(case.name()) && !all.contains(case) {
-                all.push(*case);
-            }
-        }
-        all
-    }
-}
+const FILL_BODY: u32 = 16 << 10;
+/// Longest time to fill a topic or to read it once from the disk, seconds.
+const BACKLOG_SECONDS: u64 = 120;
 
 /// A run in progress.
 pub struct Run<'a> {
-    pub paths: &'a Paths,
-    pub plan: Plan,
-    pub results: Results,
+    paths: &'a Paths,
+    plan: &'a Plan,
+    results: &'a mut Results,
+    running: RunningCases<'a>,
+    /// The number of failed loads of each work and cluster.
+    failures: BTreeMap<(&'static str, Case), u32>,
+    began: Instant,
 }
 
-impl Run<'_> {
-    /// Measures everything in the plan.
+impl<'a> Run<'a> {
+    pub fn new(paths: &'a Paths, plan: &'a Plan, results: &'a mut Results) -> Self {
+        Self {
+            paths,
+            plan,
+            results,
+            running: RunningCases::new(paths, plan.first_loads),
+            failures: BTreeMap::new(),
+            began: Instant::now(),
+        }
+    }
+
+    /// Measures everything in the plan, group after group.
     ///
     /// # Errors
     /// Results cannot be written. Failed measurements are results.
-    pub async fn all(&mut self) -> Result<(), TestbedError> {
-        if self.wants(Group::Start) {
-            self.starts().await?;
+    pub async fn all(mut self) -> Result<(), TestbedError> {
+        let mut left = self.plan.jobs.as_slice();
+        while let Some(first) = left.first() {
+            // A cluster stays as long as it is needed, so that no JVM has to be warmed twice.
+            let flush = first.work.flush;
+            let alike = left.iter().filter(|job| job.work.flush == flush);
+            let needed: BTreeSet<_> = alike.flat_map(|job| job.cases.clone()).collect();
+            self.running.keep_only(flush, &needed);
+            let count = left
+                .iter()
+                .take_while(|job| job.work.group == first.work.group)
+                .count();
+            let (group, rest) = left.split_at(count);
+            // A restart with a cold cache would undo the warm-up for the other works.
+            let (cold, warm): (Vec<_>, Vec<_>) =
+                group.iter().partition(|job| job.work.name == works::COLD);
+            self.rounds(&warm).await?;
+            self.rounds(&cold).await?;
+            left = rest;
         }
-        for flush in [Flush::Async, Flush::Sync] {
-            let mut running = RunningCases::new(self.paths, flush);
-            for group in self.plan.groups.clone() {
-                let mut works = self.plan.works(group);
-                works.retain(|w| w.flush == flush);
-                if group.is_plain() && !works.is_empty() {
-                    self.group(&mut running, group, &works).await?;
+        Ok(())
+    }
+
+    async fn rounds(&mut self, jobs: &[&Job]) -> Result<(), TestbedError> {
+        let most = jobs.iter().map(|job| job.rounds).max().unwrap_or(0);
+        for round in 1..=most {
+            for job in jobs.iter().filter(|job| round <= job.rounds) {
+                for case in &job.cases {
+                    self.turn(job.work, *case, round).await?;
                 }
-            }
-            if flush == Flush::Async && self.wants(Group::Floor) {
-                self.floor(&mut running).await?;
-            }
-            if flush == Flush::Async && self.wants(Group::Backlog) {
-                self.backlog(&mut running).await?;
             }
         }
         Ok(())
     }
 
-    fn wants(&self, group: Group) -> bool {
-        self.plan.groups.contains(&group)
-    }
-
-    /// Records a measurement or its failure. Returns whether it succeeded.
-    fn note(
+    /// Measures one cell once, and records the report or the failure.
+    async fn turn(
         &mut self,
-        group: Group,
-        work: &str,
-        subject: &str,
+        work: &'static Work,
+        case: Case,
         round: u32,
-        measured: Result<Value, TestbedError>,
-    ) -> Result<bool, TestbedError> {
-        let good = measured.is_ok();
-        let report = measured.unwrap_or_else(|e| json!({"failed": e.to_string()}));
+    ) -> Result<(), TestbedError> {
+        if self.failures.get(&(work.name, case)) >= Some(&MOST_FAILURES) {
+            return Ok(());
+        }
+        let timed = Some(self.plan.seconds);
+        let (measured, seconds) = match work.group {
+            Group::Start => (start_and_idle(self.paths, case).await, None),
+            Group::Backlog if work.name == works::COLD => (self.read_cold(work, case).await, None),
+            Group::Backlog => (self.read_warm(work, case).await, timed),
+            _ => (self.send(work, case).await, timed),
+        };
+        let report = measured.unwrap_or_else(|e| {
+            *self.failures.entry((work.name, case)).or_default() += 1;
+            self.running.end(case);
+            json!({"failed": e.to_string()})
+        });
         eprintln!(
-            "mqcompare: round {round}  {subject:<15} {work}: {}",
+            "mqcompare: {:>4} s  round {round}  {:<20} {}: {}",
+            self.began.elapsed().as_secs(),
+            case.name(),
+            work.name,
             summary(&report)
         );
-        self.results
-            .push(group.name(), work, subject, round, report)?;
-        Ok(good)
+        self.results.push(work, case, round, seconds, report)
     }
 
-    /// Starts every cluster alone, and measures the start and the idle cluster.
-    async fn starts(&mut self) -> Result<(), TestbedError> {
-        // These figures vary little, so two rounds are enough.
-        let rounds = match self.plan.full {
-            true => self.plan.rounds,
-            false => self.plan.rounds.min(2),
-        };
-        for round in 1..=rounds {
-            for case in &self.plan.cases(&self.plan.works(Group::Start)) {
-                let mut running = RunningCases::new(self.paths, Flush::Async);
-                let measured = start_and_idle(&mut running, *case).await;
-                running.end(*case);
-                self.note(Group::Start, works::START, case.name(), round, measured)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Measures the works of a group. Only the clusters that it needs run.
-    async fn group(
-        &mut self,
-        running: &mut RunningCases<'_>,
-        group: Group,
-        works: &[&Work],
-    ) -> Result<(), TestbedError> {
-        let cases = self.plan.cases(works);
-        running.end_others(&cases);
-        let mut absent = Vec::new();
-        for case in &cases {
-            if let Err(e) = running.start_warm(*case).await {
-                running.end(*case);
-                absent.push(*case);
-                self.note(group, "start of the loads", case.name(), 1, Err(e))?;
-            }
-        }
-        for round in 1..=self.plan.rounds {
-            for work in works {
-                let cases = self.plan.cases(&[work]);
-                for case in cases.iter().filter(|c| !absent.contains(c)) {
-                    let measured = self.load(running, work, *case).await;
-                    self.note(work.group, work.name, case.name(), round, measured)?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Runs one load on one cluster.
-    async fn load(
-        &self,
-        running: &mut RunningCases<'_>,
-        work: &Work,
-        case: Case,
-    ) -> Result<Value, TestbedError> {
-        running.make_room(case).await?;
-        let mut flags: Vec<_> = work.flags.split_whitespace().map(str::to_owned).collect();
+    async fn send(&mut self, work: &'static Work, case: Case) -> Result<Value, TestbedError> {
+        let mut load = Load::of(work, self.plan.seconds);
         let rate = match work.pace {
             Pace::Most => None,
             Pace::Rate(rate) => Some(rate),
-            Pace::ShareOfJava(share) => {
-                let most = match self.most(Case::JavaAsync) {
-                    Some(most) => most,
-                    None => {
-                        let flags = ["-w", "64"].map(str::to_owned);
-                        let java = Case::JavaAsync;
-                        let report = self.mqbench(running, java, 1024, &flags).await?;
-                        figure(&report, "/messages_per_second")?
-                    }
-                };
-                Some((most * share).max(1.0) as u32)
-            }
+            Pace::ShareOfJava(share) => Some((self.java_maximum().await? * share).max(1.0) as u32),
         };
         if let Some(rate) = rate {
-            // This limit only matters when the cluster cannot keep up with the rate.
-            flags.extend(["--rate".to_owned(), rate.to_string()]);
-            flags.extend(["-w", "4096"].map(str::to_owned));
+            load.flags += &format!(" --rate {rate}");
         }
-        self.mqbench(running, case, work.size, &flags).await
-    }
-
-    /// The median of sends a second with 1 KiB and 64 in flight so far.
-    fn most(&self, case: Case) -> Option<f64> {
-        let pointer = "/messages_per_second";
-        let rounds = self.results.rounds(works::BASE, case.name(), pointer);
-        Some(Spread::of(rounds.into_iter().map(|(_, f)| f))?.median)
-    }
-
-    async fn mqbench(
-        &self,
-        running: &mut RunningCases<'_>,
-        case: Case,
-        size: u32,
-        more: &[String],
-    ) -> Result<Value, TestbedError> {
-        let plan = &self.plan;
-        // Large messages fill the disk soon.
-        let warm_up = if size > 16_384 { 0 } else { plan.warm_up };
-        let mut flags: Vec<String> = ["-t", "compare", "-s"].map(str::to_owned).into();
-        // mqbench accepts this option only once.
-        if more.iter().any(|f| f == "-t") {
-            flags.drain(..2);
-        }
-        flags.push(size.to_string());
-        flags.extend(["--seconds".to_owned(), plan.seconds.to_string()]);
-        flags.extend(["--warm-up".to_owned(), warm_up.to_string()]);
-        flags.extend_from_slice(more);
-        let limit = Duration::from_secs(plan.seconds + warm_up) + ASIDE;
-        running.mqbench(case, &flags, limit).await
-    }
-
-    /// Measures one replica and a bare server in turn.
-    async fn floor(&mut self, running: &mut RunningCases<'_>) -> Result<(), TestbedError> {
-        let case = Case::Raftmq1;
-        running.end_others(&[case]);
-        running.start_warm(case).await?;
-        // Few connections with many messages show the server's own cost, many connections with one message each that of
-        // the network.
-        let port = self.paths.port.map_or(19_990, |p| p.saturating_add(700));
-        let addr = format!("127.0.0.1:{port}");
-        let file = self.paths.work.join("floor");
-        let arg = |text: &str| text.to_owned();
-        let bare = ServerProcess::start(Program {
-            name: arg(works::BARE),
-            path: self.paths.bin_dir.join("mqfloor"),
-            args: vec![
-                arg("--listen"),
-                addr.clone(),
-                arg("--file"),
-                file.to_string_lossy().into_owned(),
-            ],
-            log: self.paths.work.join("floor.out"),
-        });
-        let bare = match bare {
-            Ok(bare) => bare,
-            Err(e) => {
-                return self
-                    .note(Group::Floor, works::FLOOR, works::BARE, 1, Err(e))
-                    .map(drop);
-            }
-        };
-        tokio::time::sleep(Duration::from_millis(500)).await;
-        for round in 1..=self.plan.rounds {
-            for work in self.plan.works(Group::Floor) {
-                let load: Vec<_> = work.flags.split_whitespace().map(str::to_owned).collect();
-                running.make_room(case).await?;
-                let measured = self.mqbench(running, case, 1024, &load).await;
-                self.note(Group::Floor, work.name, case.name(), round, measured)?;
-                let mut flags = ["--raw-addr", &addr, "--json", "-s", "1024", "--pids"]
-                    .map(str::to_owned)
-                    .to_vec();
-                flags.push(bare.pid().unwrap_or_default().to_string());
-                flags.extend(load);
-                flags.extend(["--seconds".to_owned(), self.plan.seconds.to_string()]);
-                flags.extend(["--warm-up".to_owned(), self.plan.warm_up.to_string()]);
-                let limit = Duration::from_secs(self.plan.seconds + self.plan.warm_up) + ASIDE;
-                let measured = self.paths.tool("mqbench", &flags, limit).await;
-                self.note(Group::Floor, work.name, works::BARE, round, measured)?;
-            }
-        }
-        bare.kill();
-        let _ = std::fs::remove_file(file);
-        Ok(())
-    }
-
-    /// Fills a topic and reads it from memory. Then sends more, restarts the brokers with a cold page cache, and reads
-    /// the topic from the disk.
-    async fn backlog(&mut self, running: &mut RunningCases<'_>) -> Result<(), TestbedError> {
-        let works = self.plan.works(Group::Backlog);
-        let mut cases = self.plan.cases(&works);
-        let (cold, warm): (Vec<&Work>, Vec<&Work>) =
-            works.iter().partition(|work| work.name == works::COLD);
-        running.end_others(&[]);
-        let mut absent = Vec::new();
-        for case in &cases {
-            let measured = async {
-                running.start_warm(*case).await?;
-                self.fill(running, *case, DRAIN_TOPIC, 1024, self.plan.drained)
-                    .await?;
-                self.warm_up_reads(running, *case, &warm).await
+        self.running.activate(case).await?;
+        if work.rehearsed && case.driver().is_none() && self.running.first_time(case, work.name) {
+            let rehearsal = Load {
+                size: REHEARSAL_BODY,
+                seconds: self.rehearsal_seconds(case),
+                ..load.clone()
             };
-            if let Err(e) = measured.await {
-                running.end(*case);
-                absent.push(*case);
-                self.note(Group::Backlog, "filling", case.name(), 1, Err(e))?;
-            }
+            self.running.load(case, &rehearsal).await?;
+            self.running.write_back()?;
         }
-        cases.retain(|c| !absent.contains(c));
-        for round in 1..=self.plan.rounds {
-            for work in &warm {
-                for case in &cases {
-                    let measured = self.drain(running, *case, work).await;
-                    self.note(Group::Backlog, work.name, case.name(), round, measured)?;
-                }
-            }
-        }
-        let Some(cold) = cold.first() else {
-            running.end_others(&[]);
-            return Ok(());
-        };
-        for case in &cases {
-            let filled = self
-                .fill(
-                    running,
-                    *case,
-                    "fill",
-                    FILL_BODY,
-                    self.plan.backlog / FILL_BODY,
-                )
-                .await;
-            if let Err(e) = filled {
-                self.note(Group::Backlog, "filling", case.name(), 2, Err(e))?;
-            }
-        }
-        for round in 1..=self.plan.rounds {
-            for case in &cases {
-                let measured = match running.restart_cold(*case).await {
-                    Ok(()) => self.drain(running, *case, cold).await,
-                    Err(e) => Err(e),
-                };
-                self.note(Group::Backlog, works::COLD, case.name(), round, measured)?;
-            }
-        }
-        running.end_others(&[]);
-        Ok(())
+        // Half a second saves minutes in a run of short loads, and it is enough where nothing is compiled at run time.
+        let brief = load.seconds < 5 && case.system() == System::RaftMq && case.driver().is_none();
+        load.lead_in = Duration::from_millis(if brief { 500 } else { 1000 });
+        let report = self.running.load(case, &load).await?;
+        self.running.make_room(case).await;
+        Ok(report)
     }
 
-    /// A JVM compiles its code for reading only when it reads.
-    async fn warm_up_reads(
-        &self,
-        running: &mut RunningCases<'_>,
-        case: Case,
-        works: &[&Work],
-    ) -> Result<(), TestbedError> {
-        let until = Instant::now() + Duration::from_secs(self.paths.first_load);
-        for work in works.iter().cycle() {
-            if !case.is_java() || Instant::now() >= until {
-                break;
-            }
-            self.drain(running, case, work).await?;
+    fn rehearsal_seconds(&self, case: Case) -> u64 {
+        match case.is_java() {
+            true => self.plan.first_loads.rocketmq.div_ceil(2),
+            false => 1,
         }
-        Ok(())
     }
 
+    /// The sends a second of one RocketMQ broker with 1 KiB and 64 in flight.
+    async fn java_maximum(&mut self) -> Result<f64, TestbedError> {
+        let java = Case::JavaAsync;
+        if let Some(cell) = self.results.cell(works::BASE, java, Figure::Sends) {
+            return Ok(cell.value);
+        }
+        self.running.activate(java).await?;
+        let load = Load::sends(1024, 64, self.plan.seconds);
+        figure(
+            &self.running.load(java, &load).await?,
+            "/messages_per_second",
+        )
+    }
+
+    /// Reads a backlog from memory.
+    async fn read_warm(&mut self, work: &'static Work, case: Case) -> Result<Value, TestbedError> {
+        self.fill(case, DRAIN_TOPIC, 1024, self.plan.drained)
+            .await?;
+        if self.running.first_time(case, work.name) {
+            // A JVM compiles its code for reading only when it reads.
+            self.drain_for(work, case, self.rehearsal_seconds(case))
+                .await?;
+        }
+        self.drain_for(work, case, self.plan.seconds).await
+    }
+
+    /// Reads a backlog once, after a restart with a cold page cache. A second pass would read from memory.
+    async fn read_cold(&mut self, work: &Work, case: Case) -> Result<Value, TestbedError> {
+        self.fill(case, DRAIN_TOPIC, 1024, self.plan.drained)
+            .await?;
+        let later = self.plan.backlog / u64::from(FILL_BODY);
+        self.fill(case, "fill", FILL_BODY, later).await?;
+        self.running.get(case)?.restart_cold().await?;
+        self.drain(work, case, BACKLOG_SECONDS).await
+    }
+
+    /// Gives the cluster its turn, and fills the topic unless that is done.
     async fn fill(
-        &self,
-        running: &mut RunningCases<'_>,
+        &mut self,
         case: Case,
-        topic: &str,
-        size: u64,
+        topic: &'static str,
+        size: u32,
         messages: u64,
     ) -> Result<(), TestbedError> {
-        let flags = format!("-t {topic} -s {size} --messages {messages} --warm-up 0 --seconds 120");
-        let flags: Vec<_> = flags.split(' ').map(str::to_owned).collect();
-        let limit = Duration::from_secs(120) + ASIDE;
-        let report = running.mqbench(case, &flags, limit).await?;
-        match report["messages"].as_u64() {
-            Some(sent) if sent >= messages => Ok(()),
-            sent => Err(TestbedError::Failed(format!(
-                "{sent:?} of {messages} messages sent"
-            ))),
+        self.running.activate(case).await?;
+        if !self.running.first_time(case, topic) {
+            return Ok(());
         }
+        let in_flight = if size > 1024 { 64 } else { 512 };
+        let load = Load {
+            flags: format!("-t {topic} --messages {messages}"),
+            ..Load::sends(size, in_flight, BACKLOG_SECONDS)
+        };
+        let sent = figure(&self.running.load(case, &load).await?, "/messages")?;
+        if sent < messages as f64 {
+            return Err(TestbedError::Failed(format!(
+                "{sent} of {messages} messages sent"
+            )));
+        }
+        self.running.write_back()
     }
 
-    async fn drain(
-        &self,
-        running: &mut RunningCases<'_>,
-        case: Case,
+    /// Reads the backlog again and again, until that has taken `seconds`.
+    async fn drain_for(
+        &mut self,
         work: &Work,
+        case: Case,
+        seconds: u64,
+    ) -> Result<Value, TestbedError> {
+        let (mut passes, mut left) = (Vec::new(), seconds as f64);
+        while left > 0.0 {
+            let pass = self.drain(work, case, left.ceil() as u64).await?;
+            left -= figure(&pass, "/seconds")?;
+            passes.push(pass);
+        }
+        sum_of(&passes)
+    }
+
+    /// Reads the backlog once, or for `seconds`.
+    async fn drain(
+        &mut self,
+        work: &Work,
+        case: Case,
+        seconds: u64,
     ) -> Result<Value, TestbedError> {
         // A new group: a group pops each message once.
         let group = raftmq_remoting::clock::machine_ms();
-        let flags = format!("{} -t {DRAIN_TOPIC} -g g{group} --seconds 60", work.flags);
-        let flags: Vec<_> = flags.split(' ').map(str::to_owned).collect();
-        let mut report = running.mqbench(case, &flags, ASIDE * 2).await?;
+        let mut load = Load::of(work, seconds);
+        load.flags += &format!(" -t {DRAIN_TOPIC} -g g{group}");
+        let report = self.running.load(case, &load).await?;
         let drained = figure(&report, "/messages")?;
-        if drained < self.plan.drained as f64 {
+        if drained < self.plan.drained as f64 && figure(&report, "/seconds")? < seconds as f64 {
             let why = format!("{drained} of {} messages drained", self.plan.drained);
             return Err(TestbedError::Failed(why));
         }
-        report["consumed_per_second"] = report["messages_per_second"].clone();
         Ok(report)
     }
 }
 
-async fn start_and_idle(running: &mut RunningCases<'_>, case: Case) -> Result<Value, TestbedError> {
-    let took = running.start(case).await?.unwrap_or_default();
+/// One report of several passes over a backlog.
+fn sum_of(passes: &[Value]) -> Result<Value, TestbedError> {
+    let (mut messages, mut seconds, mut cpu) = (0.0, 0.0, 0.0);
+    let mut errors = BTreeMap::<_, u64>::new();
+    for pass in passes {
+        let count = figure(pass, "/messages")?;
+        messages += count;
+        seconds += figure(pass, "/seconds")?;
+        cpu += count * figure(pass, "/servers/cpu_us_per_message")?;
+        for (what, times) in pass["errors"].as_object().into_iter().flatten() {
+            *errors.entry(what).or_default() += times.as_u64().unwrap_or(0);
+        }
+    }
+    Ok(json!({
+        "messages": messages as u64,
+        "seconds": seconds,
+        "messages_per_second": messages / seconds,
+        "consumed_per_second": messages / seconds,
+        "servers": {"cpu_us_per_message": cpu / messages},
+        "errors": errors,
+        "passes": passes,
+    }))
+}
+
+/// Starts a cluster alone, and measures the start and the idle cluster.
+async fn start_and_idle(paths: &Paths, case: Case) -> Result<Value, TestbedError> {
+    let (running, took) = Running::start(paths, case, Flush::Async).await?;
     tokio::time::sleep(SETTLE).await;
-    let before = running.usage(case);
+    let before = ProcessUsage::of_all(&running.pids());
     tokio::time::sleep(WATCH).await;
-    let after = running.usage(case);
+    let after = ProcessUsage::of_all(&running.pids());
     let cpu = after.cpu.saturating_sub(before.cpu).as_secs_f64() / WATCH.as_secs_f64();
     Ok(
         json!({"start_ms": took.as_secs_f64() * 1e3, "rss_bytes": after.rss, "cpu_percent": cpu * 100.0}),
@@ -430,6 +308,7 @@ fn summary(report: &Value) -> String {
         ("p50 ms", "/latency_us/p50", 1e-3),
         ("p99 ms", "/latency_us/p99", 1e-3),
         ("end to end p50 ms", "/end_to_end_us/p50", 1e-3),
+        ("end to end p99 ms", "/end_to_end_us/p99", 1e-3),
         ("CPU µs", "/servers/cpu_us_per_message", 1.0),
         ("start ms", "/start_ms", 1.0),
         ("MiB", "/rss_bytes", 1.0 / 1_048_576.0),
@@ -442,5 +321,19 @@ fn summary(report: &Value) -> String {
             .filter_map(one)
             .collect::<Vec<_>>()
             .join(", "),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passes_over_a_backlog_count_by_their_size() {
+        let pass = |messages: u32, seconds: f64, cpu: f64| json!({"messages": messages, "seconds": seconds, "servers": {"cpu_us_per_message": cpu}, "errors": {"timeout": 1}});
+        let sum = sum_of(&[pass(300, 1.0, 10.0), pass(100, 3.0, 30.0)]).unwrap();
+        assert_eq!(sum["consumed_per_second"], 100.0);
+        assert_eq!(sum["servers"]["cpu_us_per_message"], 15.0);
+        assert_eq!(sum["errors"]["timeout"], 2);
     }
 }

@@ -1,124 +1,187 @@
-//! The table in Markdown, and the last line.
+//! The table of all figures, its form in Markdown, and the last line.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
 use raftmq_testbed::TestbedError;
 
 use super::case::Case;
-use super::results::{Results, Spread};
-use super::works::{BARE, BASE, DEEP, Figure, WORKS, Work};
+use super::goals;
+use super::results::{Cell, Results};
+use super::works::{BASE, DEEP, Figure, Pace, WORKS, Work};
 
 /// A document has its table between these lines.
 const BEGIN: &str = "<!-- begin of what `make bench-compare` writes -->";
 const END: &str = "<!-- end of what `make bench-compare` writes -->";
 
-const SENDS: &str = "/messages_per_second";
-const CPU: &str = "/servers/cpu_us_per_message";
+/// These clusters get a ratio to the first of [`BASELINES`] that their work has.
+const WITH_RATIO: [Case; 2] = [Case::Raftmq1, Case::Raftmq3Sync];
+const BASELINES: [Case; 2] = [Case::JavaAsync, Case::Bare];
+/// Longest reason of a failure, characters.
+const REASON_CHARS: usize = 240;
 
-/// The columns: a title and the subjects whose figures it shows.
-const COLUMNS: [(&str, &[&str]); 7] = [
-    ("raftmq-1", &["raftmq-1"]),
-    ("raftmq-3-sync", &["raftmq-3-sync", "raftmq-3-delayed"]),
-    ("raftmq-3-async", &["raftmq-3-async"]),
-    ("java-async", &["java-async"]),
-    ("java-sync2", &["java-sync2"]),
-    ("java-dledger", &["java-dledger"]),
-    ("bare server", &[BARE]),
-];
-/// RaftMQ's figures are compared with those of the first of these that was measured.
-const BASELINES: [&str; 2] = ["java-async", BARE];
+/// How to read a cell.
+pub const LEGEND: &str = "Medians of the rounds. CPU is that of all servers of a cluster together. ×: how many times better than \
+    java-async, or than mqfloor, in the same run. †: from another run than the row's unmarked cells, so not to be compared with them.";
 
-/// Facts of the run, the table, and what went wrong.
-pub fn markdown(results: &Results, facts: &[String]) -> String {
-    let mut text = facts.iter().fold(String::new(), |text, f| text + f + "\n");
-    text += "\nMedians (least – most). ×: how much better than java-async, or the bare server, in the same rounds.\n";
-    let titles: Vec<_> = COLUMNS.iter().map(|(title, _)| *title).collect();
-    text += &format!("\n| work | figure | {} |\n", titles.join(" | "));
-    text += &format!("|---|---|{}\n", "---|".repeat(COLUMNS.len()));
-    for work in WORKS {
-        let rows = work.figures.iter().filter_map(|f| row(results, work, *f));
-        rows.for_each(|row| text += &row);
+/// The figures that were measured. Empty rows and columns are left out.
+pub struct Table {
+    pub columns: Vec<Case>,
+    pub rows: Vec<Row>,
+}
+
+pub struct Row {
+    /// Empty if the row above has the same work.
+    pub work: &'static str,
+    pub figure: Figure,
+    /// `10 × 10 s; † 3 × 2 s`
+    pub rounds: String,
+    pub cells: BTreeMap<Case, Entry>,
+}
+
+/// A cell with its text.
+pub struct Entry {
+    pub cell: Cell,
+    /// The value, the mark of its run, and its ratio.
+    pub text: String,
+}
+
+impl Table {
+    pub fn of(results: &Results) -> Self {
+        let mut rows = Vec::new();
+        for work in WORKS {
+            let measured = work.figures.iter().filter_map(|f| row(results, work, *f));
+            rows.extend(measured.enumerate().map(|(place, row)| Row {
+                work: if place == 0 { row.work } else { "" },
+                ..row
+            }));
+        }
+        let used = |case: &Case| rows.iter().any(|row| row.cells.contains_key(case));
+        let columns = Case::ALL.into_iter().filter(used).collect();
+        Self { columns, rows }
     }
-    let failed = failures(results);
-    if !failed.is_empty() {
-        text += "\nFailures:\n\n";
-        failed.iter().for_each(|f| text = format!("{text}- {f}\n"));
+}
+
+/// None when nothing of it was measured.
+fn row(results: &Results, work: &Work, figure: Figure) -> Option<Row> {
+    let cell = |case| results.cell(work.name, case, figure);
+    let measured = |case| Some((case, cell(case)?));
+    let mut cells: Vec<_> = Case::ALL.into_iter().filter_map(measured).collect();
+    // The newest run comes first and has no mark. Each run is described by its cell with the most rounds.
+    cells.sort_by_key(|(_, cell)| std::cmp::Reverse((cell.run, cell.rounds)));
+    let baseline = BASELINES.into_iter().find_map(cell);
+    let (mut rounds, mut entries) = (Vec::new(), BTreeMap::new());
+    for (age, run) in cells.chunk_by(|a, b| a.1.run == b.1.run).enumerate() {
+        let mark = "†".repeat(age);
+        let (_, first) = run.first()?;
+        let text = format!("{mark} {}", rounds_of(*first));
+        rounds.push(text.trim_start().to_owned());
+        for &(case, cell) in run {
+            let baseline =
+                baseline.filter(|_| WITH_RATIO.contains(&case) && has_ratio(work, figure));
+            let ratio = baseline.and_then(|baseline| match figure.facts().less_is_better {
+                true => baseline.divided_by(cell),
+                false => cell.divided_by(baseline),
+            });
+            let ratio = ratio.map_or_else(String::new, |r| format!(" ×{}", number(r)));
+            let text = format!("{}{mark}{ratio}", number(cell.value));
+            // The work's name says what is special about this cluster, so it needs no column of its own.
+            let column = match case {
+                Case::Raftmq3Delayed => Case::Raftmq3Sync,
+                _ => case,
+            };
+            entries.insert(column, Entry { cell, text });
+        }
+    }
+    (!entries.is_empty()).then(|| Row {
+        work: work.name,
+        figure,
+        rounds: rounds.join("; "),
+        cells: entries,
+    })
+}
+
+/// The client's cost and a rate that was fixed say nothing about a server.
+fn has_ratio(work: &Work, figure: Figure) -> bool {
+    match figure {
+        Figure::ClientCpu => false,
+        Figure::Consumed => work.pace == Pace::Most,
+        _ => true,
+    }
+}
+
+/// `3 × 2 s`
+pub fn rounds_of(cell: Cell) -> String {
+    match cell.seconds {
+        Some(seconds) => format!("{} × {seconds} s", cell.rounds),
+        None => cell.rounds.to_string(),
+    }
+}
+
+/// Facts of the run, the table, the goals, and what went wrong.
+pub fn markdown(results: &Results, facts: &[String]) -> String {
+    let table = Table::of(results);
+    let mut text = facts.iter().fold(String::new(), |text, f| text + f + "\n");
+    let titles: String = table
+        .columns
+        .iter()
+        .map(|c| format!(" {} |", c.name()))
+        .collect();
+    text += &format!("\n{LEGEND}\n\n| work | figure |{titles} rounds |\n");
+    text += &format!("|---|---|{}---|\n", "--:|".repeat(table.columns.len()));
+    for row in &table.rows {
+        text += &format!("| {} | {} |", row.work, row.figure.facts().name);
+        for column in &table.columns {
+            let entry = row.cells.get(column);
+            text += &format!(" {} |", entry.map_or("", |entry| &entry.text));
+        }
+        text += &format!(" {} |\n", row.rounds);
+    }
+    for (title, lines) in notes(results) {
+        text += &format!("\n{title}:\n\n");
+        lines.iter().for_each(|line| text += &format!("- {line}\n"));
     }
     text
 }
 
-/// One row; None when nothing of it was measured.
-fn row(results: &Results, work: &Work, figure: Figure) -> Option<String> {
-    let facts = figure.facts();
-    let rounds = |subject: &str| results.rounds(work.name, subject, facts.pointer);
-    let baseline = BASELINES.iter().find(|subject| !rounds(subject).is_empty());
-    let cell = |subjects: &[&str]| {
-        let subject = subjects
-            .iter()
-            .find(|subject| !rounds(subject).is_empty())?;
-        let own = rounds(subject);
-        let spread = Spread::of(own.iter().map(|(_, f)| f * facts.factor))?;
-        let base = baseline.filter(|_| subject.starts_with("raftmq"));
-        let base = base.map(|base| rounds(base)).unwrap_or_default();
-        let ratios = own.iter().filter_map(|(round, ours)| {
-            let (_, theirs) = base.iter().find(|(r, _)| r == round)?;
-            Some(match facts.less_is_better {
-                true => theirs / ours,
-                false => ours / theirs,
-            })
-        });
-        let ratio = Spread::of(ratios.filter(|r| r.is_finite()));
-        let ratio = ratio.map_or_else(String::new, |r| format!(" ×{}", show(r)));
-        Some(format!("{}{ratio}", show(spread)))
-    };
-    let cells: Vec<_> = COLUMNS.iter().map(|(_, subjects)| cell(subjects)).collect();
-    if cells.iter().all(Option::is_none) {
-        return None;
-    }
-    let cells: Vec<_> = cells.into_iter().map(Option::unwrap_or_default).collect();
-    Some(format!(
-        "| {} | {} | {} |\n",
-        work.name,
-        facts.name,
-        cells.join(" | ")
-    ))
+/// The lists below the table, with their titles.
+pub fn notes(results: &Results) -> impl Iterator<Item = (&'static str, Vec<String>)> {
+    let lists = [
+        ("Goals", goals::verdicts(results)),
+        ("Failures", failures(results)),
+    ];
+    lists.into_iter().filter(|(_, lines)| !lines.is_empty())
 }
 
-/// Loads that failed, and loads with errors.
+/// Loads that failed, and loads with errors. The rounds of a cell that have the same reason share a line.
 fn failures(results: &Results) -> Vec<String> {
-    let mut all = Vec::new();
+    let mut rounds = BTreeMap::<_, Vec<String>>::new();
     for line in &results.all {
-        let at = format!("{}, {}, round {}", line.work, line.subject, line.round);
-        if let Some(why) = line.report.pointer("/failed").and_then(|f| f.as_str()) {
-            all.push(format!("{at}: {why}"));
-        }
-        let errors = line.report.pointer("/errors").and_then(|e| e.as_object());
-        if let Some(errors) = errors.filter(|e| !e.is_empty()) {
-            let each: Vec<_> = errors
-                .iter()
-                .map(|(what, n)| format!("{what}: {n}"))
-                .collect();
-            all.push(format!("{at}: errors {}", each.join(", ")));
-        }
+        let errors = line.report["errors"].as_object().filter(|e| !e.is_empty());
+        let why = match (line.report["failed"].as_str(), errors) {
+            (Some(why), _) => why.to_owned(),
+            (None, Some(errors)) => {
+                let each: Vec<_> = errors
+                    .iter()
+                    .map(|(what, n)| format!("{what}: {n}"))
+                    .collect();
+                format!("errors {}", each.join(", "))
+            }
+            (None, None) => continue,
+        };
+        let why: String = why.replace('\n', " ").chars().take(REASON_CHARS).collect();
+        let same = rounds.entry((&line.work, &line.subject, why)).or_default();
+        same.push(line.round.to_string());
     }
-    all
-}
-
-fn show(s: Spread) -> String {
-    match s.min == s.max {
-        true => number(s.median),
-        false => format!(
-            "{} ({} – {})",
-            number(s.median),
-            number(s.min),
-            number(s.max)
-        ),
-    }
+    let lines = rounds.into_iter().map(|((work, subject, why), rounds)| {
+        format!("{work}, {subject}, round {}: {why}", rounds.join(", "))
+    });
+    lines.collect()
 }
 
 /// Three significant digits, with blanks between thousands.
-fn number(f: f64) -> String {
+pub fn number(f: f64) -> String {
     match f.abs() {
         a if a >= 100.0 => {
             let digits = format!("{f:.0}");
@@ -139,11 +202,9 @@ fn number(f: f64) -> String {
 /// `sync3_vs_dledger=… sync3_vs_java_async=… one_vs_java_async=… cpu_us_sync3=…`: ratios of medians, and a dash for
 /// missing ones.
 pub fn last_line(results: &Results) -> String {
-    let median = |work: &str, case: Case, pointer: &str| {
-        let rounds = results.rounds(work, case.name(), pointer);
-        Spread::of(rounds.into_iter().map(|(_, f)| f)).map(|s| s.median)
-    };
-    let ratio = |ours, theirs| Some(median(BASE, ours, SENDS)? / median(BASE, theirs, SENDS)?);
+    let sends = |case| results.cell(BASE, case, Figure::Sends);
+    let ratio = |ours, theirs| sends(ours)?.divided_by(sends(theirs)?);
+    let cpu = results.cell(DEEP, Case::Raftmq3Sync, Figure::Cpu);
     let figures = [
         (
             "sync3_vs_dledger",
@@ -154,7 +215,7 @@ pub fn last_line(results: &Results) -> String {
             ratio(Case::Raftmq3Sync, Case::JavaAsync),
         ),
         ("one_vs_java_async", ratio(Case::Raftmq1, Case::JavaAsync)),
-        ("cpu_us_sync3", median(DEEP, Case::Raftmq3Sync, CPU)),
+        ("cpu_us_sync3", cpu.map(|cell| cell.value)),
     ];
     let mut line = String::new();
     for (name, value) in figures {
@@ -187,55 +248,70 @@ mod tests {
 
     use super::*;
 
-    fn lines(dir: &Path) -> Results {
-        let mut lines = Results::open(&dir.join("l"), "c", &[], false).unwrap();
-        for (round, ours, theirs) in [(1, 100.0, 50.0), (2, 300.0, 100.0), (3, 200.0, 200.0)] {
-            for (subject, rate) in [("raftmq-3-sync", ours), ("java-async", theirs)] {
-                let report =
-                    json!({"messages_per_second": rate, "latency_us": {"p99": rate}, "errors": {}});
-                lines.push("send", BASE, subject, round, report).unwrap();
-            }
-        }
-        lines
+    fn results(dir: &Path) -> Results {
+        let mut results = Results::open(&dir.join("l"), "c", false, |_| false).unwrap();
+        results.add_sends(BASE, Case::Raftmq3Sync, 2, &[100.0, 300.0, 200.0]);
+        results.add_sends(BASE, Case::JavaAsync, 2, &[50.0, 100.0, 200.0]);
+        results
+    }
+
+    fn rows(results: &Results) -> Vec<String> {
+        let text = markdown(results, &[]);
+        let rows = text.lines().filter(|line| line.starts_with("| "));
+        rows.map(str::to_owned).collect()
     }
 
     #[test]
-    fn ratios_are_of_the_same_round_and_more_than_one_is_better() {
+    fn the_table_has_medians_and_a_ratio_above_one_is_better() {
         let dir = tempfile::tempdir().unwrap();
-        let lines = lines(dir.path());
-        let table = markdown(&lines, &[]);
-        let cells = |figure: &str| {
-            let row = table.lines().find(|l| l.contains(&format!("| {figure} |")));
-            let cells = row.unwrap().split('|').map(|cell| cell.trim().to_owned());
-            cells.collect::<Vec<_>>()
-        };
-        let sends = cells("sends/s");
-        assert_eq!(sends[4], "200 (100 – 300) ×2.00 (1.00 – 3.00)");
-        assert_eq!(sends[6], "100 (50.0 – 200)");
+        let results = results(dir.path());
         assert_eq!(
-            cells("p99, ms")[4],
-            "0.20 (0.10 – 0.30) ×0.50 (0.33 – 1.00)"
+            rows(&results)[..3],
+            [
+                "| work | figure | raftmq-3-sync | java-async | rounds |",
+                "| 1 KiB, 64 in flight | sends/s | 200 ×2.00 | 100 | 3 × 2 s |",
+                "|  | p99, ms | 0.20 ×0.50 | 0.10 | 3 × 2 s |",
+            ]
         );
         assert_eq!(
-            last_line(&lines),
+            last_line(&results),
             "sync3_vs_dledger=- sync3_vs_java_async=2.00 one_vs_java_async=- cpu_us_sync3=-"
         );
     }
 
     #[test]
-    fn failures_are_told() {
+    fn cells_of_an_earlier_run_are_marked_and_not_compared() {
         let dir = tempfile::tempdir().unwrap();
-        let mut lines = lines(dir.path());
-        lines
-            .push("send", "w", "c", 1, json!({"failed": "no"}))
-            .unwrap();
-        lines
-            .push("send", "w", "c", 2, json!({"errors": {"code 2": 4}}))
-            .unwrap();
+        drop(results(dir.path()));
+        let path = dir.path().join("l");
+        let mut results = Results::open(&path, "c", true, |l| l.subject != "java-async").unwrap();
+        results.add_sends(BASE, Case::Raftmq3Sync, 10, &[400.0]);
         assert_eq!(
-            failures(&lines),
-            ["w, c, round 1: no", "w, c, round 2: errors code 2: 4"]
+            rows(&results)[1],
+            "| 1 KiB, 64 in flight | sends/s | 400 | 100† | 1 × 10 s; † 3 × 2 s |"
         );
+        assert!(last_line(&results).contains("sync3_vs_java_async=- "));
+    }
+
+    #[test]
+    fn a_failed_load_leaves_its_reason_and_no_figure() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut results = results(dir.path());
+        let failed = json!({"failed": "no\nport"});
+        let reports = [failed.clone(), failed, json!({"errors": {"code 2": 4}})];
+        for (round, report) in (1..).zip(reports) {
+            results
+                .push(&WORKS[0], Case::Nats, round, None, report)
+                .unwrap();
+        }
+        assert_eq!(
+            failures(&results),
+            [
+                "1 KiB, 1 in flight, nats, round 3: errors code 2: 4",
+                "1 KiB, 1 in flight, nats, round 1, 2: no port"
+            ]
+        );
+        assert!(!Table::of(&results).columns.contains(&Case::Nats));
     }
 
     #[test]

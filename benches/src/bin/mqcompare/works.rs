@@ -11,22 +11,24 @@ pub enum Group {
     Start,
     /// 1 KiB, 64 in flight.
     Send,
+    /// 128 B, 64 KiB, and batches of 256 KiB.
+    Sizes,
     /// 1 KiB, 1 and 1024 in flight.
     Depth,
-    /// 128 B and 64 KiB.
-    Sizes,
-    /// Latency at a fixed rate: of sends, and from the producer to the consumer.
+    /// Latency at a fixed rate: of sends, and from the producer to one group and to 500.
     Latency,
     /// 10 000 queues, and 1000 connections.
     Scale,
-    /// A backlog read from memory, by pull and by POP, and from the disk.
-    Backlog,
     /// 2 ms between the replicas.
     Delay,
     /// One replica beside a bare TCP server that writes what it gets to a file.
     Floor,
+    /// A backlog read from memory, by pull and by POP, and from the disk.
+    Backlog,
     /// Sends with SYNC_FLUSH.
     Flush,
+    /// Only the cells of other groups that the goals compare.
+    Goals,
 }
 
 impl Group {
@@ -42,12 +44,8 @@ impl Group {
             Self::Delay => "delay",
             Self::Floor => "floor",
             Self::Flush => "flush",
+            Self::Goals => "goals",
         }
-    }
-
-    /// Whether its works are plain runs of mqbench on running clusters.
-    pub fn is_plain(self) -> bool {
-        !matches!(self, Self::Start | Self::Backlog | Self::Floor)
     }
 }
 
@@ -72,8 +70,14 @@ pub struct Work {
     pub pace: Pace,
     /// Bytes of a body.
     pub size: u32,
+    /// Requests in flight, or consumers that pop.
+    pub in_flight: u32,
+    /// Messages in a request.
+    pub batch: u32,
     /// Further flags of mqbench.
     pub flags: &'static str,
+    /// It uses code or groups that a cluster's first load does not, so it runs once before it is measured.
+    pub rehearsed: bool,
     pub figures: &'static [Figure],
 }
 
@@ -84,9 +88,12 @@ pub enum Figure {
     Consumed,
     P50,
     P99,
+    /// The p99 of the worst round; every other figure is a median.
+    WorstP99,
     EndToEnd50,
     EndToEnd99,
     Cpu,
+    ClientCpu,
     IdleMemory,
     Start,
 }
@@ -108,6 +115,7 @@ impl Figure {
             Self::Consumed => ("consumed/s", "/consumed_per_second", 1.0, false),
             Self::P50 => ("p50, ms", "/latency_us/p50", 1e-3, true),
             Self::P99 => ("p99, ms", "/latency_us/p99", 1e-3, true),
+            Self::WorstP99 => ("worst round's p99, ms", "/latency_us/p99", 1e-3, true),
             Self::EndToEnd50 => ("p50, ms", "/end_to_end_us/p50", 1e-3, true),
             Self::EndToEnd99 => ("p99, ms", "/end_to_end_us/p99", 1e-3, true),
             Self::Cpu => (
@@ -116,6 +124,7 @@ impl Figure {
                 1.0,
                 true,
             ),
+            Self::ClientCpu => ("client's CPU, µs", "/own_cpu_us_per_message", 1.0, true),
             Self::IdleMemory => ("idle: MiB", "/rss_bytes", 1.0 / 1_048_576.0, true),
             Self::Start => ("ms", "/start_ms", 1.0, true),
         };
@@ -131,28 +140,44 @@ impl Figure {
 /// The work that gives a cluster's maximum.
 pub const BASE: &str = "1 KiB, 64 in flight";
 pub const DEEP: &str = "1 KiB, 1024 in flight";
-/// Works that are no plain runs of mqbench.
-pub const START: &str = "from the start to the first accepted message";
-pub const WARM: &str = "a backlog read from memory";
+pub const SINGLE: &str = "1 KiB, 1 in flight";
+pub const LARGE: &str = "64 KiB, 64 in flight";
+pub const BATCHES: &str = "batches of 256 KiB, 64 in flight";
+pub const FAN_OUT: &str = "from producer to 500 groups at 20/s";
 pub const POPPED: &str = "a backlog popped by 16 consumers";
 pub const COLD: &str = "a backlog read from disk";
-pub const FLOOR: &str = "4 connections, 64 in flight on each, beside a bare server";
-pub const FLOOR_MANY: &str = "1000 connections, 1 in flight on each, beside a bare server";
-/// The bare server's name in results.
-pub const BARE: &str = "mqfloor";
 
-use Case::{JavaAsync, Raftmq1, Raftmq3Delayed, Raftmq3Sync};
-use Figure::{Consumed, Cpu, EndToEnd50, EndToEnd99, IdleMemory, P50, P99, Sends};
+use Case::{
+    Bare, JavaAsync, JavaDledger, JavaSync2, Kafka, Nats, Raftmq1, Raftmq3All, Raftmq3Async,
+    Raftmq3Before, Raftmq3Delayed, Raftmq3EarlyPop, Raftmq3Flush, Raftmq3JavaClient, Raftmq3Sync,
+    RaftmqPair,
+};
+use Figure::{
+    ClientCpu, Consumed, Cpu, EndToEnd50, EndToEnd99, IdleMemory, P50, P99, Sends, WorstP99,
+};
 
+/// Each list is in the order of the turns. Clusters that are compared most stand next to each other.
+#[rustfmt::skip]
+const MODES: &[Case] = &[
+    Raftmq1, JavaAsync, Raftmq3Sync, Raftmq3Before, JavaDledger, JavaSync2, RaftmqPair, Raftmq3Async, Raftmq3All, Raftmq3Flush,
+    Raftmq3JavaClient, Kafka, Nats,
+];
+#[rustfmt::skip]
+const SYSTEMS: &[Case] = &[Raftmq1, JavaAsync, Raftmq3Before, Raftmq3Sync, Kafka, Nats, Raftmq3JavaClient];
+#[rustfmt::skip]
+const POPPING: &[Case] = &[Raftmq1, JavaAsync, Raftmq3Sync, Raftmq3EarlyPop, Raftmq3Before];
 const THREE: &[Case] = &[Raftmq1, JavaAsync, Raftmq3Sync];
 const OURS: &[Case] = &[Raftmq1, Raftmq3Sync];
 const ONE_EACH: &[Case] = &[Raftmq1, JavaAsync];
-const DRAIN: &str = "--mode consume";
+const FLOOR: &[Case] = &[Raftmq1, Bare];
+/// At a fixed rate this limit only matters when the cluster cannot keep up.
+const PACED: u32 = 4096;
 
 const fn work(
     group: Group,
     name: &'static str,
     cases: &'static [Case],
+    in_flight: u32,
     flags: &'static str,
     figures: &'static [Figure],
 ) -> Work {
@@ -163,7 +188,10 @@ const fn work(
         cases,
         pace: Pace::Most,
         size: 1024,
+        in_flight,
+        batch: 1,
         flags,
+        rehearsed: false,
         figures,
     }
 }
@@ -171,31 +199,40 @@ const fn work(
 /// Every work, in the order of the table.
 #[rustfmt::skip]
 pub const WORKS: &[Work] = &[
-    work(Group::Start, START, THREE, "", &[Figure::Start, IdleMemory]),
-    work(Group::Send, BASE, &Case::ALL, "-w 64", &[Sends, P99, Cpu]),
-    work(Group::Depth, DEEP, &Case::ALL, "-w 1024", &[Sends, P99, Cpu]),
-    work(Group::Depth, "1 KiB, 1 in flight", THREE, "-w 1", &[P50, Cpu]),
-    Work { size: 128, ..work(Group::Sizes, "128 B, 1024 in flight", THREE, "-w 1024", &[Sends]) },
-    Work { size: 65_536, ..work(Group::Sizes, "64 KiB, 64 in flight", THREE, "-w 64", &[Sends]) },
+    work(Group::Depth, SINGLE, MODES, 1, "", &[P50, P99, Cpu]),
+    work(Group::Send, BASE, MODES, 64, "", &[Sends, P99, Cpu]),
+    work(Group::Depth, DEEP, MODES, 1024, "", &[Sends, P99, Cpu, ClientCpu]),
+    Work { size: 128, ..work(Group::Sizes, "128 B, 1024 in flight", THREE, 1024, "", &[Sends]) },
+    Work { size: 65_536, ..work(Group::Sizes, LARGE, SYSTEMS, 64, "", &[Sends, P99, WorstP99]) },
+    // The other clients have one connection to a leader, too.
+    Work { batch: 256, rehearsed: true, ..work(Group::Sizes, BATCHES, SYSTEMS, 64, "-c 1", &[Sends, Cpu]) },
     Work {
         pace: Pace::ShareOfJava(0.3),
-        ..work(Group::Latency, "30 % of java-async's maximum", THREE, "", &[P50])
+        ..work(Group::Latency, "30 % of java-async's maximum", THREE, PACED, "", &[P50])
     },
     Work {
         pace: Pace::Rate(10_000),
-        ..work(Group::Latency, "from producer to consumer at 10 000/s", THREE, "--mode end-to-end", &[EndToEnd50, EndToEnd99])
+        rehearsed: true,
+        ..work(Group::Latency, "from producer to consumer at 10 000/s", THREE, PACED, "--mode end-to-end", &[EndToEnd50, EndToEnd99])
     },
-    work(Group::Scale, "10 000 queues, 64 in flight", OURS, "-t many --topics 1250 -w 64", &[Sends]),
-    work(Group::Scale, "1000 connections, 1024 in flight", OURS, "-c 1000 -w 1024", &[Sends]),
-    work(Group::Backlog, WARM, ONE_EACH, DRAIN, &[Consumed, Cpu]),
-    work(Group::Backlog, POPPED, ONE_EACH, "--mode pop -w 16 --warm-up 0", &[Consumed, Cpu]),
-    work(Group::Backlog, COLD, ONE_EACH, DRAIN, &[Consumed]),
-    work(Group::Delay, "4096 in flight", &[Raftmq3Sync], "-w 4096", &[Sends]),
-    work(Group::Delay, "4096 in flight, 2 ms between replicas", &[Raftmq3Delayed], "-w 4096", &[Sends]),
-    work(Group::Floor, FLOOR, &[Raftmq1], "-c 4 -w 256", &[Sends]),
-    work(Group::Floor, FLOOR_MANY, &[Raftmq1], "-c 1000 -w 1000", &[Sends]),
-    Work { flush: Flush::Sync, ..work(Group::Flush, "SYNC_FLUSH, 64 in flight", THREE, "-w 64", &[Sends]) },
-    Work { flush: Flush::Sync, ..work(Group::Flush, "SYNC_FLUSH, 1024 in flight", THREE, "-w 1024", &[Sends]) },
+    Work {
+        pace: Pace::Rate(20),
+        rehearsed: true,
+        ..work(Group::Latency, FAN_OUT, THREE, PACED, "--mode end-to-end -t fan-out --consumers 500 -c 1", &[EndToEnd50, EndToEnd99, Consumed])
+    },
+    work(Group::Backlog, "a backlog read from memory", ONE_EACH, 64, "--mode consume", &[Consumed, Cpu]),
+    work(Group::Backlog, POPPED, POPPING, 16, "--mode pop", &[Consumed, Cpu]),
+    work(Group::Backlog, COLD, ONE_EACH, 64, "--mode consume", &[Consumed]),
+    work(Group::Scale, "10 000 queues, 64 in flight", OURS, 64, "-t many --topics 1250", &[Sends]),
+    work(Group::Scale, "1000 connections, 1024 in flight", OURS, 1024, "-c 1000", &[Sends]),
+    work(Group::Delay, "4096 in flight", &[Raftmq3Sync], 4096, "", &[Sends]),
+    work(Group::Delay, "4096 in flight, 2 ms between replicas", &[Raftmq3Delayed], 4096, "", &[Sends]),
+    // Few connections with many messages show the server's own cost, many connections with one message each that of the network.
+    work(Group::Floor, "4 connections, 64 in flight on each, beside a bare server", FLOOR, 256, "-c 4", &[Sends]),
+    work(Group::Floor, "1000 connections, 1 in flight on each, beside a bare server", FLOOR, 1000, "-c 1000", &[Sends]),
+    Work { flush: Flush::Sync, ..work(Group::Flush, "SYNC_FLUSH, 64 in flight", THREE, 64, "", &[Sends]) },
+    Work { flush: Flush::Sync, ..work(Group::Flush, "SYNC_FLUSH, 1024 in flight", THREE, 1024, "", &[Sends]) },
+    work(Group::Start, "from the start to the first accepted message", THREE, 1, "", &[Figure::Start, IdleMemory]),
 ];
 
 /// The works of a group.
@@ -214,7 +251,10 @@ mod tests {
             assert!(others.iter().all(|w| w.name != work.name), "{}", work.name);
             assert!(!work.figures.is_empty() && !work.cases.is_empty());
         }
-        for group in Group::value_variants() {
+        for group in Group::value_variants()
+            .iter()
+            .filter(|g| **g != Group::Goals)
+        {
             assert!(of(*group).next().is_some(), "{}", group.name());
         }
     }
