@@ -137,8 +137,12 @@ impl Case {
             Self::Raftmq3EarlyPop => &[("popAnswerBeforeCommit", "true")],
             _ => &[],
         };
-        let flush = [("flushDiskType", flush.name())];
-        let settings = flush.iter().chain(own);
+        let common = [
+            ("flushDiskType", flush.name()),
+            // On a disk that fills up, a broker would delete segments during a load, or the backlog that is to be read.
+            ("cleanFileForciblyEnable", "false"),
+        ];
+        let settings = common.iter().chain(own);
         settings
             .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
             .collect()

@@ -18,7 +18,7 @@ const ASIDE: Duration = Duration::from_secs(60);
 /// more while the disk has room, because a new JVM must be warmed up first.
 const MOST_KEPT: u64 = 2 << 30;
 const MOST_KEPT_JAVA: u64 = 20 << 30;
-const LEAST_FREE: u64 = 16 << 30;
+const LEAST_FREE: u64 = 20 << 30;
 /// Kafka and NATS have deleted a load's messages when they store less than this.
 const EMPTY: u64 = 64 << 20;
 const DELETE_LIMIT: Duration = Duration::from_secs(30);
@@ -147,7 +147,7 @@ impl<'a> RunningCases<'a> {
             _ => {
                 let seconds = if case.is_java() { rocketmq } else { own };
                 return self
-                    .load(case, &Load::sends(1024, 64, seconds))
+                    .load(case, &Load::sends(REHEARSAL_BODY, 64, seconds))
                     .await
                     .map(drop);
             }

@@ -162,9 +162,17 @@ fn failures(results: &Results) -> Vec<String> {
         let why = match (line.report["failed"].as_str(), errors) {
             (Some(why), _) => why.to_owned(),
             (None, Some(errors)) => {
-                let each: Vec<_> = errors
+                // RocketMQ's remark after the code has figures that differ each time.
+                let mut sums = BTreeMap::<_, u64>::new();
+                for (what, times) in errors {
+                    let code = what
+                        .split_once(", ")
+                        .map_or(what.as_str(), |(code, _)| code);
+                    *sums.entry(code).or_default() += times.as_u64().unwrap_or(0);
+                }
+                let each: Vec<_> = sums
                     .iter()
-                    .map(|(what, n)| format!("{what}: {n}"))
+                    .map(|(code, n)| format!("{code}: {n}"))
                     .collect();
                 format!("errors {}", each.join(", "))
             }
@@ -298,7 +306,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut results = results(dir.path());
         let failed = json!({"failed": "no\nport"});
-        let reports = [failed.clone(), failed, json!({"errors": {"code 2": 4}})];
+        let reports = [
+            failed.clone(),
+            failed,
+            json!({"errors": {"code 2, 5 ms": 1, "code 2, 7 ms": 3}}),
+        ];
         for (round, report) in (1..).zip(reports) {
             results
                 .push(&WORKS[0], Case::Nats, round, None, report)
