@@ -95,7 +95,7 @@ pub fn svg(results: &Results, latency: Figure) -> Option<String> {
         svg += &format!(
             "<path class=\"grid\" d=\"M{at:.1} {TOP}V{BOTTOM}\"/><text class=\"time\" x=\"{at:.1}\" y=\"{}\">{}</text>\n",
             BOTTOM + 16.0,
-            number(*tick),
+            number(*tick).trim_end_matches(".0"),
             at = x(*tick),
         );
     }

@@ -20,7 +20,7 @@ const SURVIVAL_TITLES: [&str; 7] = [
 const NOTHING: &str = "nothing";
 const UNFLUSHED: &str = "the last 0.5 s to 10 s";
 const UNSENT: &str = "the master's last messages";
-const COPIED: &str = "another replica has it";
+const COPIED: &str = "nothing: another replica has it";
 const ELECTED: &str = "automatically";
 
 /// RaftMQ's rows repeat `docs/durability.md`.
@@ -132,7 +132,8 @@ fn figures(row: &Row, columns: &[Case]) -> String {
             entry => each("td", &[entry.map_or("", |entry| &entry.text)]),
         };
     }
-    html + &each("td", &[&row.rounds])
+    // A ratio goes below its value, so that all columns fit.
+    html.replace(" ×", "<br>×") + &each("td", &[&row.rounds.replace("; ", "\n")])
 }
 
 fn html_table(class: &str, titles: &[&str], rows: impl Iterator<Item = String>) -> String {
