@@ -79,6 +79,9 @@ func connect(addresses string) jetstream.JetStream {
 	return must(jetstream.New(must(nats.Connect(addresses)), jetstream.WithPublishAsyncMaxPending(1<<16)))
 }
 
+// startLimit is the longest wait for a stream.
+const startLimit = 2 * time.Minute
+
 // createStream waits until the servers have elected and all replicas are current. It returns the number of the leader.
 func (l load) createStream(admin jetstream.JetStream) int {
 	config := jetstream.StreamConfig{
@@ -86,7 +89,7 @@ func (l load) createStream(admin jetstream.JetStream) int {
 		AllowBatchPublish: l.batch > 1,
 	}
 	late := func(peer *jetstream.PeerInfo) bool { return !peer.Current }
-	for ; ; time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(startLimit); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		// Servers without a leader do not respond at all.
 		ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
 		stream, err := admin.CreateStream(ctx, config)
@@ -101,6 +104,7 @@ func (l load) createStream(admin jetstream.JetStream) int {
 			return must(strconv.Atoi(strings.TrimPrefix(c.Leader, "n")))
 		}
 	}
+	panic("the stream has no leader with current replicas")
 }
 
 type counts struct {

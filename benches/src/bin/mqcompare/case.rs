@@ -65,7 +65,7 @@ impl Case {
     #[rustfmt::skip]
     fn texts(self) -> (&'static str, &'static str) {
         match self {
-            Self::Raftmq1 => ("raftmq-1", "RaftMQ, one replica"),
+            Self::Raftmq1 => ("raftmq-1", "RaftMQ, one replica, ASYNC_MASTER"),
             Self::Raftmq3Sync => ("raftmq-3-sync", "RaftMQ, three replicas, SYNC_MASTER (the default)"),
             Self::Raftmq3Async => ("raftmq-3-async", "RaftMQ, three replicas, ASYNC_MASTER"),
             Self::Raftmq3All => ("raftmq-3-all", "RaftMQ, three replicas, ackQuorum=all"),

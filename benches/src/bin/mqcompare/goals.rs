@@ -15,10 +15,12 @@ struct Goal {
 }
 
 #[rustfmt::skip]
-const GOALS: [Goal; 6] = [
+const GOALS: [Goal; 8] = [
     Goal { work: BATCHES, figure: Figure::Cpu, ours: Case::Raftmq3Sync, theirs: &[Case::Kafka], bound: 0.5 },
+    Goal { work: BATCHES, figure: Figure::Cpu, ours: Case::Raftmq3JavaClient, theirs: &[Case::Kafka], bound: 0.5 },
     Goal { work: DEEP, figure: Figure::Sends, ours: Case::Raftmq3Sync, theirs: &[Case::JavaAsync], bound: 2.5 },
     Goal { work: LARGE, figure: Figure::WorstP99, ours: Case::Raftmq3Sync, theirs: &[Case::Kafka, Case::Nats], bound: 1.0 },
+    Goal { work: LARGE, figure: Figure::WorstP99, ours: Case::Raftmq3JavaClient, theirs: &[Case::Kafka, Case::Nats], bound: 1.0 },
     Goal { work: POPPED, figure: Figure::Consumed, ours: Case::Raftmq1, theirs: &[Case::JavaAsync], bound: 1.75 },
     Goal { work: POPPED, figure: Figure::Consumed, ours: Case::Raftmq3EarlyPop, theirs: &[Case::Raftmq3Before], bound: 1.5 },
     Goal { work: FAN_OUT, figure: Figure::EndToEnd99, ours: Case::Raftmq1, theirs: &[Case::JavaAsync], bound: 0.5 },
@@ -55,15 +57,21 @@ impl Goal {
             false => (*ratios.first()?, "at least"),
         };
         let met = ratio == self.bound || (ratio < self.bound) == facts.less_is_better;
+        // The round that failed may have been the worst one.
+        let mut theirs = self.theirs.iter().filter_map(|case| cell(*case));
+        let outcome = match theirs.all(|theirs| theirs.rounds == ours.rounds) {
+            false => "undecided, because rounds have failed",
+            true if met => "met",
+            true => "missed",
+        };
         Some(format!(
-            "{}, {}: {} : {rival} = {} ({}). The goal is {side} {}: {}.",
+            "{}, {}: {} : {rival} = {} ({}). The goal is {side} {}: {outcome}.",
             self.work,
             facts.name,
             self.ours.name(),
             number(ratio),
             rounds_of(ours),
             self.bound,
-            if met { "met" } else { "missed" },
         ))
     }
 }
@@ -89,5 +97,7 @@ mod tests {
                 "64 KiB, 64 in flight, worst round's p99, ms: raftmq-3-sync : nats = 1.50 (3 × 10 s). The goal is at most 1: missed.",
             ]
         );
+        results.add_sends(LARGE, Case::Kafka, 10, &[50.0]);
+        assert!(verdicts(&results)[1].ends_with("undecided, because rounds have failed."));
     }
 }

@@ -40,7 +40,8 @@ const SURVIVAL: [(Case, [&str; 6]); 11] = [
 ];
 const SURVIVAL_NOTE: &str = "Acknowledged messages, with the settings of this run. RaftMQ's rows are from docs/durability.md. The rows of \
     the other systems follow from when they acknowledge and flush; their recovery was not tested here, and each has settings that \
-    flush more often.";
+    flush more often. Kafka replaces a leader with its default timeouts, which this run raises. raftmq-3-early-pop survives what \
+    raftmq-3-sync does, but after a fail-over the messages of its last pops come again early.";
 
 const METHOD: [&str; 3] = [
     "All servers and the client share one machine and one disk, over loopback. One cluster runs at a time and the others are \
@@ -79,6 +80,13 @@ pub fn html(results: &Results, facts: &[String]) -> String {
         );
     }
     html += "</dl>\n";
+    if results
+        .all
+        .windows(2)
+        .any(|pair| !pair[0].is_of_same_run(&pair[1]))
+    {
+        html += "<p>The charts mix several runs, and the machine's speed may have differed between them. The table marks them.</p>\n";
+    }
     for (title, latency) in [("median latency", Figure::P50), ("p99", Figure::P99)] {
         if let Some(svg) = curves::svg(results, latency) {
             html += &format!(

@@ -146,7 +146,7 @@ mod tests {
                 .all(|case| cells(&["--rivals"]).contains(case))
         );
         assert!(cells(&["--table-only"]).is_empty());
-        assert_eq!(cells(&["--rivals", "--only", "goals"]).len(), 13);
+        assert_eq!(cells(&["--rivals", "--only", "goals"]).len(), 15);
         let picked = [
             "--rivals",
             "--pick",

@@ -40,6 +40,12 @@ pub struct Results {
     run: u64,
 }
 
+impl Measurement {
+    pub fn is_of_same_run(&self, other: &Self) -> bool {
+        self.run == other.run
+    }
+}
+
 /// One figure of one cluster over its rounds, in the table's unit.
 #[derive(Clone, Copy, Debug)]
 pub struct Cell {
