@@ -2,15 +2,15 @@
 //! in time; no two consumers have the same message at a time; an unacknowledged message comes again soon after its
 //! invisible time. In a group that consumes in order, no message overtakes another one of its queue.
 //!
-//! With `popAnswerBeforeCommit`, a fault may lose the unordered pops around its start. Their messages may then come again early,
-//! not counted as a retry, and acknowledgements that end after that start may do nothing.
+//! With `popAnswerBeforeCommit`, a fault may lose the unordered pops around its time. Their messages may then come again early,
+//! not counted as a retry, and acknowledgements that end after its start may do nothing.
 
 use std::collections::{HashMap, HashSet};
 
 use serde_json::json;
 
 use super::final_log::{FinalLog, NOTHING};
-use super::recovery::{FaultFreePeriod, fault_free_periods, fault_starts};
+use super::recovery::{FaultFreePeriod, fault_free_periods, fault_periods};
 use super::verdict::{Anomalies, Verdict};
 use crate::ops::{AckOp, NEVER, OpOutcome, OpSpan, Ops, PopOp};
 use crate::settings::{ClientProtocol, Settings};
@@ -23,13 +23,13 @@ const LATE: u64 = 1_500_000_000;
 /// Over gRPC each queue is a topic. A consumer may wait this long at another one, ns.
 const LONGEST_POLL: u64 = 5_000_000_000;
 
-/// How long before or after the start of a fault an answered pop may be uncommitted, ns: more than the leader's lease.
+/// How long before or after a fault an answered pop may be uncommitted, ns: more than the leader's lease.
 const UNCOMMITTED: u64 = 1_000_000_000;
 
 /// The pops that faults may have lost.
 #[derive(Default)]
 struct LostPops {
-    fault_starts: Vec<u64>,
+    faults: Vec<(u64, u64)>,
     /// The requests that returned each message.
     requests: HashMap<u64, Vec<OpSpan>>,
 }
@@ -38,7 +38,7 @@ impl LostPops {
     fn of(ops: &Ops, settings: &Settings) -> Self {
         let mut lost = Self::default();
         if settings.pop_before_commit && !settings.consumes_in_order() {
-            lost.fault_starts = fault_starts(ops);
+            lost.faults = fault_periods(ops);
             for pop in &ops.pops {
                 for (_, value) in ops.messages.get(pop.messages.clone()).unwrap_or(&[]) {
                     lost.requests.entry(*value).or_default().push(pop.span);
@@ -52,8 +52,10 @@ impl LostPops {
     fn has(&self, pop: OpSpan, time: u64) -> bool {
         let around =
             pop.invoked.saturating_sub(UNCOMMITTED)..=pop.completed.saturating_add(UNCOMMITTED);
-        let loses = |start: &u64| *start < time && around.contains(start);
-        self.fault_starts.iter().any(loses)
+        let loses = |(start, end): &(u64, u64)| {
+            *start < time && start <= around.end() && around.start() <= end
+        };
+        self.faults.iter().any(loses)
     }
 
     /// Whether this acknowledgement may be for a pop that was lost before it ended.

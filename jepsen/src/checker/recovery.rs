@@ -26,11 +26,16 @@ const REMARKS: [&str; 7] = [
     STOPPED,
 ];
 
-/// When each fault began.
-pub(super) fn fault_starts(ops: &Ops) -> Vec<u64> {
+/// When each fault began and when it was healed. Some faults repeat their action until then.
+pub(super) fn fault_periods(ops: &Ops) -> Vec<(u64, u64)> {
     let is_start = |f: &str| !f.starts_with(HEAL) && !REMARKS.iter().any(|r| f.starts_with(r));
     let starts = ops.faults.iter().filter(|fault| is_start(&fault.f));
-    starts.map(|fault| fault.time).collect()
+    let period = |name: &str, start: u64| {
+        let mut later = ops.faults.iter().filter(|fault| fault.time >= start);
+        let healed = later.find(|fault| fault.f.strip_prefix(HEAL) == Some(name));
+        (start, healed.map_or(start, |fault| fault.time))
+    };
+    starts.map(|fault| period(&fault.f, fault.time)).collect()
 }
 
 /// A time without any fault.
