@@ -23,7 +23,7 @@ pub const APPLY_CHUNK: usize = 64;
 /// Bytes of log read at once, to apply the entries that waited.
 const READ_BYTES: usize = 4 * 1024 * 1024;
 
-/// What some entries changed, until the observer is told.
+/// The applier collects the effects and the messages of applied entries here, until it tells the observer.
 #[derive(Default)]
 pub struct Changes {
     effects: Effects,

@@ -1,4 +1,4 @@
-//! What the messages of a committed entry do: they go to their consume queues and to the key index, and some become
+//! Applies the messages of a committed entry. They go to their consume queues and to the key index, and some become
 //! timers or pending transactions. The work for a topic or a queue is done once for all of its consecutive messages. The
 //! record of an ordinary message without user keys is not read again ([`crate::commitlog::parsed`]).
 
