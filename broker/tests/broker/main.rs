@@ -50,6 +50,7 @@ mod member_name_servers;
 mod name_server_restarts;
 mod name_servers;
 mod new_queues;
+mod offset_jumps;
 mod offsets;
 mod one_short_disk;
 mod pair_files;

@@ -5,7 +5,7 @@ use raftmq_raft::RaftError;
 use raftmq_raft::rescue::OFFSET_GAP;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
-use raftmq_remoting::header::extra;
+use raftmq_remoting::header::{SetClaimHeader, extra, set_memory};
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -33,6 +33,43 @@ async fn promote(pair: &mut Pair) {
     pair.stop_one(SLAVE).await;
     pair.start_one(SLAVE).await;
     serves(pair, SLAVE).await;
+}
+
+/// The end of queue 0 of `T`.
+fn end(pair: &Pair, n: usize) -> i64 {
+    pair.service(n).set().queue_range("T", 0).1
+}
+
+/// A pair with one message, whose slave has been promoted and has registered. Both are stopped.
+async fn promoted_and_stopped() -> Pair {
+    let mut pair = Pair::start_with(quick_async).await;
+    send(&pair.client(MASTER), "T", &["a"]).await;
+    applied(&pair, SLAVE, "T", 1).await;
+    pair.stop_one(MASTER).await;
+    promote(&mut pair).await;
+    registered(&pair, SLAVE).await;
+    pair.stop_one(SLAVE).await;
+    pair
+}
+
+/// The name server's response about the set.
+async fn member_group(pair: &Pair) -> RemotingCommand {
+    let config = pair.config(MASTER);
+    let ext = [
+        ("clusterName", config.cluster.as_str()),
+        ("brokerName", &config.name),
+    ];
+    let client = Client::new(&config.namesrv_addr);
+    client.ask(request::GET_BROKER_MEMBER_GROUP, &ext).await
+}
+
+async fn registered(pair: &Pair, n: usize) {
+    let id = pair.service(n).set().replica.cluster_id().unwrap();
+    eventually("the master is registered", || async {
+        let master = member_group(pair).await.header::<SetClaimHeader>();
+        master.is_ok_and(|master| master.set_id == id)
+    })
+    .await;
 }
 
 /// Sends until the response has this code: the master notices a change of its slave a moment later.
@@ -76,9 +113,10 @@ async fn a_consumer_that_has_read_lost_messages_skips_no_message_of_the_successo
     commit(&pair.client(SLAVE), "at-slave", "T", ahead).await;
     promote(&mut pair).await;
 
-    let (successor, first) = (pair.client(SLAVE), 2 + OFFSET_GAP);
+    let (successor, first) = (pair.client(SLAVE), end(&pair, SLAVE));
+    assert!(first >= OFFSET_GAP);
     handed_over(&pair).await;
-    for (group, expected) in [("CG", 1), ("idle", first), ("at-slave", first)] {
+    for (group, expected) in [("CG", 1), ("idle", 2), ("at-slave", first)] {
         assert_eq!(
             offset(&successor, group, "T").await,
             Some(expected),
@@ -107,16 +145,13 @@ async fn a_consumer_that_has_read_lost_messages_skips_no_message_of_the_successo
     assert_eq!(bodies(&answer), ["a", "b", "n1", "n2", "n3", "n4"]);
     let of_empty_queue = Pull::of("T").with("queueId", "1").offset(7).command();
     let answer = successor.invoke(of_empty_queue).await;
-    assert_eq!((answer.code, next_offset(&answer)), (20, OFFSET_GAP));
+    assert_eq!((answer.code, next_offset(&answer)), (20, first));
     let popped = pop_all(&successor, 7).await;
     assert_eq!(popped.len(), 7);
     // A new group begins with the first message of a queue that was empty, as it would without the gap.
     let ext = [("consumerGroup", "new"), ("topic", "T"), ("queueId", "1")];
     let answer = successor.ask(request::QUERY_CONSUMER_OFFSET, &ext).await;
-    assert_eq!(
-        answer.ext.get("offset"),
-        Some(OFFSET_GAP.to_string().as_str())
-    );
+    assert_eq!(answer.ext.get("offset"), Some(first.to_string().as_str()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -143,10 +178,11 @@ async fn the_old_master_keeps_its_directory_and_joins_the_successor_with_an_empt
     assert!(kept.exists());
 
     pair.start_one(SLAVE).await;
+    serves(&pair, SLAVE).await;
     pair.wipe(MASTER).await;
     pair.start_as(MASTER, pair.config(MASTER), Founding::FromPeers)
         .await;
-    applied(&pair, MASTER, "T", 1 + OFFSET_GAP).await;
+    applied(&pair, MASTER, "T", end(&pair, SLAVE)).await;
     assert!(pair.service(MASTER).set().replica.role().is_slave());
     let successor = pair.client(SLAVE);
     send_until(&successor, 0).await;
@@ -161,7 +197,9 @@ async fn a_running_master_stops_when_a_name_server_has_its_successor() {
     send(&pair.client(MASTER), "T", &["a"]).await;
     applied(&pair, SLAVE, "T", 1).await;
     pair.stop_one(MASTER).await;
-    promote(&mut pair).await;
+    // The promotion takes effect at the slave's next start.
+    let answer = ask_to_promote(&pair, SLAVE).await;
+    assert_eq!(answer.code, 0, "{}", remark(&answer));
     pair.stop_one(SLAVE).await;
     pair.start_one(MASTER).await;
     serves(&pair, MASTER).await;
@@ -177,7 +215,7 @@ async fn a_running_master_stops_when_a_name_server_has_its_successor() {
     assert!(why.contains("registered at the name server"), "{why}");
     assert!(!pair.service(MASTER).set().replica.is_serving());
 
-    // Each start asks again, and the registration decides nothing for good.
+    // Each start asks again, and the registration changes nothing in the directory.
     pair.stop_one(MASTER).await;
     let why = refused_start(pair.config(MASTER)).await;
     assert!(why.contains("registered at the name server"), "{why}");
@@ -186,6 +224,59 @@ async fn a_running_master_stops_when_a_name_server_has_its_successor() {
     config.namesrv_addr.clear();
     pair.start_as(MASTER, config, Founding::FromPeers).await;
     serves(&pair, MASTER).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_old_master_does_not_serve_while_its_successor_is_down() {
+    let mut pair = promoted_and_stopped().await;
+    let why = refused_start(pair.config(MASTER)).await;
+    let config = pair.config(MASTER);
+    let erase = format!(
+        "mqadmin deleteKvConfig -n '{}' -s {} -k {}",
+        config.namesrv_addr,
+        set_memory::NAMESPACE,
+        config.name
+    );
+    assert!(why.contains(&erase), "{why}");
+    // With an empty directory it would create no set either.
+    let memory = member_group(&pair).await;
+    let memory = memory.ext.get(extra::SET_MEMORY);
+    assert_eq!(memory, Some(set_memory::REPLICATED));
+
+    let ext = [("namespace", set_memory::NAMESPACE), ("key", &config.name)];
+    let name_server = Client::new(&config.namesrv_addr);
+    let erased = name_server.ask(request::DELETE_KV_CONFIG, &ext).await;
+    assert_eq!(erased.code, 0);
+    pair.start_one(MASTER).await;
+    registered(&pair, MASTER).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn going_back_to_the_old_master_starts_a_generation_that_replaces_the_successor() {
+    let mut pair = promoted_and_stopped().await;
+    pair.start_one(SLAVE).await;
+    serves(&pair, SLAVE).await;
+    send(&pair.client(SLAVE), "T", &["lost 1", "lost 2"]).await;
+    let ahead = end(&pair, SLAVE);
+    let marker = std::path::Path::new(&pair.config(MASTER).store_dir).join("replaced");
+    let mut config = pair.config(MASTER);
+    config.namesrv_addr.clear();
+    refused_start(config).await;
+    pair.stop_one(SLAVE).await;
+
+    // The rank of a generation counts seconds.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    std::fs::remove_file(marker).unwrap();
+    pair.start_one(MASTER).await;
+    registered(&pair, MASTER).await;
+    let master = pair.client(MASTER);
+    send(&master, "T", &["n1", "n2", "n3"]).await;
+    let answer = master.invoke(Pull::of("T").offset(ahead).command()).await;
+    assert_eq!(bodies(&answer), ["n1", "n2", "n3"]);
+
+    pair.stop_one(MASTER).await;
+    pair.start_one(SLAVE).await;
+    send_until(&pair.client(SLAVE), 14).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -256,10 +347,8 @@ async fn the_gap_of_a_successor_counts_as_no_dead_letters() {
 
     let successor = pair.service(SLAVE);
     let range = |topic| successor.set().queue_range(topic, 0);
-    assert_eq!(
-        (range("%DLQ%unread"), range("%DLQ%G")),
-        ((0, 1), (0, 1 + OFFSET_GAP))
-    );
+    let jumped = (0, end(&pair, SLAVE));
+    assert_eq!((range("%DLQ%unread"), range("%DLQ%G")), (jumped, jumped));
     let preview = change(successor, "POST /dead/G/resend?preview=true", json!({})).await;
     assert_eq!(preview["messages"], "1");
 }

@@ -8,7 +8,7 @@ use crate::replica::Replica;
 use crate::{ChangeError, FetchLimits, Fetched};
 
 /// Fetches all steps.
-async fn fetch_all(replica: &Replica, from: &Replica) {
+pub async fn fetch_all(replica: &Replica, from: &Replica) {
     while replica.log_range().0 > 0 {
         let limits = FetchLimits {
             bytes: u64::MAX,

@@ -10,6 +10,7 @@ mod full_disk;
 mod hostile_peers;
 mod late_apply;
 mod membership;
+mod offset_jumps;
 mod older_leader;
 mod pair;
 mod peer_secret;

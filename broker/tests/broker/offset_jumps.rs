@@ -1,0 +1,96 @@
+//! Clients and tools see as little of a jump of queue offsets as the protocol allows.
+
+use raftmq_raft::rescue::OFFSET_GAP;
+use raftmq_remoting::body::{ConsumeStats, OffsetWrapper, TopicStatsTable};
+use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::json;
+
+use crate::harness::{Client, Pull, TestBroker};
+use crate::lone_slave::{bodies, commit, create_group, next_offset, send};
+
+/// Restarts the broker as if its machine had lost power.
+async fn cut_power(broker: &mut TestBroker) {
+    broker.stop().await;
+    let abort = broker.store_dir().join("abort");
+    std::fs::write(abort, "an earlier boot\nflushDiskType=ASYNC_FLUSH\n").unwrap();
+    broker.start_again().await;
+    assert!(broker.service().set().queue_range("T", 0).1 >= OFFSET_GAP);
+}
+
+/// The group's progress in each queue of `T`.
+async fn progress(client: &Client, group: &str) -> Vec<OffsetWrapper> {
+    let ext = [("consumerGroup", group), ("topic", "T")];
+    let answer = client.ask(request::GET_CONSUME_STATS, &ext).await;
+    let stats: ConsumeStats = json::from_slice(&answer.body.to_bytes()).unwrap();
+    stats.offset_table.values().cloned().collect()
+}
+
+async fn lag(client: &Client, group: &str) -> i64 {
+    let queues = progress(client, group).await;
+    let lags = queues.iter().map(|q| q.broker_offset - q.consumer_offset);
+    lags.sum()
+}
+
+async fn bound(client: &Client, code: i32, queue: &str) -> i64 {
+    let answer = client
+        .ask(code, &[("topic", "T"), ("queueId", queue)])
+        .await;
+    answer.ext.get("offset").unwrap().parse().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_jump_is_no_lag_and_stored_offsets_stay_within_their_queues() {
+    let mut broker = TestBroker::start().await;
+    send(&broker.client, "T", &["a", "b", "c", "d"]).await;
+    for (group, offset) in [("behind", 1), ("idle", 4)] {
+        create_group(&broker.client, group).await;
+        commit(&broker.client, group, "T", offset).await;
+    }
+    cut_power(&mut broker).await;
+    let client = &broker.client;
+
+    // Java's lite pull consumer commits its old offset again and again.
+    commit(client, "idle", "T", 4).await;
+    assert_eq!(lag(client, "idle").await, 0);
+    assert_eq!(lag(client, "behind").await, 3);
+    let behind = &progress(client, "behind").await[0];
+    // Tools copy this offset, and judge by it whether a message was consumed.
+    assert_eq!(behind.consumer_offset, 1);
+    assert!(progress(client, "idle").await[0].last_timestamp > 0);
+
+    // Java's seek refuses an offset outside these bounds. Queue 1 was empty.
+    for (queue, stored) in [("0", 4), ("0", 7), ("1", 0)] {
+        let min = bound(client, request::GET_MIN_OFFSET, queue).await;
+        let max = bound(client, request::GET_MAX_OFFSET, queue).await;
+        assert!((min..=max).contains(&stored), "{queue}: {min} to {max}");
+    }
+    let answer = client.ask(request::GET_TOPIC_STATS_INFO, &[("topic", "T")]);
+    let stats: TopicStatsTable = json::from_slice(&answer.await.body.to_bytes()).unwrap();
+    let first_queue = stats.offset_table.values().next().unwrap();
+    assert!(first_queue.last_update_timestamp > 0);
+
+    send(client, "T", &["e", "f"]).await;
+    assert_eq!(lag(client, "idle").await, 2);
+    assert_eq!(lag(client, "behind").await, 5);
+}
+
+/// A consumer has read at a restored copy that had the set's name for a while, and is back at the real set.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_offset_of_a_later_generation_skips_no_message() {
+    let mut rehearsal = TestBroker::start().await;
+    send(&rehearsal.client, "T", &["a"]).await;
+    cut_power(&mut rehearsal).await;
+    let foreign = rehearsal.service().set().queue_range("T", 0).1;
+
+    let broker = TestBroker::start().await;
+    let client = &broker.client;
+    send(client, "T", &["a", "b", "c"]).await;
+    create_group(client, "CG").await;
+    for (committed, expected) in [(1, vec!["b", "c"]), (foreign, vec!["a", "b", "c"])] {
+        commit(client, "CG", "T", committed).await;
+        let answer = client.invoke(Pull::of("T").offset(foreign).command()).await;
+        assert_eq!(answer.code, response::PULL_OFFSET_MOVED);
+        let pull = Pull::of("T").offset(next_offset(&answer));
+        assert_eq!(bodies(&client.invoke(pull.command()).await), expected);
+    }
+}

@@ -1,0 +1,97 @@
+//! A restore starts a new generation of its set.
+
+use std::path::Path;
+
+use raftmq_broker::{Config, Service};
+use raftmq_namesrv::{NameServer, NamesrvConfig};
+use tempfile::TempDir;
+
+use crate::alone::serve;
+use crate::harness::{Client, Pull, Send, TestBroker, config, eventually, records};
+use crate::tool::mqstore;
+
+/// A stopped broker whose topic `T` got two messages before the backup and three after it.
+async fn backed_up(backup: &Path) -> TestBroker {
+    let mut broker = TestBroker::start().await;
+    for body in ["a", "b"] {
+        broker.send("T", body).await;
+    }
+    broker.stop().await;
+    mqstore(&[&"backup", &broker.store_dir(), &backup]).good();
+    broker.start_again().await;
+    for body in ["lost 1", "lost 2", "lost 3"] {
+        broker.send("T", body).await;
+    }
+    broker.stop().await;
+    broker
+}
+
+fn client(service: &Service) -> Client {
+    Client::new(&service.addr().to_string())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_that_keeps_its_offsets_gets_every_message_of_a_restored_set() {
+    let (backup, restored) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    backed_up(backup.path()).await;
+    let config = config(&restored);
+    mqstore(&[&"restore", &backup.path(), &config.store_dir]).good();
+    let service = serve(config).await;
+    let (client, new) = (client(&service), ["n1", "n2", "n3", "n4"]);
+    for body in new {
+        let sent = client.invoke(Send::to("T").body(body).command()).await;
+        assert_eq!(sent.code, 0);
+    }
+    let answer = client.invoke(Pull::of("T").offset(5).command()).await;
+    let bodies: Vec<String> = records(&answer).into_iter().map(|m| m.body).collect();
+    assert_eq!(bodies, new);
+    service.stop().await.unwrap();
+}
+
+async fn name_server(dir: &TempDir) -> NameServer {
+    let file = dir.path().join("namesrv.conf");
+    let kv = dir.path().join("kvConfig.json");
+    let text = format!(
+        "listenPort=0\nbindAddress=127.0.0.1\nkvConfigPath={}",
+        kv.display()
+    );
+    std::fs::write(&file, text).unwrap();
+    let config = NamesrvConfig::load(&file).unwrap();
+    NameServer::start(config).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_restore_with_replace_fences_the_old_set_for_good() {
+    let (backup, names_dir) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let old = backed_up(backup.path()).await;
+    for replaces in [false, true] {
+        let (restored, names) = (TempDir::new().unwrap(), name_server(&names_dir).await);
+        let at = |names: &NameServer, store: &Path| Config {
+            namesrv_addr: names.local_addr().to_string(),
+            store_dir: store.to_string_lossy().into_owned(),
+            ..config(&restored)
+        };
+        let store = restored.path().join("store");
+        match replaces {
+            true => mqstore(&[&"restore", &backup.path(), &store, &"--replace"]).good(),
+            false => mqstore(&[&"restore", &backup.path(), &store]).good(),
+        };
+        let is_registered = async |service: &Service| !service.set().registrations.is_empty();
+        let service = serve(at(&names, &store)).await;
+        eventually("it registers", || is_registered(&service)).await;
+        service.stop().await.unwrap();
+        names.shutdown().await;
+
+        let names = name_server(&names_dir).await;
+        let service = serve(at(&names, &old.store_dir())).await;
+        if replaces {
+            let client = client(&service);
+            let is_refused = async || client.invoke(Send::to("T").command()).await.code == 14;
+            eventually("the old set refuses sends", is_refused).await;
+        } else {
+            eventually("the old set registers", || is_registered(&service)).await;
+        }
+        service.stop().await.unwrap();
+        names.shutdown().await;
+    }
+}
