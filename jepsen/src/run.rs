@@ -334,7 +334,8 @@ pub fn judge(dir: &Path, how: &JudgeOptions) -> Result<Value, TestbedError> {
         Ok(ops) => (ops, None),
         Err(why) => (Ops::default(), Some(why)),
     };
-    if settings.slaves > 0 {
+    // In other runs a jump is a fault, and shows as a gap.
+    if settings.slaves > 0 || settings.committed_may_be_lost() {
         offset_jumps::close(&mut ops);
     }
     let program = dir.join("porcupine");

@@ -5,7 +5,8 @@
 //! when it leaves: in a cluster that stops, the brokers leave first.
 //!
 //! Sets of several members are also remembered without a time limit, so that a member whose disk was replaced founds no second set while
-//! the others are down. That ends when the set registers with one member, or when an operator erases it.
+//! the others are down. That ends when the set registers with one member, or when an operator erases it. The same holds for
+//! the ids of [replaced sets](crate::replaced_sets), which only an operator erases.
 //!
 //! The file is a hint. Without it, or with a damaged one, the name server starts and waits for nobody.
 
@@ -18,10 +19,13 @@ use raftmq_remoting::header::set_memory;
 
 use crate::error::KvError;
 use crate::kv_config::{KvChange, KvConfig};
+use crate::replaced_sets::{ReplacedSets, Successor};
 use crate::route_table::RouteTable;
 
 /// The namespace in the file. Keys are broker names, values their registration periods in ms.
 const NAMESPACE: &str = "registerPeriodMs";
+/// The namespace with the [`ReplacedSets`] of each broker name, as JSON.
+const REPLACED: &str = "replacedSets";
 /// Namespace and key of an entry that is written at the start. It is there only if the file can be written.
 const WRITABLE: (&str, &str) = ("file", "writable");
 /// The period of a broker that does not name its own: RocketMQ's default.
@@ -30,11 +34,15 @@ const DEFAULT_PERIOD: Duration = Duration::from_secs(30);
 const MAX_PERIOD: Duration = Duration::from_secs(60);
 /// Sets that are remembered. Further ones are not waited for.
 const MAX_SETS: usize = 1024;
+/// The longest broker name whose replaced sets are remembered, bytes.
+const MAX_NAME: usize = 255;
 
 /// See the module's text.
 pub struct KnownSets {
     file: Option<KvConfig>,
     sets: Mutex<BTreeMap<String, KnownSet>>,
+    /// By broker name. The file follows a moment later.
+    replaced: Mutex<BTreeMap<String, ReplacedSets>>,
 }
 
 struct KnownSet {
@@ -82,7 +90,12 @@ impl KnownSets {
                 };
                 (name, set)
             });
+        let replaced = file.as_ref().and_then(|file| file.namespace(REPLACED));
+        let replaced = replaced.into_iter().flatten().take(MAX_SETS);
+        let replaced =
+            replaced.filter_map(|(name, json)| Some((name, serde_json::from_str(&json).ok()?)));
         let known = Self {
+            replaced: Mutex::new(replaced.collect()),
             sets: Mutex::new(sets.collect()),
             file,
         };
@@ -121,10 +134,46 @@ impl KnownSets {
         });
     }
 
-    /// The file, if an operator's change is meant for it: one that erases the memory of a set.
-    pub fn file_for(&self, change: &KvChange) -> Option<&KvConfig> {
-        let erases = matches!(change, KvChange::Delete { namespace, .. } if namespace == set_memory::NAMESPACE);
-        self.file.as_ref().filter(|_| erases)
+    /// The replaced sets of a name.
+    pub fn replaced(&self, name: &str) -> Option<ReplacedSets> {
+        self.replaced.lock().get(name).cloned()
+    }
+
+    /// Notes that a set replaces those with these comma-separated ids.
+    pub fn note_replaced(&self, name: &str, successor: &Successor, ids: &str) {
+        let mut all = self.replaced.lock();
+        let before = all.get(name).cloned().unwrap_or_default();
+        let mut after = before.clone();
+        after.note(successor, ids);
+        let has_room = all.len() < MAX_SETS || all.contains_key(name);
+        if after == before || !has_room || name.len() > MAX_NAME {
+            return;
+        }
+        tracing::warn!(broker = name, replaced = after.ids(), by = %successor.addr, "these sets were replaced, and are refused from now on");
+        self.write(KvChange::Put {
+            namespace: REPLACED.to_owned(),
+            key: name.to_owned(),
+            // Texts and numbers can always be written.
+            value: serde_json::to_string(&after).unwrap_or_default(),
+        });
+        all.insert(name.to_owned(), after);
+    }
+
+    /// Returns the file if an operator's change erases the memory of a set, and forgets the sets that were replaced under its
+    /// name. The caller makes the change, which is written after that.
+    pub fn erase(&self, change: &KvChange) -> Option<&KvConfig> {
+        let name = match change {
+            KvChange::Delete { namespace, key } if namespace == set_memory::NAMESPACE => key,
+            _ => return None,
+        };
+        let mut all = self.replaced.lock();
+        if all.remove(name).is_some() {
+            self.write(KvChange::Delete {
+                namespace: REPLACED.to_owned(),
+                key: name.clone(),
+            });
+        }
+        self.file.as_ref()
     }
 
     /// The sets from before the start whose masters may still register.

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | [`name_server`] | listens, and removes silent brokers |
 //! | [`handler`] | answers requests |
-//! | `known_sets` | the sets that were registered before the start, and whether they are back |
+//! | `known_sets` | the sets that were registered before the start, and whether they are back; those that an operator has replaced (`replaced_sets`) |
 //! | [`route_table`], [`kv_config`] | registered brokers and topics, with all rules and without network; the key-value configuration in its file |
 //! | [`config`] | the settings |
 //!
@@ -22,6 +22,7 @@ pub mod handler;
 mod known_sets;
 pub mod kv_config;
 pub mod name_server;
+mod replaced_sets;
 pub mod route_table;
 
 pub use config::NamesrvConfig;

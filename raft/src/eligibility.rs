@@ -20,7 +20,8 @@ use raftmq_store::commitlog::CommitLog;
 use raftmq_store::commitlog::damage::Damage;
 use raftmq_store::vfs::FileSystem;
 
-use crate::environment::clock;
+use crate::environment::{blocking, clock};
+use crate::log::pending_jump::PendingJump;
 use crate::log::types::{LogId, Vote};
 use crate::log::vote::decode_vote;
 
@@ -53,6 +54,8 @@ pub struct Eligibility {
     lost_ranges: Mutex<BTreeMap<u64, Instant>>,
     /// This start found that the end of the log may be missing.
     found_lost_end: bool,
+    /// Whether queue offsets jump before this replica serves, or a candidate that gets its vote.
+    pub jump: Arc<PendingJump>,
 }
 
 #[derive(Default)]
@@ -61,7 +64,7 @@ struct Quarantine {
     lost_end: bool,
     /// Set when all voters answer and too few of them may vote: a candidate with at least this log gets the vote.
     least_log: Option<LastEntry>,
-    /// The last entry that a leader said it has committed in its own term.
+    /// The last entry that a leader without a pending jump said it has committed in its own term.
     committed: Option<LogId>,
     /// When a leader sent something last. openraft remembers a leader for longer.
     heard_leader: Option<Instant>,
@@ -89,6 +92,10 @@ impl Eligibility {
         let failed = |e| StoreError::io(format!("write {}", path.display()), e);
         let mut lost_end = lost_end || fs.exists(&path);
         let found_lost_end = lost_end;
+        let jump = Arc::new(PendingJump::open(fs.clone(), dir));
+        if lost_end {
+            jump.raise();
+        }
         if lost_end && (only_voter || accept) {
             tracing::error!(
                 "acknowledged messages may be missing at the end of the log, and this replica starts without them"
@@ -116,6 +123,7 @@ impl Eligibility {
             newer_entry: Mutex::default(),
             lost_ranges: Mutex::default(),
             found_lost_end,
+            jump,
             quarantine: Mutex::new(Quarantine {
                 lost_end,
                 ..Quarantine::default()
@@ -236,22 +244,49 @@ impl Eligibility {
         }
     }
 
-    /// Notes a request of a leader: its vote, and what it has committed.
-    pub fn note_leader(&self, vote: &Vote, commit: Option<&LogId>) {
+    /// Notes a request of a leader: its vote, what it has committed, and whether its jump of queue offsets is pending.
+    pub fn note_leader(&self, vote: &Vote, commit: Option<&LogId>, leader_jumps: bool) {
         let mut quarantine = self.quarantine.lock();
         quarantine.heard_leader = Some(clock::now());
         quarantine.heard_term = vote.leader_id.term;
         let own_term = commit.filter(|c| c.leader_id.term == vote.leader_id.term);
         quarantine.first_commit = quarantine.first_commit.or(own_term.map(|c| c.index));
-        if !quarantine.lost_end || !vote.committed {
+        if !(quarantine.lost_end || leader_jumps || self.jump.is_pending()) || !vote.committed {
             return;
         }
         // A leader may be deposed and not know it yet: its commit does not count.
         let promised = self.log.vote().and_then(|bytes| decode_vote(&bytes).ok());
-        let deposed = promised.is_some_and(|v| v.leader_id.term > vote.leader_id.term);
-        if let Some(commit) = own_term.filter(|_| !deposed) {
+        if promised.is_some_and(|v| v.leader_id.term > vote.leader_id.term) {
+            return;
+        }
+        if leader_jumps {
+            self.raise_jump(&mut quarantine);
+        } else if let Some(commit) = own_term {
             quarantine.committed = Some(*commit);
         }
+    }
+
+    /// Notes a vote for this replica from one that may have forgotten committed entries.
+    pub fn note_doubtful_vote(&self) {
+        self.raise_jump(&mut self.quarantine.lock());
+    }
+
+    fn raise_jump(&self, quarantine: &mut Quarantine) {
+        quarantine.committed = None;
+        if !self.jump.is_pending() {
+            blocking::in_place(|| self.jump.raise());
+        }
+    }
+
+    /// Ends a pending jump if the entries up to `applied` include a commit of a leader that needs none. Returns whether they do.
+    pub fn note_applied(&self, applied: Option<u64>) -> bool {
+        let mut quarantine = self.quarantine.lock();
+        let has_caught_up = (quarantine.committed).is_some_and(|c| applied >= Some(c.index));
+        if has_caught_up {
+            quarantine.committed = None;
+            blocking::in_place(|| self.jump.clear());
+        }
+        has_caught_up
     }
 
     /// How far the set was when this replica first heard a leader, as the index of a committed entry.
@@ -269,11 +304,6 @@ impl Eligibility {
     pub fn last_heard(&self, term: u64) -> Option<Instant> {
         let state = self.quarantine.lock();
         state.heard_leader.filter(|_| state.heard_term >= term)
-    }
-
-    /// The last entry that a leader has committed in its own term since this replica was quarantined.
-    pub fn committed_by_leader(&self) -> Option<LogId> {
-        self.quarantine.lock().committed
     }
 
     /// Ends the quarantine: no acknowledged message is missing any more.

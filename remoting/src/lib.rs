@@ -36,6 +36,7 @@ pub mod json;
 pub mod logging;
 pub mod message;
 pub mod names;
+pub mod offset_jump;
 pub mod open_files;
 mod outbound;
 pub mod printable;

@@ -15,6 +15,7 @@
 //! - `doubt` says that the log's end may be missing. A start writes it before it removes the evidence, in case it is
 //!   interrupted.
 //! - `quarantine` exists while this replica may have lost acknowledged entries.
+//! - `jump-pending` exists while queue offsets have to jump if this replica, or one that gets its vote, is elected.
 //! - `metadata/` is RocksDB: topics, groups, offsets, KV configs, timers, membership, the manifest of the tiered
 //!   store, and the last applied entry. A damaged one is renamed to `metadata.damaged-0`, restored from a snapshot, and
 //!   updated from the log.

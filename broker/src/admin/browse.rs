@@ -149,6 +149,10 @@ impl Search {
         let replica = &self.set.replica;
         let (mut entries, mut reads) = (self.entries, self.reads);
         while !part.ended {
+            if backwards {
+                let behind_gap = self.set.last_before(topic, queue, part.next) + 1;
+                part.next = behind_gap.max(offsets.start).min(part.next);
+            }
             let (from, to) = match backwards {
                 false => (part.next, offsets.end.min(part.next + STEP)),
                 true => (offsets.start.max(part.next - STEP), part.next),
@@ -166,6 +170,8 @@ impl Search {
                 break;
             }
             if backwards {
+                // A read that begins in a gap reaches further.
+                step.retain(|entry| entry.queue_offset < to);
                 step.reverse();
             }
             for entry in step {

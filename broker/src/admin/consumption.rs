@@ -107,8 +107,9 @@ pub fn topic_stats(lookup: &Lookup, topic: &TopicConfig) -> Result<TopicStatsTab
     };
     for queue_id in 0..topic.read_queue_nums.max(topic.write_queue_nums) {
         let (min, max) = set.queue_range(name, queue_id);
-        let last = match max > min {
-            true => shown_time(lookup, name, queue_id, max - 1)?,
+        let newest = set.last_before(name, queue_id, max);
+        let last = match newest >= min {
+            true => shown_time(lookup, name, queue_id, newest)?,
             false => 0,
         };
         let queue = MessageQueue::new(name, &set.config().name, queue_id);
@@ -132,10 +133,13 @@ fn add_queues(
         let (min, max) = set.queue_range(topic, queue_id);
         let progress = offsets.progress(group, topic, queue_id);
         let (consumed, handed_out) = progress.map_or((0, 0), |p| (p.consumed, p.handed_out));
-        let last = match consumed > min && consumed <= max {
-            true => shown_time(lookup, topic, queue_id, consumed - 1)?,
+        let last_consumed = set.last_before(topic, queue_id, consumed);
+        let last = match last_consumed >= min && consumed <= max {
+            true => shown_time(lookup, topic, queue_id, last_consumed)?,
             false => 0,
         };
+        let (consumed, [handed_out, max]) =
+            set.without_gaps((topic, queue_id), consumed, [handed_out, max]);
         let wrapper = OffsetWrapper {
             broker_offset: max,
             consumer_offset: consumed,
@@ -252,10 +256,12 @@ pub fn time_span(
         false => Ok(-1),
     };
     // All are asked for before an error is returned, so that they are fetched at the same time.
-    let [before, next, last] = [consumed.saturating_sub(1), consumed, max - 1].map(stored_at);
+    let [before, last] = [consumed, max].map(|offset| set.last_before(topic, queue_id, offset));
+    let [before, next, last] = [before, consumed, last].map(stored_at);
     let first = earliest_store_time(lookup, topic, queue_id)?;
     // When the next message has expired, the group's next one is the first in the queue.
-    let next = if consumed < max { next?.max(first) } else { -1 };
+    let is_behind = set.last_before(topic, queue_id, max) >= consumed;
+    let next = if is_behind { next?.max(first) } else { -1 };
     Ok(QueueTimeSpan {
         consume_time_stamp: if consumed > 0 { before? } else { first },
         delay_time: if next < 0 { 0 } else { set.now_ms() - next },

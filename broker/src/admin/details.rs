@@ -72,11 +72,16 @@ fn size(lookup: &Lookup, topic: &str) -> (Option<i64>, i64) {
         }
         let local_first = set.local_queue_range(topic, queue).0;
         let from = lookup.offset_at(topic, queue, hour_ago, Boundary::Lower);
-        new += max - from.unwrap_or(local_first).clamp(min, max);
-        let entries = match max - min <= MAX_SIZED && local_first <= min {
+        new += set.count_messages(
+            topic,
+            queue,
+            from.unwrap_or(local_first).clamp(min, max)..max,
+        );
+        let count = set.count_messages(topic, queue, min..max);
+        let entries = match count <= MAX_SIZED && local_first <= min {
             true => set
                 .replica
-                .read_queue(topic, queue, min, (max - min) as usize)
+                .read_queue(topic, queue, min, count as usize)
                 .ok(),
             false => None,
         };
@@ -109,7 +114,8 @@ pub fn times(lookup: &Lookup, topic: &str, queue_id: i32) -> Option<(i64, i64)> 
         return Some((-1, -1));
     }
     let first = earliest_store_time(lookup, topic, queue_id);
-    match (first, store_time_at(lookup, topic, queue_id, max - 1)) {
+    let newest = lookup.set().last_before(topic, queue_id, max);
+    match (first, store_time_at(lookup, topic, queue_id, newest)) {
         (Ok(first), Ok(last)) => Some((first, last)),
         (Err(Failure::Unreadable(error)), _) | (_, Err(Failure::Unreadable(error))) => {
             tracing::warn!(topic, queue_id, %error, "store times cannot be read");

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use raftmq_remoting::body::SubscriptionGroupConfig;
-use raftmq_remoting::version;
+use raftmq_remoting::{offset_jump, version};
 use serde_json::Value;
 
 use super::board::{behind, consumes};
@@ -189,8 +189,10 @@ fn queue(
     let (first, end) = set.queue_range(topic, queue_id);
     let committed = state.offset(group, topic, queue_id);
     let in_flight = state.popped().in_flight(group, topic, queue_id) as i64;
-    let last = committed.filter(|offset| *offset > first && *offset <= end);
-    let last = last.map(|offset| store_time_at(lookup, topic, queue_id, offset - 1));
+    let last = committed.filter(|offset| *offset <= end);
+    let last = last.map(|offset| set.last_before(topic, queue_id, offset));
+    let last = last.filter(|offset| *offset >= first);
+    let last = last.map(|offset| store_time_at(lookup, topic, queue_id, offset));
     let waits_since = queue_waits_since(lookup, offsets, group, topic, queue_id);
     GroupQueue {
         topic: topic.to_owned(),
@@ -212,7 +214,7 @@ fn queue(
             Some(Err(Failure::Unreadable(error))) => Known::unknown(error.to_string()),
             Some(Err(_)) => Known::unknown("the object store has not answered"),
         },
-        lost: Big(committed.map_or(0, |offset| (first - offset).max(0))),
+        lost: Big(committed.map_or(0, |offset| offset_jump::count_at_least(offset..first))),
         owner: None.into(),
     }
 }

@@ -40,6 +40,9 @@ pub struct QueueTarget {
     pub committed: Option<i64>,
     pub first: i64,
     pub to: i64,
+    /// The messages between the group's offset and `to`. An older program does not send it.
+    #[serde(default)]
+    pub between: Option<i64>,
 }
 
 /// See [`AskReset`].
@@ -71,9 +74,13 @@ pub fn targets(lookup: &Lookup, asked: &AskReset) -> Result<Option<Vec<QueueTarg
             }
         };
         // No error ends the pass, so that the cold queues are searched at the same time.
+        let committed = set.state().offset(group, topic, queue);
+        let between =
+            |from: i64, to: i64| set.count_messages(topic, queue, from.min(to)..from.max(to));
         found.push(to.map(|to| QueueTarget {
             queue,
-            committed: set.state().offset(group, topic, queue),
+            committed,
+            between: committed.map(|from| between(from.max(min), to)),
             first: min,
             to,
         }));

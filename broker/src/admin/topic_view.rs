@@ -103,6 +103,8 @@ answers! {
         /// All settings, as `TopicConfig`.
         config: Value,
         queues: Vec<TopicQueue>,
+        /// The messages in all queues, without their gaps. An older program does not send it.
+        messages: Option<i64>,
         groups: Vec<TopicGroup>,
         producers: Vec<ProducerSeen>,
     }
@@ -146,7 +148,9 @@ pub fn here(
     // A producer of gRPC names its topics, and they stand for its group.
     let own = producers.get(topic).into_iter().flatten();
     let own = own.filter(|one| one.protocol == "grpc");
+    let count = |one: &TopicQueue| set.count_messages(topic, one.queue, one.first.0..one.end.0);
     Some(TopicHere {
+        messages: Some(queues.iter().map(count).sum()),
         settings: TopicSettings {
             set: name.clone(),
             read_queues: config.read_queue_nums,

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use raftmq_raft::rescue::OFFSET_GAP;
+use raftmq_remoting::offset_jump;
 
 use crate::set::BrokerSet;
 use crate::set::expiring::{self, Location};
@@ -12,9 +12,9 @@ use crate::set::expiring::{self, Location};
 /// The leader's id in answers.
 pub const LEADER: i64 = 0;
 
-/// Whether a queue's first message has this offset: 0, or a later one if the queue was empty when a pair left a gap.
+/// Whether a queue's first message has this offset: 0, or the first one after a jump.
 pub fn is_first_offset(offset: i64) -> bool {
-    offset % OFFSET_GAP == 0
+    offset == 0 || offset_jump::is_target(offset)
 }
 
 /// See the module's text.

@@ -13,7 +13,7 @@ use raftmq_remoting::header::{GetBrokerMemberGroupRequestHeader, extra, set_memo
 use raftmq_remoting::json;
 
 use crate::config::Config;
-use crate::set::name_servers;
+use crate::set::{name_claim, name_servers};
 
 /// Pause between two inquiries.
 pub const ROUND: Duration = Duration::from_millis(250);
@@ -104,11 +104,7 @@ impl Inquiry {
         match memory {
             set_memory::NONE => Ok(RECONNECT),
             set_memory::OTHER_CLUSTER => Err(Obstacle::OtherCluster(addr.to_owned())),
-            _ => Err(Obstacle::Remembered(format!(
-                "mqadmin deleteKvConfig -n '{}' -s {} -k {name}",
-                all.join(";"),
-                set_memory::NAMESPACE
-            ))),
+            _ => Err(Obstacle::Remembered(name_claim::erase_command(all, name))),
         }
     }
 

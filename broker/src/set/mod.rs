@@ -22,6 +22,7 @@ pub mod fifo_sets;
 pub mod find_set;
 pub mod first_copy;
 pub mod following;
+mod gaps;
 pub mod health;
 pub mod home_sets;
 pub mod lookup;
@@ -38,7 +39,6 @@ pub mod topic_sets;
 
 use std::any::Any;
 use std::net::SocketAddr;
-use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -251,14 +251,6 @@ impl BrokerSet {
     /// First offset of a queue in the set and the next one to be written; 0 and 0 for one that is not there.
     pub fn queue_range(&self, topic: &str, queue_id: i32) -> (i64, i64) {
         self.replica.queue_range(topic, queue_id).unwrap_or((0, 0))
-    }
-
-    /// How many of these offsets of a queue have a message: a queue may have gaps.
-    pub fn count_messages(&self, topic: &str, queue_id: i32, offsets: Range<i64>) -> i64 {
-        let overlap =
-            |gap: Range<i64>| (gap.end.min(offsets.end) - gap.start.max(offsets.start)).max(0);
-        let gaps = self.replica.queue_gaps(topic, queue_id).into_iter();
-        (offsets.end - offsets.start).max(0) - gaps.map(overlap).sum::<i64>()
     }
 
     /// The topic whose unacknowledged messages this POP retry topic of the group holds. For other topics: that itself.

@@ -9,7 +9,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use raftmq_remoting::header::SetClaimHeader;
+use raftmq_raft::rescue::replaced_ancestors;
+use raftmq_remoting::command::RemotingCommand;
+use raftmq_remoting::header::{SetClaimHeader, extra, set_memory};
 use raftmq_store::Command;
 
 use super::BrokerSet;
@@ -29,14 +31,39 @@ pub fn header(set: &BrokerSet) -> SetClaimHeader {
         return SetClaimHeader::default();
     }
     let founded_ms = set.state().kv(NAMESPACE, FOUNDED_MS);
+    // A member of the replaced set may come back with an empty directory, and must not take itself for a wiped single broker.
+    let former_members = replaced_ancestors(set.state())
+        .into_iter()
+        .map(|one| one.members);
+    let members = former_members.fold(set.replica.role().members.len(), usize::max);
     SetClaimHeader {
         set_id: set.replica.cluster_id().unwrap_or_default(),
         has_leader: set.replica.had_leader_within(LEADERLESS),
         generation: set.replica.role().generation() as i64,
         has_messages: set.replica.last_stored_ms().is_some(),
         founded_ms: founded_ms.and_then(|ms| ms.parse().ok()).unwrap_or(0),
-        members: set.replica.role().members.len() as i64,
+        members: members as i64,
     }
+}
+
+/// Adds the claim to a registration, with the ids of the sets that this one has replaced.
+pub(super) fn add_to(request: RemotingCommand, set: &BrokerSet) -> RemotingCommand {
+    let request = request.with_header(&header(set));
+    let replaced = replaced_ancestors(set.state()).into_iter();
+    let ids: Vec<String> = replaced.map(|one| one.cluster_id).collect();
+    match ids.is_empty() {
+        true => request,
+        false => request.with_ext(extra::REPLACED_SETS, ids.join(",")),
+    }
+}
+
+/// The command that makes these name servers forget all that they remember of a set's name.
+pub(crate) fn erase_command(name_servers: &[String], name: &str) -> String {
+    format!(
+        "mqadmin deleteKvConfig -n '{}' -s {} -k {name}",
+        name_servers.join(";"),
+        set_memory::NAMESPACE
+    )
 }
 
 /// The command that notes the time of the founding, for the entry that creates the system topics and groups. A set of an earlier

@@ -357,7 +357,7 @@ impl NameServer {
             body_crc32: body_crc(&body) as i32,
         };
         request = request.with_header(&header).with_body(body);
-        request = request.with_header(&name_claim::header(&self.set));
+        request = name_claim::add_to(request, &self.set);
         request = request.with_ext(
             extra::REGISTER_PERIOD,
             config.register_period_ms.to_string(),

@@ -2,7 +2,7 @@
 //!
 //! A pair's master needs no vote of another replica, so nothing else tells it. It asks its slaves and the name servers before
 //! it serves and while it runs. Silence is no reason to stop: a dead slave must not stop the master. Only the
-//! slave's own answer prevents later starts.
+//! slave's own answer changes the directory; what a name server remembers, an operator can erase.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,9 +12,9 @@ use raftmq_raft::RaftError;
 use raftmq_remoting::client::RemotingClient;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
-use raftmq_remoting::header::{GetBrokerMemberGroupRequestHeader, SetClaimHeader};
+use raftmq_remoting::header::{GetBrokerMemberGroupRequestHeader, SetClaimHeader, extra};
 
-use super::BrokerSet;
+use super::{BrokerSet, name_claim};
 
 /// Time between two rounds.
 const ROUND: Duration = Duration::from_secs(1);
@@ -34,7 +34,11 @@ pub async fn check(set: &BrokerSet, client: &RemotingClient) -> Result<(), RaftE
     let (slave, registered) = tokio::join!(set.replica.promoted_slave(), join_all(at_name_servers));
     match (slave, registered.into_iter().flatten().next()) {
         (Some(addr), _) => Err(set.replica.stop_for_promoted_slave(&addr)),
-        (None, Some(name_server)) => Err(set.replica.stop_for_registration(&name_server)),
+        (None, Some(Successor::Registered(at))) => Err(set.replica.stop_for_registration(&at)),
+        (None, Some(Successor::Remembered(at))) => {
+            let erase = name_claim::erase_command(&name_servers, &set.config().name);
+            Err(set.replica.stop_for_replacement(&at, &erase))
+        }
         (None, None) => Ok(()),
     }
 }
@@ -49,15 +53,31 @@ pub async fn watch(set: Arc<BrokerSet>, client: RemotingClient) {
     }
 }
 
-/// The name server's address, if it has a successor in this cluster. RocketMQ's name servers know no sets, and name none.
-async fn ask(set: &BrokerSet, client: &RemotingClient, name_server: &str) -> Option<String> {
+/// What the name server at an address knows of a successor.
+enum Successor {
+    /// An operator has replaced this set.
+    Remembered(String),
+    /// A later generation is registered now. It may be a rehearsal.
+    Registered(String),
+}
+
+/// The successor that a name server has in this cluster. RocketMQ's name servers know no sets, and name none.
+async fn ask(set: &BrokerSet, client: &RemotingClient, name_server: &str) -> Option<Successor> {
     let header = GetBrokerMemberGroupRequestHeader {
         cluster_name: set.config().cluster.clone(),
         broker_name: set.config().name.clone(),
     };
     let request = RemotingCommand::request_with(request::GET_BROKER_MEMBER_GROUP, &header);
     let answer = client.invoke(name_server, request, ANSWER).await.ok()?;
+    let (own, replaced) = (
+        set.replica.cluster_id()?,
+        answer.ext.get(extra::REPLACED_SETS),
+    );
+    if replaced.is_some_and(|ids| ids.split(',').any(|id| id == own)) {
+        return Some(Successor::Remembered(name_server.to_owned()));
+    }
     let master: SetClaimHeader = answer.header().ok()?;
     let generation = u64::try_from(master.generation).ok()?;
-    (set.replica.is_replaced_by(&master.set_id, generation)).then(|| name_server.to_owned())
+    (set.replica.is_replaced_by(&master.set_id, generation))
+        .then(|| Successor::Registered(name_server.to_owned()))
 }

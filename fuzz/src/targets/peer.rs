@@ -84,7 +84,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
             entry(7, EntryKind::Membership, &record),
         ],
         agreed_ms: Some(1_700_000_000_000),
-        run: None,
+        ..Default::default()
     };
     let conflict = pb::append_response::Result::Conflict(pb::LogId { term: 2, index: 9 });
     let response = pb::AppendResponse {

@@ -178,7 +178,7 @@ async fn call(client: &mut PeerClient<Channel>, set: &str, random: &mut Random) 
                     committed: id(r),
                     entries: (0..r.below(4)).map(|_| bytes(r)).collect(),
                     agreed_ms: r.chance(0.5).then(|| r.draw() as i64),
-                    run: None,
+                    ..Default::default()
                 })
                 .collect();
             let request = sign(stream::iter(all), set, r);

@@ -18,6 +18,7 @@ use raftmq_remoting::{Channel, RemotingCommand, json, request_code};
 use super::{Answer, NamesrvHandler, Refused, json_body, parse, refusal, success};
 use crate::config::NamesrvConfig;
 use crate::kv_config::ORDER_TOPIC_CONFIG;
+use crate::replaced_sets::Successor;
 use crate::route_table::{
     MASTER_ID, MinIdChange, PROBE_TIMEOUT, Registered, Registration, RegistrationError,
 };
@@ -53,6 +54,18 @@ impl NamesrvHandler {
         let external = cmd.ext.get(extra::EXTERNAL_PORT);
         let external = external.map(|text| parse(&text.to_owned().into(), "ExternalPort"));
         let claim: SetClaimHeader = cmd.header()?;
+        if let Some(ids) = cmd.ext.get(extra::REPLACED_SETS) {
+            let successor = Successor {
+                generation: claim.generation,
+                id: claim.set_id.clone(),
+                addr: h.broker_addr.clone(),
+            };
+            self.known_sets
+                .note_replaced(&h.broker_name, &successor, ids);
+        }
+        if let Some(refusal) = self.refuse_replaced(&h, &claim) {
+            return Ok(refusal);
+        }
         // Older brokers and RocketMQ's do not say it. Their registered members are counted.
         let members = Some(claim.members).filter(|members| *members > 0);
         let cluster = h.cluster_name.clone();
@@ -130,6 +143,9 @@ impl NamesrvHandler {
         if let Some(claim) = self.routes.master_claim(&h.cluster_name, &h.broker_name) {
             response = response.with_header(&claim);
         }
+        if let Some(replaced) = self.known_sets.replaced(&h.broker_name) {
+            response = response.with_ext(extra::REPLACED_SETS, replaced.ids());
+        }
         let memory = match self.known_sets.is_replicated(&h.broker_name) {
             None => return Ok(response),
             Some(_) if is_elsewhere => set_memory::OTHER_CLUSTER,
@@ -137,6 +153,27 @@ impl NamesrvHandler {
             Some(false) => set_memory::NONE,
         };
         Ok(response.with_ext(extra::SET_MEMORY, memory))
+    }
+
+    /// Refuses a broker of a set that an operator has replaced. An older broker understands it as "another set has the name".
+    fn refuse_replaced(
+        &self,
+        h: &RegisterBrokerRequestHeader,
+        claim: &SetClaimHeader,
+    ) -> Option<RemotingCommand> {
+        let replaced = self.known_sets.replaced(&h.broker_name)?;
+        let addr = &replaced.successor_of(&claim.set_id)?.addr;
+        if let Some(change) = self.routes.unregister(&h.broker_name, &h.broker_addr) {
+            self.notify(change);
+        }
+        let response = refusal(Refused::system_error(format!(
+            "register broker failed: an operator has replaced this set by one with a broker at {addr}. Start this broker with an \
+             empty directory, so that it joins that set. If the replacement was a mistake, stop that set, and run \
+             `mqadmin deleteKvConfig -s {} -k {}` with all name servers in -n",
+            set_memory::NAMESPACE,
+            h.broker_name
+        )));
+        Some(response.with_ext(extra::NAME_HELD_BY, addr))
     }
 
     fn refuse_registration(&self, error: &RegistrationError) -> RemotingCommand {

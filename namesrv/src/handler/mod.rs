@@ -406,7 +406,7 @@ impl Handler for NamesrvHandler {
                 match Self::kv_change(&request.cmd) {
                     Err(e) => request.reply(refusal(e)),
                     Ok(change) => {
-                        let file = self.known_sets.file_for(&change).unwrap_or(&self.kv);
+                        let file = self.known_sets.erase(&change).unwrap_or(&self.kv);
                         file.change(change, move |kept| request.reply(kept_or_refused(kept)));
                     }
                 }

@@ -1,7 +1,8 @@
 //! Two sets with one name. Their logs differ, so clients must get only one of them, and the same one from every name server.
 //!
-//! A registration names its set by a random id. Of two sets the one with the higher [`rank`] keeps the name, whichever came first. Nothing
-//! is remembered: when the members of that set have left, the other one gets the name. A registration without an id takes no part.
+//! A registration names its set by a random id. Of two sets the one with the higher [`rank`] keeps the name, whichever came first. This
+//! choice is not remembered: when the members of that set have left, the other one gets the name, unless an operator has replaced it
+//! (`replaced_sets.rs`). A registration without an id takes no part.
 
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};

@@ -10,6 +10,7 @@ pub mod in_sync;
 pub mod lag;
 pub mod log_reader;
 pub mod log_storage;
+pub mod pending_jump;
 pub mod proposal;
 pub mod proposal_queue;
 pub mod propose;

@@ -20,6 +20,7 @@ use crate::error::ProposeError;
 use crate::lease::Lease;
 use crate::log::Raft;
 use crate::log::batch_delay::BatchDelay;
+use crate::log::pending_jump::PendingJump;
 use crate::log::proposal_queue::Amount;
 use crate::log::proposer::{Proposer, refuse};
 use crate::log::queued_proposal::QueuedProposal;
@@ -49,6 +50,8 @@ const IMPORTING: &str = "the set follows another broker and takes no other messa
 pub struct ProposeLoop {
     pub proposer: Arc<Proposer>,
     pub lease: Arc<Lease>,
+    /// No proposal is appended before a pending jump of queue offsets.
+    pub jump: Arc<PendingJump>,
     /// The set's version decides what may be proposed.
     pub state: Arc<AppliedState>,
     /// The Raft core, once this replica belongs to a set.
@@ -87,7 +90,7 @@ impl ProposeLoop {
             }
             // A leader without a lease cannot answer: its proposals wait as if there were no leader.
             let may = || self.lease.is_valid() || sabotage::on(Sabotage::AckBeforeCommit);
-            let core = core.filter(|_| may() && !paused);
+            let core = core.filter(|_| may() && !paused && !self.jump.is_pending());
             let leads = core.is_some();
             if self.proposer.queue().is_stopped() {
                 in_flight.fail_appended();
@@ -256,6 +259,7 @@ mod tests {
     use raftmq_store::Command;
     use raftmq_store::kv::MemoryKv;
     use raftmq_store::storable::MAX_TOPIC_LEN;
+    use raftmq_store::testing::SimFs;
 
     use super::*;
     use crate::log::proposal::Proposal;
@@ -273,6 +277,7 @@ mod tests {
         ProposeLoop {
             proposer: Proposer::new(AckLevel::Majority, limits),
             lease: Arc::new(Lease::new(Duration::from_secs(1))),
+            jump: Arc::new(PendingJump::open(Arc::new(SimFs::new(1)), "/store".into())),
             state: Arc::new(state),
             core: Arc::default(),
             max_entries: 1,

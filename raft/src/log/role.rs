@@ -19,6 +19,7 @@ use crate::error::ChangeError;
 use crate::lease::Lease;
 use crate::log::Raft;
 use crate::log::applied::AppliedView;
+use crate::log::pending_jump::PendingJump;
 use crate::log::types::TypeConfig;
 use crate::options::Member;
 
@@ -34,7 +35,8 @@ pub struct Role {
     pub me: Member,
     /// The known leader, which may be this replica.
     pub leader: Option<Member>,
-    /// This replica leads, and the first entry of its term is applied: its reads are up to date.
+    /// This replica leads, and the first entry of its term is applied: its reads are up to date. No jump of queue offsets is
+    /// pending.
     pub serving: bool,
     /// All members, learners included, by node id.
     pub members: Vec<Member>,
@@ -111,7 +113,12 @@ impl Role {
         self.member(replica).ok_or_else(missing)
     }
 
-    fn of(metrics: &RaftMetrics<TypeConfig>, me: &Member, view: &AppliedView) -> Self {
+    fn of(
+        metrics: &RaftMetrics<TypeConfig>,
+        me: &Member,
+        view: &AppliedView,
+        jump: &PendingJump,
+    ) -> Self {
         let membership = metrics.membership_config.membership();
         let members: Vec<Member> = membership
             .nodes()
@@ -123,7 +130,7 @@ impl Role {
         let leads = metrics.state == ServerState::Leader;
         // Not openraft's figure: on a full disk openraft counts entries as applied that wait for room.
         let applied = view.applied();
-        let may_serve = view.newer().is_none();
+        let may_serve = view.newer().is_none() && !jump.is_pending();
         let me = members
             .iter()
             .find(|m| m.node_id == me.node_id)
@@ -257,6 +264,7 @@ pub struct Followed {
     pub lease: Arc<Lease>,
     pub log: CommitLog,
     pub view: Arc<AppliedView>,
+    pub jump: Arc<PendingJump>,
     pub heartbeats: OwnHeartbeats,
 }
 
@@ -272,6 +280,7 @@ pub async fn follow(
         lease,
         log,
         view,
+        jump,
         mut heartbeats,
     } = followed;
     let metrics = raft.metrics();
@@ -288,7 +297,7 @@ pub async fn follow(
             let seen = metrics.borrow_watched();
             let acknowledged = acknowledged(&seen, &lease, me.node_id);
             (
-                Role::of(&seen, &me, &view),
+                Role::of(&seen, &me, &view, &jump),
                 acknowledged,
                 seen.running_state.clone(),
             )

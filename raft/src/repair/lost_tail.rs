@@ -42,7 +42,7 @@ const AGAIN: Duration = Duration::from_millis(500);
 const REMIND_ROUNDS: u32 = 60;
 
 /// The newest membership in the log, applied or not, before any damage. Reads files.
-pub fn newest_membership(store: &Store) -> Option<Membership> {
+fn newest_membership(store: &Store) -> Option<Membership> {
     let (applied, mut next) = {
         let machine = store.machine.lock();
         let applied = machine.membership().and_then(|m| decode_stored(m).ok());
@@ -90,9 +90,9 @@ pub fn slaves(store: &Store, belongs: &OwnMembership) -> Vec<(u64, Node)> {
     others.collect()
 }
 
-/// Returns when the log has every entry that a slave has, or an operator has accepted that it may not. Returns a term in
-/// which this replica has voted for itself: the caller ends the quarantine then. `None`: the others may have elected a leader,
-/// and this replica catches up with it, as any voter does.
+/// Returns when the log has every entry that a slave has, or an operator has accepted that it may not. Returns true if
+/// this replica has voted for itself in a new term: the caller ends the quarantine then. Otherwise the others may have elected a
+/// leader, and this replica catches up with it, as any voter does.
 ///
 /// # Errors
 /// The own log cannot be read or written.
@@ -100,7 +100,7 @@ pub async fn fetch(
     shared: &Arc<Shared>,
     belongs: &OwnMembership,
     slaves: &[(u64, Node)],
-) -> Result<Option<u64>, RaftError> {
+) -> Result<bool, RaftError> {
     let addr = |(_, node): &(u64, Node)| (node.incarnation.clone(), node.peer_addr.clone());
     let known = slaves.iter().map(addr).filter(|(id, _)| !id.is_empty());
     shared.waiting.lock().slaves = known.collect();
@@ -142,7 +142,7 @@ pub async fn fetch(
     }
     // No entry has the next term yet.
     let step = jump + u64::from(!fetch.has_grown);
-    let term = fetch.raise_term(step).await?;
+    fetch.raise_term(step).await?;
     let log = shared.store.log.clone();
     let flushed = blocking::run(move || log.flush()).await;
     flushed.map_err(|e| RaftError::Fatal(e.to_string()))??;
@@ -151,7 +151,7 @@ pub async fn fetch(
         "this master goes on with the entries that it has fetched"
     );
     *shared.waiting.lock() = Waiting::default();
-    Ok((!fetch.has_grown || shared.options.accept_data_loss).then_some(term))
+    Ok(!fetch.has_grown || shared.options.accept_data_loss)
 }
 
 struct Fetch<'a> {
@@ -260,14 +260,14 @@ impl Fetch<'_> {
         Ok(misfit)
     }
 
-    /// Makes the own term that of the slaves at least, and adds `jump`. Returns it.
-    async fn raise_term(&self, jump: u64) -> Result<u64, RaftError> {
+    /// Makes the own term that of the slaves at least, and adds `jump`.
+    async fn raise_term(&self, jump: u64) -> Result<(), RaftError> {
         let log = &self.shared.store.log;
         let voted = log.vote().map(|bytes| decode_vote(&bytes)).transpose()?;
         let voted = voted.map_or(0, |vote| vote.leader_id.term);
         let term = voted.max(self.slaves_term) + jump;
         if term == voted {
-            return Ok(term);
+            return Ok(());
         }
         let leader_id = LeaderId {
             term,
@@ -279,12 +279,12 @@ impl Fetch<'_> {
         };
         let (done, saved) = waiter();
         log.save_vote(encode_vote(&vote), done);
-        saved.await.map(|()| term)
+        saved.await
     }
 }
 
 /// A callback for the storage thread, and a future that waits for it.
-pub fn waiter() -> (Done, impl Future<Output = Result<(), RaftError>>) {
+fn waiter() -> (Done, impl Future<Output = Result<(), RaftError>>) {
     let (done, wait) = crate::log::log_storage::waiter();
     let failed = |error: std::io::Error| StoreError::WriteFailed(error.to_string()).into();
     (done, async move { wait.await.map_err(failed) })

@@ -41,6 +41,10 @@ pub async fn watch(shared: Arc<Shared>, raft: Raft, call: Call, quiet: Duration)
     let mut leaderless = clock::now();
     let mut told = None;
     loop {
+        let applied = shared.applied.applied().map(|mark| mark.index);
+        if eligibility.note_applied(applied) && eligibility.is_quarantined() {
+            eligibility.end_quarantine();
+        }
         let restricted = eligibility.log_defect().is_some();
         let newer = shared.applied.newer();
         let outdated = newer.is_some();
@@ -64,10 +68,8 @@ pub async fn watch(shared: Arc<Shared>, raft: Raft, call: Call, quiet: Duration)
             tokio::time::sleep(LOOK).await;
             continue;
         }
-        let applied = shared.applied.applied();
         if eligibility.is_quarantined() {
-            let committed = eligibility.committed_by_leader();
-            if committed.is_some_and(|c| applied.is_some_and(|a| a.index >= c.index)) || leads {
+            if leads {
                 eligibility.end_quarantine();
                 if eligibility.is_quarantined() {
                     tokio::time::sleep(LOOK).await;

@@ -6,7 +6,7 @@ mod former_port;
 mod housekeeping;
 mod imports;
 mod members;
-mod offset_gap;
+mod offset_jump;
 mod open;
 pub(crate) mod raft_core;
 mod reads;

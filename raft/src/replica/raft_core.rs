@@ -36,6 +36,7 @@ use crate::repair::base_snapshot::BaseSnapshotRepair;
 use crate::repair::damaged_log::{self, LogRepair};
 use crate::repair::quarantine;
 use crate::replica::housekeeping::purge_up_to_base;
+use crate::replica::offset_jump;
 use crate::shared::Shared;
 use crate::wire::address_book::AddressBook;
 use crate::wire::later_snapshot::LaterSnapshots;
@@ -214,6 +215,7 @@ async fn core(
             state: store.state.clone(),
             name: me.name.clone(),
             lease: shared.lease.clone(),
+            eligibility: shared.eligibility.clone(),
             own_run: own_run.clone(),
             later_snapshots: parts.later_snapshots.clone(),
             time: shared.time.clone(),
@@ -263,6 +265,7 @@ fn follow_role(shared: &Arc<Shared>, raft: &Raft, me: Member, book: Arc<AddressB
         lease: shared.lease.clone(),
         log: shared.store.log.clone(),
         view: shared.applied.clone(),
+        jump: shared.eligibility.jump.clone(),
         heartbeats: OwnHeartbeats::new(timer, shared.options.heartbeat),
     };
     let follow = role::follow(raft.clone(), followed, shared.role.clone(), move |role| {
@@ -315,6 +318,7 @@ fn spawn_tasks(shared: &Arc<Shared>, parts: &CoreParts, raft: &Raft, call: &Call
     tasks.spawn(purge_up_to_base(parts.base_moved.clone(), raft.clone()));
     tasks.spawn(lag::run(shared.lag.clone(), role(), log.clone()));
     tasks.spawn(join::stay(shared.clone(), raft.clone(), call.clone()));
+    tasks.spawn(offset_jump::run(shared.clone(), raft.clone()));
     tasks.spawn(in_sync::run(shared.clone(), raft.clone()));
     tasks.spawn(leader_tasks::run(
         shared.clone(),

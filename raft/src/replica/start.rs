@@ -19,7 +19,6 @@ use crate::members::{founding, join, lone_founding};
 use crate::options::{Node, ReplicaOptions};
 use crate::repair::lost_tail;
 use crate::replica::former_port::{self, FormerPort};
-use crate::replica::offset_gap;
 use crate::replica::raft_core::{self, CoreParts};
 use crate::service::peer_server::PeerService;
 use crate::service::ports::{Entered, PortSet, Ports};
@@ -47,6 +46,7 @@ pub async fn start(
     let propose = ProposeLoop {
         proposer: shared.proposer.clone(),
         lease: shared.lease.clone(),
+        jump: shared.eligibility.jump.clone(),
         state: shared.store.state.clone(),
         core: parts.propose_to.clone(),
         max_entries: shared
@@ -87,8 +87,7 @@ async fn start_member(
     let master = shared.clone();
     shared.tasks.spawn(async move {
         let started = async {
-            if let Some(term) = lost_tail::fetch(&master, &belongs, &slaves).await? {
-                offset_gap::leave(&master, belongs.node_id, term, parts.observer.as_ref()).await?;
+            if lost_tail::fetch(&master, &belongs, &slaves).await? {
                 master.eligibility.end_quarantine();
             }
             start_core(&master, parts, belongs).await

@@ -11,7 +11,7 @@ use crate::environment::blocking;
 use crate::error::{ChangeError, RaftError};
 use crate::members::founding::{generation, hello_request};
 use crate::replica::Replica;
-use crate::rescue::succession::{self, PROMOTED, REPLACED};
+use crate::rescue::succession::{self, PROMOTED};
 use crate::shared::Shared;
 use crate::wire::dial::dial_patiently;
 
@@ -142,8 +142,8 @@ impl Replica {
         let (shared, options) = (&self.shared, &self.shared.options);
         let why = succession::replaced(options, &format!("the former slave at {addr}"));
         self.stop_serving();
-        let path = options.store_dir.join(REPLACED);
-        if let Err(error) = succession::mark(shared.environment.storage.fs.as_ref(), &path, &why) {
+        let fs = shared.environment.storage.fs.as_ref();
+        if let Err(error) = succession::mark_replaced(fs, &options.store_dir, &why) {
             tracing::warn!(%error, "the next start of this broker may not know of its successor");
         }
         shared.give_up(why.clone());
@@ -161,6 +161,20 @@ impl Replica {
             options.set,
             options.store_dir.display()
         );
+        self.stop_for(why)
+    }
+
+    /// Ends this master because a name server remembers that an operator has replaced its set. `erase` is the command that
+    /// erases this memory. Returns the reason.
+    pub fn stop_for_replacement(&self, name_server: &str, erase: &str) -> RaftError {
+        let successor = format!("a newer set that was registered at the name server {name_server}");
+        let why = succession::replaced(&self.shared.options, &successor);
+        self.stop_for(format!(
+            "{why}. If the newer set was started by mistake, stop it, run `{erase}`, and start this broker again"
+        ))
+    }
+
+    fn stop_for(&self, why: String) -> RaftError {
         self.stop_serving();
         self.shared.give_up(why.clone());
         RaftError::Hopeless(why)

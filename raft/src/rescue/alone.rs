@@ -1,4 +1,4 @@
-//! Makes a directory a set of one voter with a new cluster id. It keeps all entries of its log.
+//! Starts a new generation: makes a directory a set of one voter with a new cluster id. It keeps all entries of its log.
 //!
 //! Why no replica of the old set can take part in the new one:
 //!
@@ -14,7 +14,8 @@
 //! The log notes how many voters there were. The set has as many again when replicas have joined
 //! (`members/voter_count.rs`).
 //!
-//! The slave of a pair leaves a gap in its queues (`succession.rs`).
+//! The log also records the old set as an ancestor (`generation.rs`). Queue offsets jump at the first start, because their new
+//! values depend on the time at which the set serves (`log/pending_jump.rs`).
 //!
 //! If the process is killed in between, the directory belongs to a set in which it has no vote: it neither leads nor
 //! serves. Run the tool again then.
@@ -30,9 +31,11 @@ use raftmq_store::commitlog::{Done, EntryId, FlushPolicy, LogOptions};
 use raftmq_store::version::NEWEST;
 use raftmq_store::{Command, Effects, Env, Machine, Store, StoreError};
 
-use super::{members, succession, voters_to_be};
+use super::generation::{self, Ancestor, Origin};
+use super::{members, voters_to_be};
 use crate::error::RaftError;
 use crate::identity::{Identity, OwnMembership, new_id};
+use crate::log::pending_jump;
 use crate::log::role::TERMS_A_SECOND;
 use crate::log::types::{LeaderId, LogEntry, Membership, Vote, encode_membership, encode_stored};
 use crate::log::vote::{decode_vote, encode_vote};
@@ -107,22 +110,31 @@ pub fn go_alone_as(
     (set, name): (&str, ChooseName<'_>),
     progress: &mut dyn FnMut(u64),
 ) -> Result<Alone, RaftError> {
+    start_generation(dir, segment_size, (set, name), Origin::Recovery, progress)
+}
+
+/// As [`go_alone_as`], for any origin.
+///
+/// # Errors
+/// As those of [`go_alone`].
+pub fn start_generation(
+    dir: &Path,
+    segment_size: u64,
+    (set, name): (&str, ChooseName<'_>),
+    origin: Origin<'_>,
+    progress: &mut dyn FnMut(u64),
+) -> Result<Alone, RaftError> {
     let env = Env::real();
     let options = LogOptions::new(segment_size, FlushPolicy::Sync);
     let store = Store::open_on(&env, dir, &options)?;
     let done = refuse_newer(dir, store.state.set_version(), NEWEST)
-        .and_then(|()| change(&env, dir, &store, (set, name), progress));
+        .and_then(|()| change(&env, dir, &store, (set, name), origin, progress));
     if done.is_err() {
         store.log.close();
         return done;
     }
-    // Missing entries are lost: no other replica can have more.
     Store::settle(&env, dir, &options)?;
-    let quarantine = dir.join("quarantine");
-    if env.fs.exists(&quarantine) {
-        let removed = env.fs.remove_file(&quarantine);
-        removed.map_err(|e| StoreError::io(format!("remove {}", quarantine.display()), e))?;
-    }
+    generation::finish(env.fs.as_ref(), dir)?;
     store.close(&env, dir)?;
     done
 }
@@ -132,6 +144,7 @@ fn change(
     dir: &Path,
     store: &Store,
     (set, name): (&str, ChooseName<'_>),
+    origin: Origin<'_>,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Alone, RaftError> {
     let Some(last) = store.log.bounds().1 else {
@@ -153,15 +166,37 @@ fn change(
     let old_members = [&old.voters[..], &old.learners].concat();
     let name = name(&old_members);
     let has_slaves = old_members.iter().any(|member| member.slave);
-    let is_pair = old.voters.len() == 1 && has_slaves;
     // Slaves without a secret must be able to join the new set, too.
     let founded_by_itself = has_slaves || before.as_ref().is_some_and(|own| own.founded_by_itself);
-    let is_master = |own: &OwnMembership| old.voters.iter().any(|m| m.node_id == own.node_id);
-    let mut commands = match is_pair && before.as_ref().is_some_and(|own| !is_master(own)) {
-        true => succession::gaps(store),
-        false => Vec::new(),
+    let mut commands = vec![voter_count::note(voters)];
+    let parent = match origin {
+        Origin::Recovery => before.as_ref().map(|own| (own.cluster_id.as_str(), true)),
+        Origin::Restore {
+            cluster_id,
+            replace,
+        } => Some((cluster_id, replace)),
+        Origin::Import => None,
     };
-    commands.push(voter_count::note(voters));
+    if origin != Origin::Import {
+        let written = pending_jump::write(env.fs.as_ref(), dir);
+        written.map_err(|e| StoreError::io(format!("write into {}", dir.display()), e))?;
+    }
+    if let Some((cluster_id, replaced)) = parent {
+        let parent = Ancestor {
+            cluster_id: cluster_id.to_owned(),
+            last_index: last.index,
+            last_term: last.term,
+            end_position: store.log.end(),
+            members: old_members.len(),
+            replaced,
+        };
+        commands.push(generation::begin(
+            env.fs.as_ref(),
+            dir,
+            &store.state,
+            parent,
+        )?);
+    }
     let mut drafts = drafts(&commands, set_version)?;
     let highest = old
         .highest_id
@@ -266,7 +301,7 @@ fn apply(store: &Store, progress: &mut dyn FnMut(u64)) -> Result<(), RaftError> 
 }
 
 /// Applies up to [`READ`] bytes of the log. False: all was applied before.
-pub fn apply_next(store: &Store, progress: &mut dyn FnMut(u64)) -> Result<bool, RaftError> {
+fn apply_next(store: &Store, progress: &mut dyn FnMut(u64)) -> Result<bool, RaftError> {
     let next = store.machine.lock().applied().map_or(0, |a| a.index + 1);
     let Some(last) = store.log.bounds().1.filter(|last| last.index >= next) else {
         return Ok(false);

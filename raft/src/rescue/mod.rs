@@ -2,6 +2,7 @@
 //! copy a running replica. The tool has to hold the lock of the directory.
 
 pub(crate) mod alone;
+mod generation;
 mod source;
 pub(crate) mod succession;
 
@@ -12,9 +13,11 @@ use raftmq_store::commitlog::vote;
 use raftmq_store::vfs::FileSystem;
 
 pub use crate::identity::{Identity, JOIN_ONLY, OwnMembership, new_id};
-pub use alone::{Alone, ChooseName, go_alone, go_alone_as};
+pub use alone::{Alone, ChooseName, go_alone, go_alone_as, start_generation};
+pub use generation::{Ancestor, Origin, ancestors, replaced_ancestors};
+/// The least offset at which a queue goes on after a jump.
+pub use raftmq_remoting::offset_jump::MIN_JUMP as OFFSET_GAP;
 pub use source::{Source, list_sets, running_sets, who_answers};
-pub use succession::OFFSET_GAP;
 
 use crate::log::types::{decode_stored, highest_id};
 use crate::log::vote::decode_vote;

@@ -273,6 +273,7 @@ impl Peer for PeerService {
         wire::check_jump(voted_term(&shared.store.log)?, &vote)?;
         let mut rpc = VoteRequest::<TypeConfig>::new(vote, wire::id_from(request.last)?);
         rpc.leadership_transfer = request.leadership_transfer;
+        let was_pending = shared.eligibility.jump.is_pending();
         let answer = if request.pre_vote {
             raft.pre_vote(rpc).await
         } else {
@@ -286,6 +287,7 @@ impl Peer for PeerService {
             granted: answer.vote_granted && !goes_first,
             last: answer.last_log_id.as_ref().map(wire::id_to),
             clock_ms: Some(shared.time.machine_ms()),
+            jump_pending: was_pending || shared.eligibility.jump.is_pending(),
         }))
     }
 

@@ -40,6 +40,7 @@ pub fn replicate(
     let requests = requests.scan(0, move |checked, mut item| {
         let run = item.as_mut().ok().and_then(|request| request.run.take());
         let agreed_ms = item.as_ref().ok().and_then(|request| request.agreed_ms);
+        let leader_jumps = item.as_ref().is_ok_and(|request| request.jump_pending);
         let request = item.and_then(wire::append_from).and_then(|request| {
             // All requests of a stream come from one leader: each term is checked once.
             if request.vote.leader_id.term != *checked {
@@ -53,7 +54,7 @@ pub fn replicate(
             Ok(request)
         });
         if let Ok(request) = &request {
-            eligibility.note_leader(&request.vote, request.leader_commit.as_ref());
+            eligibility.note_leader(&request.vote, request.leader_commit.as_ref(), leader_jumps);
             let commit = request.leader_commit.map_or(0, |id| id.index);
             lag.note_leader_commit(request.vote.leader_id.term, commit);
             time.told(agreed_ms);

@@ -177,7 +177,7 @@ async fn what_no_replica_sends_is_refused_and_changes_nothing() {
                 committed: None,
                 entries,
                 agreed_ms: Some(i64::MAX),
-                run: None,
+                ..Default::default()
             };
             assert_eq!(stranger.append(request).await, None);
         }

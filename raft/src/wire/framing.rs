@@ -171,10 +171,8 @@ mod tests {
                 committed: true,
             }),
             previous: Some(pb::LogId { term: 7, index: 9 }),
-            committed: None,
             entries: entries.iter().map(|n| vec![*n as u8; *n].into()).collect(),
-            agreed_ms: None,
-            run: None,
+            ..Default::default()
         }
     }
 

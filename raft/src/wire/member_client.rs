@@ -11,6 +11,7 @@ use raftmq_store::AppliedState;
 use raftmq_store::commitlog::CommitLog;
 
 use crate::agreed_time::AgreedTime;
+use crate::eligibility::Eligibility;
 use crate::environment::peer_secret::PeerConnector;
 use crate::environment::{Net, PeerChannel, PeerClient, clock};
 use crate::lease::Lease;
@@ -58,6 +59,8 @@ pub struct Network {
     pub name: String,
     /// Notes when a follower acknowledged a request.
     pub lease: Arc<Lease>,
+    /// Has the pending jump of queue offsets, which travels with votes and requests.
+    pub eligibility: Arc<Eligibility>,
     /// The run that heartbeats name.
     pub own_run: Arc<OwnRun>,
     /// For followers that cannot get the log from its start.
@@ -352,6 +355,11 @@ impl MemberClient {
         if let Some(last) = last_log_id.filter(|_| !pre_vote) {
             let term = rpc.vote.leader_id.term;
             self.network.log_ends.note(self.target, term, last);
+        }
+        // A vote that comes after the lease has begun was not needed.
+        if response.granted && response.jump_pending && !pre_vote && !self.network.lease.is_valid()
+        {
+            self.network.eligibility.note_doubtful_vote();
         }
         Ok(VoteResponse {
             vote,

@@ -122,8 +122,7 @@ pub fn append_to(request: AppendEntriesRequest<TypeConfig>) -> pb::AppendRequest
         previous: request.prev_log_id.as_ref().map(id_to),
         committed: request.leader_commit.as_ref().map(id_to),
         entries: entries.collect(),
-        agreed_ms: None,
-        run: None,
+        ..Default::default()
     }
 }
 

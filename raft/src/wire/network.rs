@@ -90,9 +90,11 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
             let agreed_ms = beats.as_ref().and_then(|(time, _)| time.to_tell_ms());
             let own_run = self.network.own_run.clone();
             let run = self.heartbeats.then(|| own_run.for_heartbeat());
+            let jump = self.network.eligibility.jump.clone();
             let requests = requests.map(move |request| pb::AppendRequest {
                 agreed_ms,
                 run: run.clone(),
+                jump_pending: jump.is_pending(),
                 ..request
             });
             let began = clock::now();

@@ -40,7 +40,7 @@ pub mod set_memory {
     pub const REPLICATED: &str = "replicated";
     /// A set of this name is registered in another cluster.
     pub const OTHER_CLUSTER: &str = "otherCluster";
-    /// DELETE_KV_CONFIG with this namespace and a set's name erases [`REPLICATED`].
+    /// DELETE_KV_CONFIG with this namespace and a set's name erases [`REPLICATED`], and the ids that were replaced under that name.
     pub const NAMESPACE: &str = "REPLICATED_SETS";
 }
 
@@ -55,6 +55,9 @@ pub mod extra {
     pub const REGISTER_PERIOD: &str = "__RAFTMQ_PERIOD_MS";
     /// The response that refuses a REGISTER_BROKER because another set has the name: the address of one of its brokers.
     pub const NAME_HELD_BY: &str = "__RAFTMQ_NAME_HELD_BY";
+    /// The ids of sets that an operator has replaced, separated by commas. REGISTER_BROKER has those that its set replaces. The
+    /// response to GET_BROKER_MEMBER_GROUP has all that the name server remembers for the name.
+    pub const REPLACED_SETS: &str = "__RAFTMQ_REPLACED_SETS";
     /// REGISTER_BROKER of a set with an `externalAddress`: an [`crate::body::ExternalPort`] as JSON.
     pub const EXTERNAL_PORT: &str = "__RAFTMQ_EXTERNAL_PORT";
     /// GET_ROUTEINFO_BY_TOPIC: the route must have the brokers' own addresses. The value says who asks: `admin` or `broker`.

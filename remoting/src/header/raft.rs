@@ -34,7 +34,7 @@ headers! {
         has_messages: bool = "__RAFTMQ_HAS_MESSAGES",
         /// Ms since 1970. 0: before sets noted it.
         founded_ms: i64 = "__RAFTMQ_FOUNDED_MS",
-        /// Its voters and learners. 0: the broker does not say.
+        /// Its voters and learners, or those of a set that it has replaced if they were more. 0: the broker does not say.
         members: i64 = "__RAFTMQ_MEMBERS",
     }
 }

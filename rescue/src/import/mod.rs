@@ -14,7 +14,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, bail};
 use indicatif::HumanBytes;
-use raftmq_raft::rescue::go_alone;
+use raftmq_raft::rescue::{Origin, start_generation};
 use raftmq_store::java_log::{Found, delay_levels, take_over};
 use raftmq_store::{Command, OffsetCommit};
 
@@ -102,8 +102,14 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
         target.commands(std::slice::from_ref(command))?;
     }
     target.close()?;
-    let name = (set.as_str(), args.raft_self_id.as_str());
-    go_alone(into, args.segment_size, name, &mut |_| {})?;
+    let name = |_: &[_]| args.raft_self_id.clone();
+    start_generation(
+        into,
+        args.segment_size,
+        (&set, &name),
+        Origin::Import,
+        &mut |_| {},
+    )?;
     finish(into)?;
     drop(lock);
     print(&format!(

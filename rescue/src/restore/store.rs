@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use indicatif::HumanBytes;
 use raftmq_raft::Member;
-use raftmq_raft::rescue::{Alone, JOIN_ONLY, go_alone_as};
+use raftmq_raft::rescue::{self, Alone, JOIN_ONLY, start_generation};
 use raftmq_store::commitlog::marks::Mark;
 use raftmq_store::vfs::{FileSystem, ReadOnlyFs, RealFs};
 use raftmq_store::{DirectoryLock, snapshots};
@@ -70,8 +70,14 @@ impl Origin {
     }
 }
 
-/// Fills a directory after [`begin`]. `name` is that of the replica; `None`: [`default_name`].
-pub fn restore(origin: &Origin, dir: &Path, name: Option<&str>) -> anyhow::Result<Alone> {
+/// Fills a directory after [`begin`]. `name` is that of the replica; `None`: [`default_name`]. With `replace` the name servers
+/// will refuse the old set.
+pub fn restore(
+    origin: &Origin,
+    dir: &Path,
+    name: Option<&str>,
+    replace: bool,
+) -> anyhow::Result<Alone> {
     let manifest = match origin {
         Origin::Directory(backup) => copy(backup, dir)?,
         Origin::Bucket(backup) => backup.copy_to(dir)?,
@@ -91,10 +97,14 @@ pub fn restore(origin: &Origin, dir: &Path, name: Option<&str>) -> anyhow::Resul
     };
     let total = last.position - manifest.start();
     let mut progress = Progress::new("building queues and indexes", total);
-    let made = go_alone_as(
+    let made = start_generation(
         dir,
         manifest.segment_size,
         (&manifest.set, &name),
+        rescue::Origin::Restore {
+            cluster_id: &manifest.cluster_id,
+            replace,
+        },
         &mut |bytes| progress.add(bytes),
     )?;
     let name = name(&made.old_members);
@@ -116,6 +126,12 @@ pub fn restore(origin: &Origin, dir: &Path, name: Option<&str>) -> anyhow::Resul
         manifest.set,
         made.term,
     ))?;
+    print(match replace {
+        true => "Once it has registered, the name servers refuse the old set for good.\n",
+        false => {
+            "Without --replace, replicas of the old set serve again whenever this set is down.\n"
+        }
+    })?;
     match origin {
         Origin::Directory(_) => print(&after_new_id(dir, &manifest.cluster_id, &made.cluster_id))?,
         Origin::Bucket(backup) => backup.print_outlook(dir, &manifest)?,

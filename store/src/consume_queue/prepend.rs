@@ -7,6 +7,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use raftmq_remoting::offset_jump::is_jump;
+
 use super::entry::QueueEntry;
 use super::queue::ConsumeQueue;
 use super::table::QueueTable;
@@ -90,7 +92,7 @@ impl EarlierEntries {
     }
 
     /// Lets the queues begin with these entries, for a log that is about to begin at `log_start`. The next checkpoint
-    /// makes that durable, and a trim takes it back. Only the queues of an import `may_have_gaps`.
+    /// makes that durable, and a trim takes it back. Only the queues of an import `may_have_gaps` that are no jumps.
     ///
     /// # Errors
     /// I/O; [`StoreError::Refused`] when a queue has lost entries at its front meanwhile, or lacks some of its log.
@@ -161,7 +163,7 @@ impl QueueFront {
             .map(|(range, next)| range.end..next);
         let gaps: Vec<_> = gaps.filter(|gap| !gap.is_empty()).collect();
         // A queue that was rebuilt without the base snapshot begins after messages of its log. Consumers would skip them.
-        if let Some(gap) = gaps.first().filter(|_| !may_have_gaps) {
+        if let Some(gap) = gaps.iter().find(|gap| !may_have_gaps && !is_jump(gap)) {
             let why = format!("{} lacks the offsets {gap:?}", queue.name());
             return Err(StoreError::Refused(why));
         }

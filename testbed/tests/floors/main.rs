@@ -26,7 +26,7 @@ const HOUSES: &[House] = &[
             "command",
             "body header",
             "ext logging message",
-            "budget bytestr clock codes json names open_files printable random scan settings_text slices stream version",
+            "budget bytestr clock codes json names offset_jump open_files printable random scan settings_text slices stream version",
         ],
     ),
     (
@@ -106,7 +106,7 @@ const HOUSES: &[House] = &[
             "handler",
             "known_sets",
             "config kv_config",
-            "error route_table",
+            "error replaced_sets route_table",
         ],
     ),
     (

@@ -5,6 +5,7 @@ use raftmq_client::admin::changes;
 use raftmq_client::{Admin, ClientError};
 use raftmq_remoting::body::{MessageQueue, OffsetWrapper, ResetOffsetBody};
 use raftmq_remoting::header::ResetOffsetRequestHeader;
+use raftmq_remoting::offset_jump;
 use serde::Serialize;
 
 use crate::sets::BrokerSet;
@@ -132,13 +133,22 @@ async fn look(admin: &Admin, set: &BrokerSet, args: &Args) -> anyhow::Result<Vec
 }
 
 fn question(args: &Args, preview: &[OffsetChange]) -> String {
-    let sum = |by: fn(&OffsetChange) -> i64| preview.iter().map(|c| by(c).max(0)).sum::<i64>();
+    let (mut again, mut skipped, mut bound) = (0_i64, 0_i64, "");
+    for OffsetChange { now, then, .. } in preview {
+        let (back, ahead) = (*then..now.consumer_offset, now.consumer_offset..*then);
+        let [back, ahead] = [back, ahead].map(|offsets| {
+            let count = offset_jump::count_at_least(offsets.clone());
+            // The broker does not say where a jump began.
+            if count < offsets.end.saturating_sub(offsets.start) {
+                bound = "at least ";
+            }
+            count
+        });
+        (again, skipped) = (again.saturating_add(back), skipped.saturating_add(ahead));
+    }
     format!(
-        "Reset {} in {}? {} messages will be redelivered, {} skipped.",
-        args.group,
-        args.topic,
-        sum(|c| c.now.consumer_offset.saturating_sub(c.then)),
-        sum(|c| c.then.saturating_sub(c.now.consumer_offset)),
+        "Reset {} in {}? {bound}{again} messages will be redelivered, {bound}{skipped} skipped.",
+        args.group, args.topic,
     )
 }
 

@@ -1,6 +1,8 @@
 //! `deleteTopic`. At a terminal it asks before it deletes. Scripts without a terminal are not asked.
 
 use raftmq_client::{Admin, ClientError};
+use raftmq_remoting::body::TopicOffset;
+use raftmq_remoting::offset_jump;
 
 use crate::output;
 use crate::words::counted;
@@ -36,13 +38,16 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
 }
 
 async fn question(admin: &Admin, args: &Args) -> String {
+    let spans_jump = |at: &TopicOffset| {
+        at.min_offset < at.max_offset && offset_jump::is_jump(&(at.min_offset..at.max_offset))
+    };
     let messages = match admin.topic_stats(&args.topic).await {
-        Ok(stats) => {
+        Ok(stats) if !stats.offset_table.values().any(spans_jump) => {
             let queues = stats.offset_table.values();
             let messages = queues.map(|at| (at.max_offset - at.min_offset).max(0));
             counted(messages.sum::<i64>(), "message")
         }
-        Err(_) => "all its messages".to_owned(),
+        _ => "all its messages".to_owned(),
     };
     format!("Delete {} in {} with {messages}?", args.topic, args.cluster)
 }

@@ -120,7 +120,7 @@ impl Ledger {
     /// The command that stores it. Reads the disk.
     pub fn put(&mut self, set: &BrokerSet, group: &str) -> Command {
         let topic = names::dlq_topic(group);
-        let last = set.queue_range(&topic, QUEUE).1 - 1;
+        let last = set.last_before(&topic, QUEUE, set.queue_range(&topic, QUEUE).1);
         let newest = position_of(set, &topic, last).map(|position| (last, position));
         self.newest = newest.or(self.newest);
         let log_end = || set.replica.log_range().1 as u64;

@@ -146,7 +146,7 @@ impl QueueReader<'_> {
             {
                 min
             }
-            _ => (max - 1).max(min),
+            _ => (self.set.last_before(self.topic, self.queue_id, max)).max(min),
         }
     }
 
@@ -375,7 +375,7 @@ impl QueueReader<'_> {
             // The group waits for that member. An offset that has just expired is passed by the next round.
             Location::Member | Location::Expired => {}
         }
-        found.left = max - found.next;
+        found.left = (self.set).count_messages(self.topic, self.queue_id, found.next..max);
         Ok(found)
     }
 

@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use raftmq_raft::LogWindow;
 use raftmq_remoting::message::inner_batch;
+use raftmq_remoting::offset_jump;
 use raftmq_remoting::slices::Slices;
 use raftmq_store::StoreError;
 
@@ -150,7 +151,16 @@ impl Pulls {
             return nothing(PullStatus::NotFound, "OFFSET_OVERFLOW_ONE", offset);
         }
         if offset > max {
-            return nothing(PullStatus::Moved, "OFFSET_OVERFLOW_BADLY", max);
+            let mut next = max;
+            // The offset comes from another generation, such as a rehearsal that had the set's name. The consumer has read
+            // nothing here since the group's last commit.
+            if offset_jump::is_after_jump(offset) {
+                let committed = set.state().offset(&pull.group, &pull.topic, pull.queue_id);
+                next = committed
+                    .filter(|at| *at <= max)
+                    .map_or(min, |at| at.max(min));
+            }
+            return nothing(PullStatus::Moved, "OFFSET_OVERFLOW_BADLY", next);
         }
 
         let config = set.config();

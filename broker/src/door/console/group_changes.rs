@@ -285,8 +285,11 @@ pub async fn reset(asked: Asked) -> Result<Reply, Problem> {
             let from = queue
                 .committed
                 .map_or(queue.to, |from| from.max(queue.first));
-            again += (from - queue.to).max(0);
-            skipped += (queue.to - from).max(0);
+            let between = queue.between.unwrap_or((from - queue.to).abs());
+            match queue.to < from {
+                true => again += between,
+                false => skipped += between,
+            }
         }
         let queues = moves.iter().map(|(line, queue)| QueueReset {
             set: line.name.clone(),

@@ -197,11 +197,8 @@ pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
     for line in &lines {
         if let Some(topic) = line.ask_before_change(&asked, &question).await? {
             sets.push(line.target());
-            messages += topic
-                .queues
-                .iter()
-                .map(|queue| queue.end.0 - queue.first.0)
-                .sum::<i64>();
+            let sizes = topic.queues.iter().map(|queue| queue.end.0 - queue.first.0);
+            messages += topic.messages.unwrap_or_else(|| sizes.sum());
         }
     }
     if sets.is_empty() {

@@ -12,6 +12,7 @@ use raftmq_remoting::header::{
     QueryConsumerOffsetResponseHeader, ResetOffsetRequestHeader, SearchOffsetRequestHeader,
     SearchOffsetResponseHeader, UpdateConsumerOffsetRequestHeader,
 };
+use raftmq_remoting::offset_jump;
 use raftmq_store::OffsetCommit;
 
 use super::Door;
@@ -153,8 +154,12 @@ pub fn max(door: &Arc<Door>, call: Call) {
     });
 }
 
-/// As in RocketMQ, a queue of a `BatchCQ` topic that never had a message has the minimum offset -1.
+/// As in RocketMQ, a queue of a `BatchCQ` topic that never had a message has the minimum offset -1. A queue that begins at a jump
+/// has 0, because Java's `seek` refuses an offset below the minimum, and a pull before the jump gets the next message.
 fn min_for_clients(door: &Door, topic: &str, min: i64, max: i64) -> i64 {
+    if offset_jump::is_target(min) {
+        return 0;
+    }
     let has_batches = |topic: Arc<TopicConfig>| topic.keeps_batches();
     match max == 0 && door.set.state().topic(topic).is_some_and(has_batches) {
         true => -1,

@@ -3,7 +3,7 @@
 use super::*;
 use crate::checker::offset_jumps;
 
-const JUMP: i64 = 1_000_000_000;
+const JUMP: i64 = 62_000_000_000_000 - KEPT;
 /// The promoted slave had so many messages in each queue.
 const KEPT: i64 = 20;
 

@@ -1,0 +1,53 @@
+//! Hides the gaps in queues from clients and tools. A jump of offsets leaves a gap of trillions, which is no lag and no backlog.
+
+use std::ops::Range;
+
+use raftmq_remoting::offset_jump;
+
+use super::BrokerSet;
+
+impl BrokerSet {
+    /// How many of these offsets of a queue have a message: a queue may have gaps.
+    pub fn count_messages(&self, topic: &str, queue_id: i32, offsets: Range<i64>) -> i64 {
+        let overlap =
+            |gap: Range<i64>| (gap.end.min(offsets.end) - gap.start.max(offsets.start)).max(0);
+        let gaps = self.replica.queue_gaps(topic, queue_id).into_iter();
+        (offsets.end - offsets.start).max(0) - gaps.map(overlap).sum::<i64>()
+    }
+
+    /// The offset of the last message before `offset`. It is below the queue's first offset if there is none.
+    pub(crate) fn last_before(&self, topic: &str, queue_id: i32, offset: i64) -> i64 {
+        let gaps = self.replica.queue_gaps(topic, queue_id).into_iter().rev();
+        let back = |at: i64, gap: Range<i64>| if gap.contains(&at) { gap.start - 1 } else { at };
+        gaps.fold(offset.saturating_sub(1), back)
+    }
+
+    /// Returns a consumer's offset and the `later` offsets of its queue for tools, which subtract them from each other.
+    ///
+    /// The consumer's offset passes only gaps that no message precedes, so a tool may store it or compare it with a message's.
+    /// Each later offset is lowered by the gaps that remain before it.
+    pub(crate) fn without_gaps<const N: usize>(
+        &self,
+        (topic, queue_id): (&str, i32),
+        consumed: i64,
+        later: [i64; N],
+    ) -> (i64, [i64; N]) {
+        let (min, max) = self.queue_range(topic, queue_id);
+        let gaps = self.replica.queue_gaps(topic, queue_id).into_iter();
+        let pass = |at: i64, gap: Range<i64>| if gap.contains(&at) { gap.end } else { at };
+        let shown = match offset_jump::count_at_least(consumed..min) {
+            0 => gaps.fold(consumed.max(min), pass),
+            _ => consumed,
+        };
+        // Clients may commit any number.
+        let lower = |offset: i64| match (consumed..=max).contains(&offset) {
+            true => {
+                let expired = offset_jump::count_at_least(consumed..offset.min(min));
+                let kept = self.count_messages(topic, queue_id, consumed.max(min)..offset);
+                shown.saturating_add(expired).saturating_add(kept)
+            }
+            false => offset,
+        };
+        (shown, later.map(lower))
+    }
+}
