@@ -48,6 +48,13 @@ pub fn is_after_jump(offset: i64) -> bool {
     (TIME_SCALE.start..1 << 53).contains(&offset)
 }
 
+/// Whether a consumer got this offset through a jump that its queue has not made. The queue has no message in `unused`. Offsets
+/// near its bounds are no proof: they come from lost messages, or from a tool that counts back from the queue's end.
+pub fn is_of_other_jump(offset: i64, unused: &Range<i64>) -> bool {
+    let inner = unused.start.saturating_add(STEP / 2)..unused.end.saturating_sub(STEP / 2);
+    is_after_jump(offset) && inner.contains(&offset)
+}
+
 /// The number of messages that these offsets had, for a reader who cannot see their gaps. Across a jump it is a lower bound.
 pub fn count_at_least(offsets: Range<i64>) -> i64 {
     let width = offsets.end.saturating_sub(offsets.start).max(0);

@@ -148,13 +148,19 @@ fn find_local(
         let replica = &set.replica;
         let last = || replica.offset_at(topic, queue_id, end_ms, Boundary::Upper);
         let mut end = next.min(expiring::retry_expired(last)? + 1);
-        let first = min.max(end - each);
+        let mut entries_left = each;
         let mut of_queue = 0;
         let mut before = None;
-        'queue: while end > first && of_queue < max && Instant::now() < deadline {
-            let from = first.max(end - STEP);
-            let entries = replica.read_queue(topic, queue_id, from, (end - from) as usize)?;
-            end = from;
+        'queue: while entries_left > 0 && of_queue < max && Instant::now() < deadline {
+            end = set.last_before(topic, queue_id, end) + 1;
+            let from = min.max(end - STEP.min(entries_left));
+            if from >= end {
+                break;
+            }
+            let mut entries = replica.read_queue(topic, queue_id, from, (end - from) as usize)?;
+            // A read that begins in a gap reaches further.
+            entries.retain(|entry| entry.queue_offset < end);
+            (entries_left, end) = (entries_left - (end - from), from);
             let code = i64::from(java_hash(tag));
             for entry in entries.iter().rev().filter(|e| e.tags_code == code) {
                 if before.replace(entry.physical_offset) == Some(entry.physical_offset) {

@@ -111,10 +111,16 @@ impl Offsets {
         &self.set
     }
 
+    /// Whether a commit is older than a reset, or comes from another generation of the set. The consumer's next pull moves it.
+    fn is_outdated(&self, group: &str, topic: &str, queue_id: i32, offset: i64) -> bool {
+        self.set.state().reset(group, topic, queue_id).is_some()
+            || self.set.is_foreign_offset(topic, queue_id, offset)
+    }
+
     /// Takes a commit without an answer.
     pub fn commit_soon(&self, group: &ByteStr, topic: &ByteStr, queue_id: i32, offset: i64) {
         let state = self.set.state();
-        if offset < 0 || state.reset(group, topic, queue_id).is_some() {
+        if offset < 0 || self.is_outdated(group, topic, queue_id, offset) {
             return;
         }
         if let Err(error) = storable::commit(group, topic, queue_id, offset) {
@@ -142,8 +148,7 @@ impl Offsets {
         }
         // The lock is held while proposing, which only queues, so that proposals have the order of the commits.
         let mut pending = self.pending.lock();
-        let state = self.set.state();
-        if state.reset(&own.group, &own.topic, own.queue_id).is_some() {
+        if self.is_outdated(&own.group, &own.topic, own.queue_id, own.offset) {
             drop(pending);
             return done(self.set.nothing_to_change().map(|lease| (lease, false)));
         }

@@ -22,6 +22,17 @@ impl BrokerSet {
         gaps.fold(offset.saturating_sub(1), back)
     }
 
+    /// Whether a consumer has this offset from another generation of the set: a rehearsal that had its name, or an earlier
+    /// recovery from a shorter copy. It says nothing about the messages that the consumer has read here.
+    pub(crate) fn is_foreign_offset(&self, topic: &str, queue_id: i32, offset: i64) -> bool {
+        if !offset_jump::is_after_jump(offset) {
+            return false;
+        }
+        let mut unused = self.replica.queue_gaps(topic, queue_id);
+        unused.push(self.queue_range(topic, queue_id).1..i64::MAX);
+        (unused.iter()).any(|gap| offset_jump::is_of_other_jump(offset, gap))
+    }
+
     /// Returns a consumer's offset and the `later` offsets of its queue for tools, which subtract them from each other.
     ///
     /// The consumer's offset passes only gaps that no message precedes, so a tool may store it or compare it with a message's.

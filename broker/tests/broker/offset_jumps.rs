@@ -5,7 +5,7 @@ use raftmq_remoting::body::{ConsumeStats, OffsetWrapper, TopicStatsTable};
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::json;
 
-use crate::harness::{Client, Pull, TestBroker};
+use crate::harness::{Client, Pull, Send, TestBroker};
 use crate::lone_slave::{bodies, commit, create_group, next_offset, send};
 
 /// Restarts the broker as if its machine had lost power.
@@ -86,11 +86,36 @@ async fn an_offset_of_a_later_generation_skips_no_message() {
     let client = &broker.client;
     send(client, "T", &["a", "b", "c"]).await;
     create_group(client, "CG").await;
-    for (committed, expected) in [(1, vec!["b", "c"]), (foreign, vec!["a", "b", "c"])] {
-        commit(client, "CG", "T", committed).await;
+    for expected in [&["a", "b", "c"][..], &["b", "c"]] {
+        commit(client, "CG", "T", foreign).await;
         let answer = client.invoke(Pull::of("T").offset(foreign).command()).await;
         assert_eq!(answer.code, response::PULL_OFFSET_MOVED);
         let pull = Pull::of("T").offset(next_offset(&answer));
         assert_eq!(bodies(&client.invoke(pull.command()).await), expected);
+        commit(client, "CG", "T", 1).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_search_by_tag_finds_each_message_around_a_jump_once() {
+    let mut broker = TestBroker::start().await;
+    let tagged = |body| Send::to("T").properties(&[("TAGS", "t")]).body(body);
+    for body in ["a", "b", "c", "d"] {
+        if body == "c" {
+            cut_power(&mut broker).await;
+        }
+        assert_eq!(broker.client.invoke(tagged(body).command()).await.code, 0);
+    }
+    let end = i64::MAX.to_string();
+    let ext = [
+        ("topic", "T"),
+        ("key", "t"),
+        ("indexType", "T"),
+        ("maxNum", "32"),
+        ("beginTimestamp", "0"),
+        ("endTimestamp", &end),
+    ];
+    let mut found = bodies(&broker.client.ask(request::QUERY_MESSAGE, &ext).await);
+    found.sort();
+    assert_eq!(found, ["a", "b", "c", "d"]);
 }

@@ -40,12 +40,17 @@ fn end(pair: &Pair, n: usize) -> i64 {
     pair.service(n).set().queue_range("T", 0).1
 }
 
-/// A pair with one message, whose slave has been promoted and has registered. Both are stopped.
+/// A pair whose slave has been promoted without the last message, and has registered. Both are stopped.
 async fn promoted_and_stopped() -> Pair {
     let mut pair = Pair::start_with(quick_async).await;
     send(&pair.client(MASTER), "T", &["a"]).await;
     applied(&pair, SLAVE, "T", 1).await;
+    pair.stop_one(SLAVE).await;
+    send(&pair.client(MASTER), "T", &["only at the master"]).await;
+    applied(&pair, MASTER, "T", 2).await;
     pair.stop_one(MASTER).await;
+    pair.start_one(SLAVE).await;
+    alone(&pair).await;
     promote(&mut pair).await;
     registered(&pair, SLAVE).await;
     pair.stop_one(SLAVE).await;
@@ -264,15 +269,18 @@ async fn going_back_to_the_old_master_starts_a_generation_that_replaces_the_succ
     refused_start(config).await;
     pair.stop_one(SLAVE).await;
 
-    // The rank of a generation counts seconds.
-    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    // The rank of a generation and the offsets of its jump follow the time.
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
     std::fs::remove_file(marker).unwrap();
     pair.start_one(MASTER).await;
     registered(&pair, MASTER).await;
     let master = pair.client(MASTER);
-    send(&master, "T", &["n1", "n2", "n3"]).await;
-    let answer = master.invoke(Pull::of("T").offset(ahead).command()).await;
-    assert_eq!(bodies(&answer), ["n1", "n2", "n3"]);
+    send(&master, "T", &["n1", "n2"]).await;
+    // The consumer has never seen what only the old master had.
+    let moved = master.invoke(Pull::of("T").offset(ahead).command()).await;
+    let pull = Pull::of("T").offset(next_offset(&moved));
+    let answer = master.invoke(pull.command()).await;
+    assert_eq!(bodies(&answer), ["a", "only at the master", "n1", "n2"]);
 
     pair.stop_one(MASTER).await;
     pair.start_one(SLAVE).await;

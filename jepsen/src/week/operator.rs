@@ -376,13 +376,18 @@ impl<'a> Operator<'a> {
                 break;
             }
         }
-        // A running consumer would keep offsets that the backup does not have.
-        self.clients.run_groups(|_| false).await?;
         self.cluster.kill_all();
         (0..size).try_for_each(|machine| self.cluster.wipe(machine))?;
         let (store, id) = (self.cluster.store(machine), format!("n{machine}"));
         let store = store.to_string_lossy();
-        let args = ["restore", &backup, &store, "--raft-self-id", &id];
+        let args = [
+            "restore",
+            &backup,
+            &store,
+            "--raft-self-id",
+            &id,
+            "--replace",
+        ];
         self.cluster.run("mqstore", &args).await?;
         self.cluster.start_all()?;
         // The manual: if the other machines do not start a set that came from addSet, run that command again.

@@ -168,7 +168,7 @@ impl NamesrvHandler {
         }
         let response = refusal(Refused::system_error(format!(
             "register broker failed: an operator has replaced this set by one with a broker at {addr}. Start this broker with an \
-             empty directory, so that it joins that set. If the replacement was a mistake, stop that set, and run \
+             empty directory, so that it joins that set. If the replacement was a mistake, stop that set, empty its directories, and run \
              `mqadmin deleteKvConfig -s {} -k {}` with all name servers in -n",
             set_memory::NAMESPACE,
             h.broker_name

@@ -170,7 +170,7 @@ impl Replica {
         let successor = format!("a newer set that was registered at the name server {name_server}");
         let why = succession::replaced(&self.shared.options, &successor);
         self.stop_for(format!(
-            "{why}. If the newer set was started by mistake, stop it, run `{erase}`, and start this broker again"
+            "{why}. If the newer set was started by mistake, stop it, empty its directory, run `{erase}`, and start this broker again"
         ))
     }
 

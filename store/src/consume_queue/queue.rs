@@ -314,7 +314,11 @@ impl ConsumeQueue {
     /// # Errors
     /// I/O.
     pub fn give_up_unreadable(&self) -> Result<()> {
-        for number in file_of(self.min())..=file_of(self.written()) {
+        let (gaps, last) = (self.gaps(), file_of(self.written()));
+        // A jump of the offsets passes hundreds of millions of files.
+        let next = |at: &i64| Some(gaps::behind(&gaps, file_end(*at)));
+        let numbers = std::iter::successors(Some(self.min()), next).map(file_of);
+        for number in numbers.take_while(|number| *number <= last) {
             // Apply waits while the files are locked, so they are tested before.
             let Some(error) = self.unreadable(number)? else {
                 continue;

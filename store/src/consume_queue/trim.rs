@@ -131,7 +131,7 @@ impl ConsumeQueue {
         };
         let (min, max) = (self.min(), self.written());
         let failed = |e| StoreError::io(format!("read {}", self.name()), e);
-        let mut at = min;
+        let (mut at, gaps) = (min, self.gaps());
         while at < max {
             let place = self.place(self.uid(), file_of(at));
             let file = self.shared.existing(place)?;
@@ -142,7 +142,7 @@ impl ConsumeQueue {
             let slots = len.saturating_sub(position_of(at)) / ENTRY_LEN as u64;
             let count = (slots as i64).min(CHUNK).min(max.min(file_end(at)) - at);
             let (Some(file), true) = (file, count > 0) else {
-                at = file_end(at).min(max);
+                at = gaps::behind(&gaps, file_end(at)).min(max);
                 continue;
             };
             let mut bytes = vec![0; count as usize * ENTRY_LEN];
@@ -162,6 +162,7 @@ impl ConsumeQueue {
         if at > min {
             tracing::warn!(queue = %self.name(), min, first = at, "the first entries of a consume queue are lost, and the log no longer has their messages");
             self.raise_min(at);
+            self.shared.gaps.keep(&self.topic, self.id, at..i64::MAX);
         }
         Ok(())
     }

@@ -7,7 +7,6 @@ use std::time::Instant;
 
 use raftmq_raft::LogWindow;
 use raftmq_remoting::message::inner_batch;
-use raftmq_remoting::offset_jump;
 use raftmq_remoting::slices::Slices;
 use raftmq_store::StoreError;
 
@@ -144,6 +143,14 @@ impl Pulls {
             };
             return nothing(status, "NO_MESSAGE_IN_QUEUE", 0);
         }
+        if set.is_foreign_offset(&pull.topic, pull.queue_id, offset) {
+            // Commits of such offsets are ignored, so the group's last one is from this log. Without one, nothing is known.
+            let committed = set.state().offset(&pull.group, &pull.topic, pull.queue_id);
+            let is_own =
+                |at: &i64| *at <= max && !set.is_foreign_offset(&pull.topic, pull.queue_id, *at);
+            let next = committed.filter(is_own).unwrap_or(min);
+            return nothing(PullStatus::Moved, "OFFSET_OVERFLOW_BADLY", next);
+        }
         if let Some(outcome) = self.not_local(offset, (min, local_first), max) {
             return Ok(outcome);
         }
@@ -151,16 +158,7 @@ impl Pulls {
             return nothing(PullStatus::NotFound, "OFFSET_OVERFLOW_ONE", offset);
         }
         if offset > max {
-            let mut next = max;
-            // The offset comes from another generation, such as a rehearsal that had the set's name. The consumer has read
-            // nothing here since the group's last commit.
-            if offset_jump::is_after_jump(offset) {
-                let committed = set.state().offset(&pull.group, &pull.topic, pull.queue_id);
-                next = committed
-                    .filter(|at| *at <= max)
-                    .map_or(min, |at| at.max(min));
-            }
-            return nothing(PullStatus::Moved, "OFFSET_OVERFLOW_BADLY", next);
+            return nothing(PullStatus::Moved, "OFFSET_OVERFLOW_BADLY", max);
         }
 
         let config = set.config();

@@ -328,7 +328,7 @@ pub async fn tail(asked: Asked) -> Result<Reply, Problem> {
     let mut cursors = after.unwrap_or_default();
     let mut skipped = 0;
     for (set, part) in &parts {
-        skipped += part.end - part.next;
+        skipped += raftmq_remoting::offset_jump::count_at_least(part.next..part.end);
         cursors
             .entry(set.clone())
             .or_default()

@@ -123,3 +123,16 @@ fn what_is_taken_out_is_replaced() {
     assert_eq!((queue.min(), queue.max()), (1, 2));
     assert_eq!(queue.read(0, 99).expect("reads"), entries(1..2));
 }
+
+#[test]
+fn a_repair_passes_a_jump_in_one_step() {
+    const FAR: i64 = 1 << 46;
+    let place = QueueFile::new();
+    let table = place.open().table;
+    import(&table, &[0, 1, FAR]);
+    let queue = table.get("t", 0).expect("is there");
+    queue.write_out().expect("written");
+    queue.give_up_unreadable().expect("readable");
+    table.mark_repaired("t", 0, entry(FAR).physical_offset as u64);
+    assert_eq!((queue.min(), queue.gaps()), (FAR, Vec::new()));
+}
