@@ -84,6 +84,7 @@ mod short_disk;
 mod short_disks_in_turn;
 mod start;
 mod successors;
+mod surveys;
 mod tiered_attachment;
 mod tiered_settings;
 mod tiered_status;

@@ -23,6 +23,7 @@ mod machines;
 mod moved_sets;
 mod several_sets;
 mod shortened;
+mod surveys;
 mod terminal;
 mod tool;
 mod voters;
