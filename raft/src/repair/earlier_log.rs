@@ -150,6 +150,7 @@ impl Step {
     async fn offer(&mut self) -> Result<Option<(pb::BaseHead, Streaming<pb::BaseChunk>)>, String> {
         let request = pb::ReadBaseRequest {
             before_position: Some(self.end),
+            ..Default::default()
         };
         let request = self.call.sign(request).map_err(reason)?;
         let mut chunks = match self.client.read_base(request).await {
