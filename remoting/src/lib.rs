@@ -46,6 +46,7 @@ pub mod settings_text;
 pub mod signature;
 pub mod slices;
 pub mod stream;
+pub mod survey;
 mod sweeper;
 pub mod tls;
 pub mod unread;

@@ -63,6 +63,10 @@ pub mod extra {
     pub const SET_MEMORY: &str = "__RAFTMQ_SET_MEMORY";
     /// RAFT_TRANSFER_LEADER to the slave of a pair without its master: it becomes the successor of the set with this id.
     pub const SUCCESSOR_OF: &str = "__RAFTMQ_SUCCESSOR_OF";
+    /// With [`SUCCESSOR_OF`] and the value `true`: the slave is promoted although its survey shows a loss.
+    pub const ACCEPT_DATA_LOSS: &str = "__RAFTMQ_ACCEPT_DATA_LOSS";
+    /// RAFT_STATUS responds with a [`crate::survey::Survey`]. An older broker ignores this field.
+    pub const SURVEY: &str = "__RAFTMQ_SURVEY";
     pub const ACCESS_KEY: &str = "AccessKey";
     pub const SIGNATURE: &str = "Signature";
     pub const SECURITY_TOKEN: &str = "SecurityToken";
