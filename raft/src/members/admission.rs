@@ -279,7 +279,10 @@ async fn add_learner(
             // It has died a moment ago, and is replaced when it has been silent for long enough.
             return Err(ChangeError::Busy);
         }
-        let key = match node.slave && request.slave_id == Some(node.broker_id) {
+        // A slave without a raftSelfId is named after its brokerId, and a promoted slave keeps that name.
+        let has_its_id =
+            |id| node.slave && node.broker_id == id || node.name == format!("slave{id}");
+        let key = match request.slave_id.is_some_and(has_its_id) {
             true => "brokerId",
             false => "raftSelfId",
         };

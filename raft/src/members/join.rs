@@ -19,7 +19,7 @@ use tonic::Status;
 use crate::environment::Net;
 use crate::identity::OwnMembership;
 use crate::log::Raft;
-use crate::members::{admission, pair};
+use crate::members::{admission, master_gone, pair};
 use crate::options::{Member, Node, ReplicaOptions};
 use crate::shared::Shared;
 use crate::wire::compatibility::Compatibility;
@@ -206,6 +206,7 @@ fn accept(
 
 /// Tells the leader a new address of this member, and finds out when it was removed, for the life of the replica.
 pub async fn stay(shared: Arc<Shared>, raft: Raft, call: Call) {
+    let mut reminder = master_gone::Reminder::default();
     loop {
         tokio::time::sleep(LOOK).await;
         let role = shared.role.borrow().clone();
@@ -218,6 +219,7 @@ pub async fn stay(shared: Arc<Shared>, raft: Raft, call: Call) {
             && !shared
                 .eligibility
                 .has_heard_leader(shared.options.election_max * 3);
+        reminder.note(&shared, lonely);
         // The leader may send to a wrong address. Without a leader, this replica tells its address again.
         let removed = lonely && was_removed(&shared, &call).await;
         if removed || (moved || lonely) && tell_where(&shared, &call).await == Told::Removed {

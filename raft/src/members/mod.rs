@@ -14,6 +14,7 @@ pub mod join;
 pub mod leader_tasks;
 pub mod log_ranges;
 pub mod lone_founding;
+mod master_gone;
 pub mod membership;
 pub mod operator_changes;
 pub mod pair;
