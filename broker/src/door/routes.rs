@@ -4,7 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use parking_lot::Mutex;
+use raftmq_raft::rescue::Registered;
 use raftmq_remoting::body::{BrokerData, QueueData, TopicRouteData};
 use raftmq_remoting::client::RemotingClient;
 use raftmq_remoting::codes::{request, response};
@@ -110,6 +112,19 @@ impl Routes {
         }
         known.insert(set.to_owned(), (peers.clone(), Instant::now() + time));
         peers
+    }
+
+    /// The other brokers that the name servers list for this set now, with the peer addresses that each of them names.
+    pub(crate) async fn registered(&self) -> Vec<Registered> {
+        let name = self.set.config().name.clone();
+        let addrs = brokers(&self.set, &name, &self.client).await;
+        let query = |client_addr: String| async move {
+            Registered {
+                peer_addrs: self.brokers.peers_behind(&client_addr).await,
+                client_addr,
+            }
+        };
+        join_all(addrs.into_iter().map(query)).await
     }
 
     /// The route of a topic, with the brokers' own addresses. Without name servers in the settings it has this set alone.

@@ -122,7 +122,22 @@ impl BrokerSet {
     /// # Errors
     /// As [`ChangeError`] says.
     pub async fn promote_slave(&self, cluster_id: &str) -> Result<Confirmed, ChangeError> {
-        self.replica.promote_slave(cluster_id).await?;
+        self.promote_slave_among(Vec::new(), cluster_id, false)
+            .await
+    }
+
+    /// As [`Self::promote_slave`], with the brokers that the name servers list, and the operator's word about a loss.
+    pub(crate) async fn promote_slave_among(
+        &self,
+        registered: Vec<raftmq_raft::rescue::Registered>,
+        cluster_id: &str,
+        accepts_loss: bool,
+    ) -> Result<Confirmed, ChangeError> {
+        let survey = self.survey(registered).await?;
+        (self
+            .replica
+            .promote_slave_after(survey, cluster_id, accepts_loss))
+        .await?;
         Ok(Confirmed(()))
     }
 

@@ -33,6 +33,7 @@ pub mod quotas;
 pub mod register;
 pub mod settings;
 pub mod successor;
+mod survey;
 pub mod system_topics;
 pub mod topic_sets;
 

@@ -14,6 +14,7 @@ mod sealed_log;
 mod start;
 mod stepping;
 mod succession;
+mod survey;
 mod uploads;
 mod writes;
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use raftmq_proto::raft as pb;
+use raftmq_remoting::survey::{Step, Survey};
 
 use crate::environment::blocking;
 use crate::error::{ChangeError, RaftError};
@@ -53,11 +54,30 @@ impl Replica {
         }
     }
 
-    /// Decides that this slave becomes the master of a successor set, at its next start.
+    /// Surveys the members, and promotes this slave if that shows no loss.
     ///
     /// # Errors
-    /// [`ChangeError::Refused`]: it is no slave of the set `cluster_id`, or its master answers.
+    /// As [`Self::promote_slave_after`].
     pub fn promote_slave(&self, cluster_id: &str) -> BoxFuture<'static, Result<(), ChangeError>> {
+        let (replica, cluster_id) = (self.clone(), cluster_id.to_owned());
+        Box::pin(async move {
+            let survey = replica.survey(replica.group_name(), Vec::new()).await?;
+            replica
+                .promote_slave_after(survey, &cluster_id, false)
+                .await
+        })
+    }
+
+    /// Decides that this slave becomes the master of a successor set, at its next start. `survey` is its own, of just now.
+    ///
+    /// # Errors
+    /// [`ChangeError::Refused`]: it is no slave of the set `cluster_id`, or the survey speaks against it.
+    pub fn promote_slave_after(
+        &self,
+        survey: Survey,
+        cluster_id: &str,
+        accepts_loss: bool,
+    ) -> BoxFuture<'static, Result<(), ChangeError>> {
         let (replica, cluster_id) = (self.clone(), cluster_id.to_owned());
         self.on_raft(async move {
             let refuse = |why: String| Err(ChangeError::Refused(why));
@@ -68,23 +88,18 @@ impl Replica {
             if replica.cluster_id().as_ref() != Some(&cluster_id) {
                 return refuse(format!("{} belongs to another set now", role.me.name));
             }
-            let is_master = |member: &&crate::Member| role.voters.contains(&member.node_id);
-            for master in role.members.iter().filter(is_master) {
-                let answer = hello(&shared, &master.peer_addr).await;
-                if answer.is_some_and(|answer| answer.cluster_id == cluster_id) {
-                    let addr = &master.peer_addr;
-                    return refuse(format!(
-                        "the master answers at {addr}: try again, or stop it"
-                    ));
-                }
+            if let Some(why) = survey.refusal(Step::Promote, accepts_loss) {
+                return refuse(why);
             }
-            // The master may reach this replica although the way back is closed. One that has just died gets time to fall silent.
-            if !replica.is_slave_without_master() {
-                tokio::time::sleep(shared.options.election_max).await;
-            }
+            // The master may have come back while the survey waited for other copies.
             if !replica.is_slave_without_master() {
                 return refuse("the master answers: try again, or stop it".to_owned());
             }
+            tracing::warn!(
+                accepts_loss,
+                survey = survey.report(),
+                "the survey allows the promotion of this slave"
+            );
             let marked = blocking::run(move || {
                 let (fs, dir) = (&shared.environment.storage.fs, &shared.options.store_dir);
                 let why = "mqadmin electMaster: the next start makes this store a set of its own";

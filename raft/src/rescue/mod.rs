@@ -4,6 +4,8 @@
 pub(crate) mod alone;
 mod source;
 pub(crate) mod succession;
+pub(crate) mod survey;
+mod tally;
 
 use std::path::Path;
 
@@ -15,6 +17,8 @@ pub use crate::identity::{Identity, JOIN_ONLY, OwnMembership, new_id};
 pub use alone::{Alone, ChooseName, go_alone, go_alone_as};
 pub use source::{Source, list_sets, running_sets, who_answers};
 pub use succession::OFFSET_GAP;
+pub use survey::{Registered, Surveyor, unqueried};
+pub use tally::Tally;
 
 use crate::log::types::{decode_stored, highest_id};
 use crate::log::vote::decode_vote;

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raftmq_proto::raft as pb;
+use raftmq_remoting::survey::CopyState;
 use raftmq_store::commitlog::format::check_entry;
 use raftmq_store::commitlog::tail::RawEntry;
 use raftmq_store::version::NEWEST;
-use tokio::net::TcpStream;
 use tonic::{Code, Request, Status, Streaming};
 
+use super::survey::greet;
 use crate::environment::peer_secret::PeerSecret;
 use crate::environment::{Net, PeerClient};
 use crate::wire::compatibility::Compatibility;
@@ -19,8 +20,6 @@ use crate::wire::{Call, SET, in_ascii};
 
 /// Longest wait for an answer.
 const ANSWER: Duration = Duration::from_secs(30);
-/// Longest wait for a replica that may be dead.
-const SHORT_ANSWER: Duration = Duration::from_secs(3);
 /// Bytes of log asked for at once.
 const PIECE: u32 = 4 * 1024 * 1024;
 
@@ -34,30 +33,12 @@ pub async fn who_answers(
     set: &str,
     cluster_id: &str,
 ) -> Result<Option<String>, String> {
-    let hello = pb::HelloRequest {
-        set: set.to_owned(),
-        ..Default::default()
-    };
-    let ask = async {
-        let mut client = dial(&Net::Tcp(peer_secret.cloned()), addr, SHORT_ANSWER).await?;
-        client.hello(hello).await
-    };
-    let refused = match ask.await {
-        Ok(answer) => {
-            let answer = answer.into_inner();
-            return Ok((answer.cluster_id == cluster_id).then_some(answer.name));
-        }
-        // A process with other sets runs there.
-        Err(refused) if refused.code() == Code::PermissionDenied => return Ok(None),
-        Err(refused) => refused,
-    };
-    let connected = tokio::time::timeout(SHORT_ANSWER, TcpStream::connect(addr)).await;
-    match connected {
-        Ok(Ok(_)) => Err(format!(
-            "somebody listens at {addr} and cannot be asked who it is ({}): if the set has a secret, give --peer-secret-file",
-            refused.message()
+    match greet(&Net::Tcp(peer_secret.cloned()), addr, set).await {
+        Ok((_, hello)) => Ok((hello.cluster_id == cluster_id).then_some(hello.name)),
+        Err((CopyState::Unreadable, why)) => Err(format!(
+            "somebody listens at {addr} and cannot be asked who it is ({why}): if the set has a secret, give --peer-secret-file"
         )),
-        _ => Ok(None),
+        Err(_) => Ok(None),
     }
 }
 
@@ -148,6 +129,9 @@ pub struct Source {
     pub applied: u64,
     /// Bytes of the snapshot at the log's start; 0 when the log begins at 0.
     pub snapshot_len: u64,
+    /// After [`Self::connect_caught_up`]: whether `applied` covers all that the set had committed, or else why not. `None`: its
+    /// program does not say.
+    pub caught_up: Option<Result<(), String>>,
     snapshot: Streaming<pb::BaseChunk>,
 }
 
@@ -161,11 +145,35 @@ impl Source {
         peer_secret: Option<&PeerSecret>,
         set: Option<&str>,
     ) -> Result<Self, String> {
+        Self::connect_with(addr, peer_secret, set, false).await
+    }
+
+    /// As [`Self::connect`], but the replica first takes some seconds at most to catch up with its leader.
+    ///
+    /// # Errors
+    /// A sentence for the operator.
+    pub async fn connect_caught_up(
+        addr: &str,
+        peer_secret: Option<&PeerSecret>,
+        set: Option<&str>,
+    ) -> Result<Self, String> {
+        Self::connect_with(addr, peer_secret, set, true).await
+    }
+
+    async fn connect_with(
+        addr: &str,
+        peer_secret: Option<&PeerSecret>,
+        set: Option<&str>,
+        catch_up: bool,
+    ) -> Result<Self, String> {
         let failed = |status| explain(addr, peer_secret, &status);
         let mut client = dial(&Net::Tcp(peer_secret.cloned()), addr, ANSWER)
             .await
             .map_err(failed)?;
-        let mut request = Request::new(pb::ReadBaseRequest::default());
+        let mut request = Request::new(pb::ReadBaseRequest {
+            catch_up,
+            ..Default::default()
+        });
         if let Some(set) = set {
             let name = in_ascii(set).parse().map_err(|e| format!("{set}: {e}"))?;
             request.metadata_mut().insert(SET, name);
@@ -198,6 +206,10 @@ impl Source {
             tiered_store_url: head.tiered_store_url,
             applied: head.applied,
             snapshot_len: head.snapshot_len,
+            caught_up: head.not_caught_up.map(|why| match why.is_empty() {
+                true => Ok(()),
+                false => Err(why),
+            }),
             snapshot,
         })
     }

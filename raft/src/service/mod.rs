@@ -1,6 +1,7 @@
 //! The peer port: this replica answers the others.
 
 pub mod base_snapshot;
+mod catch_up;
 pub mod entries;
 pub mod founding;
 pub mod incoming;

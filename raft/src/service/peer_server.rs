@@ -378,8 +378,7 @@ impl Peer for PeerService {
         &self,
         request: Request<pb::ReadBaseRequest>,
     ) -> Result<Response<BaseStream>, Status> {
-        let before = request.get_ref().before_position;
-        let chunks = base_snapshot::chunks_of(&*self.shared()?, before)?;
+        let chunks = base_snapshot::chunks_of(&*self.shared()?, request.into_inner()).await?;
         Ok(Response::new(Box::pin(chunks.map(Ok))))
     }
 

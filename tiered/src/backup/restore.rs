@@ -1,5 +1,7 @@
 //! Reads the backup of one set for a restore. Nothing here writes to the bucket.
 
+mod survey;
+
 use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, Write};
 use std::ops::RangeInclusive;
@@ -17,6 +19,7 @@ use super::local::{MAX_PIECE_BYTES, time_of};
 use super::names::{Key, Link, Piece, Start, Stored};
 use super::{BackupError, Result};
 use crate::names::SetFolder;
+pub use survey::survey;
 
 /// The most pieces that are read at once, and the bytes after which no further one is added.
 const PIECES_AT_ONCE: usize = 32;

@@ -11,6 +11,7 @@ use raftmq_remoting::header::{
     RaftAddReplicaRequestHeader, RaftDrainRequestHeader, RaftRemoveReplicaRequestHeader,
     RaftTransferLeaderRequestHeader, extra,
 };
+use tokio::sync::Semaphore;
 
 use super::call::Call;
 use super::response;
@@ -24,14 +25,34 @@ use crate::task::boxed;
 const CHANGE_TIME: Duration = Duration::from_secs(20);
 /// How often a change may start again at the next leader. The change itself can move the leadership.
 const MAX_MOVES: u8 = 2;
+/// The surveys that a process runs at once for clients. Each may read parts of other logs and of the bucket.
+static SURVEYS: Semaphore = Semaphore::const_new(4);
 
 /// RAFT_STATUS: the set as this replica sees it.
 pub fn status(door: &Arc<Door>, call: Call, local: LocalState) {
+    if call.cmd.ext.contains(extra::SURVEY) {
+        return survey(door, call, local);
+    }
     let shared = door.clone();
     door.set.runtime.spawn(boxed(async move {
         // This asks the other replicas twice a second at most, however many requests come.
         let set = shared.set.status.get(&shared.set).await;
         call.found(local, &shape_of(&shared.set, &set));
+    }));
+}
+
+/// Responds with the survey of the set, as this replica finds it.
+fn survey(door: &Arc<Door>, call: Call, local: LocalState) {
+    let Ok(slot) = SURVEYS.try_acquire() else {
+        return call.error(response::SYSTEM_BUSY, "too many surveys run: try again");
+    };
+    let door = door.clone();
+    door.set.runtime.clone().spawn(boxed(async move {
+        match door.set.survey(door.routes.registered().await).await {
+            Ok(survey) => call.found(local, &survey),
+            Err(error) => call.error(response::SYSTEM_ERROR, error.to_string()),
+        }
+        drop(slot);
     }));
 }
 
@@ -52,9 +73,11 @@ pub fn transfer(door: &Arc<Door>, call: Call) {
 
 /// Makes this slave the master of a successor set. The response has the old set: the replica starts again after it.
 fn promote_slave(door: &Arc<Door>, call: Call, cluster_id: String) {
-    let set = door.set.clone();
+    let (set, routes) = (door.set.clone(), door.routes.clone());
+    let accepts_loss = call.cmd.ext.get(extra::ACCEPT_DATA_LOSS) == Some("true");
     door.set.runtime.spawn(boxed(async move {
-        match set.promote_slave(&cluster_id).await {
+        let registered = routes.registered().await;
+        match set.promote_slave_among(registered, &cluster_id, accepts_loss).await {
             Ok(confirmed) => {
                 tracing::warn!(client = %call.client, "an administrator promotes this slave without its master");
                 let status = set.status.get(&set).await;
