@@ -156,6 +156,7 @@ fn of_set(state: &SetState<'_>) -> Vec<Finding> {
         all.push(finding.code("evenVoters").arg("voters", voters));
     }
     match set.is_pair() && set.wanted_voters == 0 {
+        true if set.leader_id == 0 => {}
         true => all.push(pair(set)),
         false => all.extend(shortfall(set)),
     }
