@@ -34,9 +34,8 @@ pub struct ElectArgs {
     /// The cluster of the set
     #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER")]
     cluster: Option<String>,
-    /// Do not ask before a slave is promoted without its master
-    #[arg(short = 'y', long = "yes")]
-    yes: bool,
+    #[command(flatten)]
+    consent: promote_slave::Consent,
 }
 
 #[derive(clap::Args)]
@@ -110,12 +109,23 @@ fn render(set: &RaftStatus) -> String {
 pub async fn elect(admin: &Admin, args: &ElectArgs) -> anyhow::Result<()> {
     let set = brokers::at(admin, &args.set).await?;
     let ask = async |addr: &str| admin.raft_status(addr).await;
-    let before = sets::status(&set.addrs, ask).await?;
+    let mut before = sets::status(&set.addrs, &ask).await?;
+    // Without a leader, the replica that has answered may be stale, and know nothing of the wanted one.
+    for addr in &set.addrs {
+        if before.leader_id != 0 || with_id(&before, args.id).is_ok_and(|next| next.reachable) {
+            break;
+        }
+        if let Ok(status) = ask(addr).await
+            && with_id(&status, args.id).is_ok()
+        {
+            before = status;
+        }
+    }
     let next = with_id(&before, args.id)?;
     let id = next.node_id.to_string();
     let change = async |addr: &str| admin.transfer_leader(addr, &id).await;
     let after = match before.is_pair() && before.leader_id == 0 && !next.voter {
-        true => promote_slave::run(admin, &set.addrs, &before, next, args.yes).await?,
+        true => promote_slave::run(admin, &set.addrs, &before, next, &args.consent).await?,
         false => sets::change(&set.addrs, change).await?,
     };
     output::show(&after, |after| {

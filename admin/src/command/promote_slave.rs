@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 use anyhow::{anyhow, bail};
 use raftmq_client::Admin;
 use raftmq_remoting::body::{RaftReplica, RaftStatus};
+use raftmq_remoting::printable;
+use raftmq_remoting::survey::Step;
 
 use crate::{output, sets};
 
@@ -14,26 +16,42 @@ const RESTART: Duration = Duration::from_secs(120);
 const REGISTRATION: Duration = Duration::from_secs(10);
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Asks, promotes the slave, and returns the new set when it serves.
+/// The operator's answers on the command line.
+#[derive(clap::Args)]
+pub struct Consent {
+    /// Do not ask before a slave is promoted without its master
+    #[arg(short = 'y', long = "yes")]
+    yes: bool,
+    /// Promote the slave although another copy has more, or although its log lacks unexpired messages
+    #[arg(long = "accept-data-loss")]
+    accepts_loss: bool,
+}
+
+/// Prints the slave's survey, asks, promotes the slave, and returns the new set when it serves.
 ///
 /// # Errors
-/// The operator does not confirm, the slave refuses, or it does not serve in time.
+/// The survey speaks against it, the operator does not confirm, the slave refuses, or it does not serve in time.
 pub async fn run(
     admin: &Admin,
     addrs: &[String],
     set: &RaftStatus,
     slave: &RaftReplica,
-    yes: bool,
+    consent: &Consent,
 ) -> anyhow::Result<RaftStatus> {
     let Some(addr) = find(admin, addrs, set, slave).await else {
         bail!("nothing was changed: {} does not answer", slave.name);
     };
-    let warning = warning(set, slave, addr);
-    match yes {
-        true => eprintln!("{}", raftmq_remoting::printable::lines(&warning)),
-        false => output::confirm(&format!("{warning}\nPromote {}?", slave.name), false)?,
+    let survey = admin.survey(addr, addrs).await;
+    let survey = survey.map_err(|e| anyhow!("nothing was changed: {}", sets::told(&e)))?;
+    eprint!("{}", printable::lines(&survey.report()));
+    // The slave checks this again, unless it has an older program.
+    if let Some(why) = survey.refusal(Step::Promote, consent.accepts_loss) {
+        bail!("nothing was changed: {why}");
     }
-    let promoted = admin.promote_slave(addr, &set.cluster_id).await;
+    eprint!("{}", survey.consequences());
+    output::confirm(&format!("Promote {}?", slave.name), consent.yes)?;
+    let promoted = admin.promote_slave_with(addr, &set.cluster_id, consent.accepts_loss);
+    let promoted = promoted.await;
     promoted.map_err(|e| anyhow!("{}", sets::told(&e)))?;
     let began = Instant::now();
     let successor = loop {
@@ -85,22 +103,4 @@ async fn is_registered(admin: &Admin, set: &str, addr: &str) -> bool {
             .get(&0)
             .is_some_and(|master| master == addr)
     })
-}
-
-fn warning(set: &RaftStatus, slave: &RaftReplica, addr: &str) -> String {
-    let master = set.replicas.iter().find(|one| one.voter);
-    format!(
-        "The master of {} at {} does not answer. Its slave {} at {addr} has the log up to entry {}.\n\
-         Everything that the master stored after that is lost: messages that an ASYNC_MASTER acknowledged last, and those \
-         that a SYNC_MASTER answered with SLAVE_NOT_AVAILABLE or FLUSH_SLAVE_TIMEOUT. With either role, the retries and \
-         dead letters of older messages are lost, too, and transactions that ended meanwhile are checked with their \
-         producers again. If the master can start again instead, it keeps what is on its disk.\n\
-         Stop or fence the old master first: while it reaches neither this slave nor a name server, it goes on accepting \
-         messages. It can come back only with an empty directory, as the slave.\n\
-         The offsets of all queues jump by 1000000000, so that no consumer skips a new message.",
-        set.set,
-        master.map_or("", |master| &master.client_addr),
-        slave.name,
-        slave.last_index,
-    )
 }

@@ -17,6 +17,7 @@ mod name_servers;
 mod process;
 mod raft;
 mod routes;
+mod survey;
 mod tiered;
 mod topics;
 mod transport;

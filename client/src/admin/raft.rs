@@ -9,6 +9,7 @@ use raftmq_remoting::header::{
 };
 use raftmq_remoting::{RemotingCommand, request_code};
 
+use super::survey::SURVEY_TIMEOUT;
 use super::{Admin, body_of};
 use crate::error::ClientError;
 
@@ -37,15 +38,26 @@ impl Admin {
     }
 
     /// Makes the slave at `addr`, whose master does not answer, the master of a new set that replaces the set `cluster_id`.
-    /// Messages that it lacks are lost. Returns the old set's state; the slave starts again afterwards.
+    /// It refuses if its survey shows a loss. Returns the old set's state; the slave starts again afterwards.
     pub async fn promote_slave(
         &self,
         addr: &str,
         cluster_id: &str,
     ) -> Result<RaftStatus, ClientError> {
+        self.promote_slave_with(addr, cluster_id, false).await
+    }
+
+    /// As [`Self::promote_slave`]. With `accepts_loss` the slave is promoted although its survey shows a loss.
+    pub async fn promote_slave_with(
+        &self,
+        addr: &str,
+        cluster_id: &str,
+        accepts_loss: bool,
+    ) -> Result<RaftStatus, ClientError> {
         let cmd = RemotingCommand::request(request_code::RAFT_TRANSFER_LEADER)
-            .with_ext(extra::SUCCESSOR_OF, cluster_id);
-        let response = self.instance.call_within(addr, cmd, CHANGE_TIMEOUT).await?;
+            .with_ext(extra::SUCCESSOR_OF, cluster_id)
+            .with_ext(extra::ACCEPT_DATA_LOSS, &accepts_loss.to_string());
+        let response = self.instance.call_within(addr, cmd, SURVEY_TIMEOUT).await?;
         body_of(addr, &response)
     }
 

@@ -11,7 +11,8 @@ impl FaultyCluster {
         self.options.master_and_slaves && self.replicas() == 2
     }
 
-    /// Runs `mqadmin electMaster -y` for a slave, once.
+    /// Runs `mqadmin electMaster -y` for a slave. If the survey shows a loss, it accepts that: the faults that promote a
+    /// slave lose what only the master and its bucket had.
     ///
     /// # Errors
     /// The slave is not registered, or the command fails; the error has its output.
@@ -37,6 +38,13 @@ impl FaultyCluster {
             "-y",
         ];
         let args = args.map(str::to_owned);
-        blocking(move || run_program(&program, args)).await
+        const ACCEPT: &str = "--accept-data-loss";
+        blocking(move || match run_program(&program, &args) {
+            Err(refusal) if refusal.to_string().contains(ACCEPT) => {
+                run_program(&program, args.iter().map(String::as_str).chain([ACCEPT]))
+            }
+            done => done,
+        })
+        .await
     }
 }

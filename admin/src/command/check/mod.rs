@@ -7,6 +7,7 @@ mod differences;
 mod external_ports;
 pub mod groups;
 mod names;
+mod next_step;
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -49,7 +50,11 @@ pub struct Args {
 /// # Errors
 /// Nothing can be printed.
 pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<ExitCode> {
-    let findings = look(admin, args).await;
+    let (mut findings, stopped) = look(admin, args).await;
+    // These come last, where an operator looks first. `top` has no time for them.
+    for (set, addrs) in &stopped {
+        findings.extend(next_step::look(admin, set, addrs).await);
+    }
     output::show(&findings, |findings| render(findings))?;
     let levels = findings.iter().map(|finding| finding.status);
     Ok(match levels.max().unwrap_or_default() {
@@ -78,35 +83,44 @@ pub async fn all(admin: &Admin, cluster: Option<&str>) -> Vec<Finding> {
         expected: Vec::new(),
         lag: MOST_LAG,
     };
-    look(admin, &args).await
+    look(admin, &args).await.0
 }
 
-async fn look(admin: &Admin, args: &Args) -> Vec<Finding> {
+/// Returns the findings, and the sets that cannot serve, each with the addresses of its brokers if any of them answers.
+async fn look(admin: &Admin, args: &Args) -> (Vec<Finding>, Vec<(String, Vec<String>)>) {
     let (mut findings, info) = names::look(admin).await;
+    let mut stopped = Vec::new();
     let is_there = |name: &String| info.broker_addr_table.contains_key(name);
     for name in args.expected.iter().filter(|name| !is_there(name)) {
         let text = format!("{name} is missing: no broker of it is registered");
         findings.push(Finding::new(Level::Fail, "leader", text));
+        stopped.push((name.clone(), Vec::new()));
     }
     if info.broker_addr_table.is_empty() {
-        return findings;
+        return (findings, stopped);
     }
     let sets = match sets::of_cluster(&info, args.cluster.as_deref()) {
         Ok(sets) => sets,
         Err(e) => {
             findings.push(Finding::new(Level::Fail, "leader", e.to_string()));
-            return findings;
+            return (findings, stopped);
         }
     };
     let (mut statuses, mut leaders) = (Vec::new(), Vec::new());
     for set in sets {
         match sets::status(&set.addrs, async |addr| admin.raft_status(addr).await).await {
             Ok(status) => {
+                if health::spare_voters(&status).is_none() {
+                    stopped.push((set.name.clone(), set.addrs));
+                }
                 let leader = members::leader(&status);
                 leaders.extend(leader.map(|leader| (set.name, leader.client_addr.clone())));
                 statuses.push(status);
             }
-            Err(e) => findings.push(health::unavailable(&set.name, &format!("{e:#}"))),
+            Err(e) => {
+                findings.push(health::unavailable(&set.name, &format!("{e:#}")));
+                stopped.push((set.name, Vec::new()));
+            }
         }
     }
     let mut states = Vec::new();
@@ -118,7 +132,7 @@ async fn look(admin: &Admin, args: &Args) -> Vec<Finding> {
     findings.extend(external_ports::look(admin, &info, args.cluster.as_deref()).await);
     findings.extend(differences::look(admin, &info, &leaders).await);
     findings.extend(groups::look(admin, &leaders, args.lag).await);
-    findings
+    (findings, stopped)
 }
 
 /// Reads the logs and disks of the reachable replicas from their runtime figures. Each failure is a finding.
