@@ -21,7 +21,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use indicatif::HumanBytes;
 use raftmq_store::commitlog::marks::Mark;
 use raftmq_store::snapshots;
@@ -36,7 +36,7 @@ use crate::writer::{LogWriter, sync_dir};
 use crate::{print, time};
 use layout::ClusterRecord;
 use manifest::Manifest;
-use source::{RunningReplica, Source, StoppedStore};
+use source::{Completeness, RunningReplica, Source, StoppedStore};
 
 /// Arguments of `backup`.
 #[derive(clap::Args)]
@@ -92,6 +92,12 @@ fn copy_set(args: &Args, sets: &Sets, set: &Set) -> anyhow::Result<()> {
     let mut target = Target::open(&dir, source.manifest())?;
     ClusterRecord::update(&dir, sets, set)?;
     let before = target.manifest.end() - target.manifest.start();
+    // Otherwise the copy would be taken for one of another log.
+    if let Completeness::Behind(why) = source.completeness()
+        && source.range().1 < target.manifest.end()
+    {
+        return Err(behind(&target.manifest.replica, &why));
+    }
     target.begin(source.as_mut())?;
     let already = target.manifest.end();
     target.copy(source.as_mut(), args.rate)?;
@@ -128,17 +134,35 @@ fn copy_set(args: &Args, sets: &Sets, set: &Set) -> anyhow::Result<()> {
             time::of_last_message(last.store_timestamp)
         )
     });
+    let completeness = source.completeness();
+    let extent = match &completeness {
+        Completeness::Complete => format!("is complete {last}"),
+        Completeness::Behind(_) => format!("has the log {last}"),
+        Completeness::Unknown(why) => {
+            format!("has the log {last}; its completeness is unknown, because {why}")
+        }
+    };
     print(&format!(
-        "{}{kept} copied from {} of {}; {} is complete {last}\n",
+        "{}{kept} copied from {} of {}; {} {extent}\n",
         HumanBytes(added),
         manifest.replica,
         manifest.set,
         dir.display(),
     ))?;
-    match source.bucket_url() {
-        Some(url) => print(&format!("The {}.\n", crate::tiered::note(&url))),
-        None => Ok(()),
+    if let Some(url) = source.bucket_url() {
+        print(&format!("The {}.\n", crate::tiered::note(&url)))?;
     }
+    match completeness {
+        Completeness::Behind(why) => Err(behind(&manifest.replica, &why)),
+        _ => Ok(()),
+    }
+}
+
+fn behind(replica: &str, why: &str) -> anyhow::Error {
+    anyhow!(
+        "{replica} has not caught up with a leader ({why}), so the copy may lack acknowledged messages: back up another \
+        replica into the same directory"
+    )
 }
 
 /// The directory of a copy.

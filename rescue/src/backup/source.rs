@@ -27,8 +27,21 @@ const AHEAD: usize = 4;
 /// Entries in the order of the log.
 pub type Entries<'a> = Box<dyn Iterator<Item = anyhow::Result<Vec<RawEntry>>> + 'a>;
 
-/// See the module's text.
+/// Whether a source had everything that its set had committed when the copy began.
+#[derive(Clone)]
+pub enum Completeness {
+    /// It had caught up with a leader.
+    Complete,
+    /// It had not, for this reason.
+    Behind(String),
+    /// It cannot tell, for this reason.
+    Unknown(&'static str),
+}
+
+/// A replica whose log is copied.
 pub trait Source {
+    /// Whether the end of [`Self::range`] is the end of the set's log.
+    fn completeness(&self) -> Completeness;
     /// A manifest without content.
     fn manifest(&self) -> &Manifest;
     /// First position and end of its log, bytes.
@@ -105,6 +118,10 @@ impl StoppedStore {
 }
 
 impl Source for StoppedStore {
+    fn completeness(&self) -> Completeness {
+        Completeness::Unknown("its broker is stopped")
+    }
+
     fn bucket_url(&self) -> Option<String> {
         crate::tiered::url_in(&self.directory.path)
     }
@@ -182,6 +199,7 @@ pub struct RunningReplica {
     range: (u64, u64),
     set_start: u64,
     bucket_url: Option<String>,
+    completeness: Completeness,
     runtime: Runtime,
 }
 
@@ -191,7 +209,7 @@ impl RunningReplica {
         let peer_secret = secret.peer_secret()?;
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.worker_threads(1).enable_all().build()?;
-        let replica = runtime.block_on(Replica::connect(addr, peer_secret.as_ref(), set));
+        let replica = runtime.block_on(Replica::connect_caught_up(addr, peer_secret.as_ref(), set));
         let replica = replica.map_err(anyhow::Error::msg)?;
         let manifest = Manifest::new(
             &replica.set,
@@ -204,6 +222,11 @@ impl RunningReplica {
             range: (replica.start, replica.applied),
             set_start: replica.set_start.unwrap_or(replica.start),
             bucket_url: replica.tiered_store_url.clone(),
+            completeness: match replica.caught_up.clone() {
+                Some(Ok(())) => Completeness::Complete,
+                Some(Err(why)) => Completeness::Behind(why),
+                None => Completeness::Unknown("its broker has an older program"),
+            },
             replica: Some(replica),
             runtime,
         })
@@ -215,6 +238,10 @@ impl RunningReplica {
 }
 
 impl Source for RunningReplica {
+    fn completeness(&self) -> Completeness {
+        self.completeness.clone()
+    }
+
     fn bucket_url(&self) -> Option<String> {
         self.bucket_url.clone()
     }

@@ -44,7 +44,8 @@ async fn a_backup_keeps_what_only_its_source_has_deleted_and_says_when_it_lacks_
     }
     replica.trim_alone(replica.boundaries()[2].position);
     patiently("its log begins later", async || replica.log_range().0 > 0).await;
-    backup(&whole).await.good();
+    let behind = backup(&whole).await.refused();
+    assert!(behind.contains("has not caught up"), "{behind}");
     assert_eq!(start(&whole), 0);
     let refused = backup(&partial).await.refused();
     assert!(refused.contains("lacks the messages before"), "{refused}");
