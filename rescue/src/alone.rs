@@ -4,20 +4,22 @@ use std::io::{BufRead, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use indicatif::HumanBytes;
 use raftmq_raft::Member;
-use raftmq_raft::rescue::{Identity, OwnMembership, go_alone, members, who_answers};
-use raftmq_store::LastApplied;
+use raftmq_raft::rescue::{Identity, OwnMembership, Surveyor, go_alone, members, unqueried};
+use raftmq_remoting::survey::{CopyState, LogCopy, LogEnd, Step, Survey};
 use raftmq_store::commitlog::marks::Mark;
 use raftmq_store::kv::ReadOnlyKv;
+use raftmq_store::manifest::stored_up_to;
 use raftmq_store::vfs::ReadOnlyFs;
+use raftmq_store::{LastApplied, stored_trim};
 
 use crate::directory::Directory;
 use crate::log::Found;
+use crate::print;
 use crate::progress::Progress;
-use crate::secret::Secret;
+use crate::s3_options::S3Args;
 use crate::sets::{self, Choice, Set, Sets, listed};
-use crate::{print, time};
+use crate::survey::Reach;
 
 /// Arguments of `recover-alone`.
 #[derive(clap::Args)]
@@ -27,10 +29,18 @@ pub struct Args {
     /// Does not ask for confirmation; a store of several sets needs --set with it
     #[arg(long, short = 'y')]
     yes: bool,
+    /// Goes on although another copy has more, or although this log lacks unexpired messages
+    #[arg(long)]
+    accept_data_loss: bool,
     #[command(flatten)]
     choice: Choice,
     #[command(flatten)]
-    secret: Secret,
+    reach: Reach,
+    /// The brokers' tieredStoreUrl, whose backup is compared with this log [default: the one that the store records]
+    #[arg(long, value_name = "URL")]
+    bucket: Option<String>,
+    #[command(flatten)]
+    s3: S3Args,
 }
 
 /// Shows what the replicas have, and changes the directory of each set that the operator confirms.
@@ -51,17 +61,22 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
     let mut changed = Vec::new();
     let failed = sets.for_each(&chosen, |set| {
         let read = Survivor::read(set).and_then(|survivor| {
-            survivor.refuse_if_not_needed(&args.secret)?;
-            Ok(survivor)
+            survivor.refuse_if_alone()?;
+            let survey = survivor.survey(&set.name, args)?;
+            print(&(survivor.statement() + &survey.report()))?;
+            match survey.refusal(Step::RecoverAlone, args.accept_data_loss) {
+                Some(why) => bail!("nothing was changed: {why}"),
+                None => Ok((survivor, survey)),
+            }
         });
-        let survivor = match read {
+        let (survivor, survey) = match read {
             // Nobody has said that this set needs it.
             Err(why) if sets.are_several() && !are_named => {
                 return print(&format!("{} stays as it is: {why:#}\n", set.name));
             }
             read => read?,
         };
-        print(&survivor.statement())?;
+        print(survey.consequences())?;
         if confirm(args.yes)? {
             survivor.go_alone()?;
             changed.push(set.name.clone());
@@ -98,7 +113,11 @@ struct Survivor {
     belongs: OwnMembership,
     /// The other members.
     others: Vec<Member>,
+    /// The node ids of the voters.
+    voters: Vec<u64>,
     metadata: LastApplied,
+    /// Everything before this position has expired or is in the bucket. `None`: the metadata cannot be read.
+    needed_from: Option<u64>,
     end: End,
 }
 
@@ -114,12 +133,18 @@ impl Survivor {
                 dir.display()
             );
         };
-        let metadata = match ReadOnlyKv::open(&dir.join("metadata")) {
-            Ok(kv) => LastApplied::read(&kv)?,
-            Err(_) => LastApplied::default(),
-        };
+        let kv = ReadOnlyKv::open(&dir.join("metadata")).ok();
+        let metadata = kv.as_ref().map(|kv| LastApplied::read(kv)).transpose()?;
+        let metadata = metadata.unwrap_or_default();
+        let needed_from =
+            kv.and_then(|kv| Some(stored_trim(&kv).ok()?.max(stored_up_to(&kv).ok()?)));
         let known = metadata.membership.as_deref().map(members).transpose()?;
-        let mut others: Vec<Member> = known.map(|known| known.voters).unwrap_or_default();
+        let voters = match &known {
+            Some(known) => known.voters.iter().map(|voter| voter.node_id).collect(),
+            // Without the metadata every member may be a voter.
+            None => belongs.members.iter().map(|(id, _)| *id).collect(),
+        };
+        let mut others = known.map_or_else(Vec::new, |known| known.voters);
         // The log may have a newer membership than the last applied one.
         others.extend(
             belongs
@@ -136,11 +161,13 @@ impl Survivor {
             set,
             belongs,
             others,
+            voters,
             metadata,
+            needed_from,
         })
     }
 
-    fn refuse_if_not_needed(&self, secret: &Secret) -> anyhow::Result<()> {
+    fn refuse_if_alone(&self) -> anyhow::Result<()> {
         let belongs = &self.belongs;
         let is_alone = !belongs.members.is_empty() || belongs.founders.len() <= 1;
         if self.others.is_empty() && is_alone {
@@ -149,7 +176,44 @@ impl Survivor {
                 self.directory.path.display()
             );
         }
-        refuse_if_answered(&self.others, secret, &self.set, &belongs.cluster_id)
+        Ok(())
+    }
+
+    /// `name` is the `brokerName`, or empty if the store does not tell it.
+    fn survey(&self, name: &str, args: &Args) -> anyhow::Result<Survey> {
+        let (dir, belongs) = (&self.directory.path, &self.belongs);
+        let (index, term) = self.end.last.unwrap_or_default();
+        let marks_doubt = |name: &&str| dir.join(name).exists();
+        let own = LogCopy {
+            name: belongs.name.clone(),
+            place: dir.display().to_string(),
+            node_id: belongs.node_id,
+            state: CopyState::Answers,
+            end: Some(LogEnd { term, index }),
+            last_stored_ms: self.end.stored_ms,
+            start: self.directory.start(),
+            start_stored_ms: (self.directory.log_start()).map_or(0, |mark| mark.store_timestamp),
+            needed_from: self.needed_from,
+            in_doubt: self.end.missing || ["doubt", "quarantine"].iter().any(marks_doubt),
+            ..LogCopy::default()
+        };
+        let mut itself = belongs
+            .members
+            .iter()
+            .map(|(id, node)| Member::new(*id, node));
+        let itself = itself.find(|member| member.node_id == belongs.node_id);
+        let members = self.others.iter().chain(&itself);
+        let members = members.map(|m| unqueried(m, self.voters.contains(&m.node_id)));
+        let surveyor = Surveyor {
+            set: if name.is_empty() { &self.set } else { name }.to_owned(),
+            group: self.set.clone(),
+            cluster_id: belongs.cluster_id.clone(),
+            own,
+            members: members.collect(),
+            registered: Vec::new(),
+        };
+        let url = args.bucket.clone().or_else(|| crate::tiered::url_in(dir));
+        (args.reach).survey(surveyor, url.as_deref().zip(Some(&args.s3)))
     }
 
     fn summary(&self) -> String {
@@ -163,48 +227,25 @@ impl Survivor {
         )
     }
 
+    /// What the survey does not say.
     fn statement(&self) -> String {
-        let (dir, belongs, end) = (&self.directory.path, &self.belongs, &self.end);
-        let (last, term) = end.last.unwrap_or_default();
+        let (dir, belongs) = (&self.directory.path, &self.belongs);
+        let (last, _) = self.end.last.unwrap_or_default();
         let applied = self.metadata.applied.map_or(0, |applied| applied.index);
-        let mut names: Vec<&str> = self
-            .others
-            .iter()
-            .map(|member| member.name.as_str())
-            .collect();
-        names.dedup();
-        let doubts = ["doubt", "quarantine"]
-            .iter()
-            .any(|name| dir.join(name).exists());
         let mut text = format!(
-            "{} is {} of the set {}.\n\
-             It has the log up to entry {last} of term {term} ({}); {}.\n\
-             Known to be committed are the entries up to {applied}{}.\n",
+            "{} is {} of the set {}.\nKnown to be committed are the entries up to {applied}{}.\n",
             dir.display(),
             belongs.name,
             self.set,
-            HumanBytes(end.position),
-            match end.stored_ms {
-                ..=0 => "it has no message".to_owned(),
-                ms => format!("the last message was stored {}", time::show(ms)),
-            },
             match applied < last {
                 true => "; later ones will count as committed, too",
                 false => "",
             },
         );
-        if end.missing || doubts {
-            text += "The end of this log is in doubt: messages that were acknowledged may be missing at its end.\n";
-        }
         if belongs.removed {
             text += "It was removed from the set: it has nothing that was stored since.\n";
         }
-        text + &format!(
-            "What {} stored and this one did not get is lost. None of them can come back into this set.\n\
-             None of them answers. If they run where this machine cannot reach them, they still serve: stop or \
-             fence them first.\n",
-            names.join(", ")
-        )
+        text
     }
 
     fn go_alone(&self) -> anyhow::Result<()> {
@@ -239,34 +280,6 @@ pub fn before(voters: usize) -> String {
     }
 }
 
-/// Refuses while another replica answers: otherwise two sets with the same name would accept messages.
-fn refuse_if_answered(
-    others: &[Member],
-    secret: &Secret,
-    set: &str,
-    cluster_id: &str,
-) -> anyhow::Result<()> {
-    let peer_secret = secret.peer_secret()?;
-    let runtime = tokio::runtime::Builder::new_current_thread();
-    let runtime = { runtime }.enable_all().build()?;
-    for member in others {
-        let answer = runtime.block_on(who_answers(
-            &member.peer_addr,
-            peer_secret.as_ref(),
-            set,
-            cluster_id,
-        ));
-        if let Some(name) = answer.map_err(anyhow::Error::msg)? {
-            bail!(
-                "{name} answers at {}: when a majority of the set can run, start it instead; otherwise stop \
-                {name} first and continue with the replica whose last entry is the newest",
-                member.peer_addr
-            );
-        }
-    }
-    Ok(())
-}
-
 /// The end of the log.
 struct End {
     last: Option<(u64, u64)>,
@@ -284,7 +297,9 @@ impl End {
         let from = checkpoint.map_or(start, |mark| mark.position.max(start));
         let mut walk = directory.log.walk(from, None);
         let mut end = Self {
-            last: None,
+            last: (checkpoint.filter(|mark| mark.position >= start))
+                .or_else(|| directory.log_start())
+                .map(|mark| (mark.index, mark.term)),
             position: from,
             stored_ms: checkpoint.map_or(0, |mark| mark.store_timestamp),
             missing: false,

@@ -89,7 +89,7 @@ async fn one_of_three_goes_on_and_the_others_never_come_back_into_it() {
     cluster.stop_one(leader).await;
     cluster.stop_one(other).await;
     let asked = mqstore(&[&"recover-alone", &dir]);
-    assert!(asked.out.contains("What n"), "{asked:#?}");
+    assert!(asked.out.contains("could not be queried"), "{asked:#?}");
     assert!(asked.refused().contains("nothing was changed"));
     assert!(tree(&dir) == before, "nothing is changed before a yes");
 
