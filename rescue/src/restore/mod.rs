@@ -19,6 +19,7 @@ use raftmq_store::vfs::{FileSystem, ReadOnlyFs, RealFs};
 
 use crate::sets::root::{self, FOLDER, LIST, SetList};
 use crate::sets::{self, Choice, default_names, listed};
+use crate::survey::Reach;
 use crate::writer::sync_dir;
 use copies::{Copies, SetCopy};
 use store::{NO_CONTENT, Origin, is_occupied};
@@ -48,6 +49,8 @@ pub struct Args {
     raft_self_id: Option<String>,
     #[command(flatten)]
     choice: Choice,
+    #[command(flatten)]
+    reach: Reach,
     #[command(flatten)]
     bucket: bucket::Options,
 }
@@ -82,11 +85,12 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
             let _lock = begin(dir)?;
             let root = dir.ancestors().nth(if is_in_a_root { 2 } else { 0 });
             mark_other_sets(root.unwrap_or(dir), &copies)?;
-            let made = store::restore(&only.origin, dir, args.raft_self_id.as_deref())?;
+            let made =
+                store::restore(&only.origin, dir, args.raft_self_id.as_deref(), &args.reach)?;
             restored.push((only, made));
             Vec::new()
         }
-        _ => restore_into_root(dir, args.raft_self_id.as_ref(), &copies, &mut restored)?,
+        _ => restore_into_root(dir, args, &copies, &mut restored)?,
     };
     let voters = restored.iter().map(|(_, made)| made.voters).max();
     name_missing_sets(&args.backup, dir, &copies, voters.unwrap_or(0))?;
@@ -126,10 +130,11 @@ fn mark_other_sets(root: &Path, copies: &Copies) -> anyhow::Result<()> {
 /// Restores each set into `sets/NAME`, and adds it to `restored`. Returns the sets that failed.
 fn restore_into_root<'a>(
     root: &Path,
-    own_name: Option<&String>,
+    args: &Args,
     copies: &'a Copies,
     restored: &mut Vec<(&'a SetCopy, Alone)>,
 ) -> anyhow::Result<Vec<String>> {
+    let own_name = args.raft_self_id.as_ref();
     let _other_sets = claim_root(root, &copies.chosen)?;
     let mut list = SetList::read(root)?;
     let manifest = |copy: &SetCopy| copy.origin.manifest();
@@ -155,7 +160,12 @@ fn restore_into_root<'a>(
 
     let mut failed = Vec::new();
     for (copy, dir, _lock) in targets {
-        match store::restore(&copy.origin, &dir, own_name.map(String::as_str)) {
+        match store::restore(
+            &copy.origin,
+            &dir,
+            own_name.map(String::as_str),
+            &args.reach,
+        ) {
             Ok(made) => {
                 let mut members = made.old_members.iter();
                 let own = members.rfind(|member| Some(&member.name) == own_name);

@@ -21,7 +21,8 @@ use crate::backup::manifest::Manifest;
 use crate::backup::snapshot_path;
 use crate::log::{Found, LogFiles};
 use crate::progress::Progress;
-use crate::tiered::after_new_id;
+use crate::survey::Reach;
+use crate::tiered::{after_new_id, url_in};
 use crate::writer::sync_dir;
 use crate::{print, time};
 
@@ -71,7 +72,12 @@ impl Origin {
 }
 
 /// Fills a directory after [`begin`]. `name` is that of the replica; `None`: [`default_name`].
-pub fn restore(origin: &Origin, dir: &Path, name: Option<&str>) -> anyhow::Result<Alone> {
+pub fn restore(
+    origin: &Origin,
+    dir: &Path,
+    name: Option<&str>,
+    reach: &Reach,
+) -> anyhow::Result<Alone> {
     let manifest = match origin {
         Origin::Directory(backup) => copy(backup, dir)?,
         Origin::Bucket(backup) => backup.copy_to(dir)?,
@@ -120,6 +126,9 @@ pub fn restore(origin: &Origin, dir: &Path, name: Option<&str>) -> anyhow::Resul
         Origin::Directory(_) => print(&after_new_id(dir, &manifest.cluster_id, &made.cluster_id))?,
         Origin::Bucket(backup) => backup.print_outlook(dir, &manifest)?,
     }
+    let url = url_in(dir).filter(|_| matches!(origin, Origin::Directory(_)));
+    let old_set = (&*manifest.set, &*manifest.cluster_id);
+    print(&reach.after_restore(dir, old_set, last, &made.old_members, url.as_deref()))?;
     Ok(made)
 }
 

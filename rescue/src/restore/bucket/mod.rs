@@ -10,11 +10,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
-use raftmq_bucket::{Bucket, BucketUrl, S3Options};
+use raftmq_bucket::{Bucket, BucketUrl};
 use raftmq_tiered::backup::restore::{Backup, Unreachable};
 use raftmq_tiered::names::{Area, SetFolder, escape, unescape};
 use tokio::runtime::Runtime;
 
+use crate::s3_options::S3Args;
 use crate::sets::{Choice, listed};
 use crate::{print, time};
 use choice::Candidate;
@@ -33,24 +34,8 @@ pub struct Options {
     /// The backup to use for a set that has several; may be repeated
     #[arg(long = "cluster-id", value_name = "ID")]
     cluster_ids: Vec<String>,
-    /// As the broker's tieredStoreEndpoint
-    #[arg(long, value_name = "URL")]
-    endpoint: Option<String>,
-    /// As tieredStoreRegion
-    #[arg(long, value_name = "NAME")]
-    region: Option<String>,
-    /// As tieredStoreAddressStyle
-    #[arg(long, value_name = "STYLE")]
-    address_style: Option<String>,
-    /// As tieredStoreCredentialsFile
-    #[arg(long, value_name = "FILE")]
-    credentials_file: Option<String>,
-    /// As tieredStoreRole
-    #[arg(long, value_name = "ROLE")]
-    role: Option<String>,
-    /// As tieredStoreRoleEndpoint
-    #[arg(long, value_name = "URL")]
-    role_endpoint: Option<String>,
+    #[command(flatten)]
+    s3: S3Args,
 }
 
 /// An opened bucket.
@@ -82,15 +67,7 @@ impl Source {
             return Ok(None);
         };
         let url: BucketUrl = text.parse().map_err(anyhow::Error::msg)?;
-        let text = |option: &Option<String>| option.clone().unwrap_or_default();
-        let s3 = S3Options {
-            endpoint: text(&options.endpoint),
-            region: text(&options.region),
-            address_style: text(&options.address_style),
-            credentials_file: text(&options.credentials_file),
-            role: text(&options.role),
-            role_endpoint: text(&options.role_endpoint),
-        };
+        let s3 = options.s3.options();
         let bucket = raftmq_bucket::open(&url, &s3).with_context(|| {
             format!("open {url} (`mqstore restore --help` names the option for each setting)")
         })?;
