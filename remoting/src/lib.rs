@@ -47,6 +47,7 @@ pub mod settings_text;
 pub mod signature;
 pub mod slices;
 pub mod stream;
+pub mod survey;
 mod sweeper;
 pub mod tls;
 pub mod unread;

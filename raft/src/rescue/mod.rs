@@ -5,6 +5,8 @@ pub(crate) mod alone;
 mod generation;
 mod source;
 pub(crate) mod succession;
+pub(crate) mod survey;
+mod tally;
 
 use std::path::Path;
 
@@ -18,6 +20,8 @@ pub use generation::{Ancestor, Origin, ancestors, replaced_ancestors};
 /// The least offset at which a queue goes on after a jump.
 pub use raftmq_remoting::offset_jump::MIN_JUMP as OFFSET_GAP;
 pub use source::{Source, list_sets, running_sets, who_answers};
+pub use survey::{Registered, Surveyor, unqueried};
+pub use tally::Tally;
 
 use crate::log::types::{decode_stored, highest_id};
 use crate::log::vote::decode_vote;

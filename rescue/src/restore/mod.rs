@@ -19,6 +19,7 @@ use raftmq_store::vfs::{FileSystem, ReadOnlyFs, RealFs};
 
 use crate::sets::root::{self, FOLDER, LIST, SetList};
 use crate::sets::{self, Choice, default_names, listed};
+use crate::survey::Reach;
 use crate::writer::sync_dir;
 use copies::{Copies, SetCopy};
 use store::{NO_CONTENT, Origin, is_occupied};
@@ -51,6 +52,8 @@ pub struct Args {
     replace: bool,
     #[command(flatten)]
     choice: Choice,
+    #[command(flatten)]
+    reach: Reach,
     #[command(flatten)]
     bucket: bucket::Options,
 }
@@ -85,12 +88,7 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
             let _lock = begin(dir)?;
             let root = dir.ancestors().nth(if is_in_a_root { 2 } else { 0 });
             mark_other_sets(root.unwrap_or(dir), &copies)?;
-            let made = store::restore(
-                &only.origin,
-                dir,
-                args.raft_self_id.as_deref(),
-                args.replace,
-            )?;
+            let made = store::restore(&only.origin, dir, args.raft_self_id.as_deref(), args)?;
             restored.push((only, made));
             Vec::new()
         }
@@ -168,7 +166,7 @@ fn restore_into_root<'a>(
             &copy.origin,
             &dir,
             own_name.map(String::as_str),
-            args.replace,
+            args,
         ) {
             Ok(made) => {
                 let mut members = made.old_members.iter();

@@ -14,6 +14,7 @@ use raftmq_store::commitlog::marks::Mark;
 use raftmq_store::vfs::{FileSystem, ReadOnlyFs, RealFs};
 use raftmq_store::{DirectoryLock, snapshots};
 
+use super::Args;
 use super::bucket::BucketCopy;
 use super::new_log::NewLog;
 use crate::alone::before;
@@ -21,7 +22,7 @@ use crate::backup::manifest::Manifest;
 use crate::backup::snapshot_path;
 use crate::log::{Found, LogFiles};
 use crate::progress::Progress;
-use crate::tiered::after_new_id;
+use crate::tiered::{after_new_id, url_in};
 use crate::writer::sync_dir;
 use crate::{print, time};
 
@@ -70,14 +71,14 @@ impl Origin {
     }
 }
 
-/// Fills a directory after [`begin`]. `name` is that of the replica; `None`: [`default_name`]. With `replace` the name servers
-/// will refuse the old set.
+/// Fills a directory after [`begin`]. `name` is that of the replica; `None`: [`default_name`].
 pub fn restore(
     origin: &Origin,
     dir: &Path,
     name: Option<&str>,
-    replace: bool,
+    args: &Args,
 ) -> anyhow::Result<Alone> {
+    let (replace, reach) = (args.replace, &args.reach);
     let manifest = match origin {
         Origin::Directory(backup) => copy(backup, dir)?,
         Origin::Bucket(backup) => backup.copy_to(dir)?,
@@ -136,6 +137,9 @@ pub fn restore(
         Origin::Directory(_) => print(&after_new_id(dir, &manifest.cluster_id, &made.cluster_id))?,
         Origin::Bucket(backup) => backup.print_outlook(dir, &manifest)?,
     }
+    let url = url_in(dir).filter(|_| matches!(origin, Origin::Directory(_)));
+    let old_set = (&*manifest.set, &*manifest.cluster_id);
+    print(&reach.after_restore(dir, old_set, last, &made.old_members, url.as_deref()))?;
     Ok(made)
 }
 
