@@ -61,7 +61,10 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
     let mut changed = Vec::new();
     let failed = sets.for_each(&chosen, |set| {
         let read = Survivor::read(set).and_then(|survivor| {
-            survivor.refuse_if_alone()?;
+            // A set of one that a restore has replaced comes back only as a new generation.
+            if !args.accept_data_loss {
+                survivor.refuse_if_alone()?;
+            }
             let survey = survivor.survey(&set.name, args)?;
             print(&(survivor.statement() + &survey.report()))?;
             match survey.refusal(Step::RecoverAlone, args.accept_data_loss) {
@@ -172,7 +175,8 @@ impl Survivor {
         let is_alone = !belongs.members.is_empty() || belongs.founders.len() <= 1;
         if self.others.is_empty() && is_alone {
             bail!(
-                "{} is a set of one replica already: start the broker",
+                "{} is a set of one replica already: start the broker. If a restore has replaced it, --accept-data-loss \
+                goes back to it",
                 self.directory.path.display()
             );
         }

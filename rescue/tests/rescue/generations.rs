@@ -92,6 +92,16 @@ async fn only_a_restore_with_replace_fences_the_old_set_for_good() {
             eventually("the old set registers", || is_registered(&service)).await;
         }
         service.stop().await.unwrap();
+        if replaces {
+            // The operator goes back to the old set.
+            let dir = old.store_dir();
+            mqstore(&[&"recover-alone", &dir, &"-y", &"--accept-data-loss"]).good();
+            let service = serve(at(&names, &dir)).await;
+            eventually("the old log registers", || is_registered(&service)).await;
+            let sent = client(&service).invoke(Send::to("T").command()).await;
+            assert_eq!(sent.code, 0);
+            service.stop().await.unwrap();
+        }
         names.shutdown().await;
     }
 }
