@@ -174,7 +174,7 @@ impl Survey {
         if copy.is_backup {
             return format!(
                 "stop the brokers of {set}, set their directories aside, and run `mqstore restore {} DIR --set {set} \
-                 --cluster-id {}`",
+                 --cluster-id {} --replace`",
                 copy.place, self.cluster_id
             );
         }

@@ -31,7 +31,7 @@ pub async fn look(admin: &Admin, set: &str, addrs: &[String]) -> Vec<Finding> {
         }
         None => format!(
             "start a broker that has its directory, and run this check again. Only if all its disks are lost, run \
-             `mqstore restore BACKUP DIR --set {set}`"
+             `mqstore restore BACKUP DIR --set {set} --replace`"
         ),
     };
     findings.push(finding("next", format!("next: {next}")));
