@@ -144,3 +144,40 @@ async fn an_envelope_that_many_messages_share_counts_for_each_of_them() {
         .await;
     assert_eq!(answer.code, 0, "{}", remark(&answer));
 }
+
+/// Java 5 gives a batch an id, and with automatic batching the keys of all its messages.
+#[tokio::test(flavor = "multi_thread")]
+async fn each_message_of_a_batch_has_its_own_id_and_keys() {
+    let broker = TestBroker::start().await;
+    let items = [
+        item(b"a", b"UNIQ_KEY\x01U0\x02KEYS\x01k0\x02own\x01mine\x02"),
+        item(b"b", b"UNIQ_KEY\x01U1\x02KEYS\x01k1\x02"),
+        item(b"c", b"UNIQ_KEY\x01U2\x02"),
+    ];
+    let envelope = [("UNIQ_KEY", "E"), ("KEYS", "k0 k1"), ("own", "common")];
+    let without_any = [item(b"d", b""), item(b"e", b"")];
+    for body in [items.concat(), without_any.concat()] {
+        let send = batch("T", body).properties(&envelope);
+        assert_eq!(broker.client.invoke(send.command()).await.code, 0);
+    }
+    let stored = records(&broker.pull("T", 0).await);
+    let stored = stored.iter().map(|message| {
+        let pairs = message.properties.iter().map(|(k, v)| format!("{k}={v}"));
+        let mut pairs = Vec::from_iter(pairs);
+        let stamps = pairs.split_off(pairs.len() - 3).join(",");
+        assert_eq!(
+            stamps,
+            "MSG_REGION=DefaultRegion,CLUSTER=DefaultCluster,TRACE_ON=true"
+        );
+        pairs.sort();
+        pairs.join(",")
+    });
+    let expected = [
+        "KEYS=k0,UNIQ_KEY=U0,own=mine",
+        "KEYS=k1,UNIQ_KEY=U1,own=common",
+        "UNIQ_KEY=U2,own=common",
+        "KEYS=k0 k1,UNIQ_KEY=E,own=common",
+        "KEYS=k0 k1,UNIQ_KEY=E-1,own=common",
+    ];
+    assert_eq!(Vec::from_iter(stored), expected);
+}

@@ -1,5 +1,6 @@
 //! Topics with `duplicate.window`: a repeated send is stored once, and no other send is dropped.
 
+mod deliveries;
 mod fail_over;
 mod waiting_messages;
 

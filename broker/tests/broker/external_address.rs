@@ -1,6 +1,7 @@
 //! `externalAddress`, and requests for routes at a broker. Each set here has one replica, in a process of its own.
 
 mod faults;
+mod pairs;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, TcpListener};

@@ -44,9 +44,10 @@ impl RouteTable {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
+    use std::time::{Duration, Instant};
 
     use raftmq_remoting::body::TopicConfig;
+    use raftmq_remoting::message::perm;
 
     use super::*;
     use crate::route_table::Registration;
@@ -68,11 +69,17 @@ mod tests {
             broker_name: set.to_owned(),
             addr: format!("{set}:{id}"),
             broker_id: id,
+            // The slave of a pair registers so.
+            enable_acting_master: (set == "pair" && id != 0).then_some(true),
             external,
             ..Registration::default()
         };
         let topics = &mut registration.body.topic_config_serialize_wrapper;
-        let two = ["T", "U"].map(|topic| (topic.to_owned(), TopicConfig::default()));
+        let config = TopicConfig {
+            perm: perm::READ | perm::WRITE,
+            ..TopicConfig::default()
+        };
+        let two = ["T", "U"].map(|topic| (topic.to_owned(), config.clone()));
         topics.topic_config_table.extend(two);
         table.register(registration, Instant::now()).unwrap();
     }
@@ -122,6 +129,34 @@ mod tests {
         ] {
             register(&table, "b", 0, Some(of_b));
             assert_eq!(addresses(&table), expected);
+        }
+    }
+
+    #[test]
+    fn a_set_loses_its_write_permission_only_after_some_seconds_without_a_master() {
+        for (set, order) in [("pair", [0, 1]), ("pair", [1, 0]), ("three", [0, 1])] {
+            let (table, start) = (RouteTable::default(), Instant::now());
+            let is_writable_after = |seconds| {
+                table.evict(start + Duration::from_secs(seconds));
+                perm::is_writable(table.route("T", false).unwrap().queue_datas[0].perm)
+            };
+            for id in order {
+                register(&table, set, id, Some(port(0)));
+            }
+            assert!(is_writable_after(0) && is_writable_after(20));
+            // A short outage does not count towards the next one.
+            for outage in [25, 40] {
+                register(&table, set, 0, Some(port(0)));
+                register(&table, set, order[1], Some(port(0)));
+                table.unregister(set, &format!("{set}:0"));
+                assert!(is_writable_after(outage), "{set} {order:?}");
+                assert!(is_writable_after(outage + 5), "{set} {order:?}");
+            }
+            assert!(!is_writable_after(50), "{set} {order:?}");
+            register(&table, set, 1, Some(port(0)));
+            assert!(!is_writable_after(51), "{set} {order:?}");
+            register(&table, set, 0, Some(port(0)));
+            assert!(is_writable_after(52), "{set} {order:?}");
         }
     }
 }

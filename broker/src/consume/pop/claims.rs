@@ -125,4 +125,14 @@ mod tests {
         claims.take(3, Side::Consumer, &id, 1);
         assert_eq!(claims.take(4, Side::Revival, &id, 1), 1, "a new term");
     }
+
+    #[test]
+    fn a_caller_of_an_earlier_term_claims_nothing() {
+        let id = super::super::pop_id("G", "T", 0, 7, 1);
+        let mut claims = Claims::default();
+        assert_eq!(claims.take(5, Side::Consumer, &id, 0b001), 0b001);
+        assert_eq!(claims.take(3, Side::Revival, &id, 0b010), 0);
+        assert_eq!(claims.take(3, Side::Consumer, &id, 0b100), 0);
+        assert_eq!(claims.take(5, Side::Revival, &id, 0b111), 0b110);
+    }
 }

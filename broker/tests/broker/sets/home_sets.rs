@@ -1,5 +1,6 @@
 //! On a topic with `duplicate.window` the id of a message chooses its set, whichever set its producer asks.
 
+mod other_clusters;
 mod other_sets;
 
 use raftmq_remoting::clock::machine_ms;
