@@ -61,6 +61,8 @@ pub mod extra {
     pub const OWN_ADDRESSES: &str = "__RAFTMQ_OWN_ADDRESSES";
     /// The response to GET_BROKER_MEMBER_GROUP of a name server that remembers sets: a value of [`super::set_memory`].
     pub const SET_MEMORY: &str = "__RAFTMQ_SET_MEMORY";
+    /// The response to GET_BROKER_MEMBER_GROUP: how long ago the name server last heard from the master, ms.
+    pub const MASTER_SILENT_MS: &str = "__RAFTMQ_MASTER_SILENT_MS";
     /// RAFT_TRANSFER_LEADER to the slave of a pair without its master: it becomes the successor of the set with this id.
     pub const SUCCESSOR_OF: &str = "__RAFTMQ_SUCCESSOR_OF";
     pub const ACCESS_KEY: &str = "AccessKey";
