@@ -5,6 +5,7 @@ pub mod backup;
 mod former_port;
 mod housekeeping;
 mod imports;
+mod member_reads;
 mod members;
 mod offset_gap;
 mod open;
@@ -39,6 +40,7 @@ use crate::wire::later_snapshot::LaterSnapshots;
 
 use former_port::FormerPort;
 use housekeeping::Housekeeping;
+pub use member_reads::QueuePart;
 pub use reads::TrimPoint;
 pub use sealed_log::SealedLog;
 pub use uploads::Uploads;

@@ -9,4 +9,5 @@ pub mod listener;
 mod own_copy;
 pub mod peer_server;
 pub mod ports;
+mod queue_part;
 pub mod replication;

@@ -26,7 +26,7 @@ use crate::members::campaign;
 use crate::members::founding::introduction;
 use crate::members::status::{decline_leadership, own_status};
 use crate::service::replication::{replicate, voted_term};
-use crate::service::{base_snapshot, founding, install_snapshot};
+use crate::service::{base_snapshot, founding, install_snapshot, queue_part};
 use crate::shared::Shared;
 use crate::wire::compatibility::Compatibility;
 use crate::wire::{self, AppendStream, Call};
@@ -351,6 +351,16 @@ impl Peer for PeerService {
         Ok(Response::new(pb::ReadLogResponse {
             entries: entries.into_iter().map(|e| e.bytes).collect(),
         }))
+    }
+
+    async fn read_queue(
+        &self,
+        request: Request<pb::ReadQueueRequest>,
+    ) -> Result<Response<pb::ReadQueueResponse>, Status> {
+        let shared = self.shared()?;
+        self.core(&shared, request.metadata())?;
+        let read = blocking::run(move || queue_part::read(&shared, request.get_ref()));
+        read.await.map_err(fatal)?.map(Response::new)
     }
 
     async fn read_tail(
