@@ -31,7 +31,7 @@ pub enum Location {
     Local,
     /// It has left the log, and the tiered store must be asked.
     Bucket,
-    /// Another member may have it. Its consumers wait, because that member gets the leadership.
+    /// Another member may have it. It is read from there ([`super::member_reads`]), or its consumers wait.
     Member,
     Expired,
 }
@@ -83,6 +83,23 @@ pub fn checked_first(
         Location::Member => Err(AT_MEMBER),
         Location::Local | Location::Bucket | Location::Expired => Ok(offset),
     }
+}
+
+/// Returns the first offset of a queue, also if only another member has its message.
+///
+/// # Errors
+/// A member that does not respond may have earlier messages.
+pub(crate) async fn first_in_set(
+    set: &BrokerSet,
+    topic: &str,
+    queue_id: i32,
+) -> Result<i64, Failure> {
+    let (first, _) = set.queue_range(topic, queue_id);
+    if let Ok(first) = checked_first(set, topic, queue_id, first) {
+        return Ok(first);
+    }
+    let oldest = set.read_from_member(topic, queue_id, 0).await;
+    Ok(oldest.ok_or(AT_MEMBER)?.first_offset().min(first))
 }
 
 impl BrokerSet {

@@ -26,6 +26,7 @@ pub mod health;
 pub mod home_sets;
 pub mod lookup;
 pub mod member_name_servers;
+pub(crate) mod member_reads;
 pub mod name_claim;
 pub mod name_servers;
 pub(crate) mod new_queues;
@@ -116,6 +117,7 @@ pub struct BrokerSet {
     pub disk: Disk,
     pub homes: HomeTable,
     duplicates: duplicates::DuplicateCheck,
+    member_reads: member_reads::MemberReads,
     /// Addresses of name servers that were found by a search, not in the settings.
     found_name_servers: Mutex<Vec<String>>,
     /// The version of the topic table at each name server.
@@ -180,6 +182,7 @@ impl BrokerSet {
             disk: Disk::default(),
             homes: HomeTable::default(),
             duplicates: duplicates::DuplicateCheck::default(),
+            member_reads: member_reads::MemberReads::default(),
             found_name_servers: Mutex::default(),
             registrations: Registrations::default(),
             external: external::ExternalState::default(),

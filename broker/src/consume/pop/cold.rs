@@ -1,15 +1,19 @@
-//! Pops of messages that are in the bucket. A round takes what the cache has, and the group is woken when a missing block arrives.
+//! Pops of messages that are in the bucket or at another member. A round takes what the cache has, and the group is woken when a
+//! missing block arrives.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use raftmq_remoting::ByteStr;
 use raftmq_tiered::read::{ColdMessages, Fetch};
 
 use super::Pops;
 use crate::set::expiring::{self, Location};
+use crate::set::member_reads::{MemberMessages, MemberRead};
 use crate::task::boxed;
 
 /// Cold queues of a topic that a group reads at a time. A pop takes a small part of a block, so reading hundreds of queues in
@@ -85,11 +89,26 @@ impl Pops {
             .cold()
             .ok()?
             .try_read_queue(topic, queue_id, offset);
-        let watch = |fetch| self.wake_after(((topic.to_owned(), queue_id), offset), fetch);
+        let place = || ((topic.to_owned(), queue_id), offset);
+        let watch = |fetch: Fetch| self.wake_after(place(), fetch.map(|_| true).boxed());
         read.map_err(watch).ok()
     }
 
-    fn wake_after(self: &Arc<Self>, place: (Queue, i64), fetch: Fetch) {
+    /// The messages from an offset on that another member has sent. None: they are being read, or cannot be read now.
+    pub(super) fn try_read_from_member(
+        self: &Arc<Self>,
+        topic: &str,
+        queue_id: i32,
+        offset: i64,
+    ) -> Option<MemberMessages> {
+        let read = self.set.try_read_from_member(topic, queue_id, offset);
+        let place = || ((topic.to_owned(), queue_id), offset);
+        let watch = |read: MemberRead| self.wake_after(place(), read.map(|m| m.is_some()).boxed());
+        read.map_err(watch).ok()
+    }
+
+    /// Wakes the topic's groups if `fetch` ends with true. A read that fails at once must not start the next round.
+    fn wake_after(self: &Arc<Self>, place: (Queue, i64), fetch: BoxFuture<'static, bool>) {
         let mut watched = self.cold.watched.lock();
         if watched.len() >= MAX_WATCHED || !watched.insert(place.clone()) {
             return;
@@ -97,10 +116,12 @@ impl Pops {
         drop(watched);
         let pops = self.clone();
         self.set.runtime.spawn(boxed(async move {
-            fetch.await;
+            let wakes = fetch.await;
             pops.cold.watched.lock().remove(&place);
             let ((topic, _), _) = place;
-            pops.waiting.wake_topic(&ByteStr::from(topic));
+            if wakes {
+                pops.waiting.wake_topic(&ByteStr::from(topic));
+            }
         }));
     }
 }

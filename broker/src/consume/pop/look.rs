@@ -9,7 +9,7 @@ use raftmq_remoting::message::{StoredRecord, inner_batch};
 use raftmq_remoting::slices::Slices;
 use raftmq_store::StoreError;
 use raftmq_store::pops::{InFlight, InOrder, PLACES, Pop as Handing, PopId, bit};
-use raftmq_tiered::read::ColdMessages;
+use raftmq_tiered::read::{ColdMessage, ColdMessages};
 
 use super::Pops;
 use super::proposed::Progress;
@@ -18,6 +18,7 @@ use crate::filter::MessageFilter;
 use crate::set::BrokerSet;
 use crate::set::expiring::{self, Location};
 use crate::set::lookup::{Queued, message_at_offset, read_local};
+use crate::set::member_reads::MemberMessages;
 
 /// Queue entries read for one filtered pop, as for a pull.
 const MAX_FILTERED_ENTRIES: usize = 800;
@@ -50,7 +51,7 @@ pub struct FoundMessages {
     /// Where to go on.
     pub next: i64,
     pub left: i64,
-    /// They are from the bucket.
+    /// They are from the bucket, or from another member.
     pub is_cold: bool,
 }
 
@@ -159,6 +160,27 @@ impl QueueReader<'_> {
         let read = self.pops.try_read(self.topic, self.queue_id, offset);
         self.has_missed.set(self.has_missed.get() || read.is_none());
         read
+    }
+
+    /// As [`Pops::try_read_from_member`].
+    fn try_read_member(&self, offset: i64) -> Option<MemberMessages> {
+        let read = (self.pops).try_read_from_member(self.topic, self.queue_id, offset);
+        self.has_missed.set(self.has_missed.get() || read.is_none());
+        read
+    }
+
+    /// The message at an offset before the local log. None: it cannot be read now. The inner None: it is gone for good.
+    fn try_read_one(&self, offset: i64) -> Option<Option<Bytes>> {
+        if self.locate(offset) != Location::Member {
+            let (place, read) = (
+                (self.topic, self.queue_id, offset),
+                self.try_read_cold(offset)?,
+            );
+            if let Ok(record) = message_at_offset(self.set, place, read) {
+                return Some(record);
+            }
+        }
+        Some(self.try_read_member(offset)?.message())
     }
 
     /// Messages for a group that does not consume in order.
@@ -326,14 +348,11 @@ impl QueueReader<'_> {
             let record = match read_local(set, topic, queue, offset) {
                 Ok(Queued::Local(record)) => Some(record),
                 Ok(Queued::Gone) => None,
-                Ok(Queued::NotLocal) => {
-                    let read = self.try_read_cold(offset);
-                    match read.map(|read| message_at_offset(set, (topic, queue, offset), read)) {
-                        Some(Ok(record)) => record,
-                        // Later ones must not pass it.
-                        _ => return Ok(Default::default()),
-                    }
-                }
+                Ok(Queued::NotLocal) => match self.try_read_one(offset) {
+                    Some(record) => record,
+                    // Later ones must not pass it.
+                    None => return Ok(Default::default()),
+                },
                 Err(error) => {
                     tracing::error!(topic, queue, offset, %error, "a popped message cannot be read");
                     continue;
@@ -371,30 +390,45 @@ impl QueueReader<'_> {
         };
         match self.locate(found.next) {
             Location::Local => self.read_log(&mut found, first)?,
-            Location::Bucket => self.read_bucket(&mut found, first),
-            // The group waits for that member. An offset that has just expired is passed by the next round.
-            Location::Member | Location::Expired => {}
+            Location::Bucket | Location::Member => self.read_cold(&mut found, first),
+            // An offset that has just expired is passed by the next round.
+            Location::Expired => {}
         }
         found.left = max - found.next;
         Ok(found)
     }
 
-    /// Reads cached messages of the bucket into `found`.
-    fn read_bucket(&self, found: &mut FoundMessages, first: Option<i64>) {
+    /// Reads cached messages of the bucket or of another member into `found`.
+    fn read_cold(&self, found: &mut FoundMessages, first: Option<i64>) {
         let (topic, queue) = (self.topic, self.queue_id);
         found.is_cold = true;
         if self.takes_turns && !self.pops.has_turn(self.group, topic, queue) {
             return self.has_missed.set(true);
         }
-        let messages = match self.try_read_cold(found.next) {
-            Some(Some(messages)) => messages,
-            Some(None) => {
-                let local = expiring::after_bucket(self.set, topic, queue, found.next);
-                found.next = local.unwrap_or(found.next);
+        if self.locate(found.next) != Location::Member {
+            match self.try_read_cold(found.next) {
+                Some(Some(messages)) => return self.select(found, first, messages),
+                Some(None) => {}
+                None => return,
+            }
+            if let Some(local) = expiring::after_bucket(self.set, topic, queue, found.next) {
+                found.next = local;
                 return;
             }
-            None => return,
-        };
+        }
+        if let Some(messages) = self.try_read_member(found.next) {
+            found.next = messages.first_offset();
+            self.select(found, first, messages.iter());
+        }
+    }
+
+    /// Adds the messages that the consumer wants and has room for.
+    fn select(
+        &self,
+        found: &mut FoundMessages,
+        first: Option<i64>,
+        messages: impl Iterator<Item = ColdMessage>,
+    ) {
         let is_wanted = |record: &[u8]| {
             let may_match = |record: StoredRecord<'_>| self.filter.may_match(record.tags_code());
             self.filter.wants_all()

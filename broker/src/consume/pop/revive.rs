@@ -1,7 +1,8 @@
 //! Messages that were popped and not acknowledged in time. The leader stores each again, for a retry topic of its group and
 //! topic, and ends its flight in the same entry, for its own term only. So a message is never lost, and never pending twice.
 //!
-//! Messages that are in the bucket come back beside the others ([`ColdRevivals`]), so a failing bucket holds up only those.
+//! Messages that are in the bucket or at another member come back beside the others ([`ColdRevivals`]), so a failing
+//! read holds up only those.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -80,13 +81,14 @@ impl ColdRevivals {
     /// Returns the due pops whose messages are local, and starts a job for the others.
     fn local_due(&mut self, pops: &Arc<Pops>, term: u64) -> Due {
         let (set, now) = (&pops.set, pops.set.now_ms());
-        let (popped, has_bucket) = (set.state().popped(), set.tiered.is_attached());
+        let popped = set.state().popped();
+        let has_cold = set.tiered.is_attached() || set.replica.lacks_messages();
         let is_cold = |topic: &str, queue_id, start| {
-            has_bucket && start < set.local_queue_range(topic, queue_id).0
+            has_cold && start < set.local_queue_range(topic, queue_id).0
         };
         let mut due = popped.due_where(now, MAX_DUE, |t, q, start| !is_cold(t, q, start));
         let room = MAX_DUE.saturating_sub(due.len());
-        let limit = if has_bucket { MAX_LEFT } else { room };
+        let limit = if has_cold { MAX_LEFT } else { room };
         let left = pops.auto_renewals.left(popped, now, limit).into_iter();
         let (cold, local): (Due, Due) =
             left.partition(|(id, _)| is_cold(&id.topic, id.queue_id, id.start));
@@ -95,7 +97,7 @@ impl ColdRevivals {
             self.left = cold;
         }
         while self.job.try_join_next().is_some() {}
-        if has_bucket && self.job.is_empty() {
+        if has_cold && self.job.is_empty() {
             let mut skipped = 0..self.skip;
             let is_next = |t: &str, q, start| is_cold(t, q, start) && skipped.next().is_none();
             let mut cold = popped.due_where(now, MAX_COLD_DUE, is_next);

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use raftmq_remoting::message::StoredRecord;
 use raftmq_remoting::slices::Slices;
-use raftmq_tiered::read::{ColdMessages, DEADLINE};
+use raftmq_tiered::read::{ColdMessage, DEADLINE};
 
 use super::Pulls;
 use super::read::{MAX_FILTERED_ENTRIES, ReadOutcome};
@@ -36,7 +36,7 @@ impl Pulls {
         };
         let (topic, queue_id, offset) = (&pull.topic, pull.queue_id, pull.offset);
         let outcome = match cold.try_read_queue(topic, queue_id, offset) {
-            Ok(Some(messages)) => self.select(&pull, messages),
+            Ok(Some(messages)) => self.select(&pull, offset, messages),
             Ok(None) => match expiring::after_bucket(&self.set, topic, queue_id, offset) {
                 Some(next) => self.retry_at(&pull, next),
                 None => ReadOutcome::AtMember,
@@ -63,12 +63,18 @@ impl Pulls {
         self.finish(pull, requester, outcome, may_wait);
     }
 
-    /// Takes the messages for one response. They are in memory, so the limits for reads from memory apply.
-    fn select(&self, pull: &CheckedPull, messages: ColdMessages) -> ReadOutcome {
+    /// Takes the messages for one response. They are in memory, so the limits for reads from memory apply. Without any,
+    /// the consumer continues at `next`.
+    pub(super) fn select(
+        &self,
+        pull: &CheckedPull,
+        mut next: i64,
+        messages: impl Iterator<Item = ColdMessage>,
+    ) -> ReadOutcome {
         let config = self.set.config();
         let most = config.max_count_memory.min(pull.count.max(1) as usize) as i64;
         let mut parts = Slices::default();
-        let (mut count, mut bytes, mut next, mut last_position) = (0, 0, pull.offset, 0);
+        let (mut count, mut bytes, mut last_position) = (0, 0, 0);
         for message in messages.take(MAX_FILTERED_ENTRIES.max(most as usize)) {
             let Ok(record) = StoredRecord::parse(&message.record) else {
                 break;

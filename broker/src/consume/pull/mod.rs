@@ -6,6 +6,7 @@
 //! gives all answers while its master is gone, and lets a consumer wait that is ahead of it.
 
 mod bucket;
+mod member;
 mod read;
 mod request;
 mod waiting;
@@ -32,9 +33,6 @@ pub use waiting::WaitingPull;
 
 /// How long a pull that may not wait for messages waits for its group's quota.
 const QUOTA_WAIT: Duration = Duration::from_secs(1);
-
-/// How long a pull is held whose messages are on another replica. Consumers repeat it at once.
-const ELSEWHERE_WAIT: Duration = Duration::from_millis(500);
 
 /// Why a pull cannot wait.
 pub const TOO_MANY_WAIT: &str = "[OVERLOAD]too many pulls are held, start flow control";
@@ -239,24 +237,6 @@ impl Pulls {
         });
     }
 
-    /// Tells a consumer to ask for the same offset again: another member may have it, and then gets the leadership.
-    fn retry_later(&self, mut pull: CheckedPull, requester: Box<dyn ConsumerRequest<PullResult>>) {
-        let Some((requester, seat)) = self.seat(&mut pull, requester) else {
-            return;
-        };
-        let position = self.position(&pull, pull.offset);
-        let position = QueuePosition {
-            min: position.min.min(pull.offset),
-            ..position
-        };
-        self.set.runtime.spawn(async move {
-            tokio::time::sleep(pull.suspend.unwrap_or_default().min(ELSEWHERE_WAIT)).await;
-            drop(seat);
-            let (status, name) = (PullStatus::Retry, "PULL_RETRY_IMMEDIATELY");
-            requester.answer(Ok(pull.without_messages(status, name, position)));
-        });
-    }
-
     fn finish(
         self: &Arc<Self>,
         pull: CheckedPull,
@@ -290,7 +270,7 @@ impl Pulls {
             ReadOutcome::Nothing { .. } | ReadOutcome::AtMember if !set.answers_pulls() => {
                 requester.answer(Err(Failure::NotMaster));
             }
-            ReadOutcome::AtMember => self.retry_later(pull, requester),
+            ReadOutcome::AtMember => self.read_member(pull, requester),
             // A leader without its lease may know less than a consumer who has read on at the next leader.
             ReadOutcome::Nothing { position, .. }
                 if pull.offset > position.max && set.lease_or_lone_slave().is_err() =>

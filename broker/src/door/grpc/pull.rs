@@ -292,10 +292,10 @@ impl Unary for QueryOffsetRequest {
         });
         hears.await.map_err(|_| Refused::Elsewhere)?;
         let lease = door.set.lease()?;
-        let (min, max) = door.set.queue_range(&topic, id);
+        let (_, max) = door.set.queue_range(&topic, id);
         let offset = match (self.query_offset_policy(), &self.timestamp) {
             (QueryOffsetPolicy::Beginning, _) => {
-                expiring::checked_first(&door.set, &topic, id, min)?
+                expiring::first_in_set(&door.set, &topic, id).await?
             }
             (QueryOffsetPolicy::End, _) => max,
             (QueryOffsetPolicy::Timestamp, None) => {

@@ -166,14 +166,17 @@ fn min_for_clients(door: &Door, topic: &str, min: i64, max: i64) -> i64 {
 pub fn min(door: &Arc<Door>, call: Call) {
     let h: GetMinOffsetRequestHeader = header!(call);
     with_lease_or_as_slave(door, call, |call, lease| {
-        let (offset, max) = door.set.queue_range(&h.topic, h.queue_id);
-        match expiring::checked_first(&door.set, &h.topic, h.queue_id, offset) {
-            Ok(offset) => {
-                let offset = min_for_clients(door, &h.topic, offset, max);
-                call.told(lease, &GetMinOffsetResponseHeader { offset });
+        let shared = door.clone();
+        door.set.runtime.spawn(boxed(async move {
+            match expiring::first_in_set(&shared.set, &h.topic, h.queue_id).await {
+                Ok(offset) => {
+                    let (_, max) = shared.set.queue_range(&h.topic, h.queue_id);
+                    let offset = min_for_clients(&shared, &h.topic, offset, max);
+                    call.told(lease, &GetMinOffsetResponseHeader { offset });
+                }
+                Err(failure) => shared.failed(call, failure),
             }
-            Err(failure) => door.failed(call, failure),
-        }
+        }));
     });
 }
 

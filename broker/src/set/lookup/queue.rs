@@ -107,8 +107,15 @@ impl ColdQueue {
     /// # Errors
     /// It cannot be read now.
     pub async fn message(&self, offset: i64) -> Result<Option<Bytes>, Failure> {
-        let response = self.read(offset).await?;
-        message_at_offset(&self.set, (&self.topic, self.queue_id, offset), response)
+        let (set, topic, queue_id) = (&self.set, self.topic.as_str(), self.queue_id);
+        if expiring::locate(set, topic, queue_id, offset) != Location::Member {
+            let response = self.read(offset).await?;
+            if let Ok(message) = message_at_offset(set, (topic, queue_id, offset), response) {
+                return Ok(message);
+            }
+        }
+        let messages = set.read_from_member(topic, queue_id, offset).await;
+        Ok(messages.ok_or_else(at_member)?.message())
     }
 
     /// The first messages of a range, from one block. Empty: the range has none.
