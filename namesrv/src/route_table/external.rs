@@ -1,12 +1,45 @@
 //! The `externalAddress` of a set in routes. It reaches any living replica, so it stands for the master also while there is none.
 //!
+//! A route with a master attracts producers. So a set that has had no master for longer than a fail-over takes loses its write
+//! permission in routes. Clients keep a route for 30 s, so it must not lose the permission sooner.
+//!
 //! Members are always kept under their own addresses: fencing by term and unregistering depend on them.
+
+use std::time::{Duration, Instant};
 
 use raftmq_remoting::body::{ExternalPort, TopicRouteData};
 
 use super::{BrokerSet, MASTER_ID, Registrations, RouteTable};
 
+/// The longest time without a master that counts as a fail-over.
+const LONGEST_FAIL_OVER: Duration = Duration::from_secs(8);
+
+/// The first and the last scan that have found a set without a master.
+pub(super) struct Outage {
+    since: Instant,
+    until: Instant,
+}
+
 impl BrokerSet {
+    /// Is called with each scan for silent brokers. The registration of a master ends the outage.
+    pub(super) fn note_outage(&mut self, now: Instant) {
+        if !self.members.contains_key(&MASTER_ID) {
+            let since = self.outage.as_ref().map_or(now, |outage| outage.since);
+            self.outage = Some(Outage { since, until: now });
+        }
+    }
+
+    /// Whether the length of an outage decides about the write permission, and not the registration of a slave.
+    pub(super) fn has_external_address(&self) -> bool {
+        self.external_port().is_some_and(|port| port.confirmed)
+    }
+
+    /// Whether routes lead to this set although it cannot take a message.
+    pub(super) fn has_long_outage(&self) -> bool {
+        let is_long = |outage: &Outage| outage.until - outage.since >= LONGEST_FAIL_OVER;
+        self.outage.as_ref().is_some_and(is_long) && self.has_external_address()
+    }
+
     /// The master has the newest state. Without one, a follower may still have the claim that the others know to be confirmed.
     fn external_port(&self) -> Option<&ExternalPort> {
         if let Some(master) = self.members.get(&MASTER_ID) {
@@ -25,6 +58,22 @@ impl Registrations {
 }
 
 impl RouteTable {
+    /// How long ago the master of a set was last heard. None: no master is registered.
+    pub(crate) fn master_silence(
+        &self,
+        cluster: &str,
+        broker_name: &str,
+        now: Instant,
+    ) -> Option<Duration> {
+        let state = self.state.read();
+        let set = state.sets.get(broker_name);
+        let master = set
+            .filter(|set| set.cluster == cluster)?
+            .members
+            .get(&MASTER_ID)?;
+        Some(now.saturating_duration_since(master.seen))
+    }
+
     /// Makes the external address of each set its master in a route. Followers keep their own addresses.
     pub fn use_external_addresses(&self, route: &mut TopicRouteData) {
         let state = self.state.read();
@@ -44,8 +93,6 @@ impl RouteTable {
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, Instant};
-
     use raftmq_remoting::body::TopicConfig;
     use raftmq_remoting::message::perm;
 

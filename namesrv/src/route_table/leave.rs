@@ -31,11 +31,15 @@ impl RouteTable {
         self.leave_where("its connection closed", |m| m.connection == connection)
     }
 
-    /// Removes every broker that has been silent for longer than its timeout.
+    /// Removes every broker that has been silent for longer than its timeout, and notes which sets have no master.
     pub fn evict(&self, now: Instant) -> Vec<MinIdChange> {
-        self.leave_where("silent for too long", |m| {
+        let changes = self.leave_where("silent for too long", |m| {
             now.saturating_duration_since(m.seen) > m.timeout
-        })
+        });
+        for set in self.state.write().sets.values_mut() {
+            set.note_outage(now);
+        }
+        changes
     }
 
     fn leave_where(&self, why: &str, gone: impl Fn(&super::Member) -> bool) -> Vec<MinIdChange> {
@@ -85,7 +89,7 @@ impl Registrations {
         tracing::info!(broker = broker_name, id, addr, why, "broker left");
         let set = self.sets.get(broker_name)?;
         let mut change = set.min_id_change(broker_name, Some(addr.to_owned()))?;
-        if set.enable_acting_master && id == MASTER_ID {
+        if set.enable_acting_master && id == MASTER_ID && !set.has_external_address() {
             self.edit_permissions(broker_name, |p| p & !perm::WRITE);
         }
         change.ha_addr = Some(ha_addr).filter(|_| id == MASTER_ID);

@@ -73,6 +73,8 @@ struct BrokerSet {
     refused: Vec<Member>,
     /// When the members were last checked because of them.
     probed: Option<Instant>,
+    /// For how long the set has had no master.
+    outage: Option<external::Outage>,
 }
 
 /// One registered broker process.

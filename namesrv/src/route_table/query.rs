@@ -34,10 +34,13 @@ impl RouteTable {
             let Some(set) = state.sets.get(name) else {
                 continue;
             };
-            let mut data = set.data(name);
+            let (mut data, mut queues) = (set.data(name), at.queues.clone());
+            if set.has_long_outage() {
+                queues.perm &= !perm::WRITE;
+            }
             if acting_master
                 && !topic.starts_with(SYNC_MEMBER_TOPIC_PREFIX)
-                && wants_acting_master(set, &at.queues)
+                && wants_acting_master(set, &queues)
                 && let Some((_, addr)) = data.broker_addrs.pop_first()
             {
                 data.broker_addrs.insert(MASTER_ID, addr);
@@ -55,7 +58,7 @@ impl RouteTable {
                 mappings.insert(name.clone(), Value::clone(mapping));
             }
             route.broker_datas.push(data);
-            route.queue_datas.push(at.queues.clone());
+            route.queue_datas.push(queues);
         }
         if route.broker_datas.is_empty() {
             return None;

@@ -95,7 +95,7 @@ impl RouteTable {
     ///   master replaces an old one at once, and never the other way round. The loser gets no error. It is not in the table until it registers
     ///   with another id.
     /// - The topics of a set are those of its master. In a set with an acting master they are those of the lowest id, without write
-    ///   permission. They replace the known ones if the id is new, if the data version differs, or if the set did not have the topic.
+    ///   permission; `external.rs` has the exception. They replace the known ones if the id is new, if the data version differs, or if the set did not have the topic.
     ///
     /// # Errors
     /// The table is unchanged, except that the address may have lost its older id, and another set the name.
@@ -208,9 +208,13 @@ impl Registrations {
         }
         set.members.insert(r.broker_id, member);
         let is_master = r.broker_id == MASTER_ID;
+        if is_master {
+            set.outage = None;
+        }
         let is_prime_slave =
             !is_master && r.enable_acting_master.is_some() && set.min_id() == Some(r.broker_id);
-        let without_write = (is_prime_slave && set.enable_acting_master) || set.write_wiped;
+        let acts_as_master = is_prime_slave && set.enable_acting_master;
+        let without_write = (acts_as_master && !set.has_external_address()) || set.write_wiped;
         let min_id_change = old_min_id
             .is_some_and(|min| r.broker_id < min)
             .then(|| set.min_id_change(&r.broker_name, None))
