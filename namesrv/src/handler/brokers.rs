@@ -130,6 +130,10 @@ impl NamesrvHandler {
         if let Some(claim) = self.routes.master_claim(&h.cluster_name, &h.broker_name) {
             response = response.with_header(&claim);
         }
+        let silence = (self.routes).master_silence(&h.cluster_name, &h.broker_name, Instant::now());
+        if let Some(silence) = silence {
+            response = response.with_ext(extra::MASTER_SILENT_MS, silence.as_millis().to_string());
+        }
         let memory = match self.known_sets.is_replicated(&h.broker_name) {
             None => return Ok(response),
             Some(_) if is_elsewhere => set_memory::OTHER_CLUSTER,
