@@ -79,6 +79,14 @@ pub fn disconnect(door: &Door, channel: &Channel, why: &str) {
     channel.close(why);
 }
 
+/// As [`disconnect`], for every client of the external port.
+pub(super) fn disconnect_all(door: &Door, why: &str) {
+    let open = Vec::from_iter(door.external_clients.open.lock().values().cloned());
+    for channel in open {
+        disconnect(door, &channel, why);
+    }
+}
+
 /// Disconnects them when an operator gives the set another port: a client would use its connection for the next set there.
 pub async fn follow_port(door: Arc<Door>) {
     let mut changes = door.set.external.changes();
@@ -86,16 +94,7 @@ pub async fn follow_port(door: Arc<Door>) {
     while changes.changed().await.is_ok() {
         let now = door.set.external.index();
         if std::mem::replace(&mut index, now).is_some_and(|before| Some(before) != now) {
-            let open: Vec<Channel> = door
-                .external_clients
-                .open
-                .lock()
-                .values()
-                .cloned()
-                .collect();
-            for channel in open {
-                disconnect(&door, &channel, "the set has left this external port");
-            }
+            disconnect_all(&door, "the set has left this external port");
         }
     }
 }

@@ -30,6 +30,7 @@ mod client_calls;
 mod clients;
 mod codes;
 mod consumers;
+pub(crate) mod cut_off_slave;
 mod dispatch;
 pub mod external;
 mod forward;
