@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use raftmq_store::TimerKey;
 
+use crate::set::per_term::PerTerm;
+
 /// How long timers with unreadable messages are skipped, so that timers due after them are delivered.
 const SKIP: Duration = Duration::from_secs(5);
 
@@ -14,8 +16,10 @@ const SKIP_EACH: Duration = Duration::from_micros(100);
 /// Timers that must not be proposed: those whose proposal in this term has no known outcome, and those that are being recalled.
 /// The lock is held from reading timers until the outcome of their proposal.
 #[derive(Default)]
-pub struct TimerClaims {
-    term: u64,
+pub struct TimerClaims(PerTerm<ClaimedTimers>);
+
+#[derive(Default)]
+struct ClaimedTimers {
     unknown: BTreeSet<TimerKey>,
     skipped: Option<SkippedTimers>,
 }
@@ -32,22 +36,18 @@ impl TimerClaims {
     /// Has to be called first after locking. False: a later term has begun.
     #[must_use]
     pub fn enter(&mut self, term: u64) -> bool {
-        if self.term < term {
-            self.term = term;
-            self.unknown.clear();
-            self.skipped = None;
-        }
-        self.term == term
+        self.0.enter(term).is_some()
     }
 
     pub fn is_unknown(&self, key: &TimerKey) -> bool {
-        self.unknown.contains(key)
+        self.0.latest().unknown.contains(key)
     }
 
     /// Skips `count` more due timers, up to `last`, for a while.
     pub fn skip(&mut self, last: TimerKey, count: usize) {
-        let before = self.skipped.as_ref().map_or(0, |known| known.count);
-        self.skipped = Some(SkippedTimers {
+        let skipped = &mut self.0.latest_mut().skipped;
+        let before = skipped.as_ref().map_or(0, |known| known.count);
+        *skipped = Some(SkippedTimers {
             last,
             count: before.saturating_add(count as u32),
             at: Instant::now(),
@@ -58,36 +58,37 @@ impl TimerClaims {
     pub fn skipped(&mut self) -> Option<TimerKey> {
         let is_over =
             |known: &mut SkippedTimers| known.at.elapsed() >= SKIP.max(SKIP_EACH * known.count);
-        self.skipped.take_if(is_over);
-        self.skipped.as_ref().map(|known| known.last)
+        let skipped = &mut self.0.latest_mut().skipped;
+        skipped.take_if(is_over);
+        skipped.as_ref().map(|known| known.last)
     }
 
     /// How many proposals have no known outcome.
     pub fn unknown(&self) -> usize {
-        self.unknown.len()
+        self.0.latest().unknown.len()
     }
 
     pub fn add_unknown(&mut self, keys: Vec<TimerKey>) {
-        self.unknown.extend(keys);
+        self.0.latest_mut().unknown.extend(keys);
     }
 
     /// Removes timers that were added in this term, after the outcome of their proposal.
     pub fn release(&mut self, term: u64, keys: &[TimerKey]) {
-        if self.term == term {
+        if let Some(claimed) = self.0.enter(term) {
             for key in keys {
-                self.unknown.remove(key);
+                claimed.unknown.remove(key);
             }
         }
     }
 
     /// All claimed timers.
     pub fn all(&self) -> Vec<TimerKey> {
-        self.unknown.iter().copied().collect()
+        self.0.latest().unknown.iter().copied().collect()
     }
 
     /// Removes the timers of [`Self::all`] that are not `pending` any more.
     pub fn settle(&mut self, pending: Vec<TimerKey>) {
-        self.unknown = pending.into_iter().collect();
+        self.0.latest_mut().unknown = pending.into_iter().collect();
     }
 
     /// Removes due timers that are not pending any more. `due` are the first `limit` pending ones after `after`.
@@ -98,12 +99,13 @@ impl TimerClaims {
         now_ms: i64,
         limit: usize,
     ) {
-        if self.unknown.is_empty() {
+        let unknown = &mut self.0.latest_mut().unknown;
+        if unknown.is_empty() {
             return;
         }
         let last = due.last().copied();
         let pending: BTreeSet<&TimerKey> = due.iter().collect();
-        self.unknown.retain(|key| {
+        unknown.retain(|key| {
             let seen =
                 Some(*key) > after && (due.len() < limit || last.is_some_and(|last| *key <= last));
             key.deliver_at_ms > now_ms || !seen || pending.contains(key)

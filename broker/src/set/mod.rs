@@ -30,6 +30,7 @@ pub(crate) mod member_reads;
 pub mod name_claim;
 pub mod name_servers;
 pub(crate) mod new_queues;
+pub(crate) mod per_term;
 pub mod quotas;
 pub mod register;
 pub mod settings;

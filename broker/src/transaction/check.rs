@@ -76,7 +76,10 @@ async fn round(of: &Arc<Transactions>, term: u64) {
 /// Releases transactions whose end or check had no known outcome. When a later entry is applied, the state holds the outcome.
 /// False: no later entry could be applied.
 async fn settle(of: &Arc<Transactions>, term: u64) -> bool {
-    let unknown = of.claimed.lock().unknown_in(term);
+    let unknown = match of.claimed.lock().enter(term) {
+        Some(claimed) => Vec::from_iter(claimed.unknown.iter().copied()),
+        None => return false,
+    };
     if unknown.is_empty() {
         return true;
     }
@@ -85,8 +88,8 @@ async fn settle(of: &Arc<Transactions>, term: u64) -> bool {
     };
     let proposal = of.set.entry(term, Vec::new(), vec![nothing]);
     let settled = matches!(of.set.proposed(proposal).await, Some(Ok(_)));
-    if settled {
-        of.claimed.lock().release(term, &unknown);
+    if settled && let Some(claimed) = of.claimed.lock().enter(term) {
+        claimed.release(&unknown);
     }
     settled
 }

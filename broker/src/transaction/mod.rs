@@ -27,6 +27,7 @@ use raftmq_store::PendingTransaction;
 
 use crate::clients::Clients;
 use crate::set::BrokerSet;
+use crate::set::per_term::PerTerm;
 
 pub use check::run;
 pub use end::TransactionEnd;
@@ -47,7 +48,7 @@ fn batch_bytes(set: &BrokerSet) -> usize {
 pub struct Transactions {
     set: Arc<BrokerSet>,
     clients: Arc<Clients>,
-    claimed: Mutex<ClaimedTransactions>,
+    claimed: Mutex<PerTerm<ClaimedTransactions>>,
 }
 
 impl Transactions {
@@ -63,20 +64,14 @@ impl Transactions {
 /// Transactions that are being ended or checked, by the position of their half message.
 #[derive(Default)]
 struct ClaimedTransactions {
-    term: u64,
     positions: HashSet<i64>,
     /// Those among them whose end or check had no known outcome.
     unknown: HashSet<i64>,
 }
 
 impl ClaimedTransactions {
-    fn unknown_in(&self, term: u64) -> Vec<i64> {
-        let known = (self.term == term).then_some(&self.unknown);
-        known.into_iter().flatten().copied().collect()
-    }
-
-    fn release(&mut self, term: u64, positions: &[i64]) {
-        for position in positions.iter().filter(|_| self.term == term) {
+    fn release(&mut self, positions: &[i64]) {
+        for position in positions {
             self.unknown.remove(position);
             self.positions.remove(position);
         }
@@ -93,16 +88,9 @@ struct TransactionClaim {
 }
 
 impl TransactionClaim {
-    /// None: it is claimed already.
+    /// None: it is claimed already, or a later term has begun.
     fn take(of: &Arc<Transactions>, term: u64, position: i64) -> Option<Self> {
-        let mut claimed = of.claimed.lock();
-        if claimed.term < term {
-            claimed.term = term;
-            claimed.positions.clear();
-            claimed.unknown.clear();
-        }
-        // A round of an earlier term may still run. It must not end transactions any more.
-        let mine = claimed.term == term && claimed.positions.insert(position);
+        let mine = of.claimed.lock().enter(term)?.positions.insert(position);
         mine.then(|| Self {
             of: of.clone(),
             term,
@@ -115,9 +103,9 @@ impl TransactionClaim {
 impl Drop for TransactionClaim {
     fn drop(&mut self) {
         let mut claimed = self.of.claimed.lock();
-        if claimed.term != self.term {
+        let Some(claimed) = claimed.enter(self.term) else {
             return;
-        }
+        };
         match self.stays {
             true => drop(claimed.unknown.insert(self.position)),
             false => drop(claimed.positions.remove(&self.position)),

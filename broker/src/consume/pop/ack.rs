@@ -83,7 +83,11 @@ impl Pops {
         }
         let mut ordered: Vec<ByteStr> = Vec::new();
         let mut claims = self.claims.lock();
-        claims.enter(role.term);
+        // Without any claim, the acknowledgement would count as late and be answered with success.
+        if !claims.enter(role.term) {
+            drop(claims);
+            return done(Err(ProposeError::WrongTerm.into()));
+        }
         if acks.iter().any(|ack| claims.revived(ack) != 0) {
             if Instant::now() >= deadline {
                 drop(claims);

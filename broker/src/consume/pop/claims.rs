@@ -8,6 +8,8 @@ use std::collections::HashMap;
 
 use raftmq_store::pops::{PopAck, PopId};
 
+use crate::set::per_term::PerTerm;
+
 /// Messages of one pop that are claimed, as bits.
 #[derive(Default)]
 struct ClaimedBits {
@@ -21,8 +23,7 @@ type Waiter = Box<dyn FnOnce() + Send>;
 /// Messages whose end is proposed in one term. The next term begins without claims, from applied state.
 #[derive(Default)]
 pub struct Claims {
-    term: u64,
-    pops: HashMap<PopId, ClaimedBits>,
+    pops: PerTerm<HashMap<PopId, ClaimedBits>>,
     waiters: Vec<Waiter>,
 }
 
@@ -43,23 +44,26 @@ impl ClaimedBits {
 }
 
 impl Claims {
-    /// Forgets the claims of earlier terms.
-    pub fn enter(&mut self, term: u64) {
-        if self.term < term {
-            self.term = term;
-            self.pops.clear();
-        }
+    /// Forgets the claims of earlier terms. False: a later term has begun.
+    #[must_use]
+    pub fn enter(&mut self, term: u64) -> bool {
+        self.pops.enter(term).is_some()
     }
 
     /// The messages of an acknowledgement that are being stored again, as bits.
     pub fn revived(&self, ack: &PopAck) -> u64 {
-        self.pops.get(&ack.id).map_or(0, |c| c.revived & ack.bits)
+        self.pops
+            .latest()
+            .get(&ack.id)
+            .map_or(0, |c| c.revived & ack.bits)
     }
 
-    /// Claims the messages that the other side has not claimed. Gives back their bits.
+    /// Claims the messages that the other side has not claimed. Gives back their bits: none if a later term has begun.
     pub fn take(&mut self, term: u64, side: Side, id: &PopId, bits: u64) -> u64 {
-        self.enter(term);
-        let claim = self.pops.entry(id.clone()).or_default();
+        let Some(pops) = self.pops.enter(term) else {
+            return 0;
+        };
+        let claim = pops.entry(id.clone()).or_default();
         let free = match side {
             // A second acknowledgement is answered, too.
             Side::Consumer => bits & !claim.revived,
@@ -67,18 +71,21 @@ impl Claims {
         };
         *claim.of(side) |= free;
         if claim.acknowledged | claim.revived == 0 {
-            self.pops.remove(id);
+            pops.remove(id);
         }
         free
     }
 
     /// Ends claims whose outcome is known.
     pub fn release(&mut self, term: u64, side: Side, acks: &[PopAck]) {
-        for ack in acks.iter().filter(|_| self.term == term) {
-            if let Some(claim) = self.pops.get_mut(&ack.id) {
+        let Some(pops) = self.pops.enter(term) else {
+            return;
+        };
+        for ack in acks {
+            if let Some(claim) = pops.get_mut(&ack.id) {
                 *claim.of(side) &= !ack.bits;
                 if claim.acknowledged | claim.revived == 0 {
-                    self.pops.remove(&ack.id);
+                    pops.remove(&ack.id);
                 }
             }
         }
@@ -86,7 +93,7 @@ impl Claims {
 
     /// Forgets claims without a known outcome whose messages are not in flight any more.
     pub fn keep(&mut self, in_flight: impl Fn(&PopId) -> bool) {
-        self.pops.retain(|id, _| in_flight(id));
+        self.pops.latest_mut().retain(|id, _| in_flight(id));
     }
 
     /// Runs `then` after the next outcome.
@@ -121,7 +128,7 @@ mod tests {
         claims.release(2, Side::Consumer, &[ack(0b111)]);
         assert_eq!(claims.take(3, Side::Revival, &id, 0b010), 0, "another term");
         claims.release(3, Side::Consumer, &[ack(0b111)]);
-        assert!(claims.pops.is_empty());
+        assert!(claims.pops.latest().is_empty());
         claims.take(3, Side::Consumer, &id, 1);
         assert_eq!(claims.take(4, Side::Revival, &id, 1), 1, "a new term");
     }
