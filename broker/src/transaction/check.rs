@@ -1,5 +1,5 @@
 //! Checks of transactions: the leader asks producers about those that have not ended. After `transactionCheckMax` checks it
-//! ends a transaction by itself.
+//! ends a transaction by itself ([`super::patience`]).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,6 +12,7 @@ use raftmq_remoting::message::{
 use raftmq_store::commitlog::CLOCK_WAS_AHEAD_MS;
 use raftmq_store::{Command, PendingTransaction};
 
+use super::patience::{Patience, Step};
 use super::{BATCH, TransactionClaim, Transactions, batch_bytes, claim, target};
 use crate::clients::line::{HalfMessage, Line, Notice};
 use crate::message::copy;
@@ -37,10 +38,15 @@ fn until_turn(now_ms: u64, rank: u64, interval_ms: u64) -> Duration {
 /// Checks transactions while this replica leads; for the life of the broker.
 pub async fn run(of: Arc<Transactions>) {
     let mut last = Instant::now();
+    let mut patience = Arc::new(Patience::new(0, last));
     loop {
         let interval = Duration::from_millis(of.set.config().transaction_check_interval_ms);
         let wait = interval.saturating_sub(last.elapsed());
         tokio::time::sleep(wait.min(MAX_SLEEP)).await;
+        let role = of.set.replica.role();
+        if role.serving && role.term != patience.term {
+            patience = Arc::new(Patience::new(role.term, Instant::now()));
+        }
         if last.elapsed() < interval {
             continue;
         }
@@ -48,26 +54,27 @@ pub async fn run(of: Arc<Transactions>) {
         tokio::time::sleep(until_turn(now_ms, rank as u64, interval.as_millis() as u64)).await;
         last = Instant::now();
         let role = of.set.replica.role();
-        if role.serving {
-            round(&of, role.term).await;
+        if role.serving && role.term == patience.term {
+            round(&of, &patience).await;
         }
     }
 }
 
 /// Checks every pending transaction once.
-async fn round(of: &Arc<Transactions>, term: u64) {
+async fn round(of: &Arc<Transactions>, patience: &Arc<Patience>) {
     let mut from = 0;
-    if !settle(of, term).await {
+    if !settle(of, patience.term).await {
         return;
     }
+    patience.begin_round();
     loop {
-        let shared = of.clone();
-        let Some(batch) = blocking(move || CheckBatch::read(&shared, term, from)).await else {
+        let (shared, own) = (of.clone(), patience.clone());
+        let Some(batch) = blocking(move || CheckBatch::read(&shared, &own, from)).await else {
             return;
         };
         let Some(next) = batch.next else { return };
         from = next;
-        if !batch.claims.is_empty() && !check(of, term, batch).await {
+        if !batch.claims.is_empty() && !check(of, patience, batch).await {
             return;
         }
     }
@@ -109,7 +116,7 @@ struct CheckBatch {
 }
 
 impl CheckBatch {
-    fn read(of: &Arc<Transactions>, term: u64, from: i64) -> Self {
+    fn read(of: &Arc<Transactions>, patience: &Patience, from: i64) -> Self {
         let mut batch = Self::default();
         let found = match of.set.state().transactions(from, BATCH) {
             Ok(found) => found,
@@ -121,8 +128,8 @@ impl CheckBatch {
         let mut bytes = 0;
         for pending in found {
             batch.next = Some(pending.position + 1);
-            if let Some((claim, pending)) = claim(of, term, pending.position) {
-                bytes += batch.add(of, pending, claim);
+            if let Some((claim, pending)) = claim(of, patience.term, pending.position) {
+                bytes += batch.add(of, patience, pending, claim);
             }
             if bytes > batch_bytes(&of.set) {
                 break;
@@ -135,6 +142,7 @@ impl CheckBatch {
     fn add(
         &mut self,
         of: &Transactions,
+        patience: &Patience,
         pending: PendingTransaction,
         claim: TransactionClaim,
     ) -> usize {
@@ -169,8 +177,16 @@ impl CheckBatch {
         if (-CLOCK_WAS_AHEAD_MS..immune).contains(&age) {
             return 0;
         }
+        let group = record.property(prop::PGROUP).unwrap_or_default();
+        let topic = target(&record).map_or("", |(topic, _)| topic);
+        let producer = of.clients.a_producer(group, topic);
+        let max_checks = config.transaction_check_max;
+        let step = patience.step(&pending, max_checks, producer.is_some(), Instant::now());
+        if step == Step::Wait {
+            return 0;
+        }
         self.claims.push(claim);
-        if pending.checks >= config.transaction_check_max {
+        if step == Step::GiveUp {
             tracing::warn!(
                 position,
                 checks = pending.checks,
@@ -187,10 +203,7 @@ impl CheckBatch {
             checks: pending.checks.saturating_add(1),
             ..pending
         });
-        let group = record.property(prop::PGROUP).unwrap_or_default();
-        let question = question(&of.set, &bytes, &record);
-        let topic = target(&record).map_or("", |(topic, _)| topic);
-        if let (Some(line), Some(question)) = (of.clients.a_producer(group, topic), question) {
+        if let (Some(line), Some(question)) = (producer, question(&of.set, &bytes, &record)) {
             self.questions.push((line, question));
             return bytes.len();
         }
@@ -223,7 +236,7 @@ fn question(set: &BrokerSet, bytes: &Bytes, record: &StoredRecord<'_>) -> Option
 }
 
 /// Counts the checks, then asks the producers. False: the round should end.
-async fn check(of: &Arc<Transactions>, term: u64, batch: CheckBatch) -> bool {
+async fn check(of: &Arc<Transactions>, patience: &Patience, batch: CheckBatch) -> bool {
     let CheckBatch {
         mut claims,
         checked,
@@ -232,7 +245,8 @@ async fn check(of: &Arc<Transactions>, term: u64, batch: CheckBatch) -> bool {
         messages,
         ..
     } = batch;
-    let mut commands = vec![Command::TransactionChecked { pending: checked }];
+    let pending = checked.clone();
+    let mut commands = vec![Command::TransactionChecked { pending }];
     if !given_up.is_empty() {
         if of.set.state().topic(names::CHECK_MAX_TIME_TOPIC).is_none() {
             let config = plain_topic(names::CHECK_MAX_TIME_TOPIC, 1, perm::READ | perm::WRITE);
@@ -247,11 +261,12 @@ async fn check(of: &Arc<Transactions>, term: u64, batch: CheckBatch) -> bool {
     }
     let outcome = of
         .set
-        .proposed(of.set.entry(term, messages, commands))
+        .proposed(of.set.entry(patience.term, messages, commands))
         .await;
     match outcome {
         Some(Ok(_)) => {
             drop(claims);
+            patience.note_checks(&checked, of.set.config().transaction_check_max);
             for (line, question) in questions {
                 line.tell(&question);
             }

@@ -15,6 +15,7 @@ mod check;
 mod end;
 mod find;
 pub mod moves;
+mod patience;
 mod repeats;
 mod resume;
 
