@@ -5,10 +5,10 @@ use raftmq_remoting::message::{NewMessage, StoredRecord, batch, properties as pr
 use raftmq_remoting::names::{HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC};
 use raftmq_store::recent_sends;
 
-use super::properties::{BROKERS_OWN, SendOptions};
+use super::properties::{BROKERS_OWN, SendOptions, is_of_delivery};
 
 /// The unique id by which a remoting send is checked. None: the send is always stored, because its topic has no window, its
-/// client gave it no id, or it is a half message or a recall.
+/// client gave it no id, or it is a half message, a recall, or has a message that was delivered before.
 ///
 /// `properties` are those of the request, and `batch_body` is the body of a batch. The id of a batch is that of its first
 /// message, because the batch itself has none in Java 4.9, and a new one whenever a Java 5 application sends it again.
@@ -21,9 +21,17 @@ pub fn checked_id<'a>(
     let options = SendOptions::read(properties);
     let first = batch_body.and_then(batch::first_properties);
     let inner = first.and_then(|first| prop::get(first, prop::UNIQ_KEY));
+    let mut items = batch_body.into_iter().flat_map(batch::all_properties);
+    let is_delivered = was_delivered(properties) || items.any(was_delivered);
     inner
         .or(options.unique_key)
-        .filter(|_| options.may_be_checked())
+        .filter(|_| options.may_be_checked() && !is_delivered)
+}
+
+/// Whether these properties of a send are those of a delivered message. A consumer that puts a message back into its topic
+/// keeps the id, and has consumed the equal copy that the set may have.
+pub(crate) fn was_delivered(sent: &[u8]) -> bool {
+    prop::iter(sent).any(|(name, _)| is_of_delivery(name))
 }
 
 /// The hash under which the set remembers a message that was sent to `topic`. None: it has no unique id.

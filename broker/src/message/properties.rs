@@ -13,6 +13,9 @@ pub const MAX_PROPERTIES: usize = 32_767;
 const NAME_END: u8 = 1;
 const PAIR_END: u8 = 2;
 
+/// Marks a send as a message that was delivered before. Only a half message keeps it, until its commit.
+pub(crate) const DELIVERED: &str = "__RAFTMQ_DELIVERED";
+
 /// Properties that only the broker sets. A client's values are dropped.
 pub(super) const BROKERS_OWN: &[&str] = &[
     names::POP_CK,
@@ -20,7 +23,16 @@ pub(super) const BROKERS_OWN: &[&str] = &[
     names::TRACE_ON,
     names::CLUSTER,
     names::TIMER_OUT_MS,
+    DELIVERED,
 ];
+
+/// Whether only a delivered message has this property: consumers' clients add the first three, and the broker stores the others.
+pub(super) fn is_of_delivery(name: &str) -> bool {
+    matches!(
+        name,
+        names::MIN_OFFSET | names::MAX_OFFSET | names::CONSUME_START_TIME
+    ) || BROKERS_OWN.contains(&name)
+}
 
 /// MSG_REGION, CLUSTER and TRACE_ON, encoded once.
 pub struct Stamps(Bytes);

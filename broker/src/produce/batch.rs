@@ -7,6 +7,7 @@ use raftmq_store::commitlog::format::MAX_ENTRY_LEN;
 
 use super::{Outgoing, RepeatCheck, Send, inner_batch, light_queues, too_big};
 use crate::failure::{Reason, Refusal};
+use crate::message::duplicates::checked_id;
 use crate::message::properties::{self, MAX_PROPERTIES, SendOptions};
 use crate::names;
 use crate::set::BrokerSet;
@@ -95,8 +96,9 @@ pub fn prepare(
             properties,
         });
     }
+    let may_be_dropped = checked_id(topic, sent, Some(&out.body)).is_some();
     Ok(Send {
-        repeat_check: RepeatCheck::of(topic, &messages[0], wishes.may_be_checked()),
+        repeat_check: RepeatCheck::of(topic, &messages[0], may_be_dropped),
         topic: out.topic.clone(),
         messages,
         queue_id,

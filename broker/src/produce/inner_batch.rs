@@ -5,6 +5,7 @@ use raftmq_remoting::message::{NewMessage, body_crc, inner_batch, properties as 
 
 use super::{Outgoing, RepeatCheck, Send, too_big};
 use crate::failure::{Reason, Refusal};
+use crate::message::duplicates::checked_id;
 use crate::message::properties::{self, MAX_PROPERTIES, SendOptions};
 use crate::set::BrokerSet;
 
@@ -46,8 +47,9 @@ pub fn prepare(
         properties,
     };
     let options = SendOptions::read(sent);
+    let may_be_dropped = checked_id(topic, sent, Some(&out.body)).is_some();
     Ok(Send {
-        repeat_check: RepeatCheck::of(topic, &message, options.may_be_checked()),
+        repeat_check: RepeatCheck::of(topic, &message, may_be_dropped),
         topic: out.topic.clone(),
         messages: vec![message],
         queue_id,

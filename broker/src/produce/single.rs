@@ -11,7 +11,8 @@ use raftmq_store::storable::MAX_ACCEPTED_PROPERTIES;
 
 use super::{Outgoing, Prepared, Produce, RepeatCheck, Send, bad_timer, too_big};
 use crate::failure::{FAQ, Reason, Refusal};
-use crate::message::properties::{self, MAX_PROPERTIES, SendOptions, Timer};
+use crate::message::duplicates::{checked_id, was_delivered};
+use crate::message::properties::{self, DELIVERED, MAX_PROPERTIES, SendOptions, Timer};
 use crate::names::{self, RETRY_PREFIX};
 use crate::schedule::recall::{self, RecalledMessage};
 use crate::set::BrokerSet;
@@ -65,10 +66,14 @@ impl<'a> Single<'a> {
     }
 
     /// The topic of half messages, until the producer ends the transaction. A delay begins with the commit.
-    fn half(&self, delay_level: i32) -> Destination<'a> {
+    fn half(&self, delay_level: i32, sent: &[u8]) -> Destination<'a> {
         let mut half = self.system_topic(names::HALF_TOPIC, 0);
         half.add
             .push((prop::TRANSACTION_ID, Cow::Borrowed(self.unique_key)));
+        // The commit decides about repeats, and most signs of a delivery are not stored.
+        if was_delivered(sent) {
+            half.add.push((DELIVERED, Cow::Borrowed("true")));
+        }
         half.drop = match delay_level {
             ..=0 => &[prop::TRANSACTION_CHECK_TIMES],
             // A level counts before a time of its own.
@@ -185,7 +190,7 @@ impl Produce {
         };
         let level = set.config().delay_levels.resolve(delay_level);
         let destination = match (level, due) {
-            _ if is_half => single.half(delay_level),
+            _ if is_half => single.half(delay_level, sent),
             _ if is_dead => match single.dead_letter() {
                 Ok(destination) => destination,
                 Err(missing) => return Ok(Prepared::CreateFirst(missing)),
@@ -243,7 +248,7 @@ impl Produce {
             body: out.body,
             properties,
         };
-        let may_be_dropped = wishes.unique_key.is_some() && wishes.may_be_checked();
+        let may_be_dropped = checked_id(topic, sent, None).is_some();
         let send = Send {
             repeat_check: RepeatCheck::of(topic, &message, may_be_dropped),
             queue_id: match is_dead {

@@ -13,7 +13,7 @@ use crate::access::Rights;
 use crate::access::policy::{Action, Resource};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::message::copy;
-use crate::message::properties::{self, MAX_PROPERTIES, SendOptions};
+use crate::message::properties::{self, DELIVERED, MAX_PROPERTIES, SendOptions};
 use crate::names;
 use crate::set::BrokerSet;
 use crate::set::duplicates::Verdict;
@@ -200,7 +200,7 @@ fn real(set: &BrokerSet, bytes: &Bytes, record: &StoredRecord<'_>) -> Result<New
         return Err(wrong(format!("topic[{topic}] not exist")));
     }
     let stored = record.properties();
-    let mut dropped = vec![prop::TRAN_MSG, prop::TRANSACTION_CHECK_TIMES];
+    let mut dropped = vec![prop::TRAN_MSG, prop::TRANSACTION_CHECK_TIMES, DELIVERED];
     let (place, properties) = match due(set, record) {
         // Its properties name the real topic already.
         Some((place, at)) => {

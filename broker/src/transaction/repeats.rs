@@ -15,6 +15,7 @@ use raftmq_remoting::message::{NewMessage, StoredRecord};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::{TransactionEnd, find, target};
+use crate::message::properties::DELIVERED;
 use crate::message::{copy, duplicates};
 use crate::set::BrokerSet;
 use crate::set::duplicates::{Candidate, Verdict};
@@ -48,7 +49,8 @@ pub fn candidate(
     })
 }
 
-/// Whether a half message equal to the one at this position is committed. Reads the disk.
+/// Whether a half message equal to the one at this position is committed. One that was delivered before is no repeat.
+/// Reads the disk.
 pub fn is_committed_already(set: &Arc<BrokerSet>, position: i64) -> bool {
     let Ok(bytes) = set.replica.read_record_at(position) else {
         return false;
@@ -56,6 +58,9 @@ pub fn is_committed_already(set: &Arc<BrokerSet>, position: i64) -> bool {
     let Ok(record) = StoredRecord::parse(&bytes) else {
         return false;
     };
+    if record.property(DELIVERED).is_some() {
+        return false;
+    }
     // A half message that was moved does not show when it was sent.
     let is_original = find::original_position(&record) == position;
     let Some((topic, _)) = target(&record).filter(|_| is_original) else {

@@ -15,6 +15,7 @@ use super::caller::{Caller, is_from_follower, leave_set, metadata_bytes};
 use super::codes::{self, Code};
 use super::dispatch::copy;
 use super::permission::RequiresPermission;
+use super::send::was_delivered;
 use crate::door::home_set::{self, Choice};
 
 /// Marks a send whose home set was chosen.
@@ -136,10 +137,13 @@ fn choose(asked: &GrpcDoor, request: &Request<SendMessageRequest>) -> Option<Cho
     ))
 }
 
-/// A half message is ended in the set that got it, and a message group chooses the set itself.
+/// A half message is ended in the set that got it, and a message group chooses the set itself. A message that was delivered
+/// before is stored wherever it arrives.
 fn keeps_its_set(message: &Message) -> bool {
     let own = message.system_properties.as_ref();
     own.is_some_and(|own| {
-        own.message_type() == MessageType::Transaction || !own.message_group().is_empty()
+        own.message_type() == MessageType::Transaction
+            || !own.message_group().is_empty()
+            || was_delivered(own)
     })
 }

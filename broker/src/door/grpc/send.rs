@@ -21,6 +21,7 @@ use super::route::{accepted, topic_of};
 use super::{GrpcDoor, MAX_REQUEST, message_group, transaction};
 use crate::failure::Failure;
 use crate::message::compression::gunzip;
+use crate::message::properties::DELIVERED;
 use crate::produce::{Outgoing, Sent};
 use crate::random::random_below;
 
@@ -142,7 +143,10 @@ impl Unary for SendMessageRequest {
         let topic = self.messages.first()?.topic.as_ref()?;
         let window = door.set.state().topic(&topic.name)?.duplicate_window();
         let mut types = self.messages.iter().filter_map(own);
-        window.filter(|_| types.all(|own| own.message_type() != MessageType::Transaction))
+        let is_checked = |own: &SystemProperties| {
+            own.message_type() != MessageType::Transaction && !was_delivered(own)
+        };
+        window.filter(|_| types.all(is_checked))
     }
 
     fn is_refusal(answer: &SendMessageResponse) -> bool {
@@ -164,6 +168,15 @@ fn queue_of(door: &GrpcDoor, topic: &str, messages: &[Message]) -> i32 {
 
 fn own(message: &Message) -> Option<&SystemProperties> {
     message.system_properties.as_ref()
+}
+
+/// Whether a client sends a message on that it has received, with the fields that only a broker fills. RocketMQ's own clients
+/// build a new message with a new id instead.
+pub(super) fn was_delivered(own: &SystemProperties) -> bool {
+    own.store_timestamp.is_some()
+        || !own.store_host.is_empty()
+        || !own.receipt_handle().is_empty()
+        || own.delivery_attempt() > 0
 }
 
 /// Message properties in their stored form.
@@ -229,6 +242,9 @@ fn outgoing(
         return Err(refuse(Code::IllegalMessageId, "message id cannot be empty"));
     }
     properties.add(prop::UNIQ_KEY, &own.message_id);
+    if was_delivered(own) {
+        properties.add(DELIVERED, "true");
+    }
     // The producer group. The broker asks any producer of this topic about a transaction.
     properties.add(prop::PGROUP, topic);
     if is_half {
