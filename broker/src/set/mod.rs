@@ -33,6 +33,7 @@ pub(crate) mod new_queues;
 pub(crate) mod per_term;
 pub mod quotas;
 pub mod register;
+mod same_cluster;
 pub mod settings;
 pub mod successor;
 pub mod system_topics;

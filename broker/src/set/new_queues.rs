@@ -40,7 +40,8 @@ impl NewQueues {
         if ids.is_empty() {
             return None;
         }
-        let siblings = set.siblings();
+        let mut siblings = set.siblings();
+        siblings.retain(|other| other.shares_routes_with(set));
         let sets = siblings.iter().map(Arc::as_ref).chain([set]);
         let groups = sets.flat_map(|set| set.state().groups_with_offsets(&topic));
         let groups = groups.chain(elsewhere.iter().cloned()).collect();

@@ -1,8 +1,8 @@
 //! The sets over which a topic spreads its messages: by their message group ([`super::fifo_sets`]) or by their id
 //! ([`super::home_sets`]). Each set stores them with the topic, as a KV config.
 //!
-//! When a set gets the topic, it notes its *partners*: the sets that are in the same processes, apart from replicas that
-//! join or leave. A partner's partner is one, too. Sets share the messages while they are partners and take messages
+//! When a set gets the topic, it notes its *partners*: the sets of its cluster that are in the same processes, apart
+//! from replicas that join or leave. A partner's partner is one, too. Sets share the messages while they are partners and take messages
 //! of the topic. Members are never looked at again, so no change of members moves a group or an id.
 //!
 //! A process reads from its own replicas which partners take messages. The leader stores that, too, for the processes that
@@ -92,6 +92,7 @@ fn partners(
 ) -> BTreeSet<String> {
     let mut rest: Vec<_> = siblings
         .iter()
+        .filter(|other| other.is_in_cluster_of(set))
         .map(|set| (name(set), set.replica.role()))
         .collect();
     let mut names = BTreeSet::from([name(set)]);
@@ -142,7 +143,10 @@ impl<S: Spread> TopicSets<S> {
         let own = name(set);
         for other in siblings {
             let name = name(other);
-            if Self::takes_share(other, topic) {
+            if !other.is_in_cluster_of(set) {
+                // Older programs have made such sets partners.
+                self.sets.remove(&name);
+            } else if Self::takes_share(other, topic) {
                 let lists_this = |theirs: Self| theirs.partners.contains(&own);
                 if self.partners.contains(&name)
                     || Self::stored(other, topic).is_some_and(lists_this)
@@ -157,13 +161,13 @@ impl<S: Spread> TopicSets<S> {
     }
 
     /// Adds the partners of partners, and those of their sets for which this process has no current replica to ask.
-    fn merged(mut self, siblings: &[Arc<BrokerSet>], topic: &str) -> Self {
+    fn merged(mut self, own: &BrokerSet, siblings: &[Arc<BrokerSet>], topic: &str) -> Self {
         let current = siblings.iter().filter(|set| is_current(set));
         let known: BTreeSet<_> = current.clone().map(|set| name(set)).collect();
         let is_spread =
             |set: &&Arc<BrokerSet>| set.state().topic(topic).is_some_and(|t| S::applies(&t));
         let mut rest: Vec<_> = current
-            .filter(is_spread)
+            .filter(|set| is_spread(set) && set.is_in_cluster_of(own))
             .filter_map(|set| Self::stored(set, topic))
             .collect();
         while let Some(nth) = rest
@@ -197,7 +201,9 @@ impl<S: Spread> TopicSets<S> {
         }
         let siblings = &set.siblings();
         let new = Self::of_partners(partners(set, siblings, share_processes));
-        let mut new = new.merged(siblings, topic).updated(set, siblings, topic);
+        let mut new = new
+            .merged(set, siblings, topic)
+            .updated(set, siblings, topic);
         // The topic is not applied here yet.
         new.sets.insert(name(set));
         Some(new.put(topic))
@@ -225,7 +231,7 @@ impl<S: Spread> TopicSets<S> {
             let topic = &topic.topic_name;
             let stored = Self::stored(set, topic);
             let first = || complete.then(|| Self::by_members(set, siblings));
-            let now = stored.clone().or_else(first)?.merged(siblings, topic);
+            let now = stored.clone().or_else(first)?.merged(set, siblings, topic);
             let now = now.updated(set, siblings, topic);
             (stored.as_ref() != Some(&now)).then(|| now.put(topic))
         })

@@ -76,9 +76,7 @@ pub fn is_committed_already(set: &Arc<BrokerSet>, position: i64) -> bool {
 
 /// The other sets of the cluster that run in this process.
 fn others(set: &Arc<BrokerSet>) -> impl Iterator<Item = Arc<BrokerSet>> {
-    let is_other = |other: &Arc<BrokerSet>| {
-        !Arc::ptr_eq(other, set) && other.config().cluster == set.config().cluster
-    };
+    let is_other = |other: &Arc<BrokerSet>| !Arc::ptr_eq(other, set) && other.is_in_cluster_of(set);
     set.siblings().into_iter().filter(is_other)
 }
 

@@ -47,7 +47,9 @@ fn running(here: &GrpcDoor) -> Vec<Arc<BrokerSet>> {
 pub fn set_of(here: &GrpcDoor, topic: &str, group: &str) -> Option<String> {
     let siblings = running(here);
     let has_topic = |set: &&Arc<BrokerSet>| set.state().topic(topic).is_some();
-    let with_topic = [&here.set].into_iter().chain(&siblings).find(has_topic);
+    let doors = here.doors_for(topic);
+    let others = doors.iter().map(|door| &door.set);
+    let with_topic = [&here.set].into_iter().chain(others).find(has_topic);
     let set = with_topic.unwrap_or(&here.set);
     let stored = FifoSets::stored(set, topic).unwrap_or_else(|| not_stored(here, &siblings, topic));
     let sets = stored.updated(set, &siblings, topic).sets;

@@ -102,7 +102,9 @@ async fn route_of(
 ) -> Result<(Arc<TopicRouteData>, Vec<Broker>), Status> {
     let route = match door.set.name_servers().is_empty() && !door.siblings.is_alone() {
         true => routes::of_process(
-            door.siblings.doors().iter().map(|door| &*door.routes),
+            (door.siblings.doors().iter())
+                .filter(|other| other.set.is_in_cluster_of(&door.set))
+                .map(|other| &*other.routes),
             topic,
         ),
         false => door.routes.topic(topic).await,

@@ -137,10 +137,25 @@ impl GrpcDoor {
         }
     }
 
+    /// The sets of this process that a send to this set may go to: those of its cluster. A send names no set, and the process has
+    /// one gRPC port. So if none of them has the topic, the send is meant for the other sets in the client's route.
+    pub(super) fn doors_for(&self, topic: &str) -> Vec<Arc<Self>> {
+        let mut doors = self.siblings.doors();
+        let is_own = |door: &Arc<Self>| door.set.is_in_cluster_of(&self.set);
+        if !doors.iter().all(is_own) {
+            let has_topic = |door: &Arc<Self>| door.set.state().topic(topic).is_some();
+            match doors.iter().any(|door| is_own(door) && has_topic(door)) {
+                true => doors.retain(is_own),
+                false => doors.retain(|door| door.set.shares_routes_with(&self.set)),
+            }
+        }
+        doors
+    }
+
     /// A set that has the topic, those with more queues more often. Sets without a master are left out if there are
     /// others.
     fn any_with(&self, topic: &str) -> Option<String> {
-        let doors = self.siblings.doors();
+        let doors = self.doors_for(topic);
         let queues = |door: &Arc<Self>| {
             let topic = door.set.state().topic(topic)?;
             let is_writable = perm::is_writable(topic.perm) && door.set.writable();

@@ -112,6 +112,7 @@ pub fn find_timer(asked: &Arc<Door>, call: Call, recalled: RecalledMessage) {
         let candidates = all.of(&recalled.topic).unwrap_or_default();
         let has_timer = |set: &&Candidate| {
             let sibling = door.siblings.get(&set.name);
+            let sibling = sibling.filter(|one| one.set.is_in_cluster_of(&door.set));
             sibling.is_some_and(|one| is_current(&one.set) && recalled.is_pending_in(&one.set))
         };
         let found = candidates.iter().find(has_timer);
