@@ -65,7 +65,7 @@ fn compared_properties<'a>(
     let mut has_id = false;
     let mut pairs: Vec<_> = prop::iter(encoded).collect();
     pairs.retain(|(name, _)| match *name {
-        // The second id is that of the batch, which is new when an application sends the same messages again.
+        // Older programs have stored the id of the batch as a second one.
         prop::UNIQ_KEY => !std::mem::replace(&mut has_id, true),
         prop::REAL_QID => !waits,
         prop::INNER_BASE => !is_inner_batch,

@@ -1,5 +1,8 @@
 //! The properties of stored messages: those that the client sent, and those that the broker sets.
 
+use std::borrow::Cow;
+use std::collections::HashMap;
+
 use bytes::Bytes;
 use raftmq_remoting::message::properties::{self, self as names, TRANSIENT_PREFIX};
 use raftmq_remoting::message::{inner_batch, sysflag};
@@ -163,29 +166,54 @@ pub fn build(stamps: &Stamps, sent: &[u8], drop: &[&str], add: &[(&str, &str)]) 
     out.into()
 }
 
-/// Builds the stored form for each message of a batch: its own pairs, those of the `envelope`, then the stamps. They share
-/// one buffer.
+/// Builds the stored form for each message of a batch: its own pairs, those of the `envelope` that it lacks, then the stamps. They
+/// share one buffer.
+///
+/// No two messages get the envelope's id, because consumers skip repeats by it: a message without an id gets one that is
+/// derived from it. The envelope's keys count only if no message has any, because Java's automatic batching collects them there.
 pub fn build_batch<'a, I: ExactSizeIterator<Item = &'a [u8]> + Clone>(
     stamps: &Stamps,
     envelope: &[u8],
     own: I,
 ) -> Vec<Bytes> {
-    let common = build(stamps, envelope, &[], &[]);
-    let size = own.clone().map(|pairs| pairs.len() + 1 + common.len());
+    let has = |pairs: &[u8], name: &str| properties::get(pairs, name).is_some();
+    let batch_id = properties::get(envelope, names::UNIQ_KEY);
+    let has_own_keys = has(envelope, names::KEYS) && own.clone().any(|own| has(own, names::KEYS));
+    let is_common = |name: &str, value: &str| match name {
+        names::UNIQ_KEY => false,
+        names::KEYS => !has_own_keys,
+        _ => is_stored(name, value),
+    };
+    let mut common = Vec::new();
+    copy(&mut common, envelope, is_common);
+    // For each common name, the last message that has a value of its own.
+    let mut last_owner: HashMap<&str, Option<usize>> = properties::iter(&common)
+        .map(|(name, _)| (name, None))
+        .collect();
+    let size = own
+        .clone()
+        .map(|pairs| pairs.len() + 1 + common.len() + stamps.0.len());
     let mut out = Vec::with_capacity(size.sum());
     let mut places = Vec::with_capacity(own.len());
-    for pairs in own {
-        let start = out.len();
-        match std::str::from_utf8(pairs) {
-            Ok(_) => copy(&mut out, pairs, is_stored),
-            // Bytes that are no text become the mark that a consumer would read them as; RocketMQ stores the bytes.
-            Err(_) => copy(
-                &mut out,
-                String::from_utf8_lossy(pairs).as_bytes(),
-                is_stored,
-            ),
+    for (nth, pairs) in own.enumerate() {
+        let (start, mut has_id) = (out.len(), false);
+        // Bytes that are no text become the mark that a consumer would read them as; RocketMQ stores the bytes.
+        let text =
+            std::str::from_utf8(pairs).map_or_else(|_| String::from_utf8_lossy(pairs), Cow::from);
+        copy(&mut out, text.as_bytes(), |name, value| {
+            has_id |= name == names::UNIQ_KEY;
+            if let Some(owner) = last_owner.get_mut(name) {
+                *owner = Some(nth);
+            }
+            is_stored(name, value)
+        });
+        match batch_id.filter(|_| !has_id) {
+            Some(id) if nth == 0 => put(&mut out, names::UNIQ_KEY, id),
+            Some(id) => put(&mut out, names::UNIQ_KEY, &format!("{id}-{nth}")),
+            None => {}
         }
-        out.extend_from_slice(&common);
+        copy(&mut out, &common, |name, _| last_owner[name] != Some(nth));
+        out.extend_from_slice(&stamps.0);
         places.push(start..out.len());
     }
     let all = Bytes::from(out);
@@ -217,7 +245,7 @@ pub fn rebuild(stored: &[u8], drop: &[&str], add: &[(&str, &str)]) -> Bytes {
     out.into()
 }
 
-fn copy(out: &mut Vec<u8>, from: &[u8], keep: impl Fn(&str, &str) -> bool) {
+fn copy(out: &mut Vec<u8>, from: &[u8], mut keep: impl FnMut(&str, &str) -> bool) {
     for (name, value) in properties::iter(from) {
         if keep(name, value) {
             put(out, name, value);
