@@ -144,7 +144,14 @@ where
             Err(failure) => done(Err(failure)),
         });
     }
+    let replica = &lookup.set().replica;
+    let is_before_log = (0..replica.local_start() as i64).contains(&back.sent.position);
     let bytes = match found {
+        // After any other response, older Go clients drop the message. Java's send the message itself to the retry topic.
+        Ok(None) if is_before_log && replica.lacks_messages() => {
+            let remark = "the message is on another replica, try again";
+            return done(Err(Refusal::new(Reason::Busy, remark).into()));
+        }
         Ok(bytes) => bytes,
         Err(failure) => return done(Err(failure)),
     };

@@ -90,6 +90,16 @@ async fn pulls_get_the_messages_that_only_the_slave_has() {
     assert_eq!(consume(&pair.client(SLAVE), "*", COUNT + 1).await, all);
     assert_eq!(consume(&master, "first", COUNT + 1).await, [0]);
 
+    let oldest = records(&master.invoke(Pull::of("T").command()).await).remove(0);
+    let position = oldest.physical_offset.to_string();
+    let failed = [("group", "G"), ("offset", &position), ("delayLevel", "0")];
+    let sent_back = master.ask(request::CONSUMER_SEND_MSG_BACK, &failed).await;
+    assert_eq!(
+        sent_back.code,
+        response::SYSTEM_BUSY,
+        "its consumer must keep it"
+    );
+
     let addr = pair.service(MASTER).addr().to_string();
     let mut grpc = grpc_client::Client::new(&addr, "c").await;
     let queue = MessageQueue {
