@@ -35,7 +35,7 @@ pub async fn run(set: &BrokerSet) {
         if periods == FIRST_PERIODS + 1 && set.leads() && set.replica.lacks_messages() {
             tracing::warn!(
                 log_start = set.replica.log_range().0,
-                "this replica leads without the oldest messages: their consumers wait for a member that may have them"
+                "this replica leads without the oldest messages: their consumers get them from another member, or wait for it"
             );
         }
     }
