@@ -89,6 +89,11 @@ where
         topic: retry,
     };
     let lookup = Lookup::new(set, deadline);
+    if is_at_member(&lookup, back.sent.position) {
+        // After any other response, older Go clients drop the message. Java's send the message itself to the retry topic.
+        let remark = "the message is on another replica, try again";
+        return done(refused(Reason::Busy, remark.to_owned()));
+    }
     // The key index may have to be read for a message that another broker had delivered.
     if set.replica.is_hot(back.sent.position) && set.state().imported().is_none() {
         return store(lookup, back, deadline, done);
@@ -98,6 +103,15 @@ where
         let remark = "[OVERLOAD]too many requests read from disk, start flow control";
         done(refused(Reason::Busy, remark.to_owned()));
     }
+}
+
+/// Whether only another member can have the message at a position. It cannot be read from there without its queue offset.
+fn is_at_member(lookup: &Lookup, position: i64) -> bool {
+    let replica = &lookup.set().replica;
+    (0..replica.local_start() as i64).contains(&position)
+        && replica.lacks_messages()
+        && !lookup.has_cold()
+        && replica.state().imported().is_none()
 }
 
 /// Copies of a message that are looked at. Each try has one.
@@ -144,14 +158,7 @@ where
             Err(failure) => done(Err(failure)),
         });
     }
-    let replica = &lookup.set().replica;
-    let is_before_log = (0..replica.local_start() as i64).contains(&back.sent.position);
     let bytes = match found {
-        // After any other response, older Go clients drop the message. Java's send the message itself to the retry topic.
-        Ok(None) if is_before_log && replica.lacks_messages() => {
-            let remark = "the message is on another replica, try again";
-            return done(Err(Refusal::new(Reason::Busy, remark).into()));
-        }
         Ok(bytes) => bytes,
         Err(failure) => return done(Err(failure)),
     };
