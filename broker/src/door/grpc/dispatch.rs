@@ -126,9 +126,7 @@ impl GrpcDoor {
                 Err(_) => return Some(refuse(lost(&own))),
             }
         }
-        let has_topic = |door: &Arc<Self>| door.set.state().topic(topic).is_some();
-        let is_known = self.siblings.doors().iter().any(has_topic);
-        (!is_known).then(|| refuse(not_reached(&own)))
+        (!message_group::lists_all_partners(self, topic)).then(|| refuse(not_reached(&own)))
     }
 
     /// The addresses at which a call for a set is tried.

@@ -68,6 +68,14 @@ pub fn knows_sets(here: &GrpcDoor, topic: &str) -> bool {
         && FifoSets::stored(&here.set, topic).is_none_or(holds)
 }
 
+/// Whether a set of this process has stored a list in which every partner has the topic. A replica that is replaying its log
+/// passes earlier lists, which would move message groups.
+pub fn lists_all_partners(here: &GrpcDoor, topic: &str) -> bool {
+    let sets = running(here);
+    let mut lists = sets.iter().filter_map(|set| FifoSets::stored(set, topic));
+    lists.any(|list| list.partners.is_subset(&list.sets))
+}
+
 /// The sets of a topic that has none stored, as older programs find them. Those that do not run have it if its route says
 /// so.
 fn not_stored(here: &GrpcDoor, siblings: &[Arc<BrokerSet>], topic: &str) -> FifoSets {
