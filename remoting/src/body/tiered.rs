@@ -53,12 +53,18 @@ pub struct TieredStatus {
     pub backup_lacks_oldest: Option<bool>,
     /// How often this process has found objects of the backup lost or damaged.
     pub backup_losses: Option<u64>,
+    /// The time since the last of these findings.
+    pub backup_loss_age_ms: Option<u64>,
     /// Why the last upload of the log has failed.
     pub backup_error: String,
     /// Why the backup's objects could not be verified or deleted.
     pub upkeep_error: String,
-    /// The value of `tieredStoreAdopt` that adopts all other cluster ids under the set's name.
+    /// The value of `tieredStoreAdopt` that adopts the cluster ids from which this set descends.
     pub adoptable: String,
+    /// The other cluster ids with objects under the set's name, from which it is not known to descend.
+    pub unrelated_ids: String,
+    /// The set was recently created or attached beside the backup of such an id, and was not restored from a backup.
+    pub may_need_restore: Option<bool>,
     /// The sealed segments that wait for their upload.
     pub untiered_bytes: Option<u64>,
     /// Why the last upload of a segment has failed.
