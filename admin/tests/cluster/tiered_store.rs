@@ -90,22 +90,45 @@ async fn passwords_without_a_key_are_a_warning_only_with_a_store() {
     until_check_says(&open, 1, &[warning, "reaches back"]);
     open.stop().await;
 
+    let other_dir = TempDir::new().unwrap();
     let sealed = Cluster::with_users_and("secret", |config| {
-        use_directory(config, dir.path());
+        use_directory(config, other_dir.path());
         config.password_key_file = key.display().to_string();
     });
     let sealed = sealed.await;
-    // The former set has left its objects under the same name.
-    let adopt = "`mqadmin updateBrokerConfig -b broker-a -k tieredStoreAdopt -v ";
-    let report = until_check_says(&sealed, 0, &["reaches back", adopt]);
+    let report = until_check_says(&sealed, 0, &["reaches back"]);
     assert!(!report.contains("passwords"), "{report}");
-    sealed.out(
-        report
-            .split('`')
-            .nth(1)
-            .unwrap()
-            .trim_start_matches("mqadmin"),
-    );
-    sealed.until("check", |told| told.code == 0 && !told.out.contains(adopt));
     sealed.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_empty_set_beside_a_backup_is_a_warning_and_is_offered_no_adoption() {
+    let dir = TempDir::new().unwrap();
+    let lost = Cluster::start_with(|config| use_directory(config, dir.path())).await;
+    until_check_says(&lost, 0, &["reaches back"]);
+    lost.stop().await;
+    let id = |entry: std::io::Result<std::fs::DirEntry>| {
+        let entry = entry.ok().filter(|entry| entry.path().is_dir())?;
+        entry.file_name().into_string().ok()
+    };
+    let ids = || {
+        Vec::from_iter(
+            dir.path()
+                .join("broker-a")
+                .read_dir()
+                .unwrap()
+                .filter_map(id),
+        )
+    };
+    let old_id = ids().remove(0);
+
+    let empty = Cluster::start_with(|config| use_directory(config, dir.path())).await;
+    let report = until_check_says(&empty, 1, &["`mqstore restore file://", &old_id]);
+    assert!(!report.contains("tieredStoreAdopt"), "{report}");
+    let new_id = ids().into_iter().find(|id| *id != old_id).unwrap();
+    empty.out(&format!(
+        "updateBrokerConfig -b broker-a -k tieredStoreAdopt -v {old_id}:{new_id}"
+    ));
+    until_check_says(&empty, 0, &["reaches back"]);
+    empty.stop().await;
 }

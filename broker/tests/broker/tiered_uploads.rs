@@ -1,7 +1,9 @@
 //! Sealed segments reach the bucket, and leave the disk only then. The tests read the objects themselves, so that they do not
 //! depend on the broker's cold reads.
 
+mod new_replicas;
 mod safety;
+mod unattached;
 
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
@@ -37,6 +39,8 @@ enum Gate {
     Holds(&'static str),
     /// All writes fail, also those of the backup.
     ReadOnly,
+    /// Every object of the backup is read with a wrong first byte.
+    DamagesBackup,
 }
 
 /// A directory bucket whose requests for cold objects pass a gate. The probe and the backup work unless it is read-only.
@@ -86,7 +90,11 @@ impl Bucket for Gated {
     fn get_range<'a>(&'a self, name: &'a str, range: Range<u64>) -> Answer<'a, Bytes> {
         Box::pin(async move {
             self.pass("read", name).await?;
-            self.inner.get_range(name, range).await
+            let mut bytes = self.inner.get_range(name, range).await?.to_vec();
+            if *self.gate.borrow() == Gate::DamagesBackup && name.contains("/log/") {
+                bytes[0] ^= 1;
+            }
+            Ok(bytes.into())
         })
     }
     fn get<'a>(&'a self, name: &'a str, limit: u64) -> Answer<'a, Bytes> {

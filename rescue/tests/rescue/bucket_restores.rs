@@ -172,7 +172,7 @@ async fn an_idle_set_writes_nothing_and_its_backup_has_no_age() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_objects_are_deleted_and_those_of_a_former_id_only_after_its_adoption() {
+async fn old_objects_are_deleted_and_those_of_a_former_id_stay() {
     let (bucket, mut sent) = (TestBucket::new(), Vec::new());
     let one = One::start(&bucket).await;
     let old_id = one.cluster_id();
@@ -208,7 +208,7 @@ async fn old_objects_are_deleted_and_those_of_a_former_id_only_after_its_adoptio
         .await;
     let is_adopted = async || new.status().adopted_ids == [old_id.clone()];
     patiently("the old id is adopted", is_adopted).await;
-    assert!(bucket.objects(&old_id, "").is_empty());
+    assert_eq!(bucket.objects(&old_id, ""), objects, "nothing has expired");
     new.stop().await;
     assert_has(&bucket.restored(&[]).await.client, &sent, from).await;
 }

@@ -33,8 +33,8 @@ async fn a_deleted_topic_comes_back_with_its_cold_messages_and_keeps_them_after_
     let adoption = format!("tieredStoreAdopt={old_id}:{}", new.cluster_id());
     let times = "tieredStoreBackupReservedTime=0\ntieredStoreUploadInterval=10";
     new.set(&format!("{adoption}\n{times}")).await;
-    let only_needed = async || bucket.objects_in(&old_id, "cold", "") == needed;
-    patiently("the other objects of the old id are deleted", only_needed).await;
+    let is_adopted = async || new.status().adopted_ids == [old_id.clone()];
+    patiently("the old id is adopted", is_adopted).await;
     assert_has(&new.client, &sent_before, 0).await;
     new.backed_up().await;
     new.stop().await;

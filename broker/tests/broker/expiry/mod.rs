@@ -19,6 +19,7 @@ use tempfile::TempDir;
 
 use crate::clocks::Machine;
 use crate::harness::{Client, Pull, Send, creation, eventually, records, remark};
+use crate::one_short_disk::Disk;
 use crate::replicas::Cluster;
 use crate::retention::{SMALL, small};
 
@@ -55,13 +56,18 @@ fn with_short_log(config: &mut Config) {
 struct Fixture {
     cluster: Cluster,
     machines: [Machine; 3],
+    disks: [Arc<Disk>; 3],
     bucket: TempDir,
 }
 
 impl Fixture {
     async fn start(change: fn(&mut Config)) -> Self {
         let (bucket, machines) = (new_bucket(), [(); 3].map(|()| Machine::default()));
-        let environments = machines.iter().map(Machine::environment).collect();
+        let disks = [(); 3].map(|()| Disk::new());
+        let mut environments: Vec<_> = machines.iter().map(Machine::environment).collect();
+        for (environment, disk) in environments.iter_mut().zip(&disks) {
+            environment.storage.fs = disk.clone();
+        }
         let cluster = Cluster::start_on(environments, change).await;
         eventually("all replicas know the agreed retention", || async {
             (cluster.running()).all(|(_, service)| service.set().tiered.retention().is_some())
@@ -70,6 +76,7 @@ impl Fixture {
         Self {
             cluster,
             machines,
+            disks,
             bucket,
         }
     }

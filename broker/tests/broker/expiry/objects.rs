@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use raftmq_broker::set::BrokerSet;
 use raftmq_remoting::codes::request;
+use raftmq_tiered::attachment::Attachment;
 use raftmq_tiered::names::{Area, SetFolder};
 
 use super::{
@@ -148,5 +149,45 @@ async fn the_next_leader_deletes_orphans_of_its_own_cluster_id_only() {
     .await;
     assert!(!exists(&orphan) && others.iter().all(exists));
     pull_all(&fixture.client().await, "T", 0..8).await;
+    fixture.cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn abandoned_objects_stay_until_their_messages_have_expired() {
+    let fixture = Fixture::start(with_short_log).await;
+    let (client, first) = (fixture.client().await, fixture.leader().await);
+    put_topic(&client, "T", "+reserve.time=200").await;
+    fixture.fill(&["T"], 16).await;
+    wait_until_cold(&first, "T", 16).await;
+    let ranges = first.state().cold_ranges();
+    let mut objects: BTreeSet<String> = ranges.iter().flat_map(|r| r.names()).cloned().collect();
+    // The age of the data in this range is unknown without its index.
+    std::fs::remove_file(fixture.bucket.path().join(&ranges[1].index.name)).unwrap();
+    objects.remove(&ranges[1].index.name);
+
+    let id = Attachment::of(first.state()).unwrap().id;
+    let abandon = format!("tieredStoreAbandon={id}");
+    let response = client.ask_with(request::UPDATE_BROKER_CONFIG, &[], abandon);
+    assert_eq!(response.await.code, 0);
+    eventually("the set is attached anew", || async {
+        Attachment::of(first.state()).is_some_and(|now| now.id != id) && first.tiered.is_shared()
+    })
+    .await;
+    let leader = fixture.cluster.wait_for_leader().await;
+    let next = (leader + 1) % 3;
+    transfer(fixture.cluster.service(leader), &format!("n{next}")).await;
+    rounds(fixture.cluster.service(next).set()).await;
+    for hours in [100, 50, 25] {
+        fixture.pass_hours(hours).await;
+    }
+    assert!(objects.is_subset(&fixture.cold_objects().await));
+
+    for hours in [50, 25, 25] {
+        fixture.pass_hours(hours).await;
+    }
+    eventually("the expired objects are deleted", || async {
+        objects.is_disjoint(&fixture.cold_objects().await)
+    })
+    .await;
     fixture.cluster.stop().await;
 }

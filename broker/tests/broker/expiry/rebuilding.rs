@@ -1,16 +1,25 @@
-//! A wiped replica copies only what the bucket lacks.
+//! A wiped replica votes as soon as it has copied what the bucket lacks.
 
 use std::sync::Arc;
 
+use raftmq_broker::Config;
 use raftmq_broker::set::BrokerSet;
 
 use super::{Fixture, new_bucket, pull_all, with_store};
 use crate::harness::{Send, eventually};
+use crate::one_short_disk::{ROOM, TIGHT};
 use crate::replicas::transfer;
 use crate::retention::SMALL;
 
-/// Wipes a follower, and waits until it votes again.
-async fn rebuild(fixture: &mut Fixture, n: usize) -> Arc<BrokerSet> {
+/// With this limit a disk that is [`TIGHT`] has no room for a fetch, so a log stays as it has begun.
+fn with_limit(config: &mut Config) {
+    with_store(config);
+    config.clean_forcibly = true;
+    (config.disk_clean_forcibly, config.disk_warning) = (85, 95);
+}
+
+/// Wipes a follower, and waits until it votes again. So many percent of its disk are used then.
+async fn rebuild(fixture: &mut Fixture, n: usize, used: u64) -> Arc<BrokerSet> {
     let leader = fixture.leader().await;
     eventually("the leader offers a later snapshot", || async {
         let needed_from = leader.replica.needed_from();
@@ -25,6 +34,7 @@ async fn rebuild(fixture: &mut Fixture, n: usize) -> Arc<BrokerSet> {
     leader.tiered.note_uploads();
     fixture.cluster.stop_one(n).await;
     std::fs::remove_dir_all(fixture.cluster.plain(n).store_dir).unwrap();
+    fixture.disks[n].set_used(used);
     fixture.cluster.start_one(n).await;
     let set = fixture.cluster.service(n).set().clone();
     eventually("it votes", || async {
@@ -37,11 +47,11 @@ async fn rebuild(fixture: &mut Fixture, n: usize) -> Arc<BrokerSet> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wiped_replica_begins_behind_the_uploads_and_leads() {
-    let mut fixture = Fixture::start(with_store).await;
+    let mut fixture = Fixture::start(with_limit).await;
     fixture.fill(&["T"], 40).await;
     let leader = fixture.cluster.wait_for_leader().await;
     let n = (leader + 1) % 3;
-    let set = rebuild(&mut fixture, n).await;
+    let set = rebuild(&mut fixture, n, TIGHT).await;
     let start = set.replica.local_start();
     assert!(start >= 3 * SMALL, "{start}");
     assert!(!set.replica.lacks_messages());
@@ -61,7 +71,7 @@ async fn a_wiped_replica_begins_behind_the_uploads_and_leads() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wiped_replica_begins_before_the_first_delayed_message() {
-    let mut fixture = Fixture::start(with_store).await;
+    let mut fixture = Fixture::start(with_limit).await;
     fixture.fill(&["T"], 20).await;
     let (client, first) = (fixture.client().await, fixture.leader().await);
     // The leader's log no longer begins with the first entry, so a new replica needs a snapshot in any case.
@@ -80,7 +90,7 @@ async fn a_wiped_replica_begins_before_the_first_delayed_message() {
 
     let leader = fixture.cluster.wait_for_leader().await;
     let n = (leader + 1) % 3;
-    let set = rebuild(&mut fixture, n).await;
+    let set = rebuild(&mut fixture, n, TIGHT).await;
     let segment = pending[0].physical_offset as u64 / SMALL * SMALL;
     assert_eq!(set.replica.local_start(), segment);
     assert_eq!(timers(), pending, "nothing was written again");
@@ -98,7 +108,7 @@ async fn a_wiped_replica_that_cannot_read_the_bucket_fetches_the_whole_log() {
     let n = (fixture.cluster.wait_for_leader().await + 1) % 3;
     // Its settings name another directory.
     let _unshared = new_bucket();
-    let set = rebuild(&mut fixture, n).await;
+    let set = rebuild(&mut fixture, n, ROOM).await;
     assert_eq!(set.replica.local_start(), 0);
     fixture.cluster.stop().await;
 }

@@ -17,7 +17,7 @@ use crate::one_short_disk::{ROOM, SHORT, eventually, unexpired};
 use crate::retention::SMALL;
 
 impl Machines {
-    async fn change_setting(&self, setting: String) {
+    pub(super) async fn change_setting(&self, setting: String) {
         let client = self.client(0);
         let response = client.ask_with(request::UPDATE_BROKER_CONFIG, &[], setting);
         let response = response.await;
@@ -34,7 +34,7 @@ impl Machines {
         listed.await.unwrap()
     }
 
-    async fn backed_up(&self, n: usize) {
+    pub(super) async fn backed_up(&self, n: usize) {
         let end = self.set(n).replica.applied_log().positions.end;
         let is_backed_up = || async { self.set(n).tiered.backup.backed_up_to() >= end };
         eventually("the log is backed up", is_backed_up).await;
@@ -51,6 +51,8 @@ async fn a_segment_stays_while_its_object_is_missing_or_cut_short() {
     let path = machines.shared_dir.path().join(&name);
     let bytes = std::fs::read(&path).unwrap();
     std::fs::write(&path, &bytes[1..]).unwrap();
+    // The leader cannot upload the object again.
+    machines.set_gates(Gate::Fails);
     (machines.change_setting("fileReservedTime=0".to_owned())).await;
     eventually("the trim is held", || async {
         let error = set.tiered.upload_status().trim_error.unwrap_or_default();
@@ -62,6 +64,47 @@ async fn a_segment_stays_while_its_object_is_missing_or_cut_short() {
     assert_eq!(set.state().trim_to(), 0);
     std::fs::write(&path, bytes).unwrap();
     machines.trimmed().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_objects_are_uploaded_again_while_their_segments_are_local() {
+    let machines = Machines::start(1, unexpired, Some(Gate::Open)).await;
+    machines.send(0, "quiet", 0..1).await;
+    machines.send(0, "T", 0..30).await;
+    machines.upload_all(0).await;
+    let ranges = machines.set(0).state().cold_ranges();
+    let names = [
+        &ranges[0].data[0].name,
+        &ranges[1].data[0].name,
+        &ranges[2].index.name,
+    ];
+    let paths = names.map(|name| machines.shared_dir.path().join(name));
+    let read_all = || paths.each_ref().map(|path| std::fs::read(path).ok());
+    let before = read_all();
+    std::fs::remove_file(&paths[0]).unwrap();
+    std::fs::write(&paths[1], "cut short").unwrap();
+    std::fs::remove_file(&paths[2]).unwrap();
+    (machines.change_setting("fileReservedTime=0".to_owned())).await;
+    let has_trimmed = || async { machines.set(0).state().trim_to() >= ranges[2].end };
+    eventually("the segments leave the disk", has_trimmed).await;
+    assert!(read_all() == before);
+    assert_eq!(machines.cold(0, "T").await, numbers(0..30));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_in_the_backup_counts_only_when_it_can_be_read() {
+    let machines = Machines::start(1, unexpired, Some(Gate::Open)).await;
+    let progress = &machines.set(0).tiered.backup;
+    machines.send(0, "T", 0..1).await;
+    machines.backed_up(0).await;
+    machines.set_gates(Gate::DamagesBackup);
+    eventually("the backup is reported as failing", || async {
+        let status = progress.status();
+        status.losses > 0 && status.upload_error.is_some() && status.pending_bytes > 0
+    })
+    .await;
+    machines.set_gates(Gate::Open);
+    machines.backed_up(0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -99,6 +99,10 @@ fn old_gaps_and_old_losses_are_only_notes() {
         only(&start, |s| {
             (s.hole_bytes, s.hole_age_ms) = (Some(2 << 20), Some(age));
         });
+        let start = format!("{level} a, b: objects of the backup were lost");
+        only(&start, |s| {
+            (s.backup_losses, s.backup_loss_age_ms) = (Some(1), Some(age));
+        });
     }
     for (start, age) in [("Fail n0 of a, b misses", 0), ("Note n0 of a, b", 60_000)] {
         only(start, |s| {

@@ -1,0 +1,63 @@
+//! A set that has a `tieredStoreUrl` and is not attached keeps its log for the retention of the bucket.
+
+use raftmq_broker::Config;
+use raftmq_remoting::codes::request;
+use raftmq_tiered::attachment::Attachment;
+
+use super::{Gate, Machines};
+use crate::harness::{creation, eventually};
+use crate::one_short_disk::unexpired;
+use crate::retention::small;
+
+/// Segments leave the disks at once and at any hour. The bucket keeps their messages for 72 hours.
+fn short_local_time(config: &mut Config) {
+    small(config);
+    let hours: Vec<String> = (0..24).map(|hour| hour.to_string()).collect();
+    config.delete_when = hours.join(";").parse().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rolling_restart_that_adds_a_bucket_deletes_nothing() {
+    let mut machines = Machines::start(3, unexpired, None).await;
+    machines.send(0, "T", 0..30).await;
+    machines.change = short_local_time;
+    machines.restart(0, true).await;
+    machines.lead(0).await;
+    machines.rounds_pass().await;
+    assert_eq!(machines.set(0).state().trim_to(), 0);
+
+    // A leader that does not have the URL yet follows the replica that has it.
+    machines.restart(1, false).await;
+    machines.lead(1).await;
+    machines.rounds_pass().await;
+    assert_eq!(machines.set(1).state().trim_to(), 0);
+
+    machines.lead(0).await;
+    (machines.change_setting("tieredStoreFileReservedTime=0".to_owned())).await;
+    machines.trimmed().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_abandoned_bucket_leaves_the_longest_retention_in_force() {
+    let machines = Machines::start(1, short_local_time, Some(Gate::Open)).await;
+    let (set, client) = (machines.set(0), machines.client(0));
+    let put_topic = async |attributes| {
+        let fields = creation("T", &[("attributes", attributes)]);
+        let response = client.ask(request::UPDATE_AND_CREATE_TOPIC, &fields);
+        assert_eq!(response.await.code, 0);
+    };
+    put_topic("+reserve.time=720").await;
+    machines.set_gates(Gate::ReadOnly);
+    machines.send(0, "T", 0..30).await;
+    let id = Attachment::of(set.state()).unwrap().id;
+    let settings = format!("tieredStoreAbandon={id}\ntieredStoreFileReservedTime=0");
+    machines.change_setting(settings).await;
+    eventually("the set is detached", || async {
+        !set.tiered.is_attached()
+    })
+    .await;
+    machines.rounds_pass().await;
+    assert_eq!(set.state().trim_to(), 0);
+    put_topic("-reserve.time").await;
+    machines.trimmed().await;
+}
