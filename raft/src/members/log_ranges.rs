@@ -118,7 +118,7 @@ pub fn lacks_messages(shared: &Shared) -> bool {
 }
 
 /// As [`lacks_messages`], at this very moment.
-fn begins_late(shared: &Shared) -> bool {
+pub fn begins_late(shared: &Shared) -> bool {
     set_start(shared).is_some_and(|start| start < shared.store.log.start())
 }
 
@@ -187,7 +187,11 @@ pub async fn why_unfit_to_lead(
     voter: &Member,
 ) -> Option<&'static str> {
     let other = of_member(shared, call, voter, true).await;
-    let own_start = shared.store.log.start().max(needed_from(shared));
+    let needed = match other.cannot_upload {
+        true => shared.store.state.trim_to(),
+        false => needed_from(shared),
+    };
+    let own_start = shared.store.log.start().max(needed);
     if other.start().is_some_and(|start| start > own_start) {
         return Some(LACKS_MESSAGES);
     }

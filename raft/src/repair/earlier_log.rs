@@ -17,6 +17,7 @@ use tonic::{Code, Status, Streaming};
 use crate::environment::{PeerClient, blocking, clock};
 use crate::log::snapshot::{SnapshotFile, SnapshotWriter};
 use crate::log::throttle::Throttle;
+use crate::members::log_ranges::begins_late;
 use crate::options::Member;
 use crate::shared::Shared;
 use crate::wire::Call;
@@ -202,7 +203,13 @@ impl Step {
             let shared = self.shared.clone();
             let finished = self.in_store(move |keeper| {
                 // Also before: no request may see the longer log without this note.
-                let note = || *shared.log_space.extended.lock() = Some(clock::now());
+                // A part that the tiered store has was never missed.
+                let was_missed = begins_late(&shared);
+                let note = || {
+                    if was_missed {
+                        *shared.log_space.extended.lock() = Some(clock::now());
+                    }
+                };
                 note();
                 keeper.finish_fetch().inspect(|_| note())
             });
