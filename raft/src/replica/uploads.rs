@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use crate::members::log_ranges;
 use crate::replica::Replica;
+use crate::wire::later_snapshot::UploadCheck;
 
 /// The part of the log that the tiered store has, as far as this replica can rely on it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -25,6 +26,12 @@ impl Replica {
         let both = self.needed_from().min(uploads.backed_up_before);
         let later = &self.controls.later_snapshots;
         later.uploaded_before.store(both, Ordering::Relaxed);
+    }
+
+    /// Sets the function that the leader calls before a new replica begins behind the uploads. It takes the position before which
+    /// the log is uploaded, and returns the latest one at which the replica may begin.
+    pub fn set_upload_check(&self, check: UploadCheck) {
+        *self.controls.later_snapshots.upload_check.lock() = Some(check);
     }
 
     /// Notes whether this replica could not upload as the leader. It is then not treated as the preferred leader.

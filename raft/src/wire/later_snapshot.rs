@@ -6,12 +6,14 @@
 //! the log first, and the snapshot waits for that.
 //!
 //! With a tiered store, a follower without a usable log gets a later snapshot too, because it need not copy what the
-//! bucket has. Nothing is written again for it: its snapshot lies before the first delayed or half message.
+//! bucket has. Nothing is written again for it: its snapshot lies before the first delayed or half message. The tiered
+//! store verifies its objects first ([`UploadCheck`]).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use raftmq_store::commitlog::CommitLog;
 use raftmq_store::snapshots::{Snapshot as Stored, Snapshots};
@@ -32,6 +34,12 @@ const LOOK: Duration = Duration::from_millis(500);
 const WITHOUT_LEADER: Duration = Duration::from_secs(3);
 /// Longest wait.
 const LONGEST: Duration = Duration::from_secs(600);
+/// A check that has held a follower back is not repeated for so long. The search for the end of a follower's log takes several
+/// steps, and a bucket that hangs would delay each of them.
+const CHECK_AGAIN: Duration = Duration::from_secs(30);
+
+/// Takes the position before which the log is uploaded, and returns the latest one at which a new replica may begin.
+pub type UploadCheck = Arc<dyn Fn(u64) -> BoxFuture<'static, u64> + Send + Sync>;
 
 /// Finds such snapshots, and holds them back until they are complete.
 pub struct LaterSnapshots {
@@ -47,6 +55,10 @@ pub struct LaterSnapshots {
     clear_before: watch::Sender<u64>,
     /// The tiered store has the messages and a backup of the log before this position.
     pub uploaded_before: AtomicU64,
+    /// Without it no follower begins behind the uploads.
+    pub upload_check: Mutex<Option<UploadCheck>>,
+    /// When a check has last returned an earlier position, and which one.
+    held_back: Mutex<Option<(Instant, u64)>>,
     /// Damaged entries that followers need.
     pub unreadable: Arc<UnreadableEntries>,
 }
@@ -71,6 +83,8 @@ impl LaterSnapshots {
             role,
             clear_before: watch::Sender::default(),
             uploaded_before: AtomicU64::new(0),
+            upload_check: Mutex::default(),
+            held_back: Mutex::default(),
             unreadable: Arc::default(),
         }
     }
@@ -124,15 +138,26 @@ impl LaterSnapshots {
         newest.is_some_and(|stored| index <= stored.header.mark.index)
     }
 
-    /// The newest snapshot that has only uploaded segments and no delayed or half message before it. `None`: that is the
+    /// The newest snapshot that has only verified uploads and no delayed or half message before it. `None`: that is the
     /// start of the log.
     pub async fn beyond_uploads(&self) -> Option<Snapshot> {
-        let uploaded = self.uploaded_before.load(Ordering::Relaxed);
-        let first_pending = self.first_pending(uploaded).await?;
+        let first_pending = self.first_pending(self.checked_uploads().await?).await?;
         let opened = self.open(self.newest_until(first_pending)?);
         opened
             .inspect_err(|error| tracing::warn!(%error, "a snapshot cannot be opened"))
             .ok()
+    }
+
+    async fn checked_uploads(&self) -> Option<u64> {
+        let uploaded = self.uploaded_before.load(Ordering::Relaxed);
+        let held_back = *self.held_back.lock();
+        if let Some((_, position)) = held_back.filter(|(at, _)| clock::since(*at) < CHECK_AGAIN) {
+            return Some(position.min(uploaded));
+        }
+        let check = self.upload_check.lock().clone()?;
+        let checked = check(uploaded).await;
+        *self.held_back.lock() = (checked < uploaded).then(|| (clock::now(), checked));
+        Some(checked.min(uploaded))
     }
 
     /// Writes a snapshot of the present state: the damage lies in the newest segment.
