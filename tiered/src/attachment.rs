@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use raftmq_raft::{AppliedState, Command, Member, MemberLog, Role};
 use serde::{Deserialize, Serialize};
 
+use crate::names::ObjectName;
 use crate::retention::Retention;
 
 /// The key of the record. [`AppliedState::ATTACHED_URL_KEY`] is added when all have confirmed.
@@ -33,6 +34,15 @@ pub struct Attachment {
     /// The agreed time at which a restored or promoted set wrote its first probe, ms since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_ms: Option<i64>,
+    /// The agreed time of the first probe, ms since 1970. Older programs do not store this and the following fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub began_ms: Option<i64>,
+    /// The set's folder had no cold object when the present probe was written.
+    #[serde(default)]
+    pub began_empty: bool,
+    /// The cluster ids from which the set has inherited this record, the oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_ids: Vec<String>,
 }
 
 impl Attachment {
@@ -45,6 +55,12 @@ impl Attachment {
     /// own probe yet.
     pub(crate) fn is_inherited(&self, cluster_id: Option<&str>) -> bool {
         cluster_id.is_some_and(|own| own != self.cluster_id)
+    }
+
+    /// Whether every cold object that a leader of this term wrote into the set's folder belongs to this attachment. An abandoned
+    /// attachment may have used the same folder, up to the term of the probe.
+    pub(crate) fn includes_term(&self, term: u64) -> bool {
+        self.began_empty || ObjectName::parse(&self.probe).is_some_and(|probe| probe.term < term)
     }
 
     /// Returns the voters and slaves that have not read the probe.

@@ -7,12 +7,14 @@
 mod attach;
 pub mod attachment;
 pub mod backup;
+mod cold_index;
 mod cold_reader;
 mod deletion;
 mod expiry;
 pub mod format;
 mod listed;
 pub mod names;
+mod proof;
 pub mod read;
 mod rebuild;
 pub mod retention;
@@ -22,6 +24,7 @@ mod settings;
 mod store;
 mod successors;
 mod tasks;
+mod unattached;
 mod upload;
 mod upload_status;
 

@@ -1,7 +1,7 @@
 //! Checks that the bucket has the objects of the manifest.
 //!
 //! A bucket may be emptied or replaced between an upload and the trim that relies on it. So the leader looks again before it
-//! gives up the copies on the disks.
+//! gives up the copies on the disks, and before a new replica does without them.
 
 use std::time::Duration;
 
@@ -39,16 +39,20 @@ impl<'a> Listing<'a> {
         Ok(self.page.iter().any(is_it))
     }
 
-    /// Returns the name of an object of the range that is missing or has another size.
-    async fn missing<'r>(&mut self, range: &'r ColdRange) -> Result<Option<&'r str>, BucketError> {
+    /// Returns the names of the objects of the range that are missing or have another size.
+    pub(crate) async fn missing<'r>(
+        &mut self,
+        range: &'r ColdRange,
+    ) -> Result<Vec<&'r str>, BucketError> {
         let mut objects = vec![(range.index.name.as_str(), range.index.bytes)];
         objects.extend(range.data.iter().map(|one| (one.name.as_str(), one.bytes)));
+        let mut missing = Vec::new();
         for (name, size) in objects {
             if !self.has(name, size).await? {
-                return Ok(Some(name));
+                missing.push(name);
             }
         }
-        Ok(None)
+        Ok(missing)
     }
 }
 
@@ -56,19 +60,25 @@ impl TieredSet {
     /// Returns the position, `wanted` at most, before which the bucket has all objects of the log that is not trimmed yet. If
     /// it is lower, [`Self::upload_status`] says why.
     pub async fn verified_up_to(&self, wanted: u64) -> u64 {
+        let (verified, error) = self.verify_within(wanted, LONGEST_CHECK).await;
+        let error = error.map(|why| format!("the log stays on the disks, because {why}"));
+        let task = "the check of the uploaded segments";
+        note_error(task, &mut self.uploads.lock().trim_error, error);
+        verified
+    }
+
+    /// Returns how far the check has come in this time, and why it has ended before `wanted`.
+    pub(crate) async fn verify_within(&self, wanted: u64, time: Duration) -> (u64, Option<String>) {
         let from = self.replica.state().trim_to();
         let mut verified = from.min(wanted);
         let check = self.verify(wanted, &mut verified);
-        let error = match tokio::time::timeout(LONGEST_CHECK, check).await {
+        let error = match tokio::time::timeout(time, check).await {
             Ok(checked) => checked.err(),
             // A slow bucket is no error while the checks advance.
             Err(_) if verified > from => None,
             Err(_) => Some("the bucket does not respond".to_owned()),
         };
-        let error = error.map(|why| format!("the log stays on the disks, because {why}"));
-        let task = "the check of the uploaded segments";
-        note_error(task, &mut self.uploads.lock().trim_error, error);
-        verified
+        (verified, error)
     }
 
     /// Raises `verified` range by range.
@@ -83,11 +93,13 @@ impl TieredSet {
             let mut listing = Listing::new(bucket.as_ref());
             for range in &ranges[first..first + count] {
                 *verified = range.start.max(*verified);
-                if let Some(name) = listing.missing(range).await.map_err(failed)? {
+                if let Some(name) = listing.missing(range).await.map_err(failed)?.first() {
+                    *self.lost_range.lock() = Some(range.start);
                     let id = Attachment::of(state).map(|a| a.id).unwrap_or_default();
                     return Err(format!(
-                        "the object {name} is missing or has a wrong size. Put it back, or set tieredStoreAbandon={id}, which \
-                         gives up all messages that exist only in the bucket and uploads the local log again"
+                        "the object {name} is missing or has a wrong size. The leader tries to upload it again. If that fails, put it \
+                         back, or set tieredStoreAbandon={id}, which gives up all messages that exist only in the bucket and uploads \
+                         the local log again"
                     ));
                 }
             }

@@ -1,5 +1,6 @@
 //! The tiered store of one replica.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -7,12 +8,12 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use raftmq_bucket::{Bucket, BucketError};
 use raftmq_raft::environment::{Environment, clock};
-use raftmq_raft::{AckLevel, Command, Proposal, ProposeError, Replica};
+use raftmq_raft::{AckLevel, Command, MemberLog, Proposal, ProposeError, Replica, Role};
 use raftmq_store::sabotage::{self, Sabotage};
 use tokio::sync::oneshot;
 
-use crate::attachment::{AccessCheck, Attachment, Report, Status};
-use crate::names::SetFolder;
+use crate::attachment::{AccessCheck, Attachment, Report, Status, copies};
+use crate::names::{ObjectName, SetFolder};
 use crate::retention::{DeletionStatus, ExpiryStatus, Retention, RetentionRules};
 use crate::settings::Settings;
 use crate::store::TieredStore;
@@ -38,6 +39,8 @@ pub struct TieredSet {
     pub backup: crate::backup::progress::Progress,
     settings: RwLock<Arc<Settings>>,
     pub(crate) uploads: Mutex<UploadStatus>,
+    /// The start of the range whose objects a check has missed. The leader uploads them again.
+    pub(crate) lost_range: Mutex<Option<u64>>,
     report: Mutex<Report>,
     /// The problem that the last round of `attach/leader.rs` has found.
     pub(crate) leader_problem: Mutex<Option<String>>,
@@ -76,6 +79,7 @@ impl TieredSet {
             backup: Default::default(),
             settings: RwLock::default(),
             uploads: Mutex::default(),
+            lost_range: Mutex::default(),
             report: Mutex::default(),
             leader_problem: Mutex::default(),
             access_check: Mutex::default(),
@@ -112,6 +116,57 @@ impl TieredSet {
         let own = || Retention::of_settings(&self.settings());
         let default_ms = self.retention().unwrap_or_else(own).default_ms;
         RetentionRules::new(self.replica.state(), Duration::from_millis(default_ms))
+    }
+
+    /// Returns the times in the settings of each voter and slave. They are `None` for one that is not among `others`, or has no
+    /// `tieredStoreUrl`.
+    pub(crate) fn reported_retentions(
+        &self,
+        role: &Role,
+        others: &[MemberLog],
+    ) -> Vec<Option<Retention>> {
+        let report_of = |node_id: u64| {
+            if node_id == role.me.node_id {
+                return self.report().retention;
+            }
+            let other = others.iter().find(|o| o.member.node_id == node_id)?;
+            Report::of(other)?.retention
+        };
+        Vec::from_iter(copies(role).iter().map(|member| report_of(member.node_id)))
+    }
+
+    /// Whether messages may expire. The replicas must have agreed on the times. A set that follows another broker keeps all
+    /// messages, because the other broker's consumers may need them.
+    pub(crate) fn may_expire(&self) -> bool {
+        let has_waited = |times: Retention| !self.was_restored_within(times.deletion_delay_ms);
+        !self.replica.state().is_importing() && self.retention().is_some_and(has_waited)
+    }
+
+    /// Whether the set was restored or promoted so recently. That counts from its first probe, and until then from the start of
+    /// this replica.
+    pub(crate) fn was_restored_within(&self, time_ms: u64) -> bool {
+        let cluster_id = self.replica.cluster_id();
+        let own = Attachment::of(self.replica.state());
+        let restored_ms = match own.filter(|one| !one.is_inherited(cluster_id.as_deref())) {
+            Some(attachment) => attachment.restored_ms,
+            None => (self.replica.role().generation() > 0).then(|| self.replica.started_ms()),
+        };
+        restored_ms.is_some_and(|ms| self.replica.expiry_ms() < ms.saturating_add_unsigned(time_ms))
+    }
+
+    /// Returns the cluster ids from which this set is known to descend. Only these are offered for adoption.
+    pub fn ancestors(&self) -> BTreeSet<String> {
+        let state = self.replica.state();
+        let ranges = state.cold_ranges();
+        let listed = ranges
+            .iter()
+            .filter_map(|range| ObjectName::parse(&range.index.name));
+        let recorded = Attachment::of(state)
+            .into_iter()
+            .flat_map(|one| one.former_ids);
+        let own = self.replica.cluster_id();
+        let all = recorded.chain(listed.map(|name| name.folder.cluster_id));
+        all.filter(|id| Some(id) != own.as_ref()).collect()
     }
 
     pub(crate) fn report(&self) -> Report {

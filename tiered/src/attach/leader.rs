@@ -23,6 +23,7 @@ use super::{next_round, probe};
 use crate::attachment::{Attachment, Report, copies, has_messages_before};
 use crate::listed::Listing;
 use crate::names::{Area, ObjectName, SetFolder};
+use crate::proof::delete_probe;
 use crate::set::TieredSet;
 use crate::store::TieredStore;
 
@@ -31,6 +32,8 @@ use crate::store::TieredStore;
 const FAILED_READS: u64 = 30;
 /// A restored set looks for so many of its ranges at another URL, at most.
 const SAMPLED_RANGES: usize = 32;
+/// The record keeps so many former cluster ids, the newest ones.
+const MAX_FORMER_IDS: usize = 64;
 
 /// The reports of the members that have responded, by node id.
 type Reports = BTreeMap<u64, Report>;
@@ -257,25 +260,38 @@ async fn write_probe(
         store.bucket.as_ref(),
         SetFolder::new(&set.name, &cluster_id),
     );
+    let cold = bucket.list(&folder.area(Area::Cold), None).await;
+    let began_empty = cold.is_ok_and(|page| page.objects.is_empty());
     let written = probe::write(bucket, &folder, role.term).await;
     let name = written.map_err(|error| format!("cannot write to {}: {error}", store.url))?;
     // A bucket that loses every object must not cause an entry in the log in each round.
     let read = probe::read(bucket, &name).await;
     if let Err(error) = read {
-        let _ = bucket.delete(&name).await;
+        let _ = delete_probe(bucket, &name).await;
         return Err(format!("cannot read from {}: {error}", store.url));
     }
     // Node ids have a meaning under one cluster id only. Before the set is attached, two probes may lie in different places.
     let same_bucket = |former: &&Attachment| set.is_attached() && former.cluster_id == cluster_id;
     let confirmed = former.as_ref().filter(same_bucket);
     let new_id = || format!("id-{:08x}", Uuid::new_v4().as_fields().0);
+    let now_ms = set.replica.now_ms();
+    let former_ids = former
+        .iter()
+        .flat_map(|f| f.former_ids.iter().chain([&f.cluster_id]));
+    let mut former_ids = Vec::from_iter(former_ids.filter(|id| **id != cluster_id).cloned());
+    former_ids.drain(..former_ids.len().saturating_sub(MAX_FORMER_IDS));
     let attachment = Attachment {
         confirmed: confirmed.map(|f| f.confirmed.clone()).unwrap_or_default(),
         once_confirmed: (confirmed.map(|f| f.once_confirmed.clone())).unwrap_or_default(),
         restored_ms: match &former {
-            Some(former) if former.cluster_id != cluster_id => Some(set.replica.now_ms()),
-            former => former.as_ref().and_then(|former| former.restored_ms),
+            Some(former) if former.cluster_id == cluster_id => former.restored_ms,
+            Some(_) => Some(now_ms),
+            // A set that was restored to a time before its attachment has inherited no record.
+            None => (role.generation() > 0).then_some(now_ms),
         },
+        began_ms: former.as_ref().map_or(Some(now_ms), |f| f.began_ms),
+        began_empty,
+        former_ids,
         id: former.map_or_else(new_id, |former| former.id),
         url: store.url.clone(),
         cluster_id,

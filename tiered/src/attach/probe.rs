@@ -10,6 +10,7 @@ use raftmq_raft::environment::clock;
 use super::next_round;
 use crate::attachment::{AccessCheck, Attachment};
 use crate::names::{Area, ObjectName, SetFolder};
+use crate::proof::delete_probe;
 use crate::set::TieredSet;
 
 /// A replica reads the probe again after so many pauses. So a follower notices a wrong key or a lost mount before it
@@ -50,7 +51,8 @@ pub(super) async fn delete_others(bucket: &dyn Bucket, present: &str) {
     let page = bucket.list(&own.folder.area(Area::Probe), None).await;
     for object in page.unwrap_or_default().objects {
         let is_earlier = ObjectName::parse(&object.name).is_some_and(|name| name.term <= own.term);
-        if is_earlier && object.name != present && bucket.delete(&object.name).await.is_err() {
+        if is_earlier && object.name != present && delete_probe(bucket, &object.name).await.is_err()
+        {
             return;
         }
     }
@@ -69,7 +71,7 @@ pub async fn check_access(bucket: &dyn Bucket, broker_name: &str) -> Result<(), 
     written.map_err(|error| failed("write", error))?;
     let read = read(bucket, &name).await;
     let listed = bucket.list(&folder, None).await;
-    let deleted = bucket.delete(&name).await;
+    let deleted = delete_probe(bucket, &name).await;
     read.map_err(|error| failed("read", error))?;
     listed.map_err(|error| failed("list", error))?;
     deleted.map_err(|error| failed("delete", error))
@@ -143,7 +145,7 @@ async fn try_write(set: &TieredSet, bucket: &dyn Bucket, probe: &str) {
         && let Ok(name) = write(bucket, &probe.folder, probe.term).await
     {
         set.change_report(|report| report.write_fails = false);
-        let _ = bucket.delete(&name).await;
+        let _ = delete_probe(bucket, &name).await;
     }
 }
 

@@ -1,19 +1,25 @@
 //! The objects of other cluster ids under a set's name. A restore, `recover-alone` and the promotion of a slave give the set a new
 //! id. The set cannot know whether the old one is gone, or whether it is a rehearsal itself. So it deletes nothing of the old id
 //! until an operator says so, with the setting `tieredStoreAdopt=OLD:NEW`.
+//!
+//! An adopted backup may have messages that this set never got, so it stays until its newest message has expired.
 
-use super::Result;
+use std::time::Duration;
+
 use super::catalog::Catalog;
+use super::restore::Backup;
 use super::session::Session;
+use super::{BackupError, Result};
 use crate::names::{Area, SetFolder, escape, unescape};
+use crate::proof::{Deletable, Expiry};
 
 /// The most other ids that are examined for one set.
 const MAX_IDS: usize = 64;
 /// The most objects of a former id that one round deletes.
 const DELETED_OBJECTS: usize = 10_000;
 
-/// Deletes the backups of adopted ids when they are old enough, and notes the ids that are not adopted.
-pub async fn look_after(session: &Session) -> Result<()> {
+/// Notes the other ids that have objects and are not adopted.
+pub async fn note_others(session: &Session) -> Result<()> {
     let (bucket, own) = (&session.writer.bucket, &session.writer.folder);
     let adopted = session.set.settings().adopt.of(&own.cluster_id);
     let mut foreign = Vec::new();
@@ -25,12 +31,8 @@ pub async fn look_after(session: &Session) -> Result<()> {
     {
         let folder = SetFolder::new(&own.broker_name, &id);
         for area in [Area::Log, Area::Cold] {
-            if !bucket
-                .list(&folder.area(area), None)
-                .await?
-                .objects
-                .is_empty()
-            {
+            let page = bucket.list(&folder.area(area), None).await?;
+            if !page.objects.is_empty() {
                 foreign.push(id);
                 break;
             }
@@ -38,38 +40,83 @@ pub async fn look_after(session: &Session) -> Result<()> {
     }
     let known = std::mem::replace(&mut session.set.backup.edit().foreign_ids, foreign.clone());
     for id in foreign.iter().filter(|id| !known.contains(id)) {
-        tracing::warn!(
-            adopt_with = format!("tieredStoreAdopt={id}:{}", own.cluster_id),
-            "the bucket has objects of another set with this name: they are kept until they are adopted"
-        );
-    }
-
-    let mut emptied = Vec::new();
-    for id in adopted.into_iter().take(MAX_IDS) {
-        if delete_backup(session, &SetFolder::new(&own.broker_name, &id)).await? {
-            emptied.push(id);
+        match session.set.ancestors().contains(id) {
+            true => tracing::warn!(
+                adopt_with = format!("tieredStoreAdopt={id}:{}", own.cluster_id),
+                "the bucket has objects of another set with this name: they are kept until they are adopted"
+            ),
+            false => tracing::warn!(
+                cluster_id = id,
+                "the bucket has objects of another set with this name, from which this set is not known to descend: if this set \
+                 replaces that one, `mqstore restore` brings its messages back"
+            ),
         }
     }
-    session.set.backup.edit().adopted_ids = emptied;
     Ok(())
 }
 
-/// Returns true when the backup is gone. It stays while a restore within `tieredStoreBackupReservedTime` could need it. That also
-/// protects a set which was adopted by mistake, as long as it writes.
-async fn delete_backup(session: &Session, folder: &SetFolder) -> Result<bool> {
+/// Notes the other ids, and deletes the backups of the adopted ones when they have expired.
+pub async fn look_after(session: &Session) -> Result<()> {
+    note_others(session).await?;
+    let own = &session.writer.folder;
+    let adopted = session.set.settings().adopt.of(&own.cluster_id);
+    let (mut ended, mut longest) = (Vec::new(), Duration::ZERO);
+    for id in adopted.into_iter().take(MAX_IDS) {
+        let folder = SetFolder::new(&own.broker_name, &id);
+        if let Some(retention) = look_after_backup(session, &folder).await? {
+            ended.push(id);
+            longest = longest.max(retention);
+        }
+    }
+    let mut status = session.set.backup.edit();
+    (status.adopted_ids, status.adopted_retention) = (ended, longest);
+    Ok(())
+}
+
+/// Returns `None` while a restore within `tieredStoreBackupReservedTime` could need the objects of this id. Afterwards it returns
+/// the time for which they are kept even if this set has a shorter retention.
+async fn look_after_backup(session: &Session, folder: &SetFolder) -> Result<Option<Duration>> {
     let Some(horizon_ms) = session.horizon_ms() else {
-        return Ok(false);
+        return Ok(None);
     };
-    let bucket = session.writer.bucket.as_ref();
-    let catalog = Catalog::list(bucket, folder).await?;
-    if catalog.newest_ms() > Some(horizon_ms) {
-        return Ok(false);
+    let bucket = &session.writer.bucket;
+    let backup = Backup::list(bucket.clone(), folder.clone()).await?;
+    let newest_ms = backup.newest_ms();
+    if newest_ms > Some(horizon_ms) {
+        return Ok(None);
     }
+    // A descendant has taken over the settings. Those of another set say nothing about these messages.
+    let is_unrelated = !session.set.ancestors().contains(&folder.cluster_id);
+    let retention = match newest_ms.is_some() && is_unrelated {
+        true => Duration::from_millis(backup.describe().await?.retention_ms),
+        false => Duration::ZERO,
+    };
+    if let Some(newest_ms) = newest_ms {
+        let expiry = Expiry::of(&session.set, retention).await;
+        let Some(expiry) = (expiry.map_err(BackupError::Other)?).filter(|e| e.covers(newest_ms))
+        else {
+            return Ok(Some(retention));
+        };
+        delete_backup(session, folder, backup.catalog(), (newest_ms, expiry)).await?;
+    }
+    let probes = bucket.list(&folder.area(Area::Probe), None).await?.objects;
+    for probe in probes.iter().filter_map(|one| Deletable::probe(&one.name)) {
+        session.delete(&probe).await?;
+    }
+    Ok(Some(retention))
+}
+
+async fn delete_backup(
+    session: &Session,
+    folder: &SetFolder,
+    catalog: &Catalog,
+    (newest_ms, expiry): (i64, Expiry),
+) -> Result<()> {
     for object in catalog.objects().take(DELETED_OBJECTS) {
-        session.delete(&object.object(folder).name).await?;
+        let name = object.object(folder).name;
+        if let Some(expired) = Deletable::of_expired_backup(name, newest_ms, expiry) {
+            session.delete(&expired).await?;
+        }
     }
-    for probe in bucket.list(&folder.area(Area::Probe), None).await?.objects {
-        session.delete(&probe.name).await?;
-    }
-    Ok(catalog.objects().count() <= DELETED_OBJECTS)
+    Ok(())
 }

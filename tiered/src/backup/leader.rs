@@ -58,6 +58,7 @@ pub async fn run(set: Arc<TieredSet>) {
                 uploaded_bytes: status.uploaded_bytes,
                 deleted_objects: status.deleted_objects,
                 losses: status.losses,
+                last_loss_ms: status.last_loss_ms,
                 failures: status.failures,
                 ..BackupStatus::default()
             };

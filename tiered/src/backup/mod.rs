@@ -21,7 +21,7 @@ mod leader;
 pub(crate) mod limits;
 mod local;
 mod merge;
-mod names;
+pub(crate) mod names;
 pub(crate) mod progress;
 pub mod restore;
 mod session;

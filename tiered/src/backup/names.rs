@@ -119,6 +119,14 @@ impl Stored {
         }
     }
 
+    /// Whether a restore that begins at this position can do without the object.
+    pub fn lies_before(&self, position: u64) -> bool {
+        match self {
+            Self::Piece(piece) => piece.end <= position,
+            Self::Start(start) => start.position() < position,
+        }
+    }
+
     /// Returns the part of the name behind the first dot.
     pub fn suffix(&self) -> String {
         let link = |link: Link| format!("{}-{}", link.index, link.crc);

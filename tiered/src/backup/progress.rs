@@ -1,5 +1,7 @@
 //! How far the backup of a set reaches. Trims and deletions wait for it, and operators see it.
 
+use std::time::Duration;
+
 use parking_lot::{Mutex, MutexGuard};
 
 /// The state of a set's backup, as its leader knows it. Other replicas have the default.
@@ -28,6 +30,8 @@ pub struct BackupStatus {
     pub deleted_objects: u64,
     /// How often this process has found objects lost or damaged.
     pub losses: u64,
+    /// The agreed time of the last of these findings, ms since 1970.
+    pub last_loss_ms: Option<i64>,
     /// Failed attempts of this process to upload, list, verify or delete.
     pub failures: u64,
     /// Why the last upload failed. `None` after a success.
@@ -38,6 +42,8 @@ pub struct BackupStatus {
     pub foreign_ids: Vec<String>,
     /// See [`Progress::adopted`].
     pub adopted_ids: Vec<String>,
+    /// The longest retention that the backups of these ids name, as far as they are not ancestors of this set.
+    pub adopted_retention: Duration,
 }
 
 impl BackupStatus {
@@ -67,8 +73,8 @@ impl Progress {
         self.0.lock().complete_until_ms
     }
 
-    /// Former cluster ids that an operator has adopted and whose backups are deleted. The set may delete their cold objects as it
-    /// deletes its own.
+    /// Former cluster ids that an operator has adopted and whose backups have ended before `tieredStoreBackupReservedTime`. The
+    /// set may delete their cold objects as these expire.
     pub fn adopted(&self) -> Vec<String> {
         self.0.lock().adopted_ids.clone()
     }

@@ -83,6 +83,10 @@ impl Backup {
         self.catalog.newest_ms()
     }
 
+    pub(super) fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
     /// The name of an object in the folder that this program does not know.
     pub fn unknown_object(&self) -> Option<&str> {
         self.catalog.unknown.as_deref()

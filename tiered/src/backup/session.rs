@@ -19,12 +19,15 @@ use super::names::{Key, Link, Start, Stored};
 use super::{BackupError, Result, blocking, local};
 use crate::attachment::Attachment;
 use crate::names::Area;
+use crate::proof::{self, Deletable};
 use crate::retention::Retention;
 use crate::set::{TieredSet, Writer};
 use crate::store::TieredStore;
 
 /// The longest pause between two checks of the log's end.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// Uploads are read back for so long after a loss. Otherwise that would double the traffic of a healthy backup.
+const READ_BACK_MS: i64 = 86_400_000;
 
 /// Reads the next part of an object's body, and no bytes at its end. It blocks.
 pub type Body = Box<dyn FnMut() -> Result<Bytes> + Send>;
@@ -184,7 +187,12 @@ impl Session {
             "a part of the backup in the bucket is lost or damaged"
         );
         self.is_in_doubt.store(true, Ordering::Release);
-        self.set.backup.edit().losses += 1;
+        let now_ms = self.set.replica.now_ms();
+        {
+            let mut status = self.set.backup.edit();
+            status.losses += 1;
+            status.last_loss_ms = Some(now_ms);
+        }
         self.publish();
     }
 
@@ -258,18 +266,37 @@ impl Session {
         size += trailer.len() as u64;
         upload.write(trailer).await?;
         upload.finish().await?;
+        let object = Object { name, size };
+        self.read_back_after_loss(&object).await?;
         let mut status = self.set.backup.edit();
         status.uploaded_objects += 1;
         status.uploaded_bytes += size;
-        let object = Object { name, size };
         let stored =
             Stored::parse(&object).ok_or_else(|| format::damaged(&object, "has an invalid name"));
         Ok(stored?.key())
     }
 
-    pub async fn delete(&self, name: &str) -> Result<()> {
+    /// A bucket that has lost an object may lose its replacement, too. So an upload then counts only when it can be read.
+    async fn read_back_after_loss(&self, object: &Object) -> Result<()> {
+        let last_loss_ms = self.set.backup.edit().last_loss_ms;
+        if last_loss_ms.is_none_or(|ms| self.set.replica.now_ms() - ms >= READ_BACK_MS) {
+            return Ok(());
+        }
+        let read = format::verify(self.writer.bucket.as_ref(), object).await;
+        if matches!(read, Err(BackupError::Damaged { .. }))
+            && let Some(unreadable) = Deletable::unreadable_upload(&object.name, &self.writer)
+            && self.delete(&unreadable).await.is_err()
+        {
+            // The next listing would take it for a part of the backup.
+            let key = Stored::parse(object).map(|stored| stored.key());
+            self.damaged.lock().extend(key);
+        }
+        read.map(drop)
+    }
+
+    pub(crate) async fn delete(&self, object: &Deletable) -> Result<()> {
         self.may_write()?;
-        self.writer.bucket.delete(name).await?;
+        proof::delete(self.writer.bucket.as_ref(), object).await?;
         self.set.backup.edit().deleted_objects += 1;
         Ok(())
     }

@@ -9,6 +9,7 @@ use super::catalog::{Catalog, Stretch};
 use super::names::{Key, Piece, Start, Stored};
 use super::session::{End, Session, check_every};
 use super::{BackupError, Result, format, former_ids, merge, upload};
+use crate::proof::Deletable;
 
 /// Upload intervals before the first round of a leader, and between two rounds: one and ten minutes by default.
 const FIRST_PAUSE: u32 = 6;
@@ -45,6 +46,8 @@ pub async fn run(session: &Session) {
         position: set.replica.applied_log().positions.start,
         ..Key::default()
     };
+    // A new set beside a backup has to be reported before much is sent to it. The first round reports a failure.
+    let _ = tokio::join!(session.learn_sets(true), former_ids::note_others(session));
     let mut pause = FIRST_PAUSE;
     loop {
         session.learn_sets(true).await;
@@ -88,10 +91,7 @@ async fn round(session: &Session, verified: &mut Key) -> Result<()> {
     let examine = move |catalog: &Catalog, stretches: &[Stretch<'_>]| {
         let kept = horizon_ms.and_then(|horizon_ms| start_to_keep(stretches, horizon_ms));
         let kept_from = kept.map_or(0, |start| start.position());
-        let is_old = |object: &Stored| match object {
-            Stored::Piece(piece) => piece.end <= kept_from,
-            Stored::Start(start) => start.position() < kept_from,
-        };
+        let is_old = |object: &Stored| object.lies_before(kept_from);
         let listed = catalog.objects().map(|object| object.key());
         let newest = stretches.first().zip(source.as_ref());
         Chores {
@@ -114,17 +114,22 @@ async fn round(session: &Session, verified: &mut Key) -> Result<()> {
         session.note_loss("the listing lacks an object");
         return Ok(());
     }
-    if let Some(kept) = chores.kept.filter(|_| !chores.old.is_empty()) {
+    let folder = &session.writer.folder;
+    if let Some((kept, horizon_ms)) = chores
+        .kept
+        .zip(horizon_ms)
+        .filter(|_| !chores.old.is_empty())
+    {
         if !is_sound(session, Stored::Start(kept)).await? {
             return Ok(());
         }
         if let Some(end) = session.end.lock().as_mut() {
             end.from_ms = end.from_ms.max(kept.time_ms);
         }
-        for object in &chores.old {
-            session
-                .delete(&object.object(&session.writer.folder).name)
-                .await?;
+        for object in chores.old {
+            if let Some(old) = Deletable::before_start(folder, object, kept, horizon_ms) {
+                session.delete(&old).await?;
+            }
         }
     }
     let kept_from = chores.kept.map_or(0, |start| start.position());
@@ -132,8 +137,9 @@ async fn round(session: &Session, verified: &mut Key) -> Result<()> {
         && is_sound(session, Stored::Piece(whole)).await?
     {
         for object in replaced {
-            let name = object.object(&session.writer.folder).name;
-            session.delete(&name).await?;
+            if let Some(merged) = Deletable::merged(folder, object, whole) {
+                session.delete(&merged).await?;
+            }
         }
     }
     for object in chores.to_verify {

@@ -14,13 +14,13 @@
 //! A restored set expires nothing for the deletion delay. The operator can change a retention only while the set runs, and
 //! the messages for which it was restored may be older than their retention by now.
 
-mod index;
 mod objects;
 mod offsets;
 
 use std::sync::Arc;
 
-use crate::attachment::{Attachment, Report, copies};
+use crate::attachment::copies;
+use crate::cold_index::ReadError;
 use crate::retention::{ExpiryStatus, Retention, RetentionRules};
 use crate::rounds::{in_background, note_error, pause};
 use crate::set::{TieredSet, Writer};
@@ -49,7 +49,7 @@ struct Round {
 }
 
 impl Round {
-    fn note(&mut self, error: &index::ReadError) {
+    fn note(&mut self, error: &ReadError) {
         self.is_bucket_down |= !error.is_of_object;
         self.error.get_or_insert_with(|| error.text.clone());
     }
@@ -104,8 +104,7 @@ async fn round(
     memory: &mut Memory,
 ) -> Result<(bool, Option<String>), String> {
     agree_on_retention(set, writer.term).await?;
-    // A set that follows another broker keeps all messages, because the other broker's consumers may need them.
-    if set.replica.state().is_importing() || !may_expire(set) {
+    if !set.may_expire() {
         return Ok((false, None));
     }
     let mut round = Round {
@@ -123,16 +122,6 @@ async fn round(
     Ok((round.has_more && !round.is_bucket_down, round.error))
 }
 
-/// Whether the replicas have agreed on the times, and the set was not restored recently. A restored set has no [`Writer`], and so
-/// no round, before the time of its first probe is in the attachment.
-fn may_expire(set: &TieredSet) -> bool {
-    let restored_ms = Attachment::of(set.replica.state()).and_then(|one| one.restored_ms);
-    set.retention().is_some_and(|retention| {
-        let end = |ms: i64| ms.saturating_add_unsigned(retention.deletion_delay_ms);
-        restored_ms.is_none_or(|ms| end(ms) <= set.replica.expiry_ms())
-    })
-}
-
 async fn read_rules(set: &Arc<TieredSet>) -> Result<RetentionRules, String> {
     let set = set.clone();
     in_background(move || set.retention_rules()).await
@@ -141,20 +130,12 @@ async fn read_rules(set: &Arc<TieredSet>) -> Result<RetentionRules, String> {
 /// Asks the other replicas for their settings, and stores the result if it has changed.
 async fn agree_on_retention(set: &TieredSet, term: u64) -> Result<(), String> {
     let (others, role) = (set.replica.member_logs().await, set.replica.role());
-    let report_of = |node_id: u64| {
-        if node_id == role.me.node_id {
-            return set.report().retention;
-        }
-        let other = others.iter().find(|o| o.member.node_id == node_id)?;
-        Report::of(other)?.retention
-    };
-    let members = copies(&role);
-    let reports = Vec::from_iter(members.iter().map(|member| report_of(member.node_id)));
+    let (members, reports) = (copies(&role), set.reported_retentions(&role, &others));
     {
         let mut status = set.expiry.lock();
         let silent = members.iter().zip(&reports).filter(|(_, r)| r.is_none());
         status.silent_replicas = silent.map(|(member, _)| member.name.clone()).collect();
-        let own = report_of(role.me.node_id);
+        let own = set.report().retention;
         status.settings_differ = reports.iter().any(|r| r.is_some() && *r != own);
     }
     let stored = Retention::stored(set.replica.state());

@@ -5,14 +5,16 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
-use raftmq_raft::{AppliedState, Command};
+use raftmq_raft::AppliedState;
 use raftmq_store::QueueEnd;
 use raftmq_store::manifest::{ColdRange, DataObject};
 
-use super::index::{self, ReadError};
-use super::{Round, expired_before, read_rules};
-use crate::rounds::{in_background, propose_all};
+use super::{Round, expired_before};
+use crate::cold_index::{self, ReadError};
+use crate::proof::{self, Expiry, Unneeded};
+use crate::rounds::in_background;
 
 /// A round reads the indexes of so many ranges.
 const MAX_INDEXES: usize = 64;
@@ -65,40 +67,34 @@ pub(super) async fn drop_expired(
     let state = set.replica.state().clone();
     let doubtful;
     (doubtful, *witnesses) = in_background(move || (taken.doubtful_ranges(&state), taken)).await?;
-    let (mut names, mut progress) = (Vec::new(), 0);
+    let (mut unneeded, mut progress) = (Vec::new(), 0);
     for range in &doubtful {
         if round.is_bucket_down {
             break;
         }
         witnesses.resume_at = range.end;
-        let unneeded: Vec<&DataObject> = match find_witnesses(round, range).await {
+        match find_witnesses(round, range).await {
             Ok(found) => {
                 progress += 1;
-                let all = range.data.iter();
-                let unneeded = all.filter(|o| !found.contains_key(&o.number)).collect();
+                let visible = Vec::from_iter(found.keys().copied());
+                let hidden = |object| Unneeded::hidden(object, &visible);
+                unneeded.extend(range.data.iter().filter_map(hidden));
                 let keyed = found.into_iter().map(|(n, end)| ((range.start, n), end));
                 witnesses.found.extend(keyed);
-                unneeded
             }
             Err(error) => {
                 round.note(&error);
                 // Without the index the topics are unknown, so the longest retention counts.
-                let longest = read_rules(&set).await?.longest();
-                let is_expired = |object: &&DataObject| {
-                    error.is_of_object && object.newest_ms < expired_before(round.now_ms, longest)
-                };
-                range.data.iter().filter(is_expired).collect()
+                let expiry = Expiry::of(&set, Duration::ZERO).await?;
+                let expiry = expiry.filter(|_| error.is_of_object);
+                let expired = |o: &DataObject| Unneeded::expired(&o.name, o.newest_ms, expiry?);
+                unneeded.extend(range.data.iter().filter_map(expired));
             }
-        };
-        names.extend(unneeded.into_iter().map(|object| object.name.clone()));
+        }
     }
     round.has_more |= doubtful.len() == MAX_INDEXES && progress > 0;
-    let count = names.len() as u64;
-    let command = |names| Command::DropObjects {
-        names,
-        now_ms: set.replica.now_ms(),
-    };
-    propose_all(&set, round.writer.term, names, String::as_str, command).await?;
+    let count = unneeded.len() as u64;
+    proof::drop_listed(&set, round.writer.term, unneeded).await?;
     set.expiry.lock().dropped_objects += count;
     Ok(())
 }
@@ -110,7 +106,7 @@ async fn find_witnesses(
 ) -> Result<HashMap<u8, QueueEnd>, ReadError> {
     let state = round.set.replica.state();
     let mut best: HashMap<u8, (i64, QueueEnd)> = HashMap::new();
-    index::visit_pages(
+    cold_index::visit_pages(
         round.writer.bucket.as_ref(),
         range,
         |root| root.queue_pages().collect(),

@@ -11,8 +11,8 @@ use raftmq_remoting::message::StoredRecord;
 use raftmq_store::QueueEnd;
 use raftmq_store::manifest::ColdRange;
 
-use super::index::{self, ReadError};
 use super::{Round, expired_before, read_rules};
+use crate::cold_index::{self, ReadError};
 use crate::format::{Block, QueueIndex, is_cold_topic};
 use crate::retention::RetentionRules;
 use crate::rounds::{in_background, propose_all};
@@ -267,7 +267,7 @@ async fn search_range(
     let mut listed: HashMap<(Arc<str>, i32), Option<QueueIndex>> =
         HashMap::from_iter(queues.iter().map(|q| ((q.topic.clone(), q.id), None)));
     let names = Vec::from_iter(listed.keys().cloned());
-    index::visit_pages(
+    cold_index::visit_pages(
         bucket.as_ref(),
         range,
         |root| Vec::from_iter(names.iter().filter_map(|n| root.page_of_queue(&n.0, n.1))),
@@ -302,7 +302,8 @@ async fn search_range(
                 continue;
             }
             *blocks_left -= 1;
-            let records = index::read_block(bucket.as_ref(), &object.name, block.extent).await?;
+            let records =
+                cold_index::read_block(bucket.as_ref(), &object.name, block.extent).await?;
             let mut records = records.iter().filter_map(|r| StoredRecord::parse(r).ok());
             if let Some(kept) = records.find(|r| r.store_timestamp() >= queue.expired_ms) {
                 queue.raise(kept.queue_offset(), kept.store_timestamp());

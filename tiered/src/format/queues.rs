@@ -13,6 +13,8 @@ const MIN_PAGE_LEN: usize = 2048;
 const BLOCK_ENTRY_LEN: usize = 48;
 /// About so many bytes describe a queue in its page, or a page in the root.
 const ENTRY_LEN: usize = 32;
+/// The bytes of the extent at the end of an index.
+const TRAILER_LEN: u32 = 16;
 
 /// Consecutive messages of one queue. Their offsets may have gaps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -169,6 +171,20 @@ impl Root {
                 })
             })?,
         })
+    }
+
+    /// Returns the last bytes of an index of this size, which hold the extent of its root. They have no checksum of their own.
+    pub(crate) fn trailer(size: u64) -> Extent {
+        Extent {
+            offset: size.saturating_sub(u64::from(TRAILER_LEN)),
+            len: TRAILER_LEN,
+            crc: 0,
+        }
+    }
+
+    /// Decodes the bytes at [`Self::trailer`].
+    pub(crate) fn decode_trailer(bytes: &[u8]) -> Result<Extent, FormatError> {
+        Cursor::new(extent_from(bytes, 0), bytes)?.extent()
     }
 
     /// Returns the only [`QueuePage`] that can list a queue. If it is `None`, the queue is not listed.

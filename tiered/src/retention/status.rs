@@ -29,7 +29,7 @@ pub struct DeletionStatus {
     pub rounds: u64,
     /// Objects that were deleted from the bucket.
     pub deleted_objects: u64,
-    /// Objects that were found in the bucket and not in the manifest.
+    /// Objects that the manifest did not list, and that were dropped because they had expired or were never committed.
     pub orphans: u64,
     /// Dropped objects that were left in the bucket, because they lie under a former cluster id that nobody has adopted.
     pub left_objects: u64,

@@ -6,18 +6,23 @@
 //!
 //! A leader that stops at any of these steps leaves nothing but orphans. A leader that lacks the next segment waits: it hands
 //! over to a member that has the segment, or fetches it. If no member has it, the set trims past it, which notes a hole.
+//!
+//! The leader also uploads objects again that the bucket has lost before their segment has left the disks ([`repair`]).
 
 mod plan;
+mod repair;
 mod write;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use raftmq_bucket::BucketError;
 use raftmq_raft::environment::{blocking, clock};
 use raftmq_raft::{Command, ProposeError, Replica, StoreError};
 use raftmq_store::manifest::TopicOffsets;
 
+use crate::attachment::Attachment;
+use crate::proof::{self, Unneeded};
 use crate::set::{TieredSet, Writer};
 use crate::store::TieredStore;
 
@@ -35,8 +40,8 @@ const MAX_COMMAND_LEN: usize = 16 << 10;
 const QUEUE_LEN: usize = 50;
 /// So many objects of failed attempts are remembered. Further ones are found as orphans in a later term.
 const MAX_ABANDONED: usize = 1024;
-/// One command drops so many of them.
-const ABANDONED_AT_ONCE: usize = 32;
+/// The pause after a failed repair, in upload intervals. Each attempt reads a whole segment.
+const REPAIR_PAUSE: u32 = 30;
 
 /// The reason why a range was not added to the manifest.
 #[derive(Debug, thiserror::Error)]
@@ -53,6 +58,8 @@ enum UploadError {
     ReadBack(String),
     #[error("the set or its leader has changed during the upload")]
     Outdated,
+    #[error("the local log does not yield the same objects any more")]
+    NotReproducible,
 }
 
 /// Uploads segments whenever this replica leads; for the life of the set.
@@ -66,10 +73,12 @@ pub(crate) async fn run(set: Arc<TieredSet>) {
         failures: 0,
         damaged_reads: 0,
         abandoned: Vec::new(),
+        failed_repair: None,
     };
     loop {
         let interval = set.settings().upload_interval;
         let poll = interval.min(LONGEST_POLL);
+        uploader.repair_lost_range().await;
         let Some(writer) = set.writer().filter(|_| set.untiered_bytes() > 0) else {
             uploader.note_idle();
             tokio::time::sleep(poll).await;
@@ -92,8 +101,10 @@ struct Uploader<'a> {
     failures: u32,
     /// The attempts among them that could not read the log.
     damaged_reads: u32,
-    /// The names that attempts have used, and that may not be in the manifest.
-    abandoned: Vec<String>,
+    /// The names that attempts have used, and that may not be in the manifest. Each has the id of its attachment.
+    abandoned: Vec<(String, String)>,
+    /// When the last repair has failed.
+    failed_repair: Option<Instant>,
 }
 
 impl Uploader<'_> {
@@ -120,6 +131,29 @@ impl Uploader<'_> {
         status.error = Some(error.to_string());
     }
 
+    async fn repair_lost_range(&mut self) {
+        let pause = self
+            .set
+            .settings()
+            .upload_interval
+            .saturating_mul(REPAIR_PAUSE);
+        if self
+            .failed_repair
+            .is_some_and(|at| clock::since(at) < pause)
+        {
+            return;
+        }
+        let start = self.set.lost_range.lock().take();
+        let (Some(start), Some(writer)) = (start, start.and_then(|_| self.set.writer())) else {
+            return;
+        };
+        let _one_set_at_a_time = self.store.uploading.lock().await;
+        if let Err(error) = repair::range(self.set, &writer, start).await {
+            tracing::warn!(%error, position = start, "the lost objects of a segment were not uploaded again");
+            self.failed_repair = Some(clock::now());
+        }
+    }
+
     async fn upload_next(&mut self, writer: &Writer) -> Result<(), UploadError> {
         let _one_set_at_a_time = self.store.uploading.lock().await;
         let (set, replica) = (self.set, &self.set.replica);
@@ -128,6 +162,7 @@ impl Uploader<'_> {
         let start = replica.state().tiered_up_to();
         // The wait for the other sets may have been long.
         still_writes(set, writer)?;
+        let attachment = Attachment::of(replica.state()).ok_or(UploadError::Outdated)?;
         if start >= log.end {
             return Ok(());
         }
@@ -161,7 +196,8 @@ impl Uploader<'_> {
         };
         let added = added.await;
         let Ok(bytes) = added else {
-            self.abandoned.append(&mut used);
+            let with_id = |name| (name, attachment.id.clone());
+            self.abandoned.extend(used.into_iter().map(with_id));
             self.abandoned.truncate(MAX_ABANDONED);
             return added.map(drop);
         };
@@ -185,16 +221,15 @@ impl Uploader<'_> {
     /// Notes the objects of failed attempts for deletion. It takes a command, because the proposal of such an attempt may
     /// have succeeded all the same, and only apply knows that.
     async fn drop_abandoned(&mut self, writer: &Writer) {
-        while !self.abandoned.is_empty() {
-            let first = self.abandoned.len().saturating_sub(ABANDONED_AT_ONCE);
-            let orphans = Command::DropOrphans {
-                names: self.abandoned[first..].to_vec(),
-                now_ms: self.set.replica.now_ms(),
-            };
-            if self.set.propose(writer.term, vec![orphans]).await.is_err() {
-                return;
-            }
-            self.abandoned.truncate(first);
+        let attachment = Attachment::of(self.set.replica.state());
+        let given_up =
+            |(name, id): &(String, String)| Unneeded::given_up(name, id, attachment.as_ref()?);
+        let orphans = self.abandoned.iter().filter_map(given_up).collect();
+        if proof::drop_unlisted(self.set, writer.term, orphans)
+            .await
+            .is_ok()
+        {
+            self.abandoned.clear();
         }
     }
 }

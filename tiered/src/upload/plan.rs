@@ -30,16 +30,7 @@ pub(super) async fn make(
     skips_damage: bool,
 ) -> Result<Plan, UploadError> {
     let start = rest.start;
-    let mut scan = Scan {
-        builder: Builder::new(start),
-        unread: rest,
-        damaged: Vec::new(),
-        skips_damage,
-    };
-    while !scan.unread.is_empty() {
-        is_local(&set.replica, start)?;
-        scan = paced(set, move |replica| Ok(scan.step(replica).map(|()| scan)?)).await?;
-    }
+    let scan = read(set, rest, skips_damage).await?;
     let rules = set.retention_rules();
     paced(set, move |replica| {
         let (mut builder, end) = (scan.builder, scan.unread.end);
@@ -54,6 +45,26 @@ pub(super) async fn make(
         })
     })
     .await
+}
+
+/// Returns all messages of a range, including those that have expired.
+pub(super) async fn scan(set: &TieredSet, range: Range<u64>) -> Result<Builder, UploadError> {
+    Ok(read(set, range, false).await?.builder)
+}
+
+async fn read(set: &TieredSet, rest: Range<u64>, skips_damage: bool) -> Result<Scan, UploadError> {
+    let start = rest.start;
+    let mut scan = Scan {
+        builder: Builder::new(start),
+        unread: rest,
+        damaged: Vec::new(),
+        skips_damage,
+    };
+    while !scan.unread.is_empty() {
+        is_local(&set.replica, start)?;
+        scan = paced(set, move |replica| Ok(scan.step(replica).map(|()| scan)?)).await?;
+    }
+    Ok(scan)
 }
 
 fn is_local(replica: &Replica, position: u64) -> Result<(), UploadError> {

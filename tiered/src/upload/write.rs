@@ -41,22 +41,12 @@ pub(super) async fn objects(
         bytes: bytes.len() as u64,
         root: layout.root,
     };
-    let whole = Extent {
-        offset: 0,
-        len: bytes.len() as u32,
-        crc: checksum(set, bytes.clone()).await?,
-    };
-    writer.bucket.put(&index.name, bytes).await?;
-    read_back(set, writer, &index.name, whole).await?;
+    self::index(set, writer, &index.name, bytes).await?;
 
     let (layout, mut data) = (Arc::new(layout), Vec::new());
     for (nth, plan) in layout.data.iter().enumerate() {
         let name = new_name("data");
-        write_data(set, writer, &name, &layout, nth).await?;
-        // An object that was cut short, or lacks a part, does not have its last block at the right place.
-        if let Some((_, last)) = plan.blocks.last() {
-            read_back(set, writer, &name, *last).await?;
-        }
+        self::data(set, writer, &name, &layout, nth).await?;
         data.push(DataObject {
             number: plan.number,
             name,
@@ -73,6 +63,22 @@ pub(super) async fn objects(
         index,
         data,
     }))
+}
+
+/// Writes an index, and reads it back.
+pub(super) async fn index(
+    set: &TieredSet,
+    writer: &Writer,
+    name: &str,
+    bytes: Bytes,
+) -> Result<(), UploadError> {
+    let whole = Extent {
+        offset: 0,
+        len: bytes.len() as u32,
+        crc: checksum(set, bytes.clone()).await?,
+    };
+    writer.bucket.put(name, bytes).await?;
+    read_back(set, writer, name, whole).await
 }
 
 async fn checksum(set: &TieredSet, bytes: Bytes) -> Result<u32, UploadError> {
@@ -92,8 +98,8 @@ async fn read_back(
     }
 }
 
-/// Writes the data object at this index of the layout's list.
-async fn write_data(
+/// Writes the data object at this index of the layout's list, and reads its end back.
+pub(super) async fn data(
     set: &TieredSet,
     writer: &Writer,
     name: &str,
@@ -114,7 +120,12 @@ async fn write_data(
         upload.write(piece).await?;
         written += blocks;
     }
-    Ok(upload.finish().await?)
+    upload.finish().await?;
+    // An object that was cut short, or lacks a part, does not have its last block at the right place.
+    match layout.data[nth].blocks.last() {
+        Some((_, last)) => read_back(set, writer, name, *last).await,
+        None => Ok(()),
+    }
 }
 
 /// Returns the bytes of the first of these blocks, and their number.

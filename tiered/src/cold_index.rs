@@ -1,7 +1,7 @@
-//! Reads of index and data objects for expiry. They bypass the cache, which belongs to consumers.
+//! Reads of index and data objects for the leader's tasks. They bypass the cache, which belongs to consumers.
 
 use bytes::Bytes;
-use raftmq_bucket::{Bucket, BucketError};
+use raftmq_bucket::{Bucket, BucketError, Object};
 use raftmq_store::manifest::ColdRange;
 
 use crate::format::{Extent, FormatError, MAX_EXTENT_LEN, QueuePage, Root, decode_block};
@@ -10,7 +10,7 @@ use crate::format::{Extent, FormatError, MAX_EXTENT_LEN, QueuePage, Root, decode
 const PIECE_LEN: u64 = 256 * 1024;
 
 /// A read has failed.
-pub(super) struct ReadError {
+pub(crate) struct ReadError {
     pub text: String,
     /// The object is lost or damaged. Otherwise the bucket as a whole has failed.
     pub is_of_object: bool,
@@ -41,15 +41,44 @@ async fn fetch(
 }
 
 /// Visits the queue pages of a range that `choose` picks from its root.
-pub(super) async fn visit_pages(
+pub(crate) async fn visit_pages(
     bucket: &dyn Bucket,
     range: &ColdRange,
     choose: impl FnOnce(&Root) -> Vec<Extent>,
+    visit: impl FnMut(&QueuePage),
+) -> Result<(), ReadError> {
+    let name = &range.index.name;
+    let root = read_root(bucket, name, range.index.root).await?;
+    visit_chosen(bucket, name, choose(&root), visit).await
+}
+
+/// Visits all queue pages of an index that the manifest does not list. Its range begins at `start`.
+pub(crate) async fn visit_unlisted(
+    bucket: &dyn Bucket,
+    index: &Object,
+    start: u64,
+    visit: impl FnMut(&QueuePage),
+) -> Result<(), ReadError> {
+    let (name, trailer) = (&index.name, Root::trailer(index.size));
+    let extent = Root::decode_trailer(&fetch(bucket, name, (trailer, trailer)).await?);
+    let root = read_root(bucket, name, extent.map_err(|error| damaged(name, error))?).await?;
+    if root.start != start {
+        return Err(damaged(name, FormatError("it describes another range")));
+    }
+    visit_chosen(bucket, name, root.queue_pages().collect(), visit).await
+}
+
+async fn read_root(bucket: &dyn Bucket, name: &str, extent: Extent) -> Result<Root, ReadError> {
+    let root = Root::decode(extent, &fetch(bucket, name, (extent, extent)).await?);
+    root.map_err(|error| damaged(name, error))
+}
+
+async fn visit_chosen(
+    bucket: &dyn Bucket,
+    name: &str,
+    mut pages: Vec<Extent>,
     mut visit: impl FnMut(&QueuePage),
 ) -> Result<(), ReadError> {
-    let (name, extent) = (&range.index.name, range.index.root);
-    let root = Root::decode(extent, &fetch(bucket, name, (extent, extent)).await?);
-    let mut pages = choose(&root.map_err(|error| damaged(name, error))?);
     pages.sort_by_key(|page| page.offset);
     pages.dedup();
     let mut rest = pages.as_slice();
@@ -69,7 +98,7 @@ pub(super) async fn visit_pages(
 }
 
 /// Returns the messages of a block.
-pub(super) async fn read_block(
+pub(crate) async fn read_block(
     bucket: &dyn Bucket,
     name: &str,
     extent: Extent,

@@ -1,4 +1,4 @@
-//! The leader deletes the cold objects that the set has dropped, and finds orphans.
+//! The leader deletes the cold objects that the set has dropped, and searches for others that it may drop ([`unlisted`]).
 //!
 //! Architecture invariant: only an object that the log has dropped is deleted. A dropped object is never listed again, so a
 //! leader that was deposed or paused and goes on does no harm. For that reason an orphan is dropped by a command first,
@@ -7,13 +7,17 @@
 //! A restore can go back to before the command, and then needs the object. So the object is deleted when the backup is
 //! complete up to a time that lies the whole delay behind the command.
 
-use std::collections::{BTreeSet, VecDeque};
+mod unlisted;
+
+use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
-use raftmq_raft::{AppliedState, Command};
-use raftmq_store::manifest::DroppedObject;
+use raftmq_raft::Command;
 
+use self::unlisted::Search;
 use crate::names::{Area, ObjectName, SetFolder};
+use crate::proof::{self, Deletable};
 use crate::retention::DeletionStatus;
 use crate::rounds::{in_background, note_error, pause, propose_all};
 use crate::set::{TieredSet, Writer};
@@ -35,6 +39,8 @@ struct Owner {
     term: u64,
     /// The former cluster ids that an operator has adopted.
     adopted: Vec<String>,
+    /// Unlisted objects are kept for this time at least.
+    least_retention: Duration,
 }
 
 impl Owner {
@@ -49,24 +55,15 @@ impl Owner {
         (name.area == Area::Cold && self.folders().contains(&name.folder)).then_some(name)
     }
 
-    /// Whether no command can add this object any more. A leader's uploads are bound to its term.
-    fn is_finished(&self, name: &str) -> bool {
-        (self.parse_own(name)).is_some_and(|name| name.folder != self.own || name.term < self.term)
+    /// Parses the name of an object that no command can add any more. A leader's uploads are bound to its term.
+    fn parse_finished(&self, name: &str) -> Option<ObjectName> {
+        (self.parse_own(name)).filter(|name| name.folder != self.own || name.term < self.term)
     }
-}
-
-/// A search for orphans, one page of a listing in each round.
-struct Search {
-    owner: Owner,
-    began_ms: i64,
-    /// The folders that are left. The search has ended when there are none.
-    folders: VecDeque<SetFolder>,
-    after: Option<String>,
 }
 
 /// Runs on every replica, and acts while it leads.
 pub async fn run(set: Arc<TieredSet>) {
-    let mut search = None;
+    let mut search = Search::default();
     loop {
         let Some(writer) = set.writer() else {
             set.deletion.lock().error = None;
@@ -86,40 +83,22 @@ pub async fn run(set: Arc<TieredSet>) {
 }
 
 /// Returns whether work is left.
-async fn round(
-    set: &TieredSet,
-    writer: &Writer,
-    search: &mut Option<Search>,
-) -> Result<bool, String> {
+async fn round(set: &Arc<TieredSet>, writer: &Writer, search: &mut Search) -> Result<bool, String> {
     let Some(retention) = set.retention() else {
         return Ok(false);
     };
     let delay_ms = i64::try_from(retention.deletion_delay_ms).unwrap_or(i64::MAX);
+    let backup = set.backup.status();
     let owner = Owner {
         own: writer.folder.clone(),
         term: writer.term,
-        adopted: set.backup.adopted(),
+        adopted: backup.adopted_ids,
+        least_retention: backup.adopted_retention,
     };
     let deleted = delete_due(set, writer, &owner, delay_ms).await;
-    // A deposed leader may finish an upload long after the election, so the search is repeated.
-    let now_ms = set.replica.now_ms();
-    search.take_if(|old| {
-        let is_old = old.folders.is_empty() && now_ms.saturating_sub(old.began_ms) >= delay_ms;
-        is_old || old.owner != owner
-    });
-    let search = search.get_or_insert_with(|| Search {
-        folders: owner.folders(),
-        owner,
-        began_ms: now_ms,
-        after: None,
-    });
-    let searched = search_page(set, writer, search).await;
+    search.begin_if_due(owner, set.replica.now_ms(), delay_ms);
+    let searched = search.step(set, writer).await;
     Ok(deleted? | searched?)
-}
-
-/// Whether no restorable point needs a dropped object.
-fn is_due(object: DroppedObject, delay_ms: i64, backed_up_to: u64, complete_ms: i64) -> bool {
-    object.position < backed_up_to && object.dropped_ms.saturating_add(delay_ms) <= complete_ms
 }
 
 /// Returns whether more objects are due.
@@ -135,22 +114,23 @@ async fn delete_due(
     let (waiting, due) = in_background(move || {
         let dropped = state.dropped_objects();
         let waiting = dropped.len();
-        let due = (dropped.into_iter())
-            .filter(|(_, object)| is_due(*object, delay_ms, backup.backed_up_to, complete_ms));
-        let names = due.take(MAX_DELETIONS).map(|(name, _)| name);
-        (waiting, Vec::from_iter(names))
+        let backup = (backup.backed_up_to, complete_ms);
+        let due = |(name, object)| Deletable::dropped(name, object, delay_ms, backup);
+        let due = dropped.into_iter().filter_map(due).take(MAX_DELETIONS);
+        (waiting, Vec::from_iter(due))
     })
     .await?;
     let (mut done, mut result) = (Vec::new(), Ok(due.len() == MAX_DELETIONS));
-    for name in due {
+    for object in due {
+        let name = object.name().to_owned();
         // The next leader may have lengthened the delay.
         if set.writer().is_none_or(|now| now.term != writer.term) {
             return Ok(false);
         }
         if owner.parse_own(&name).is_none() {
-            // Its own set may still need it. After an adoption it is found again as an orphan.
+            // Its own set may still need it. After an adoption the search finds it again.
             set.deletion.lock().left_objects += 1;
-        } else if let Err(error) = writer.bucket.delete(&name).await {
+        } else if let Err(error) = proof::delete(writer.bucket.as_ref(), &object).await {
             result = Err(format!("cannot delete {name}: {error}"));
             break;
         } else {
@@ -164,75 +144,21 @@ async fn delete_due(
     result
 }
 
-/// Drops the orphans on the next page. Returns whether pages are left.
-async fn search_page(
-    set: &TieredSet,
-    writer: &Writer,
-    search: &mut Search,
-) -> Result<bool, String> {
-    let Some(folder) = search.folders.front().map(|f| f.area(Area::Cold)) else {
-        return Ok(false);
-    };
-    let page = writer.bucket.list(&folder, search.after.as_deref()).await;
-    let page = page.map_err(|error| format!("cannot list {folder}: {error}"))?;
-    let (state, owner) = (set.replica.state().clone(), search.owner.clone());
-    let orphans = in_background(move || {
-        let names = page.objects.into_iter().map(|object| object.name);
-        unknown(&state, names.filter(|n| owner.is_finished(n)).collect())
-    });
-    let orphans = orphans.await?;
-    let count = orphans.len() as u64;
-    let command = |names| Command::DropOrphans {
-        names,
-        now_ms: set.replica.now_ms(),
-    };
-    propose_all(set, writer.term, orphans, String::as_str, command).await?;
-    set.deletion.lock().orphans += count;
-    search.after = page.next;
-    if search.after.is_none() {
-        search.folders.pop_front();
-    }
-    Ok(!search.folders.is_empty())
-}
-
-/// Returns the names that are neither listed nor dropped.
-fn unknown(state: &AppliedState, mut names: BTreeSet<String>) -> Vec<String> {
-    if !names.is_empty() {
-        for listed in state.cold_ranges().iter().flat_map(|range| range.names()) {
-            names.remove(listed);
-        }
-        for (dropped, _) in state.dropped_objects() {
-            names.remove(&dropped);
-        }
-    }
-    names.into_iter().collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn an_object_is_due_when_the_backup_has_passed_its_command_by_the_delay() {
-        let object = DroppedObject {
-            position: 500,
-            dropped_ms: 1_000,
-        };
-        assert!(is_due(object, 60, 501, 1_060));
-        assert!(!is_due(object, 60, 501, 1_059));
-        assert!(!is_due(object, 60, 500, 9_999), "the backup lacks it");
-        assert!(!is_due(object, i64::MAX, 501, 9_999));
-    }
-
-    #[test]
-    fn orphans_are_cold_objects_of_earlier_terms_or_adopted_ids() {
+    fn the_search_examines_cold_objects_of_earlier_terms_or_adopted_ids() {
         let owner = Owner {
             own: SetFolder::new("a", "own"),
             term: 5,
             adopted: vec!["adopted".to_owned()],
+            least_retention: Duration::ZERO,
         };
         let is_finished = |set, id, area, term| {
-            owner.is_finished(&SetFolder::new(set, id).new_name(area, 0, term, "data"))
+            let name = SetFolder::new(set, id).new_name(area, 0, term, "data");
+            owner.parse_finished(&name).is_some()
         };
         assert!(is_finished("a", "own", Area::Cold, 4));
         assert!(is_finished("a", "adopted", Area::Cold, 9));
@@ -241,6 +167,6 @@ mod tests {
         assert!(!is_finished("a", "own", Area::Log, 4));
         assert!(!is_finished("a", "other", Area::Cold, 4));
         assert!(!is_finished("b", "own", Area::Cold, 4));
-        assert!(!owner.is_finished("a/own/cold/notes.txt"));
+        assert!(owner.parse_finished("a/own/cold/notes.txt").is_none());
     }
 }
