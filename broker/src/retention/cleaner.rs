@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::policy::{LogOnDisk, RetentionPolicy, make_room};
-use super::situation;
+use super::policy::{LogOnDisk, make_room};
+use super::{policy_in, situation};
 use crate::set::{BrokerSet, blocking, disk};
 
 /// A set that has not made room for so long is stuck: younger messages of other sets are deleted before its own. It may have
@@ -100,7 +100,7 @@ fn round(cleaned: &[Arc<CleanedSet>], now: Instant) {
         let mut asked = one.asked.lock();
         asked.take_if(|(_, start)| *start != situation.log_start);
         LogOnDisk {
-            policy: RetentionPolicy::of(&one.set.config()),
+            policy: policy_in(&one.set, &situation, &[]),
             now: situation,
             is_stuck: asked.is_some_and(|(since, _)| now.duration_since(since) >= STUCK),
         }

@@ -27,7 +27,8 @@ pub async fn run(set: &BrokerSet) {
     loop {
         tokio::time::sleep(PERIOD).await;
         let cannot_upload = set.tiered.cannot_upload();
-        set.replica.set_cannot_upload(cannot_upload);
+        // A replica that has handed over because of its cold reads must not get the leadership back at once.
+        (set.replica).set_cannot_upload(cannot_upload || set.tiered.misses_cold_messages());
         let interval = set.tiered.settings().upload_interval;
         let first_wait = interval.saturating_mul(INTERVALS).max(LEAST_WAIT);
         if !cannot_upload || !set.leads() {

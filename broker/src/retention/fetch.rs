@@ -1,5 +1,6 @@
 //! A replica that lacks the oldest messages fetches them from another member when its disk has room. It has deleted them
-//! alone, or it has begun with a later snapshot. It does not fetch what the tiered store has.
+//! alone, or it has begun with a later snapshot. It also fetches what the tiered store has, because the set keeps that part on
+//! its disks, too. It votes and serves meanwhile.
 //!
 //! It goes back step by step, the newest missing part first, until it has what the others have or the rest has expired. A
 //! step must leave the disk well below the limit at which the cleaner deletes, so the two do not undo each other's work.
@@ -9,8 +10,7 @@ use std::time::Duration;
 
 use raftmq_raft::{FetchLimits, Fetched, MemberLog, Space};
 
-use super::policy::RetentionPolicy;
-use super::situation;
+use super::{policy_in, situation};
 use crate::config::Config;
 use crate::set::disk::{forcibly_percent, used_percent};
 use crate::set::{BrokerSet, blocking};
@@ -80,11 +80,14 @@ fn log_start(set: &BrokerSet) -> u64 {
 
 /// Whether the set keeps unexpired messages before this replica's log.
 fn is_wanted(set: &BrokerSet) -> bool {
-    if !set.replica.lacks_messages() || log_start(set) <= set.replica.needed_from() {
+    if log_start(set) <= set.state().trim_to() {
         return false;
     }
     let boundaries = set.replica.boundaries();
-    !RetentionPolicy::of(&set.config()).has_start_expired(&situation(set, &boundaries, 0.0))
+    let now = situation(set, &boundaries, 0.0);
+    // An attached set keeps a segment beyond its local time if it cannot verify the objects, so only its trim counts.
+    now.uploaded.is_some()
+        || set.replica.lacks_messages() && !policy_in(set, &now, &[]).has_start_expired(&now)
 }
 
 /// Fetches one part from the first member that sends it.
@@ -108,7 +111,7 @@ async fn step(set: &Arc<BrokerSet>, fetching: &tokio::sync::Mutex<()>) -> Result
         match set.replica.fetch_earlier_log(member, limits).await {
             Ok(Fetched::Extended) => {
                 let first = others.iter().filter_map(MemberLog::start).min();
-                let first = first.unwrap_or(0).max(set.replica.needed_from());
+                let first = first.unwrap_or(0).max(set.state().trim_to());
                 tracing::info!(
                     from,
                     fetched_bytes = start.saturating_sub(log_start(set)),

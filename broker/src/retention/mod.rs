@@ -11,7 +11,8 @@
 //!    themselves. A reader that meets a deleted message meanwhile looks for the first that is still stored
 //!    ([`crate::set::expiring`]).
 //!
-//! With a tiered store the set deletes only what is uploaded, unless a majority is short of space ([`uploaded`]).
+//! With a tiered store the set deletes only what is uploaded, unless a majority is short of space ([`uploaded`]). While it
+//! has a `tieredStoreUrl` and is not attached, its log has the longest retention of the bucket ([`policy_in`]).
 //!
 //! **A replica deletes alone** when its disk is short of space and most others are not. A leader hands over first
 //! ([`hand_over`]). The replica waits until the leader has copied the delayed and half messages of that part ([`pending`]). So
@@ -33,6 +34,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use raftmq_raft::{MemberLog, TrimPoint};
 use raftmq_store::Command;
+use raftmq_tiered::attachment::Attachment;
 use tokio::sync::watch;
 
 use crate::schedule::{self, Timers};
@@ -128,6 +130,18 @@ fn situation<'a>(set: &BrokerSet, boundaries: &'a [TrimPoint], used: f64) -> Log
     }
 }
 
+/// Returns the policy for a situation. The short local time of a set with a bucket counts only while the set is attached.
+fn policy_in(set: &BrokerSet, now: &LogSituation<'_>, others: &[MemberLog]) -> RetentionPolicy {
+    let mut policy = RetentionPolicy::of(&set.config());
+    if now.uploaded.is_none()
+        && let Some(longest) = set.tiered.retention_without_bucket(others)
+    {
+        let longest_ms = i64::try_from(longest.as_millis()).unwrap_or(i64::MAX);
+        policy.reserved_ms = policy.reserved_ms.max(longest_ms);
+    }
+    policy
+}
+
 impl Retention {
     pub fn new(set: Arc<BrokerSet>, timers: Arc<Timers>, transactions: Arc<Transactions>) -> Self {
         Self {
@@ -205,7 +219,8 @@ impl Retention {
         at_least: Option<u64>,
     ) {
         let set = &self.set;
-        let policy = RetentionPolicy::of(&set.config());
+        let attachment_id = || Attachment::of(set.state()).map(|attachment| attachment.id);
+        let first_id = attachment_id();
         let boundaries = set.replica.boundaries();
         let members = set.replica.role().members.len();
         let take = |rounds: u32| rounds.checked_sub(1);
@@ -231,6 +246,7 @@ impl Retention {
         // only when its disk is nearly full.
         let damaged = set.replica.restriction().is_some();
         let for_long = self.damaged.lock().for_long(damaged, term, Instant::now());
+        let policy = policy_in(set, &now, others);
         let mut wanted = policy.for_the_set(&now);
         if now.uploaded.is_some() {
             let end = set.replica.log_range().1 as u64;
@@ -262,7 +278,7 @@ impl Retention {
             // An earlier round has proposed it.
             return;
         }
-        if now.uploaded.is_some() && !set.tiered.is_attached() {
+        if now.uploaded.is_some() && attachment_id() != first_id {
             // The set has left the bucket on which this trim relies.
             return;
         }
