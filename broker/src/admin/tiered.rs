@@ -2,6 +2,7 @@
 //! none of them.
 
 use raftmq_remoting::body::TieredStatus;
+use raftmq_tiered::attachment::Attachment;
 use raftmq_tiered::retention::RESERVE_TIME;
 
 use crate::access::Access;
@@ -9,6 +10,8 @@ use crate::set::BrokerSet;
 
 /// The status names at most so many topics whose `reserve.time` is not in effect.
 const MAX_IGNORED_TOPICS: usize = 20;
+/// A set beside the backup of another one is a warning for so long after its attachment. That may be a second cluster.
+const NEW_SET_MS: i64 = 86_400_000;
 
 /// Returns `None` if neither this replica nor its set has a store.
 pub fn status(set: &BrokerSet, access: &Access) -> Option<TieredStatus> {
@@ -59,6 +62,8 @@ fn add_uploads(status: &mut TieredStatus, set: &BrokerSet) {
     status.restorable_until_ms = backup.complete_until_ms;
     status.backup_lacks_oldest = Some(backup.lacks_oldest_messages);
     status.backup_losses = Some(backup.losses);
+    let age_ms = |ms: i64| set.now_ms().saturating_sub(ms).max(0) as u64;
+    status.backup_loss_age_ms = backup.last_loss_ms.map(age_ms);
     let skipped = backup.skipped_damage.map(|damage| {
         format!(
             "it is damaged beyond repair from position {} to {}. The backup continues with a later segment, and a restore \
@@ -68,15 +73,7 @@ fn add_uploads(status: &mut TieredStatus, set: &BrokerSet) {
     });
     status.backup_error = backup.upload_error.or(skipped).unwrap_or_default();
     status.upkeep_error = backup.upkeep_error.unwrap_or_default();
-    if !backup.foreign_ids.is_empty() {
-        // A new value replaces the old one, whose adoptions must stay.
-        let present = Some(set.config().tiered_adopt.to_string()).filter(|text| !text.is_empty());
-        let pair = |id| format!("{id}:{}", status.cluster_id);
-        let pairs = present
-            .into_iter()
-            .chain(backup.foreign_ids.iter().map(pair));
-        status.adoptable = Vec::from_iter(pairs).join(",");
-    }
+    add_other_ids(status, set, &backup.foreign_ids);
 
     let ranges = set.state().cold_ranges();
     status.untiered_bytes = Some(set.tiered.untiered_bytes());
@@ -84,6 +81,28 @@ fn add_uploads(status: &mut TieredStatus, set: &BrokerSet) {
     status.tiering_error = uploads.error.or(uploads.trim_error).unwrap_or_default();
     status.cold_objects = Some(ranges.iter().map(|one| one.names().count() as u64).sum());
     status.cold_bytes = Some(ranges.iter().map(|range| range.bytes()).sum());
+}
+
+fn add_other_ids(status: &mut TieredStatus, set: &BrokerSet, ids: &[String]) {
+    if ids.is_empty() {
+        return;
+    }
+    let known = set.tiered.ancestors();
+    let (ancestors, unrelated): (Vec<&str>, Vec<&str>) =
+        (ids.iter().map(String::as_str)).partition(|id| known.contains(*id));
+    if !ancestors.is_empty() {
+        // A new value replaces the old one, whose adoptions must stay.
+        let present = Some(set.config().tiered_adopt.to_string()).filter(|text| !text.is_empty());
+        let pair = |id| format!("{id}:{}", status.cluster_id);
+        let pairs = present.into_iter().chain(ancestors.iter().map(pair));
+        status.adoptable = Vec::from_iter(pairs).join(",");
+    }
+    if !unrelated.is_empty() {
+        status.unrelated_ids = unrelated.join(", ");
+        let began_ms = Attachment::of(set.state()).and_then(|attachment| attachment.began_ms);
+        let is_new = began_ms.is_some_and(|ms| set.now_ms().saturating_sub(ms) < NEW_SET_MS);
+        status.may_need_restore = Some(is_new && set.replica.role().generation() == 0);
+    }
 }
 
 fn add_retention(status: &mut TieredStatus, set: &BrokerSet) {

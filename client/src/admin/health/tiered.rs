@@ -226,15 +226,36 @@ fn backup_objects(status: &TieredStatus, set: &str) -> Vec<Finding> {
         let text = "the backup lacks the oldest messages, which the leader does not have: let the replica with the longest log lead";
         all.push(found(Level::Warn, text).code("backupPartial"));
     }
-    // The leader uploads them again. While it cannot, the age of the backup gives a warning.
     if status.backup_losses.is_some_and(|losses| losses > 0) {
         let text = "objects of the backup were lost or damaged: `mqstore restore URL --list` shows what can be restored; look for a lifecycle rule that deletes them";
-        all.push(found(Level::Note, text));
+        let age_ms = status.backup_loss_age_ms;
+        all.push(
+            match age_ms.is_some_and(|ms| ms < TieredStatus::RECENT_HOLE_MS) {
+                true => found(Level::Warn, text).code("backupLoss"),
+                false => found(Level::Note, text),
+            },
+        );
     }
     if !status.adoptable.is_empty() {
         let text = format!(
-            "the bucket has objects of other cluster ids, which are never deleted; only if those sets are gone for good: `mqadmin updateBrokerConfig -b {set} -k tieredStoreAdopt -v {}`",
+            "the bucket has objects of the sets from which this one descends, which are kept; only if those sets are gone for good, let this one delete them when their messages have expired: `mqadmin updateBrokerConfig -b {set} -k tieredStoreAdopt -v {}`",
             status.adoptable
+        );
+        all.push(found(Level::Note, &text));
+    }
+    let (ids, url) = (&status.unrelated_ids, &status.attached_url);
+    if status.may_need_restore == Some(true) {
+        let text = format!(
+            "the set has begun beside the backup of another set with its name, and does not have its messages (cluster id {ids}): if it replaces that set, stop it and restore; `mqstore restore {url} --list` shows the backups"
+        );
+        all.push(
+            found(Level::Warn, &text)
+                .code("notRestored")
+                .arg("ids", ids),
+        );
+    } else if !ids.is_empty() {
+        let text = format!(
+            "the bucket has objects of other sets with this name, which are kept (cluster id {ids}); `mqstore restore {url} --list` shows their backups"
         );
         all.push(found(Level::Note, &text));
     }
