@@ -20,6 +20,10 @@ fn short_local_time(config: &mut Config) {
 async fn a_rolling_restart_that_adds_a_bucket_deletes_nothing() {
     let mut machines = Machines::start(3, unexpired, None).await;
     machines.send(0, "T", 0..30).await;
+    eventually("every log can be cut", || async {
+        (0..3).all(|n| machines.set(n).replica.boundaries().len() > 1)
+    })
+    .await;
     machines.change = short_local_time;
     machines.restart(0, true).await;
     machines.lead(0).await;
