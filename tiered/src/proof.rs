@@ -153,7 +153,7 @@ impl Deletable {
         (ObjectName::parse(name).filter(is_own)).map(|_| Self(name.to_owned()))
     }
 
-    /// It is a cold object with a wrong size, and the local log yields the same range again: the roots of both indexes, which have
+    /// It is a cold object that was read with wrong bytes, and the local log yields the same range again: the roots of both indexes, which have
     /// the checksums of all bytes, are equal.
     pub(crate) fn reproducible(
         name: &str,

@@ -2,6 +2,7 @@
 //!
 //! The manifest does not change, so the objects need their old names and bytes. The range is planned again as its index describes
 //! it. The result counts only if the root of the new index has the checksum that the manifest lists, which covers all other bytes.
+//! Nothing is deleted first, so an object that an operator has put back meanwhile is only replaced by the same bytes.
 //!
 //! If the index itself is lost, the plan follows the previous index and the present retention. That fails if a topic of the
 //! range was deleted, had expired messages or got another retention.
@@ -53,16 +54,15 @@ pub(super) async fn range(set: &TieredSet, writer: &Writer, start: u64) -> Resul
         let is_named =
             |plan: &DataPlan| (range.data_object(plan.number)).is_some_and(|o| o.name == name);
         still_writes(set, writer)?;
-        proof::delete(bucket, &remains).await?;
         let written = match layout.data.iter().position(is_named) {
             Some(nth) => write::data(set, writer, name, &layout, nth).await,
             None => write::index(set, writer, name, index.clone()).await,
         };
-        if written.is_err() {
+        if matches!(written, Err(UploadError::ReadBack(_))) {
             // An object with the right size and wrong bytes would let the log be trimmed.
             proof::delete(bucket, &remains).await?;
-            return written;
         }
+        written?;
         tracing::warn!(
             name,
             "the tiered store had lost an object, which was uploaded again"
