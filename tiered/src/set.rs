@@ -165,7 +165,9 @@ impl TieredSet {
             .into_iter()
             .flat_map(|one| one.former_ids);
         let own = self.replica.cluster_id();
-        let all = recorded.chain(listed.map(|name| name.folder.cluster_id));
+        let generations = raftmq_raft::rescue::ancestors(state).into_iter();
+        let all = recorded.chain(generations.map(|ancestor| ancestor.cluster_id));
+        let all = all.chain(listed.map(|name| name.folder.cluster_id));
         all.filter(|id| Some(id) != own.as_ref()).collect()
     }
 
