@@ -30,6 +30,7 @@ mod delay;
 mod duplicates;
 mod expiry;
 mod external_address;
+mod findings;
 mod first_leaders;
 #[path = "../../../raft/src/tests/free_port.rs"]
 mod free_port;
@@ -59,6 +60,7 @@ mod permission_matrix;
 mod pop;
 mod pop_before_commit;
 mod pop_overlap;
+mod promises;
 mod pulls;
 mod queries;
 mod raw_http;

@@ -18,7 +18,7 @@ use crate::lone_slave::{
 use crate::pairs::Pair;
 use crate::pop::pop_all;
 
-async fn ask_to_promote(pair: &Pair, n: usize) -> RemotingCommand {
+pub async fn ask_to_promote(pair: &Pair, n: usize) -> RemotingCommand {
     let id = pair.service(n).set().replica.cluster_id().unwrap();
     let ext = [(extra::SUCCESSOR_OF, id.as_str())];
     let client = pair.client(n);
@@ -26,7 +26,7 @@ async fn ask_to_promote(pair: &Pair, n: usize) -> RemotingCommand {
 }
 
 /// Promotes the slave, and starts it again as its process would.
-async fn promote(pair: &mut Pair) {
+pub async fn promote(pair: &mut Pair) {
     let answer = ask_to_promote(pair, SLAVE).await;
     assert_eq!(answer.code, 0, "{}", remark(&answer));
     pair.service(SLAVE).promoted().await;

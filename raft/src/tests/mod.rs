@@ -9,6 +9,7 @@ mod free_port;
 mod full_disk;
 mod hostile_peers;
 mod late_apply;
+mod lease;
 mod membership;
 mod older_leader;
 mod pair;

@@ -1,0 +1,269 @@
+//! Replicas with different settings files: the flush mode, `inSyncReplicas` and access control stay those of the set.
+
+use std::path::Path;
+
+use raftmq_broker::config::FlushDiskType;
+use raftmq_broker::{Config, Founding, Service};
+use raftmq_client::admin::health::Level;
+use raftmq_proto::rocketmq::Code;
+use raftmq_remoting::codes::{request, response};
+
+use crate::access::{root, with_users};
+use crate::findings::{finds, is_healthy};
+use crate::grpc_client;
+use crate::harness::{Client, Pull, Send, eventually, records, remark, text};
+use crate::lone_slave::{MASTER, SLAVE, alone, applied, quick, send};
+use crate::pairs::Pair;
+use crate::peer_secret::with_secret;
+use crate::replicas::{Cluster, transfer};
+use crate::successors::{ask_to_promote, promote};
+
+/// Waits until the file `abort` has this flush mode. It tells the next start what a power cut may have cost.
+async fn runs_with(service: &Service, mode: &str) {
+    let path = Path::new(&service.set().config().store_dir).join("abort");
+    let line = format!("flushDiskType={mode}\n");
+    eventually(&format!("the replica runs with {mode}"), || async {
+        std::fs::read_to_string(&path).is_ok_and(|noted| noted.ends_with(&line))
+    })
+    .await;
+}
+
+async fn sends_get(client: &Client, code: i32) {
+    eventually(&format!("a send gets the code {code}"), || async {
+        client.invoke(Send::to("T").command()).await.code == code
+    })
+    .await;
+}
+
+async fn update(client: &Client, setting: &str) {
+    let done = client.ask_with(request::UPDATE_BROKER_CONFIG, &[], setting);
+    let done = done.await;
+    assert_eq!(done.code, 0, "{}", remark(&done));
+}
+
+fn strict(config: &mut Config) {
+    (config.flush, config.in_sync) = (FlushDiskType::Sync, 2);
+}
+
+fn strict_master(config: &mut Config) {
+    quick(config);
+    if config.broker_id == 0 {
+        strict(config);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_promoted_slave_keeps_the_flush_mode_and_the_copies_of_its_master() {
+    let mut pair = Pair::start_with(strict_master).await;
+    let master = pair.client(MASTER);
+    sends_get(&master, 0).await;
+    runs_with(pair.service(SLAVE), "SYNC_FLUSH").await;
+    let texts = ["flushDiskType", "SYNC_FLUSH on n0", "ASYNC_FLUSH on slave1"];
+    finds(&master, Level::Warn, &texts).await;
+    pair.stop_one(MASTER).await;
+    alone(&pair).await;
+    promote(&mut pair).await;
+
+    let successor = pair.client(SLAVE);
+    let first = successor.invoke(Send::to("T").command()).await;
+    assert_eq!(first.code, response::SLAVE_NOT_AVAILABLE);
+    runs_with(pair.service(SLAVE), "SYNC_FLUSH").await;
+    let shown = text(&successor.ask(request::GET_BROKER_CONFIG, &[]).await);
+    assert!(shown.contains("flushDiskType=SYNC_FLUSH"), "{shown}");
+    finds(&successor, Level::Warn, &["-k inSyncReplicas -v 1"]).await;
+
+    update(&successor, "inSyncReplicas=1").await;
+    sends_get(&successor, 0).await;
+    update(&successor, "flushDiskType=ASYNC_FLUSH").await;
+    runs_with(pair.service(SLAVE), "ASYNC_FLUSH").await;
+    pair.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovered_set_keeps_the_flush_mode_and_the_copies() {
+    let mut cluster = Cluster::start_with(strict).await;
+    let leader = cluster.wait_for_leader().await;
+    sends_get(&cluster.client(leader), 0).await;
+    for n in [1, 2, 0] {
+        cluster.stop_one((leader + n) % 3).await;
+    }
+    let config = cluster.alone(leader);
+    let (dir, names) = (Path::new(&config.store_dir), (config.group(), "n0"));
+    raftmq_raft::rescue::go_alone(dir, config.segment_size, names, &mut |_| {}).unwrap();
+    cluster.start_as(leader, config).await;
+    cluster.wait_for_leader().await;
+    let first = cluster.client(leader).invoke(Send::to("T").command()).await;
+    assert_eq!(first.code, response::SLAVE_NOT_AVAILABLE);
+    runs_with(cluster.service(leader), "SYNC_FLUSH").await;
+    cluster.stop().await;
+}
+
+/// Restarts a replica with changed settings, and waits for a leader.
+async fn restart(cluster: &mut Cluster, n: usize, change: fn(&mut Config)) {
+    cluster.stop_one(n).await;
+    let mut config = cluster.plain(n);
+    change(&mut config);
+    cluster.start_as(n, config).await;
+    let replica = &cluster.service(n).set().replica;
+    eventually("it has caught up", || async { replica.has_caught_up() }).await;
+    cluster.wait_for_leader().await;
+}
+
+async fn lead(cluster: &Cluster, n: usize) {
+    let leader = cluster.wait_for_leader().await;
+    transfer(cluster.service(leader), &format!("n{n}")).await;
+    assert_eq!(cluster.wait_for_leader().await, n);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_flush_mode_changes_in_both_directions_with_rolling_restarts() {
+    let mut cluster = Cluster::start().await;
+    lead(&cluster, 0).await;
+    restart(&mut cluster, 1, strict).await;
+    lead(&cluster, 1).await;
+    for n in 0..3 {
+        runs_with(cluster.service(n), "SYNC_FLUSH").await;
+    }
+    lead(&cluster, 0).await;
+    // Another leader does not take the mode back, and neither does a restart of a replica that has inherited it.
+    restart(&mut cluster, 2, |_| {}).await;
+    runs_with(cluster.service(2), "SYNC_FLUSH").await;
+
+    restart(&mut cluster, 1, |_| {}).await;
+    for n in 0..3 {
+        runs_with(cluster.service(n), "ASYNC_FLUSH").await;
+    }
+    is_healthy(&cluster.client(0)).await;
+    cluster.stop().await;
+}
+
+fn users_at_master(config: &mut Config) {
+    quick(config);
+    with_secret(config);
+    if config.broker_id == 0 {
+        with_users(config);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slave_without_the_access_control_of_its_set_serves_no_client_by_itself() {
+    let mut pair = Pair::start_with(users_at_master).await;
+    let admin = root(&pair.service(MASTER).addr().to_string()).await;
+    send(&admin, "T", &["secret"]).await;
+    applied(&pair, SLAVE, "T", 1).await;
+    let addr = pair.service(SLAVE).addr().to_string();
+    let (stranger, user) = (
+        Client::new(&addr),
+        Client::as_user(&addr, "root", "rootpass"),
+    );
+    let pull = || Pull::of("T").command();
+    assert_eq!(records(&user.invoke(pull()).await).len(), 1, "forwarded");
+    assert_eq!(stranger.invoke(pull()).await.code, response::NO_PERMISSION);
+
+    pair.stop_one(MASTER).await;
+    alone(&pair).await;
+    let refused = stranger.invoke(pull()).await;
+    assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE);
+    assert!(remark(&refused).contains("authenticationEnabled=true"));
+    assert_ne!(
+        stranger.ask(request::GET_ALL_TOPIC_CONFIG, &[]).await.code,
+        0
+    );
+    assert_ne!(ask_to_promote(&pair, SLAVE).await.code, 0);
+    let mut grpc = grpc_client::Client::new(&addr, "stranger").await;
+    let route = raftmq_proto::rocketmq::QueryRouteRequest {
+        topic: Some(grpc_client::named("T")),
+        ..Default::default()
+    };
+    let route = grpc.ask(route);
+    let status = grpc.stub.query_route(route).await.unwrap().into_inner();
+    assert!(status.status.unwrap().message.contains("serves no client"));
+
+    pair.start_as(MASTER, pair.config(MASTER), Founding::FromPeers)
+        .await;
+    let admin = root(&pair.service(MASTER).addr().to_string()).await;
+    finds(&admin, Level::Warn, &["slave1 of", "serves no client"]).await;
+    let swap = pair
+        .service(MASTER)
+        .set()
+        .replica
+        .transfer_leader(Some("slave1"));
+    let refused = swap.await.unwrap_err().to_string();
+    assert!(refused.contains("access control"), "{refused}");
+    pair.stop().await;
+}
+
+fn closed(config: &mut Config) {
+    with_secret(config);
+    with_users(config);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_without_the_access_control_of_its_set_serves_no_client() {
+    let mut cluster = Cluster::start_with(closed).await;
+    let leader = cluster.wait_for_leader().await;
+    let admin = root(&cluster.service(leader).addr().to_string()).await;
+    send(&admin, "T", &["secret"]).await;
+    for n in [1, 2, 0] {
+        cluster.stop_one((leader + n) % 3).await;
+    }
+    let config = cluster.alone(leader);
+    let (dir, names) = (Path::new(&config.store_dir), (config.group(), "n0"));
+    raftmq_raft::rescue::go_alone(dir, config.segment_size, names, &mut |_| {}).unwrap();
+    cluster.start_as(leader, config).await;
+    cluster.wait_for_leader().await;
+    for command in [Pull::of("T").command(), Send::to("T").command()] {
+        let refused = cluster.client(leader).invoke(command).await;
+        assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE);
+    }
+    let addr = cluster.service(leader).addr().to_string();
+    let mut grpc = grpc_client::Client::new(&addr, "stranger").await;
+    assert_eq!(grpc.receive("T", 30).await.0, Code::InternalServerError);
+
+    // It takes the promise over with the settings, and withdraws it without them.
+    cluster.stop_one(leader).await;
+    let mut config = cluster.alone(leader);
+    with_users(&mut config);
+    cluster.start_as(leader, config).await;
+    let admin = root(&cluster.service(leader).addr().to_string()).await;
+    sends_get(&admin, 0).await;
+    cluster.stop_one(leader).await;
+    cluster.start_as(leader, cluster.alone(leader)).await;
+    sends_get(&cluster.client(leader), 0).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn access_control_is_switched_off_with_rolling_restarts() {
+    fn open(config: &mut Config) {
+        with_secret(config);
+        config.slave_read = true;
+    }
+    let mut cluster = Cluster::start_with(closed).await;
+    lead(&cluster, 0).await;
+    let admin = root(&cluster.service(0).addr().to_string()).await;
+    send(&admin, "T", &["secret"]).await;
+    let state = cluster.service(0).set().state().clone();
+    let has_all = |(key, value): &(String, String)| {
+        key == "authenticationEnabled" && value.contains("[1,2,3]")
+    };
+    eventually("the log has the files of all replicas", || async {
+        state.kvs("raftmq.set").iter().any(has_all)
+    })
+    .await;
+    drop(state);
+
+    restart(&mut cluster, 1, open).await;
+    let pulled = cluster.client(1).invoke(Pull::of("T").command()).await;
+    assert_eq!(pulled.code, response::NO_PERMISSION);
+    restart(&mut cluster, 2, open).await;
+    // The set goes on while the last replica with access control restarts.
+    let stranger = cluster.client(1);
+    eventually("most files have no access control", || async {
+        stranger.invoke(Pull::of("T").command()).await.code == 0
+    })
+    .await;
+    cluster.stop_one(0).await;
+    sends_get(&stranger, 0).await;
+    cluster.stop().await;
+}
