@@ -291,6 +291,21 @@ impl CommitLog {
         groups
     }
 
+    /// Changes the flush policy. After a change to [`FlushPolicy::Sync`], every append that was ever answered is durable.
+    pub(crate) fn set_flush_policy(&self, policy: FlushPolicy) -> Result<()> {
+        let (progress, syncs) = (&self.shared.progress, policy == FlushPolicy::Sync);
+        if syncs {
+            // Most of the work is done while appends go on.
+            self.flush()?;
+        }
+        let _between_groups = progress.group.lock();
+        if syncs {
+            self.flush()?;
+        }
+        progress.syncs.store(syncs, Ordering::Release);
+        Ok(())
+    }
+
     /// Fsyncs everything written so far.
     ///
     /// # Errors

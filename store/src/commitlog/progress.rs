@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use super::options::FlushPolicy;
+
 /// Called with the reason.
 pub(super) type ToldReason = Box<dyn Fn(&str) + Send + Sync>;
 
@@ -19,6 +21,12 @@ pub struct WriteProgress {
     pub written: AtomicU64,
     /// Everything before this position survives a power cut.
     pub durable: AtomicU64,
+    /// The writer fsyncs each group before it answers. This changes only under [`Self::group`].
+    pub(super) syncs: AtomicBool,
+    /// Locked while a group of appends is written.
+    pub(super) group: Mutex<()>,
+    /// Locked while the flush policy and the file `abort` are changed.
+    pub(crate) policy_change: Mutex<()>,
     /// Counts truncations. A position that was read before a truncation may mean other bytes after it.
     pub(super) epoch: AtomicU64,
     /// Locked while the flusher raises `durable`, or a truncation lowers it.
@@ -54,6 +62,14 @@ impl std::fmt::Debug for WriteProgress {
 }
 
 impl WriteProgress {
+    /// The flush policy in force.
+    pub fn flush_policy(&self) -> FlushPolicy {
+        match self.syncs.load(Ordering::Acquire) {
+            true => FlushPolicy::Sync,
+            false => FlushPolicy::Async,
+        }
+    }
+
     /// The reason why the log has stopped writing; `None` while it writes.
     pub fn write_failure(&self) -> Option<String> {
         self.write_failure.lock().clone()

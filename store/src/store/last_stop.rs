@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use super::{Env, Store};
 use crate::commitlog::{FlushPolicy, LogOptions};
 use crate::error::{Result, StoreError};
 use crate::vfs::{FileSystem, replace_or_write_over};
@@ -50,14 +51,42 @@ pub(super) fn mark_running(
 }
 
 pub(super) fn write_abort(fs: &dyn FileSystem, dir: &Path, options: &LogOptions) -> Result<()> {
+    note(fs, dir, &options.boot, options.flush)
+}
+
+fn note(fs: &dyn FileSystem, dir: &Path, boot: &str, flush: FlushPolicy) -> Result<()> {
     let path = abort_path(dir);
-    let mode = match options.flush {
+    let mode = match flush {
         FlushPolicy::Sync => "SYNC_FLUSH",
         FlushPolicy::Async => "ASYNC_FLUSH",
     };
-    let noted = format!("{}\nflushDiskType={mode}\n", options.boot.trim());
+    let noted = format!("{}\nflushDiskType={mode}\n", boot.trim());
     replace_or_write_over(fs, &path, noted.as_bytes())
         .map_err(|e| StoreError::io(format!("write {}", path.display()), e))
+}
+
+impl Store {
+    /// Changes the flush policy while the store runs, and waits for the disk. The file `abort` says `SYNC_FLUSH` only while
+    /// every answered append is durable. Call it after [`Store::settle`], because it replaces the evidence of the last stop.
+    ///
+    /// # Errors
+    /// I/O. The call may be repeated.
+    pub fn set_flush(&self, env: &Env, dir: &Path, boot: &str, flush: FlushPolicy) -> Result<()> {
+        let _one_at_a_time = self.log.progress().policy_change.lock();
+        if self.log.is_closed() {
+            return Ok(());
+        }
+        match flush {
+            FlushPolicy::Sync => {
+                self.log.set_flush_policy(flush)?;
+                note(env.fs.as_ref(), dir, boot, flush)
+            }
+            FlushPolicy::Async => {
+                note(env.fs.as_ref(), dir, boot, flush)?;
+                self.log.set_flush_policy(flush)
+            }
+        }
+    }
 }
 
 pub(super) fn doubt_path(dir: &Path) -> PathBuf {

@@ -371,6 +371,8 @@ impl Store {
         };
         // Even after an error: nothing may write to the files any more.
         self.log.close();
+        // A change of the flush policy that is under way would write `abort` again.
+        drop(self.log.progress().policy_change.lock());
         self.machine.lock().kv().close();
         let cut = saved?;
         if let Err(error) = self.keys.flush() {

@@ -253,6 +253,33 @@ fn a_power_cut_is_judged_by_the_flush_mode_of_the_process_that_ran() {
     }
 }
 
+#[test]
+fn after_a_change_of_the_flush_mode_abort_claims_no_more_than_the_disk_has() {
+    use FlushPolicy::{Async, Sync};
+    for (before, after, appends_after) in [(Async, Sync, 0), (Async, Sync, 20), (Sync, Async, 20)] {
+        let mut world = World::new(6, before);
+        world.open().expect("opens");
+        let append = |world: &mut World, count| {
+            (0..count).for_each(|_| world.append().expect("appends"));
+            world.step();
+        };
+        append(&mut world, 20);
+        world.set_flush(after).expect("changes");
+        append(&mut world, appends_after);
+        let log = &world.store().log;
+        let (end, durable) = (log.end(), &log.progress().durable);
+        let durable = durable.load(std::sync::atomic::Ordering::Acquire);
+        assert_eq!(durable == end, after == Sync);
+        world.store = None;
+        world.fs = world.fs.crash(Crash::Power, 1);
+        world.boot += 1;
+        world.kv.lose_power(|_| 0);
+        world.open().expect("opens");
+        assert_eq!(world.store().unsynced, after == Async);
+        assert!(after == Async || world.store().log.end() == end);
+    }
+}
+
 /// All replicas reach a boundary at the same time, all with full disks. The boundary gets no snapshot, and no replica
 /// ends.
 #[test]

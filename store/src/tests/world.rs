@@ -118,6 +118,10 @@ impl World {
         options
     }
 
+    pub fn set_flush(&self, flush: FlushPolicy) -> crate::Result<()> {
+        (self.store()).set_flush(&self.env(), dir(), &self.options().boot, flush)
+    }
+
     /// Opens the store without checking it.
     pub fn open(&mut self) -> crate::Result<()> {
         let options = self.options();

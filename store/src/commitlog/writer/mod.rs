@@ -44,7 +44,6 @@ pub struct SegmentWriter {
     segments: Arc<Segments>,
     vote: VoteFile,
     dir: PathBuf,
-    policy: FlushPolicy,
     progress: Arc<WriteProgress>,
     reserve: Arc<Reserve>,
     /// Operations that are not performed yet, in order. Empty after each run, except when operations wait for disk
@@ -93,12 +92,12 @@ impl SegmentWriter {
         let marker = fs
             .open(&path, true)
             .map_err(|e| StoreError::io(format!("open {}", path.display()), e))?;
+        (progress.syncs).store(policy == FlushPolicy::Sync, Ordering::Release);
         Ok(Self {
             fs,
             segments,
             vote,
             dir: dir.to_path_buf(),
-            policy,
             progress,
             reserve,
             waiting: VecDeque::new(),
@@ -131,7 +130,9 @@ impl SegmentWriter {
         };
         let bytes: usize = writes.iter().map(|w| w.bytes.len()).sum();
         let has_segment = |w: &Write| self.segments.containing(w.position).is_some();
-        self.policy == FlushPolicy::Async && bytes <= most && writes.iter().all(has_segment)
+        self.progress.flush_policy() == FlushPolicy::Async
+            && bytes <= most
+            && writes.iter().all(has_segment)
     }
 
     /// Lets the segments thread create segments ahead.
@@ -322,6 +323,8 @@ impl SegmentWriter {
 
     fn write_group(&mut self, group: &[Append]) -> Result<()> {
         self.check()?;
+        let progress = self.progress.clone();
+        let _one_policy = progress.group.lock();
         let end = group.last().map_or(0, |last| last.end);
         self.dirty.clear();
         let mut run: Vec<Bytes> = Vec::new();
@@ -343,7 +346,7 @@ impl SegmentWriter {
         if !run.is_empty() {
             self.write_run(&run, run_at)?;
         }
-        if self.policy == FlushPolicy::Sync {
+        if self.progress.flush_policy() == FlushPolicy::Sync {
             for segment in std::mem::take(&mut self.dirty) {
                 // Everything without an fsync belongs to this group and has just been written.
                 segment.written_again();
@@ -352,7 +355,9 @@ impl SegmentWriter {
             self.progress.durable.store(end, Ordering::Release);
         }
         self.progress.written.store(end, Ordering::Release);
-        if self.policy == FlushPolicy::Async && group.iter().any(|append| append.durable) {
+        if self.progress.flush_policy() == FlushPolicy::Async
+            && group.iter().any(|append| append.durable)
+        {
             let durable = self.progress.durable.load(Ordering::Acquire);
             let position = self.asking(self.segments.sync(durable, end))?;
             self.progress.durable.fetch_max(position, Ordering::AcqRel);
@@ -411,7 +416,7 @@ impl SegmentWriter {
             .file
             .write_all_vectored_at(run, position - segment.base);
         self.asking(written.map_err(|e| StoreError::io(format!("write at {position}"), e)))?;
-        if self.policy == FlushPolicy::Sync
+        if self.progress.flush_policy() == FlushPolicy::Sync
             && self.dirty.last().is_none_or(|d| d.base != segment.base)
         {
             self.dirty.push(segment);
