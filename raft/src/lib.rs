@@ -39,6 +39,7 @@ pub use log::applied::Observer;
 pub use log::proposal::{ForeignMessages, Proposal, Short, Stored};
 pub use log::role::{HandOver, Role};
 pub use members::log_ranges::MemberLog;
+pub use members::promises::SETTINGS_NAMESPACE;
 pub use members::status::{ReplicaRole, ReplicaStatus, SetStatus};
 pub use options::{AckLevel, FlushEvery, FlushMode, Member, Node, Peer, Policy, ReplicaOptions};
 pub use raftmq_store::commitlog::LogWindow;

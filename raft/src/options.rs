@@ -1,5 +1,6 @@
 //! How a replica is opened, the settings of a set, and the names and addresses of its members.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -53,6 +54,9 @@ pub struct Policy {
     pub rack: String,
     /// `autoFinalizeUpgrade`: the leader raises the set's version as soon as every member knows a newer one.
     pub auto_finalize: bool,
+    /// The settings that should be equal on all replicas, by their keys. Operators see them, and the leader learns from them
+    /// which members ask for `SYNC_FLUSH`, a second copy or access control.
+    pub settings: BTreeMap<String, String>,
 }
 
 impl Default for Policy {
@@ -72,6 +76,7 @@ impl Default for Policy {
             rank: None,
             rack: String::new(),
             auto_finalize: false,
+            settings: BTreeMap::new(),
         }
     }
 }
@@ -101,7 +106,7 @@ pub struct ReplicaOptions {
     pub store_dir: PathBuf,
     /// `mappedFileSizeCommitLog`, bytes; fixed when the set is created.
     pub segment_size: u64,
-    /// `flushDiskType`.
+    /// `flushDiskType` of the settings file. The set may put another mode in force.
     pub flush: FlushMode,
     /// When `ASYNC_FLUSH` fsyncs.
     pub flush_every: FlushEvery,

@@ -54,6 +54,17 @@ pub struct LogSpace {
     pub tiered_store_report: Mutex<String>,
     /// The set has a tiered store, and this replica could not upload there as the leader.
     pub cannot_upload: AtomicBool,
+    /// All messages before this position have expired.
+    pub expired_before: AtomicU64,
+}
+
+/// What the promises of the set mean for this replica.
+#[derive(Default)]
+pub struct Promises {
+    /// The set has access control, and this replica's file does not.
+    pub lacks_access_control: AtomicBool,
+    /// Notified when that has changed, or when the store has to change its flush mode.
+    pub changed: Notify,
 }
 
 /// Why a replica has no Raft core yet.
@@ -116,6 +127,8 @@ pub struct Shared {
 
     /// What the set's settings say.
     pub policy: RwLock<Policy>,
+    /// What the promises of the set mean for this replica.
+    pub promises: Promises,
     /// Held while leadership, the membership or the set's version is changed.
     pub changing: tokio::sync::Mutex<()>,
     /// What this replica would do next with its leadership.

@@ -17,6 +17,7 @@ pub mod lone_founding;
 pub mod membership;
 pub mod operator_changes;
 pub mod pair;
+pub mod promises;
 pub mod status;
 pub mod transfer;
 pub mod upgrade;

@@ -1,5 +1,7 @@
 //! The state of a broker set, RaftMQ's own: the answer to RAFT_STATUS (7001) and, after a change, to 7002-7005 and 7008.
 
+use std::collections::BTreeMap;
+
 use super::{named, shapes};
 
 named! {
@@ -46,6 +48,12 @@ shapes! {
         next_leader: String,
         /// Why; a sentence. Empty: an older broker reports this.
         next_leader_why: String,
+        /// The settings that hold for all replicas whatever their files say, such as `flushDiskType=SYNC_FLUSH`.
+        promised: BTreeMap<String, String>,
+        /// A send gets SEND_OK only with a second copy, even if the set has one member.
+        needs_second_copy: bool,
+        /// The set, or one from which it was made, has had a slave.
+        had_slave: bool,
     }
 
     /// One replica. Indexes count log entries, positions bytes of the log; -1 stands for what is not known.
@@ -83,6 +91,14 @@ shapes! {
         drained: bool,
         /// It runs with `brokerRole=SLAVE`.
         slave: bool,
+        /// The position at which its log begins.
+        log_start: i64,
+        /// Its log begins after messages that the set keeps, and they have not expired.
+        lacks_oldest_messages: bool,
+        /// The set has access control and its file does not, so it serves no client by itself.
+        lacks_access_control: bool,
+        /// Its values of the settings that should be equal on all replicas. Empty: they are not known.
+        settings: BTreeMap<String, String>,
     }
 }
 
@@ -121,6 +137,10 @@ impl Default for RaftReplica {
             rack: String::new(),
             drained: false,
             slave: false,
+            log_start: -1,
+            lacks_oldest_messages: false,
+            lacks_access_control: false,
+            settings: BTreeMap::new(),
         }
     }
 }

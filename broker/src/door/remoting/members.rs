@@ -161,6 +161,9 @@ fn shape_of(broker: &BrokerSet, status: &SetStatus) -> RaftStatus {
         wanted_voters: status.wanted_voters as u32,
         next_leader: next.to.map(|to| to.name).unwrap_or_default(),
         next_leader_why: next.why,
+        promised: status.promised.clone(),
+        needs_second_copy: status.needs_second_copy,
+        had_slave: status.had_slave,
     }
 }
 
@@ -205,5 +208,9 @@ fn shape(replica: &ReplicaStatus) -> RaftReplica {
         rack: replica.rack.clone(),
         drained: replica.gives_up_leading,
         slave,
+        log_start: known(replica.log_start),
+        lacks_oldest_messages: replica.lacks_messages,
+        lacks_access_control: replica.lacks_access_control,
+        settings: replica.settings.clone(),
     }
 }
