@@ -1,6 +1,7 @@
 //! The leader's lease: for how long a majority has promised not to elect another leader.
 //!
 //! A majority must have answered a request that was sent less than 0.9 × `electionTimeoutMaxMs` ago ([`quorum_acks`]).
+//! The shortest value among the voters counts, because each of them keeps its promise by its own setting.
 //! Without a lease the leader acknowledges nothing and serves no reads. A write or an fsync that takes longer than the
 //! lease suspends the lease, too. After twice that time the leader stops its heartbeats, so that another replica is
 //! elected: the Raft core does not wait for the disk, and would not notice that it hangs.
@@ -57,13 +58,17 @@ struct Suspension {
     woken: Option<Instant>,
 }
 
+fn length_for(promise: Duration) -> Duration {
+    promise / 10 * 9
+}
+
 impl Lease {
     /// `longest_timeout` is the longest election timeout: followers ignore candidates for that long after a heartbeat.
     /// The lease is a tenth shorter, because clocks run at different speeds.
     pub fn new(longest_timeout: Duration) -> Self {
         Self {
             acks: QuorumAcks::default(),
-            length: longest_timeout * 9 / 10,
+            length: length_for(longest_timeout),
             state: Mutex::new(LeaseState::NotLeader),
             awake: Mutex::new(Suspension {
                 slept: suspended::slept(),
@@ -71,6 +76,15 @@ impl Lease {
             }),
             suspended: AtomicBool::new(false),
         }
+    }
+
+    /// A follower has accepted a request that was sent at `sent`, and elects no other leader for the time `promise`. An older
+    /// program does not say for how long. Its setting is taken to equal this leader's, as that program itself assumes: a lower
+    /// guess could be shorter than the time between two heartbeats, and would stop the set during an upgrade.
+    pub fn note_answer(&self, term: u64, follower: u64, sent: Instant, promise: Option<Duration>) {
+        let length = promise.map_or(self.length, length_for);
+        let shorter_by = self.length.saturating_sub(length);
+        self.acks.note(term, follower, sent, shorter_by);
     }
 
     /// A leadership transfer begins or ends. Meanwhile another replica may be elected before the lease ends, so the

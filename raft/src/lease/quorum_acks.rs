@@ -9,7 +9,7 @@
 //! arrived.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
@@ -21,13 +21,14 @@ pub struct QuorumAcks(Mutex<Term>);
 #[derive(Default)]
 struct Term {
     number: u64,
-    /// When the last answered request was sent, by follower.
-    sent: BTreeMap<u64, Instant>,
+    /// When the last answered request was sent, and by how much that promise shortens the lease, by follower.
+    sent: BTreeMap<u64, (Instant, Duration)>,
 }
 
 impl QuorumAcks {
-    /// A follower has accepted a request that the leader of `term` sent at `sent`.
-    pub fn note(&self, term: u64, follower: u64, sent: Instant) {
+    /// A follower has accepted a request that the leader of `term` sent at `sent`. Its promise allows a lease that is
+    /// `shorter_by` less than the leader's setting.
+    pub fn note(&self, term: u64, follower: u64, sent: Instant, shorter_by: Duration) {
         let mut known = self.0.lock();
         if term > known.number {
             *known = Term {
@@ -36,14 +37,16 @@ impl QuorumAcks {
             };
         }
         if term == known.number {
-            let last = known.sent.entry(follower).or_insert(sent);
-            *last = sent.max(*last);
+            let last = known.sent.entry(follower).or_insert((sent, shorter_by));
+            *last = (sent, shorter_by).max(*last);
         }
     }
 
     /// When a majority of the voters last acknowledged `leader`, the leader of `term`. While the membership changes,
     /// both the old and the new voters need a majority. The leader itself counts at any time. `None`: too few have
     /// answered in this term.
+    ///
+    /// If a voter's promise is shorter than the leader's, the time is earlier by the difference, so that the lease ends in time.
     pub fn majority(
         &self,
         term: u64,
@@ -54,7 +57,7 @@ impl QuorumAcks {
         let known = self.0.lock();
         let sent = |voter: &u64| match *voter == leader {
             true => Some(now),
-            false => known.sent.get(voter).copied(),
+            false => known.sent.get(voter).map(|(sent, _)| *sent),
         };
         let of_half = |half: &BTreeSet<u64>| {
             let mut sent: Vec<Instant> = half.iter().filter_map(sent).collect();
@@ -65,14 +68,14 @@ impl QuorumAcks {
             return None;
         }
         let halves: Option<Vec<Instant>> = voters.iter().map(of_half).collect();
-        halves?.into_iter().min()
+        let answers = voters.iter().flatten().filter_map(|id| known.sent.get(id));
+        let shorter_by = answers.map(|(_, shorter_by)| *shorter_by).max();
+        (halves?.into_iter().min()?).checked_sub(shorter_by.unwrap_or_default())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     const TERM: u64 = 7;
@@ -95,7 +98,7 @@ mod tests {
         }
 
         fn note(&self, term: u64, follower: u64, s: u64) {
-            self.acks.note(term, follower, self.at(s));
+            self.acks.note(term, follower, self.at(s), Duration::ZERO);
         }
 
         /// Seconds, at second 100.
@@ -142,6 +145,24 @@ mod tests {
         }
         assert_eq!(set.majority(TERM, &[&[1, 2, 3], &[1, 4, 5]]), Some(5));
         assert_eq!(set.majority(TERM, &[&[1, 2, 3], &[1, 5, 6]]), None);
+    }
+
+    #[test]
+    fn the_shortest_promise_of_a_voter_counts_until_that_voter_gives_a_longer_one() {
+        let set = Set::new();
+        let shorter = |id, s, by| set.acks.note(TERM, id, set.at(s), Duration::from_secs(by));
+        set.note(TERM, 2, 50);
+        shorter(3, 40, 9);
+        shorter(4, 40, 20);
+        assert_eq!(
+            set.majority(TERM, &[&[1, 2, 3]]),
+            Some(41),
+            "4 is a learner"
+        );
+        set.note(TERM, 3, 30);
+        assert_eq!(set.majority(TERM, &[&[1, 2, 3]]), Some(41));
+        set.note(TERM, 3, 45);
+        assert_eq!(set.majority(TERM, &[&[1, 2, 3]]), Some(50));
     }
 
     #[test]

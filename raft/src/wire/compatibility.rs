@@ -9,6 +9,7 @@
 //! store entries and to vote, and neither leads nor serves.
 
 use std::path::Path;
+use std::time::Duration;
 
 use raftmq_proto::raft as pb;
 use raftmq_store::commitlog::format::FORMAT_VERSION;
@@ -36,6 +37,8 @@ pub struct Compatibility {
     pub newest: u32,
     /// Names of further features.
     pub capabilities: Vec<String>,
+    /// For so long after a leader's request the replica elects no other leader. `None`: its program does not say.
+    pub promise: Option<Duration>,
 }
 
 impl Compatibility {
@@ -47,7 +50,14 @@ impl Compatibility {
             lowest: LOWEST,
             newest,
             capabilities: vec![RUN_ENDED.to_owned()],
+            promise: None,
         }
+    }
+
+    /// Adds the length of this replica's promise to a leader.
+    pub fn promising(self, length: Duration) -> Self {
+        let promise = Some(length);
+        Self { promise, ..self }
     }
 
     /// From a message; empty for a very old program, which sends none.
@@ -61,6 +71,7 @@ impl Compatibility {
             lowest: message.lowest_version,
             newest: message.newest_version,
             capabilities: names.take(MAX_CAPABILITIES).collect(),
+            promise: (message.promise_ms > 0).then(|| Duration::from_millis(message.promise_ms)),
         }
     }
 
@@ -72,6 +83,7 @@ impl Compatibility {
             lowest_version: self.lowest,
             newest_version: self.newest,
             capabilities: self.capabilities.clone(),
+            promise_ms: self.promise.map_or(0, |length| length.as_millis() as u64),
         }
     }
 
@@ -131,7 +143,7 @@ mod tests {
 
     #[test]
     fn what_does_not_fit_is_named_and_what_is_not_said_fits() {
-        let own = Compatibility::own(1 << 30, 2);
+        let own = Compatibility::own(1 << 30, 2).promising(Duration::from_millis(600));
         assert_eq!(own.conflict("n0", ("n1", &own), 2), None);
         let refused = |peer: Compatibility, version| {
             let conflict = own.conflict("n0", ("n1", &peer), version);

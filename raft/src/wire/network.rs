@@ -114,7 +114,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
                 }
             }));
 
-            let output = answers.follow(self, term, responses);
+            let output = answers.follow(self, term, about.promise, responses);
             let output: BoxStream<'s, _> = Box::pin(output);
             Ok(output)
         })

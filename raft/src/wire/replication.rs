@@ -92,11 +92,13 @@ where
 }
 
 impl StreamAnswers {
-    /// The results of the requests for openraft. `term` is the term of this leader.
+    /// The results of the requests for openraft. `term` is the term of this leader, and `promise` the length of
+    /// the promise that the follower gives with each answer.
     pub fn follow(
         self,
         client: &mut MemberClient,
         term: u64,
+        promise: Option<Duration>,
         responses: AppendStream,
     ) -> impl Stream<Item = Result<StreamAppendResult<TypeConfig>, Error>> + Send {
         let state = Some((self, client, responses));
@@ -105,7 +107,7 @@ impl StreamAnswers {
             let answer = answers.next(&mut responses).await?;
             match answer.and_then(|answer| wire::result_for(term, answer)) {
                 Ok(result) => {
-                    let instead = answers.take(client, &result).await;
+                    let instead = answers.take(client, promise, &result).await;
                     let goes_on = result.is_ok() && instead.is_none();
                     let state = goes_on.then_some((answers, client, responses));
                     Some((Ok(instead.unwrap_or(result)), state))
@@ -136,6 +138,7 @@ impl StreamAnswers {
     async fn take(
         &self,
         client: &mut MemberClient,
+        promise: Option<Duration>,
         result: &StreamAppendResult<TypeConfig>,
     ) -> Option<StreamAppendResult<TypeConfig>> {
         let asked = self.0.unanswered.lock().pop_front();
@@ -143,11 +146,8 @@ impl StreamAnswers {
         let asked = asked?;
         if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
             let term = asked.vote.leader_id.term;
-            client
-                .network
-                .lease
-                .acks
-                .note(term, client.target, asked.sent);
+            let lease = &client.network.lease;
+            lease.note_answer(term, client.target, asked.sent, promise);
         }
         if let Err(StreamAppendError::Conflict(lacked)) = result
             && let Some(beyond) = client.beyond_uploads(asked.vote, lacked.index).await
