@@ -117,8 +117,9 @@ raftmq_server::settings! {
     store_dir: String = "storePathRootDir", default_store_dir();
     /// Size of a commitlog segment in bytes, fixed when the set is created. Default 1073741824, from 1 MiB to 2 GiB less one.
     segment_size: u64 = "mappedFileSizeCommitLog", 1 << 30, (1 << 20)..=i64::from(i32::MAX);
-    /// When an entry counts as persisted: `ASYNC_FLUSH` (page cache) or `SYNC_FLUSH` (disk). Default `ASYNC_FLUSH`.
-    flush: FlushDiskType = "flushDiskType", FlushDiskType::Async;
+    /// When an entry counts as persisted: `ASYNC_FLUSH` (page cache) or `SYNC_FLUSH` (disk). A leader's `SYNC_FLUSH` holds for all
+    /// replicas of its set, and for their successors. Default `ASYNC_FLUSH`.
+    @live flush: FlushDiskType = "flushDiskType", FlushDiskType::Async;
     /// Interval of background flushes with `ASYNC_FLUSH`, ms. Default 500, from 1 to 60000.
     flush_interval_ms: u64 = "flushIntervalCommitLog", 500, 1..=60_000;
     /// Least number of 4 KiB pages for a flush with `ASYNC_FLUSH`. Fewer pages wait. Default 4, from 0 to 262144 (1 GiB).
@@ -147,7 +148,8 @@ raftmq_server::settings! {
     /// With `ackQuorum=all`: sends are refused while fewer voters are in sync. Default 1, from 1 to 9.
     @live min_in_sync: u32 = "minInSyncReplicas", 1, 1..=9;
     /// Up to the majority of raftPeers, for which `SYNC_MASTER` waits in any case. Without raftPeers up to 2: then a master that has
-    /// founded its set by itself, or has had a slave, answers SLAVE_NOT_AVAILABLE without one. Default 1, from 1 to 9.
+    /// founded its set by itself, or has had a slave, answers SLAVE_NOT_AVAILABLE without one. So does a promoted slave or a
+    /// recovered set, which inherits a value above 1. Default 1, from 1 to 9.
     @live in_sync: u32 = "inSyncReplicas", 1, 1..=9;
     /// Lag after which sends no longer wait for a slave, or with `ackQuorum=all` for a voter, ms. Default 1000, from 200 to 60000.
     @live in_sync_timeout_ms: u64 = "inSyncTimeoutMs", 1_000, 200..=60_000;

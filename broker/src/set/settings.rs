@@ -4,7 +4,7 @@
 //! [`NAMESPACE`], and overrides the settings file of every replica. So it survives a failover and a restart. An empty value
 //! removes it. Only the keys of [`Config::LIVE`] can be changed, which bounds the replicated data.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,12 +19,27 @@ use tokio::sync::watch;
 
 use super::BrokerSet;
 use super::evidence::Confirmed;
-use crate::config::{AckQuorum, Config, instead, is_unused, note};
+use crate::config::{AckQuorum, Config, FlushDiskType, instead, is_unused, note};
 use crate::error::BrokerError;
 use crate::failure::{Failure, Reason, Refusal};
 
 /// Namespace of the KV configs that override settings.
-const NAMESPACE: &str = "settings";
+const NAMESPACE: &str = raftmq_raft::SETTINGS_NAMESPACE;
+
+/// Settings that should be equal on all replicas, because they decide what happens to a message or who may read it.
+const COMPARED: &[&str] = &[
+    "authenticationEnabled",
+    "authorizationEnabled",
+    "cleanFileForciblyEnable",
+    "electionTimeoutMaxMs",
+    "fileReservedTime",
+    "flushDiskType",
+    "inSyncReplicas",
+    "minInSyncReplicas",
+];
+
+/// The same for the acknowledgement level, which a slave takes from its master.
+const COMPARED_AMONG_MASTERS: &[&str] = &["ackQuorum", "allAckInSyncStateSet", "brokerRole"];
 
 /// Whether clients may read and write. Name servers get a change at once.
 const PERMISSION: &str = "brokerPermission";
@@ -202,6 +217,28 @@ pub fn missing_rank(set: &BrokerSet) -> Option<Command> {
     is_missing.then(|| put(RANK, &number.to_string()))
 }
 
+/// The settings in force with the promises that this replica has inherited, for operators.
+pub fn with_inherited(set: &BrokerSet) -> Config {
+    let mut config = Config::clone(&set.config());
+    let promised = set.replica.promised();
+    if promised.contains_key("flushDiskType") {
+        config.flush = FlushDiskType::Sync;
+    }
+    if promised.contains_key("inSyncReplicas") {
+        config.in_sync = config.in_sync.max(2);
+    }
+    config
+}
+
+fn compared(config: &Config) -> BTreeMap<String, String> {
+    let is_master = config.slave_id().is_none();
+    let is_compared =
+        |key| COMPARED.contains(&key) || is_master && COMPARED_AMONG_MASTERS.contains(&key);
+    let entries = config.entries().into_iter();
+    let entries = entries.filter(|(key, _)| is_compared(*key));
+    (entries.map(|(key, value)| (key.to_owned(), value))).collect()
+}
+
 /// The settings of the replica.
 pub fn policy(config: &Config) -> Policy {
     let ms = Duration::from_millis;
@@ -226,6 +263,7 @@ pub fn policy(config: &Config) -> Policy {
         rack: config.rack.clone(),
         auto_finalize: config.auto_finalize,
         preferred_leader: Some(config.preferred_leader.clone()).filter(|name| !name.is_empty()),
+        settings: compared(config),
     }
 }
 

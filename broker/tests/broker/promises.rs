@@ -89,7 +89,9 @@ async fn a_recovered_set_keeps_the_flush_mode_and_the_copies() {
     }
     let config = cluster.alone(leader);
     let (dir, names) = (Path::new(&config.store_dir), (config.group(), "n0"));
-    raftmq_raft::rescue::go_alone(dir, config.segment_size, names, &mut |_| {}).unwrap();
+    let made = raftmq_raft::rescue::go_alone(dir, config.segment_size, names, &mut |_| {});
+    let notes = made.unwrap().notes.concat();
+    assert!(notes.contains("-k inSyncReplicas -v 1"), "{notes}");
     cluster.start_as(leader, config).await;
     cluster.wait_for_leader().await;
     let first = cluster.client(leader).invoke(Send::to("T").command()).await;

@@ -22,6 +22,7 @@ use crate::members::membership::{
     AppliedMembership, MembershipChange, SILENT, answers, applied_membership, commit,
     final_membership,
 };
+use crate::members::promises;
 use crate::members::{pair, status};
 use crate::options::Node;
 use crate::shared::Shared;
@@ -190,8 +191,8 @@ async fn put_node(
             pair::check_slave(shared)?;
         }
         nodes = pair::free_id_of(&node, &before.membership)?;
-        // First, so that every slave has it.
-        let logged = pair::log_ack_level(shared).await;
+        // First, so that every slave has the promises of its master.
+        let logged = promises::record::write_new(shared, true).await;
         logged.map_err(|error| ChangeError::Unknown(error.to_string()))?;
     }
     nodes.push((id, node));

@@ -5,7 +5,7 @@
 //! are left out, before the first send is answered without them. So every single in-sync voter has all acknowledged
 //! messages. Kafka calls this the ISR, RocketMQ's controller the SyncStateSet.
 //!
-//! The slaves of a [`pair`] count as voters here. For `SYNC_MASTER` one of them in sync is enough.
+//! The slaves of a [`pair`](super::pair) count as voters here. For `SYNC_MASTER` one of them in sync is enough.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::log::Raft;
 use crate::log::lag::FollowerProgress;
 use crate::log::role::Role;
 pub use crate::members::membership::NAMESPACE;
-use crate::members::pair;
+use crate::members::promises;
 use crate::options::AckLevel;
 use crate::shared::Shared;
 
@@ -84,8 +84,8 @@ pub async fn run(shared: Arc<Shared>, raft: Raft) {
         let own_index = matched.and_then(|m| m.get(&own).copied()).unwrap_or(0);
         let policy = shared.policy.read().clone();
         let in_sync = copies.iter().filter(|id| !left_out.contains(id)).count();
-        let needed = match pair::configured_ack(&policy, &shared.store.state) {
-            AckLevel::All if copies.len() > 1 || !pair::needs_second_copy(&shared, &policy) => {
+        let needed = match promises::configured_ack(&policy, &shared.store.state) {
+            AckLevel::All if copies.len() > 1 || !promises::needs_second_copy(&shared, &policy) => {
                 copies.len()
             }
             _ => 2,

@@ -14,7 +14,7 @@ use crate::log::Raft;
 use crate::log::lag::FollowerProgress;
 use crate::log::role::{HandOver, Role};
 use crate::members::hand_over::{Preferred, RESTART_WINDOW};
-use crate::members::{automatic_changes, log_ranges, pair, transfer, upgrade, voter_count};
+use crate::members::{automatic_changes, log_ranges, promises, transfer, upgrade, voter_count};
 use crate::shared::Shared;
 use crate::wire::Call;
 use crate::wire::dial::{ask_standing, dial};
@@ -44,7 +44,7 @@ pub async fn run(shared: Arc<Shared>, raft: Raft, call: Call) {
     loop {
         tokio::time::sleep(MEMBERSHIP).await;
         let role = shared.role.borrow().clone();
-        pair::apply_ack_level(&shared);
+        promises::apply(&shared);
         // Followers log this, too.
         let has_master = match role.leads() {
             true => shared.lease.is_valid(),
@@ -104,11 +104,6 @@ pub async fn run(shared: Arc<Shared>, raft: Raft, call: Call) {
                 tracing::warn!(%error, "leadership is not transferred to the new master yet");
             }
             continue;
-        }
-        if role.has_slaves()
-            && let Err(error) = pair::log_ack_level(&shared).await
-        {
-            tracing::debug!(%error, "the acknowledgement level is not in the log yet");
         }
         automatic_changes::next(&shared).await;
         let wanted = voter_count::wanted(&shared);

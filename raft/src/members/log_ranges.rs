@@ -117,6 +117,12 @@ pub fn lacks_messages(shared: &Shared) -> bool {
     begins_late(shared) || shared.log_space.extended.lock().is_some_and(is_recent)
 }
 
+/// As [`lacks_messages`], unless those messages have expired. Operators see this.
+pub fn lacks_unexpired_messages(shared: &Shared) -> bool {
+    let expired_before = shared.log_space.expired_before.load(Ordering::Relaxed);
+    begins_late(shared) && expired_before < shared.store.log.start()
+}
+
 /// As [`lacks_messages`], at this very moment.
 fn begins_late(shared: &Shared) -> bool {
     set_start(shared).is_some_and(|start| start < shared.store.log.start())

@@ -3,92 +3,22 @@
 //! The master is the only voter, so it serves without its slave. The slave is a learner. A majority is then one disk, so
 //! `SYNC_MASTER` waits for the slave as `ackQuorum=all` waits for voters ([`in_sync`](super::in_sync)). With a second slave
 //! all three become voters ([`voter_count`](super::voter_count)). A slave's settings name no acknowledgement level, so the
-//! master writes its own into the log.
+//! master writes its own into the log ([`promises`](super::promises)).
 //!
 //! The master commits entries that only its page cache has, and may lose them. `repair/lost_tail.rs` gets them back from the
 //! slave, and `service/own_copy.rs` keeps the slave from deleting them.
 
-use std::sync::atomic::Ordering;
-use std::time::Duration;
+use raftmq_store::version;
 
-use raftmq_store::{AppliedState, Command, version};
-
-use crate::error::{ChangeError, ProposeError};
+use crate::error::ChangeError;
 use crate::log::types::Membership;
-use crate::members::membership::NAMESPACE;
 use crate::members::upgrade;
-use crate::options::{AckLevel, Node, Policy};
+use crate::options::Node;
 use crate::shared::Shared;
 
 /// A master that goes on without the end of its log raises its term by this. A restart raises it by one. So its slaves know
 /// that entries which it lacks may have been acknowledged.
 pub const TERMS_AFTER_LOSS: u64 = 1 << 14;
-
-const ACK: &str = "ack";
-/// The levels as the log has them.
-const LEVELS: [(AckLevel, &str); 3] = [
-    (AckLevel::Leader, "leader"),
-    (AckLevel::Majority, "majority"),
-    (AckLevel::All, "all"),
-];
-/// Longest wait for the level to be committed.
-const COMMIT: Duration = Duration::from_secs(2);
-
-fn logged_ack(state: &AppliedState) -> Option<AckLevel> {
-    let word = state.kv(NAMESPACE, ACK)?;
-    let known = LEVELS.iter().find(|(_, known)| *known == word);
-    known.map(|(level, _)| *level)
-}
-
-/// The level of this replica's settings, or of its master's.
-pub fn configured_ack(policy: &Policy, state: &AppliedState) -> AckLevel {
-    let logged = policy.takes_masters_ack.then(|| logged_ack(state));
-    logged.flatten().unwrap_or(policy.ack)
-}
-
-/// Whether `inSyncReplicas=2` counts while the set has one member. Sets that were founded from `raftPeers` or with a flag, and
-/// never had a slave, go on without it, for example after a restore.
-pub fn needs_second_copy(shared: &Shared, policy: &Policy) -> bool {
-    let had_slave = || logged_ack(&shared.store.state).is_some();
-    let founded_by_itself = || {
-        let identity = shared.identity.lock();
-        (identity.membership.as_ref()).is_some_and(|own| own.founded_by_itself)
-    };
-    policy.needs_second_copy && (had_slave() || founded_by_itself())
-}
-
-/// Sets the level at which sends are answered, after a change of the settings, the members, or the level in the log.
-pub fn apply_ack_level(shared: &Shared) {
-    // Exclusive, so that of two callers the later one has the newer facts.
-    let policy = shared.policy.write();
-    let needs_more = shared.is_pair_master.load(Ordering::Acquire)
-        || shared.eligibility.is_only_voter() && needs_second_copy(shared, &policy);
-    let level = match configured_ack(&policy, &shared.store.state) {
-        AckLevel::Majority if needs_more => AckLevel::All,
-        level => level,
-    };
-    shared.proposer.set_ack_level(level);
-}
-
-/// Writes the leader's level into the log, unless it stands there or was taken from there.
-///
-/// # Errors
-/// As [`ProposeError`] says.
-pub async fn log_ack_level(shared: &Shared) -> Result<(), ProposeError> {
-    let policy = shared.policy.read().clone();
-    let own = LEVELS.iter().find(|(level, _)| *level == policy.ack);
-    let is_news = !policy.takes_masters_ack && logged_ack(&shared.store.state) != Some(policy.ack);
-    let Some((_, word)) = own.filter(|_| is_news) else {
-        return Ok(());
-    };
-    let command = Command::PutKv {
-        namespace: NAMESPACE.to_owned(),
-        key: ACK.to_owned(),
-        value: (*word).to_owned(),
-    };
-    let term = shared.role.borrow().term;
-    shared.decide(command, term, COMMIT).await
-}
 
 /// Whether this leader accepts a new slave.
 ///

@@ -1,6 +1,7 @@
 //! The state of a set for operators and metrics: every member tells its own state, and the leader how far the others
 //! are.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use raftmq_proto::raft as pb;
 use crate::log::Raft;
 use crate::members::in_sync::{copies, left_out};
 use crate::members::voter_count::wanted;
-use crate::members::{log_ranges, pair};
+use crate::members::{log_ranges, promises};
 use crate::options::{AckLevel, Member};
 use crate::shared::Shared;
 use crate::wire;
@@ -20,6 +21,9 @@ use crate::wire::dial::ask_status;
 
 /// Longest wait for a member's answer.
 const ANSWER: Duration = Duration::from_millis(500);
+/// Settings that are accepted from a member, and bytes of each.
+const MAX_SETTINGS: usize = 32;
+const MAX_SETTING: usize = 128;
 
 /// The present role of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,6 +79,14 @@ pub struct ReplicaStatus {
     pub rack: String,
     /// An operator empties its process of leadership.
     pub gives_up_leading: bool,
+    /// Byte position at which its log begins.
+    pub log_start: Option<u64>,
+    /// Its log begins after messages that the set keeps, and they have not expired.
+    pub lacks_messages: bool,
+    /// The set has access control and its file does not, so it serves no client by itself.
+    pub lacks_access_control: bool,
+    /// Its [`Policy::settings`](crate::Policy::settings); empty if it does not answer, or has an older program.
+    pub settings: BTreeMap<String, String>,
 }
 
 /// The state of a set, as one replica sees it.
@@ -92,6 +104,12 @@ pub struct SetStatus {
     pub set_version: u32,
     /// Number of voters that the set should have; 0: the present number.
     pub wanted_voters: usize,
+    /// The settings that hold for all replicas, whatever their files say.
+    pub promised: BTreeMap<String, String>,
+    /// A send is acknowledged only with a second copy, even if the set has one member.
+    pub needs_second_copy: bool,
+    /// The set, or one from which it was made, has had a slave.
+    pub had_slave: bool,
 }
 
 /// Whether this replica leads, or has heard from a leader lately. openraft still names a leader that has died.
@@ -134,6 +152,7 @@ pub fn own_status(shared: &Shared, raft: &Raft, caller: u64) -> pb::StandingResp
         .filter(|_| heard)
         .map_or(0, |l| l.node_id);
     let member = role.members.iter().find(|m| m.node_id == caller);
+    let settings = shared.policy.read().settings.clone();
     pb::StandingResponse {
         last: last.map(|id| pb::LogId {
             term: id.term,
@@ -167,6 +186,9 @@ pub fn own_status(shared: &Shared, raft: &Raft, caller: u64) -> pb::StandingResp
         gives_up_leading: eligibility.gives_up_leading(),
         rack: shared.policy.read().rack.clone(),
         caller_addr: member.map_or_else(String::new, |m| m.peer_addr.clone()),
+        settings: settings.into_iter().collect(),
+        lacks_access_control: promises::lacks_access_control(shared),
+        lacks_messages: log_ranges::lacks_unexpired_messages(shared),
     }
 }
 
@@ -196,7 +218,17 @@ pub fn without_set(shared: &Shared) -> SetStatus {
         replicas: Vec::new(),
         set_version: shared.store.state.set_version(),
         wanted_voters: wanted(shared),
+        promised: BTreeMap::new(),
+        needs_second_copy: false,
+        had_slave: false,
     }
+}
+
+fn settings_of(answer: &pb::StandingResponse) -> BTreeMap<String, String> {
+    let all = answer.settings.iter();
+    let short = all.filter(|(key, value)| key.len() + value.len() <= MAX_SETTING);
+    let accepted = short.take(MAX_SETTINGS);
+    (accepted.map(|(key, value)| (key.clone(), value.clone()))).collect()
 }
 
 /// This replica as a member. After a restore the membership has no address of it for a second, and empty replicas that look
@@ -248,7 +280,8 @@ pub async fn of_set(shared: &Shared) -> SetStatus {
     let set_version = versions.max().unwrap_or(0);
     let policy = shared.policy.read().clone();
     let (copies, left_out) = (copies(&role), left_out(&shared.store.state));
-    let waits_for_all = match pair::configured_ack(&policy, &shared.store.state) {
+    let ack = promises::configured_ack(&policy, &shared.store.state);
+    let waits_for_all = match ack {
         AckLevel::Majority => role.is_pair(),
         level => level == AckLevel::All,
     };
@@ -305,6 +338,10 @@ pub async fn of_set(shared: &Shared) -> SetStatus {
             newest_version: about.map(|about| about.newest),
             rack: answer.map(|a| a.rack.clone()).unwrap_or_default(),
             gives_up_leading: answer.is_some_and(|a| a.gives_up_leading),
+            log_start: answer.and_then(|a| a.log_start),
+            lacks_messages: answer.is_some_and(|a| a.lacks_messages),
+            lacks_access_control: answer.is_some_and(|a| a.lacks_access_control),
+            settings: answer.map(settings_of).unwrap_or_default(),
             member: match id == call.from {
                 // No leader has noted a new address, and an empty master has to find its slave.
                 true if leading.is_none() && role.is_slave() => Member {
@@ -323,5 +360,8 @@ pub async fn of_set(shared: &Shared) -> SetStatus {
         replicas: replicas.collect(),
         set_version,
         wanted_voters: wanted(shared),
+        promised: promises::promised(&shared.store.state),
+        needs_second_copy: ack != AckLevel::Leader && promises::needs_second_copy(shared, &policy),
+        had_slave: promises::had_slave(&shared.store.state),
     }
 }

@@ -129,6 +129,10 @@ async fn to_one(
     if !stands.restriction.is_empty() {
         return Err(refuse(format!("may not lead: {}", stands.restriction)));
     }
+    if stands.lacks_access_control {
+        let why = "its settings lack the access control of the set, so it would serve no client";
+        return Err(refuse(why.to_owned()));
+    }
     if stands.gives_up_leading && !also_unwilling {
         return Err(refuse("an operator empties its process".to_owned()));
     }

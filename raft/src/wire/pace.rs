@@ -12,13 +12,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_store::commitlog::{CommitLog, FlushPolicy};
 use tokio::sync::watch;
 
 use crate::environment::clock;
 use crate::environment::coarse_timer::CoarseTimer;
 use crate::log::applied::AppliedView;
 use crate::log::proposer::Proposer;
-use crate::options::{AckLevel, FlushMode};
+use crate::options::AckLevel;
 
 /// Consumers on a follower see a message later by this time. When a follower fails, one commit waits for so long.
 pub const DELAY: Duration = Duration::from_millis(2);
@@ -33,7 +34,8 @@ pub struct Pacing {
     pub applied: Arc<AppliedView>,
     /// Has the acknowledgement level.
     pub proposer: Arc<Proposer>,
-    pub flush: FlushMode,
+    /// Has the flush mode.
+    pub log: CommitLog,
 }
 
 impl Pacing {
@@ -42,7 +44,7 @@ impl Pacing {
     /// With `ackQuorum=all` senders wait for every follower. With `SYNC_FLUSH` every disk has slow moments, and the
     /// quickest follower changes from entry to entry.
     pub fn is_spare(&self, index: u64) -> bool {
-        self.flush == FlushMode::Async
+        self.log.progress().flush_policy() == FlushPolicy::Async
             && self.proposer.ack_level() != AckLevel::All
             && self.applied.applied().is_some_and(|at| at.index >= index)
     }

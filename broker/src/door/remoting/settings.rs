@@ -28,7 +28,7 @@ pub fn get(door: &Arc<Door>, call: Call, local: LocalState) {
     let version = String::from_utf8_lossy(&json::to_bytes(&version)).into_owned();
     let answer = Response::success(local)
         .with_header(&GetBrokerConfigResponseHeader { version })
-        .with_body(door.set.config().to_properties());
+        .with_body(settings::with_inherited(&door.set).to_properties());
     call.reply(answer);
 }
 
