@@ -84,7 +84,10 @@ fn is_wanted(set: &BrokerSet) -> bool {
         return false;
     }
     let boundaries = set.replica.boundaries();
-    !RetentionPolicy::of(&set.config()).has_start_expired(&situation(set, &boundaries, 0.0))
+    let now = situation(set, &boundaries, 0.0);
+    let has_expired = RetentionPolicy::of(&set.config()).has_start_expired(&now);
+    (set.replica).note_expired_before(if has_expired { now.log_start } else { 0 });
+    !has_expired
 }
 
 /// Fetches one part from the first member that sends it.

@@ -31,7 +31,7 @@ use crate::environment::{Environment, blocking, clock};
 use crate::error::RaftError;
 use crate::log::applied::Observer;
 use crate::log::role::Role;
-use crate::members::pair;
+use crate::members::promises;
 use crate::options::{Member, Policy, ReplicaOptions};
 use crate::service::ports::Entered;
 use crate::shared::Shared;
@@ -254,7 +254,17 @@ impl Replica {
             .async_max_uncommitted
             .store(policy.async_max_uncommitted, Ordering::Relaxed);
         *self.shared.policy.write() = policy;
-        pair::apply_ack_level(&self.shared);
+        promises::apply(&self.shared);
+    }
+
+    /// The settings that hold for all replicas of the set, whatever their files say.
+    pub fn promised(&self) -> std::collections::BTreeMap<String, String> {
+        promises::promised(&self.shared.store.state)
+    }
+
+    /// Whether the set has access control that this replica's file lacks. Then it must serve no client by itself.
+    pub fn lacks_access_control(&self) -> bool {
+        promises::lacks_access_control(&self.shared)
     }
 
     /// Why this replica has not started yet, if an operator can help: its set refuses it, or it waits for its slave.

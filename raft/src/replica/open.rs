@@ -22,7 +22,7 @@ use crate::log::proposer::Proposer;
 use crate::log::queued_proposal::Limits;
 use crate::log::role::Role;
 use crate::log::types::decode_stored;
-use crate::members::{join, pair};
+use crate::members::{join, promises};
 use crate::options::{FlushMode, Member, Node, ReplicaOptions};
 use crate::repair::{damaged_log, lost_tail};
 use crate::replica::former_port;
@@ -299,13 +299,14 @@ async fn run(
     let former = former.filter(|_| former_port::bind(&options).is_some());
     let told_peer_addr = former.unwrap_or_else(|| options.peer_advertise.clone());
     let shared = Arc::new(Shared {
-        compatibility: Arc::new(Compatibility::own(
-            options.segment_size,
-            environment.newest_version,
-        )),
+        compatibility: Arc::new(
+            Compatibility::own(options.segment_size, environment.newest_version)
+                .promising(options.election_max),
+        ),
         time: Arc::new(AgreedTime::new(&environment, store.log.last_stored_ms())),
         proposer: Proposer::new(options.policy.ack, limits),
         policy: RwLock::new(options.policy.clone()),
+        promises: Default::default(),
         options,
         environment,
         store,
@@ -336,7 +337,7 @@ async fn run(
         closed: AtomicBool::new(false),
         lock: Mutex::new(lock),
     });
-    pair::apply_ack_level(&shared);
+    promises::apply(&shared);
     listen_to_log(&shared, damaged);
     let hints = watch::Sender::default();
     let started = handle.spawn(start(shared.clone(), parts, slaves, hints.subscribe()));

@@ -30,7 +30,7 @@ use crate::log::log_storage::LogStorage;
 use crate::log::role::{self, Followed, OwnHeartbeats, Role};
 use crate::log::state_machine::StateMachine;
 use crate::log::types::decode_stored;
-use crate::members::{campaign, in_sync, join, leader_tasks, pair};
+use crate::members::{campaign, in_sync, join, leader_tasks, promises};
 use crate::options::{Member, ReplicaOptions};
 use crate::repair::base_snapshot::BaseSnapshotRepair;
 use crate::repair::damaged_log::{self, LogRepair};
@@ -145,6 +145,8 @@ pub async fn start(
         client_addr: options.client_advertise.clone(),
         peer_addr: options.peer_advertise.clone(),
     };
+    // Before the first append. After an error, as on a full disk, the task for promises reports it and tries again.
+    let _ = promises::apply_flush(shared).await;
     let book = Arc::new(AddressBook::default());
     let raft = core(shared, &parts, &call, &me, &book, only_voter).await?;
     let at_start = campaign::last_contact(&raft).await;
@@ -208,7 +210,7 @@ async fn core(
                 appended: log.appended(),
                 applied: shared.applied.clone(),
                 proposer: shared.proposer.clone(),
-                flush: options.flush,
+                log: store.log.clone(),
             },
             log_ends: Arc::default(),
             state: store.state.clone(),
@@ -286,7 +288,7 @@ fn members_changed(shared: &Arc<Shared>, role: &Role) {
     shared.eligibility.set_only_voter(role.voters == [me]);
     shared.time.set_voters(me, &role.voters);
     (shared.is_pair_master).store(role.is_pair_master(), Ordering::Release);
-    pair::apply_ack_level(shared);
+    promises::apply(shared);
     join::note_members(shared);
 }
 
@@ -321,6 +323,7 @@ fn spawn_tasks(shared: &Arc<Shared>, parts: &CoreParts, raft: &Raft, call: &Call
         raft.clone(),
         call.clone(),
     ));
+    tasks.spawn(promises::record::run(shared.clone(), call.clone()));
     let watch = quarantine::watch(shared.clone(), raft.clone(), call.clone(), quiet);
     tasks.spawn(watch);
 }

@@ -369,6 +369,12 @@ impl Replica {
         has_fetcher.store(true, Ordering::Relaxed);
     }
 
+    /// Notes that all messages before this position have expired, so that this replica is not reported as lacking them.
+    pub fn note_expired_before(&self, position: u64) {
+        let expired_before = &self.shared.log_space.expired_before;
+        expired_before.store(position, Ordering::Relaxed);
+    }
+
     /// Notes that nothing before this start of the log is fetched for now. A learner may become a voter without it.
     pub fn note_fetch_ended(&self, log_start: u64) {
         let ended_at = &self.shared.log_space.fetch_ended_at;
