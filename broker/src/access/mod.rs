@@ -9,7 +9,8 @@
 //! its requests: `requests.rs` in `door/remoting/`, `permission.rs` in `door/grpc/`.
 //!
 //! Invariants: a request needs a rule that allows it. A rule that cannot be read allows nothing. Only super users get
-//! passwords from this module.
+//! passwords from this module. A replica whose file lacks the access control of its set serves no client by itself
+//! ([`Access::may_serve`]).
 
 pub mod audit;
 mod directory;
@@ -190,6 +191,36 @@ impl Access {
         self.authenticates || self.authorizes
     }
 
+    /// Checks that this replica has all the access control of its set. Without it, it may only forward requests to the
+    /// leader, which checks them.
+    ///
+    /// # Errors
+    /// A refusal after which clients try another broker.
+    pub fn may_serve(&self) -> Result<(), Refusal> {
+        match self.set.replica.lacks_access_control() {
+            true => Err(self.lacking()),
+            false => Ok(()),
+        }
+    }
+
+    #[cold]
+    fn lacking(&self) -> Refusal {
+        let promised = self.set.replica.promised();
+        let own = [
+            ("authenticationEnabled", self.authenticates),
+            ("authorizationEnabled", self.authorizes),
+        ];
+        let missing = own
+            .iter()
+            .filter(|(key, has)| !has && promised.contains_key(*key));
+        let missing = Vec::from_iter(missing.map(|(key, _)| format!("{key}=true")));
+        let remark = format!(
+            "this replica serves no client by itself, because its set has access control: restart it with {}",
+            missing.join(" and ")
+        );
+        Refusal::new(Reason::Unavailable, remark)
+    }
+
     /// Users or policies may have changed. Fast, because it runs for applied entries.
     pub fn changed(&self) {
         self.changes.fetch_add(1, Ordering::Release);
@@ -237,7 +268,9 @@ impl Access {
         let signer = claimed.signer.filter(|name| !name.trim().is_empty());
         if !self.authenticates {
             // Permissions are checked, but not passwords. The name is accepted as it is, as in RocketMQ.
-            return Ok(signer.filter(|_| self.authorizes).map(Arc::from));
+            // A leader that checks passwords would believe that name, so it has to get the signature instead.
+            let is_believed = self.authorizes && !self.set.replica.lacks_access_control();
+            return Ok(signer.filter(|_| is_believed).map(Arc::from));
         }
         if self.open.has(request) {
             return Ok(None);
@@ -277,6 +310,7 @@ impl Access {
         resource: Resource<'_>,
         actions: &[Action],
     ) -> Result<(), Refusal> {
+        self.may_serve()?;
         if !self.needs_permission(request) {
             return Ok(());
         }

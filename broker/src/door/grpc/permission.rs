@@ -209,7 +209,7 @@ impl GrpcDoor {
         call: &Q,
     ) -> Result<(), Status> {
         if !self.access.is_on() {
-            return Ok(());
+            return self.may_serve();
         }
         self.permit_all(Q::NAME, requester, call.permissions())
     }
@@ -220,12 +220,18 @@ impl GrpcDoor {
         self.permit_all(calls::TelemetryCommand::NAME, &caller.requester, needs)
     }
 
+    fn may_serve(&self) -> Result<(), Status> {
+        let unavailable = |why: Refusal| codes::status(Code::InternalServerError, why.remark);
+        self.access.may_serve().map_err(unavailable)
+    }
+
     fn permit_all(
         &self,
         call: &str,
         requester: &Requester,
         needs: Vec<RequiredPermission<'_>>,
     ) -> Result<(), Status> {
+        self.may_serve()?;
         self.access
             .is_still_known(requester)
             .map_err(unauthorized)?;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::call::Call;
 use super::home_set::{self, Next};
+use super::permission::Permission;
 use super::requests::{self, AnswerSize, Handler, LostAnswer, RunsOn};
 use super::response;
 use super::{Door, clients, forward};
@@ -22,6 +23,11 @@ impl Door {
             Next::Chosen(Choice::Other(home)) => return home.dispatch(call),
             next => next,
         };
+        if let Err(refusal) = self.access.may_serve()
+            && !matches!(row.permission, Permission::Replica)
+        {
+            return self.leave_to_leader(call, row, refusal);
+        }
         if let Err(refusal) = self.authenticate(&mut call, &row.permission) {
             return self.deny(call, refusal);
         }

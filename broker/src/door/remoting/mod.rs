@@ -63,6 +63,7 @@ mod stats;
 mod topics;
 mod transactions;
 mod users;
+mod without_access_control;
 
 use std::collections::HashSet;
 use std::ops::Deref;
