@@ -110,10 +110,11 @@ fn render(sets: &[RaftStatus], columns: Columns) -> String {
     }));
     for finding in health::judge(&states) {
         // A rolling restart or upgrade goes on when no warning is left. So a replica that is not in sync is one, and a
-        // difference of versions or the lack of a third replica is none.
+        // difference of versions or settings is none. Nor is a lack of replicas or messages that waiting does not end.
         match (finding.status, finding.check) {
             (Level::Ok, _) => {}
-            (_, "version" | "failover") => text.push_str(&format!("Note: {}\n", finding.text)),
+            (Level::Note | Level::Warn, "settings" | "messages" | "copies")
+            | (_, "version" | "failover") => text.push_str(&format!("Note: {}\n", finding.text)),
             _ => text.push_str(&format!("Warning: {}\n", finding.text)),
         }
     }

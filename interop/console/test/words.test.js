@@ -53,7 +53,9 @@ test('what the broker says has a Chinese text', async () => {
 });
 
 test('each health finding has a Chinese text', async () => {
-  const files = ['mod', 'tiered'].map(name => new URL(`../../../client/src/admin/health/${name}.rs`, import.meta.url));
+  const files = ['mod', 'copies', 'settings', 'tiered'].map(
+    name => new URL(`../../../client/src/admin/health/${name}.rs`, import.meta.url),
+  );
   const code = (await Promise.all(files.map(file => readFile(file, 'utf8')))).join('\n');
   const codes = [...code.matchAll(/(?:\.code\(|\(Level::\w+, )"(\w+)"\)/g)].map(found => found[1]);
   assert.ok(codes.length > 10);

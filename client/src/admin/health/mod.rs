@@ -1,5 +1,7 @@
 //! The health of broker sets, as `mqadmin check`, `top`, `raftStatus` and the console show it. No I/O.
 
+mod copies;
+mod settings;
 mod tiered;
 
 use std::collections::BTreeMap;
@@ -8,6 +10,8 @@ use raftmq_remoting::body::{RaftReplica, RaftStatus, TieredStatus};
 use serde::Serialize;
 
 use super::members::{Quorum, newer_version};
+
+pub use copies::how_to_accept_one_copy;
 
 /// Largest lag of a healthy replica. The brokers' log and the alert have the same limit.
 const MAX_LAG_MS: i64 = 5_000;
@@ -32,7 +36,7 @@ pub enum Level {
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Finding {
     pub status: Level,
-    /// The checked thing, such as `leader`, `voters`, `replica`, `version`, `damage`, `disk` or `backup`.
+    /// The checked thing, such as `leader`, `voters`, `replica`, `version`, `damage`, `messages`, `settings`, `disk` or `backup`.
     pub check: &'static str,
     pub text: String,
     /// The key of the text's translations, and the values in it.
@@ -155,16 +159,27 @@ fn of_set(state: &SetState<'_>) -> Vec<Finding> {
         let finding = Finding::new(Level::Warn, "voters", text);
         all.push(finding.code("evenVoters").arg("voters", voters));
     }
-    match set.is_pair() && set.wanted_voters == 0 {
-        true => all.push(pair(set)),
-        false => all.extend(shortfall(set)),
+    match (
+        copies::one_disk(set),
+        set.is_pair() && set.wanted_voters == 0,
+    ) {
+        (None, true) => all.push(pair(set)),
+        (one_disk, true) => all.extend(one_disk),
+        (one_disk, false) => all.extend(one_disk.into_iter().chain(shortfall(set))),
     }
+    all.extend(copies::out_of_reach(set));
     let copies = voters + usize::from(set.is_pair());
     for one in &set.replicas {
         let host = one.peer_addr.rsplit_once(':').unwrap_or_default().0;
         let store = state.stores.get(&one.node_id);
         let damage = store.and_then(|store| damage(store, copies));
-        let found = [replica(set, one), damage, store.and_then(disk)];
+        let found = [
+            replica(set, one),
+            settings::access_control(set, one),
+            copies::lacks_messages(set, one),
+            damage,
+            store.and_then(disk),
+        ];
         let bucket = store.map(|store| tiered::of_replica(store, one.node_id == set.leader_id));
         let found = found.into_iter().flatten();
         all.extend(
@@ -176,6 +191,7 @@ fn of_set(state: &SetState<'_>) -> Vec<Finding> {
                 }),
         );
     }
+    all.extend(settings::differences(set));
     all.push(versions(set));
     all.extend(tiered::of_set(state));
     all
