@@ -215,6 +215,9 @@ impl Survivor {
         let made = go_alone(dir, size, (set, name), &mut |bytes| progress.add(bytes))?;
         drop(progress);
         print(&before(made.voters))?;
+        for note in &made.notes {
+            print(&format!("{note}\n"))?;
+        }
         print(&format!(
             "{} is now a set {set} of one replica, {name}, from term {} on. Start its broker; the others join with \
             empty directories.\n",

@@ -48,6 +48,9 @@ pub async fn run(
     while began.elapsed() < REGISTRATION && !is_registered(admin, &set.set, addr).await {
         tokio::time::sleep(LOOK).await;
     }
+    if let Some(step) = raftmq_client::admin::health::how_to_accept_one_copy(&successor) {
+        eprintln!("{}", raftmq_remoting::printable::lines(&step));
+    }
     Ok(successor)
 }
 

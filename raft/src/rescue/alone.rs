@@ -62,6 +62,8 @@ pub struct Alone {
     pub voters: usize,
     /// The voters and learners of the old set.
     pub old_members: Vec<Member>,
+    /// Sentences for the operator about the promises that the new set inherits.
+    pub notes: Vec<String>,
 }
 
 /// No clock and no election makes a term from here on, which stands for the year 4147: such a term is forged.
@@ -225,6 +227,7 @@ fn change(
         last_index,
         voters,
         old_members,
+        notes: crate::members::promises::notes_for_successor(&store.state, set),
     })
 }
 

@@ -88,6 +88,9 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
         }
         _ => restore_into_root(dir, args.raft_self_id.as_ref(), &copies, &mut restored)?,
     };
+    for note in restored.iter().flat_map(|(_, made)| &made.notes) {
+        eprintln!("mqstore: {note}");
+    }
     let voters = restored.iter().map(|(_, made)| made.voters).max();
     name_missing_sets(&args.backup, dir, &copies, voters.unwrap_or(0))?;
     if let Some(bucket) = &bucket {
