@@ -86,8 +86,10 @@ fn is_wanted(set: &BrokerSet) -> bool {
     let boundaries = set.replica.boundaries();
     let now = situation(set, &boundaries, 0.0);
     // An attached set keeps a segment beyond its local time if it cannot verify the objects, so only its trim counts.
-    now.uploaded.is_some()
-        || set.replica.lacks_messages() && !policy_in(set, &now, &[]).has_start_expired(&now)
+    let is_attached = now.uploaded.is_some();
+    let has_expired = !is_attached && policy_in(set, &now, &[]).has_start_expired(&now);
+    (set.replica).note_expired_before(if has_expired { now.log_start } else { 0 });
+    is_attached || set.replica.lacks_messages() && !has_expired
 }
 
 /// Fetches one part from the first member that sends it.

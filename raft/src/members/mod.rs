@@ -18,6 +18,7 @@ mod master_gone;
 pub mod membership;
 pub mod operator_changes;
 pub mod pair;
+pub mod promises;
 pub mod status;
 pub mod transfer;
 pub mod upgrade;
