@@ -165,12 +165,7 @@ fn restore_into_root<'a>(
 
     let mut failed = Vec::new();
     for (copy, dir, _lock) in targets {
-        match store::restore(
-            &copy.origin,
-            &dir,
-            own_name.map(String::as_str),
-            args,
-        ) {
+        match store::restore(&copy.origin, &dir, own_name.map(String::as_str), args) {
             Ok(made) => {
                 let mut members = made.old_members.iter();
                 let own = members.rfind(|member| Some(&member.name) == own_name);
