@@ -28,6 +28,13 @@ async fn runs_with(service: &Service, mode: &str) {
     .await;
 }
 
+async fn has_promised(service: &Service, key: &str) {
+    eventually("the promise is in the log", || async {
+        service.set().replica.promised().contains_key(key)
+    })
+    .await;
+}
+
 async fn sends_get(client: &Client, code: i32) {
     eventually(&format!("a send gets the code {code}"), || async {
         client.invoke(Send::to("T").command()).await.code == code
@@ -84,6 +91,7 @@ async fn a_recovered_set_keeps_the_flush_mode_and_the_copies() {
     let mut cluster = Cluster::start_with(strict).await;
     let leader = cluster.wait_for_leader().await;
     sends_get(&cluster.client(leader), 0).await;
+    has_promised(cluster.service(leader), "inSyncReplicas").await;
     for n in [1, 2, 0] {
         cluster.stop_one((leader + n) % 3).await;
     }
@@ -206,6 +214,7 @@ async fn a_leader_without_the_access_control_of_its_set_serves_no_client() {
     let leader = cluster.wait_for_leader().await;
     let admin = root(&cluster.service(leader).addr().to_string()).await;
     send(&admin, "T", &["secret"]).await;
+    has_promised(cluster.service(leader), "authorizationEnabled").await;
     for n in [1, 2, 0] {
         cluster.stop_one((leader + n) % 3).await;
     }
@@ -228,6 +237,13 @@ async fn a_leader_without_the_access_control_of_its_set_serves_no_client() {
     with_users(&mut config);
     cluster.start_as(leader, config).await;
     let admin = root(&cluster.service(leader).addr().to_string()).await;
+    let set = cluster.service(leader).set();
+    let own = format!("[{}]", set.replica.role().me.node_id);
+    eventually("the log has the file of this replica", || async {
+        let holders = set.state().kv("raftmq.set", "authorizationEnabled");
+        holders.is_some_and(|holders| holders.contains(&own))
+    })
+    .await;
     sends_get(&admin, 0).await;
     cluster.stop_one(leader).await;
     cluster.start_as(leader, cluster.alone(leader)).await;

@@ -22,6 +22,8 @@ use crate::wire::dial::ask_status;
 const PERIOD: Duration = Duration::from_secs(5);
 /// The same after a failure, and while the leader serves no client.
 const SOON: Duration = Duration::from_millis(500);
+/// The same while a new leader takes no proposals yet: its promises should precede the first messages.
+const AT_ONCE: Duration = Duration::from_millis(10);
 /// Longest wait for a member's settings.
 const ANSWER: Duration = Duration::from_millis(500);
 /// Longest wait for a change to be committed.
@@ -63,6 +65,9 @@ pub async fn run(shared: Arc<Shared>, call: Call) {
 async fn lead(shared: &Arc<Shared>, call: &Call, role: &Role) -> Duration {
     // A new promise does not wait for a silent member.
     let mut written = write_new(shared, role.has_slaves()).await;
+    if matches!(written, Err(ProposeError::WrongTerm)) {
+        return AT_ONCE;
+    }
     let is_logged = |promise: &Promise| promise.holders(&shared.store.state).is_some();
     if written.is_ok() && PROMISES.iter().any(is_logged) {
         let reports = settings_of_members(shared, call, role).await;
