@@ -9,6 +9,7 @@ use crate::free_port::free_port;
 use crate::harness::{Client, Pull, Send, TIMEOUT, eventually, records, remark};
 use crate::replicas::Cluster;
 use crate::tool::{mqstore, tree};
+use crate::with_bucket::next_offset;
 
 /// Starts a broker on a directory that belongs to a set of one, and waits until it serves.
 pub async fn serve(config: Config) -> Service {
@@ -24,13 +25,15 @@ pub async fn serve(config: Config) -> Service {
 
 /// Bodies of queue 0, all of them.
 pub async fn all_bodies(client: &Client, topic: &str) -> Vec<String> {
-    let mut bodies = Vec::new();
+    let (mut bodies, mut offset) = (Vec::new(), 0);
     loop {
-        let pull = Pull::of(topic).offset(bodies.len() as i64);
+        let pull = Pull::of(topic).offset(offset);
         let answer = client.invoke(pull.command()).await;
-        if answer.code != 0 {
+        // 20 leads over a jump of the offsets.
+        if ![0, 20].contains(&answer.code) || next_offset(&answer) <= offset {
             return bodies;
         }
+        offset = next_offset(&answer);
         bodies.extend(records(&answer).into_iter().map(|m| m.body));
     }
 }
@@ -163,7 +166,8 @@ async fn one_of_three_goes_on_and_the_others_never_come_back_into_it() {
         .await
         .expect("starts");
     let end = Instant::now() + TIMEOUT;
-    while joined.set().replica.queue_range("T", 0).map(|(_, max)| max) != Some(201) {
+    let range = |service: &Service| service.set().replica.queue_range("T", 0);
+    while range(&joined) != range(&alone) {
         assert!(Instant::now() < end, "it does not catch up");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

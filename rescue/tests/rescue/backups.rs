@@ -128,14 +128,13 @@ async fn a_running_set_is_backed_up_under_load_and_restored_with_everything() {
     // It was stored for ten seconds later, in a set that is gone.
     let end = Instant::now() + TIMEOUT;
     let delivered = loop {
-        let found = records(&client.invoke(Pull::of("D").command()).await);
+        let found = all_bodies(&client, "D").await;
         if !found.is_empty() || Instant::now() > end {
             break found;
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     };
-    assert_eq!(delivered.len(), 1);
-    assert_eq!(delivered[0].body, "later");
+    assert_eq!(delivered, ["later"]);
     assert_eq!(
         client
             .invoke(Send::to("T").body("after").command())

@@ -229,13 +229,21 @@ pub async fn send(client: &Client, sent: &mut Vec<String>, count: usize) {
     }
 }
 
+/// The offset at which a consumer goes on after this response.
+pub fn next_offset(answer: &raftmq_remoting::RemotingCommand) -> i64 {
+    answer.ext.get("nextBeginOffset").unwrap().parse().unwrap()
+}
+
 /// Checks that the topic `T` has exactly the sent messages from an offset on.
 pub async fn assert_has(client: &Client, sent: &[String], from: usize) {
     let mut found = Vec::new();
-    let deadline = Instant::now() + harness::TIMEOUT;
+    let (deadline, mut offset) = (Instant::now() + harness::TIMEOUT, from as i64);
     loop {
-        let pull = Pull::of("T").offset((from + found.len()) as i64);
-        let answer = client.invoke(pull.command()).await;
+        let answer = client.invoke(Pull::of("T").offset(offset).command()).await;
+        // The offsets of a restored set jump.
+        if [0, 20].contains(&answer.code) {
+            offset = next_offset(&answer);
+        }
         match answer.code {
             0 => found.extend(records(&answer).into_iter().map(|message| message.body)),
             // The end of the queue.

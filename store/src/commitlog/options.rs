@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::marks;
+pub use super::progress::FlushPolicy;
 use super::short_cut::DirectWrites;
 use super::tail::TailBudget;
 
@@ -48,15 +49,6 @@ impl LogOptions {
             direct: Arc::new(DirectWrites::new(1)),
         }
     }
-}
-
-/// When an append counts as persisted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FlushPolicy {
-    /// `SYNC_FLUSH`: after `fdatasync`.
-    Sync,
-    /// `ASYNC_FLUSH`: after the write to the page cache. The flusher fsyncs later.
-    Async,
 }
 
 /// When the flusher fsyncs: after `interval` if enough bytes wait, and after `thorough` in any case.

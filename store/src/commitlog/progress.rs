@@ -6,7 +6,14 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use super::options::FlushPolicy;
+/// When an append counts as persisted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FlushPolicy {
+    /// `SYNC_FLUSH`: after `fdatasync`.
+    Sync,
+    /// `ASYNC_FLUSH`: after the write to the page cache. The flusher fsyncs later.
+    Async,
+}
 
 /// Called with the reason.
 pub(super) type ToldReason = Box<dyn Fn(&str) + Send + Sync>;
