@@ -2,11 +2,11 @@
 
 use raftmq_broker::config::BrokerRole;
 use raftmq_broker::{Config, Founding, Service};
-use raftmq_namesrv::NameServer;
+use raftmq_namesrv::{NameServer, NamesrvConfig};
 use tempfile::TempDir;
 
+use crate::free_port::free_port;
 use crate::harness::{self, Client, config, eventually};
-use crate::registration::name_server;
 
 /// Broker `n` has `brokerId=n`: 0 is the master.
 pub struct Pair {
@@ -34,7 +34,13 @@ impl Pair {
 
     pub async fn without_brokers(change: fn(&mut Config)) -> Self {
         let names_dir = TempDir::new().unwrap();
-        let names = name_server(&names_dir).await;
+        // With port 0 a name server keeps no memory of sets.
+        let names = NameServer::start(NamesrvConfig {
+            listen_port: free_port(),
+            kv_config_path: names_dir.path().join("kv.json"),
+            ..Default::default()
+        });
+        let names = names.await.unwrap();
         Self {
             services: [None, None, None],
             names_addr: format!("127.0.0.1:{}", names.local_addr().port()),

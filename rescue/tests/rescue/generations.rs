@@ -7,6 +7,7 @@ use raftmq_namesrv::{NameServer, NamesrvConfig};
 use tempfile::TempDir;
 
 use crate::alone::serve;
+use crate::free_port::free_port;
 use crate::harness::{Client, Pull, Send, TestBroker, config, eventually, records};
 use crate::tool::mqstore;
 
@@ -48,11 +49,12 @@ async fn a_consumer_that_keeps_its_offsets_gets_every_message_of_a_restored_set(
     service.stop().await.unwrap();
 }
 
-async fn name_server(dir: &TempDir) -> NameServer {
+/// A name server keeps its memory of sets in a file that is named after its port.
+async fn name_server(dir: &TempDir, port: u16) -> NameServer {
     let file = dir.path().join("namesrv.conf");
     let kv = dir.path().join("kvConfig.json");
     let text = format!(
-        "listenPort=0\nbindAddress=127.0.0.1\nkvConfigPath={}",
+        "listenPort={port}\nbindAddress=127.0.0.1\nkvConfigPath={}",
         kv.display()
     );
     std::fs::write(&file, text).unwrap();
@@ -63,9 +65,9 @@ async fn name_server(dir: &TempDir) -> NameServer {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_restore_with_replace_fences_the_old_set_for_good() {
     let (backup, names_dir) = (TempDir::new().unwrap(), TempDir::new().unwrap());
-    let old = backed_up(backup.path()).await;
+    let (old, port) = (backed_up(backup.path()).await, free_port());
     for replaces in [false, true] {
-        let (restored, names) = (TempDir::new().unwrap(), name_server(&names_dir).await);
+        let (restored, names) = (TempDir::new().unwrap(), name_server(&names_dir, port).await);
         let at = |names: &NameServer, store: &Path| Config {
             namesrv_addr: names.local_addr().to_string(),
             store_dir: store.to_string_lossy().into_owned(),
@@ -82,7 +84,7 @@ async fn only_a_restore_with_replace_fences_the_old_set_for_good() {
         service.stop().await.unwrap();
         names.shutdown().await;
 
-        let names = name_server(&names_dir).await;
+        let names = name_server(&names_dir, port).await;
         let service = serve(at(&names, &old.store_dir())).await;
         if replaces {
             let client = client(&service);
