@@ -278,9 +278,12 @@ async fn going_back_to_the_old_master_starts_a_generation_that_replaces_the_succ
     send(&master, "T", &["n1", "n2"]).await;
     // The consumer has never seen what only the old master had.
     let moved = master.invoke(Pull::of("T").offset(ahead).command()).await;
-    let pull = Pull::of("T").offset(next_offset(&moved));
-    let answer = master.invoke(pull.command()).await;
-    assert_eq!(bodies(&answer), ["a", "only at the master", "n1", "n2"]);
+    // An ASYNC_MASTER acknowledges before it applies.
+    eventually("the consumer gets every message", || async {
+        let pull = Pull::of("T").offset(next_offset(&moved));
+        bodies(&master.invoke(pull.command()).await) == ["a", "only at the master", "n1", "n2"]
+    })
+    .await;
 
     pair.stop_one(MASTER).await;
     pair.start_one(SLAVE).await;
