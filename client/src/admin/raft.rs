@@ -56,7 +56,7 @@ impl Admin {
     ) -> Result<RaftStatus, ClientError> {
         let cmd = RemotingCommand::request(request_code::RAFT_TRANSFER_LEADER)
             .with_ext(extra::SUCCESSOR_OF, cluster_id)
-            .with_ext(extra::ACCEPT_DATA_LOSS, &accepts_loss.to_string());
+            .with_ext(extra::ACCEPT_DATA_LOSS, accepts_loss.to_string());
         let response = self.instance.call_within(addr, cmd, SURVEY_TIMEOUT).await?;
         body_of(addr, &response)
     }
