@@ -106,7 +106,7 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
     start_generation(
         into,
         args.segment_size,
-        (&set, &name),
+        (set, &name),
         Origin::Import,
         &mut |_| {},
     )?;
