@@ -188,7 +188,11 @@ async fn the_old_master_keeps_its_directory_and_joins_the_successor_with_an_empt
     pair.start_as(MASTER, pair.config(MASTER), Founding::FromPeers)
         .await;
     applied(&pair, MASTER, "T", end(&pair, SLAVE)).await;
-    assert!(pair.service(MASTER).set().replica.role().is_slave());
+    // The entry that makes it a member follows the messages.
+    eventually("it is the slave", || async {
+        pair.service(MASTER).set().replica.role().is_slave()
+    })
+    .await;
     let successor = pair.client(SLAVE);
     send_until(&successor, 0).await;
     // SYNC_MASTER, which the successor's own settings do not say.
