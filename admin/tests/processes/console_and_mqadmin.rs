@@ -132,8 +132,16 @@ async fn same_problems(machines: &Machines, console: u16, wanted: &str) -> Value
             of_console.insert(format!("{level}  {text}"));
         }
         let (_, said) = machines.run("check").await;
-        // The console does not check the lag of consumers.
-        let is_problem = |line: &&str| !line.starts_with("OK") && !line.contains("consumer lag");
+        // The console does not check the lag of consumers, and does not survey the copies of a set without a leader.
+        let only_in_mqadmin = [
+            "consumer lag",
+            ": next: ",
+            ": ends with entry",
+            ": does not answer (",
+        ];
+        let is_problem = |line: &&str| {
+            !line.starts_with("OK") && !only_in_mqadmin.iter().any(|text| line.contains(text))
+        };
         let of_mqadmin = BTreeSet::from_iter(said.lines().filter(is_problem).map(str::to_owned));
         if of_console == of_mqadmin && of_console.iter().any(|line| line.starts_with(wanted)) {
             return overview;
