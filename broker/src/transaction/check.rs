@@ -13,7 +13,7 @@ use raftmq_store::commitlog::CLOCK_WAS_AHEAD_MS;
 use raftmq_store::{Command, PendingTransaction};
 
 use super::patience::{Patience, Step};
-use super::{BATCH, TransactionClaim, Transactions, batch_bytes, claim, target};
+use super::{BATCH, TransactionClaim, Transactions, batch_bytes, claim, target, with_checks};
 use crate::clients::line::{HalfMessage, Line, Notice};
 use crate::message::copy;
 use crate::names;
@@ -192,18 +192,17 @@ impl CheckBatch {
                 checks = pending.checks,
                 "a transaction is ended after its last check, and its message goes to TRANS_CHECK_MAX_TIME_TOPIC"
             );
-            let properties = bytes.slice_ref(record.properties());
+            let properties = with_checks(&bytes.slice_ref(record.properties()), pending.checks);
             let target = (names::CHECK_MAX_TIME_TOPIC, 0);
             self.messages
                 .push(copy(of.set.store_host, &bytes, &record, target, properties));
             self.given_up.push(position);
             return bytes.len();
         }
-        self.checked.push(PendingTransaction {
-            checks: pending.checks.saturating_add(1),
-            ..pending
-        });
-        if let (Some(line), Some(question)) = (producer, question(&of.set, &bytes, &record)) {
+        let checks = pending.checks.saturating_add(1);
+        self.checked.push(PendingTransaction { checks, ..pending });
+        if let (Some(line), Some(question)) = (producer, question(&of.set, &bytes, &record, checks))
+        {
             self.questions.push((line, question));
             return bytes.len();
         }
@@ -217,9 +216,14 @@ impl CheckBatch {
 }
 
 /// The question to a producer about a half message.
-fn question(set: &BrokerSet, bytes: &Bytes, record: &StoredRecord<'_>) -> Option<Notice> {
+fn question(
+    set: &BrokerSet,
+    bytes: &Bytes,
+    record: &StoredRecord<'_>,
+    checks: u32,
+) -> Option<Notice> {
     let (topic, queue) = target(record)?;
-    let properties = bytes.slice_ref(record.properties());
+    let properties = with_checks(&bytes.slice_ref(record.properties()), checks);
     let message = copy(set.store_host, bytes, record, (topic, queue), properties);
     let mut body = BytesMut::with_capacity(message.encoded_len());
     message.try_encode_into(&mut body).ok()?;

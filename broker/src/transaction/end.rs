@@ -8,7 +8,7 @@ use raftmq_raft::{AckLevel, Proposal, ProposeError};
 use raftmq_remoting::message::{NewMessage, StoredRecord, properties as prop, sysflag};
 use raftmq_store::{Command, PendingTransaction};
 
-use super::{TransactionClaim, Transactions, find, repeats, target};
+use super::{TransactionClaim, Transactions, find, repeats, target, with_checks};
 use crate::access::Rights;
 use crate::access::policy::{Action, Resource};
 use crate::failure::{Failure, Reason, Refusal};
@@ -171,7 +171,10 @@ fn outcome(
     if !moved && record.queue_offset() != end.queue_offset {
         return Err(wrong("The transaction state table offset wrong"));
     }
-    let message = end.commit.then(|| real(set, &bytes, &record)).transpose()?;
+    let mut message = end.commit.then(|| real(set, &bytes, &record)).transpose()?;
+    if let Some(message) = message.as_mut().filter(|_| pending.checks > 0) {
+        message.properties = with_checks(&message.properties, pending.checks);
+    }
     let topic = target(&record).map_or("", |(topic, _)| topic);
     Ok((message, topic.to_owned(), record.born_timestamp()))
 }

@@ -22,11 +22,13 @@ mod resume;
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use raftmq_remoting::message::{StoredRecord, properties as prop};
 use raftmq_store::PendingTransaction;
 
 use crate::clients::Clients;
+use crate::message::properties::{self, MAX_PROPERTIES};
 use crate::set::BrokerSet;
 use crate::set::per_term::PerTerm;
 
@@ -37,6 +39,17 @@ pub use end::TransactionEnd;
 const BATCH: usize = 256;
 /// Bytes of messages in one proposal, about.
 const BATCH_BYTES: usize = 1 << 20;
+
+/// Adds the number of checks to the properties of a half message, where clients read it. A half message of an earlier version may
+/// have no room for it.
+fn with_checks(stored: &Bytes, checks: u32) -> Bytes {
+    let checks = checks.to_string();
+    let counted = properties::rebuild(stored, &[], &[(prop::TRANSACTION_CHECK_TIMES, &checks)]);
+    match counted.len() <= MAX_PROPERTIES {
+        true => counted,
+        false => stored.clone(),
+    }
+}
 
 /// How large a batch is before its last message. An entry lies within one segment.
 fn batch_bytes(set: &BrokerSet) -> usize {

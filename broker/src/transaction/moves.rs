@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use raftmq_raft::ProposeError;
-use raftmq_remoting::message::{NewMessage, StoredRecord, properties as prop};
+use raftmq_remoting::message::{NewMessage, StoredRecord};
 use raftmq_store::Command;
 
-use super::{BATCH, TransactionClaim, Transactions, batch_bytes, claim, find};
+use super::{BATCH, TransactionClaim, Transactions, batch_bytes, claim, find, with_checks};
 use crate::message::copy;
-use crate::message::properties::{self, MAX_PROPERTIES};
 use crate::names;
 use crate::set::{BrokerSet, blocking};
 
@@ -80,13 +79,7 @@ fn read_to_move(
         let Ok(record) = StoredRecord::parse(&bytes) else {
             continue;
         };
-        let checks = pending.checks.to_string();
-        let add = [(prop::TRANSACTION_CHECK_TIMES, checks.as_str())];
-        let mut properties = properties::rebuild(record.properties(), &[], &add);
-        if properties.len() > MAX_PROPERTIES {
-            // A half message of an earlier version, without room for the count. Its checks begin again.
-            properties = bytes.slice_ref(record.properties());
-        }
+        let properties = with_checks(&bytes.slice_ref(record.properties()), pending.checks);
         let target = (names::HALF_TOPIC, 0);
         messages.push(NewMessage {
             prepared_transaction_offset: find::original_position(&record),

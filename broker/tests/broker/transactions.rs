@@ -246,11 +246,23 @@ async fn one_that_never_ends_is_given_up_after_some_checks() {
     let kept = send_half(&broker.client, &immune).await;
     let given_up = broker.bodies("TRANS_CHECK_MAX_TIME_TOPIC", 0, 1).await;
     assert_eq!(given_up, ["never"]);
-    let mut questions = 0;
+    let checks = |response: &RemotingCommand| {
+        let body = response.body.to_bytes();
+        let record = raftmq_remoting::message::StoredRecord::parse(&body).unwrap();
+        record
+            .property("TRANSACTION_CHECK_TIMES")
+            .unwrap()
+            .to_owned()
+    };
+    let mut questions = Vec::new();
     while let Ok(question) = broker.client.pushes.try_recv() {
-        questions += u32::from(question.code == request::CHECK_TRANSACTION_STATE);
+        if question.code == request::CHECK_TRANSACTION_STATE {
+            questions.push(checks(&question));
+        }
     }
-    assert_eq!(questions, 3);
+    assert_eq!(questions, ["1", "2", "3"]);
+    let pull = Pull::of("TRANS_CHECK_MAX_TIME_TOPIC").command();
+    assert_eq!(checks(&broker.client.invoke(pull).await), "3");
     assert_eq!(end(&broker.client, sent, COMMIT).await.code, 1);
     assert_eq!(end(&broker.client, kept, COMMIT).await.code, 0);
     assert_eq!(queue_2(&broker.client, "T").await.len(), 1);
