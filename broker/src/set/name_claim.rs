@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use raftmq_raft::rescue::replaced_ancestors;
+use raftmq_raft::rescue::{replaced_ancestors, replaced_by};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{SetClaimHeader, extra, set_memory};
 use raftmq_store::Command;
@@ -48,8 +48,10 @@ pub fn header(set: &BrokerSet) -> SetClaimHeader {
 
 /// Adds the claim to a registration, with the ids of the sets that this one has replaced.
 pub(super) fn add_to(request: RemotingCommand, set: &BrokerSet) -> RemotingCommand {
-    let request = request.with_header(&header(set));
-    let replaced = replaced_ancestors(set.state()).into_iter();
+    let claim = header(set);
+    let request = request.with_header(&claim);
+    let has_caught_up = set.replica.has_caught_up();
+    let replaced = replaced_by(set.state(), &claim.set_id, has_caught_up).into_iter();
     let ids: Vec<String> = replaced.map(|one| one.cluster_id).collect();
     match ids.is_empty() {
         true => request,

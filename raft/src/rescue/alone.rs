@@ -183,9 +183,11 @@ fn change(
         let written = pending_jump::write(env.fs.as_ref(), dir);
         written.map_err(|e| StoreError::io(format!("write into {}", dir.display()), e))?;
     }
-    if let Some((cluster_id, replaced)) = parent {
+    let cluster_id = new_id();
+    if let Some((parent_id, replaced)) = parent {
         let parent = Ancestor {
-            cluster_id: cluster_id.to_owned(),
+            cluster_id: parent_id.to_owned(),
+            successor_id: cluster_id.clone(),
             last_index: last.index,
             last_term: last.term,
             end_position: store.log.end(),
@@ -212,7 +214,6 @@ fn change(
         // The replica adds its addresses when it starts.
         ..Node::default()
     };
-    let cluster_id = new_id();
     let identity = Identity {
         set: set.to_owned(),
         incarnation,

@@ -42,6 +42,8 @@ pub struct Ancestor {
     pub members: usize,
     /// The operator has replaced it. Otherwise its successor may be a rehearsal, and it may still serve.
     pub replaced: bool,
+    /// The cluster id of its successor. It is empty in the records of older programs.
+    pub successor_id: String,
 }
 
 /// The ancestors of a set, its parent first. Generations that an older program has started are not recorded.
@@ -55,6 +57,29 @@ pub fn ancestors(state: &AppliedState) -> Vec<Ancestor> {
 pub fn replaced_ancestors(state: &AppliedState) -> Vec<Ancestor> {
     let all = ancestors(state).into_iter();
     all.take_while(|ancestor| ancestor.replaced).collect()
+}
+
+/// As [`replaced_ancestors`], but only those that the set `cluster_id` has replaced. A replica that replays its log passes the
+/// records of earlier generations, and an older program starts a generation without a record. A record that does not name its
+/// successor counts only if the replica `has_caught_up`.
+pub fn replaced_by(state: &AppliedState, cluster_id: &str, has_caught_up: bool) -> Vec<Ancestor> {
+    chain(replaced_ancestors(state), cluster_id, has_caught_up)
+}
+
+fn chain(mut ancestors: Vec<Ancestor>, cluster_id: &str, has_caught_up: bool) -> Vec<Ancestor> {
+    let ids = ancestors.iter().map(|one| one.cluster_id.as_str());
+    let successors = std::iter::once(cluster_id).chain(ids);
+    let is_linked = |(one, id): &(&Ancestor, &str)| match one.successor_id.as_str() {
+        "" => has_caught_up,
+        recorded => recorded == *id,
+    };
+    let linked = ancestors
+        .iter()
+        .zip(successors)
+        .take_while(is_linked)
+        .count();
+    ancestors.truncate(linked);
+    ancestors
 }
 
 /// Returns the command that records `parent`. After an interrupted attempt the directory has an id that has never served, so
@@ -71,7 +96,10 @@ pub(super) fn begin(
     let (path, mut all) = (dir.join(PARENT), ancestors(state));
     let earlier = fs.read(&path).ok();
     let earlier = earlier.and_then(|json| serde_json::from_slice::<Ancestor>(&json).ok());
-    let parent = earlier.filter(|one| !all.contains(one)).unwrap_or(parent);
+    let parent = Ancestor {
+        successor_id: parent.successor_id.clone(),
+        ..earlier.filter(|one| !all.contains(one)).unwrap_or(parent)
+    };
     let unwritable = |e: serde_json::Error| StoreError::Metadata(e.to_string());
     let written = fs.replace(&path, &serde_json::to_vec(&parent).map_err(unwritable)?);
     written.map_err(|e| StoreError::io(format!("write {}", path.display()), e))?;
@@ -114,6 +142,27 @@ mod tests {
     use raftmq_store::vfs::RealFs;
 
     use super::*;
+
+    #[test]
+    fn a_rehearsal_does_not_take_the_record_of_production_for_its_own() {
+        let link = |id: &str, successor: &str| Ancestor {
+            cluster_id: id.to_owned(),
+            successor_id: successor.to_owned(),
+            ..Ancestor::default()
+        };
+        let count = |all: &[Ancestor], id, caught_up| chain(all.to_vec(), id, caught_up).len();
+        let production = [link("b", "c"), link("a", "b")];
+        assert_eq!(count(&production, "c", false), 2);
+        assert_eq!(count(&production, "rehearsal", true), 0);
+        assert_eq!(
+            count(&[link("unrecorded", "d"), link("a", "b")], "d", true),
+            1
+        );
+        assert_eq!(
+            [false, true].map(|is| count(&[link("a", "")], "b", is)),
+            [0, 1]
+        );
+    }
 
     #[test]
     fn a_repeated_recovery_records_the_id_that_has_served() {
