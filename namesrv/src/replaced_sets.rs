@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// Replaced ids that are remembered for one name, the newest ones.
 const MAX_REPLACED: usize = 32;
 /// The longest id or address that is remembered, bytes.
-const MAX_TEXT: usize = 128;
+pub const MAX_TEXT: usize = 128;
 
 /// A set that has replaced others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use raftmq_remoting::body::{
-    DataVersion, GetBrokerMemberGroupResponseBody, KVTable, RegisterBrokerBody,
+    ClusterInfo, DataVersion, GetBrokerMemberGroupResponseBody, KVTable, RegisterBrokerBody,
 };
 use raftmq_remoting::channel::RemotingError;
 use raftmq_remoting::header::{
@@ -18,12 +18,38 @@ use raftmq_remoting::{Channel, RemotingCommand, json, request_code};
 use super::{Answer, NamesrvHandler, Refused, json_body, parse, refusal, success};
 use crate::config::NamesrvConfig;
 use crate::kv_config::ORDER_TOPIC_CONFIG;
-use crate::replaced_sets::Successor;
+use crate::replaced_sets::{MAX_TEXT, Successor};
 use crate::route_table::{
     MASTER_ID, MinIdChange, PROBE_TIMEOUT, Registered, Registration, RegistrationError,
 };
 
+/// The most brokers of replaced sets that are listed.
+const MAX_REPLACED_BROKERS: usize = 256;
+
+/// A running broker of a set that an operator has replaced.
+pub(super) struct ReplacedBroker {
+    pub connection: u64,
+    name: String,
+    addr: String,
+    successor_addr: String,
+}
+
 impl NamesrvHandler {
+    /// The registered sets, and the brokers that are refused.
+    pub(super) fn cluster_info(&self) -> ClusterInfo {
+        let mut info = self.routes.cluster_info();
+        for broker in self.replaced_brokers.lock().iter() {
+            let refused = info.refused_brokers.entry(broker.name.clone());
+            refused.or_default().insert(broker.addr.clone());
+            (info.replaced_by).insert(broker.name.clone(), broker.successor_addr.clone());
+        }
+        info
+    }
+
+    fn forget_replaced_broker(&self, name: &str, addr: &str) {
+        (self.replaced_brokers.lock()).retain(|broker| broker.name != name || broker.addr != addr);
+    }
+
     pub(super) fn register(
         &self,
         cmd: &RemotingCommand,
@@ -63,7 +89,7 @@ impl NamesrvHandler {
             self.known_sets
                 .note_replaced(&h.broker_name, &successor, ids);
         }
-        if let Some(refusal) = self.refuse_replaced(&h, &claim) {
+        if let Some(refusal) = self.refuse_replaced(&h, &claim, channel) {
             return Ok(refusal);
         }
         // Older brokers and RocketMQ's do not say it. Their registered members are counted.
@@ -164,11 +190,22 @@ impl NamesrvHandler {
         &self,
         h: &RegisterBrokerRequestHeader,
         claim: &SetClaimHeader,
+        channel: &Channel,
     ) -> Option<RemotingCommand> {
+        self.forget_replaced_broker(&h.broker_name, &h.broker_addr);
         let replaced = self.known_sets.replaced(&h.broker_name)?;
         let addr = &replaced.successor_of(&claim.set_id)?.addr;
         if let Some(change) = self.routes.unregister(&h.broker_name, &h.broker_addr) {
             self.notify(change);
+        }
+        let mut listed = self.replaced_brokers.lock();
+        if listed.len() < MAX_REPLACED_BROKERS && h.broker_addr.len() <= MAX_TEXT {
+            listed.push(ReplacedBroker {
+                connection: channel.id(),
+                name: h.broker_name.clone(),
+                addr: h.broker_addr.clone(),
+                successor_addr: addr.clone(),
+            });
         }
         let response = refusal(Refused::system_error(format!(
             "register broker failed: an operator has replaced this set by one with a broker at {addr}. Start this broker with an \
@@ -206,6 +243,7 @@ impl NamesrvHandler {
 
     pub(super) fn unregister(&self, cmd: &RemotingCommand) -> Answer {
         let h: UnRegisterBrokerRequestHeader = cmd.header()?;
+        self.forget_replaced_broker(&h.broker_name, &h.broker_addr);
         if let Some(change) = self.routes.unregister(&h.broker_name, &h.broker_addr) {
             self.notify(change);
         }

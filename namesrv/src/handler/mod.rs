@@ -52,6 +52,8 @@ pub struct NamesrvHandler {
     warm_up: warm_up::WarmUp,
     /// Open connections by id, for notifications.
     channels: Mutex<AHashMap<u64, Channel>>,
+    /// The brokers of replaced sets that still try to register.
+    replaced_brokers: Mutex<Vec<brokers::ReplacedBroker>>,
     slow: slow::SlowRequests,
     /// The only user that may change something. None: everybody may.
     writer: Option<(String, Key)>,
@@ -126,6 +128,7 @@ impl NamesrvHandler {
             kv,
             started: Instant::now(),
             channels: Mutex::default(),
+            replaced_brokers: Mutex::default(),
             slow: slow::SlowRequests::default(),
             writer,
         }
@@ -181,7 +184,7 @@ impl NamesrvHandler {
             code::BROKER_HEARTBEAT => self.heartbeat(cmd),
             code::QUERY_DATA_VERSION => self.data_version(cmd),
             code::GET_BROKER_MEMBER_GROUP => self.member_group(cmd),
-            code::GET_BROKER_CLUSTER_INFO => json_body(&self.routes.cluster_info()),
+            code::GET_BROKER_CLUSTER_INFO => json_body(&self.cluster_info()),
 
             code::GET_ALL_TOPIC_LIST_FROM_NAMESERVER => {
                 listed(config.enable_all_topic_list)?;
@@ -435,6 +438,7 @@ impl Handler for NamesrvHandler {
 
     fn disconnected(&self, channel: &Channel) {
         self.channels.lock().remove(&channel.id());
+        (self.replaced_brokers.lock()).retain(|broker| broker.connection != channel.id());
         self.routes
             .connection_closed(channel.id())
             .into_iter()

@@ -84,6 +84,7 @@ impl RouteTable {
         });
         ClusterInfo {
             refused_brokers: refused.collect(),
+            replaced_by: BTreeMap::new(),
             external_ports: (state.external_ports())
                 .map(|(name, port)| (name.clone(), port.clone()))
                 .collect(),

@@ -47,6 +47,9 @@ shapes! {
         /// RaftMQ's name server: by broker name, the addresses that it refuses because they belong to a second set of that name.
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
         refused_brokers: BTreeMap<String, BTreeSet<String>>,
+        /// RaftMQ's name server: for each of these names whose refused set an operator has replaced, an address of the successor.
+        #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+        replaced_by: BTreeMap<String, String>,
         /// RaftMQ's name server: by broker name, the ports of the sets that have an `externalAddress`.
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
         external_ports: BTreeMap<String, ExternalPort>,

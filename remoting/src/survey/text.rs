@@ -33,8 +33,8 @@ impl Survey {
 
     /// What a promotion and `recover-alone` have in common besides the loss. The text ends with a line break.
     pub fn consequences(&self) -> &'static str {
-        "Stop or fence the other members first: those that cannot be reached from here may still accept messages. They can \
-         come back only with empty directories.\n\
+        "Stop or fence the other members first, and empty their directories before they start again. They accept messages, \
+         which are lost later, until they meet a name server that has seen the new set.\n\
          Queue offsets jump, so that no consumer skips a new message.\n"
     }
 

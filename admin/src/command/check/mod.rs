@@ -18,6 +18,7 @@ pub use raftmq_client::admin::health::{Finding, Level};
 use raftmq_client::admin::members;
 use raftmq_remoting::body::{RaftStatus, TieredStatus};
 
+use self::next_step::Stopped;
 use crate::output;
 use crate::sets::{self, told};
 
@@ -52,8 +53,8 @@ pub struct Args {
 pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<ExitCode> {
     let (mut findings, stopped) = look(admin, args).await;
     // These come last, where an operator looks first. `top` has no time for them.
-    for (set, addrs) in &stopped {
-        findings.extend(next_step::look(admin, set, addrs).await);
+    for (set, cause) in &stopped {
+        findings.extend(next_step::look(admin, set, cause).await);
     }
     output::show(&findings, |findings| render(findings))?;
     let levels = findings.iter().map(|finding| finding.status);
@@ -86,15 +87,23 @@ pub async fn all(admin: &Admin, cluster: Option<&str>) -> Vec<Finding> {
     look(admin, &args).await.0
 }
 
-/// Returns the findings, and the sets that cannot serve, each with the addresses of its brokers if any of them answers.
-async fn look(admin: &Admin, args: &Args) -> (Vec<Finding>, Vec<(String, Vec<String>)>) {
+/// Returns the findings, and the sets that cannot serve.
+async fn look(admin: &Admin, args: &Args) -> (Vec<Finding>, Vec<(String, Stopped)>) {
     let (mut findings, info) = names::look(admin).await;
+    let (has_name_server, info) = (info.is_some(), info.unwrap_or_default());
     let mut stopped = Vec::new();
     let is_there = |name: &String| info.broker_addr_table.contains_key(name);
     for name in args.expected.iter().filter(|name| !is_there(name)) {
         let text = format!("{name} is missing: no broker of it is registered");
         findings.push(Finding::new(Level::Fail, "leader", text));
-        stopped.push((name.clone(), Vec::new()));
+        match has_name_server {
+            true if info.replaced_by.contains_key(name) => {}
+            true => stopped.push((name.clone(), Stopped::Silent)),
+            false => stopped.push((name.clone(), Stopped::NoNameServer)),
+        }
+    }
+    for (name, successor) in info.replaced_by.iter().filter(|(name, _)| !is_there(name)) {
+        stopped.push((name.clone(), Stopped::SuccessorDown(successor.clone())));
     }
     if info.broker_addr_table.is_empty() {
         return (findings, stopped);
@@ -111,7 +120,7 @@ async fn look(admin: &Admin, args: &Args) -> (Vec<Finding>, Vec<(String, Vec<Str
         match sets::status(&set.addrs, async |addr| admin.raft_status(addr).await).await {
             Ok(status) => {
                 if health::spare_voters(&status).is_none() {
-                    stopped.push((set.name.clone(), set.addrs));
+                    stopped.push((set.name.clone(), Stopped::NoMajority(set.addrs)));
                 }
                 let leader = members::leader(&status);
                 leaders.extend(leader.map(|leader| (set.name, leader.client_addr.clone())));
@@ -119,7 +128,7 @@ async fn look(admin: &Admin, args: &Args) -> (Vec<Finding>, Vec<(String, Vec<Str
             }
             Err(e) => {
                 findings.push(health::unavailable(&set.name, &format!("{e:#}")));
-                stopped.push((set.name, Vec::new()));
+                stopped.push((set.name, Stopped::Silent));
             }
         }
     }

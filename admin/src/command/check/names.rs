@@ -14,8 +14,9 @@ use crate::words::counted;
 /// The answer of one name server, or its error.
 type Answer = Result<ClusterInfo, String>;
 
-/// Also the clusters, from the first name server that knows any.
-pub async fn look(admin: &Admin) -> (Vec<Finding>, ClusterInfo) {
+/// Also the clusters, from the first name server that knows any, with the replacements that any reports. They are `None` if no
+/// name server responds.
+pub async fn look(admin: &Admin) -> (Vec<Finding>, Option<ClusterInfo>) {
     let mut answers = Vec::new();
     for addr in admin.name_servers() {
         let answer = admin.cluster_info_at(addr).await;
@@ -24,12 +25,17 @@ pub async fn look(admin: &Admin) -> (Vec<Finding>, ClusterInfo) {
     }
     let mut findings = judge(&answers);
     findings.extend(second_sets(&answers));
-    let mut infos = answers.into_iter().filter_map(|(_, answer)| answer.ok());
-    let info = infos.find(|info| !info.broker_addr_table.is_empty());
+    let infos = Vec::from_iter(answers.into_iter().filter_map(|(_, answer)| answer.ok()));
+    let info = infos.iter().find(|info| !info.broker_addr_table.is_empty());
     if info.is_none() {
         findings.push(Finding::new(Level::Fail, "leader", nobody(admin)));
     }
-    (findings, info.unwrap_or_default())
+    let replaced_by = infos.iter().flat_map(|info| info.replaced_by.clone());
+    let info = info.or(infos.first()).map(|info| ClusterInfo {
+        replaced_by: replaced_by.collect(),
+        ..info.clone()
+    });
+    (findings, info)
 }
 
 fn brokers(info: &ClusterInfo) -> BTreeSet<&str> {
@@ -69,7 +75,13 @@ fn judge(answers: &[(&str, Answer)]) -> Vec<Finding> {
 /// A failure for each name that two sets have.
 fn second_sets(answers: &[(&str, Answer)]) -> Vec<Finding> {
     let mut names: BTreeMap<&str, [BTreeSet<&str>; 2]> = BTreeMap::new();
+    let mut replaced_by = BTreeMap::new();
     for info in answers.iter().flat_map(|(_, answer)| answer) {
+        replaced_by.extend(
+            info.replaced_by
+                .iter()
+                .map(|(name, by)| (name.as_str(), by)),
+        );
         for (name, addrs) in &info.refused_brokers {
             let [kept, refused] = names.entry(name).or_default();
             let set = info.broker_addr_table.get(name).into_iter();
@@ -79,10 +91,17 @@ fn second_sets(answers: &[(&str, Answer)]) -> Vec<Finding> {
     }
     let finding = |(name, sides): (&str, [BTreeSet<&str>; 2])| {
         let [kept, refused] = sides.map(|addrs| Vec::from_iter(addrs).join(", "));
-        let text = format!(
-            "two sets are named {name}: clients get the one at {kept}. The one at {refused} refuses sends, and \
-             consumers do not find its messages: stop it"
-        );
+        let text = match replaced_by.get(name) {
+            Some(successor) => format!(
+                "{name}: an operator has replaced the set at {refused} by the one at {successor}. The old set refuses sends, and \
+                 consumers do not find its messages: stop it, save its last messages with `mqstore dump`, and start its brokers \
+                 with empty directories"
+            ),
+            None => format!(
+                "two sets are named {name}: clients get the one at {kept}. The one at {refused} refuses sends, and \
+                 consumers do not find its messages: stop it"
+            ),
+        };
         Finding::new(Level::Fail, "nameServer", text)
     };
     names.into_iter().map(finding).collect()
@@ -123,6 +142,14 @@ mod tests {
         let findings = second_sets(&answers);
         assert!(matches!(&findings[..], [only] if only.status == Level::Fail));
         let begins = "two sets are named broker-a: clients get the one at x:1, y:1. The one at v:1, w:1 refuses";
+        assert!(findings[0].text.starts_with(begins), "{findings:?}");
+
+        let replaced = refuses("v:1").map(|info| ClusterInfo {
+            replaced_by: [("broker-a".to_owned(), "x:1".to_owned())].into(),
+            ..info
+        });
+        let findings = second_sets(&[("a:1", replaced)]);
+        let begins = "broker-a: an operator has replaced the set at v:1 by the one at x:1";
         assert!(findings[0].text.starts_with(begins), "{findings:?}");
     }
 

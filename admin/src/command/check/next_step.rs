@@ -5,9 +5,37 @@ use raftmq_client::admin::health::{Finding, Level};
 
 use crate::sets;
 
-/// The findings for a set without a leader or without a majority. `addrs` is empty if none of its brokers answers.
-pub async fn look(admin: &Admin, set: &str, addrs: &[String]) -> Vec<Finding> {
+/// The reason why a set cannot serve.
+pub enum Stopped {
+    /// The set has no leader or no majority, and has brokers at these addresses.
+    NoMajority(Vec<String>),
+    /// None of its brokers responds.
+    Silent,
+    /// Only the brokers of a replaced set run. Their successor had this address.
+    SuccessorDown(String),
+    /// Nothing is known of the set, because no name server responds.
+    NoNameServer,
+}
+
+/// The findings for a set that cannot serve.
+pub async fn look(admin: &Admin, set: &str, stopped: &Stopped) -> Vec<Finding> {
     let finding = |check, text| Finding::new(Level::Fail, check, format!("{set}: {text}"));
+    let only = |next: &str| vec![finding("next", format!("next: {next}"))];
+    let addrs = match stopped {
+        Stopped::NoMajority(addrs) => &addrs[..],
+        Stopped::Silent => &[],
+        Stopped::SuccessorDown(addr) => {
+            return only(&format!(
+                "start the broker at {addr}, which has replaced the running ones. Only if that set is lost, stop the old broker \
+                 with the best copy, and run `mqstore recover-alone DIR --set {set} --accept-data-loss`"
+            ));
+        }
+        Stopped::NoNameServer => {
+            return only(
+                "start a name server, and run this check again. One that has just started waits up to 30 s for its brokers",
+            );
+        }
+    };
     let (mut findings, mut found) = (Vec::new(), None);
     for addr in addrs {
         match admin.survey(addr, addrs).await {
