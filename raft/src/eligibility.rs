@@ -244,7 +244,7 @@ impl Eligibility {
         }
     }
 
-    /// Notes a request of a leader: its vote, what it has committed, and whether its jump of queue offsets is pending.
+    /// Notes a request of a leader: its vote, its last committed entry, and whether its jump of queue offsets is pending.
     pub fn note_leader(&self, vote: &Vote, commit: Option<&LogId>, leader_jumps: bool) {
         let mut quarantine = self.quarantine.lock();
         quarantine.heard_leader = Some(clock::now());

@@ -58,7 +58,7 @@ pub struct LogSpace {
     pub expired_before: AtomicU64,
 }
 
-/// What the promises of the set mean for this replica.
+/// The promises of the set, as they apply to this replica.
 #[derive(Default)]
 pub struct Promises {
     /// The set has access control, and this replica's file does not.
@@ -127,7 +127,7 @@ pub struct Shared {
 
     /// What the set's settings say.
     pub policy: RwLock<Policy>,
-    /// What the promises of the set mean for this replica.
+    /// The promises of the set, as they apply to this replica.
     pub promises: Promises,
     /// Held while leadership, the membership or the set's version is changed.
     pub changing: tokio::sync::Mutex<()>,

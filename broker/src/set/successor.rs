@@ -2,7 +2,7 @@
 //!
 //! A pair's master needs no vote of another replica, so nothing else tells it. It asks its slaves and the name servers before
 //! it serves and while it runs. Silence is no reason to stop: a dead slave must not stop the master. Only the
-//! slave's own answer changes the directory; what a name server remembers, an operator can erase.
+//! slave's own response changes the directory, because an operator can erase a name server's memory.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,7 +53,7 @@ pub async fn watch(set: Arc<BrokerSet>, client: RemotingClient) {
     }
 }
 
-/// What the name server at an address knows of a successor.
+/// The successor of this set that the name server at an address has reported.
 enum Successor {
     /// An operator has replaced this set.
     Remembered(String),

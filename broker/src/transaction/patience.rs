@@ -14,7 +14,7 @@ const FIND_LEADER: Duration = Duration::from_secs(90);
 /// Last checks that one round remembers. Further transactions get another check in the next round.
 const MAX_LAST_CHECKS: usize = 1 << 20;
 
-/// What a round does with a transaction that is old enough for a check.
+/// The action of a round for a transaction that is old enough for a check.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
     /// Nothing is counted, because its producer may not have found this leader yet.
@@ -23,7 +23,7 @@ pub enum Step {
     GiveUp,
 }
 
-/// What the rounds of one term remember.
+/// The state that the rounds of one term share.
 pub struct Patience {
     pub term: u64,
     leads_since: Instant,

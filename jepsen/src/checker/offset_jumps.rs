@@ -7,7 +7,7 @@ use raftmq_remoting::offset_jump::MIN_JUMP;
 
 use crate::ops::Ops;
 
-/// A history names nearly every offset that a queue has used. So many unnamed ones in a row are a jump.
+/// A history names nearly every offset that a queue has used. A run of unnamed offsets of this length is a jump.
 const MIN_GAP: i64 = 100_000;
 
 /// The offsets of a queue between two jumps.

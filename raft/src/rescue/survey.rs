@@ -47,7 +47,7 @@ pub struct Registered {
     pub peer_addrs: Vec<String>,
 }
 
-/// What is known of a set before its members are queried.
+/// The facts about a set with which its survey begins.
 #[derive(Debug, Clone, Default)]
 pub struct Surveyor {
     /// The `brokerName`.
@@ -60,7 +60,7 @@ pub struct Surveyor {
     pub own: LogCopy,
     /// The members that this copy knows, as [`unqueried`] makes them.
     pub members: Vec<LogCopy>,
-    /// What the name servers list.
+    /// The brokers that the name servers list.
     pub registered: Vec<Registered>,
 }
 

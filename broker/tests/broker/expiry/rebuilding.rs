@@ -18,7 +18,7 @@ fn with_limit(config: &mut Config) {
     (config.disk_clean_forcibly, config.disk_warning) = (85, 95);
 }
 
-/// Wipes a follower, and waits until it votes again. So many percent of its disk are used then.
+/// Wipes a follower, and waits until it votes again. `used` is the percentage of its disk that is in use then.
 async fn rebuild(fixture: &mut Fixture, n: usize, used: u64) -> Arc<BrokerSet> {
     let leader = fixture.leader().await;
     eventually("the leader offers a later snapshot", || async {

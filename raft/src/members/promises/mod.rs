@@ -69,7 +69,7 @@ impl Promise {
         Some(serde_json::from_str(&text).unwrap_or_default())
     }
 
-    /// What an operator has set for the whole set at run time.
+    /// Returns the value that an operator has set for the whole set at run time.
     fn overridden(self, state: &AppliedState) -> Option<bool> {
         let value = state.kv(SETTINGS_NAMESPACE, self.key)?;
         Some(self.is_asked_by(&value))
@@ -179,8 +179,7 @@ pub async fn apply_flush(shared: &Arc<Shared>) -> Result<(), RaftError> {
     Ok(())
 }
 
-/// What an operator has to know before a new set of one replica starts with this state: a sentence for each promise that
-/// may keep it from serving as the operator expects.
+/// Returns a sentence for each promise in this state that may keep a new set of one replica from serving as its operator expects.
 pub fn notes_for_successor(state: &AppliedState, set: &str) -> Vec<String> {
     let mut notes = Vec::new();
     if SECOND_COPY.holds(state) {
