@@ -191,6 +191,7 @@ pub mod request {
         RAFT_DRAIN = 7008;
         ATTACH_STATUS = 7009;
         ATTACH = 7010;
+        FREE_BUCKET = 7011;
         ADMIN_QUESTION = 7020;
         /// Also of name servers.
         RECENT_LOG = 7021;

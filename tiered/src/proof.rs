@@ -17,6 +17,7 @@ use raftmq_store::manifest::{ColdRange, DataObject, DroppedObject, Extent};
 use crate::attachment::Attachment;
 use crate::backup::names::{Piece, Start, Stored};
 use crate::names::{Area, ObjectName, SetFolder};
+use crate::retention::Freed;
 use crate::rounds::{in_background, propose_all};
 use crate::set::{TieredSet, Writer};
 
@@ -110,15 +111,25 @@ fn names(objects: Vec<Unneeded>) -> Vec<String> {
 pub(crate) struct Deletable(String);
 
 impl Deletable {
-    /// The log has dropped it, the backup has that command, and no restorable point lies before the command.
+    /// The log has dropped it, the backup has that command, and the restore points before the command are older than the delay.
     pub(crate) fn dropped(
         name: String,
         object: DroppedObject,
         delay_ms: i64,
-        (backed_up_to, complete_ms): (u64, i64),
+        (backed_up_to, now_ms): (u64, i64),
     ) -> Option<Self> {
-        let is_old = object.dropped_ms.saturating_add(delay_ms) <= complete_ms;
+        let is_old = object.dropped_ms.saturating_add(delay_ms) <= now_ms;
         (object.position < backed_up_to && is_old).then_some(Self(name))
+    }
+
+    /// The log has dropped it, and an operator has given up the restores that need it.
+    pub(crate) fn freed(name: String, object: DroppedObject, freed: Freed) -> Option<Self> {
+        (object.position < freed.before).then_some(Self(name))
+    }
+
+    /// This leader wrote it in an attempt that ended before any command named it. Names are never used twice.
+    pub(crate) fn never_proposed(name: &str, writer: &Writer) -> Option<Self> {
+        Self::unreadable_upload(name, writer)
     }
 
     /// It is a part of the backup before a complete start that the caller has verified. Every restore to `horizon_ms` or later can
@@ -198,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_object_is_due_when_the_backup_has_passed_its_command_by_the_delay() {
+    fn an_object_is_due_when_the_backup_has_its_command_and_the_delay_has_passed() {
         let object = DroppedObject {
             position: 500,
             dropped_ms: 1_000,

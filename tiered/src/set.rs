@@ -17,7 +17,7 @@ use crate::names::{ObjectName, SetFolder};
 use crate::retention::{DeletionStatus, ExpiryStatus, Retention, RetentionRules};
 use crate::settings::Settings;
 use crate::store::TieredStore;
-use crate::upload_status::UploadStatus;
+use crate::upload_status::{Backlog, UploadStatus};
 
 /// The longest wait of a proposal for a place in the log.
 const PROPOSAL_WAIT: Duration = Duration::from_secs(5);
@@ -39,6 +39,7 @@ pub struct TieredSet {
     pub backup: crate::backup::progress::Progress,
     settings: RwLock<Arc<Settings>>,
     pub(crate) uploads: Mutex<UploadStatus>,
+    pub(crate) backlog: Mutex<Option<Backlog>>,
     /// The start of the range whose objects a check has missed. The leader uploads them again.
     pub(crate) lost_range: Mutex<Option<u64>>,
     report: Mutex<Report>,
@@ -79,6 +80,7 @@ impl TieredSet {
             backup: Default::default(),
             settings: RwLock::default(),
             uploads: Mutex::default(),
+            backlog: Mutex::default(),
             lost_range: Mutex::default(),
             report: Mutex::default(),
             leader_problem: Mutex::default(),
@@ -224,6 +226,17 @@ impl TieredSet {
     pub fn untiered_bytes(&self) -> u64 {
         let sealed = self.replica.sealed_log().end;
         sealed.saturating_sub(self.replica.state().tiered_up_to())
+    }
+
+    /// Whether segments are sealed faster than this leader uploads them.
+    pub fn uploads_fall_behind(&self) -> bool {
+        let (bytes, segment) = (
+            self.untiered_bytes(),
+            self.replica.applied_log().segment_size,
+        );
+        let (interval, now_ms) = (self.settings().upload_interval, self.replica.now_ms());
+        (*self.backlog.lock())
+            .is_some_and(|backlog| backlog.grows(bytes, segment, interval, now_ms))
     }
 
     /// Returns the position before which every voter can read the messages from the bucket. It is `None` unless the set is

@@ -8,6 +8,7 @@ mod check;
 mod cluster_list;
 mod controller;
 mod export;
+mod free_bucket;
 mod group;
 mod message;
 mod name_server;
@@ -58,6 +59,8 @@ pub enum Command {
     RemoveReplica(replicas::RemoveArgs),
     /// Raises a set's version when all its replicas run the new program: the end of a rolling upgrade
     FinalizeUpgrade(replicas::FinalizeArgs),
+    /// Makes room in a full bucket: deletes the expired objects that a set keeps for restores, and names those restores first
+    FreeBucket(free_bucket::Args),
 
     /// Transfers each set's leadership to its preferred replica, one set at a time
     Rebalance(process::rebalance::Args),
@@ -123,6 +126,7 @@ pub async fn run(admin: &Admin, command: &Command) -> anyhow::Result<ExitCode> {
         Command::AddReplica(args) => replicas::add(admin, args).await,
         Command::RemoveReplica(args) => replicas::remove(admin, args).await,
         Command::FinalizeUpgrade(args) => replicas::finalize(admin, args).await,
+        Command::FreeBucket(args) => free_bucket::run(admin, args).await,
         Command::Rebalance(args) => process::rebalance::run(admin, args).await,
         Command::DrainMachine(args) => process::drain::run(admin, args).await,
         Command::AddSet(args) => process::add_set::run(admin, args).await,

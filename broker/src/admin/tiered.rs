@@ -77,6 +77,8 @@ fn add_uploads(status: &mut TieredStatus, set: &BrokerSet) {
 
     let ranges = set.state().cold_ranges();
     status.untiered_bytes = Some(set.tiered.untiered_bytes());
+    status.uploads_fall_behind = Some(set.tiered.uploads_fall_behind());
+    status.dropped_objects = Some(set.tiered.deletion_status().waiting_objects);
     let uploads = set.tiered.upload_status();
     status.tiering_error = uploads.error.or(uploads.trim_error).unwrap_or_default();
     status.cold_objects = Some(ranges.iter().map(|one| one.names().count() as u64).sum());

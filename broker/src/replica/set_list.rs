@@ -35,6 +35,7 @@ pub fn of(
             name: name.clone(),
             group: set.map(|set| set.config().group().to_owned()),
             number: set.and_then(|set| u32::try_from(set.place.number?).ok()),
+            cluster_id: set.and_then(|set| set.replica.cluster_id()),
         }
     });
     let held = held.collect();

@@ -1,6 +1,8 @@
 //! Sealed segments reach the bucket, and leave the disk only then. The tests read the objects themselves, so that they do not
 //! depend on the broker's cold reads.
 
+mod full_bucket;
+mod last_upload;
 mod new_replicas;
 mod safety;
 mod unattached;
@@ -36,6 +38,7 @@ const STEPS: [&str; 4] = ["write index", "read index", "write data", "read data"
 enum Gate {
     Open,
     Fails,
+    FailsAt(&'static str),
     Holds(&'static str),
     /// All writes fail, also those of the backup.
     ReadOnly,
@@ -67,6 +70,9 @@ impl Gated {
         }
         match now {
             Gate::Fails => Err(BucketError::Unavailable("503".to_owned())),
+            Gate::FailsAt(step) if step == format!("{verb} {suffix}") => {
+                Err(BucketError::Unavailable("no space left".to_owned()))
+            }
             _ => Ok(()),
         }
     }

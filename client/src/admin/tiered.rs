@@ -1,9 +1,9 @@
-//! Probes of the replicas' tiered stores.
+//! Requests about the tiered store.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use raftmq_remoting::body::{KVTable, TieredStatus};
+use raftmq_remoting::body::{FreeBucket, KVTable, TieredStatus};
 use raftmq_remoting::{RemotingCommand, request_code};
 
 use super::Admin;
@@ -20,6 +20,20 @@ impl Admin {
         addrs: &[String],
     ) -> Vec<Result<Option<TieredStatus>, ClientError>> {
         join_all(addrs.iter().map(|addr| self.probe_tiered_store(addr))).await
+    }
+
+    /// Counts the objects of a set that stay in the bucket only for restores. With the `before` of an earlier response, the set
+    /// deletes the objects which that response has counted.
+    pub async fn free_bucket(
+        &self,
+        addr: &str,
+        before: Option<u64>,
+    ) -> Result<FreeBucket, ClientError> {
+        let mut cmd = RemotingCommand::request(request_code::FREE_BUCKET);
+        if let Some(before) = before {
+            cmd = cmd.with_ext(FreeBucket::BEFORE, before.to_string());
+        }
+        self.fetch(addr, cmd).await
     }
 
     async fn probe_tiered_store(&self, addr: &str) -> Result<Option<TieredStatus>, ClientError> {

@@ -73,6 +73,11 @@ impl Replica {
         &self.shared.options.set
     }
 
+    /// `brokerClusterName`.
+    pub fn cluster_name(&self) -> &str {
+        &self.shared.options.cluster
+    }
+
     /// The sets of this process, and those of its cluster if the name servers are to be asked. `None`: they are not known.
     pub fn known_sets(&self, ask_name_servers: bool) -> Option<BoxFuture<'static, SetList>> {
         let observer = self.controls.entered.as_ref()?.observer();

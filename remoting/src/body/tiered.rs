@@ -67,6 +67,10 @@ pub struct TieredStatus {
     pub may_need_restore: Option<bool>,
     /// The sealed segments that wait for their upload.
     pub untiered_bytes: Option<u64>,
+    /// Segments are sealed faster than they are uploaded.
+    pub uploads_fall_behind: Option<bool>,
+    /// The objects without messages for consumers that wait for their deletion.
+    pub dropped_objects: Option<u64>,
     /// Why the last upload of a segment has failed.
     pub tiering_error: String,
     /// The objects that the manifest lists.
@@ -89,6 +93,28 @@ pub struct TieredStatus {
     pub ignored_reserve_times: Option<u64>,
     /// The first of these topics, with their `reserve.time`.
     pub ignored_topics: BTreeMap<String, String>,
+}
+
+/// The response to FREE_BUCKET: the objects that stay in the bucket only for restores.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct FreeBucket {
+    /// The name of the set.
+    pub set: String,
+    /// The number of the objects.
+    pub objects: u64,
+    /// The value of [`Self::BEFORE`] that deletes exactly these objects.
+    pub before: u64,
+    /// A restore to before this time may need them. It is in milliseconds since the epoch.
+    pub needed_until_ms: i64,
+    /// The latest time to which a restore can go.
+    pub restorable_until_ms: Option<i64>,
+}
+
+impl FreeBucket {
+    /// The field of the request that confirms the deletion. Without it the request changes nothing.
+    pub const BEFORE: &str = "before";
 }
 
 impl TieredStatus {

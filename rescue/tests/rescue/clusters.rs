@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use crate::machines::{Broker, Machines, send, until_it_has, until_three_vote};
+use crate::machines::{Broker, Machines, address, send, until_it_has, until_three_vote};
 use crate::tool::{Ran, mqstore, patiently, tree};
+use crate::with_bucket::TestBucket;
 
 const SETS: [&str; 3] = ["broker-a", "broker-b", "broker-c"];
 
@@ -212,4 +213,48 @@ async fn recover_alone_lists_all_sets_and_changes_only_the_named_one() {
         until_three_vote(machines.port(0, number)).await;
         until_it_has(machines.port(0, number), bodies).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_refuses_to_mix_the_backups_of_two_clusters() {
+    let bucket = TestBucket::new();
+    let url = format!("tieredStoreUrl={}", bucket.url());
+    let list = async || bucket.mqstore(&["--list"]).await.out;
+    let mut ids = Vec::new();
+    // The cluster name is the same, as it is by default.
+    for _ in 0..2 {
+        let machines = Machines::start_with(3, &[&url, "tieredStoreUploadInterval=50"]);
+        let own = address(machines.port(0, 0));
+        patiently(
+            "a backup names its machines and the other sets",
+            async || {
+                send(machines.port(0, 0), "body").await;
+                let listed = list().await;
+                let line = listed.lines().find(|line| line.contains(&own));
+                let beside = line.and_then(|line| line.split_once(", beside ")?.1.split_once(", "));
+                beside.is_some_and(|(b, c)| {
+                    let backed_up = |one: &str| listed.contains(&one.replace(' ', ", cluster id "));
+                    backed_up(b) && backed_up(c)
+                })
+            },
+        )
+        .await;
+        let listed = list().await;
+        let line = listed.lines().find(|line| line.contains(&own)).unwrap();
+        assert!(line.contains("it ran in DefaultCluster on "), "{line}");
+        let words = line.split([' ', ',', ':']).filter(|word| word.len() >= 32);
+        ids.push(Vec::from_iter(words.map(str::to_owned)));
+    }
+    let restore = async |ids: [&String; 3]| {
+        let options = ids.map(|id| ["--cluster-id", id]).concat();
+        bucket
+            .restore(&[&options[..], &["--raft-self-id", "n0"]].concat())
+            .await
+            .0
+    };
+    let why = restore([&ids[0][0], &ids[1][1], &ids[0][2]])
+        .await
+        .refused();
+    assert!(why.contains("not written by one cluster"), "{why}");
+    restore([&ids[0][0], &ids[0][1], &ids[0][2]]).await.good();
 }

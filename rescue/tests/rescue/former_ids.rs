@@ -65,6 +65,25 @@ async fn adopted_objects_that_the_new_set_never_had_stay_until_they_expire() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn adopted_objects_keep_the_retention_of_a_topic_that_the_new_set_lacks() {
+    let (bucket, mut sent) = (TestBucket::new(), Vec::new());
+    let one = One::start(&bucket).await;
+    let old_id = one.cluster_id();
+    let early = one.moment().await;
+    let creation = crate::harness::creation("T", &[("attributes", "+reserve.time=8760")]);
+    let created = one.client.ask(request::UPDATE_AND_CREATE_TOPIC, &creation);
+    assert_eq!(created.await.code, 0);
+    one.fill_and_tier(&mut sent).await;
+    one.stop().await;
+    let objects = all_objects(&bucket, &old_id);
+
+    let new = bucket.restored(&["--until", &early]).await;
+    new.set(SHORT_RETENTION).await;
+    adopt(&new, &old_id).await;
+    assert_eq!(all_objects(&bucket, &old_id), objects);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_empty_set_that_adopts_a_backup_keeps_it_for_the_retention_of_its_writer() {
     let (bucket, mut sent) = (TestBucket::new(), Vec::new());
     let one = One::start(&bucket).await;

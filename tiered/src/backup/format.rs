@@ -7,7 +7,7 @@
 //!
 //! Every head describes the set, so a restore depends on no single object for that.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::ops::Range;
 
@@ -51,6 +51,18 @@ pub struct Description {
     /// The time between dropping a cold object and deleting it, milliseconds.
     #[serde(default)]
     pub deletion_delay_ms: Option<u64>,
+    /// `brokerClusterName`. Older backups lack this field and the following ones.
+    #[serde(default)]
+    pub cluster: Option<String>,
+    /// The client addresses of the set's members.
+    #[serde(default)]
+    pub members: Vec<String>,
+    /// The cluster ids of the other sets in the leader's process, by their names.
+    #[serde(default)]
+    pub siblings: BTreeMap<String, String>,
+    /// The longest `reserve.time` of a topic, if it exceeds `retention_ms`.
+    #[serde(default)]
+    pub longest_reserve_time_ms: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize)]

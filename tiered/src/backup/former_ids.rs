@@ -85,12 +85,14 @@ async fn look_after_backup(session: &Session, folder: &SetFolder) -> Result<Opti
     if newest_ms > Some(horizon_ms) {
         return Ok(None);
     }
-    // A descendant has taken over the settings. Those of another set say nothing about these messages.
+    // A descendant has taken over the default retention, but may lack the topics that were created after its restore point.
     let is_unrelated = !session.set.ancestors().contains(&folder.cluster_id);
-    let retention = match newest_ms.is_some() && is_unrelated {
-        true => Duration::from_millis(backup.describe().await?.retention_ms),
-        false => Duration::ZERO,
-    };
+    let mut retention = Duration::ZERO;
+    if newest_ms.is_some() {
+        let set = backup.describe().await?;
+        let default_ms = is_unrelated.then_some(set.retention_ms);
+        retention = Duration::from_millis(default_ms.max(set.longest_reserve_time_ms).unwrap_or(0));
+    }
     if let Some(newest_ms) = newest_ms {
         let expiry = Expiry::of(&session.set, retention).await;
         let Some(expiry) = (expiry.map_err(BackupError::Other)?).filter(|e| e.covers(newest_ms))

@@ -10,7 +10,7 @@ use super::session::{Session, check_every};
 use super::{BackupStatus, upkeep, upload};
 use crate::set::TieredSet;
 
-/// The longest time for which the last upload delays a stop.
+/// The longest time for the last upload of a leader that stops or has handed over.
 const LAST_UPLOAD: Duration = Duration::from_secs(5);
 /// The pause between two checks whether it has ended.
 const LAST_UPLOAD_POLL: Duration = Duration::from_millis(10);
@@ -22,7 +22,8 @@ impl TieredSet {
         let end = self.replica.applied_log().positions.end;
         let is_due = || {
             let status = self.backup.status();
-            status.running_since_ms.is_some()
+            // The task of a new leader may not have begun yet.
+            (status.running_since_ms.is_some() || self.writer().is_some())
                 && status.upload_error.is_none()
                 && status.backed_up_to < end
         };
@@ -32,6 +33,13 @@ impl TieredSet {
             }
         };
         let _ = timeout(LAST_UPLOAD, uploaded).await;
+        let status = self.backup.status();
+        if status.running_since_ms.is_some() && status.backed_up_to < end {
+            tracing::warn!(
+                bytes = status.pending_bytes,
+                "the broker stops, and the backup in the bucket lacks the end of its log"
+            );
+        }
     }
 }
 
@@ -52,6 +60,7 @@ pub async fn run(set: Arc<TieredSet>) {
                 () = upload::run(&session) => {}
                 () = upkeep::run(&session) => {}
             }
+            upload_the_rest(&session).await;
             let mut status = set.backup.edit();
             *status = BackupStatus {
                 uploaded_objects: status.uploaded_objects,
@@ -64,5 +73,14 @@ pub async fn run(set: Arc<TieredSet>) {
             };
         }
         sleep(check_every(&set)).await;
+    }
+}
+
+/// When all brokers stop, the next leader may never serve. So a leader uploads the entries that it has acknowledged by itself.
+async fn upload_the_rest(session: &Session) {
+    let has_failed = session.set.backup.edit().upload_error.is_some();
+    if session.is_attached() && !has_failed && session.known_end().is_some() {
+        // A next leader that serves uploads the same entries.
+        let _ = timeout(LAST_UPLOAD, upload::round(session)).await;
     }
 }

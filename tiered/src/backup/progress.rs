@@ -42,7 +42,7 @@ pub struct BackupStatus {
     pub foreign_ids: Vec<String>,
     /// See [`Progress::adopted`].
     pub adopted_ids: Vec<String>,
-    /// The longest retention that the backups of these ids name, as far as they are not ancestors of this set.
+    /// The longest retention that the backups of these ids name. The default retention of an ancestor does not count.
     pub adopted_retention: Duration,
 }
 

@@ -20,7 +20,7 @@ use super::{BackupError, Result, blocking, local};
 use crate::attachment::Attachment;
 use crate::names::Area;
 use crate::proof::{self, Deletable};
-use crate::retention::Retention;
+use crate::retention::{Freed, Retention};
 use crate::set::{TieredSet, Writer};
 use crate::store::TieredStore;
 
@@ -87,13 +87,17 @@ impl Session {
 
     /// Whether term and bucket are still the same. A lease that has run out for a moment does not end a session.
     pub fn goes_on(&self) -> bool {
-        let (role, state) = (self.set.replica.role(), self.set.replica.state());
-        role.leads()
-            && role.term == self.writer.term
-            && Attachment::of(state).is_some_and(|attachment| attachment.id == self.attachment_id)
+        let role = self.set.replica.role();
+        role.leads() && role.term == self.writer.term && self.is_attached()
     }
 
-    fn may_write(&self) -> Result<()> {
+    /// An upload needs no more than this. It has committed entries only, and a leader that has lost its majority or has handed over
+    /// may be the last one that can back them up.
+    pub fn is_attached(&self) -> bool {
+        Attachment::of(self.set.replica.state()).is_some_and(|one| one.id == self.attachment_id)
+    }
+
+    fn may_delete(&self) -> Result<()> {
         match self.goes_on() && self.set.writer().is_some() {
             true => Ok(()),
             false => Err(BackupError::Other(
@@ -148,6 +152,7 @@ impl Session {
         let (now_ms, log) = (replica.now_ms(), replica.applied_log());
         let is_serving = replica.is_serving();
         let (skipped, delay_ms) = (*self.skipped.lock(), self.deletion_delay_ms());
+        let freed_ms = Freed::of(replica.state()).until_ms;
         let mut held = self.end.lock();
         let is_in_doubt = self.is_in_doubt.load(Ordering::Acquire);
         let end = held.as_mut().filter(|_| !is_in_doubt);
@@ -176,7 +181,7 @@ impl Session {
             false => 0,
         };
         status.complete_until_ms = is_restorable.then_some(end.time_ms);
-        let from_ms = (end.from_ms).max(end.time_ms.saturating_sub_unsigned(delay_ms));
+        let from_ms = (end.from_ms.max(freed_ms)).max(now_ms.saturating_sub_unsigned(delay_ms));
         status.restorable_from_ms = is_restorable.then_some(from_ms.min(end.time_ms));
     }
 
@@ -208,20 +213,32 @@ impl Session {
         if !list.registered.is_empty() {
             known.sets = list.registered.into_iter().collect();
         }
-        known.sets.extend(list.held.into_iter().map(|set| set.name));
+        for set in list.held {
+            if let Some(id) = set.cluster_id.filter(|_| set.name != self.set.name) {
+                known.siblings.insert(set.name.clone(), id);
+            }
+            known.sets.insert(set.name);
+        }
     }
 
-    fn describe(&self) -> Description {
+    async fn describe(&self) -> Result<Description> {
+        let set = self.set.clone();
+        let longest = blocking(move || Ok(set.retention_rules().longest_reserve_time())).await?;
         let (replica, settings) = (&self.set.replica, self.set.settings());
-        Description {
+        let role = replica.role();
+        Ok(Description {
+            longest_reserve_time_ms: longest
+                .map(|time| time.as_millis().try_into().unwrap_or(u64::MAX)),
             group: replica.group_name().to_owned(),
-            replica: replica.role().me.name.clone(),
+            replica: role.me.name.clone(),
             segment_size: replica.applied_log().segment_size,
             adopted: settings.adopt.of(&self.writer.folder.cluster_id),
             retention_ms: Retention::of_settings(&settings).default_ms,
             deletion_delay_ms: Some(self.deletion_delay_ms()),
+            cluster: Some(replica.cluster_name().to_owned()),
+            members: Vec::from_iter(role.members.iter().map(|one| one.client_addr.clone())),
             ..self.description.lock().clone()
-        }
+        })
     }
 
     /// Lists the folder, and passes the stretches of this replica's history to `examine`, outside the async threads.
@@ -242,15 +259,18 @@ impl Session {
     /// Uploads an object whose name is not complete yet, and returns its key.
     pub async fn put(&self, object: Stored, mut next_part: Body) -> Result<Key> {
         let _permit = self.upload_permit().await;
-        self.may_write()?;
+        if !self.is_attached() {
+            return Err(BackupError::Other("the set has left the bucket".to_owned()));
+        }
         let Writer {
             bucket,
             folder,
             term,
         } = &self.writer;
         let name = folder.new_name(Area::Log, object.key().position, *term, &object.suffix());
+        let head = format::head(&name, self.describe().await?);
         let mut upload = bucket.upload(&name).await?;
-        let (mut part, mut crc, mut size) = (format::head(&name, self.describe()), 0, 0);
+        let (mut part, mut crc, mut size) = (head, 0, 0);
         while !part.is_empty() {
             size += part.len() as u64;
             let read = blocking(move || {
@@ -295,23 +315,19 @@ impl Session {
     }
 
     pub(crate) async fn delete(&self, object: &Deletable) -> Result<()> {
-        self.may_write()?;
+        self.may_delete()?;
         proof::delete(self.writer.bucket.as_ref(), object).await?;
         self.set.backup.edit().deleted_objects += 1;
         Ok(())
     }
 
-    /// Objects that only a restore to before this time needs may be deleted. `None`: nothing may be deleted, because this set's
-    /// backup is not known to be restorable.
+    /// Objects that only a restore to before this time needs may be deleted. The time goes on while uploads fail, because the
+    /// bucket may be full. `None`: nothing may be deleted, because this set's backup is not known to be restorable.
     pub fn horizon_ms(&self) -> Option<i64> {
         self.known_end()?;
-        let until = self.set.backup.complete_until_ms()?;
+        self.set.backup.complete_until_ms()?;
         let reserved = self.set.retention()?.backup_ms;
         let reserved = i64::try_from(reserved).unwrap_or(i64::MAX);
-        Some(
-            until
-                .min(self.set.replica.expiry_ms())
-                .saturating_sub(reserved),
-        )
+        Some(self.set.replica.expiry_ms().saturating_sub(reserved))
     }
 }

@@ -56,10 +56,9 @@ pub async fn run(session: &Session) {
             sleep(check_every(set)).await;
         }
         let _permit = session.upkeep_permit().await;
-        let done = match round(session, &mut verified).await {
-            Ok(()) => former_ids::look_after(session).await,
-            failed => failed,
-        };
+        let done = round(session, &mut verified).await;
+        // Its deletions may be what a full bucket needs.
+        let done = done.and(former_ids::look_after(session).await);
         let error = done.err().map(|error| error.to_string());
         let has_failed_before = pause == RETRY_PAUSE;
         pause = if error.is_some() { RETRY_PAUSE } else { PAUSE };
@@ -146,7 +145,9 @@ async fn round(session: &Session, verified: &mut Key) -> Result<()> {
         is_sound(session, object).await?;
         *verified = object.key();
     }
-    if let Some(piece) = chores.to_merge {
+    // A merged piece takes room before it frees any.
+    let has_room = session.set.backup.edit().upload_error.is_none();
+    if let Some(piece) = chores.to_merge.filter(|_| has_room) {
         upload::put_piece(session, piece).await?;
     }
     Ok(())

@@ -84,7 +84,7 @@ fn skip_damage(session: &Session) -> bool {
 }
 
 /// Uploads everything that is committed now, or fills the first gap. Returns whether it has caught up with a backlog.
-async fn round(session: &Session) -> Result<bool> {
+pub(super) async fn round(session: &Session) -> Result<bool> {
     let view = session.view();
     let is_usable = |end: &End| {
         end.link.index >= view.log.indexes.start && (end.start.is_complete || !view.is_complete)

@@ -4,8 +4,9 @@
 //! leader that was deposed or paused and goes on does no harm. For that reason an orphan is dropped by a command first,
 //! and apply ignores the command for a listed object.
 //!
-//! A restore can go back to before the command, and then needs the object. So the object is deleted when the backup is
-//! complete up to a time that lies the whole delay behind the command.
+//! A restore can go back to before the command, and then needs the object. So the object is deleted when the backup has
+//! the command and the delay has passed, or sooner on an operator's request ([`Freed`]). Neither needs a further upload, so a full
+//! bucket frees room.
 
 mod unlisted;
 
@@ -18,7 +19,7 @@ use raftmq_raft::Command;
 use self::unlisted::Search;
 use crate::names::{Area, ObjectName, SetFolder};
 use crate::proof::{self, Deletable};
-use crate::retention::DeletionStatus;
+use crate::retention::{DeletionStatus, Freed, KeptForRestores};
 use crate::rounds::{in_background, note_error, pause, propose_all};
 use crate::set::{TieredSet, Writer};
 
@@ -29,6 +30,26 @@ impl TieredSet {
     /// Returns the state of deletion for operators.
     pub fn deletion_status(&self) -> DeletionStatus {
         self.deletion.lock().clone()
+    }
+
+    /// Counts the objects that were dropped before a position of the log, and that this set may delete. It visits all dropped objects.
+    pub fn kept_for_restores(&self, before: u64) -> KeptForRestores {
+        let state = self.replica.state();
+        let mut ids = self.backup.adopted();
+        ids.extend(self.replica.cluster_id());
+        let is_own = |name: &str| {
+            ObjectName::parse(name).is_some_and(|n| ids.contains(&n.folder.cluster_id))
+        };
+        let positions = Freed::of(state).before..before;
+        let mut kept = KeptForRestores::default();
+        for (name, object) in state.dropped_objects() {
+            if positions.contains(&object.position) && is_own(&name) {
+                kept.objects += 1;
+                kept.before = kept.before.max(object.position + 1);
+                kept.until_ms = kept.until_ms.max(object.dropped_ms);
+            }
+        }
+        kept
     }
 }
 
@@ -109,13 +130,15 @@ async fn delete_due(
     delay_ms: i64,
 ) -> Result<bool, String> {
     let (backup, state) = (set.backup.status(), set.replica.state().clone());
-    let complete_ms = backup.complete_until_ms.unwrap_or(i64::MIN);
-    let complete_ms = complete_ms.min(set.replica.expiry_ms());
+    let now_ms = (backup.complete_until_ms).map_or(i64::MIN, |_| set.replica.expiry_ms());
     let (waiting, due) = in_background(move || {
         let dropped = state.dropped_objects();
         let waiting = dropped.len();
-        let backup = (backup.backed_up_to, complete_ms);
-        let due = |(name, object)| Deletable::dropped(name, object, delay_ms, backup);
+        let (backup, freed) = ((backup.backed_up_to, now_ms), Freed::of(&state));
+        let due = |(name, object): (String, _)| {
+            let is_freed = Deletable::freed(name.clone(), object, freed);
+            is_freed.or_else(|| Deletable::dropped(name, object, delay_ms, backup))
+        };
         let due = dropped.into_iter().filter_map(due).take(MAX_DELETIONS);
         (waiting, Vec::from_iter(due))
     })

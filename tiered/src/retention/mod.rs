@@ -1,10 +1,13 @@
 //! How long messages and objects are kept. The tasks that act on it are in `expiry` and `deletion`.
 
 mod agreed;
+mod freed;
 mod rules;
 mod status;
 
 pub use agreed::Retention;
+pub(crate) use freed::Freed;
+pub use freed::KeptForRestores;
 pub use rules::{
     RESERVE_TIME, RetentionRules, note_reserve_time, parse_reserve_time, reserve_time,
 };

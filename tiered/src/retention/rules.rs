@@ -104,6 +104,11 @@ impl RetentionRules {
         self.by_topic.values().copied().fold(self.default, Ord::max)
     }
 
+    /// Returns the longest retention if it is longer than the default one.
+    pub(crate) fn longest_reserve_time(&self) -> Option<Duration> {
+        Some(self.longest()).filter(|longest| *longest > self.default)
+    }
+
     /// Returns the topics whose `reserve.time` has no effect until it is set again, in order.
     pub fn ignored_topics(&self) -> &[String] {
         &self.ignored

@@ -4,7 +4,8 @@
 //! 2. It writes the index and the data objects under new names, and reads the index back ([`write`]).
 //! 3. It proposes the range for the manifest, bound to its term. Only then may the set trim that part of its log.
 //!
-//! A leader that stops at any of these steps leaves nothing but orphans. A leader that lacks the next segment waits: it hands
+//! An attempt that fails before the third step deletes its objects, which would fill up a bucket that is nearly full. A leader that
+//! stops at any of these steps leaves nothing but orphans. A leader that lacks the next segment waits: it hands
 //! over to a member that has the segment, or fetches it. If no member has it, the set trims past it, which notes a hole.
 //!
 //! The leader also uploads objects again that the bucket has lost before their segment has left the disks ([`repair`]).
@@ -22,9 +23,10 @@ use raftmq_raft::{Command, ProposeError, Replica, StoreError};
 use raftmq_store::manifest::TopicOffsets;
 
 use crate::attachment::Attachment;
-use crate::proof::{self, Unneeded};
+use crate::proof::{self, Deletable, Unneeded};
 use crate::set::{TieredSet, Writer};
 use crate::store::TieredStore;
+use crate::upload_status::Backlog;
 
 /// The longest time between two checks for a sealed segment.
 const LONGEST_POLL: Duration = Duration::from_secs(1);
@@ -81,11 +83,13 @@ pub(crate) async fn run(set: Arc<TieredSet>) {
         uploader.repair_lost_range().await;
         let Some(writer) = set.writer().filter(|_| set.untiered_bytes() > 0) else {
             uploader.note_idle();
+            *set.backlog.lock() = None;
             tokio::time::sleep(poll).await;
             continue;
         };
         let now_ms = set.replica.now_ms();
         set.uploads.lock().waiting_since_ms.get_or_insert(now_ms);
+        Backlog::note(&mut set.backlog.lock(), set.untiered_bytes(), now_ms);
         if let Err(error) = uploader.upload_next(&writer).await {
             uploader.note_failure(&error);
             let pause = poll * (1 << (uploader.failures - 1).min(16));
@@ -173,8 +177,12 @@ impl Uploader<'_> {
         let (end, offsets) = (plan.end, std::mem::take(&mut plan.layout.offsets));
 
         let mut used = Vec::new();
+        let objects = write::objects(set, writer, start..end, plan.layout, &mut used).await;
+        if objects.is_err() {
+            delete_unproposed(writer, &mut used).await;
+        }
         let added = async {
-            let objects = write::objects(set, writer, start..end, plan.layout, &mut used).await?;
+            let objects = objects?;
             let bytes = objects.as_ref().map_or(0, |objects| objects.bytes());
             let as_of = log.applied;
             for topics in pieces(offsets) {
@@ -231,6 +239,15 @@ impl Uploader<'_> {
         {
             self.abandoned.clear();
         }
+    }
+}
+
+/// Deletes the objects of an attempt that has proposed nothing. `names` keeps those that may be left.
+async fn delete_unproposed(writer: &Writer, names: &mut Vec<String>) {
+    while let Some(object) = (names.last()).and_then(|name| Deletable::never_proposed(name, writer))
+        && proof::delete(writer.bucket.as_ref(), &object).await.is_ok()
+    {
+        names.pop();
     }
 }
 

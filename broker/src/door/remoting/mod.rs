@@ -34,6 +34,7 @@ pub(crate) mod cut_off_slave;
 mod dispatch;
 pub mod external;
 mod forward;
+mod free_bucket;
 mod groups;
 mod ha_status;
 mod home_set;

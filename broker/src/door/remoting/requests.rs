@@ -11,9 +11,9 @@ use raftmq_remoting::codes::request::*;
 use super::call::Call;
 use super::permission::{Field, Permission};
 use super::{
-    Door, assignment, attach, client_calls, clients, consumers, groups, ha_status, locks, members,
-    messages, offsets, pop, process, pull, questions, queues, reply, resend, route, runtime_info,
-    send, settings, sharing, stats, topics, transactions, users,
+    Door, assignment, attach, client_calls, clients, consumers, free_bucket, groups, ha_status,
+    locks, members, messages, offsets, pop, process, pull, questions, queues, reply, resend, route,
+    runtime_info, send, settings, sharing, stats, topics, transactions, users,
 };
 use crate::access::policy::Action;
 
@@ -202,6 +202,7 @@ pub const REQUESTS: &[RequestRow] = &[
     local!(RAFT_DRAIN,                            members::drain,             Any,    Once,   Small, Cluster(&[Update])),
     local!(ATTACH_STATUS,                         attach::status,             Leader, Repeat, Small, Cluster(&[Get])),
     row(ATTACH,                                   attach::change,             Leader, Once,   Small, Cluster(&[Update])),
+    row(FREE_BUCKET,                              free_bucket::serve,         Leader, Once,   Small, Cluster(&[Update])),
     local!(ADMIN_QUESTION,                        questions::ask,             Any,    Repeat, Large, ByHandler(&[Get], "what the question is about")),
     local!(RECENT_LOG,                            process::recent_log,        Any,    Once,   Large, Cluster(&[Get])),
     // The handler also checks the dead letter topic, and the topic of the copies.

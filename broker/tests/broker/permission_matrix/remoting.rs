@@ -287,6 +287,7 @@ impl Rows<'_> {
             PROCESS_STATUS,
             ATTACH_STATUS,
             ATTACH,
+            FREE_BUCKET,
         ];
         self.refused(&others, "shop", "orders", NotRefused);
         let as_replica = command(SHARE_CLIENTS, &[("__RAFTMQ_HOP", "1")]);

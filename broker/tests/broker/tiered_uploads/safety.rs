@@ -24,12 +24,12 @@ impl Machines {
         assert_eq!(response.code, 0, "{}", remark(&response));
     }
 
-    fn folder(&self) -> SetFolder {
+    pub(super) fn folder(&self) -> SetFolder {
         let set = self.set(0);
         SetFolder::new(&set.tiered.name, &set.replica.cluster_id().unwrap())
     }
 
-    async fn backup(&self, folder: SetFolder) -> Backup {
+    pub(super) async fn backup(&self, folder: SetFolder) -> Backup {
         let listed = Backup::list(self.all[0].bucket.inner.clone(), folder);
         listed.await.unwrap()
     }

@@ -131,6 +131,7 @@ pub(super) fn of_set(state: &SetState<'_>) -> Vec<Finding> {
     all.extend(backup(status).filter(|finding| finding.is_wrong() || !is_failing));
     all.extend(holes(status));
     all.extend(failures);
+    all.extend(room(status, &state.status.set));
     all.extend(backup_objects(status, &state.status.set));
     all.extend(retention(status, &state.status.set));
     all
@@ -217,6 +218,23 @@ fn failures(status: &TieredStatus) -> Vec<Finding> {
             .map(|f| f.code("deletionFails")),
     ];
     all.into_iter().flatten().collect()
+}
+
+fn room(status: &TieredStatus, set: &str) -> Option<Finding> {
+    if status.backup_error.is_empty() && status.tiering_error.is_empty() {
+        status.uploads_fall_behind.filter(|grows| *grows)?;
+        let waiting = size(status.untiered_bytes.unwrap_or_default());
+        let text = format!(
+            "{IT}: segments are sealed faster than they are uploaded, and {waiting} wait: the disks will fill up; check the bucket and the network to it"
+        );
+        let finding = Finding::new(Level::Warn, "tiering", text).code("uploadsBehind");
+        return Some(finding.arg("size", waiting));
+    }
+    let objects = counted(status.dropped_objects.filter(|count| *count > 0)?, "object");
+    let text = format!(
+        "{IT}: if the bucket is full, `mqadmin freeBucket -b {set}` deletes {objects} that only restores need"
+    );
+    Some(Finding::new(Level::Note, "bucket", text))
 }
 
 fn backup_objects(status: &TieredStatus, set: &str) -> Vec<Finding> {

@@ -43,6 +43,35 @@ impl Candidate {
         }
     }
 
+    /// Returns why this backup and that of another set were not written by one cluster. An idle set uploads nothing, and may not
+    /// know of the other one's recovery. So it is enough that one of them names the other.
+    fn is_apart_from(&self, other: &Self) -> Option<String> {
+        let (own, others) = (
+            self.description.as_ref().ok()?,
+            other.description.as_ref().ok()?,
+        );
+        let (name, other_name) = (self.set_name(), other.set_name());
+        let (named, named_by_other) = (own.siblings.get(other_name), others.siblings.get(name));
+        if named == Some(other.cluster_id()) || named_by_other == Some(self.cluster_id()) {
+            return None;
+        }
+        let ran_beside =
+            |one, beside, id| format!("{one} ran beside {beside} with the cluster id {id}");
+        let clusters = own.cluster.as_ref().zip(others.cluster.as_ref());
+        (named.map(|id| ran_beside(name, other_name, id)))
+            .or_else(|| named_by_other.map(|id| ran_beside(other_name, name, id)))
+            .or_else(|| {
+                let (a, b) = clusters.filter(|(a, b)| a != b)?;
+                Some(format!(
+                    "{name} belongs to the cluster {a}, and {other_name} to {b}"
+                ))
+            })
+    }
+
+    fn set_name(&self) -> &String {
+        &self.backup.folder.broker_name
+    }
+
     /// Whether this set has adopted the other one, which has written nothing since.
     fn replaces(&self, other: &Self) -> bool {
         let adopted = self.description.iter().flat_map(|own| &own.adopted);
@@ -60,10 +89,25 @@ impl fmt::Display for Candidate {
             self.cluster_id(),
             self.ranges()
         )?;
-        match &self.description {
-            Ok(description) if description.adopted.is_empty() => Ok(()),
-            Ok(description) => write!(f, "; it has adopted {}", description.adopted.join(", ")),
-            Err(error) => write!(f, "; {error}"),
+        let description = match &self.description {
+            Ok(description) => description,
+            Err(error) => return write!(f, "; {error}"),
+        };
+        if !description.adopted.is_empty() {
+            write!(f, "; it has adopted {}", description.adopted.join(", "))?;
+        }
+        if let Some(cluster) = &description.cluster {
+            write!(
+                f,
+                "; it ran in {cluster} on {}",
+                description.members.join(", ")
+            )?;
+        }
+        let siblings = description.siblings.iter();
+        let siblings = Vec::from_iter(siblings.map(|(name, id)| format!("{name} {id}")));
+        match siblings.is_empty() {
+            true => Ok(()),
+            false => write!(f, ", beside {}", siblings.join(", ")),
         }
     }
 }
@@ -86,4 +130,20 @@ pub fn choose(mut candidates: Vec<Candidate>, named: &[String]) -> anyhow::Resul
         "it has {} backups, for example after a restore or a rehearsal. Choose one with --cluster-id:{lines}",
         candidates.len()
     )
+}
+
+/// Refuses backups of different clusters. Each comes with whether its set had others to choose from: two sets that have one backup
+/// each were not mixed up.
+pub fn refuse_mixed(chosen: &[(Candidate, bool)]) -> anyhow::Result<()> {
+    for (nth, (one, had_choice)) in chosen.iter().enumerate() {
+        let others = chosen[nth + 1..]
+            .iter()
+            .filter(|other| *had_choice || other.1);
+        for (other, _) in others {
+            if let Some(why) = one.is_apart_from(other) {
+                bail!("these backups were not written by one cluster: {why}\n  {one}\n  {other}");
+            }
+        }
+    }
+    Ok(())
 }

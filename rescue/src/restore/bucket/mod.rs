@@ -164,12 +164,24 @@ impl Source {
         let chosen = choice.among(&sets, |name| name, Path::new(&self.url.to_string()))?;
         let (mut copies, mut problems) = (Vec::new(), Vec::new());
         let mut unused_ids = options.cluster_ids.clone();
+        let mut backups = Vec::new();
         for set in &chosen {
             let candidates = self.candidates(set)?;
             unused_ids.retain(|id| candidates.iter().all(|c| c.cluster_id() != id));
-            let copy = choice::choose(candidates, &options.cluster_ids)
-                .and_then(|candidate| self.plan(candidate, options.until));
-            match copy {
+            let had_choice = candidates.len() > 1;
+            match choice::choose(candidates, &options.cluster_ids) {
+                Ok(candidate) => backups.push((candidate, had_choice)),
+                Err(problem) => problems.push(format!("{set}: {problem:#}")),
+            }
+        }
+        problems.extend(
+            choice::refuse_mixed(&backups)
+                .err()
+                .map(|why| why.to_string()),
+        );
+        for (candidate, _) in backups {
+            let set = candidate.backup.folder.broker_name.clone();
+            match self.plan(candidate, options.until) {
                 Ok(copy) => copies.push(copy),
                 Err(problem) => problems.push(format!("{set}: {problem:#}")),
             }

@@ -93,6 +93,19 @@ fn each_failure_is_one_finding_for_all_sets() {
 }
 
 #[test]
+fn a_growing_queue_is_a_warning_and_a_failing_upload_names_the_way_to_room() {
+    only("Warn a, b: segments are sealed faster", |status| {
+        status.uploads_fall_behind = Some(true);
+    });
+    let all = with(Level::Note, |status| {
+        status.backup_error = "no space left".into();
+        status.dropped_objects = Some(3);
+    });
+    let hint = "`mqadmin freeBucket -b a` deletes 3 objects";
+    assert!(all.iter().any(|text| text.contains(hint)), "{all:?}");
+}
+
+#[test]
 fn old_gaps_and_old_losses_are_only_notes() {
     for (level, age) in [("Warn", 5_000), ("Note", TieredStatus::RECENT_HOLE_MS)] {
         let start = format!("{level} a, b: the history has a gap: 2.0 MiB");
