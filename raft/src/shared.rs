@@ -129,6 +129,8 @@ pub struct Shared {
     pub policy: RwLock<Policy>,
     /// The promises of the set, as they apply to this replica.
     pub promises: Promises,
+    /// The address of a set that has replaced this one, according to a name server.
+    pub replaced_by: Mutex<Option<String>>,
     /// Held while leadership, the membership or the set's version is changed.
     pub changing: tokio::sync::Mutex<()>,
     /// What this replica would do next with its leadership.

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use raftmq_raft::Member;
-use raftmq_raft::rescue::{Identity, OwnMembership, Surveyor, go_alone, members, unqueried};
+use raftmq_raft::rescue::{
+    Identity, OwnMembership, REPLACED, Surveyor, go_alone, members, unqueried,
+};
 use raftmq_remoting::survey::{CopyState, LogCopy, LogEnd, Step, Survey};
 use raftmq_store::commitlog::marks::Mark;
 use raftmq_store::kv::ReadOnlyKv;
@@ -217,7 +219,11 @@ impl Survivor {
             registered: Vec::new(),
         };
         let url = args.bucket.clone().or_else(|| crate::tiered::url_in(dir));
-        (args.reach).survey(surveyor, url.as_deref().zip(Some(&args.s3)))
+        let mut survey = (args.reach).survey(surveyor, url.as_deref().zip(Some(&args.s3)))?;
+        if dir.join(REPLACED).exists() {
+            survey.note_successor("its former slave");
+        }
+        Ok(survey)
     }
 
     fn summary(&self) -> String {

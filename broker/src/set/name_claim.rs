@@ -89,6 +89,8 @@ pub struct NameConflicts {
     holders: Mutex<BTreeMap<String, (String, Instant)>>,
     /// Whether there are any, for sends, which take no lock.
     any: AtomicBool,
+    /// By name server: the address of the other set, if an operator has replaced this one by it.
+    successors: Mutex<BTreeMap<String, String>>,
 }
 
 impl NameConflicts {
@@ -111,6 +113,15 @@ impl NameConflicts {
             (true, false) => tracing::info!("no name server refuses this set: sends are accepted"),
             _ => {}
         }
+    }
+
+    /// Notes the successor that a name server's response names. Returns one that any name server has named last.
+    pub(super) fn note_successor(&self, name_server: &str, addr: Option<String>) -> Option<String> {
+        let mut successors = self.successors.lock();
+        let holders = self.holders.lock();
+        successors.retain(|other, _| other != name_server && holders.contains_key(other));
+        successors.extend(addr.map(|addr| (name_server.to_owned(), addr)));
+        successors.values().next().cloned()
     }
 
     /// Notes that a name server has not responded.

@@ -370,6 +370,12 @@ impl NameServer {
         let answer = self.client.invoke(&self.addr, request, timeout).await;
         let ext = answer.as_ref().ok().map(|answer| &answer.ext);
         self.name_held_by = ext.and_then(|ext| Some(ext.get(extra::NAME_HELD_BY)?.to_owned()));
+        if let Some(ext) = ext {
+            let successor =
+                (self.name_held_by.clone()).filter(|_| ext.contains(extra::REPLACED_SETS));
+            let conflicts = &self.set.registrations.conflicts;
+            (self.set.replica).note_successor(conflicts.note_successor(&self.addr, successor));
+        }
         check(answer)
     }
 

@@ -214,6 +214,7 @@ impl NamesrvHandler {
             set_memory::NAMESPACE,
             h.broker_name
         )));
+        let response = response.with_ext(extra::REPLACED_SETS, &claim.set_id);
         Some(response.with_ext(extra::NAME_HELD_BY, addr))
     }
 

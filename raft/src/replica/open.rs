@@ -307,6 +307,7 @@ async fn run(
         proposer: Proposer::new(options.policy.ack, limits),
         policy: RwLock::new(options.policy.clone()),
         promises: Default::default(),
+        replaced_by: Default::default(),
         options,
         environment,
         store,

@@ -16,6 +16,11 @@ impl Replica {
         log_end(&self.shared)
     }
 
+    /// Notes whether a name server remembers a successor of this set, for surveys and backups.
+    pub fn note_successor(&self, addr: Option<String>) {
+        *self.shared.replaced_by.lock() = addr;
+    }
+
     /// Queries all members of the set `name`, and the brokers that the name servers list for it. The backup is not included.
     ///
     /// # Errors
@@ -28,13 +33,16 @@ impl Replica {
         let (shared, name) = (self.shared.clone(), name.to_owned());
         self.on_raft(async move {
             let net = &shared.environment.net;
-            let survey = surveyor(&shared, &name, &registered)?.survey_on(net).await;
-            if !survey.leader_may_be_gone() {
-                return Ok(survey);
+            let mut survey = surveyor(&shared, &name, &registered)?.survey_on(net).await;
+            if survey.leader_may_be_gone() {
+                // A leader that has just died counts as heard for so long, and a lease ends sooner.
+                tokio::time::sleep(shared.options.election_max * 2).await;
+                survey = surveyor(&shared, &name, &registered)?.survey_on(net).await;
             }
-            // A leader that has just died counts as heard for so long, and a lease ends sooner.
-            tokio::time::sleep(shared.options.election_max * 2).await;
-            Ok(surveyor(&shared, &name, &registered)?.survey_on(net).await)
+            if let Some(addr) = shared.replaced_by.lock().as_ref() {
+                survey.note_successor(addr);
+            }
+            Ok(survey)
         })
     }
 }

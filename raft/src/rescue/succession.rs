@@ -75,7 +75,7 @@ pub fn replaced(options: &ReplicaOptions, successor: &str) -> String {
     format!(
         "this broker is no longer the master of {}: {successor} has replaced it. {dir} is kept, and may have messages \
          that the new master lacks (mqstore dump shows them). Move it away and start this broker again: it joins as the \
-         slave. Only if the new master is lost for good, run `mqstore recover-alone {dir}` instead: all that the new \
+         slave. Only if the new master is lost for good, run `mqstore recover-alone {dir} --accept-data-loss` instead: all that the new \
          master has stored is lost then",
         options.set
     )

@@ -21,6 +21,9 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// # Errors
 /// The reason why that is not certain, as a clause for an operator.
 pub(super) async fn with_leader(shared: &Shared) -> Result<(), String> {
+    if let Some(addr) = shared.replaced_by.lock().as_ref() {
+        return Err(format!("the set at {addr} has replaced its set"));
+    }
     let applied = || shared.applied.applied().map_or(0, |mark| mark.index);
     let mut committed = None;
     let waiting = async {

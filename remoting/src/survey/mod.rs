@@ -118,6 +118,16 @@ impl LogCopy {
         }
     }
 
+    /// A newer set that is known to have replaced this one, whether it runs or not.
+    fn successor(place: &str) -> Self {
+        Self {
+            name: "its successor".to_owned(),
+            place: place.to_owned(),
+            state: CopyState::Successor,
+            ..Self::default()
+        }
+    }
+
     fn answers(&self) -> bool {
         self.state == CopyState::Answers
     }
@@ -133,6 +143,17 @@ impl LogCopy {
 }
 
 impl Survey {
+    /// Adds a successor that the survey has not reached.
+    pub fn note_successor(&mut self, place: &str) {
+        if self
+            .others
+            .iter()
+            .all(|copy| copy.state != CopyState::Successor)
+        {
+            self.others.push(LogCopy::successor(place));
+        }
+    }
+
     fn copies(&self) -> impl Iterator<Item = &LogCopy> + Clone {
         std::iter::once(&self.own).chain(&self.others)
     }

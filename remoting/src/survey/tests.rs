@@ -54,6 +54,15 @@ fn a_set_that_can_serve_is_never_replaced() {
 }
 
 #[test]
+fn going_back_to_a_replaced_set_needs_the_flag_and_nothing_else() {
+    let mut replaced = survey(voter(1, 5), [slave(2, 4)]);
+    replaced.note_successor("there");
+    let refusal = replaced.refusal(Step::RecoverAlone, false).unwrap();
+    assert!(refusal.contains("a newer set at there"), "{refusal}");
+    assert_eq!(replaced.refusal(Step::RecoverAlone, true), None);
+}
+
+#[test]
 fn the_best_of_a_minority_goes_on_and_a_later_term_beats_a_longer_log() {
     let minority = |other| survey(voter(1, 9), [other, silent(3), silent(4), silent(5)]);
     // A leader without its majority still names itself.

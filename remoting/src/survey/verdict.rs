@@ -112,6 +112,10 @@ impl Survey {
     fn why_set_lives(&self) -> Option<String> {
         let mut running = self.voters();
         running.retain(|voter| voter.answers());
+        if self.why_replaced().is_some() {
+            // This copy cannot be started instead.
+            running.retain(|voter| !self.is_own(voter));
+        }
         if let [master] = running[..]
             && self.is_slave(&self.own)
         {

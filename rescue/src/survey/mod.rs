@@ -44,6 +44,12 @@ impl Reach {
             };
             let (mut survey, backup) = tokio::join!(members, backup);
             survey.others.extend(backup);
+            if let Some(addrs) = &self.name_servers
+                && let Some(addr) =
+                    name_servers::with_successor(addrs, &survey.set, &survey.cluster_id).await
+            {
+                survey.note_successor(&format!("the name server {addr}"));
+            }
             survey
         });
         // A look-up of a name may still hang.

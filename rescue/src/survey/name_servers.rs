@@ -1,11 +1,12 @@
-//! Finds the peer addresses of the brokers that the name servers list for a set. The requests carry no signature, because
-//! anybody can register a broker.
+//! Queries the name servers for the brokers of a set, and for its successor. The requests carry no signature, because anybody can
+//! register a broker.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use raftmq_raft::rescue::Registered;
 use raftmq_remoting::body::{ClusterInfo, RaftStatus};
+use raftmq_remoting::header::{GetBrokerMemberGroupRequestHeader, extra};
 use raftmq_remoting::settings_text::{addresses, host_and_port};
 use raftmq_remoting::{
     ClientOptions, RemotingClient, RemotingCommand, json, request_code, response_code,
@@ -45,6 +46,29 @@ pub async fn registered(name_servers: &str, set: &str) -> Vec<Registered> {
             peer_addrs: peer_addrs.unwrap_or_default(),
             client_addr,
         });
+    }
+    client.close();
+    found
+}
+
+/// Returns a name server that remembers a successor of the set with this id.
+pub async fn with_successor(name_servers: &str, set: &str, cluster_id: &str) -> Option<String> {
+    let client = RemotingClient::new(ClientOptions::default(), None);
+    let header = GetBrokerMemberGroupRequestHeader {
+        cluster_name: String::new(),
+        broker_name: set.to_owned(),
+    };
+    let mut found = None;
+    for addr in addresses(name_servers) {
+        let request = RemotingCommand::request_with(request_code::GET_BROKER_MEMBER_GROUP, &header);
+        let response = client.invoke(&addr, request, RESPONSE).await.ok();
+        let ids = response
+            .as_ref()
+            .and_then(|r| r.ext.get(extra::REPLACED_SETS));
+        if ids.is_some_and(|ids| ids.split(',').any(|id| id == cluster_id)) {
+            found = Some(addr);
+            break;
+        }
     }
     client.close();
     found

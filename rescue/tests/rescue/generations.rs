@@ -9,6 +9,7 @@ use tempfile::TempDir;
 use crate::alone::serve;
 use crate::free_port::free_port;
 use crate::harness::{Client, Pull, Send, TestBroker, config, eventually, records};
+use crate::replicas::Cluster;
 use crate::tool::mqstore;
 
 /// A stopped broker whose topic `T` got two messages before the backup and three after it.
@@ -90,6 +91,13 @@ async fn only_a_restore_with_replace_fences_the_old_set_for_good() {
             let client = client(&service);
             let is_refused = async || client.invoke(Send::to("T").command()).await.code == 14;
             eventually("the old set refuses sends", is_refused).await;
+            let (peer, copy) = (
+                service.set().replica.role().me.peer_addr.clone(),
+                restored.path().join("copy"),
+            );
+            let saved = tokio::task::spawn_blocking(move || mqstore(&[&"backup", &peer, &copy]));
+            let saved = saved.await.unwrap();
+            assert!(saved.err.contains("has replaced its set"), "{}", saved.err);
         } else {
             eventually("the old set registers", || is_registered(&service)).await;
         }
@@ -106,4 +114,40 @@ async fn only_a_restore_with_replace_fences_the_old_set_for_good() {
         }
         names.shutdown().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_set_is_recovered_only_with_the_flag_while_its_successor_is_down() {
+    let mut cluster = Cluster::start().await;
+    let config = cluster.service(0).set().config().clone();
+    for n in 0..3 {
+        cluster.stop_one(n).await;
+    }
+    let (dir, names_dir) = (config.store_dir.clone(), TempDir::new().unwrap());
+    let names = name_server(&names_dir, free_port()).await;
+    let namesrv_addr = names.local_addr().to_string();
+    let refusal = async |namesrv_addr: String| {
+        let dir = dir.clone();
+        let run = move || mqstore(&[&"recover-alone", &dir, &"-y", &"-n", &namesrv_addr]);
+        tokio::task::spawn_blocking(run).await.unwrap().refused()
+    };
+
+    let marker = Path::new(&dir).join("replaced");
+    std::fs::write(&marker, "").unwrap();
+    let why = refusal(namesrv_addr.clone()).await;
+    assert!(why.contains("at its former slave has replaced"), "{why}");
+    std::fs::remove_file(marker).unwrap();
+
+    let other = Config {
+        namesrv_addr: namesrv_addr.clone(),
+        ..cluster.plain(1)
+    };
+    mqstore(&[&"recover-alone", &other.store_dir, &"-y"]).good();
+    let successor = serve(other).await;
+    let is_registered = async || !successor.set().registrations.is_empty();
+    eventually("the successor registers", is_registered).await;
+    successor.stop().await.unwrap();
+    let why = refusal(namesrv_addr).await;
+    assert!(why.contains("a newer set at the name server"), "{why}");
+    names.shutdown().await;
 }

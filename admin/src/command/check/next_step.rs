@@ -58,8 +58,8 @@ pub async fn look(admin: &Admin, set: &str, stopped: &Stopped) -> Vec<Finding> {
             survey.next_step()
         }
         None => format!(
-            "start a broker that has its directory, and run this check again. Only if all its disks are lost, run \
-             `mqstore restore BACKUP DIR --set {set} --replace`"
+            "start a broker that has its directory, and run this check again. If one runs already, it waits: do what its last \
+             line says. Only if all its disks are lost, run `mqstore restore BACKUP DIR --set {set} --replace`"
         ),
     };
     findings.push(finding("next", format!("next: {next}")));
