@@ -70,7 +70,10 @@ impl Drop for Partial {
 fn failed(path: &Path, error: &io::Error) -> BucketError {
     let text = format!("{}: {error}", path.display());
     match error.kind() {
-        ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => BucketError::Denied(text),
+        ErrorKind::PermissionDenied => BucketError::Denied(text),
+        ErrorKind::ReadOnlyFilesystem => BucketError::Denied(format!(
+            "{text} (under systemd, the unit needs the directory in ReadWritePaths=)"
+        )),
         _ => BucketError::Unavailable(text),
     }
 }
@@ -390,5 +393,21 @@ impl Upload for FileUpload {
             let finish = move |root: &Root| root.finish(&partial, &name);
             self.directory.run(self.unsynced, finish).await
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_read_only_mount_names_the_setting_of_the_unit() {
+        let has_advice = |kind: ErrorKind| {
+            let error = failed(Path::new("/share"), &kind.into());
+            assert!(matches!(error, BucketError::Denied(_)), "{error}");
+            error.to_string().contains("ReadWritePaths=")
+        };
+        assert!(has_advice(ErrorKind::ReadOnlyFilesystem));
+        assert!(!has_advice(ErrorKind::PermissionDenied));
     }
 }

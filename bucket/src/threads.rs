@@ -8,7 +8,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::api::BucketError;
 
 /// A request without bytes fails after this time.
-const TIMEOUT: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 /// A request gets one second more for each so many bytes.
 const SLOWEST_BYTES_A_SECOND: u64 = 512 << 10;
 /// The threads that run requests.

@@ -24,6 +24,7 @@ const OF_PROCESS: &[&str] = &[
     "remotingListenPort",
     "serverWorkerThreads",
     "tieredStoreAddressStyle",
+    "tieredStoreChecksumEnable",
     "tieredStoreCredentialsFile",
     "tieredStoreEndpoint",
     "tieredStoreRegion",

@@ -191,8 +191,11 @@ raftmq_server::settings! {
     tiered_endpoint: String = "tieredStoreEndpoint", String::new();
     /// Region of the bucket. Default `us-east-1`.
     tiered_region: String = "tieredStoreRegion", String::new();
-    /// `path`, or `virtual` for servers that want the bucket in the host name, such as Alibaba's OSS. Default `path`.
+    /// `path`, or `virtual` for servers that want the bucket in the host name, such as Alibaba's OSS and Tencent's COS. Default `path`.
     tiered_address_style: String = "tieredStoreAddressStyle", String::new();
+    /// Whether uploads to S3 carry a SHA-256 checksum in a header. A bucket with Object Lock and a default retention needs it, and not every
+    /// server accepts it. Default false.
+    tiered_checksum: bool = "tieredStoreChecksumEnable", false;
     /// File with the lines `aws_access_key_id=…` and `aws_secret_access_key=…`, as AWS's `credentials`. The broker reads it for each request,
     /// so keys can change without a restart. With the ARN of a role: the file with the token of the web identity. Default none.
     tiered_credentials_file: String = "tieredStoreCredentialsFile", String::new();

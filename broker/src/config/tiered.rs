@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raftmq_bucket::{BucketUrl, S3Options};
+use raftmq_bucket::{BucketUrl, Checksum, S3Options};
 use raftmq_remoting::settings_text::Pair;
 
 use super::Config;
@@ -63,6 +63,20 @@ impl Config {
             role: self.tiered_role.clone(),
             role_endpoint: self.tiered_role_endpoint.clone(),
         }
+    }
+
+    /// Returns the checksum that uploads to S3 carry.
+    pub(crate) fn s3_checksum(&self) -> Checksum {
+        match self.tiered_checksum {
+            true => Checksum::Sha256,
+            false => Checksum::None,
+        }
+    }
+
+    /// Returns a warning if the settings for S3 are in use and unsafe.
+    pub(super) fn s3_warning(&self) -> Option<String> {
+        let is_s3 = matches!(self.bucket_url(), Ok(Some(BucketUrl::S3 { .. })));
+        self.s3_options().warning().filter(|_| is_s3)
     }
 
     /// Returns the settings for the tasks of the tiered store.
@@ -190,6 +204,42 @@ mod tests {
                 "{error}"
             );
         }
+    }
+
+    /// Reading settings contacts no server.
+    #[test]
+    fn a_token_service_without_tls_on_another_machine_gets_a_warning() {
+        let warns = |url: &str, role: &str, service: &str| {
+            let file = if role == "instance" { "" } else { "/token" };
+            let pairs = [
+                ("tieredStoreUrl", url),
+                ("tieredStoreEndpoint", "http://127.0.0.1:9"),
+                ("tieredStoreCredentialsFile", file),
+                ("tieredStoreRole", role),
+                ("tieredStoreRoleEndpoint", service),
+            ];
+            let pairs = pairs.map(|(k, v)| (k.to_owned(), v.to_owned()));
+            let (_, notes) = Config::from_map(pairs.into()).expect("no refusal");
+            let is_it = |text: &String| text.starts_with("tieredStoreRoleEndpoint=");
+            notes.warnings.iter().any(is_it)
+        };
+        for (service, is_unsafe) in [
+            ("http://sts.example", true),
+            ("HTTP://192.0.2.1:9000/", true),
+            ("http://localhost.example", true),
+            ("https://sts.example", false),
+            ("http://localhost:9000", false),
+            ("http://127.0.0.2", false),
+            ("http://[::1]:9000", false),
+        ] {
+            assert_eq!(
+                warns("s3://orders", "arn:r", service),
+                is_unsafe,
+                "{service}"
+            );
+        }
+        assert!(!warns("s3://orders", "instance", "http://metadata.example"));
+        assert!(!warns("file:///share", "arn:r", "http://sts.example"));
     }
 
     #[test]

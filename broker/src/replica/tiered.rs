@@ -51,7 +51,8 @@ impl Stores {
 }
 
 fn open_bucket(url: &BucketUrl, config: &Config) -> Result<Arc<dyn Bucket>, BrokerError> {
-    raftmq_bucket::open(url, &config.s3_options()).map_err(|error| match error {
+    let opened = raftmq_bucket::open_with(url, &config.s3_options(), config.s3_checksum());
+    opened.map_err(|error| match error {
         BucketError::Invalid(why) => unusable(url, &why),
         error => BrokerError::Io {
             what: url.to_string(),

@@ -54,6 +54,17 @@ async fn the_check_finds_a_wrong_url_or_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_check_names_the_setting_with_which_a_locked_bucket_works() {
+    let (dir, mock) = (TempDir::new().unwrap(), S3Mock::in_memory(1).unwrap());
+    mock.demand_checksums();
+    let mut config = with_s3(&dir, &mock);
+    let error = check(&config).await.unwrap_err();
+    assert!(error.contains("tieredStoreChecksumEnable=true"), "{error}");
+    config.tiered_checksum = true;
+    assert_eq!(check(&config).await, Ok(None));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_file_with_the_plug_in_starts_whatever_its_path_is() {
     let (dir, cold) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     let with_path = |name: &str| Config {

@@ -46,10 +46,7 @@ impl CredentialProvider for KeyFile {
         'a: 'b,
         Self: 'b,
     {
-        let keys = self.read().map_err(|error| object_store::Error::Generic {
-            store: "S3",
-            source: Box::new(error),
-        });
+        let keys = self.read().map_err(super::errors::wrap);
         Box::pin(std::future::ready(keys.map(Arc::new)))
     }
 }

@@ -3,6 +3,7 @@
 mod errors;
 mod keys;
 mod options;
+mod role;
 mod upload;
 
 use std::ops::Range;
@@ -22,7 +23,7 @@ use crate::api::{
     prefix_of,
 };
 use crate::threads::Threads;
-pub use options::{BadOption, S3Options};
+pub use options::{BadOption, Checksum, S3Options};
 
 /// The pauses before the further attempts of a request. Callers have their own, slower retries.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(400)];
@@ -63,9 +64,10 @@ impl S3 {
         bucket: &str,
         prefix: &str,
         options: &S3Options,
+        checksum: Checksum,
     ) -> Result<Self, BucketError> {
         Ok(Self {
-            client: options.client(bucket)?,
+            client: options.client(bucket, checksum)?,
             threads: Arc::new(Threads::start()?),
             prefix: prefix_of(prefix)?,
             place: format!("the bucket {bucket} at {}", options.endpoint),

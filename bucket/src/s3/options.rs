@@ -1,15 +1,17 @@
 //! The settings of an S3 bucket, and the client that is built from them.
 
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, AwsCredentialProvider};
 use object_store::client::{HttpClient, HttpConnector};
 use object_store::{ClientOptions, RetryConfig};
 use reqwest::Url;
 
 use super::keys::KeyFile;
+use super::role::RoleKeys;
 use crate::api::{BucketError, is_part};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,6 +37,15 @@ pub struct S3Options {
     pub role: String,
     /// `tieredStoreRoleEndpoint`: the metadata service or the token service that gives the role its keys.
     pub role_endpoint: String,
+}
+
+/// The checksum that each upload carries in a header. It is no field of [`S3Options`], because callers build that with a literal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Checksum {
+    /// Every server accepts this, unless the bucket has Object Lock with a default retention.
+    None,
+    /// The signature needs this hash anyway.
+    Sha256,
 }
 
 /// An option that is invalid or missing. It does not hold the value, because somebody may have written keys into an address.
@@ -83,6 +94,22 @@ impl S3Options {
         self.endpoint_of(bucket)?;
         self.region()?;
         self.keys().map(drop)
+    }
+
+    /// Returns a warning if the token of a web identity would leave this machine without encryption.
+    pub fn warning(&self) -> Option<String> {
+        let Ok(Keys::WebIdentity(service)) = self.keys() else {
+            return None;
+        };
+        let url = address(&service).filter(|url| url.scheme() == "http")?;
+        let host = url.host_str()?.trim_matches(['[', ']']);
+        let is_loopback = |ip: IpAddr| ip.to_canonical().is_loopback();
+        (host != "localhost" && !host.parse().is_ok_and(is_loopback)).then(|| {
+            format!(
+                "tieredStoreRoleEndpoint={service}: the role's token and its keys travel without encryption; give it an https:// \
+                 address"
+            )
+        })
     }
 
     fn is_virtual_hosted(&self) -> Result<bool, BadOption> {
@@ -145,7 +172,7 @@ impl S3Options {
 
     /// Builds the client. Every branch names the source of the keys: without one, `object_store` would ask a metadata address
     /// of its own choice.
-    pub(super) fn client(&self, bucket: &str) -> Result<AmazonS3, BucketError> {
+    pub(super) fn client(&self, bucket: &str, checksum: Checksum) -> Result<AmazonS3, BucketError> {
         let invalid = |error: BadOption| BucketError::Invalid(error.to_string());
         let endpoint = self.endpoint_of(bucket).map_err(invalid)?;
         let builder = AmazonS3Builder::new()
@@ -160,27 +187,42 @@ impl S3Options {
                 max_retries: 0,
                 ..RetryConfig::default()
             });
-        let builder = match self.keys().map_err(invalid)? {
-            Keys::File => {
-                let file = KeyFile::open(Path::new(&self.credentials_file))?;
-                builder.with_credentials(Arc::new(file))
+        let builder = match checksum {
+            Checksum::None => builder,
+            Checksum::Sha256 => {
+                builder.with_checksum_algorithm(object_store::aws::Checksum::SHA256)
             }
-            Keys::Instance(service) => builder.with_metadata_endpoint(service),
-            Keys::WebIdentity(service) => builder
-                .with_config(AmazonS3ConfigKey::StsEndpoint, service)
-                .with_config(AmazonS3ConfigKey::RoleArn, &self.role)
-                .with_config(AmazonS3ConfigKey::RoleSessionName, "raftmq")
-                .with_config(
-                    AmazonS3ConfigKey::WebIdentityTokenFile,
-                    &self.credentials_file,
-                ),
         };
         let is_https = |text: &&String| address(text).is_some_and(|url| url.scheme() == "https");
         let uses_tls = [&self.endpoint, &self.role_endpoint].iter().any(is_https);
-        let built = builder
-            .with_http_connector(Connector::new(uses_tls)?)
-            .build();
-        built.map_err(|error| BucketError::Invalid(error.to_string()))
+        let source = self.keys().map_err(invalid)?;
+        let builder = builder.with_http_connector(Connector::new(uses_tls)?);
+        let build = |builder: AmazonS3Builder| {
+            let built = builder.build();
+            built.map_err(|error| BucketError::Invalid(error.to_string()))
+        };
+        // `object_store` hands out the provider of a role's keys only as a part of a client.
+        let keys: AwsCredentialProvider = match source {
+            Keys::File => Arc::new(KeyFile::open(Path::new(&self.credentials_file))?),
+            Keys::Instance(service) => {
+                let client = build(builder.clone().with_metadata_endpoint(&service))?;
+                let provider = client.credentials().clone();
+                Arc::new(RoleKeys::new(provider, "metadata service", &service))
+            }
+            Keys::WebIdentity(service) => {
+                let with_role = (builder.clone())
+                    .with_config(AmazonS3ConfigKey::StsEndpoint, &service)
+                    .with_config(AmazonS3ConfigKey::RoleArn, &self.role)
+                    .with_config(AmazonS3ConfigKey::RoleSessionName, "raftmq")
+                    .with_config(
+                        AmazonS3ConfigKey::WebIdentityTokenFile,
+                        &self.credentials_file,
+                    );
+                let provider = build(with_role)?.credentials().clone();
+                Arc::new(RoleKeys::new(provider, "token service", &service))
+            }
+        };
+        build(builder.with_credentials(keys))
     }
 }
 

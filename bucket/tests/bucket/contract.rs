@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use raftmq_bucket::{
-    Bucket, BucketError, BucketUrl, LIST_PAGE, S3Options, SimulatedBucket, UPLOAD_BUFFER,
+    Bucket, BucketError, BucketUrl, Checksum, LIST_PAGE, S3Options, SimulatedBucket, UPLOAD_BUFFER,
 };
 use raftmq_testbed::s3_mock::S3Mock;
 
@@ -35,6 +35,20 @@ async fn s3_keeps_the_contract_with_the_mock() {
     assert_eq!(mock.objects().folders("").await.unwrap(), ["some"]);
 }
 
+async fn uploads_with_checksums(url: &str, options: &S3Options) {
+    let bucket =
+        raftmq_bucket::open_with(&url.parse().unwrap(), options, Checksum::Sha256).unwrap();
+    reads_what_was_written(bucket.as_ref()).await;
+    uploads_in_pieces(bucket.as_ref()).await;
+}
+
+#[tokio::test]
+async fn a_bucket_with_object_lock_takes_objects_and_parts_with_checksums() {
+    let mock = S3Mock::in_memory(1).unwrap();
+    mock.demand_checksums();
+    uploads_with_checksums("s3://test", &mock.options()).await;
+}
+
 /// Returns a new place at the server that `bucket/with-s3` has started, or that the same variables name.
 fn real_server(endpoint: &str) -> (String, S3Options) {
     let variable = |name: &str| std::env::var(name).expect(name);
@@ -53,6 +67,13 @@ fn real_server(endpoint: &str) -> (String, S3Options) {
 async fn a_real_server_keeps_the_contract() {
     let (url, options) = real_server("RAFTMQ_S3_ENDPOINT");
     keeps_the_contract(open(&url, &options).as_ref()).await;
+}
+
+#[tokio::test]
+#[ignore = "needs an S3 server: bucket/with-s3"]
+async fn a_real_server_takes_objects_and_parts_with_checksums() {
+    let (url, options) = real_server("RAFTMQ_S3_ENDPOINT");
+    uploads_with_checksums(&url, &options).await;
 }
 
 #[tokio::test]

@@ -85,6 +85,71 @@ async fn a_role_gets_its_keys_from_the_service_that_the_settings_name() {
 }
 
 #[tokio::test]
+async fn errors_of_a_role_name_its_service_or_its_token_file_and_not_the_bucket() {
+    let (mock, service) = (S3Mock::in_memory(1).unwrap(), S3Mock::in_memory(2).unwrap());
+    let token = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&token, "hidden").unwrap();
+    // The port is ours, and refuses connections because nothing listens.
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let closed_port = format!("http://{}", closed.local_addr().unwrap());
+    let refusing = format!("{}/other", service.options().endpoint);
+    let (arn, file) = ("arn:aws:iam::1:role/r", token.path().to_str().unwrap());
+    let with_role = |role: &str, file: &str, endpoint: &str| {
+        let options = S3Options {
+            role: role.to_owned(),
+            role_endpoint: endpoint.to_owned(),
+            credentials_file: file.to_owned(),
+            ..mock.options()
+        };
+        open(URL, &options)
+    };
+    for (role, file, name) in [("instance", "", "metadata"), (arn, file, "token")] {
+        for (endpoint, why) in [(&closed_port, "refused"), (&refusing, "403")] {
+            let bucket = with_role(role, file, endpoint);
+            let errors = tokio::join!(
+                async { bucket.put("a", "a".into()).await.unwrap_err() },
+                async { bucket.get("a", 1).await.unwrap_err() },
+                async { bucket.list("", None).await.unwrap_err() },
+                async { bucket.delete("a").await.unwrap_err() },
+            );
+            let place = format!("the {name} service at {endpoint} (tieredStoreRoleEndpoint)");
+            for error in <[BucketError; 4]>::from(errors) {
+                let text = error.to_string();
+                assert!(text.contains(&place) && text.contains(why), "{text}");
+                assert!(
+                    !text.contains("bucket") && !text.contains("hidden"),
+                    "{text}"
+                );
+                assert_eq!(matches!(error, BucketError::Denied(_)), why == "403");
+            }
+        }
+    }
+    let bucket = with_role(arn, &format!("{file}-missing"), &refusing);
+    let text = bucket.get("a", 1).await.unwrap_err().to_string();
+    let named = format!("tieredStoreCredentialsFile '{file}-missing'");
+    assert!(text.contains(&named) && !text.contains("service"), "{text}");
+    assert_eq!(mock.requests(), 0);
+}
+
+#[tokio::test]
+async fn a_refusal_names_the_setting_that_the_server_needs() {
+    let mock = S3Mock::in_memory(1).unwrap();
+    let bucket = open(URL, &mock.options());
+    let refusal = async || bucket.put("a", "a".into()).await.unwrap_err().to_string();
+    mock.demand_checksums();
+    let text = refusal().await;
+    assert!(text.contains("400 InvalidRequest"), "{text}");
+    assert!(text.contains("tieredStoreChecksumEnable=true"), "{text}");
+    mock.refuse_path_style();
+    let text = refusal().await;
+    assert!(text.contains("tieredStoreAddressStyle=virtual"), "{text}");
+    mock.accept_only("another");
+    let text = refusal().await;
+    assert!(text.ends_with("403 InvalidAccessKeyId"), "{text}");
+}
+
+#[tokio::test]
 async fn a_failing_server_gets_few_retries_and_loses_no_object() {
     let mock = S3Mock::in_memory(1).unwrap();
     mock.set_faults(Faults {

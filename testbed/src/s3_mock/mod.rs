@@ -12,6 +12,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -73,6 +74,8 @@ impl S3Mock {
             access_key: Mutex::new(FIRST_ACCESS_KEY.to_owned()),
             uploads: Mutex::new(HashMap::new()),
             requests: 0.into(),
+            demands_checksums: false.into(),
+            refuses_path_style: false.into(),
         });
         let mut builder = Builder::new_multi_thread();
         builder
@@ -127,9 +130,7 @@ impl S3Mock {
 
     /// Returns the number of all HTTP requests.
     pub fn requests(&self) -> u64 {
-        self.state
-            .requests
-            .load(std::sync::atomic::Ordering::Relaxed)
+        self.state.requests.load(Ordering::Relaxed)
     }
 
     /// Returns the number of uploads that were begun, and neither completed nor aborted.
@@ -140,6 +141,17 @@ impl S3Mock {
     /// Accepts only this access key from now on. The credentials file stays as it is.
     pub fn accept_only(&self, access_key: &str) {
         access_key.clone_into(&mut self.state.access_key.lock());
+    }
+
+    /// Refuses uploads without a checksum from now on, as S3 does in a bucket with Object Lock and a default retention. It does
+    /// not compare the checksum.
+    pub fn demand_checksums(&self) {
+        self.state.demands_checksums.store(true, Ordering::Relaxed);
+    }
+
+    /// Refuses every request for the bucket from now on, as Tencent's COS does when the path names the bucket.
+    pub fn refuse_path_style(&self) {
+        self.state.refuses_path_style.store(true, Ordering::Relaxed);
     }
 
     /// Replaces the credentials file by one with this access key.

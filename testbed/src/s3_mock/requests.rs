@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::fmt::Write;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
@@ -16,6 +16,8 @@ use percent_encoding::percent_decode_str;
 use raftmq_bucket::{Bucket, BucketError, Faulty, Upload};
 
 use super::{BUCKET, roles};
+
+const NEEDS_CHECKSUM: &str = "Content-MD5 OR x-amz-checksum- HTTP header is required for Put Object requests with Object Lock parameters";
 
 type Response = hyper::Response<Full<Bytes>>;
 type Query = HashMap<String, String>;
@@ -30,6 +32,8 @@ pub(super) struct State {
     pub access_key: Mutex<String>,
     pub uploads: Mutex<HashMap<String, OpenUpload>>,
     pub requests: AtomicU64,
+    pub demands_checksums: AtomicBool,
+    pub refuses_path_style: AtomicBool,
 }
 
 fn response(status: StatusCode, body: impl Into<Bytes>) -> Response {
@@ -81,6 +85,14 @@ impl State {
         let (bucket, name) = path.split_once('/').unwrap_or((path, ""));
         if bucket != BUCKET {
             return error(StatusCode::NOT_FOUND, "NoSuchBucket", bucket);
+        }
+        if self.refuses_path_style.load(Ordering::Relaxed) {
+            return error(StatusCode::FORBIDDEN, "PathStyleDomainForbidden", "");
+        }
+        let lacks_checksum =
+            head.method == Method::PUT && !head.headers.contains_key("x-amz-checksum-sha256");
+        if lacks_checksum && self.demands_checksums.load(Ordering::Relaxed) {
+            return error(StatusCode::BAD_REQUEST, "InvalidRequest", NEEDS_CHECKSUM);
         }
         let result = match (&head.method, query.get("uploadId")) {
             (_, Some(id)) => self.continue_upload(&head.method, id, &query, body).await,
