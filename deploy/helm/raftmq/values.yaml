@@ -91,6 +91,8 @@ broker:
   settings: {}
   # Keys of broker.conf whose values are in Secrets: { KEY: { name: SECRET, key: KEY-IN-SECRET } }
   settingsFromSecrets: {}
+  # A service account for the brokers alone, which a bucket's role can trust. It has to be there before. Default: the namespace's "default"
+  serviceAccountName: ""
   # false: replicas of a set may share a node, to try it. They are lost together then.
   nodeOfItsOwn: true
   # Pods are spread evenly over the zones where that is possible. true: a pod waits until it is.

@@ -49,9 +49,12 @@ broker:
   <<: *pods
   sets: [a;b, c]
   requireZones: true
+  serviceAccountName: of-brokers
   settings: { flushDiskType: SYNC_FLUSH, metricsExporterType: PROM }
   settingsFromSecrets: { quotas: { name: more, key: quotas } }
 END
 helm template "$RELEASE" "$CHART" -f values.yaml --skip-tests >objects.yaml
 kubectl apply --dry-run=server --server-side --warnings-as-errors -f objects.yaml
 same "$(grep -c -- '- alert:' "$REPO/deploy/monitoring/raftmq.rules.yml")" "$(grep -c -- '- alert:' objects.yaml)"
+# Only the two StatefulSets of brokers get the account, and so the bucket's role.
+same 2 "$(grep -c 'serviceAccountName: "of-brokers"' objects.yaml)"

@@ -54,6 +54,7 @@ broker:
   replicas: 3
   settings: {}
   settingsFromSecrets: {}
+  serviceAccountName: ""
   nodeOfItsOwn: true
   requireZones: false
   terminationGracePeriodSeconds: 60

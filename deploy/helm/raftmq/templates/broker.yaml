@@ -78,6 +78,9 @@ spec:
         {{- merge (deepCopy $broker.podAnnotations) (dict "prometheus.io/scrape" "true" "prometheus.io/port" "5557" "prometheus.io/path" "/metrics") | toYaml | nindent 8 }}
     spec:
       {{- include "raftmq.pod" $part | nindent 6 }}
+      {{- with $broker.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       terminationGracePeriodSeconds: {{ $broker.terminationGracePeriodSeconds }}
       {{- if $broker.nodeOfItsOwn }}
       affinity:
