@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use crate::tool::patiently;
 use crate::with_bucket::{One, SEGMENT, TestBucket, assert_has, send};
 
-const SHORT_DELAY: &str = "tieredStoreBackupReservedTime=0\ntieredStoreUploadInterval=10";
+pub const SHORT_DELAY: &str = "tieredStoreBackupReservedTime=0\ntieredStoreUploadInterval=10";
 const SHORT_RETENTION: &str = "fileReservedTime=0\ntieredStoreFileReservedTime=0.000001";
 
 async fn tiered_status(one: &One) -> TieredStatus {
@@ -26,7 +26,7 @@ async fn let_pass(one: &One, ms: i64) {
 }
 
 /// Adopts an id, and waits until the leader has had the chance to drop and delete its objects.
-async fn adopt(new: &One, old_id: &str) {
+pub async fn adopt(new: &One, old_id: &str) {
     let adoption = format!("tieredStoreAdopt={old_id}:{}", new.cluster_id());
     new.set(&format!("{adoption}\n{SHORT_DELAY}")).await;
     let is_adopted = async || new.status().adopted_ids == [old_id];
@@ -35,7 +35,7 @@ async fn adopt(new: &One, old_id: &str) {
     let_pass(new, 8_000).await;
 }
 
-fn all_objects(bucket: &TestBucket, id: &str) -> [Vec<std::path::PathBuf>; 2] {
+pub fn all_objects(bucket: &TestBucket, id: &str) -> [Vec<std::path::PathBuf>; 2] {
     ["log", "cold"].map(|area| bucket.objects_in(id, area, ""))
 }
 

@@ -23,6 +23,7 @@ mod imports;
 mod looks;
 mod machines;
 mod moved_sets;
+mod old_buckets;
 mod several_sets;
 mod shortened;
 mod surveys;

@@ -106,7 +106,11 @@ impl One {
 
     pub async fn start_in(dir: TempDir, change: impl FnOnce(Config) -> Config) -> Self {
         let service = Service::start(change(harness::config(&dir)), Founding::Bootstrap);
-        let service = service.await.expect("the broker starts");
+        Self::serving(service.await.expect("the broker starts"), dir).await
+    }
+
+    /// Waits until a broker that was started in this directory serves.
+    pub async fn serving(service: Service, dir: TempDir) -> Self {
         let serves = async || service.set().replica.is_serving() && harness::is_founded(&service);
         patiently("the broker leads", serves).await;
         Self {
