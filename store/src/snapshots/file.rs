@@ -22,13 +22,13 @@ use crate::vfs::{File, FileSystem};
 
 use super::Snapshot;
 
-const MAGIC: &[u8] = b"RMQSNAP1";
+pub(super) const MAGIC: &[u8] = b"RMQSNAP1";
 /// Bytes collected in one frame. A larger item has a frame of its own.
 const FRAME_BYTES: usize = 256 * 1024;
 /// Largest frame that is read, bytes.
-const MAX_FRAME: usize = 64 * 1024 * 1024;
+pub(super) const MAX_FRAME: usize = 64 * 1024 * 1024;
 const QUEUE: u8 = 255;
-const FRAME_HEADER: usize = 8;
+pub(super) const FRAME_HEADER: usize = 8;
 
 /// The header of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -257,7 +257,7 @@ impl SnapshotReader {
     }
 }
 
-fn item(rest: &mut &[u8]) -> Option<SnapshotItem> {
+pub(super) fn item(rest: &mut &[u8]) -> Option<SnapshotItem> {
     let (kind, tail) = rest.split_first()?;
     *rest = tail;
     let mut field = || {

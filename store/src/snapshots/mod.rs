@@ -18,6 +18,7 @@
 
 mod check;
 mod file;
+pub(crate) mod stream;
 #[cfg(test)]
 mod tests;
 

@@ -5,6 +5,7 @@
 //! expired, or it was deleted before the set was attached.
 
 mod apply;
+mod replay;
 mod rows;
 #[cfg(test)]
 mod tests;
@@ -17,6 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
+pub use self::replay::{ManifestRows, Replay};
 pub use self::rows::stored_up_to;
 use super::{AppliedState, Map};
 pub use crate::command::tiered::{ColdRange, DataObject, Extent, IndexObject, TopicOffsets};
