@@ -29,7 +29,7 @@ use raftmq_store::commitlog::draft::Draft;
 use raftmq_store::commitlog::tail::RawEntry;
 use raftmq_store::commitlog::{Done, EntryId, FlushPolicy, LogOptions};
 use raftmq_store::version::NEWEST;
-use raftmq_store::{Command, Effects, Env, Machine, Store, StoreError};
+use raftmq_store::{AppliedState, Command, Effects, Env, Machine, Store, StoreError};
 
 use super::generation::{self, Ancestor, Origin};
 use super::{members, voters_to_be};
@@ -126,6 +126,26 @@ pub fn start_generation(
     origin: Origin<'_>,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Alone, RaftError> {
+    let amend: Amend<'_> = &mut |_, _| Ok(());
+    start_amended_generation(dir, segment_size, (set, name), (origin, amend), progress)
+}
+
+/// Adds entries to the log, durably.
+pub type Append<'a> = &'a mut dyn FnMut(Vec<Draft>) -> Result<(), RaftError>;
+/// Gets the state at the end of the old log, and appends the first entries of the new set.
+pub type Amend<'a> = &'a mut dyn FnMut(&AppliedState, Append<'_>) -> Result<(), RaftError>;
+
+/// As [`start_generation`], with entries that depend on the old state.
+///
+/// # Errors
+/// As those of [`go_alone`], and those of `amend`.
+pub fn start_amended_generation(
+    dir: &Path,
+    segment_size: u64,
+    (set, name): (&str, ChooseName<'_>),
+    origin: (Origin<'_>, Amend<'_>),
+    progress: &mut dyn FnMut(u64),
+) -> Result<Alone, RaftError> {
     let env = Env::real();
     let options = LogOptions::new(segment_size, FlushPolicy::Sync);
     let store = Store::open_on(&env, dir, &options)?;
@@ -146,7 +166,7 @@ fn change(
     dir: &Path,
     store: &Store,
     (set, name): (&str, ChooseName<'_>),
-    origin: Origin<'_>,
+    (origin, amend): (Origin<'_>, Amend<'_>),
     progress: &mut dyn FnMut(u64),
 ) -> Result<Alone, RaftError> {
     let Some(last) = store.log.bounds().1 else {
@@ -244,16 +264,25 @@ fn change(
     let membership = membership.map_err(|e| RaftError::Fatal(e.to_string()))?;
     // The membership comes last: it tells that all steps are done.
     drafts.push(Draft::membership(&encode_membership(&membership)));
-    let last_index = last.index + drafts.len() as u64;
-    wait(|done| {
-        let mut batch = store.log.append();
-        for (index, draft) in (last.index + 1..).zip(drafts) {
-            // The entries have no message, so they need no time.
-            batch.push_draft(EntryId { term, index }, draft, 0)?;
+    let applied = store.machine.lock().applied();
+    let (mut last_index, log_ms) = (last.index, applied.map_or(0, |mark| mark.store_timestamp));
+    let mut append = |drafts: Vec<Draft>| {
+        if drafts.is_empty() {
+            return Ok(());
         }
-        batch.submit(done);
-        Ok(())
-    })?;
+        wait(|done| {
+            let mut batch = store.log.append();
+            for draft in drafts {
+                last_index += 1;
+                let index = last_index;
+                batch.push_draft(EntryId { term, index }, draft, log_ms)?;
+            }
+            batch.submit(done);
+            Ok(())
+        })
+    };
+    amend(&store.state, &mut append)?;
+    append(drafts)?;
     apply(store, progress)?;
     Ok(Alone {
         cluster_id,

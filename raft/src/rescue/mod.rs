@@ -16,6 +16,7 @@ use raftmq_store::vfs::FileSystem;
 
 pub use crate::identity::{Identity, JOIN_ONLY, OwnMembership, new_id};
 pub use alone::{Alone, ChooseName, go_alone, go_alone_as, start_generation};
+pub use alone::{Amend, Append, drafts, start_amended_generation};
 pub use generation::{Ancestor, Origin, ancestors, replaced_ancestors};
 /// The least offset at which a queue goes on after a jump.
 pub use raftmq_remoting::offset_jump::MIN_JUMP as OFFSET_GAP;
