@@ -9,19 +9,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raftmq_bucket::Bucket;
 
+use super::limits::MAX_OBJECTS;
 use super::names::{Key, Link, Piece, Start, Stored};
 use super::{BackupError, Result};
 use crate::names::{Area, SetFolder};
-
-/// The largest number of objects in a folder. It allows for four months of uploads every 10 s, or for 64 TiB of log.
-const MAX_OBJECTS: usize = 1 << 20;
 
 /// The objects of a folder, each type in the order of positions.
 #[derive(Debug, Default)]
 pub struct Catalog {
     pub pieces: Vec<Piece>,
     pub starts: Vec<Start>,
-    /// The name of an object that is neither. Such objects are never deleted.
+    /// No stretch has them, so nothing is pruned or continued because of them.
+    pub spares: Vec<Start>,
+    /// The name of an object that is none of these. Such objects are never deleted.
     pub unknown: Option<String>,
 }
 
@@ -62,6 +62,7 @@ impl Catalog {
                 match Stored::parse(&object) {
                     Some(Stored::Piece(piece)) => catalog.pieces.push(piece),
                     Some(Stored::Start(start)) => catalog.starts.push(start),
+                    Some(Stored::Spare(spare)) => catalog.spares.push(spare),
                     None => catalog.unknown = Some(object.name),
                 }
             }
@@ -75,6 +76,7 @@ impl Catalog {
     /// All objects, the starts first. Deleting in this order never leaves a start whose first pieces are gone.
     pub fn objects(&self) -> impl Iterator<Item = Stored> + '_ {
         let starts = self.starts.iter().copied().map(Stored::Start);
+        let starts = starts.chain(self.spares.iter().copied().map(Stored::Spare));
         starts.chain(self.pieces.iter().copied().map(Stored::Piece))
     }
 

@@ -11,7 +11,7 @@
 //! [`leader`] runs two tasks for each term. [`upload`] writes whatever is missing between a start and the end of the log, oldest
 //! first, because nothing behind a gap can be restored. [`upkeep`] looks for lost and damaged objects, and deletes old ones.
 //! It also joins small old pieces ([`merge`]).
-//! [`restore`] is the reading side.
+//! [`spares`] are further starts for the case of damage. [`restore`] is the reading side.
 
 pub mod adoptions;
 mod catalog;
@@ -25,6 +25,7 @@ pub(crate) mod names;
 pub(crate) mod progress;
 pub mod restore;
 mod session;
+mod spares;
 mod upkeep;
 mod upload;
 
@@ -33,6 +34,7 @@ use raftmq_store::StoreError;
 
 pub use format::Description;
 pub(crate) use leader::run;
+pub use limits::too_many_objects;
 pub use progress::{BackupStatus, Progress};
 
 /// A step of a backup or a restore has failed.

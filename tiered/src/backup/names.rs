@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! piece = <link>-<link>-<end position>-<term of the last entry>-<time>.log
-//! start = <link>-<valid from index>-<time>.snap     or .partial
+//! start = <link>-<valid from index>-<time>.snap     or .partial, or .spare
 //! link  = <index of an entry>-<checksum of the entry before it>
 //! ```
 
@@ -77,11 +77,13 @@ pub struct Start {
     pub is_complete: bool,
 }
 
-/// An object of either type.
+/// An object of any type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stored {
     Piece(Piece),
     Start(Start),
+    /// A start that needs the cold objects and the pending messages before it. Older programs ignore its name.
+    Spare(Start),
 }
 
 impl Start {
@@ -108,14 +110,14 @@ impl Stored {
     pub fn key(&self) -> Key {
         match self {
             Self::Piece(piece) => piece.key,
-            Self::Start(start) => start.key.unwrap_or_default(),
+            Self::Start(start) | Self::Spare(start) => start.key.unwrap_or_default(),
         }
     }
 
     pub fn time_ms(&self) -> i64 {
         match self {
             Self::Piece(piece) => piece.time_ms,
-            Self::Start(start) => start.time_ms,
+            Self::Start(start) | Self::Spare(start) => start.time_ms,
         }
     }
 
@@ -123,7 +125,7 @@ impl Stored {
     pub fn lies_before(&self, position: u64) -> bool {
         match self {
             Self::Piece(piece) => piece.end <= position,
-            Self::Start(start) => start.position() < position,
+            Self::Start(start) | Self::Spare(start) => start.position() < position,
         }
     }
 
@@ -136,8 +138,12 @@ impl Stored {
                 let (from, to) = (link(piece.from), link(piece.to));
                 format!("{from}-{to}-{}-{}-{time}.log", piece.end, piece.last_term)
             }
-            Self::Start(start) => {
-                let ending = if start.is_complete { "snap" } else { "partial" };
+            Self::Start(start) | Self::Spare(start) => {
+                let ending = match self {
+                    Self::Spare(_) => "spare",
+                    _ if start.is_complete => "snap",
+                    _ => "partial",
+                };
                 format!("{}-{}-{time}.{ending}", link(start.at), start.valid_from)
             }
         }
@@ -184,13 +190,19 @@ impl Stored {
                 let advances = piece.from.index < piece.to.index && key.position < piece.end;
                 advances.then_some(Self::Piece(piece))?
             }
-            _ => Self::Start(Start {
-                key: Some(key),
-                at: numbers.link()?,
-                valid_from: numbers.take()?,
-                time_ms: numbers.take()?,
-                is_complete: ending == "snap",
-            }),
+            _ => {
+                let start = Start {
+                    key: Some(key),
+                    at: numbers.link()?,
+                    valid_from: numbers.take()?,
+                    time_ms: numbers.take()?,
+                    is_complete: ending != "partial",
+                };
+                match ending {
+                    "spare" => Self::Spare(start),
+                    _ => Self::Start(start),
+                }
+            }
         };
         (stored.suffix() == name.suffix).then_some(stored)
     }

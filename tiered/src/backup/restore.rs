@@ -1,6 +1,9 @@
 //! Reads the backup of one set for a restore. Nothing here writes to the bucket.
 
+mod cold_check;
+mod detour;
 mod survey;
+mod verify;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, Write};
@@ -19,7 +22,9 @@ use super::local::{MAX_PIECE_BYTES, time_of};
 use super::names::{Key, Link, Piece, Start, Stored};
 use super::{BackupError, Result};
 use crate::names::SetFolder;
+pub use detour::{Detour, Gap};
 pub use survey::survey;
+pub use verify::{Problem, Verified};
 
 /// The most pieces that are read at once, and the bytes after which no further one is added.
 const PIECES_AT_ONCE: usize = 32;
@@ -57,6 +62,8 @@ pub struct Plan {
     pub lacks_before: Option<u64>,
     /// The time up to which the restore reaches. Nothing later is in the backup, or nothing later was asked for.
     pub reaches_ms: i64,
+    /// It is `None` if one chain of pieces leads from a regular start to that time.
+    pub detour: Option<Detour>,
 }
 
 impl Plan {
@@ -102,8 +109,19 @@ impl Backup {
 
     /// The times to which a restore can go, oldest first. Damage is found only when the objects are read.
     pub fn ranges(&self) -> Vec<RangeInclusive<i64>> {
-        let range = |s: &Stretch<'_>| Some(s.restorable_from_ms()?..=s.last.time_ms);
-        let stretches = self.stretches(&BTreeSet::new());
+        let damaged = BTreeSet::new();
+        let range = |s: &Stretch<'_>| {
+            let spare = || {
+                Some(
+                    self.spares_in(s, &damaged)
+                        .next()?
+                        .time_ms
+                        .min(s.last.time_ms),
+                )
+            };
+            Some(s.restorable_from_ms().or_else(spare)?..=s.last.time_ms)
+        };
+        let stretches = self.stretches(&damaged);
         stretches.iter().rev().filter_map(range).collect()
     }
 
@@ -150,38 +168,39 @@ impl Backup {
         let (stretch, start) =
             (stretches.iter().find_map(with_start)).ok_or(Unreachable::TooEarly)?;
         let last = stretch.last;
+        if until_ms > last.time_ms && self.goes_on_after(last, start) {
+            return Err(Unreachable::GapAfter(last.time_ms));
+        }
+        Ok(Plan {
+            start,
+            pieces: pieces_for(stretch.pieces.iter().copied(), start, until_ms),
+            until_ms,
+            lacks_before: (!start.suffices_for(last.to)).then(|| start.position()),
+            reaches_ms: until_ms.min(last.time_ms),
+            detour: None,
+        })
+    }
+
+    /// Whether an object other than `start` shows that the log went on behind a piece.
+    fn goes_on_after(&self, last: &Piece, start: Start) -> bool {
         // Damaged objects count here: their names still show how far the log went.
-        let is_later = |object: Stored| match object {
+        self.catalog.objects().any(|object| match object {
             Stored::Piece(piece) => {
                 (piece.last_term, piece.to.index) > (last.last_term, last.to.index)
             }
-            Stored::Start(later) => {
+            Stored::Start(later) | Stored::Spare(later) => {
                 later != start
                     && object.key().term >= last.last_term
                     && later.valid_from > last.to.index
             }
-        };
-        if until_ms > last.time_ms && self.catalog.objects().any(is_later) {
-            return Err(Unreachable::GapAfter(last.time_ms));
-        }
-        let mut pieces = VecDeque::new();
-        for piece in stretch
-            .pieces
-            .iter()
-            .filter(|p| p.from.index >= start.at.index)
-        {
-            pieces.push_back(**piece);
-            if piece.time_ms > until_ms && piece.to.index >= start.valid_from {
-                break;
-            }
-        }
-        Ok(Plan {
-            start,
-            pieces,
-            until_ms,
-            lacks_before: (!start.suffices_for(last.to)).then(|| start.position()),
-            reaches_ms: until_ms.min(last.time_ms),
         })
+    }
+
+    fn object_of(&self, start: Start) -> Object {
+        match self.catalog.spares.contains(&start) {
+            true => Stored::Spare(start).object(&self.folder),
+            false => Stored::Start(start).object(&self.folder),
+        }
     }
 
     /// Begins to read. [`Reader::snapshot`] comes first.
@@ -204,6 +223,43 @@ impl Backup {
         let (_, body) = format::read(self.bucket.as_ref(), &object, &buffer).await?;
         split(&object, &piece, body.into())
     }
+}
+
+/// The pieces from a start on that a restore to this time needs.
+fn pieces_for<'a>(
+    all: impl Iterator<Item = &'a Piece>,
+    start: Start,
+    until_ms: i64,
+) -> VecDeque<Piece> {
+    let mut pieces = VecDeque::new();
+    for piece in all.filter(|piece| piece.from.index >= start.at.index) {
+        pieces.push_back(*piece);
+        if piece.time_ms > until_ms && piece.to.index >= start.valid_from {
+            break;
+        }
+    }
+    pieces
+}
+
+/// Divides pieces into the groups that are read at once.
+fn batches(mut pieces: &[Piece]) -> impl Iterator<Item = &[Piece]> {
+    std::iter::from_fn(move || {
+        let batch;
+        (batch, pieces) = pieces.split_at(batch_len(pieces));
+        (!batch.is_empty()).then_some(batch)
+    })
+}
+
+/// The number of the first pieces that are read at once.
+fn batch_len<'a>(pieces: impl IntoIterator<Item = &'a Piece>) -> usize {
+    let mut bytes = 0_u64;
+    let has_room = |piece: &&Piece| {
+        let before = bytes;
+        bytes = bytes.saturating_add(piece.key.size);
+        before < BYTES_AT_ONCE
+    };
+    let first = pieces.into_iter().take(PIECES_AT_ONCE);
+    first.take_while(has_room).count()
 }
 
 /// The newest start that has everything for a restore to this time, or else the oldest one.
@@ -252,7 +308,11 @@ impl Reader<'_> {
 
     /// The latest time to which a restore can go without the objects that were found damaged.
     pub fn reachable_ms(&self) -> Option<i64> {
-        match self.backup.plan_without(self.plan.until_ms, &self.damaged) {
+        match self
+            .backup
+            .plan_any(self.plan.until_ms, &self.damaged, false)
+        {
+            Ok(plan) if plan.lacks_before > self.plan.lacks_before => None,
             Ok(plan) => Some(plan.reaches_ms),
             Err(Unreachable::GapAfter(time_ms)) => Some(time_ms),
             Err(Unreachable::TooEarly) => None,
@@ -268,7 +328,7 @@ impl Reader<'_> {
         new_sink: &(dyn Fn() -> io::Result<W> + Sync),
     ) -> Result<Option<W>> {
         while let Some(key) = self.plan.start.key {
-            let object = Stored::Start(self.plan.start).object(&self.backup.folder);
+            let object = self.backup.object_of(self.plan.start);
             match format::read(self.backup.bucket.as_ref(), &object, new_sink).await {
                 Ok((_, sink)) => return Ok(Some(sink)),
                 Err(error) => self.plan = self.plan_around(key, error, &|_| true)?,
@@ -327,14 +387,8 @@ impl Reader<'_> {
     }
 
     async fn fetch(&mut self) {
-        let (mut pieces, mut bytes) = (Vec::new(), 0_u64);
-        while pieces.len() < PIECES_AT_ONCE
-            && bytes < BYTES_AT_ONCE
-            && let Some(piece) = self.plan.pieces.pop_front()
-        {
-            bytes = bytes.saturating_add(piece.key.size);
-            pieces.push(piece);
-        }
+        let count = batch_len(&self.plan.pieces);
+        let pieces = Vec::from_iter(self.plan.pieces.drain(..count));
         let entries = join_all(pieces.iter().map(|piece| self.backup.entries_of(*piece))).await;
         self.fetched.extend(pieces.into_iter().zip(entries));
     }

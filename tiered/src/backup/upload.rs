@@ -11,7 +11,7 @@ use super::catalog::Stretch;
 use super::local::{self, MAX_PIECE_BYTES, PIECE_BYTES, READ_BYTES, View};
 use super::names::{Key, Link, Piece, Start, Stored};
 use super::session::{Body, End, Session, check_every};
-use super::{BackupError, Result, blocking};
+use super::{BackupError, Result, blocking, spares};
 
 /// A damaged part of the log is read in so many rounds before it is given up, because a disk may fail only for a moment.
 const ATTEMPTS_AT_DAMAGE: u32 = 3;
@@ -19,11 +19,11 @@ const ATTEMPTS_AT_DAMAGE: u32 = 3;
 /// Uploads once in every interval, and sooner if much is new or an object was lost. It never ends.
 pub async fn run(session: &Session) {
     let set = &session.set;
-    let mut damaged_reads = 0_u32;
+    let (mut damaged_reads, mut newest_spare) = (0_u32, 0);
     loop {
         session.learn_sets(false).await;
         let began = clock::now();
-        let result = round(session).await;
+        let result = round(session, &mut newest_spare).await;
         let was_behind = matches!(result, Ok(true));
         match &result {
             Err(BackupError::Store(_)) => damaged_reads = damaged_reads.saturating_add(1),
@@ -84,7 +84,8 @@ fn skip_damage(session: &Session) -> bool {
 }
 
 /// Uploads everything that is committed now, or fills the first gap. Returns whether it has caught up with a backlog.
-async fn round(session: &Session) -> Result<bool> {
+async fn round(session: &Session, newest_spare: &mut u64) -> Result<bool> {
+    let cold_end = spares::cold_end(session);
     let view = session.view();
     let is_usable = |end: &End| {
         end.link.index >= view.log.indexes.start && (end.start.is_complete || !view.is_complete)
@@ -95,7 +96,7 @@ async fn round(session: &Session) -> Result<bool> {
             *session.end.lock() = None;
             session.is_in_doubt.store(false, Ordering::Release);
             session.publish();
-            let end = resume(session, &view).await?;
+            let end = resume(session, &view, newest_spare).await?;
             *session.end.lock() = Some(end);
             end
         }
@@ -131,6 +132,9 @@ async fn round(session: &Session) -> Result<bool> {
         if let Some(known) = session.end.lock().as_mut() {
             known.start = start;
         }
+    } else {
+        session.publish();
+        spares::upload(session, (&view, cold_end), &end, newest_spare).await?;
     }
     session.publish();
     Ok(first.is_some())
@@ -148,19 +152,24 @@ fn is_worth_a_start(view: &View, end: &End) -> bool {
 
 /// Finds out from a listing where the uploads continue. If the bucket has no start whose pieces reach the local log, they begin
 /// at the start of that log.
-async fn resume(session: &Session, view: &View) -> Result<End> {
+async fn resume(session: &Session, view: &View, newest_spare: &mut u64) -> Result<End> {
     let first = match &view.snapshot {
         Some(snapshot) => snapshot.header.mark.index + 1,
         None => 0,
     };
     let (local_first, is_complete) = (view.log.indexes.start, view.is_complete);
     let permit = session.upload_permit().await;
-    let listed = session.list(move |_, stretches| {
+    let listed = session.list(move |catalog, stretches| {
         let end = continued(stretches, local_first, true)
             .or_else(|| continued(stretches, local_first, false).filter(|_| !is_complete));
-        (end, next_piece_from(stretches, first))
+        let spares = catalog.spares.iter().map(Start::position);
+        let spare = spares
+            .filter(|at| end.is_some_and(|end| *at < end.position))
+            .max();
+        (end, next_piece_from(stretches, first), spare)
     });
-    let (end, gap_until) = listed.await?;
+    let (end, gap_until, spare) = listed.await?;
+    *newest_spare = spare.unwrap_or(0);
     drop(permit);
     if let Some(end) = end {
         return Ok(end);
@@ -234,7 +243,7 @@ pub async fn put_piece(session: &Session, piece: Piece) -> Result<()> {
 }
 
 /// Verifies and opens the snapshot at which the local log begins.
-async fn open_start(session: &Session, view: &View) -> Result<(Start, Body)> {
+pub async fn open_start(session: &Session, view: &View) -> Result<(Start, Body)> {
     let lost = || BackupError::Other("this replica has no snapshot left".to_owned());
     let snapshot = view.snapshot.clone().ok_or_else(lost)?;
     let (replica, len) = (session.set.replica.clone(), snapshot.len);

@@ -22,6 +22,11 @@ impl Directory {
         pages.map(Self)
     }
 
+    /// Returns all pages of the table.
+    pub(crate) fn all_pages(&self) -> impl Iterator<Item = Extent> + '_ {
+        self.0.iter().map(|(_, extent)| *extent)
+    }
+
     /// Returns the pages that may have entries with this key. It is usually one page.
     pub fn pages(&self, key: u32) -> impl Iterator<Item = Extent> + '_ {
         let first = self.0.partition_point(|(first, _)| *first < key);

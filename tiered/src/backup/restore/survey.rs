@@ -43,8 +43,8 @@ pub async fn survey(
         Ok(backup) => backup,
         Err(why) => return LogCopy { why, ..copy },
     };
-    let plan = match backup.plan(None) {
-        Err(Unreachable::GapAfter(time_ms)) => backup.plan(Some(time_ms)),
+    let plan = match backup.plan_around_loss(None, false) {
+        Err(Unreachable::GapAfter(time_ms)) => backup.plan_around_loss(Some(time_ms), false),
         plan => plan,
     };
     let Some((last, plan)) = (plan.ok()).and_then(|plan| Some((*plan.pieces.back()?, plan))) else {
