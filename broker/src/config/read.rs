@@ -182,6 +182,7 @@ impl Said {
             &mut notes.warnings,
             &mut notes.infos,
         );
+        notes.warnings.extend(config.backup_warning());
         Ok((config, notes))
     }
 

@@ -65,6 +65,15 @@ impl Config {
         }
     }
 
+    /// Returns a warning if these settings can give a backup too many objects.
+    pub(crate) fn backup_warning(&self) -> Option<String> {
+        let settings = self.tiered_settings();
+        let kept = (settings.local_retention).saturating_add(settings.backup_retention);
+        let has_store = !self.tiered_url.is_empty() || !self.plug_in_path.is_empty();
+        raftmq_tiered::backup::too_many_objects(kept, settings.upload_interval)
+            .filter(|_| has_store)
+    }
+
     /// Returns the settings for the tasks of the tiered store.
     pub fn tiered_settings(&self) -> raftmq_tiered::Settings {
         raftmq_tiered::Settings {

@@ -177,6 +177,13 @@ pub fn refresh(set: &BrokerSet) {
         tracing::warn!(%error, "a setting that was changed for the whole set is not valid with this replica's settings file: the file's value stays in force");
     }
     let changes = changes(&settings.file, &settings.now.load(), &now);
+    let before = settings.now.load().backup_warning();
+    if let Some(warning) = now
+        .backup_warning()
+        .filter(|new| before.as_ref() != Some(new))
+    {
+        tracing::warn!("{warning}");
+    }
     settings.now.store(Arc::new(now));
     apply(set);
     super::external::refresh(set);
