@@ -42,7 +42,7 @@ pub struct Args {
     /// Directory of the backup, or the brokers' tieredStoreUrl: s3://bucket/prefix or file:///path
     backup: PathBuf,
     /// Directory of the new store (storePathRootDir): empty or missing, or a store of several sets without these
-    #[arg(required_unless_present = "list")]
+    #[arg(required_unless_present_any = ["list", "verify"])]
     dir: Option<PathBuf>,
     /// Name of the replica in its new sets [default: that of the one that was copied; from a bucket, the first member's]
     #[arg(long, value_name = "NAME")]
@@ -62,9 +62,12 @@ pub struct Args {
 pub fn run(args: &Args) -> anyhow::Result<bool> {
     let bucket = bucket::Source::open(&args.backup, &args.bucket)?;
     let Some(dir) = &args.dir else {
-        // Only `--list` needs no directory, and only a bucket allows that option.
-        bucket.map_or(Ok(()), |bucket| bucket.list(&args.choice))?;
-        return Ok(true);
+        // Only `--list` and `--verify` need no directory, and only a bucket allows these options.
+        return match &bucket {
+            Some(bucket) if args.bucket.verify => bucket.verify(&args.choice, &args.bucket),
+            Some(bucket) => bucket.list(&args.choice).map(|()| true),
+            None => Ok(true),
+        };
     };
     let mut copies = match &bucket {
         Some(bucket) => Copies::in_bucket(bucket.find(&args.choice, &args.bucket)?),

@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use indicatif::HumanBytes;
-use raftmq_raft::Member;
-use raftmq_raft::rescue::{self, Alone, JOIN_ONLY, start_generation};
+use raftmq_raft::rescue::{self, Alone, Amend, JOIN_ONLY, start_amended_generation};
+use raftmq_raft::{Member, RaftError};
 use raftmq_store::commitlog::marks::Mark;
 use raftmq_store::vfs::{FileSystem, ReadOnlyFs, RealFs};
-use raftmq_store::{DirectoryLock, snapshots};
+use raftmq_store::{DirectoryLock, StoreError, snapshots};
 
 use super::Args;
 use super::bucket::BucketCopy;
@@ -79,9 +79,12 @@ pub fn restore(
     args: &Args,
 ) -> anyhow::Result<Alone> {
     let (replace, reach) = (args.replace, &args.reach);
-    let manifest = match origin {
-        Origin::Directory(backup) => copy(backup, dir)?,
-        Origin::Bucket(backup) => backup.copy_to(dir)?,
+    let (manifest, mut copied) = match origin {
+        Origin::Directory(backup) => (copy(backup, dir)?, None),
+        Origin::Bucket(backup) => {
+            let copied = backup.copy_to(dir)?;
+            (copied.manifest.clone(), Some(copied))
+        }
     };
     let last = manifest.last.unwrap_or_default();
     let name = |old: &[Member]| {
@@ -98,14 +101,23 @@ pub fn restore(
     };
     let total = last.position - manifest.start();
     let mut progress = Progress::new("building queues and indexes", total);
-    let made = start_generation(
+    let amend: Amend<'_> = &mut |state, append| {
+        let amended = copied
+            .as_mut()
+            .map_or(Ok(()), |copied| copied.amend(state, append));
+        amended.map_err(|error| RaftError::from(StoreError::Refused(format!("{error:#}"))))
+    };
+    let made = start_amended_generation(
         dir,
         manifest.segment_size,
         (&manifest.set, &name),
-        rescue::Origin::Restore {
-            cluster_id: &manifest.cluster_id,
-            replace,
-        },
+        (
+            rescue::Origin::Restore {
+                cluster_id: &manifest.cluster_id,
+                replace,
+            },
+            amend,
+        ),
         &mut |bytes| progress.add(bytes),
     )?;
     let name = name(&made.old_members);
@@ -133,9 +145,9 @@ pub fn restore(
             "Without --replace, replicas of the old set serve again whenever this set is down.\n"
         }
     })?;
-    match origin {
-        Origin::Directory(_) => print(&after_new_id(dir, &manifest.cluster_id, &made.cluster_id))?,
-        Origin::Bucket(backup) => backup.print_outlook(dir, &manifest)?,
+    match copied {
+        None => print(&after_new_id(dir, &manifest.cluster_id, &made.cluster_id))?,
+        Some(copied) => copied.print_result(dir)?,
     }
     let url = url_in(dir).filter(|_| matches!(origin, Origin::Directory(_)));
     let old_set = (&*manifest.set, &*manifest.cluster_id);

@@ -17,6 +17,7 @@ mod bucket_faults;
 mod bucket_restores;
 mod clusters;
 mod cold_messages;
+mod damaged_backups;
 mod former_ids;
 mod generations;
 mod imports;

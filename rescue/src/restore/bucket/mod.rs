@@ -1,8 +1,14 @@
 //! The continuous backups in a bucket as the source of a restore. The bucket is only read.
 
+mod amend;
 mod choice;
 mod copy;
+mod filler;
+mod later_uploads;
 mod outlook;
+mod pending;
+mod skipped;
+mod verify;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -31,6 +37,12 @@ pub struct Options {
     /// Only print the backups in the bucket, and the times to which each can be restored
     #[arg(long, conflicts_with_all = ["dir", "until"])]
     pub list: bool,
+    /// Only read every object of the backups and their cold messages, and name those that are missing or damaged
+    #[arg(long, conflicts_with_all = ["dir", "until", "list", "replace"])]
+    pub verify: bool,
+    /// Accept the loss of the entries that no intact object has, and restore those behind them; the loss is printed
+    #[arg(long, conflicts_with_all = ["list", "verify"])]
+    skip_damaged: bool,
     /// The backup to use for a set that has several; may be repeated
     #[arg(long = "cluster-id", value_name = "ID")]
     cluster_ids: Vec<String>,
@@ -168,7 +180,7 @@ impl Source {
             let candidates = self.candidates(set)?;
             unused_ids.retain(|id| candidates.iter().all(|c| c.cluster_id() != id));
             let copy = choice::choose(candidates, &options.cluster_ids)
-                .and_then(|candidate| self.plan(candidate, options.until));
+                .and_then(|candidate| self.plan(candidate, options));
             match copy {
                 Ok(copy) => copies.push(copy),
                 Err(problem) => problems.push(format!("{set}: {problem:#}")),
@@ -195,26 +207,36 @@ impl Source {
         })
     }
 
-    fn plan(&self, candidate: Candidate, until_ms: Option<i64>) -> anyhow::Result<BucketCopy> {
+    fn plan(&self, candidate: Candidate, options: &Options) -> anyhow::Result<BucketCopy> {
+        let (until_ms, skips) = (options.until, options.skip_damaged);
         let (summary, ranges) = (candidate.to_string(), candidate.ranges());
-        let plan = match candidate.backup.plan(until_ms) {
+        let hint = || copy::skip_hint(candidate.backup.plan_around_loss(until_ms, true).is_ok());
+        let plan = match candidate.backup.plan_around_loss(until_ms, skips) {
             Ok(plan) => plan,
             Err(Unreachable::TooEarly) if until_ms.is_some() => {
-                bail!("the backup does not reach back to that time; {ranges}")
+                bail!(
+                    "the backup does not reach back to that time; {ranges}{}",
+                    hint()
+                )
             }
             Err(Unreachable::TooEarly) => {
-                bail!("the first objects of the backup are lost; {ranges}")
+                bail!(
+                    "the first objects of the backup are lost; {ranges}{}",
+                    hint()
+                )
             }
             Err(Unreachable::GapAfter(time_ms)) => bail!(
                 "the set went on after {0}, but the backup lacks the next entries; {ranges}. --until {0} restores what \
-                lies before them",
-                time::show(time_ms)
+                lies before them{1}",
+                time::show(time_ms),
+                hint()
             ),
         };
         Ok(BucketCopy {
             description: candidate.description?,
             backup: candidate.backup,
             plan,
+            skips,
             summary,
             bucket: self.bucket.clone(),
             url: self.url.to_string(),

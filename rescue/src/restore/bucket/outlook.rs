@@ -20,11 +20,21 @@ const NAMED_TOPICS: usize = 20;
 
 impl BucketCopy {
     /// Prints the facts about the finished store in `dir`.
-    pub fn print_outlook(&self, dir: &Path, manifest: &Manifest) -> anyhow::Result<()> {
+    pub(super) fn print_outlook(
+        &self,
+        dir: &Path,
+        manifest: &Manifest,
+        (reaches_ms, has_lost): (i64, bool),
+    ) -> anyhow::Result<()> {
         let state = tiered::state_in(dir)?;
+        let except = if has_lost {
+            ", except for what was skipped"
+        } else {
+            ""
+        };
         print(&format!(
-            "It has what the set had committed by {}.\n",
-            time::show(self.plan.reaches_ms)
+            "It has what the set had committed by {}{except}.\n",
+            time::show(reaches_ms)
         ))?;
         let cold = state.cold_ranges();
         let oldest_cold = cold.iter().map(|range| range.oldest_ms).min();
