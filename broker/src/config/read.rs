@@ -183,6 +183,7 @@ impl Said {
             &mut notes.infos,
         );
         notes.warnings.extend(config.s3_warning());
+        notes.warnings.extend(config.backup_warning());
         Ok((config, notes))
     }
 

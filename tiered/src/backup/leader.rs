@@ -81,6 +81,6 @@ async fn upload_the_rest(session: &Session) {
     let has_failed = session.set.backup.edit().upload_error.is_some();
     if session.is_attached() && !has_failed && session.known_end().is_some() {
         // A next leader that serves uploads the same entries.
-        let _ = timeout(LAST_UPLOAD, upload::round(session)).await;
+        let _ = timeout(LAST_UPLOAD, upload::last_round(session)).await;
     }
 }
