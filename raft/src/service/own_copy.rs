@@ -1,8 +1,8 @@
-//! A slave never gives up its copy of the messages for a master that lacks them.
+//! A replica never gives up its copy of committed messages for a leader that lacks them.
 //!
-//! Raft relies on a leader having every committed entry. The only voter of a pair may not: it was started with
-//! `--accept-data-loss`, or on an old copy of its directory. openraft would then delete the slave's entries, or confirm other
-//! entries in their place without storing them. So the slave compares first, and stops if the logs differ.
+//! Raft relies on a leader having every committed entry. It may not, if it was elected after `--accept-data-loss`, or is the master
+//! of a pair on an old copy of its directory. openraft would then delete the follower's entries, or confirm other entries in their
+//! place without storing them. So the follower compares first, and stops if the logs differ.
 
 use openraft::raft::AppendEntriesRequest;
 use tonic::Status;
@@ -13,7 +13,7 @@ use crate::members::pair::TERMS_AFTER_LOSS;
 use crate::shared::Shared;
 
 /// Whether this replica is a slave, or can become one while it runs.
-pub fn may_be_slave(shared: &Shared) -> bool {
+fn may_be_slave(shared: &Shared) -> bool {
     let identity = shared.identity.lock();
     let mut members = identity.membership.iter().flat_map(|m| &m.members);
     shared.options.policy.slave_id.is_some() || members.any(|(_, node)| node.slave)
@@ -28,7 +28,8 @@ fn is_slave(shared: &Shared) -> bool {
 fn contradiction(shared: &Shared, request: &AppendEntriesRequest<TypeConfig>) -> Option<u64> {
     let log = &shared.store.log;
     let last = log.bounds().1?;
-    let (term, index) = match request.vote.leader_id.term >= last.term + TERMS_AFTER_LOSS {
+    let has_lost = request.vote.leader_id.term >= last.term + TERMS_AFTER_LOSS;
+    let (term, index) = match has_lost && is_slave(shared) {
         true => (last.term, last.index),
         false => shared.applied.applied().map(|a| (a.term, a.index))?,
     };
@@ -48,7 +49,7 @@ fn contradiction(shared: &Shared, request: &AppendEntriesRequest<TypeConfig>) ->
     (own.header.crc != sent.header.crc).then_some(id.index)
 }
 
-/// Checks the entries of a master before the core gets them.
+/// Checks the entries of a leader before the core gets them.
 ///
 /// # Errors
 /// The logs differ, and this replica stops.
@@ -61,10 +62,15 @@ pub fn check_entries(
         return Ok(());
     };
     // The core refuses a late request of an earlier term.
-    if !is_slave(shared) || request.vote.leader_id.term < voted_term()? {
+    if request.vote.leader_id.term < voted_term()? {
         return Ok(());
     }
-    let what = format!("the log of this slave differs from its master's at entry {index}");
+    let what = match is_slave(shared) {
+        true => format!("the log of this slave differs from its master's at entry {index}"),
+        false => format!(
+            "the log of this replica differs from its leader's at the committed entry {index}"
+        ),
+    };
     Err(stop(shared, &what))
 }
 
@@ -86,7 +92,7 @@ pub fn check_snapshot(shared: &Shared, last: &LogId, trim_to: u64) -> Result<(),
 
 fn stop(shared: &Shared, what: &str) -> Status {
     shared.give_up(format!(
-        "{what}: {} may have the only copy of acknowledged messages. Keep that directory; to follow this master, start the slave \
+        "{what}: {} may have the only copy of acknowledged messages. Keep that directory; to follow this master, start the broker \
          with an empty one",
         shared.options.store_dir.display()
     ));

@@ -1,8 +1,8 @@
 //! Appends the entries that a leader sends.
 
 use std::fmt::Display;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use futures_util::{Stream, StreamExt};
@@ -35,7 +35,7 @@ pub fn replicate(
     let (own_log, leaders_term) = (log.clone(), Arc::new(AtomicU64::new(0)));
     let term = leaders_term.clone();
     let (lag, promise) = (shared.lag.clone(), shared.promise.clone());
-    let slave = own_copy::may_be_slave(shared).then(|| Arc::downgrade(shared));
+    let replica = Arc::downgrade(shared);
     let mut commits = CommitBatches::default();
     let requests = requests.scan(0, move |checked, mut item| {
         let run = item.as_mut().ok().and_then(|request| request.run.take());
@@ -48,8 +48,8 @@ pub fn replicate(
                 *checked = request.vote.leader_id.term;
                 term.store(*checked, Ordering::Release);
             }
-            if let Some(slave) = slave.as_ref().and_then(Weak::upgrade) {
-                own_copy::check_entries(&slave, &request, || voted_term(&log))?;
+            if let Some(replica) = replica.upgrade() {
+                own_copy::check_entries(&replica, &request, || voted_term(&log))?;
             }
             Ok(request)
         });

@@ -6,8 +6,8 @@ use tempfile::TempDir;
 
 use super::earlier_log::fetch_all;
 use super::support::{
-    bodies, founded, open_all_with, open_with, options, peers, send_somewhere, serving, until,
-    with_short_elections,
+    PATIENCE, bodies, founded, open_all_with, open_with, options, peers, send_somewhere, serving,
+    until, with_short_elections,
 };
 use crate::rescue::{OFFSET_GAP, go_alone};
 use crate::{Peer, Replica, ReplicaOptions};
@@ -111,6 +111,43 @@ async fn a_leader_that_needed_the_vote_of_a_forgetful_replica_jumps() {
     let mut replicas = vec![Some(open_with(of(0)).await), Some(open_with(of(1)).await)];
     assert!(leaders_end(&replicas).await >= OFFSET_GAP);
     stop(&mut replicas).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_returns_with_the_lost_messages_stops_and_says_so() {
+    let (dir, peers) = (TempDir::new().expect("a directory"), peers(3));
+    let (dir, earlier) = (dir.path(), TempDir::new().expect("a directory"));
+    stop(&mut with_message(dir, &peers).await).await;
+    for peer in &peers[..2] {
+        let mut copy = std::process::Command::new("cp");
+        let copied = copy.arg("-a").arg(dir.join(&peer.name)).arg(earlier.path());
+        assert!(copied.status().expect("cp runs").success());
+        cut_power(earlier.path(), peer);
+    }
+    let mut replicas = start(dir, &peers).await;
+    send_somewhere(&replicas, "lost").await;
+    until("all have it", || {
+        replicas.iter().flatten().all(|r| end(r) > 1)
+    })
+    .await;
+    stop(&mut replicas).await;
+
+    let mut others = Vec::new();
+    for nth in 0..2 {
+        let accepting = ReplicaOptions {
+            accept_data_loss: true,
+            ..with_short_elections(options(earlier.path(), &peers, nth))
+        };
+        others.push(Some(open_with(accepting).await));
+    }
+    for _ in 0..5 {
+        send_somewhere(&others, "in place of the lost one").await;
+    }
+    let returned = open_with(with_short_elections(options(dir, &peers, 2))).await;
+    let ended = tokio::time::timeout(PATIENCE, returned.stopped()).await;
+    let ended = ended.expect("it stops").to_string();
+    assert!(ended.contains("may have the only copy"), "{ended}");
+    stop(&mut others).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

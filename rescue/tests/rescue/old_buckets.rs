@@ -231,14 +231,7 @@ async fn an_upgraded_set_reads_and_expires_its_old_objects() {
     let one = start_with_trusted_clock(&bucket, dir, &listing.url).await;
     assert_eq!(one.cluster_id(), listing.cluster_id);
     assert_serves(&one, &listing).await;
-    // The old broker stopped before its queues had followed the last trim. Expiry leaves a queue alone for an hour if it meets
-    // it in that state.
-    let replica = &one.service().set().replica;
-    patiently("the queues follow the log", async || {
-        let firsts = [0, 1].map(|id| replica.local_queue_range("orders", id).unwrap().0);
-        firsts == [16, 15]
-    })
-    .await;
+    // The old broker stopped before its queues had followed the last trim, so expiry may meet them in that state.
     one.set(SHORT_DELAY).await;
     expire_all_but_audit(&one, &bucket, &listing).await;
 }

@@ -218,7 +218,10 @@ fn search_local(replica: &Replica, queue: &mut DueQueue) -> Result<(), StoreErro
         Ok((first, time.filter(|_| local.is_some_and(|l| l.0 <= first))))
     };
     let found = search(queue.first).map(|(first, time)| queue.raise(first, time.unwrap_or(0)));
-    queue.postpone();
+    // The queues follow a trim a moment later.
+    if !matches!(found, Err(StoreError::NotLocal { .. })) {
+        queue.postpone();
+    }
     found
 }
 
