@@ -29,6 +29,7 @@ mod upload;
 mod upload_status;
 
 pub use attach::probe::check_access;
+pub use listed::VerifiedUploads;
 pub use raftmq_bucket as bucket;
 pub use set::{TieredSet, Writer};
 pub use settings::Settings;

@@ -15,6 +15,17 @@ use crate::set::TieredSet;
 /// The longest time for which a check delays a round of retention.
 const LONGEST_CHECK: Duration = Duration::from_secs(20);
 
+/// The proof that the bucket has just listed all objects of the untrimmed log before a position. Only this module constructs it.
+#[derive(Debug, Clone, Copy)]
+pub struct VerifiedUploads(u64);
+
+impl VerifiedUploads {
+    /// Returns that position.
+    pub fn position(self) -> u64 {
+        self.0
+    }
+}
+
 /// Looks up objects in listings. The last page is kept, because the objects of the next ranges are on it.
 pub(crate) struct Listing<'a> {
     bucket: &'a dyn Bucket,
@@ -60,6 +71,11 @@ impl TieredSet {
     /// Returns the position, `wanted` at most, before which the bucket has all objects of the log that is not trimmed yet. If
     /// it is lower, [`Self::upload_status`] says why.
     pub async fn verified_up_to(&self, wanted: u64) -> u64 {
+        self.verify_uploads(wanted).await.position()
+    }
+
+    /// Returns the result of [`Self::verified_up_to`] as the proof that a trim demands.
+    pub async fn verify_uploads(&self, wanted: u64) -> VerifiedUploads {
         let (verified, error) = self.verify_within(wanted, LONGEST_CHECK).await;
         let error = error.map(|why| format!("the log stays on the disks, because {why}"));
         let task = "the check of the uploaded segments";
@@ -68,7 +84,11 @@ impl TieredSet {
     }
 
     /// Returns how far the check has come in this time, and why it has ended before `wanted`.
-    pub(crate) async fn verify_within(&self, wanted: u64, time: Duration) -> (u64, Option<String>) {
+    pub(crate) async fn verify_within(
+        &self,
+        wanted: u64,
+        time: Duration,
+    ) -> (VerifiedUploads, Option<String>) {
         let from = self.replica.state().trim_to();
         let mut verified = from.min(wanted);
         let check = self.verify(wanted, &mut verified);
@@ -78,7 +98,7 @@ impl TieredSet {
             Err(_) if verified > from => None,
             Err(_) => Some("the bucket does not respond".to_owned()),
         };
-        (verified, error)
+        (VerifiedUploads(verified), error)
     }
 
     /// Raises `verified` range by range.

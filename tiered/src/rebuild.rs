@@ -9,6 +9,7 @@ use std::time::Duration;
 use raftmq_raft::Uploads;
 
 use crate::attachment::Attachment;
+use crate::listed::VerifiedUploads;
 use crate::rounds::in_background;
 use crate::set::TieredSet;
 
@@ -28,7 +29,7 @@ pub async fn run(set: Arc<TieredSet>) {
         let set = weak.upgrade();
         Box::pin(async move {
             match set {
-                Some(set) => latest_start(set, uploaded).await,
+                Some(set) => latest_start(set, uploaded).await.position(),
                 None => 0,
             }
         })
@@ -42,7 +43,7 @@ pub async fn run(set: Arc<TieredSet>) {
 }
 
 /// Returns the latest position, `uploaded` at most, at which a new replica may begin.
-async fn latest_start(set: Arc<TieredSet>, uploaded: u64) -> u64 {
+async fn latest_start(set: Arc<TieredSet>, uploaded: u64) -> VerifiedUploads {
     let replica = set.replica.clone();
     // Repeated sends are compared with the local log only.
     let before_window = in_background(move || {
@@ -59,7 +60,7 @@ async fn latest_start(set: Arc<TieredSet>, uploaded: u64) -> u64 {
     if let Some(error) = error {
         tracing::warn!(
             error,
-            position = verified,
+            position = verified.position(),
             "a new replica copies the log from this position on, because the objects were not verified"
         );
     }
