@@ -26,6 +26,7 @@ use crate::lease::Lease;
 use crate::log::applied::AppliedView;
 use crate::log::role::Role;
 use crate::log::snapshot::{Snapshot, SnapshotFile, meta_of};
+use crate::log::types::LogId;
 use crate::log::unreadable::UnreadableEntries;
 
 /// Pause between two looks for delayed and half messages.
@@ -40,6 +41,22 @@ const CHECK_AGAIN: Duration = Duration::from_secs(30);
 
 /// Takes the position before which the log is uploaded, and returns the latest one at which a new replica may begin.
 pub type UploadCheck = Arc<dyn Fn(u64) -> BoxFuture<'static, u64> + Send + Sync>;
+
+/// A snapshot after the start of the log, with the proof that a follower may do without the log before it: the objects of that part
+/// were just verified, or no member can read the entries that the follower needs. Only this module constructs it.
+pub struct JustifiedSnapshot(Snapshot);
+
+impl JustifiedSnapshot {
+    /// Returns the last entry that the snapshot covers.
+    pub fn last(&self) -> Option<LogId> {
+        self.0.meta.last_log_id
+    }
+
+    /// Returns the snapshot for sending.
+    pub fn into_snapshot(self) -> Snapshot {
+        self.0
+    }
+}
 
 /// Finds such snapshots, and holds them back until they are complete.
 pub struct LaterSnapshots {
@@ -96,7 +113,7 @@ impl LaterSnapshots {
 
     /// A snapshot behind all damage, for a follower that needs the entry `next`; `None` while another member may still
     /// have the damaged part.
-    pub async fn beyond_damage(&self, next: u64) -> Option<Snapshot> {
+    pub async fn beyond_damage(&self, next: u64) -> Option<JustifiedSnapshot> {
         let damage = self.log.damage();
         let end = damage.iter().map(|range| range.to).max()?;
         if !self.eligibility.is_beyond_repair() {
@@ -116,11 +133,11 @@ impl LaterSnapshots {
             .ok()
     }
 
-    fn open(&self, stored: Stored) -> Result<Snapshot, StoreError> {
-        Ok(Snapshot {
+    fn open(&self, stored: Stored) -> Result<JustifiedSnapshot, StoreError> {
+        Ok(JustifiedSnapshot(Snapshot {
             meta: meta_of(&stored)?,
             snapshot: SnapshotFile::permanent(self.snapshots.fs().clone(), stored.path),
-        })
+        }))
     }
 
     /// The newest snapshot at or before a position that is later than the start of the log.
@@ -140,7 +157,7 @@ impl LaterSnapshots {
 
     /// The newest snapshot that has only verified uploads and no delayed or half message before it. `None`: that is the
     /// start of the log.
-    pub async fn beyond_uploads(&self) -> Option<Snapshot> {
+    pub async fn beyond_uploads(&self) -> Option<JustifiedSnapshot> {
         let first_pending = self.first_pending(self.checked_uploads().await?).await?;
         let opened = self.open(self.newest_until(first_pending)?);
         opened

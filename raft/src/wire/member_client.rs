@@ -22,7 +22,7 @@ use crate::wire::address_book::AddressBook;
 use crate::wire::compatibility::Compatibility;
 use crate::wire::dial::{MAX_MESSAGE, ask_status, endpoint};
 use crate::wire::entries::Connection;
-use crate::wire::later_snapshot::LaterSnapshots;
+use crate::wire::later_snapshot::{JustifiedSnapshot, LaterSnapshots};
 use crate::wire::log_ends::LogEnds;
 use crate::wire::own_run::OwnRun;
 use crate::wire::pace::Pacing;
@@ -267,7 +267,7 @@ impl MemberClient {
             return None;
         }
         let snapshot = self.network.later_snapshots.beyond_damage(next).await?;
-        let last = snapshot.meta.last_log_id?;
+        let last = snapshot.last()?;
         tracing::error!(
             to = self.target_name,
             from_entry = next,
@@ -302,7 +302,7 @@ impl MemberClient {
         let snapshot = self.network.later_snapshots.beyond_uploads().await?;
         tracing::info!(
             to = self.target_name,
-            after_entry = snapshot.meta.last_log_id?.index,
+            after_entry = snapshot.last()?.index,
             "the follower begins at a later snapshot: the tiered store has the messages before it"
         );
         self.send_later_snapshot(vote, snapshot).await
@@ -311,10 +311,10 @@ impl MemberClient {
     async fn send_later_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot,
+        snapshot: JustifiedSnapshot,
     ) -> Option<Result<LogId, Vote>> {
-        let last = snapshot.meta.last_log_id?;
-        match self.send_snapshot(vote, snapshot).await {
+        let last = snapshot.last()?;
+        match self.send_snapshot(vote, snapshot.into_snapshot()).await {
             Ok(answered) if answered > vote => Some(Err(answered)),
             Ok(_) => Some(Ok(last)),
             Err(status) => {
