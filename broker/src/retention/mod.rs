@@ -1,6 +1,7 @@
 //! Deleting the oldest part of the log.
 //!
-//! Every `cleanResourceInterval` the [`cleaner`] of a disk starts a round of each set on it. The rules are in [`policy`].
+//! Every `cleanResourceInterval` the [`cleaner`] of a disk starts a round of each set on it. The rules are in [`policy`], and
+//! nothing is deleted without a [`proof`].
 //!
 //! **The set deletes** expired messages, and others only while a majority of its voters is short of space:
 //!
@@ -25,6 +26,7 @@ mod hand_over;
 mod lost;
 mod pending;
 mod policy;
+mod proof;
 mod uploaded;
 
 use std::sync::Arc;
@@ -33,7 +35,6 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use raftmq_raft::{MemberLog, TrimPoint};
-use raftmq_store::Command;
 use raftmq_tiered::attachment::Attachment;
 use tokio::sync::watch;
 
@@ -43,7 +44,8 @@ use crate::set::following::ImportFact;
 use crate::transaction::{self, Transactions};
 pub use cleaner::Cleaners;
 use cleaner::Round;
-use policy::{LogSituation, RetentionPolicy, start_by_majority};
+use policy::{LogSituation, RetentionPolicy};
+use proof::{Dispensable, ShortDisk};
 
 /// Rounds for which a manual delete lasts, as in RocketMQ.
 const MANUAL_ROUNDS: u32 = 20;
@@ -109,8 +111,8 @@ async fn clean(retention: &Retention, mut rounds: watch::Receiver<Round>) {
             continue;
         }
         retention.majority_was_short.store(false, Ordering::Relaxed);
-        if other_leads && let Some(position) = round.wanted_start {
-            retention.trim_alone(position, round.used).await;
+        if other_leads && let Some(short) = ShortDisk::of(round) {
+            retention.trim_alone(short, round.used).await;
         }
     }
 }
@@ -164,11 +166,11 @@ impl Retention {
     async fn lead(&self, round: Round, term: u64) {
         let (set, replica) = (&self.set, &self.set.replica);
         let start = replica.log_range().0 as u64;
-        let wanted = round.wanted_start.unwrap_or(0);
+        let own = ShortDisk::of(round);
         let ask = async || {
             let others = replica.member_logs().await;
             let is_short = replica.is_short_of_space();
-            let by_majority = start_by_majority(is_short.then_some(start.max(wanted)), &others);
+            let by_majority = Dispensable::majority_is_short(set, own, &others);
             (others, is_short, by_majority)
         };
         let (mut others, mut is_short, mut by_majority) = ask().await;
@@ -187,26 +189,29 @@ impl Retention {
         }
         // The leader's next step counts, too, or it would have to hand over whenever it is the first to take one. Not when it
         // has deleted alone before: then its step lies far ahead.
-        let by_majority = by_majority.map(|position| match start <= set.state().trim_to() {
-            true => position.max(wanted),
-            false => position,
+        let by_majority = by_majority.map(|proof| match start <= set.state().trim_to() {
+            true => proof.with_step(own),
+            false => proof,
         });
         // This deletes nothing. It tells the next leader that no silent member has that part.
-        let starts = others.iter().map(|other| other.start().unwrap_or(0));
-        let deleted_everywhere = starts.min().map(|first| first.min(start));
-        // The upload of a single replica would wait for ever for a part that it does not have.
-        let alone = (others.is_empty() && set.tiered.is_attached()).then_some(start);
-        let forced = by_majority.and_then(|position| uploaded::forced_start(set, position));
-        let at_least = forced.max(deleted_everywhere).max(alone);
-        self.trim_the_set(round, term, &others, at_least).await;
+        let gone = Dispensable::gone_everywhere(set, &others);
+        let forced = by_majority.and_then(|proof| {
+            uploaded::forced_start(set, proof.position()).map(|start| proof.at_most(start))
+        });
+        self.trim_the_set(round, term, &others, forced.max(gone))
+            .await;
+        let Some(own) = own else {
+            return;
+        };
         // A voter that still needs this part would get a snapshot, and lose its own older messages with it.
         let voters = others.iter().filter(|other| other.counts());
         let mut logs = voters.filter_map(|other| other.log.as_ref());
-        if wanted > by_majority.unwrap_or(0)
+        let wanted = own.position();
+        if wanted > by_majority.map_or(0, Dispensable::position)
             && logs.all(|log| log.end >= wanted)
             && let Some(position) = self.not_needed(wanted, &replica.boundaries())
         {
-            self.trim_alone(position, round.used).await;
+            self.trim_alone(own.at_most(position), round.used).await;
         }
     }
 
@@ -216,7 +221,7 @@ impl Retention {
         round: Round,
         term: u64,
         others: &[MemberLog],
-        at_least: Option<u64>,
+        at_least: Option<Dispensable>,
     ) {
         let set = &self.set;
         let attachment_id = || Attachment::of(set.state()).map(|attachment| attachment.id);
@@ -247,23 +252,16 @@ impl Retention {
         let damaged = set.replica.restriction().is_some();
         let for_long = self.damaged.lock().for_long(damaged, term, Instant::now());
         let policy = policy_in(set, &now, others);
-        let mut wanted = policy.for_the_set(&now);
-        if now.uploaded.is_some() {
-            let end = set.replica.log_range().1 as u64;
-            wanted = wanted.max(uploaded::early_start(&set.config(), &now, end));
-            let mut limit = self.copies.lock().limit(wanted.unwrap_or(0), end);
-            limit = match at_least.filter(|position| *position > now.log_start) {
-                Some(position) => {
-                    uploaded::report_missing_objects(set, position).await;
-                    0
-                }
-                None => set.tiered.verified_up_to(limit).await,
-            };
-            wanted = uploaded::boundary_before(&boundaries, limit);
-        }
-        let wanted = wanted.max(at_least);
-        let wanted = wanted.filter(|wanted| *wanted > now.log_start);
-        let Some(wanted) = wanted.and_then(|wanted| self.not_needed(wanted, &boundaries)) else {
+        let at_least = at_least.filter(|proof| proof.position() > now.log_start);
+        let due = match now.uploaded {
+            None => Dispensable::expired(set, policy, &now).await,
+            Some(_) => self.due_in_bucket(policy, &now, at_least).await,
+        };
+        let proof = due.max(at_least);
+        let Some(proof) = proof.filter(|proof| proof.position() > now.log_start) else {
+            return;
+        };
+        let Some(wanted) = self.not_needed(proof.position(), &boundaries) else {
             return;
         };
         let no_repair = set.replica.is_beyond_repair() || for_long && policy.forces(now.used);
@@ -296,10 +294,28 @@ impl Retention {
                 "messages are deleted that have not reached the tiered store"
             );
         }
-        let trim = set.entry(term, Vec::new(), vec![Command::TrimTo { position }]);
-        if let Some(Err(e)) = set.proposed(trim).await {
+        if let Some(Err(e)) = proof::trim_set(set, term, proof.at_most(position)).await {
             tracing::warn!(error = %e, position, "the oldest messages could not be deleted, trying again");
         }
+    }
+
+    /// Returns the uploaded part that has had its time on the disks. A round that must trim to `at_least` deletes no more.
+    async fn due_in_bucket(
+        &self,
+        policy: RetentionPolicy,
+        now: &LogSituation<'_>,
+        at_least: Option<Dispensable>,
+    ) -> Option<Dispensable> {
+        let set = &self.set;
+        let end = set.replica.log_range().1 as u64;
+        let early = uploaded::early_start(&set.config(), now, end);
+        let wanted = policy.for_the_set(now).max(early);
+        let limit = self.copies.lock().limit(wanted.unwrap_or(0), end);
+        if let Some(forced) = at_least {
+            uploaded::report_missing_objects(set, forced.position()).await;
+            return None;
+        }
+        Dispensable::in_bucket(set.tiered.verify_uploads(limit).await, now)
     }
 
     /// A set that follows another broker keeps what that one still has.
@@ -343,10 +359,10 @@ impl Retention {
         free.filter(|p| *p > now.log_start).last()
     }
 
-    /// Deletes the log before `position` on this replica only.
-    async fn trim_alone(&self, position: u64, used: f64) {
+    /// Deletes the chosen part of the log on this replica only.
+    async fn trim_alone(&self, short: ShortDisk, used: f64) {
         let set = &self.set;
-        let Some(position) = uploaded::start_alone(set, position).await else {
+        let Some(position) = uploaded::start_alone(set, short.position()).await else {
             return;
         };
         // This replica may become the leader. Then it has to deliver the pending messages.
@@ -372,7 +388,7 @@ impl Retention {
             used_percent = used,
             "the disk is nearly full: this replica deletes its oldest messages, up to this position of the log"
         );
-        set.replica.trim_alone(position);
+        proof::trim_replica(set, short.at_most(position));
     }
 }
 

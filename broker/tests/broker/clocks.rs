@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use raftmq_broker::{Config, Founding, Service};
 use raftmq_raft::environment::Environment;
+use raftmq_remoting::codes::request;
 use tempfile::TempDir;
 
 use crate::harness::{Client, Pull, Send, config, eventually, records, remark};
@@ -175,4 +176,32 @@ async fn a_broker_alone_believes_its_clock_later_and_counts_sleep() {
     })
     .await;
     service.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_longest_retention_of_the_voters_counts_without_a_bucket_too() {
+    let machines = [(); 3].map(|()| Machine::default());
+    let environments = machines.iter().map(Machine::environment).collect();
+    let mut cluster = Cluster::start_on(environments, small).await;
+    let follower = (cluster.wait_for_leader().await + 1) % 3;
+    cluster.stop_one(follower).await;
+    let mut config = cluster.plain(follower);
+    small(&mut config);
+    config.file_reserved_hours = 1;
+    cluster.start_as(follower, config).await;
+    let leader = cluster.wait_for_leader().await;
+    let (client, set) = (cluster.client(leader), cluster.service(leader).set());
+    fill(&client, "T", 16).await;
+    let later = set.replica.expiry_ms() + 7_200_000;
+    machines.iter().for_each(|machine| machine.sleep(7_200_000));
+    let has_passed = || async { set.replica.expiry_ms() >= later };
+    eventually("the set agrees on the time", has_passed).await;
+    fill(&client, "T", 24).await;
+    eventually("the old messages are deleted", || async {
+        client.ask(request::DELETE_EXPIRED_COMMITLOG, &[]).await;
+        range(set).0 > 0
+    })
+    .await;
+    assert!(range(set).0 <= 16, "{:?}", range(set));
+    cluster.stop().await;
 }
