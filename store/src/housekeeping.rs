@@ -234,6 +234,7 @@ impl Housekeeper {
         // This replica may not have a snapshot yet for a trim that it has just applied.
         let moved = self.snapshots.move_base(position);
         if let Some(base) = &moved {
+            self.state.note_deletion();
             let mark = base.header.mark;
             tracing::info!(
                 position = mark.position,

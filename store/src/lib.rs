@@ -91,6 +91,6 @@ pub use command::{Command, DecodedCommand, OffsetCommit, PendingTransaction, Tim
 pub use directory::{DirectoryLock, is_ours as is_store, refuse_foreign};
 pub use error::{Result, StoreError};
 pub use machine::{Applied, Arrived, Effects, LastApplied, Machine};
-pub use state::{AppliedState, Import, Rewind, manifest, pops, stored_trim};
+pub use state::{AppliedState, DeletionCount, Import, Rewind, manifest, pops, stored_trim};
 pub use store::{Env, Stop, Store, install};
 pub use testing::sabotage;

@@ -69,6 +69,11 @@ impl Replica {
         self.shared.store.log.start()
     }
 
+    /// The start of the log to which the consume queues were last trimmed. They follow the log within a second or so.
+    pub fn queues_start(&self) -> u64 {
+        self.shared.store.queues.trimmed_to()
+    }
+
     /// The position before which every message of the set has expired. It is 0 while this replica cannot know.
     pub fn oldest_position(&self) -> u64 {
         // Read first: the log may become shorter at any time.

@@ -163,6 +163,7 @@ impl Machine {
     /// # Errors
     /// [`StoreError::Corrupt`], I/O.
     pub fn install(&mut self, mut queues: SnapshotReader, pairs: SnapshotReader) -> Result<()> {
+        self.parts.state.note_installation();
         self.staged.clear();
         self.queued = None;
         self.parts.queues.clear()?;

@@ -6,6 +6,7 @@ mod attachment;
 mod groups;
 mod import;
 mod kv_config;
+mod last_deletion;
 pub mod manifest;
 mod offsets;
 pub mod pops;
@@ -24,6 +25,8 @@ use parking_lot::RwLock;
 pub use raftmq_remoting::body::{DataVersion, SubscriptionGroupConfig, TopicConfig};
 
 pub use self::import::{Import, Rewind};
+pub use self::last_deletion::DeletionCount;
+use self::last_deletion::LastDeletion;
 use self::manifest::Manifest;
 use self::offsets::{Offsets, count, read_offsets};
 use self::pops::Popped;
@@ -64,6 +67,7 @@ pub struct AppliedState {
     groups: RwLock<Map<String, Arc<SubscriptionGroupConfig>>>,
     group_version: RwLock<DataVersion>,
     offsets: RwLock<Offsets>,
+    last_deletion: LastDeletion,
     resets: RwLock<Offsets>,
     /// Number of queues in `resets`. Most readers need only this.
     reset_count: AtomicUsize,
@@ -115,6 +119,7 @@ impl AppliedState {
             groups: RwLock::default(),
             group_version: RwLock::default(),
             offsets: RwLock::default(),
+            last_deletion: LastDeletion::default(),
             resets: RwLock::default(),
             reset_count: AtomicUsize::new(0),
             kv_config: RwLock::default(),

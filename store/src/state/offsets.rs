@@ -56,12 +56,12 @@ pub(super) fn count(offsets: &Offsets) -> usize {
     queues.map(Map::len).sum()
 }
 
-fn find(offsets: &Offsets, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
+pub(super) fn find(offsets: &Offsets, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
     offsets.get(group)?.get(topic)?.get(&queue_id).copied()
 }
 
 /// Sets the offset of a queue; returns whether the queue is new.
-fn insert(offsets: &mut Offsets, one: OffsetCommit) -> bool {
+pub(super) fn insert(offsets: &mut Offsets, one: OffsetCommit) -> bool {
     let group = offsets.entry(one.group).or_default();
     let queues = group.entry(one.topic).or_default();
     queues.insert(one.queue_id, one.offset).is_none()
@@ -278,6 +278,7 @@ impl AppliedState {
             let key = offset_key(&one.group, &one.topic, one.queue_id);
             if is_readable(&one) {
                 batch.put(Family::Offsets, key, one.offset.to_be_bytes());
+                self.last_deletion.keep(&table, &one);
                 insert(&mut table, one);
             } else {
                 self.put_aside(batch, Family::Offsets, key, one.offset);

@@ -22,6 +22,7 @@ impl AppliedState {
         (at, log_ms): (u64, i64),
         batch: &mut Batch,
     ) -> Result<()> {
+        self.note_deleting_command(command);
         let needs_attachment = match command {
             Command::ForgetTieredStore {} => false,
             Command::DeleteTopic { .. } | Command::TrimTo { .. } | Command::RewindImport { .. } => {
