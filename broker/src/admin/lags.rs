@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ahash::HashMap;
 use parking_lot::Mutex;
+use raftmq_remoting::body::UnconsumedReport;
 use raftmq_remoting::clock::machine_ms;
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +28,11 @@ const MAX_ROWS: usize = 4_000;
 question! {
     /// The course of a group's lag, or of a topic's: the sum over its groups.
     "lags": AskLags { group: Option<String>, topic: Option<String> } -> Vec<LagPoint>
+}
+
+question! {
+    /// The messages that lagging groups have lost, or are about to lose.
+    "unconsumed": AskUnconsumed {} -> UnconsumedReport
 }
 
 /// The lag at a full minute, ms since 1970. None: it was not known.

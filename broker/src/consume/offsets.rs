@@ -9,7 +9,7 @@
 //! An administrator's reset ([`super::resets`]) marks the queues in the state. Until a pull has taken the new offset, commits
 //! of the consumer are older than the reset, and no leader stores them.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -22,6 +22,7 @@ use raftmq_store::{Command, OffsetCommit, storable};
 use super::slave_offsets::SlaveOffsets;
 use crate::clients::Clients;
 use crate::failure::{Failure, Reason, Refusal};
+use crate::names::PopTopic;
 use crate::set::BrokerSet;
 use crate::set::evidence::Confirmed;
 
@@ -302,6 +303,27 @@ impl Offsets {
         self.set
             .propose(vec![Command::ResetsTaken { offsets }], deadline, taken);
     }
+}
+
+/// A group's committed offsets, and 0 for the queues of its POP retry topics that it has not read yet.
+pub(crate) fn of_group(set: &BrokerSet, group: &str) -> Vec<OffsetCommit> {
+    let state = set.state();
+    let mut offsets = state.offsets_of(group);
+    let topics: HashSet<String> = offsets.iter().map(|one| one.topic.clone()).collect();
+    let retry_topics = |topic: &String| {
+        [PopTopic::RetryV1, PopTopic::RetryV2].map(|retry| retry.topic(group, topic))
+    };
+    for topic in topics.iter().flat_map(retry_topics) {
+        let queues = 0..state.topic(&topic).map_or(0, |topic| topic.read_queue_nums);
+        let unread = queues.filter(|queue| state.offset(group, &topic, *queue).is_none());
+        offsets.extend(unread.map(|queue_id| OffsetCommit {
+            group: group.to_owned(),
+            topic: topic.clone(),
+            queue_id,
+            offset: 0,
+        }));
+    }
+    offsets
 }
 
 /// Refuses all offsets when one cannot be stored: they are proposed together.

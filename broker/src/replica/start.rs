@@ -322,6 +322,10 @@ async fn serve(
             door.retention.clone(),
             shared.cleaners.clone(),
         )),
+        spawn(retention::unconsumed::run(
+            door.retention.clone(),
+            door.clients.clone(),
+        )),
         spawn(crate::admin::resend::job::run(door.resends.clone())),
         spawn(raftmq_tiered::run(set.tiered.clone())),
         spawn(disk::watch(set.clone())),

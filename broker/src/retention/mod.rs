@@ -1,7 +1,7 @@
 //! Deleting the oldest part of the log.
 //!
 //! Every `cleanResourceInterval` the [`cleaner`] of a disk starts a round of each set on it. The rules are in [`policy`], and
-//! nothing is deleted without a [`proof`].
+//! nothing is deleted without a [`proof`]. [`unconsumed`] shows the groups that lose messages by it.
 //!
 //! **The set deletes** expired messages, and others only while a majority of its voters is short of space:
 //!
@@ -27,6 +27,7 @@ mod lost;
 mod pending;
 mod policy;
 mod proof;
+pub(crate) mod unconsumed;
 mod uploaded;
 
 use std::sync::Arc;
@@ -83,6 +84,7 @@ pub struct Retention {
     majority_was_short: AtomicBool,
     /// Limits the copying of pending messages for a short local log.
     copies: Mutex<pending::Copies>,
+    losses: unconsumed::Losses,
 }
 
 /// Deletes the oldest part of the log, and keeps pending messages on all replicas; for the life of the broker.
@@ -154,6 +156,7 @@ impl Retention {
             damaged: Mutex::default(),
             majority_was_short: AtomicBool::new(false),
             copies: Mutex::default(),
+            losses: unconsumed::Losses::default(),
         }
     }
 

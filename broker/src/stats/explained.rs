@@ -98,6 +98,10 @@ pub const METRICS: &[(&str, &str)] = &[
         "The same for requests that create or change groups",
     ),
     (
+        "raftmq_consumer_lost_messages",
+        "Messages that were deleted before an active group had consumed them, by topic and group, until a day after the last one. Every replica counts them, so take the maximum within a set",
+    ),
+    (
         "raftmq_pending_messages_lost_total",
         "Delayed and half messages given up because no replica can read them",
     ),

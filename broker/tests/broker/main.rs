@@ -96,4 +96,5 @@ mod tiered_status;
 mod tiered_uploads;
 mod topics;
 mod transactions;
+mod unconsumed;
 mod unstorable;

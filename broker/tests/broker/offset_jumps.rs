@@ -9,7 +9,7 @@ use crate::harness::{Client, Pull, Send, TestBroker};
 use crate::lone_slave::{bodies, commit, create_group, next_offset, send};
 
 /// Restarts the broker as if its machine had lost power.
-async fn cut_power(broker: &mut TestBroker) {
+pub async fn cut_power(broker: &mut TestBroker) {
     broker.stop().await;
     let abort = broker.store_dir().join("abort");
     std::fs::write(abort, "an earlier boot\nflushDiskType=ASYNC_FLUSH\n").unwrap();

@@ -4,6 +4,7 @@
 mod new_replicas;
 mod safety;
 mod unattached;
+mod unconsumed;
 
 use std::ops::Range;
 use std::os::unix::fs::FileExt;

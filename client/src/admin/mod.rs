@@ -25,7 +25,7 @@ mod transport;
 use std::pin::Pin;
 use std::time::Duration;
 
-use raftmq_remoting::body::ClusterInfo;
+use raftmq_remoting::body::{ClusterInfo, UnconsumedReport};
 use raftmq_remoting::{RemotingCommand, json, request_code};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -114,6 +114,14 @@ impl Admin {
             .with_ext("question", name)
             .with_ext("at", "leader")
             .with_body(json::to_bytes(parameters));
+        self.fetch(addr, cmd).await
+    }
+
+    /// Asks one replica which groups have lost unconsumed messages, or are about to.
+    pub async fn unconsumed_at(&self, addr: &str) -> Result<UnconsumedReport, ClientError> {
+        let cmd = RemotingCommand::request(request_code::ADMIN_QUESTION)
+            .with_ext("question", UnconsumedReport::QUESTION)
+            .with_body(b"{}".to_vec());
         self.fetch(addr, cmd).await
     }
 

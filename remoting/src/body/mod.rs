@@ -19,6 +19,7 @@ mod route;
 mod stats;
 mod tiered;
 mod topic;
+mod unconsumed;
 
 pub use acl::*;
 pub use assignment::*;
@@ -36,6 +37,7 @@ pub use route::*;
 pub use stats::*;
 pub use tiered::*;
 pub use topic::*;
+pub use unconsumed::*;
 
 /// Declares JSON shapes: camel case names, lenient reading.
 macro_rules! shapes {

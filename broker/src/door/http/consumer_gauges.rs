@@ -1,15 +1,16 @@
-//! How far each group is behind in each topic, with RocketMQ's names. Only the leader reports it, so that a sum over the
+//! How far each group is behind in each topic, with RocketMQ's names, and what it has lost. Only the leader reports the lag, so that a sum over the
 //! replicas of a set is right. Reads the disk, and never waits for the bucket.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use metrics::gauge;
 use raftmq_remoting::message::StoredRecord;
 use raftmq_store::{OffsetCommit, StoreError};
 
+use crate::consume::offsets;
 use crate::door::Services;
 use crate::filter::MessageFilter;
-use crate::names::{self, PopTopic};
+use crate::names;
 use crate::set::BrokerSet;
 use crate::set::expiring::newest_cold_time;
 use crate::stats::exporter::consumer_labels;
@@ -58,7 +59,7 @@ pub fn observe(services: &Services) {
     let mut left = MAX_SERIES;
     for group in set.state().groups() {
         let group = &group.group_name;
-        let commits = offsets_of(set, group);
+        let commits = offsets::of_group(set, group);
         let mut topics: HashMap<(&str, bool), (Option<MessageFilter>, Backlog)> = HashMap::new();
         for commit in &commits {
             let topic = set.popped_topic(group, &commit.topic);
@@ -82,25 +83,12 @@ pub fn observe(services: &Services) {
     }
 }
 
-/// A group's committed offsets, and 0 for the queues of its POP retry topics that it has not read yet.
-fn offsets_of(set: &BrokerSet, group: &str) -> Vec<OffsetCommit> {
-    let state = set.state();
-    let mut offsets = state.offsets_of(group);
-    let topics: HashSet<String> = offsets.iter().map(|one| one.topic.clone()).collect();
-    let retry_topics = |topic: &String| {
-        [PopTopic::RetryV1, PopTopic::RetryV2].map(|retry| retry.topic(group, topic))
-    };
-    for topic in topics.iter().flat_map(retry_topics) {
-        let queues = 0..state.topic(&topic).map_or(0, |topic| topic.read_queue_nums);
-        let unread = queues.filter(|queue| state.offset(group, &topic, *queue).is_none());
-        offsets.extend(unread.map(|queue_id| OffsetCommit {
-            group: group.to_owned(),
-            topic: topic.clone(),
-            queue_id,
-            offset: 0,
-        }));
+/// Sets the gauge of recent losses. Every replica has it, because each one forgets at a restart.
+pub fn observe_losses(services: &Services) {
+    for loss in services.retention.recent_losses() {
+        let labels = [("topic", loss.topic), ("consumer_group", loss.group)];
+        gauge!("raftmq_consumer_lost_messages", &labels).set(loss.messages as f64);
     }
-    offsets
 }
 
 fn show(set: &BrokerSet, topic: &str, group: &str, is_retry: bool, backlog: &Backlog) {

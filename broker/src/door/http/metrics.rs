@@ -26,6 +26,7 @@ pub async fn render(services: &Arc<Services>) -> Option<String> {
                 consumer_gauges::observe(&shared);
                 pending_gauges::observe(set);
             }
+            consumer_gauges::observe_losses(&shared);
             client_gauges::observe(&shared);
             storage_gauges::observe(&shared);
             raft_gauges::observe(set, &status);

@@ -18,7 +18,7 @@ use crate::admin::board::AskBoard;
 use crate::admin::browse::browse;
 use crate::admin::details::{self, AskDetails};
 use crate::admin::group_view::{self, AskGroup};
-use crate::admin::lags::AskLags;
+use crate::admin::lags::{AskLags, AskUnconsumed};
 use crate::admin::life::{self, AskLife};
 use crate::admin::messages::{self, AskBrowse, AskKeyed, AskMessage};
 use crate::admin::offsets::{self, AskReset};
@@ -131,6 +131,12 @@ fn pass(door: &Arc<Door>, call: Call, local: LocalState, lookup: &Lookup) -> Opt
                 (None, None) => Reads::Cluster,
             },
             |door, asked| Ok(written(&door.lags.course(&asked))),
+        ),
+        AskUnconsumed::NAME => answer::<AskUnconsumed>(
+            door,
+            call,
+            |_| Reads::Cluster,
+            |door, _| Ok(written(&door.retention.unconsumed(&door.clients, lookup))),
         ),
         AskTopic::NAME => answer::<AskTopic>(
             door,

@@ -3,6 +3,7 @@
 mod by_topic;
 mod objects;
 mod rebuilding;
+mod unconsumed;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

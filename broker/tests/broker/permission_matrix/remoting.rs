@@ -182,6 +182,7 @@ impl Rows<'_> {
             "pending",
             "settings",
             "lags",
+            "unconsumed",
         ] {
             self.question(name, json!({}), Refusal, Succeeds);
         }
