@@ -63,3 +63,34 @@ async fn nothing_that_answers_is_a_failure() {
     );
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn check_warns_before_and_after_unconsumed_messages_expire() {
+    let cluster = Cluster::start_with(|config| {
+        (config.segment_size, config.clean_interval_ms) = (65_536, 1_000);
+        // Expired messages stay until the test asks for their deletion.
+        let far_hour = (chrono::Timelike::hour(&chrono::Local::now()) + 12) % 24;
+        config.delete_when = far_hour.to_string().parse().unwrap();
+        config.disk_max_used = 95;
+    })
+    .await;
+    cluster.topic("orders", 400).await;
+    cluster.out("updateSubGroup -c DefaultCluster -g billing");
+    cluster.out("resetOffsetByTime -g billing -t orders -s 0 -y");
+    cluster.until("check", |told| told.code == 0);
+    let warns = |text| cluster.until("check", |told| told.code == 1 && told.out.contains(text));
+    cluster.out("updateBrokerConfig -b broker-a -k fileReservedTime -v 0");
+    warns(
+        "WARN  the consumer group billing is about to lose messages of orders in broker-a: it has not consumed 400, and the \
+         oldest have expired\n",
+    );
+    cluster.out("deleteExpiredCommitLog -c DefaultCluster");
+    let report = warns("WARN  the consumer group billing has lost ");
+    assert!(
+        report.contains(" messages of orders in broker-a: "),
+        "{report}"
+    );
+    cluster.out("deleteSubGroup -c DefaultCluster -g billing");
+    cluster.until("check", |told| told.code == 0);
+    cluster.stop().await;
+}

@@ -1,7 +1,8 @@
 //! Sets of one cluster that differ in topics, consumer groups or run-time settings.
 //!
 //! Operators make sets differ on purpose, so a difference is reported as OK, with the command that removes it. Only what
-//! a set lacks when it was added and never filled is a warning: all topics, or a setting that protects messages.
+//! a set lacks when it was added and never filled is a warning: all topics, or a setting that protects messages. So are
+//! different [`retentions`] in a bucket.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,6 +10,7 @@ use raftmq_client::{Admin, ClientError};
 use raftmq_remoting::body::{ClusterInfo, SubscriptionGroupConfig, TopicConfig};
 use raftmq_remoting::names::{is_client_group, is_system_group};
 
+use super::retentions::{self, SetRetention};
 use super::{Finding, Level};
 use crate::command::process::fill_set::{create_command, is_of_users, keeps_order};
 use crate::command::process::set_settings::{self, Settings};
@@ -37,10 +39,16 @@ struct Contents {
     topics: BTreeMap<String, TopicConfig>,
     groups: BTreeMap<String, SubscriptionGroupConfig>,
     settings: Settings,
+    has_bucket: bool,
 }
 
 /// Asks the leaders, which are named with their sets.
-pub async fn look(admin: &Admin, info: &ClusterInfo, leaders: &[(String, String)]) -> Vec<Finding> {
+pub async fn look(
+    admin: &Admin,
+    info: &ClusterInfo,
+    leaders: &[(String, String)],
+    with_bucket: &[&str],
+) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (cluster, names) in &info.cluster_addr_table {
         let leaders = leaders.iter().filter(|(set, _)| names.contains(set));
@@ -50,7 +58,10 @@ pub async fn look(admin: &Admin, info: &ClusterInfo, leaders: &[(String, String)
         let mut sets = Vec::new();
         for (set, addr) in leaders {
             match contents(admin, info, set, addr).await {
-                Ok(contents) => sets.push(contents),
+                Ok(contents) => sets.push(Contents {
+                    has_bucket: with_bucket.contains(&set.as_str()),
+                    ..contents
+                }),
                 // Other findings say whether the set is healthy.
                 Err(e) => {
                     let text = format!("{set} is not compared with the other sets: {}", told(&e));
@@ -83,11 +94,22 @@ async fn contents(
         topics,
         groups,
         settings: set_settings::at(admin, addr).await?.unwrap_or_default(),
+        has_bucket: false,
     })
 }
 
 fn judge(cluster: &str, sets: &[Contents]) -> Vec<Finding> {
-    let mut findings = settings(sets);
+    let with_bucket = sets.iter().filter(|set| set.has_bucket);
+    let with_bucket = Vec::from_iter(with_bucket.map(|set| SetRetention {
+        name: &set.name,
+        settings: &set.settings,
+        topics: &set.topics,
+    }));
+    let mut findings = retentions::of_sets(&with_bucket);
+    // The line about the usual value could advise to shorten the retention that the warning advises to lengthen.
+    let reported = (!findings.is_empty()).then_some(retentions::BUCKET_TIME);
+    findings.extend(settings(sets, reported));
+    findings.extend(retentions::of_topics(&with_bucket));
     for set in sets {
         findings.extend(missing_topics(set, sets));
         findings.extend(missing_groups(set, sets));
@@ -190,10 +212,11 @@ fn missing_groups(set: &Contents, sets: &[Contents]) -> Option<Finding> {
     Some(Finding::new(Level::Ok, "groups", text))
 }
 
-fn settings(sets: &[Contents]) -> Vec<Finding> {
+fn settings(sets: &[Contents], except: Option<&str>) -> Vec<Finding> {
     let all: Vec<_> = sets.iter().map(|set| &set.settings).collect();
     let mut findings = Vec::new();
-    for usual in set_settings::usual(&all) {
+    let all_usual = set_settings::usual(&all).into_iter();
+    for usual in all_usual.filter(|usual| Some(usual.key) != except) {
         let key = usual.key;
         for set in sets {
             let Some(own) = set.settings.get(key).filter(|own| own.value != usual.value) else {
@@ -259,6 +282,58 @@ mod tests {
              mqadmin updateBrokerConfig -b c -k fileReservedTime -v 720\n\
              WARN  c has none of the topics that all other sets have. To copy them: mqadmin addSet c --on h:1,i:1\n"
         );
+    }
+
+    /// `hours` is the `tieredStoreFileReservedTime` in its file.
+    fn with_bucket(name: &str, hours: &str, reserve_time: Option<&str>) -> Contents {
+        let mut set = set(name, &["t"], None);
+        let setting = Setting {
+            value: hours.to_owned(),
+            is_changed: false,
+        };
+        set.settings.insert(retentions::BUCKET_TIME.into(), setting);
+        let attribute = reserve_time.map(|hours| ("reserve.time".to_owned(), hours.to_owned()));
+        let topic = set.topics.get_mut("t").unwrap();
+        topic.attributes.extend(attribute);
+        Contents {
+            has_bucket: true,
+            ..set
+        }
+    }
+
+    #[test]
+    fn different_retentions_in_a_bucket_are_a_warning_that_lengthens_the_shorter_one() {
+        let warnings = |a, b| {
+            let mut findings = judge("C", &[a, b]);
+            findings.retain(Finding::is_wrong);
+            render(&findings)
+        };
+        assert_eq!(
+            warnings(with_bucket("a", "72", None), with_bucket("b", "720", None)),
+            "WARN  the sets have different retentions: a keeps messages for 72 hours, and b for 720 hours. To keep them as long: \
+             mqadmin updateBrokerConfig -b a -k tieredStoreFileReservedTime -v 720\n"
+        );
+        assert_eq!(
+            warnings(
+                with_bucket("a", "72", Some("720")),
+                with_bucket("b", "72", Some("-1"))
+            ),
+            "WARN  the sets have different retentions: b keeps the topic t for 72 hours, and a for 720 hours. To keep them as long: \
+             mqadmin updateTopic -b b -t t -a +reserve.time=720\n"
+        );
+        let for_ever = warnings(with_bucket("a", "-1", None), with_bucket("b", "720", None));
+        assert!(for_ever.contains("b keeps messages for 720 hours, and a for ever"));
+        // The bucket keeps messages for `fileReservedTime` at least.
+        let equal = warnings(
+            with_bucket("a", "1", Some("72")),
+            with_bucket("b", "72", None),
+        );
+        assert_eq!(equal, "");
+        let without = Contents {
+            has_bucket: false,
+            ..with_bucket("b", "72", None)
+        };
+        assert_eq!(warnings(with_bucket("a", "720", Some("9")), without), "");
     }
 
     #[test]

@@ -1,13 +1,15 @@
 //! `check`: a sentence for each checked thing, and an exit status for monitoring.
 //!
-//! It checks name servers ([`names`]), the [`health`] of each set, how the sets differ ([`differences`]), and the lag of
-//! consumers ([`groups`]). The checks are functions of the responses, so that tests run them without a cluster.
+//! It checks name servers ([`names`]), the [`health`] of each set, how the sets differ ([`differences`]), the lag of
+//! consumers ([`groups`]), and what they lose by it ([`unconsumed`]). The checks are functions of the responses, so that tests run them without a cluster.
 
 mod differences;
 mod external_ports;
 pub mod groups;
 mod names;
 mod next_step;
+mod retentions;
+mod unconsumed;
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -130,7 +132,11 @@ async fn look(admin: &Admin, args: &Args) -> (Vec<Finding>, Vec<(String, Vec<Str
     probe_buckets(admin, &mut states).await;
     findings.extend(health::judge(&states));
     findings.extend(external_ports::look(admin, &info, args.cluster.as_deref()).await);
-    findings.extend(differences::look(admin, &info, &leaders).await);
+    let has_bucket = |state: &&SetState<'_>| state.stores.values().any(|one| one.tiered.is_some());
+    let with_bucket = states.iter().filter(has_bucket);
+    let with_bucket = Vec::from_iter(with_bucket.map(|state| state.status.set.as_str()));
+    findings.extend(differences::look(admin, &info, &leaders, &with_bucket).await);
+    findings.extend(unconsumed::look(admin, &statuses).await);
     findings.extend(groups::look(admin, &leaders, args.lag).await);
     (findings, stopped)
 }
