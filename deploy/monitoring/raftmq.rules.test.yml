@@ -59,6 +59,23 @@ tests:
               summary: "broker-a has no voter to spare: one more failure stops writes"
               runbook: docs/troubleshooting.md#a-replica-lags
 
+  # A group loses messages in two sets. One replica has restarted and knows only a part. Later the brokers forget the loss.
+  - interval: 1m
+    input_series:
+      - {series: 'raftmq_consumer_lost_messages{cluster="C",node_id="a",replica="a:1",topic="t",consumer_group="late"}', values: "_x10 40x10 stale"}
+      - {series: 'raftmq_consumer_lost_messages{cluster="C",node_id="a",replica="b:1",topic="t",consumer_group="late"}', values: "_x10 30x10 stale"}
+      - {series: 'raftmq_consumer_lost_messages{cluster="C",node_id="b",replica="b:2",topic="t",consumer_group="late"}', values: "_x10 2x10 stale"}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: RaftMQUnconsumedMessagesDeleted}
+      - eval_time: 11m
+        alertname: RaftMQUnconsumedMessagesDeleted
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: C, consumer_group: late, topic: t}
+            exp_annotations:
+              summary: "late has lost 42 messages of t: they were deleted before it had consumed them"
+              runbook: docs/troubleshooting.md#messages-were-deleted-before-this-group-had-consumed-them
+      - {eval_time: 25m, alertname: RaftMQUnconsumedMessagesDeleted}
+
   # One group falls behind, one catches up, one has little to do.
   - interval: 1m
     input_series:

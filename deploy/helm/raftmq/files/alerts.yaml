@@ -130,6 +130,15 @@ groups:
         annotations:
           summary: "{{ $labels.consumer_group }} is {{ $value | humanize }} messages behind, and does not catch up"
           runbook: docs/operations.md#a-consumer-is-behind
+      - alert: RaftMQUnconsumedMessagesDeleted
+        expr: |
+          sum by (cluster, consumer_group, topic) (
+            max by (cluster, node_id, consumer_group, topic) (raftmq_consumer_lost_messages)
+          ) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.consumer_group }} has lost {{ $value | humanize }} messages of {{ $labels.topic }}: they were deleted before it had consumed them"
+          runbook: docs/troubleshooting.md#messages-were-deleted-before-this-group-had-consumed-them
       - alert: RaftMQDeadLetters
         expr: sum by (cluster, node_id) (increase(rocketmq_send_to_dlq_messages_total[15m])) > 0
         labels: {severity: warning}
