@@ -6,7 +6,6 @@ use raftmq_tiered::attachment::Attachment;
 
 use super::{Gate, Machines};
 use crate::harness::{creation, eventually};
-use crate::one_short_disk::unexpired;
 use crate::retention::small;
 
 /// Segments leave the disks at once and at any hour. The bucket keeps their messages for 72 hours.
@@ -18,7 +17,8 @@ fn short_local_time(config: &mut Config) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolling_restart_that_adds_a_bucket_deletes_nothing() {
-    let mut machines = Machines::start(3, unexpired, None).await;
+    // No replica has a longer `fileReservedTime`, which would keep the messages by itself.
+    let mut machines = Machines::start(3, small, None).await;
     machines.send(0, "T", 0..30).await;
     eventually("every log can be cut", || async {
         (0..3).all(|n| machines.set(n).replica.boundaries().len() > 1)
