@@ -6,6 +6,7 @@ mod last_upload;
 mod new_replicas;
 mod safety;
 mod unattached;
+mod unconsumed;
 
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
