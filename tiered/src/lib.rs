@@ -7,6 +7,7 @@
 mod attach;
 pub mod attachment;
 pub mod backup;
+mod cold_check;
 mod cold_index;
 mod cold_reader;
 mod deletion;

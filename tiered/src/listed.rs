@@ -1,7 +1,8 @@
 //! Checks that the bucket has the objects of the manifest.
 //!
 //! A bucket may be emptied or replaced between an upload and the trim that relies on it. So the leader looks again before it
-//! gives up the copies on the disks, and before a new replica does without them.
+//! gives up the copies on the disks, and before a new replica does without them. A listing does not show wrong bytes, so a trim also
+//! waits until the leader has read the objects that are not fresh (`upload/check.rs`).
 
 use std::time::Duration;
 
@@ -13,7 +14,17 @@ use crate::rounds::note_error;
 use crate::set::TieredSet;
 
 /// The longest time for which a check delays a round of retention.
-const LONGEST_CHECK: Duration = Duration::from_secs(20);
+pub(crate) const LONGEST_CHECK: Duration = Duration::from_secs(20);
+/// A range is fresh for so many upload intervals after its last message, which is an hour by default. Its upload has read a part
+/// back, and reading all of it would double the traffic of a set with a short local log.
+const FRESH_INTERVALS: u32 = 360;
+
+/// How thoroughly the objects are checked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Depth {
+    Listed,
+    Read,
+}
 
 /// The proof that the bucket has just listed all objects of the untrimmed log before a position. Only this module constructs it.
 #[derive(Debug, Clone, Copy)]
@@ -71,12 +82,29 @@ impl TieredSet {
     /// Returns the position, `wanted` at most, before which the bucket has all objects of the log that is not trimmed yet. If
     /// it is lower, [`Self::upload_status`] says why.
     pub async fn verified_up_to(&self, wanted: u64) -> u64 {
-        self.verify_uploads(wanted).await.position()
+        self.verify_and_report(wanted, Depth::Listed)
+            .await
+            .position()
     }
 
-    /// Returns the result of [`Self::verified_up_to`] as the proof that a trim demands.
+    /// As [`Self::verified_up_to`], with the proof that a trim demands. It ends before the objects that the leader has yet to read.
     pub async fn verify_uploads(&self, wanted: u64) -> VerifiedUploads {
-        let (verified, error) = self.verify_within(wanted, LONGEST_CHECK).await;
+        self.verify_and_report(wanted, Depth::Read).await
+    }
+
+    /// Whether the objects of a range have to be read before its segment leaves the disks.
+    pub(crate) fn needs_reading(&self, range: &ColdRange) -> bool {
+        let fresh = self
+            .settings()
+            .upload_interval
+            .saturating_mul(FRESH_INTERVALS);
+        let age_ms = self.replica.now_ms().saturating_sub(range.newest_ms);
+        Duration::from_millis(age_ms.max(0) as u64) >= fresh
+            && !self.reading.lock().intact.contains(&range.index.name)
+    }
+
+    async fn verify_and_report(&self, wanted: u64, depth: Depth) -> VerifiedUploads {
+        let (verified, error) = self.verify_within((wanted, depth), LONGEST_CHECK).await;
         let error = error.map(|why| format!("the log stays on the disks, because {why}"));
         let task = "the check of the uploaded segments";
         note_error(task, &mut self.uploads.lock().trim_error, error);
@@ -86,12 +114,12 @@ impl TieredSet {
     /// Returns how far the check has come in this time, and why it has ended before `wanted`.
     pub(crate) async fn verify_within(
         &self,
-        wanted: u64,
+        (wanted, depth): (u64, Depth),
         time: Duration,
     ) -> (VerifiedUploads, Option<String>) {
         let from = self.replica.state().trim_to();
         let mut verified = from.min(wanted);
-        let check = self.verify(wanted, &mut verified);
+        let check = self.verify(wanted, depth, &mut verified);
         let error = match tokio::time::timeout(time, check).await {
             Ok(checked) => checked.err(),
             // A slow bucket is no error while the checks advance.
@@ -102,7 +130,7 @@ impl TieredSet {
     }
 
     /// Raises `verified` range by range.
-    async fn verify(&self, wanted: u64, verified: &mut u64) -> Result<(), String> {
+    async fn verify(&self, wanted: u64, depth: Depth, verified: &mut u64) -> Result<(), String> {
         let state = self.replica.state();
         let ranges = state.cold_ranges();
         let first = ranges.partition_point(|range| range.end <= *verified);
@@ -121,6 +149,11 @@ impl TieredSet {
                          back, or set tieredStoreAbandon={id}, which gives up all messages that exist only in the bucket and uploads \
                          the local log again"
                     ));
+                }
+                if depth == Depth::Read && self.needs_reading(range) {
+                    let mut reading = self.reading.lock();
+                    reading.wanted = wanted;
+                    return reading.error.clone().map_or(Ok(()), Err);
                 }
             }
         }

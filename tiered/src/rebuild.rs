@@ -9,7 +9,7 @@ use std::time::Duration;
 use raftmq_raft::Uploads;
 
 use crate::attachment::Attachment;
-use crate::listed::VerifiedUploads;
+use crate::listed::{Depth, VerifiedUploads};
 use crate::rounds::in_background;
 use crate::set::TieredSet;
 
@@ -56,7 +56,9 @@ async fn latest_start(set: Arc<TieredSet>, uploaded: u64) -> VerifiedUploads {
         older.last().map_or(0, |point| point.position)
     });
     let wanted = uploaded.min(before_window.await.unwrap_or(0));
-    let (verified, error) = set.verify_within(wanted, LONGEST_CHECK).await;
+    let (verified, error) = set
+        .verify_within((wanted, Depth::Listed), LONGEST_CHECK)
+        .await;
     if let Some(error) = error {
         tracing::warn!(
             error,

@@ -17,7 +17,7 @@ use crate::names::{ObjectName, SetFolder};
 use crate::retention::{DeletionStatus, ExpiryStatus, Retention, RetentionRules};
 use crate::settings::Settings;
 use crate::store::TieredStore;
-use crate::upload_status::{Backlog, UploadStatus};
+use crate::upload_status::{Backlog, Reading, UploadStatus};
 
 /// The longest wait of a proposal for a place in the log.
 const PROPOSAL_WAIT: Duration = Duration::from_secs(5);
@@ -39,6 +39,7 @@ pub struct TieredSet {
     pub backup: crate::backup::progress::Progress,
     settings: RwLock<Arc<Settings>>,
     pub(crate) uploads: Mutex<UploadStatus>,
+    pub(crate) reading: Mutex<Reading>,
     pub(crate) backlog: Mutex<Option<Backlog>>,
     /// The start of the range whose objects a check has missed. The leader uploads them again.
     pub(crate) lost_range: Mutex<Option<u64>>,
@@ -80,6 +81,7 @@ impl TieredSet {
             backup: Default::default(),
             settings: RwLock::default(),
             uploads: Mutex::default(),
+            reading: Mutex::default(),
             backlog: Mutex::default(),
             lost_range: Mutex::default(),
             report: Mutex::default(),

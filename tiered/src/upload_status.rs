@@ -1,5 +1,6 @@
 //! The state of the upload of sealed segments, for retention and for operators.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The figures of one set's uploads in this process. The applied state has those of the whole set.
@@ -20,6 +21,17 @@ pub struct UploadStatus {
     /// The agreed time at which this leader began to work on the next range, in milliseconds since the epoch. It is `None`
     /// if no sealed segment waits.
     pub waiting_since_ms: Option<i64>,
+}
+
+/// The ranges that a trim waits for, because their objects have to be read first.
+#[derive(Default)]
+pub(crate) struct Reading {
+    /// The trim wants to go up to this position.
+    pub(crate) wanted: u64,
+    /// The index names of the untrimmed ranges that were read and are intact.
+    pub(crate) intact: BTreeSet<String>,
+    /// The reason why the next range is not among them.
+    pub(crate) error: Option<String>,
 }
 
 /// The queue of uploads counts as growing when it has got longer by so many segments.

@@ -35,8 +35,8 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     }
     output::show(&kept, |kept| match kept.objects {
         0 => format!(
-            "{} keeps no cold object only for restores. Delete a topic or shorten a retention first, or shorten \
-             tieredStoreBackupReservedTime.\n",
+            "{} keeps no cold object only for restores. Delete a topic or shorten a retention, and run this again after \
+             tieredStoreUploadInterval. Or shorten tieredStoreBackupReservedTime.\n",
             kept.set
         ),
         count => {

@@ -419,10 +419,6 @@ async fn segments_stay_beyond_their_time_and_a_full_disk_refuses_sends_while_the
     machines.upload_all(0).await;
     assert_eq!(machines.cold(0, "T").await, numbers(0..30));
     assert_eq!(set.state().holes(), []);
-    assert!(
-        !set.state().dropped_objects().is_empty(),
-        "the failed attempts"
-    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

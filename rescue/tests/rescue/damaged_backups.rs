@@ -107,6 +107,8 @@ async fn a_damaged_piece_costs_nothing_that_the_cold_objects_or_other_pieces_hav
     let first_segment = format!("store/commitlog/segments/{:020}", 0);
     assert!(dir.path().join(first_segment).exists(), "no spare is used");
 
+    // The restored set will have a piece with that message, too.
+    let with_timer = piece_with(&bucket, "the delayed one");
     let piece = piece_with(&bucket, &sent[1]);
     drop(damage(&piece));
     let (ran, dir) = bucket.restore(&[]).await;
@@ -136,7 +138,9 @@ async fn a_damaged_piece_costs_nothing_that_the_cold_objects_or_other_pieces_hav
     new.stop().await;
 
     // Only the log has a pending message.
-    std::fs::remove_file(piece_with(&bucket, "the delayed one")).unwrap();
+    std::fs::remove_file(with_timer).unwrap();
+    let verified = bucket.mqstore(&["--verify", "--cluster-id", &id]).await;
+    assert!(verified.out.contains(SKIP), "{verified:#?}");
     let why = bucket.restore(&["--cluster-id", &id]).await.0.refused();
     assert!(
         why.contains("1 delayed messages") && why.contains(SKIP),

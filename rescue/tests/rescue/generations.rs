@@ -91,10 +91,11 @@ async fn only_a_restore_with_replace_fences_the_old_set_for_good() {
             let client = client(&service);
             let is_refused = async || client.invoke(Send::to("T").command()).await.code == 14;
             eventually("the old set refuses sends", is_refused).await;
-            let (peer, copy) = (
-                service.set().replica.role().me.peer_addr.clone(),
-                restored.path().join("copy"),
-            );
+            // The restarted broker has a new port, which its set learns in a moment.
+            let peer = || service.set().replica.role().me.peer_addr.clone();
+            let listens = async || tokio::net::TcpStream::connect(peer()).await.is_ok();
+            eventually("the set knows its address", listens).await;
+            let (peer, copy) = (peer(), restored.path().join("copy"));
             let saved = tokio::task::spawn_blocking(move || mqstore(&[&"backup", &peer, &copy]));
             let saved = saved.await.unwrap();
             assert!(saved.err.contains("has replaced its set"), "{}", saved.err);

@@ -70,7 +70,7 @@ const HOUSES: &[House] = &[
         &[
             "tasks",
             "attach backup cold_reader deletion expiry rebuild successors unattached upload",
-            "cold_index listed proof",
+            "cold_check cold_index listed proof",
             "rounds",
             "set",
             "attachment store",

@@ -63,6 +63,9 @@ pub struct Description {
     /// The longest `reserve.time` of a topic, if it exceeds `retention_ms`.
     #[serde(default)]
     pub longest_reserve_time_ms: Option<u64>,
+    /// An operator has given up the cold objects that were dropped before this time, or 0.
+    #[serde(default)]
+    pub freed_until_ms: i64,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -32,6 +32,8 @@ mod upload;
 use raftmq_bucket::BucketError;
 use raftmq_store::StoreError;
 
+use crate::cold_check::CheckError;
+
 pub use format::Description;
 pub(crate) use leader::run;
 pub use limits::too_many_objects;
@@ -57,6 +59,15 @@ pub enum BackupError {
     /// Any other reason, as a sentence for the operator.
     #[error("{0}")]
     Other(String),
+}
+
+impl From<CheckError> for BackupError {
+    fn from(error: CheckError) -> Self {
+        match error {
+            CheckError::Bucket(error) => Self::Bucket(error),
+            CheckError::Damaged { name, why } => Self::Damaged { name, why },
+        }
+    }
 }
 
 type Result<T> = std::result::Result<T, BackupError>;

@@ -1,6 +1,5 @@
 //! Reads the backup of one set for a restore. Nothing here writes to the bucket.
 
-mod cold_check;
 mod detour;
 mod survey;
 mod verify;
@@ -129,7 +128,9 @@ impl Backup {
     /// [`Self::ranges`] lies behind that time.
     pub fn cold_objects_from_ms(&self, description: &Description) -> Option<i64> {
         let (newest_ms, delay_ms) = (self.newest_ms()?, description.deletion_delay_ms?);
-        let from_ms = newest_ms.saturating_sub_unsigned(delay_ms);
+        let from_ms = newest_ms
+            .saturating_sub_unsigned(delay_ms)
+            .max(description.freed_until_ms);
         (from_ms > *self.ranges().first()?.start()).then_some(from_ms)
     }
 

@@ -235,6 +235,7 @@ impl Session {
             adopted: settings.adopt.of(&self.writer.folder.cluster_id),
             retention_ms: Retention::of_settings(&settings).default_ms,
             deletion_delay_ms: Some(self.deletion_delay_ms()),
+            freed_until_ms: Freed::of(replica.state()).until_ms,
             cluster: Some(replica.cluster_name().to_owned()),
             members: Vec::from_iter(role.members.iter().map(|one| one.client_addr.clone())),
             ..self.description.lock().clone()

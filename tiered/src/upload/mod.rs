@@ -8,8 +8,10 @@
 //! stops at any of these steps leaves nothing but orphans. A leader that lacks the next segment waits: it hands
 //! over to a member that has the segment, or fetches it. If no member has it, the set trims past it, which notes a hole.
 //!
-//! The leader also uploads objects again that the bucket has lost before their segment has left the disks ([`repair`]).
+//! The leader also uploads objects again that the bucket has lost or damaged before their segment has left the disks ([`check`],
+//! [`repair`]).
 
+mod check;
 mod plan;
 mod repair;
 mod write;
@@ -77,9 +79,11 @@ pub(crate) async fn run(set: Arc<TieredSet>) {
         abandoned: Vec::new(),
         failed_repair: None,
     };
+    let mut checker = check::Checker::new();
     loop {
         let interval = set.settings().upload_interval;
         let poll = interval.min(LONGEST_POLL);
+        checker.step(&set, &store).await;
         uploader.repair_lost_range().await;
         let Some(writer) = set.writer().filter(|_| set.untiered_bytes() > 0) else {
             uploader.note_idle();
@@ -152,7 +156,7 @@ impl Uploader<'_> {
             return;
         };
         let _one_set_at_a_time = self.store.uploading.lock().await;
-        if let Err(error) = repair::range(self.set, &writer, start).await {
+        if let Err(error) = repair::range(self.set, &writer, start, &[]).await {
             tracing::warn!(%error, position = start, "the lost objects of a segment were not uploaded again");
             self.failed_repair = Some(clock::now());
         }

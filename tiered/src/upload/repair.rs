@@ -1,4 +1,4 @@
-//! Uploads the lost objects of a range again, while the local log still has it.
+//! Uploads the lost and damaged objects of a range again, while the local log still has it.
 //!
 //! The manifest does not change, so the objects need their old names and bytes. The range is planned again as its index describes
 //! it. The result counts only if the root of the new index has the checksum that the manifest lists, which covers all other bytes.
@@ -23,8 +23,13 @@ use crate::names::ObjectName;
 use crate::proof::{self, Deletable};
 use crate::set::{TieredSet, Writer};
 
-/// Repairs the listed range that begins at `start`.
-pub(super) async fn range(set: &TieredSet, writer: &Writer, start: u64) -> Result<(), UploadError> {
+/// Repairs the listed range that begins at `start`: its missing objects, and the `damaged` ones.
+pub(super) async fn range(
+    set: &TieredSet,
+    writer: &Writer,
+    start: u64,
+    damaged: &[String],
+) -> Result<(), UploadError> {
     let ranges = set.replica.state().cold_ranges();
     let Ok(nth) = ranges.binary_search_by_key(&start, |range| range.start) else {
         return Ok(());
@@ -39,7 +44,10 @@ pub(super) async fn range(set: &TieredSet, writer: &Writer, start: u64) -> Resul
         .ok_or(UploadError::Outdated)?
         .probe;
     bucket.get_range(&probe, 0..1).await?;
-    let lost = Listing::new(bucket).missing(range).await?;
+    let mut lost = Listing::new(bucket).missing(range).await?;
+    let is_damaged = |name: &&String| damaged.contains(name) && !lost.contains(&name.as_str());
+    let damaged = Vec::from_iter(range.names().filter(is_damaged).map(String::as_str));
+    lost.extend(damaged);
     if lost.is_empty() {
         return Ok(());
     }

@@ -92,6 +92,42 @@ async fn lost_objects_are_uploaded_again_while_their_segments_are_local() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn old_objects_are_read_and_repaired_before_their_segments_leave_the_disk() {
+    let often = |config: &mut Config| {
+        unexpired(config);
+        config.upload_interval_ms = 10;
+    };
+    let machines = Machines::start(1, often, Some(Gate::Open)).await;
+    machines.send(0, "T", 0..30).await;
+    machines.upload_all(0).await;
+    let (set, ranges) = (machines.set(0), machines.set(0).state().cold_ranges());
+    let names = [
+        &ranges[0].data[0].name,
+        &ranges[1].index.name,
+        &ranges[2].data[0].name,
+    ];
+    let paths = names.map(|name| machines.shared_dir.path().join(name));
+    let read_all = || paths.each_ref().map(|path| std::fs::read(path).ok());
+    let before = read_all();
+    for path in &paths[..2] {
+        let mut bytes = std::fs::read(path).unwrap();
+        let middle = bytes.len() / 2;
+        bytes[middle] ^= 1;
+        std::fs::write(path, bytes).unwrap();
+    }
+    std::fs::remove_file(&paths[2]).unwrap();
+    let is_back = || async { read_all()[2] == before[2] };
+    eventually("the lost object is back long before the trim", is_back).await;
+    let is_old = || async { set.now_ms() > ranges[2].newest_ms + 3_600 };
+    eventually("the objects are not fresh any more", is_old).await;
+
+    (machines.change_setting("fileReservedTime=0".to_owned())).await;
+    let has_trimmed = || async { set.state().trim_to() >= ranges[2].end };
+    eventually("the segments leave the disk", has_trimmed).await;
+    assert!(read_all() == before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_replacement_in_the_backup_counts_only_when_it_can_be_read() {
     let machines = Machines::start(1, unexpired, Some(Gate::Open)).await;
     let progress = &machines.set(0).tiered.backup;

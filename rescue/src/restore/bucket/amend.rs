@@ -98,9 +98,10 @@ fn lost_pending(lost: &BTreeMap<u64, Pending>) -> Option<String> {
     });
     let halves = lost.len() - delayed;
     (!lost.is_empty()).then(|| {
+        // A message that the set had moved may still be pending at its old position.
         format!(
-            "{delayed} delayed messages{times} and {halves} half messages are lost, because they were pending and no intact \
-            object has them"
+            "up to {delayed} delayed messages{times} and {halves} half messages are lost, because they were pending in a damaged \
+            object"
         )
     })
 }

@@ -64,7 +64,7 @@ impl Skipped {
             }
         }
         if pending > 0 {
-            text += &format!("\n  delayed and half messages: {pending}");
+            text += &format!("\n  delayed and half messages: up to {pending}");
         }
         text + "\n  A queue without a later message may have lost its last messages, which cannot be counted."
     }

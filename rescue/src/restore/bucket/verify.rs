@@ -91,6 +91,9 @@ fn summary(verified: &Verified) -> String {
     let detour = plan.detour.as_ref();
     let how = match detour.is_some_and(|one| one.stops_early || !one.gaps.is_empty()) {
         true => ", but only with --skip-damaged",
+        false if detour.is_some() => {
+            ". That needs --skip-damaged if a damaged object has a pending delayed or half message"
+        }
         false => "",
     };
     let reaches = time::show(plan.reaches_ms);

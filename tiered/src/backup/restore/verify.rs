@@ -9,9 +9,10 @@ use futures_util::future::join_all;
 use raftmq_bucket::Bucket;
 use raftmq_store::manifest::{ColdRange, ManifestRows, Replay};
 
-use super::{Backup, Plan, batches, cold_check};
+use super::{Backup, Plan, batches};
 use crate::backup::names::{Key, Piece, Start, Stored};
 use crate::backup::{BackupError, Result, format};
+use crate::cold_check;
 
 /// The most rounds. A round reads only the objects that no earlier one has found intact.
 const ROUNDS: usize = 4;
@@ -252,7 +253,11 @@ impl Check {
         if range.names().all(|name| self.intact_cold.contains(name)) {
             return Ok(());
         }
-        let mut blocks = found.note(cold_check::index(bucket, range).await)?;
+        let mut blocks = found.note(
+            cold_check::index(bucket, range)
+                .await
+                .map_err(BackupError::from),
+        )?;
         if blocks.is_some() && self.intact_cold.insert(range.index.name.clone()) {
             self.bytes += range.index.bytes;
         }
@@ -262,7 +267,7 @@ impl Check {
             }
             let own = blocks.as_mut().and_then(|all| all.remove(&object.number));
             let read = cold_check::data(bucket, object, own.unwrap_or_default()).await;
-            if found.note(read)?.is_some() && blocks.is_some() {
+            if found.note(read.map_err(BackupError::from))?.is_some() && blocks.is_some() {
                 self.intact_cold.insert(object.name.clone());
                 self.bytes += object.bytes;
             }

@@ -6,11 +6,41 @@ use bytes::Bytes;
 use raftmq_bucket::{Bucket, BucketError};
 use raftmq_store::manifest::{ColdRange, DataObject};
 
-use crate::backup::{BackupError, Result};
 use crate::format::{self, Directory, Extent, MAX_EXTENT_LEN, QueuePage, Root};
 
 /// One request fetches neighbouring extents of up to so many bytes.
 const READ_BYTES: u64 = 8 << 20;
+
+/// The reason why an object is not known to be intact.
+#[derive(Debug)]
+pub enum CheckError {
+    Bucket(BucketError),
+    Damaged { name: String, why: &'static str },
+}
+
+type Result<T> = std::result::Result<T, CheckError>;
+
+/// Returns the names of the lost and damaged objects of a range. Behind a damaged index, damage of the others may go unnoticed.
+pub async fn damaged_objects(
+    bucket: &dyn Bucket,
+    range: &ColdRange,
+) -> std::result::Result<Vec<String>, BucketError> {
+    let mut names = Vec::new();
+    let mut note = |error| match error {
+        CheckError::Bucket(error) => Err(error),
+        CheckError::Damaged { name, .. } => {
+            names.push(name);
+            Ok(())
+        }
+    };
+    let read = index(bucket, range).await;
+    let mut blocks = read.or_else(|error| note(error).map(|()| BTreeMap::new()))?;
+    for object in &range.data {
+        let own = blocks.remove(&object.number).unwrap_or_default();
+        data(bucket, object, own).await.or_else(&mut note)?;
+    }
+    Ok(names)
+}
 
 /// Returns the blocks of each data object, by its number.
 pub async fn index(bucket: &dyn Bucket, range: &ColdRange) -> Result<BTreeMap<u8, Vec<Extent>>> {
@@ -46,9 +76,9 @@ pub async fn data(bucket: &dyn Bucket, object: &DataObject, mut blocks: Vec<Exte
     visit(bucket, &object.name, blocks, |_, _| Ok(())).await
 }
 
-fn damaged(name: &str, why: &'static str) -> BackupError {
+fn damaged(name: &str, why: &'static str) -> CheckError {
     let name = name.to_owned();
-    BackupError::Damaged { name, why }
+    CheckError::Damaged { name, why }
 }
 
 /// Fetches the bytes that these extents cover. They are sorted, and there is at least one.
@@ -61,7 +91,7 @@ async fn fetch(bucket: &dyn Bucket, name: &str, extents: &[Extent]) -> Result<By
     bucket.get_range(name, range).await.map_err(|e| match e {
         BucketError::NotFound(_) => damaged(name, "is lost"),
         BucketError::WrongSize(_) => damaged(name, "has a wrong size"),
-        error => error.into(),
+        error => CheckError::Bucket(error),
     })
 }
 

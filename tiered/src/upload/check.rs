@@ -1,0 +1,94 @@
+//! Finds lost and damaged cold objects while the local log can still replace them.
+
+use std::time::{Duration, Instant};
+
+use raftmq_raft::environment::clock;
+use raftmq_store::manifest::ColdRange;
+
+use super::{REPAIR_PAUSE, repair};
+use crate::attachment::Attachment;
+use crate::cold_check::damaged_objects;
+use crate::listed::{Depth, LONGEST_CHECK};
+use crate::set::{TieredSet, Writer};
+use crate::store::TieredStore;
+
+/// The upload intervals between two listings of all ranges that are still local: an hour by default.
+const LISTING_PAUSE: u32 = 360;
+
+pub(super) struct Checker {
+    listed_at: Instant,
+    failed_at: Option<Instant>,
+}
+
+impl Checker {
+    pub(super) fn new() -> Self {
+        Self {
+            listed_at: clock::now(),
+            failed_at: None,
+        }
+    }
+
+    /// Lists the local ranges if that is due, and reads the next one for which a trim waits.
+    pub(super) async fn step(&mut self, set: &TieredSet, store: &TieredStore) {
+        let Some(writer) = set.writer() else {
+            return;
+        };
+        let intervals =
+            |count| -> Duration { set.settings().upload_interval.saturating_mul(count) };
+        let state = set.replica.state();
+        if clock::since(self.listed_at) >= intervals(LISTING_PAUSE) {
+            // This notes a lost object for its repair. The next trim reports a failure.
+            let all = (state.tiered_up_to(), Depth::Listed);
+            set.verify_within(all, LONGEST_CHECK).await;
+            self.listed_at = clock::now();
+        }
+        let (from, wanted) = (state.trim_to(), set.reading.lock().wanted);
+        let is_paused = |at: Instant| clock::since(at) < intervals(REPAIR_PAUSE);
+        if wanted <= from || self.failed_at.is_some_and(is_paused) {
+            return;
+        }
+        let ranges = state.cold_ranges();
+        let local = &ranges[ranges.partition_point(|range| range.end <= from)..];
+        let is_local = |name: &String| local.iter().any(|range| range.index.name == *name);
+        set.reading.lock().intact.retain(is_local);
+        let mut due = local.iter().take_while(|range| range.start < wanted);
+        let Some(range) = due.find(|range| set.needs_reading(range)) else {
+            return;
+        };
+        let _one_set_at_a_time = store.uploading.lock().await;
+        let error = make_intact(set, &writer, range).await.err();
+        self.failed_at = error.is_some().then(clock::now);
+        let mut reading = set.reading.lock();
+        if error.is_none() {
+            reading.intact.insert(range.index.name.clone());
+        }
+        reading.error = error;
+    }
+}
+
+/// Reads the objects of a range, and uploads the damaged ones again.
+async fn make_intact(set: &TieredSet, writer: &Writer, range: &ColdRange) -> Result<(), String> {
+    let read = async || {
+        let found = damaged_objects(writer.bucket.as_ref(), range).await;
+        found.map_err(|error| format!("the objects of its oldest segment cannot be read: {error}"))
+    };
+    let unrepaired = |name: &str, why: &dyn std::fmt::Display| {
+        let id = Attachment::of(set.replica.state()).map(|one| one.id);
+        format!(
+            "the object {name} is damaged, and was not replaced: {why}. Put it back, or set tieredStoreAbandon={}, which gives up \
+             all messages that exist only in the bucket and uploads the local log again",
+            id.unwrap_or_default()
+        )
+    };
+    let mut damaged = read().await?;
+    // The first repair may only restore the index, which shows the damage of the others.
+    for _ in 0..2 {
+        let Some(name) = damaged.first() else {
+            break;
+        };
+        let repaired = repair::range(set, writer, range.start, &damaged).await;
+        repaired.map_err(|error| unrepaired(name, &error))?;
+        damaged = read().await?;
+    }
+    (damaged.first()).map_or(Ok(()), |name| Err(unrepaired(name, &"it is damaged again")))
+}
