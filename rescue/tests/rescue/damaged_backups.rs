@@ -157,6 +157,30 @@ async fn a_damaged_piece_costs_nothing_that_the_cold_objects_or_other_pieces_hav
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn damage_right_behind_a_start_does_not_cost_the_segment_before_it() {
+    let (bucket, mut sent) = (TestBucket::new(), Vec::new());
+    let one = One::start(&bucket).await;
+    one.fill_and_tier(&mut sent).await;
+    let (id, position) = (one.cluster_id(), one.service().set().replica.local_start());
+    let first_behind = sent.len() - 1;
+    let lists_segment = format!(r#""end":{position},"#);
+    let mut damaged = objects_with(&bucket.path(), ".log", &lists_segment);
+    damaged.extend(objects_with(&bucket.path(), ".log", &sent[first_behind]));
+    send_apart(&one, &mut sent, 2).await;
+    one.stop().await;
+    damaged.extend(bucket.objects(&id, ".spare"));
+    for object in std::collections::BTreeSet::from_iter(damaged) {
+        std::fs::remove_file(object).unwrap();
+    }
+
+    let (ran, dir) = bucket.restore(&[SKIP]).await;
+    ran.good();
+    let new = One::start_in(dir, |config| bucket.with(config)).await;
+    sent.remove(first_behind);
+    assert_has(&new.client, &sent, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_the_damaged_parts_are_skipped_and_only_on_request() {
     let (bucket, mut sent) = (TestBucket::new(), Vec::new());
     let one = One::start(&bucket).await;

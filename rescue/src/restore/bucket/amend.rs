@@ -80,7 +80,7 @@ impl Copied<'_> {
         }
         for hole in state.holes().iter().filter(|_| !self.skipped.is_empty()) {
             self.notes.push(format!(
-                "the restored set has no cold objects for the positions {} to {}",
+                "all messages between the positions {} and {} are lost, too, because no intact entry lists their cold objects",
                 hole.start, hole.end
             ));
         }

@@ -101,17 +101,23 @@ impl Backup {
         damaged: &BTreeSet<Key>,
         skips: bool,
     ) -> Option<(Start, usize, Vec<Gap>)> {
+        let is_old_enough = |start: &Start, stretch: &Stretch<'_>| {
+            start.time_ms.min(stretch.last.time_ms) <= until_ms
+        };
+        let start_in = |stretch: &Stretch<'_>, has_gaps: bool| {
+            let spares = self.spares_in(stretch, damaged);
+            let mut spares = spares.filter(|start| is_old_enough(start, stretch));
+            let regular = start_for(stretch, until_ms);
+            match has_gaps {
+                // The oldest spare has the fewest pending messages before it.
+                false => regular.or_else(|| spares.next()),
+                // A log with gaps is read several times, so it should be short.
+                true => spares.chain(regular).max_by_key(|s| (s.is_complete, s.at)),
+            }
+        };
         let mut gaps = Vec::new();
         for (nth, stretch) in stretches.iter().enumerate() {
-            let is_old_enough = |start: &Start| start.time_ms.min(stretch.last.time_ms) <= until_ms;
-            let mut spares = self.spares_in(stretch, damaged).filter(is_old_enough);
-            let regular = start_for(stretch, until_ms);
-            let start = match gaps.is_empty() {
-                // The oldest spare has the fewest pending messages before it.
-                true => regular.or_else(|| spares.next()),
-                // A log with gaps is read several times, so it should be short.
-                false => spares.chain(regular).max_by_key(|s| (s.is_complete, s.at)),
-            };
+            let start = start_in(stretch, !gaps.is_empty());
             if let Some(start) = start {
                 return Some((start, nth + 1, gaps));
             }
@@ -121,12 +127,20 @@ impl Backup {
             let in_gap = self.catalog.starts.iter().filter(|start| {
                 between.contains(&start.at.index) && start.is_complete && is_sound(start, damaged)
             });
-            if let Some(start) = in_gap.copied().rfind(is_old_enough) {
+            let to_older = older
+                .filter(|older| older.last_term <= first.last_term)
+                .and_then(|older| {
+                    self.gap((older.to.index, older.end), Some(older.time_ms), first)
+                });
+            // A start in the gap relies on cold objects that the skipped entries may have listed. An older one does not.
+            let has_older_start = to_older.is_some()
+                && start_in(&stretches[nth + 1], true).is_some_and(|start| start.is_complete);
+            let in_gap = in_gap.copied().rfind(|start| is_old_enough(start, stretch));
+            if let Some(start) = in_gap.filter(|_| !has_older_start) {
                 gaps.push(self.gap((start.at.index, start.position()), None, first)?);
                 return Some((start, nth + 1, gaps));
             }
-            let older = older.filter(|older| older.last_term <= first.last_term)?;
-            gaps.push(self.gap((older.to.index, older.end), Some(older.time_ms), first)?);
+            gaps.push(to_older?);
         }
         None
     }
