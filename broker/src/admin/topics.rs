@@ -16,7 +16,7 @@ use crate::names::{self, PopTopic};
 use crate::set::evidence::Confirmed;
 use crate::set::home_sets::HomeSets;
 use crate::set::new_queues::{self, NewQueues};
-use crate::set::{BrokerSet, fifo_sets};
+use crate::set::{BrokerSet, fewer_queues, fifo_sets};
 
 /// Queues of one topic. Each queue has files at every replica.
 pub const MAX_QUEUES: i32 = 65_536;
@@ -124,6 +124,14 @@ pub fn put(
         }
         if config.attributes.contains_key(DUPLICATE_WINDOW) {
             check_duplicate_window(set, &config.topic_name)?;
+        }
+        for (group, messages) in fewer_queues::unconsumed(set, &config) {
+            tracing::warn!(
+                topic = config.topic_name,
+                group,
+                messages,
+                "fewer read queues hide messages that a group has not consumed: raise readQueueNums again to deliver them"
+            );
         }
         queues.extend(NewQueues::of(set, &config, consumers));
         commands.extend(fifo_sets::with_change(set, &config));

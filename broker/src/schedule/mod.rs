@@ -25,6 +25,7 @@ use tokio::sync::Semaphore;
 use crate::message::copy;
 use crate::message::properties::{self, MAX_PROPERTIES};
 use crate::names;
+use crate::set::fewer_queues::delivery_queue;
 use crate::set::{BrokerSet, blocking};
 pub use batch::MAX_BATCH;
 use batch::{DueMessage, read_batch};
@@ -216,16 +217,17 @@ fn restore(
         );
         return DueMessage::Drop;
     };
-    if set.state().topic(topic).is_none() || names::is_send_forbidden(topic) {
+    let config = set.state().topic(topic);
+    let Some(config) = config.filter(|_| !names::is_send_forbidden(topic)) else {
         tracing::warn!(
             topic,
             position = record.physical_offset(),
             "a delayed message is deleted: its topic does not exist any more"
         );
         return DueMessage::Drop;
-    }
+    };
     let properties = delivered(record, set.now_ms());
-    let target = (topic, queue_id.max(0));
+    let target = (topic, delivery_queue(&config, queue_id));
     let message = copy(set.store_host, bytes, record, target, properties);
     // A refused message would delay all messages of the same proposal.
     match storable::message(&message, set.state().set_version()) {

@@ -12,6 +12,7 @@ use raftmq_store::commitlog::draft::PlacedMessage;
 use raftmq_store::sabotage::{self, Sabotage};
 
 use super::BrokerSet;
+use super::fewer_queues::delivery_queue;
 use crate::message::duplicates::is_equal;
 use crate::names::{SCHEDULE_TOPIC, TIMER_TOPIC};
 
@@ -131,7 +132,8 @@ impl BrokerSet {
                 && recent.is_of_present_topic(topic, position as u64)
                 && !state.timers().still_pending(vec![timer]).ok()?.is_empty();
             let queue_id = record.property(prop::REAL_QID)?.parse().ok();
-            queue_id.filter(|_| will_come)?
+            let config = state.topic(topic)?;
+            delivery_queue(&config, queue_id.filter(|_| will_come)?)
         } else {
             // The queues of a deleted topic are gone, so those of its successor do not point to the record.
             let (queue_id, offset) = (record.queue_id(), record.queue_offset());

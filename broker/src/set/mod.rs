@@ -18,6 +18,7 @@ pub mod duplicates;
 pub mod evidence;
 pub mod expiring;
 pub mod external;
+pub(crate) mod fewer_queues;
 pub mod fifo_sets;
 pub mod find_set;
 pub mod first_copy;

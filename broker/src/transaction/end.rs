@@ -18,6 +18,7 @@ use crate::names;
 use crate::set::BrokerSet;
 use crate::set::duplicates::Verdict;
 use crate::set::evidence::{Confirmed, confirmed};
+use crate::set::fewer_queues::delivery_queue;
 use crate::task::boxed;
 
 /// A producer's decision about its half message.
@@ -196,9 +197,9 @@ fn real(set: &BrokerSet, bytes: &Bytes, record: &StoredRecord<'_>) -> Result<New
     let Some((topic, queue)) = target(record) else {
         return Err(wrong("the half message names no topic or queue".to_owned()));
     };
-    if set.state().topic(topic).is_none() {
+    let Some(config) = set.state().topic(topic) else {
         return Err(wrong(format!("topic[{topic}] not exist")));
-    }
+    };
     let stored = record.properties();
     let mut dropped = vec![prop::TRAN_MSG, prop::TRANSACTION_CHECK_TIMES, DELIVERED];
     let (place, properties) = match due(set, record) {
@@ -211,7 +212,7 @@ fn real(set: &BrokerSet, bytes: &Bytes, record: &StoredRecord<'_>) -> Result<New
         None => {
             dropped.extend([prop::REAL_TOPIC, prop::REAL_QID]);
             let properties = properties::rebuild(stored, &dropped, &[]);
-            ((topic, queue), properties)
+            ((topic, delivery_queue(&config, queue)), properties)
         }
     };
     if properties.len() > MAX_PROPERTIES {

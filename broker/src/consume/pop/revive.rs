@@ -25,6 +25,7 @@ use crate::message::copy;
 use crate::message::properties::{self, MAX_PROPERTIES};
 use crate::names::PopTopic;
 use crate::set::creation::plain_topic;
+use crate::set::fewer_queues::delivery_queue;
 use crate::set::lookup::{ColdQueue, Queued, read_local};
 use crate::set::{BrokerSet, blocking};
 use crate::task::boxed;
@@ -300,7 +301,7 @@ impl Pops {
             let plain = || plain_topic(&name, queues, perm::READ | perm::WRITE);
             let config = known.map_or_else(plain, |known| TopicConfig::clone(&known));
             batch.missing.push(TopicConfig {
-                read_queue_nums: queues,
+                read_queue_nums: queues.max(config.read_queue_nums),
                 write_queue_nums: queues,
                 ..config
             });
@@ -349,7 +350,7 @@ fn rewrite(
     // A message that keeps its queue keeps its priority.
     let keeps_queue = set.config().separate_retry_queues && id.queue_id < topic.write_queue_nums;
     let queue_id = if keeps_queue { id.queue_id } else { 0 };
-    let target = (topic.topic_name.as_str(), queue_id);
+    let target = (topic.topic_name.as_str(), delivery_queue(topic, queue_id));
     let own = one.later(offset.saturating_sub(id.start));
     let tries = i32::from(!own.is_some_and(|own| own.suspended));
     Some(NewMessage {
