@@ -90,7 +90,7 @@ impl Clients {
     pub fn has_unsubscribed(&self, group: &str, topic: &str) -> bool {
         let tables = self.tables.read();
         let online = tables.consumers.get(group);
-        online.is_some_and(|g| !g.subscriptions.is_empty() && !g.subscriptions.contains_key(topic))
+        online.is_some_and(|g| !g.subscriptions.is_empty() && !g.subscriptions.has(topic))
     }
 
     /// Every producer group with its clients.

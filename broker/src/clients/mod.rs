@@ -15,9 +15,10 @@ pub mod lost;
 pub mod memberships;
 pub mod overview;
 pub mod sharing;
+mod subscriptions;
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
@@ -25,7 +26,7 @@ use std::time::{Duration, Instant};
 pub use lookup::Consumer;
 
 use ahash::{HashMap, HashMapExt, HashSet};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use raftmq_remoting::body::{
     Connection, ConsumeFromWhere, ConsumeType, ConsumerConnection, ConsumerData, HeartbeatData,
     MessageModel, ProducerConnection, SubscriptionData,
@@ -33,12 +34,12 @@ use raftmq_remoting::body::{
 use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::command::LanguageCode;
 
-use crate::filter::{BY_CLASS, BadFilter, MessageFilter, TagFilter, is_tag_type};
 use crate::random::random_below;
 use crate::set::BrokerSet;
 use line::Line;
 use memberships::{Events, Step, Wanted};
 use sharing::{Change, Feeds};
+use subscriptions::{Subscription, Subscriptions, subscription_bytes};
 
 /// Consumer groups, and producer groups, known at once.
 const MAX_GROUPS: usize = 200_000;
@@ -49,13 +50,6 @@ const MAX_BYTES: usize = 64 << 20;
 const MEMBER_BYTES: usize = 256;
 /// Bytes of a group without its name.
 const GROUP_BYTES: usize = 512;
-/// Bytes of a subscription without its texts.
-const SUBSCRIPTION_BYTES: usize = 512;
-/// Bytes of a tag or its hash without its text.
-const TAG_BYTES: usize = 48;
-
-/// How long a subscription lives that no client renews, as in RocketMQ.
-const SUBSCRIPTION_LIFE: Duration = Duration::from_secs(600);
 
 /// How often expired clients are removed.
 pub const SCAN: Duration = Duration::from_secs(10);
@@ -166,43 +160,6 @@ impl Client {
     }
 }
 
-/// A group's subscription to a topic.
-pub struct Subscription {
-    pub data: SubscriptionData,
-    pub version: i64,
-    /// The filter, if the expression is valid.
-    pub filter: Result<MessageFilter, BadFilter>,
-    seen: Mutex<Instant>,
-}
-
-/// Memory of a subscription with its filter, bytes.
-fn subscription_bytes(data: &SubscriptionData) -> usize {
-    let tags: usize = data.tags_set.iter().map(|t| t.len() + TAG_BYTES).sum();
-    let texts = data.topic.len() + 2 * data.sub_string.len() + data.expression_type.len();
-    SUBSCRIPTION_BYTES + texts + tags + data.code_set.len() * TAG_BYTES
-}
-
-impl Subscription {
-    fn new(data: SubscriptionData, seen: Instant) -> Self {
-        let filter = if data.class_filter_mode {
-            Err(BadFilter(BY_CLASS.to_owned()))
-        } else if !is_tag_type(&data.expression_type) {
-            MessageFilter::new(&data.expression_type, Some(&data.sub_string))
-        } else if matches!(data.sub_string.as_str(), "" | "*") {
-            Ok(MessageFilter::Tags(TagFilter::All))
-        } else {
-            let codes = data.code_set.iter().copied().collect();
-            Ok(MessageFilter::Tags(TagFilter::of_codes(codes)))
-        };
-        Self {
-            version: data.sub_version,
-            data,
-            filter,
-            seen: Mutex::new(seen),
-        }
-    }
-}
-
 impl ConsumerGroup {
     /// Whether a member's coming or going changes the list of members.
     fn is_changed_by(&self, client: &Client) -> bool {
@@ -218,15 +175,26 @@ impl ConsumerGroup {
 
     fn bytes(&self, name: &str) -> usize {
         let clients: usize = self.clients.values().map(Client::bytes).sum();
-        let subscriptions = self.subscriptions.values();
-        let subscriptions: usize = subscriptions.map(|s| subscription_bytes(&s.data)).sum();
-        GROUP_BYTES + name.len() + clients + subscriptions
+        GROUP_BYTES + name.len() + clients + self.subscriptions.bytes()
+    }
+
+    /// The connection whose subscriptions hold for a client that sends a heartbeat without any: its own, or else its
+    /// latest other one.
+    fn stated_before(&self, client: &Client) -> Option<&Client> {
+        let has_stated = |other: &&Client| !other.wants.is_empty();
+        let own = self.clients.get(&client.line.id()).filter(has_stated);
+        own.or_else(|| {
+            let others = self.clients.values().filter(has_stated);
+            others
+                .filter(|c| c.client_id == client.client_id && c.user() == client.user())
+                .max_by_key(|c| c.seen)
+        })
     }
 }
 
 struct ConsumerGroup {
     clients: HashMap<u64, Client>,
-    subscriptions: BTreeMap<String, Arc<Subscription>>,
+    subscriptions: Subscriptions,
     consume_type: ConsumeType,
     model: MessageModel,
     from_where: ConsumeFromWhere,
@@ -235,7 +203,8 @@ struct ConsumerGroup {
 /// The part of a consumer group that a pull needs.
 pub struct GroupView {
     pub model: MessageModel,
-    pub subscription: Option<Arc<Subscription>>,
+    /// The subscription of the member that pulls, and the version in which it is known.
+    pub subscription: Option<(Arc<Subscription>, i64)>,
 }
 
 /// The groups of one connection.
@@ -443,6 +412,8 @@ impl ClientTables {
         if entry.clients.is_empty() {
             freed += entry.bytes(group);
             self.consumers.remove(group);
+        } else {
+            entry.subscriptions.leave(line);
         }
         self.bytes = self.bytes.saturating_sub(freed);
         if let Some(groups) = self.lines.get_mut(&line) {
@@ -577,26 +548,26 @@ impl Clients {
             return Err(Full);
         }
         let mut client = seen.client();
-        if let Some(group) = known {
-            let before = group.clients.get(&seen.line());
-            if let Some(before) = before.filter(|b| b.client_id == seen.client_id) {
-                client.since_ms = before.since_ms;
-            }
-            client.wants = match before.filter(|_| keep_subscriptions) {
-                Some(before) => before.wants.clone(),
-                None => group.wanted(seen.line(), &data.subscription_data_set),
-            };
-        } else {
-            let wants = data.subscription_data_set.iter().map(Wanted::of);
-            client.wants = wants.collect();
+        let before = known.and_then(|group| group.clients.get(&seen.line()));
+        if let Some(before) = before.filter(|b| b.client_id == seen.client_id) {
+            client.since_ms = before.since_ms;
         }
         client.unit_mode = data.unit_mode;
-        let before = known.and_then(|group| group.clients.get(&seen.line()));
-        if let Some(before) = before.filter(|_| keep_subscriptions) {
-            client.subscribed = before.subscribed.clone();
-        } else if self.is_sharing() || client.line.is_shared() {
-            client.subscribed = data.subscription_data_set.as_slice().into();
+        let stated = data.subscription_data_set.as_slice();
+        let kept = known.filter(|_| keep_subscriptions);
+        let kept = kept.and_then(|group| group.stated_before(&client));
+        if let Some(kept) = kept {
+            (client.wants, client.subscribed) = (kept.wants.clone(), kept.subscribed.clone());
+        } else if !keep_subscriptions {
+            client.wants = match known {
+                Some(group) => group.wanted(seen.line(), stated),
+                None => stated.iter().map(Wanted::of).collect(),
+            };
+            if self.is_sharing() || client.line.is_shared() {
+                client.subscribed = stated.into();
+            }
         }
+        let inherits_from = kept.map(|c| c.line.id()).filter(|id| *id != seen.line());
         let mut more = match known {
             None => GROUP_BYTES + data.group_name.len(),
             Some(_) => 0,
@@ -608,11 +579,10 @@ impl Clients {
         };
         if !keep_subscriptions {
             // The next scan subtracts replaced subscriptions. An unchanged one adds nothing.
-            let news = data.subscription_data_set.iter().filter(|data| {
-                let old = known.and_then(|group| group.subscriptions.get(&data.topic));
-                old.is_none_or(|old| subscription_bytes(&old.data) < subscription_bytes(data))
-            });
-            more += news.map(subscription_bytes).sum::<usize>();
+            more += match known {
+                Some(group) => group.subscriptions.growth(seen.line(), stated),
+                None => Subscriptions::default().growth(seen.line(), stated),
+            };
         }
         tables.take(more)?;
         let groups = tables.lines.entry(seen.line()).or_default();
@@ -625,7 +595,7 @@ impl Clients {
             .entry(data.group_name)
             .or_insert_with(|| ConsumerGroup {
                 clients: HashMap::new(),
-                subscriptions: BTreeMap::new(),
+                subscriptions: Subscriptions::default(),
                 consume_type: data.consume_type,
                 model: data.message_model,
                 from_where: data.consume_from_where,
@@ -642,12 +612,12 @@ impl Clients {
             self.events.add(&group_name, &client, self.joined());
         }
         let other_left = previous.is_some_and(|p| was_other(&p) && group.is_changed_by(&p));
+        let (subscriptions, remote) = (&mut group.subscriptions, client.line.remote());
+        if let Some(from) = inherits_from {
+            subscriptions.inherit(from, seen.line(), remote);
+        }
         let changed = !keep_subscriptions
-            && subscribe(
-                &mut group.subscriptions,
-                data.subscription_data_set,
-                seen.now,
-            );
+            && subscriptions.state(seen.line(), remote, data.subscription_data_set);
         let mut members = match joined || other_left || changed {
             true => group.to_notify(),
             false => Vec::new(),
@@ -740,7 +710,7 @@ impl Clients {
         self.notify_groups(changed);
     }
 
-    /// Removes clients without heartbeats, and subscriptions that no client renews.
+    /// Removes clients without heartbeats.
     pub fn expire(&self, now: Instant) {
         let limit = Duration::from_millis(self.set.config().channel_expired_ms);
         self.expire_unconfirmed(now, limit);
@@ -761,13 +731,7 @@ impl Clients {
             self.remove_line(client.line.id(), Step::Silent);
             client.line.close("no heartbeat");
         }
-        let mut tables = self.tables.write();
-        for group in tables.consumers.values_mut() {
-            group
-                .subscriptions
-                .retain(|_, s| now.duration_since(*s.seen.lock()) <= SUBSCRIPTION_LIFE);
-        }
-        tables.count();
+        self.tables.write().count();
     }
 
     /// Connections of producers and of consumers, by kind.
@@ -799,13 +763,19 @@ impl Clients {
         (producers, consumers)
     }
 
-    /// The group as a pull needs it; None: no consumer of the group is online.
-    pub fn group_view(&self, group: &str, topic: &str) -> Option<GroupView> {
+    /// The group as a pull from `remote` with this version of its subscription needs it; None: no consumer of the group is online.
+    pub fn group_view(
+        &self,
+        group: &str,
+        topic: &str,
+        remote: SocketAddr,
+        version: i64,
+    ) -> Option<GroupView> {
         let tables = self.tables.read();
         let group = tables.consumers.get(group)?;
         Some(GroupView {
             model: group.model,
-            subscription: group.subscriptions.get(topic).cloned(),
+            subscription: group.subscriptions.for_pull(topic, remote, version),
         })
     }
 
@@ -834,7 +804,7 @@ impl Clients {
         let subscribed = tables
             .consumers
             .iter()
-            .filter(|(_, g)| g.subscriptions.contains_key(topic));
+            .filter(|(_, g)| g.subscriptions.has(topic));
         subscribed.map(|(name, _)| name.clone()).collect()
     }
 
@@ -854,8 +824,8 @@ impl Clients {
             message_model: group.model,
             subscription_table: group
                 .subscriptions
-                .iter()
-                .map(|(t, s)| (t.clone(), s.data.clone()))
+                .topics()
+                .filter_map(|t| Some((t.clone(), group.subscriptions.get(t)?.data.clone())))
                 .collect(),
         })
     }
@@ -868,37 +838,6 @@ impl Clients {
         connection_set.sort();
         Some(ProducerConnection { connection_set })
     }
-}
-
-/// Merges a client's subscriptions into its group's; true when the group's changed.
-fn subscribe(
-    subscriptions: &mut BTreeMap<String, Arc<Subscription>>,
-    wanted: Vec<SubscriptionData>,
-    now: Instant,
-) -> bool {
-    let mut changed = false;
-    let topics: HashSet<String> = wanted.iter().map(|s| s.topic.clone()).collect();
-    for data in wanted {
-        if let Some(old) = subscriptions.get(&data.topic)
-            && old.data == data
-        {
-            *old.seen.lock() = now;
-            continue;
-        }
-        let newer = match subscriptions.get(&data.topic) {
-            None => {
-                changed = true;
-                true
-            }
-            Some(old) => data.sub_version >= old.version,
-        };
-        if newer {
-            subscriptions.insert(data.topic.clone(), Arc::new(Subscription::new(data, now)));
-        }
-    }
-    let before = subscriptions.len();
-    subscriptions.retain(|topic, _| topics.contains(topic));
-    changed || subscriptions.len() != before
 }
 
 /// Removes clients without heartbeats; for the life of the set.

@@ -30,7 +30,7 @@ impl Clients {
                 protocols: clients.map(|client| client.line.protocol()).collect(),
                 consume_type: group.consume_type,
                 model: group.model,
-                topics: group.subscriptions.keys().cloned().collect(),
+                topics: group.subscriptions.topics().cloned().collect(),
             };
             (name.clone(), online)
         });

@@ -2,6 +2,7 @@
 
 use super::line::Notice;
 use super::*;
+use crate::filter::{BY_CLASS, BadFilter, MessageFilter, TagFilter};
 
 fn data(topic: &str, expression: &str, version: i64) -> SubscriptionData {
     SubscriptionData {
@@ -115,53 +116,49 @@ fn a_connection_is_known_by_its_last_name_alone() {
 
 #[test]
 fn subscriptions_merge() {
-    let now = Instant::now();
-    let mut table = BTreeMap::new();
-    assert!(
-        subscribe(&mut table, vec![data("T", "*", 1)], now),
-        "a new topic"
-    );
-    assert!(
-        !subscribe(&mut table, vec![data("T", "*", 1)], now),
-        "nothing new"
-    );
-    assert!(
-        !subscribe(&mut table, vec![data("T", "a", 5)], now),
-        "a newer version is no membership change"
-    );
-    assert_eq!(table["T"].version, 5);
-    subscribe(&mut table, vec![data("T", "*", 2)], now);
-    assert_eq!(table["T"].version, 5, "an older one does not replace it");
-    assert!(
-        subscribe(&mut table, vec![data("U", "*", 1)], now),
-        "T is gone, U is new"
-    );
-    assert!(!table.contains_key("T"));
+    let mut table = Subscriptions::default();
+    let mut state = |line, all| {
+        let changed = table.state(line, DUMB.remote(), all);
+        (changed, table.get("T").map(|one| one.data.sub_version))
+    };
+    assert_eq!(state(1, vec![data("T", "*", 1)]), (true, Some(1)));
+    assert_eq!(state(1, vec![data("T", "*", 1)]), (false, Some(1)));
+    // Another filter is no change of the membership.
+    assert_eq!(state(2, vec![data("T", "a", 5)]), (false, Some(5)));
+    assert_eq!(state(1, vec![data("T", "*", 2)]), (false, Some(5)));
+    // A member's latest statement counts, also if its clock has gone back.
+    assert_eq!(state(2, vec![data("T", "*", 3)]), (false, Some(3)));
+    assert_eq!(state(2, vec![data("U", "*", 1)]), (true, Some(2)));
+    assert_eq!(state(1, vec![data("U", "*", 1)]), (true, None));
+    assert_eq!(table.growth(1, &[data("U", "*", 9)]), 0);
+    table.leave(1);
+    assert!(table.has("U"));
+    table.leave(2);
+    assert_eq!((table.is_empty(), table.bytes()), (true, 0));
 }
 
 #[test]
 fn filters_of_subscriptions() {
-    let now = Instant::now();
     assert_eq!(
-        Subscription::new(data("T", "*", 1), now).filter,
+        Subscription::new(data("T", "*", 1)).filter,
         Ok(MessageFilter::Tags(TagFilter::All))
     );
     let sql = |text| SubscriptionData {
         expression_type: "SQL92".into(),
         ..data("T", text, 1)
     };
-    assert!(Subscription::new(sql("a > 1"), now).filter.is_ok());
-    assert!(Subscription::new(sql("a >"), now).filter.is_err());
+    assert!(Subscription::new(sql("a > 1")).filter.is_ok());
+    assert!(Subscription::new(sql("a >")).filter.is_err());
     let by_class = SubscriptionData {
         class_filter_mode: true,
         ..data("T", "org.example.MyFilter", 1)
     };
-    let refused = Subscription::new(by_class, now).filter;
+    let refused = Subscription::new(by_class).filter;
     assert_eq!(refused, Err(BadFilter(BY_CLASS.to_owned())));
     let mut tags = data("T", "a", 1);
     tags.code_set.insert(97);
     assert_eq!(
-        Subscription::new(tags, now).filter,
+        Subscription::new(tags).filter,
         Ok(MessageFilter::Tags(TagFilter::of_codes(vec![97])))
     );
 }

@@ -89,6 +89,7 @@ mod shared_clients;
 mod short_disk;
 mod short_disks_in_turn;
 mod start;
+mod subscriptions;
 mod successors;
 mod surveys;
 mod tiered_attachment;

@@ -105,7 +105,8 @@ impl Pulls {
             Selector::Expression(kind, text) => return check.filter(kind, text.as_deref()),
             Selector::Subscribed(version) => *version,
         };
-        let Some(online) = self.clients.group_view(check.group, check.topic) else {
+        let online = (self.clients).group_view(check.group, check.topic, check.consumer, version);
+        let Some(online) = online else {
             let remark = format!("the consumer's group info not exist{FAQ}");
             return Err(ConsumerRefusal::new(Reason::NoSubscription, remark));
         };
@@ -117,11 +118,11 @@ impl Pulls {
             let kind = ForbiddenType::Broadcasting;
             return Err(ConsumerRefusal::forbidden(kind, remark));
         }
-        let Some(subscription) = online.subscription else {
+        let Some((subscription, known_version)) = online.subscription else {
             let remark = format!("the consumer's subscription not exist{FAQ}");
             return Err(ConsumerRefusal::new(Reason::NoSubscription, remark));
         };
-        if subscription.version < version {
+        if known_version < version {
             let remark = "the consumer's subscription not latest";
             return Err(ConsumerRefusal::new(Reason::OldSubscription, remark));
         }

@@ -1,0 +1,215 @@
+//! The subscriptions of a consumer group. Each one lasts as long as a member that has stated it.
+//!
+//! Members disagree while an application is rolled out. Then each pulls with its own filter, because an offset passes for
+//! good what a filter leaves out. Versions cannot settle that: they come from the clients' clocks, in ms or in ns.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use ahash::{HashMap, HashSet};
+use raftmq_remoting::body::SubscriptionData;
+
+use crate::filter::{BY_CLASS, BadFilter, MessageFilter, TagFilter, is_tag_type};
+
+/// Bytes of a subscription without its texts.
+const SUBSCRIPTION_BYTES: usize = 512;
+/// Bytes of a tag or its hash without its text.
+const TAG_BYTES: usize = 48;
+/// Bytes of the note that a member has stated a subscription.
+const STATEMENT_BYTES: usize = 56;
+
+/// A subscription to a topic.
+#[derive(Clone)]
+pub struct Subscription {
+    /// It has the highest version that a member has stated for this filter.
+    pub data: SubscriptionData,
+    /// The filter, if the expression is valid.
+    pub filter: Result<MessageFilter, BadFilter>,
+}
+
+/// Memory of a subscription with its filter, bytes.
+pub(super) fn subscription_bytes(data: &SubscriptionData) -> usize {
+    let tags: usize = data.tags_set.iter().map(|t| t.len() + TAG_BYTES).sum();
+    let texts = data.topic.len() + 2 * data.sub_string.len() + data.expression_type.len();
+    SUBSCRIPTION_BYTES + texts + tags + data.code_set.len() * TAG_BYTES
+}
+
+impl Subscription {
+    pub(super) fn new(data: SubscriptionData) -> Self {
+        let filter = if data.class_filter_mode {
+            Err(BadFilter(BY_CLASS.to_owned()))
+        } else if !is_tag_type(&data.expression_type) {
+            MessageFilter::new(&data.expression_type, Some(&data.sub_string))
+        } else if matches!(data.sub_string.as_str(), "" | "*") {
+            Ok(MessageFilter::Tags(TagFilter::All))
+        } else {
+            let codes = data.code_set.iter().copied().collect();
+            Ok(MessageFilter::Tags(TagFilter::of_codes(codes)))
+        };
+        Self { data, filter }
+    }
+}
+
+/// How one member has stated a subscription.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Statement {
+    version: i64,
+    remote: SocketAddr,
+}
+
+/// One filter for a topic, with the members that have stated it, by connection.
+struct Variant {
+    subscription: Arc<Subscription>,
+    members: HashMap<u64, Statement>,
+}
+
+impl Variant {
+    fn has_filter_of(&self, other: &SubscriptionData) -> bool {
+        let own = &self.subscription.data;
+        own.sub_string == other.sub_string
+            && own.expression_type == other.expression_type
+            && own.code_set == other.code_set
+            && own.class_filter_mode == other.class_filter_mode
+    }
+
+    fn insert(&mut self, line: u64, statement: Statement) {
+        if self.members.insert(line, statement) != Some(statement) {
+            self.update_version();
+        }
+    }
+
+    /// Returns whether other members are left.
+    fn remove(&mut self, line: u64) -> bool {
+        if self.members.remove(&line).is_some() {
+            self.update_version();
+        }
+        !self.members.is_empty()
+    }
+
+    fn update_version(&mut self) {
+        let highest = self.members.values().map(|one| one.version).max();
+        if let Some(version) = highest.filter(|v| *v != self.subscription.data.sub_version) {
+            Arc::make_mut(&mut self.subscription).data.sub_version = version;
+        }
+    }
+}
+
+fn newest(variants: &[Variant]) -> Option<&Arc<Subscription>> {
+    let all = variants.iter().map(|variant| &variant.subscription);
+    all.max_by_key(|subscription| subscription.data.sub_version)
+}
+
+/// The subscriptions of a group's present members, by topic.
+#[derive(Default)]
+pub(super) struct Subscriptions(BTreeMap<String, Vec<Variant>>);
+
+impl Subscriptions {
+    /// Replaces all subscriptions of a member. Returns whether the group has got or lost a topic.
+    pub fn state(&mut self, line: u64, remote: SocketAddr, all: Vec<SubscriptionData>) -> bool {
+        let named: HashSet<&str> = all.iter().map(|data| data.topic.as_str()).collect();
+        let mut changed = self.withdraw(line, |topic| !named.contains(topic));
+        for data in all {
+            let variants = self.0.entry(data.topic.clone()).or_default();
+            changed |= variants.is_empty();
+            variants.retain_mut(|variant| variant.has_filter_of(&data) || variant.remove(line));
+            let version = data.sub_version;
+            let statement = Statement { version, remote };
+            match variants.iter_mut().find(|one| one.has_filter_of(&data)) {
+                Some(variant) => variant.insert(line, statement),
+                None => variants.push(Variant {
+                    subscription: Arc::new(Subscription::new(data)),
+                    members: HashMap::from_iter([(line, statement)]),
+                }),
+            }
+        }
+        changed
+    }
+
+    /// Gives a client's new connection the subscriptions that it has stated on another one.
+    pub fn inherit(&mut self, from: u64, line: u64, remote: SocketAddr) {
+        for variant in self.0.values_mut().flatten() {
+            if let Some(&Statement { version, .. }) = variant.members.get(&from) {
+                variant.insert(line, Statement { version, remote });
+            }
+        }
+    }
+
+    /// Removes the subscriptions of a member that has left.
+    pub fn leave(&mut self, line: u64) {
+        self.withdraw(line, |_| true);
+    }
+
+    /// Returns whether the group has lost a topic.
+    fn withdraw(&mut self, line: u64, is_withdrawn: impl Fn(&str) -> bool) -> bool {
+        let before = self.0.len();
+        self.0.retain(|topic, variants| {
+            if is_withdrawn(topic) {
+                variants.retain_mut(|variant| variant.remove(line));
+            }
+            !variants.is_empty()
+        });
+        self.0.len() != before
+    }
+
+    /// The subscription that stands for the whole group: the one with the highest version.
+    pub fn get(&self, topic: &str) -> Option<&Arc<Subscription>> {
+        newest(self.0.get(topic)?)
+    }
+
+    /// The subscription for a pull, and the version in which it is known. The pull's member is recognized by its address, or
+    /// else by the version that the pull names.
+    pub fn for_pull(
+        &self,
+        topic: &str,
+        remote: SocketAddr,
+        version: i64,
+    ) -> Option<(Arc<Subscription>, i64)> {
+        let variants = self.0.get(topic)?;
+        let stated = |is_own: &dyn Fn(&Statement) -> bool| {
+            variants.iter().find_map(|variant| {
+                let own = variant.members.values().find(|one| is_own(one))?;
+                Some((variant.subscription.clone(), own.version))
+            })
+        };
+        let own = match variants.len() {
+            1 => None,
+            _ => stated(&|one| one.remote == remote)
+                .or_else(|| stated(&|one| one.version == version)),
+        };
+        own.or_else(|| newest(variants).map(|one| (one.clone(), one.data.sub_version)))
+    }
+
+    pub fn topics(&self) -> impl Iterator<Item = &String> {
+        self.0.keys()
+    }
+
+    pub fn has(&self, topic: &str) -> bool {
+        self.0.contains_key(topic)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Their memory, bytes.
+    pub fn bytes(&self) -> usize {
+        let bytes = |one: &Variant| {
+            subscription_bytes(&one.subscription.data) + one.members.len() * STATEMENT_BYTES
+        };
+        self.0.values().flatten().map(bytes).sum()
+    }
+
+    /// The memory that a member adds by stating these subscriptions, bytes.
+    pub fn growth(&self, line: u64, all: &[SubscriptionData]) -> usize {
+        let added = |data: &SubscriptionData| {
+            let mut variants = self.0.get(&data.topic).into_iter().flatten();
+            match variants.find(|variant| variant.has_filter_of(data)) {
+                Some(variant) if variant.members.contains_key(&line) => 0,
+                Some(_) => STATEMENT_BYTES,
+                None => STATEMENT_BYTES + subscription_bytes(data),
+            }
+        };
+        all.iter().map(added).sum()
+    }
+}
