@@ -13,6 +13,7 @@ pub use raftmq_remoting::names::{
     SYSTEM_GROUPS, TIMER_TOPIC, dlq_topic, is_dlq_topic, is_retry_topic, is_send_forbidden,
     is_system_group, retry_topic,
 };
+use raftmq_store::storable;
 
 use crate::config::Config;
 
@@ -21,18 +22,27 @@ pub fn is_group_name(name: &str) -> bool {
     names::check_group(name).is_ok()
 }
 
-/// Longest name that the broker stores for a client, in bytes.
+/// Longest group, and other short name, that the broker stores for a client, in bytes.
 pub const MAX_TEXT: usize = 255;
+/// Longest client id, in bytes. Some frameworks put the list of all name servers into it. A pop stores it in the log.
+pub const MAX_CLIENT_ID: usize = storable::MAX_NAME_LEN;
+/// Longest topic that a client may name, in bytes. A retry topic is longer than its group.
+pub const MAX_NAMED_TOPIC: usize = storable::MAX_TOPIC_LEN;
 
-/// Whether the broker stores this text as a name. RocketMQ has no rules for client ids and producer groups. In practice they are short and without
-/// control characters.
-pub fn is_text(text: &str) -> bool {
-    text.len() <= MAX_TEXT && !text.bytes().any(|b| b.is_ascii_control())
+/// Whether the broker stores this text as a name. RocketMQ has no rules for client ids and producer groups. In practice they
+/// have no control characters.
+pub fn is_text(text: &str, longest: usize) -> bool {
+    text.len() <= longest && !text.bytes().any(|b| b.is_ascii_control())
 }
 
-/// The remark for a text that is not stored.
-pub fn bad_text(what: &str) -> String {
-    format!("the {what} is longer than {MAX_TEXT} bytes or has control characters")
+/// As [`is_text`]. The error is the remark for the client.
+pub fn check_text(what: &str, text: &str, longest: usize) -> Result<(), String> {
+    match is_text(text, longest) {
+        true => Ok(()),
+        false => Err(format!(
+            "the {what} is longer than {longest} bytes or has control characters"
+        )),
+    }
 }
 
 /// Why a name cannot be a topic, in RocketMQ's words.

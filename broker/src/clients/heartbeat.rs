@@ -11,7 +11,7 @@ use super::memberships::Step;
 use super::sharing::Change;
 use super::{Clients, Full, HeartbeatSender, Presence, SeenClient};
 use crate::failure::{Reason, Refusal};
-use crate::names;
+use crate::names::{self, MAX_CLIENT_ID, MAX_NAMED_TOPIC, MAX_TEXT, check_text};
 use crate::set::creation::{plain_topic, with_retry_queues};
 
 /// Groups and subscriptions in one heartbeat: far more than a client needs, and few enough to be handled at once.
@@ -172,24 +172,20 @@ pub(super) fn check_heartbeat(data: &HeartbeatData) -> Result<(), Refusal> {
         );
         return Err(Refusal::new(Reason::Other, remark));
     }
-    check_names(data).map_err(|what| Refusal::new(Reason::Other, names::bad_text(what)))
+    check_names(data).map_err(|remark| Refusal::new(Reason::Other, remark))
 }
 
 /// Checks the names in a heartbeat, because they are kept while the client is connected. The error says which one is not valid.
-fn check_names(data: &HeartbeatData) -> Result<(), &'static str> {
-    let check = |what, text: &str| match names::is_text(text) {
-        true => Ok(()),
-        false => Err(what),
-    };
-    check("clientID", &data.client_id)?;
+fn check_names(data: &HeartbeatData) -> Result<(), String> {
+    check_text("clientID", &data.client_id, MAX_CLIENT_ID)?;
     for producer in &data.producer_data_set {
-        check("producer group", &producer.group_name)?;
+        check_text("producer group", &producer.group_name, MAX_TEXT)?;
     }
     for consumer in &data.consumer_data_set {
-        check("consumer group", &consumer.group_name)?;
+        check_text("consumer group", &consumer.group_name, MAX_TEXT)?;
         for subscription in &consumer.subscription_data_set {
-            check("topic", &subscription.topic)?;
-            check("expression type", &subscription.expression_type)?;
+            check_text("topic", &subscription.topic, MAX_NAMED_TOPIC)?;
+            check_text("expression type", &subscription.expression_type, MAX_TEXT)?;
         }
     }
     Ok(())

@@ -14,7 +14,7 @@ use super::line::{Line, Notice};
 use super::memberships::Step;
 use super::sharing::{Change, Departure};
 use super::{Client, ClientTables, Clients, GroupName, HeartbeatSender, Presence, SeenClient};
-use crate::names::is_text;
+use crate::names::{MAX_CLIENT_ID, MAX_TEXT, is_text};
 
 /// How long a membership lasts that no heartbeat confirms. RocketMQ's clients send one every 30 s.
 const UNCONFIRMED_LIFE: Duration = Duration::from_secs(40);
@@ -264,7 +264,10 @@ impl Clients {
 
     /// A consumer has unregistered at this replica. If it is lost, it leaves its group at all replicas.
     pub fn departed(&self, departure: &Departure) {
-        if self.has_lost() && is_text(&departure.group) && is_text(&departure.client_id) {
+        if self.has_lost()
+            && is_text(&departure.group, MAX_TEXT)
+            && is_text(&departure.client_id, MAX_CLIENT_ID)
+        {
             self.feeds.departed(departure);
             self.remove_lost(departure);
         }

@@ -46,8 +46,9 @@ struct LockTable {
     bytes: usize,
 }
 
-fn bytes_of(topic: &str) -> usize {
-    LOCK_BYTES + topic.len()
+/// The locks of one request share their client id, so only an unusually long one is counted.
+fn bytes_of(topic: &str, client_id: &str) -> usize {
+    LOCK_BYTES + topic.len() + client_id.len().saturating_sub(names::MAX_TEXT)
 }
 
 /// All locks of this leader.
@@ -80,6 +81,12 @@ impl QueueLocks {
             let key = (queue.topic.clone(), queue.queue_id);
             match owners.get_mut(&key) {
                 Some(owner) if owner.client_id == client_id || owner.expired(now) => {
+                    let others = *bytes - bytes_of(&key.0, &owner.client_id);
+                    let after = others + bytes_of(&key.0, &client_id);
+                    if after > MAX_BYTES.max(*bytes) {
+                        return false;
+                    }
+                    *bytes = after;
                     *owner = LockOwner {
                         client_id: client_id.clone(),
                         renewed: now,
@@ -89,7 +96,7 @@ impl QueueLocks {
                 Some(_) => false,
                 None if *locks >= MAX_LOCKS || *bytes >= MAX_BYTES => false,
                 None => {
-                    *bytes += bytes_of(&key.0);
+                    *bytes += bytes_of(&key.0, &client_id);
                     owners.insert(
                         key,
                         LockOwner {
@@ -128,7 +135,7 @@ impl QueueLocks {
             {
                 owners.remove(&key);
                 *locks -= 1;
-                *bytes -= bytes_of(&key.0);
+                *bytes -= bytes_of(&key.0, client_id);
             }
         }
         if owners.is_empty() {
@@ -160,8 +167,9 @@ impl QueueLocks {
             !owners.is_empty()
         });
         table.locks = table.groups.values().map(HashMap::len).sum();
-        let keys = table.groups.values().flat_map(HashMap::keys);
-        table.bytes = keys.map(|(topic, _)| bytes_of(topic)).sum();
+        let all = table.groups.values().flatten();
+        let bytes = all.map(|((topic, _), owner)| bytes_of(topic, &owner.client_id));
+        table.bytes = bytes.sum();
     }
 
     /// Removes all locks: this replica stopped leading, and clients lock again at the new leader.
@@ -179,17 +187,13 @@ pub fn check_names(group: &str, client_id: &str, queues: &[MessageQueue]) -> Res
         let remark = "the lock request names no consumerGroup or no clientId";
         return Err(Refusal::new(Reason::Other, remark));
     }
-    let bad = |what| Err(Refusal::new(Reason::Other, names::bad_text(what)));
-    if !names::is_text(client_id) {
-        return bad("clientId");
-    }
-    if !names::is_text(group) {
-        return bad("consumerGroup");
-    }
-    match queues.iter().all(|q| names::is_text(&q.topic)) {
-        true => Ok(()),
-        false => bad("topic"),
-    }
+    let check = |what, text: &str, longest| {
+        names::check_text(what, text, longest).map_err(|remark| Refusal::new(Reason::Other, remark))
+    };
+    check("clientId", client_id, names::MAX_CLIENT_ID)?;
+    check("consumerGroup", group, names::MAX_TEXT)?;
+    let mut queues = queues.iter();
+    queues.try_for_each(|queue| check("topic", &queue.topic, names::MAX_NAMED_TOPIC))
 }
 
 /// Removes expired locks, and all locks when this replica stops leading; for the life of the set.
@@ -257,6 +261,15 @@ mod tests {
         locks.expire(now + LOCK_LIFE * 2);
         let table = locks.table.lock();
         assert_eq!((table.locks, table.bytes), (0, 0));
+    }
+
+    #[test]
+    fn long_client_ids_count_towards_the_bound() {
+        let (locks, now) = (QueueLocks::default(), Instant::now());
+        let id = "c".repeat(names::MAX_CLIENT_ID);
+        let queues = (0..20_000).map(|n| MessageQueue::new("T", "b", n));
+        let granted = locks.lock("G", &id, queues.collect(), now).len();
+        assert!(granted > 8_000 && granted < 9_000, "{granted}");
     }
 
     #[test]

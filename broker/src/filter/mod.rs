@@ -47,6 +47,14 @@ impl MessageFilter {
             .map_err(|e| BadFilter(format!("Invalid MessageSelector. {e}")))
     }
 
+    /// The memory of its tags, bytes.
+    pub(crate) fn tag_bytes(&self) -> usize {
+        match self {
+            Self::Tags(TagFilter::Codes(codes)) => size_of_val(codes.as_slice()),
+            _ => 0,
+        }
+    }
+
     /// Whether every message is wanted.
     pub fn wants_all(&self) -> bool {
         matches!(self, Self::Tags(TagFilter::All))

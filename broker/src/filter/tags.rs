@@ -4,8 +4,8 @@
 
 use raftmq_remoting::message::java_hash;
 
-/// Tags in one expression. Each message is compared with them.
-const MAX_TAGS: usize = 1_024;
+/// Tags in one expression. Clients have no limit; this one is about what fits into the header of a request.
+const MAX_TAGS: usize = 1 << 17;
 
 /// The tags that a consumer selects.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn bounded() {
-        let many = (0..2_000)
+        let many = (0..=MAX_TAGS)
             .map(|n| n.to_string())
             .collect::<Vec<_>>()
             .join("||");

@@ -327,7 +327,7 @@ async fn a_filter_by_class_is_refused_by_name() {
 #[tokio::test(flavor = "multi_thread")]
 async fn names_that_would_be_kept_have_a_limit() {
     let broker = TestBroker::start().await;
-    let long = "x".repeat(256);
+    let long = "x".repeat(4_097);
     let with_control = "a\\u0000b";
     for name in [long.as_str(), with_control] {
         let bodies = [
@@ -340,7 +340,7 @@ async fn names_that_would_be_kept_have_a_limit() {
             let answer = broker.client.ask_with(request::HEART_BEAT, &[], body).await;
             assert_eq!(answer.code, 1);
             assert!(
-                remark(&answer).contains("longer than 255 bytes"),
+                remark(&answer).contains("bytes or has control characters"),
                 "{}",
                 remark(&answer)
             );
@@ -359,6 +359,29 @@ async fn names_that_would_be_kept_have_a_limit() {
     )
     .await;
     assert_eq!(ids(&broker).await, Some(vec!["x".repeat(255)]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_long_names_and_filters_of_real_clients_are_accepted() {
+    let broker = TestBroker::start().await;
+    // rocketmq-spring puts all name servers into the id.
+    let id = format!("10.0.0.1@{}", format!("{}:9876;", "n".repeat(84)).repeat(9));
+    let retries = format!("%RETRY%{}", "g".repeat(255));
+    beat(&broker.client, heartbeat(&id, &["T", &retries], 0, false)).await;
+    assert_eq!(ids(&broker).await, Some(vec![id.clone()]));
+    broker.send("T", "untagged").await;
+    let queue = r#"{"topic":"T","brokerName":"broker-a","queueId":0}"#;
+    let lock = format!(r#"{{"clientId":"{id}","consumerGroup":"G","mqSet":[{queue}]}}"#);
+    let locked = broker.client.ask_with(request::LOCK_BATCH_MQ, &[], lock);
+    let locked = locked.await;
+    assert!(text(&locked).contains("queueId"), "{}", remark(&locked));
+
+    let tagged = crate::harness::Send::to("T").properties(&[("TAGS", "shop4999")]);
+    assert_eq!(broker.client.invoke(tagged.command()).await.code, 0);
+    let tags: Vec<String> = (0..5_000).map(|n| format!("shop{n}")).collect();
+    let pull = Pull::of("T").with("subscription", &tags.join("||"));
+    let pulled = broker.client.invoke(pull.offset(1).command()).await;
+    assert_eq!(pulled.code, 0, "{}", remark(&pulled));
 }
 
 /// 0.5 MB that took 3 GB: each of 10 000 groups had a copy of a client id of 300 KB.

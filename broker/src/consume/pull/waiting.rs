@@ -140,7 +140,8 @@ impl Pulls {
         pull.group = ByteStr::from(pull.group.as_str());
         pull.topic = ByteStr::from(pull.topic.as_str());
         let own = size_of::<WaitingPull>() + size_of::<WaitingGroup<WaitingPull>>();
-        match self.waiting.account.seat(own + requester.bytes()) {
+        let bytes = own + requester.bytes() + pull.filter.tag_bytes();
+        match self.waiting.account.seat(bytes) {
             Some(seat) => Some((requester, seat)),
             None => {
                 let refusal = Refusal::new(Reason::Busy, TOO_MANY_WAIT);
