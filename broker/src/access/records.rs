@@ -3,10 +3,11 @@
 
 use raftmq_remoting::message::{StoredRecord, properties as prop};
 
-use super::policy::{Action, Resource};
+use super::policy::{Action, Resource, ResourceKind};
 use super::{Rights, refuse};
 use crate::failure::Refusal;
-use crate::names::{HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC};
+use crate::filter::retried_by;
+use crate::names::{HALF_TOPIC, RETRY_PREFIX, SCHEDULE_TOPIC, TIMER_TOPIC};
 use crate::set::BrokerSet;
 use crate::set::lookup::Lookup;
 
@@ -33,6 +34,27 @@ fn is_queued(set: &BrokerSet, record: &StoredRecord<'_>) -> bool {
 }
 
 impl Rights {
+    /// As [`Self::permit`], for the `resource` that was derived from the topic of a record. The name of a POP retry topic can
+    /// stand for another topic than the one from which the message came, or for another group. Then that topic counts, too.
+    fn permit_with_origin(
+        &self,
+        record: &StoredRecord<'_>,
+        resource: Resource<'_>,
+        actions: &[Action],
+    ) -> Result<(), Refusal> {
+        self.permit(resource, actions)?;
+        let (Some((access, _)), Some(group)) = (&self.0, retried_by(record)) else {
+            return Ok(());
+        };
+        let (state, name) = (access.set.state(), &record.topic()[RETRY_PREFIX.len()..]);
+        let may_be_other = resource.kind == ResourceKind::Topic || state.group(name).is_some();
+        let origin = name.strip_prefix(group).and_then(|r| r.strip_prefix('_'));
+        match origin.filter(|origin| may_be_other && state.topic(origin).is_some()) {
+            Some(origin) => self.permit(Resource::topic(origin), actions),
+            None => Ok(()),
+        }
+    }
+
     /// Checks that the user may read a message of the local log. May read the disk.
     ///
     /// # Errors
@@ -65,7 +87,7 @@ impl Rights {
         actions: &[Action],
     ) -> Result<(), Refusal> {
         match lookup.is_from_bucket(record) {
-            true => self.permit(resource, actions),
+            true => self.permit_with_origin(record, resource, actions),
             false => self.permit_record(record, resource, actions),
         }
     }
@@ -83,7 +105,7 @@ impl Rights {
         let Some((access, requester)) = &self.0 else {
             return Ok(());
         };
-        access.may(requester, resource, actions)?;
+        self.permit_with_origin(record, resource, actions)?;
         // A position can lie inside a message's body. A producer can write bytes there that look like a record of its own
         // topic, with a length that covers the messages behind it.
         if access.is_super(requester) || is_queued(&access.set, record) {

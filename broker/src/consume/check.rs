@@ -6,9 +6,10 @@ use std::sync::Arc;
 use raftmq_remoting::body::{SubscriptionGroupConfig, TopicConfig};
 use raftmq_remoting::message::perm;
 
+use crate::access::policy;
 use crate::failure::{FAQ, Reason, Refusal};
 use crate::filter::{MessageFilter, is_tag_type};
-use crate::set::BrokerSet;
+use crate::set::{BrokerSet, retry_topics};
 
 /// How a consumer reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,6 +130,15 @@ impl ConsumerCheck<'_> {
     pub fn filter(&self, kind: &str, text: Option<&str>) -> Result<MessageFilter, ConsumerRefusal> {
         self.filter_type(kind)?;
         MessageFilter::new(kind, text).map_err(|error| unreadable(&error))
+    }
+
+    /// Adds to a filter that the group gets only its own messages, if the topic is a retry topic of the group.
+    pub fn without_foreign_retries(&self, wanted: MessageFilter) -> MessageFilter {
+        let state = self.set.state();
+        if !policy::retries(self.topic, self.group, |name| state.group(name).is_some()) {
+            return wanted;
+        }
+        retry_topics::own_messages(state, self.group, self.topic, &wanted).unwrap_or(wanted)
     }
 }
 

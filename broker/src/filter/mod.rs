@@ -3,6 +3,7 @@
 //! Queue entries hold the hashes of tags, so a tag filter does not read the messages. Clients compare the tags themselves again.
 //! SQL92 reads the messages, and clients do not check the result.
 
+mod retries;
 mod sql;
 mod tags;
 
@@ -10,6 +11,8 @@ use std::sync::Arc;
 
 use raftmq_remoting::message::{StoredRecord, properties};
 
+pub use retries::OwnRetries;
+pub(crate) use retries::retried_by;
 pub use tags::TagFilter;
 
 /// See the module's text.
@@ -17,6 +20,8 @@ pub use tags::TagFilter;
 pub enum MessageFilter {
     Tags(TagFilter),
     Sql(Arc<sql::Filter>),
+    /// The broker puts this one around a consumer's filter.
+    Retries(Arc<OwnRetries>),
 }
 
 /// The answer to a consumer that selects messages by a class of its own. RocketMQ has had no filter servers since 4.3, and its
@@ -51,6 +56,7 @@ impl MessageFilter {
     pub(crate) fn tag_bytes(&self) -> usize {
         match self {
             Self::Tags(TagFilter::Codes(codes)) => size_of_val(codes.as_slice()),
+            Self::Retries(own) => own.wanted.tag_bytes(),
             _ => 0,
         }
     }
@@ -65,12 +71,17 @@ impl MessageFilter {
         match self {
             Self::Tags(tags) => tags.matches(tags_code),
             Self::Sql(_) => true,
+            Self::Retries(own) => own.wanted.may_match(tags_code),
         }
     }
 
     /// Whether a stored message whose code may match is wanted.
     pub fn matches(&self, record: &[u8]) -> bool {
-        let Self::Sql(filter) = self else { return true };
+        let filter = match self {
+            Self::Tags(_) => return true,
+            Self::Retries(own) => return own.matches(record),
+            Self::Sql(filter) => filter,
+        };
         // A record that cannot be read does not match.
         StoredRecord::parse(record).is_ok_and(|record| {
             filter.matches(&|name| properties::get(record.properties(), name).map(Into::into))

@@ -35,6 +35,7 @@ pub(crate) mod new_queues;
 pub(crate) mod per_term;
 pub mod quotas;
 pub mod register;
+pub(crate) mod retry_topics;
 mod same_cluster;
 pub mod settings;
 pub mod successor;

@@ -78,6 +78,7 @@ mod resets;
 mod restart;
 mod retention;
 mod retries;
+mod retry_owners;
 mod rocketmq_settings;
 mod second_sets;
 mod self_founding;

@@ -14,10 +14,10 @@ use crate::failure::{Failure, Reason, Refusal};
 use crate::message::copy;
 use crate::message::properties::{self, MAX_PROPERTIES};
 use crate::names::{self, PopTopic};
-use crate::set::BrokerSet;
 use crate::set::creation::plain_topic;
 use crate::set::expiring::{self, Location};
 use crate::set::lookup::{Lookup, Queued, read_local};
+use crate::set::{BrokerSet, retry_topics};
 
 /// Messages in one entry, and their bytes.
 pub const MAX_MESSAGES: usize = 1_000;
@@ -215,6 +215,8 @@ impl<'a> Destination<'a> {
         let first_id = record.property(prop::DLQ_ORIGIN_MESSAGE_ID);
         let first_id = first_id.or_else(|| record.property(prop::UNIQ_KEY));
         add.extend(first_id.map(|id| (prop::DLQ_ORIGIN_MESSAGE_ID, id)));
+        // Groups can share a retry topic.
+        add.extend((self.topic.is_none()).then_some((prop::ORIGIN_GROUP, self.group)));
         let mut dropped = OF_DELIVERY.to_vec();
         // Consumers of a retry topic find the message's own topic in it.
         dropped.extend((!names::is_retry_topic(&topic)).then_some(prop::RETRY_TOPIC));
@@ -248,12 +250,7 @@ impl<'a> Destination<'a> {
         if state.topic(origin).is_none() {
             return Err(format!("its topic {origin} does not exist any more"));
         }
-        let is_v2 = self.set.config().retry_topic_v2 || self.is_ambiguous(origin);
-        let form = match is_v2 {
-            true => PopTopic::RetryV2,
-            false => PopTopic::RetryV1,
-        };
-        Ok(form.topic(self.group, origin))
+        Ok(retry_topics::for_new(self.set, self.group, origin))
     }
 
     /// Whether a group that is offline pops this topic, and does not pull its retry topic as Java's push consumer does beside.
@@ -265,16 +262,6 @@ impl<'a> Destination<'a> {
             || has_offset(PopTopic::RetryV1.topic(group, origin))
             || has_offset(PopTopic::RetryV2.topic(group, origin));
         pops && !has_offset(names::retry_topic(group))
-    }
-
-    /// Whether another group reads `%RETRY%group_topic`, too: `a_b` and `c` give the same name as `a` and `b_c`, or as `a_b_c`.
-    fn is_ambiguous(&self, origin: &str) -> bool {
-        let state = self.set.state();
-        let name = format!("{}_{origin}", self.group);
-        let is_other = |group: &str| group != self.group && state.group(group).is_some();
-        let mut splits = name.match_indices('_').map(|(at, _)| at);
-        is_other(&name)
-            || splits.any(|at| is_other(&name[..at]) && state.topic(&name[at + 1..]).is_some())
     }
 }
 

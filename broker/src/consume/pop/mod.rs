@@ -117,7 +117,8 @@ impl Pops {
             Some((kind, text)) => check.filter(kind, Some(text)),
             None => check.filter("TAG", None),
         };
-        filter.map_err(|refused| refused.refusal)
+        let filter = filter.map_err(|refused| refused.refusal)?;
+        Ok(check.without_foreign_retries(filter))
     }
 
     /// Gives messages to `requester`, or lets it wait for some.

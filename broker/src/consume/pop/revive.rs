@@ -23,11 +23,10 @@ use super::claims::Side;
 use super::{Pops, is_retry};
 use crate::message::copy;
 use crate::message::properties::{self, MAX_PROPERTIES};
-use crate::names::PopTopic;
 use crate::set::creation::plain_topic;
 use crate::set::fewer_queues::delivery_queue;
 use crate::set::lookup::{ColdQueue, Queued, read_local};
-use crate::set::{BrokerSet, blocking};
+use crate::set::{BrokerSet, blocking, retry_topics};
 use crate::task::boxed;
 
 /// How often the leader searches for messages whose invisible time is over.
@@ -281,11 +280,7 @@ impl Pops {
         if is_retry(&id.topic) {
             return Some(Some(from));
         }
-        let retries = match self.set.config().retry_topic_v2 {
-            true => PopTopic::RetryV2,
-            false => PopTopic::RetryV1,
-        };
-        let name = retries.topic(&id.group, &id.topic);
+        let name = retry_topics::for_new(&self.set, &id.group, &id.topic);
         let queues = match self.set.config().separate_retry_queues {
             true => from.write_queue_nums.max(1),
             false => 1,

@@ -17,6 +17,7 @@ use crate::failure::{Reason, Refusal};
 use crate::message::priority::{self, PRIORITY_FACTOR};
 use crate::names::PopTopic;
 use crate::random::random_below;
+use crate::set::retry_topics::own_messages;
 
 /// How soon a cold queue is looked at again if no arriving block wakes the group, ms.
 const COLD_LOOK_MS: i64 = 500;
@@ -148,13 +149,20 @@ impl Pops {
         let mut count = request.count.max(1) as usize;
         let mut room = self.set.config().max_bytes_memory;
         for (retries, queue_id) in self.queues(group, request) {
+            let topic = retries.topic(&group.name, &group.topic);
+            let own = match retries {
+                PopTopic::RetryV1 => {
+                    own_messages(self.set.state(), &group.name, &topic, &pop.filter)
+                }
+                PopTopic::Own | PopTopic::RetryV2 => None,
+            };
             let look = QueueReader {
                 set: &self.set,
                 pops: self,
                 group: &group.name,
-                topic: &retries.topic(&group.name, &group.topic),
+                topic: &topic,
                 queue_id,
-                filter: &pop.filter,
+                filter: own.as_ref().unwrap_or(&pop.filter),
                 takes: request.purpose == PopPurpose::Take,
                 count,
                 room,

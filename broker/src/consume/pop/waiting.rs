@@ -95,7 +95,7 @@ impl WaitingPop {
         let text = request.expression.take().map_or(0, |(_, text)| text.len());
         let filter = match &self.filter {
             MessageFilter::Sql(_) => COMPILED * text,
-            MessageFilter::Tags(_) => text,
+            MessageFilter::Tags(_) | MessageFilter::Retries(_) => text,
         };
         let bytes = size_of::<Self>() + self.requester.bytes() + filter;
         self.seat.charge(bytes)

@@ -79,6 +79,7 @@ impl Pulls {
         let group = check.group()?;
         let topic = check.topic()?;
         let filter = self.filter(&check, &request.selector, &group)?;
+        let filter = check.without_foreign_retries(filter);
         Ok(CheckedPull {
             group: request.group,
             topic: request.topic,

@@ -8,10 +8,12 @@ use raftmq_remoting::message::StoredRecord;
 use raftmq_store::{OffsetCommit, StoreError};
 
 use crate::door::Services;
-use crate::filter::MessageFilter;
+use crate::filter::{MessageFilter, TagFilter};
 use crate::names::{self, PopTopic};
 use crate::set::BrokerSet;
 use crate::set::expiring::newest_cold_time;
+use crate::set::lookup::{Queued, read_local};
+use crate::set::retry_topics::own_messages;
 use crate::stats::exporter::consumer_labels;
 use crate::stats::series::MAX_SERIES;
 
@@ -91,6 +93,9 @@ fn offsets_of(set: &BrokerSet, group: &str) -> Vec<OffsetCommit> {
         [PopTopic::RetryV1, PopTopic::RetryV2].map(|retry| retry.topic(group, topic))
     };
     for topic in topics.iter().flat_map(retry_topics) {
+        if begins_with_foreign_retry(set, group, &topic) {
+            continue;
+        }
         let queues = 0..state.topic(&topic).map_or(0, |topic| topic.read_queue_nums);
         let unread = queues.filter(|queue| state.offset(group, &topic, *queue).is_none());
         offsets.extend(unread.map(|queue_id| OffsetCommit {
@@ -101,6 +106,15 @@ fn offsets_of(set: &BrokerSet, group: &str) -> Vec<OffsetCommit> {
         }));
     }
     offsets
+}
+
+/// Whether another group with a retry topic of the same name has stored its oldest message.
+fn begins_with_foreign_retry(set: &BrokerSet, group: &str, topic: &str) -> bool {
+    let all = MessageFilter::Tags(TagFilter::All);
+    own_messages(set.state(), group, topic, &all).is_some_and(|own| {
+        let oldest = read_local(set, topic, 0, set.local_queue_range(topic, 0).0);
+        matches!(oldest, Ok(Queued::Local(record)) if !own.matches(&record))
+    })
 }
 
 fn show(set: &BrokerSet, topic: &str, group: &str, is_retry: bool, backlog: &Backlog) {

@@ -214,7 +214,9 @@ async fn no_grpc_call_reaches_what_belongs_to_others() {
     let all = Vec::new();
     let mut rows = Rows { fixture, all };
     rows.polls(GROUP, "orders", Succeeds);
-    for topic in [TOPIC, POP_RETRIES, DEAD_LETTERS] {
+    // No user gets the retries of another group as a consumer of `shop`.
+    rows.polls("shop", POP_RETRIES, NotRefused);
+    for topic in [TOPIC, DEAD_LETTERS] {
         rows.polls("shop", topic, Shows(SECRET));
     }
     for (group, topic) in [("shop", TOPIC), (GROUP, "orders")] {

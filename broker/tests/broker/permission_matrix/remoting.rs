@@ -114,7 +114,11 @@ impl Rows<'_> {
 
     fn messages(&mut self) {
         let f = self.fixture;
-        for topic in [TOPIC, POP_RETRIES, DEAD_LETTERS] {
+        // No user gets the retries of another group as a consumer of `shop`.
+        let reads = [PULL_MESSAGE, LITE_PULL_MESSAGE, PEEK_MESSAGE];
+        self.refused(&reads, "shop", POP_RETRIES, NotRefused);
+        self.refused(&[QUERY_MESSAGE], "shop", POP_RETRIES, Shows(SECRET));
+        for topic in [TOPIC, DEAD_LETTERS] {
             let codes = [PULL_MESSAGE, LITE_PULL_MESSAGE, PEEK_MESSAGE, QUERY_MESSAGE];
             self.refused(&codes, "shop", topic, Shows(SECRET));
         }
@@ -387,7 +391,7 @@ impl Rows<'_> {
         );
         self.refused(&[RECALL_MESSAGE], "shop", TOPIC, Succeeds);
         self.refused(&[POP_MESSAGE], "shop", TOPIC, Shows(SECRET));
-        self.refused(&[POP_MESSAGE], "shop", POP_RETRIES, Shows(SECRET));
+        self.refused(&[POP_MESSAGE], "shop", POP_RETRIES, NotRefused);
         for code in [CHANGE_MESSAGE_INVISIBLETIME, ACK_MESSAGE] {
             let own = self
                 .request(code, "shop", "orders")
