@@ -1,5 +1,6 @@
 //! Subscription groups: create, change, delete.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -7,11 +8,13 @@ use raftmq_remoting::body::SubscriptionGroupConfig;
 use raftmq_store::Command;
 
 use super::attributes::{self, OF_GROUPS};
+use super::topics;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
 use crate::set::BrokerSet;
 use crate::set::creation::with_retry_queues;
 use crate::set::evidence::Confirmed;
+use crate::set::retry_topics::{self, Removal};
 
 /// Groups in one request, which bounds an entry's size.
 const MAX_GROUPS: usize = 4_096;
@@ -94,9 +97,9 @@ pub fn put(
     }
 }
 
-/// Deletes groups, and on request their offsets: all or none.
+/// Deletes groups, and on request their offsets and the retries of their pops: all or none.
 pub fn delete(
-    set: &BrokerSet,
+    set: &Arc<BrokerSet>,
     mut groups: Vec<String>,
     clean_offset: bool,
     deadline: Instant,
@@ -106,10 +109,22 @@ pub fn delete(
     if groups.is_empty() {
         return done(set.nothing_to_change());
     }
+    // A group that keeps its offsets goes on from them when it is created again, so it keeps its retries, too.
+    let consumed = groups.iter().filter(|_| clean_offset).flat_map(|group| {
+        let topics = retry_topics::consumed_by(set.state(), group).into_iter();
+        topics.map(|topic| (group.clone(), topic))
+    });
+    let retries = Removal::of(set, &consumed.collect());
+    let topics_change = !retries.topics.is_empty();
     let delete = |group| Command::DeleteGroup {
         group,
         clean_offset,
         now_ms: set.now_ms(),
     };
-    set.commit(groups.into_iter().map(delete).collect(), deadline, done);
+    let mut commands: Vec<Command> = groups.into_iter().map(delete).collect();
+    commands.extend(topics::deletion(set, BTreeSet::new(), retries));
+    match topics_change {
+        true => set.propose_topics(commands, deadline, done),
+        false => set.commit(commands, deadline, done),
+    }
 }

@@ -12,10 +12,11 @@ use raftmq_tiered::retention::note_reserve_time;
 use super::attributes::{self, OF_TOPICS};
 use super::reserve_time;
 use crate::failure::{Failure, Reason, Refusal};
-use crate::names::{self, PopTopic};
+use crate::names;
 use crate::set::evidence::Confirmed;
 use crate::set::home_sets::HomeSets;
 use crate::set::new_queues::{self, NewQueues};
+use crate::set::retry_topics::Removal;
 use crate::set::{BrokerSet, fewer_queues, fifo_sets};
 
 /// Queues of one topic. Each queue has files at every replica.
@@ -177,25 +178,37 @@ pub fn delete(
 ) {
     let refused = |remark: String| Err(Refusal::new(Reason::InvalidParameter, remark).into());
     let state = set.state();
-    let mut gone: BTreeSet<String> = BTreeSet::new();
-    for topic in topics {
+    let mut consumers = BTreeSet::new();
+    for topic in &topics {
         if topic.trim().is_empty() {
             return done(refused("The specified topic is blank.".to_owned()));
         }
-        if names::is_system_topic(&set.config(), &topic) {
+        if names::is_system_topic(&set.config(), topic) {
             return done(refused(format!(
                 "The topic[{topic}] is conflict with system topic."
             )));
         }
-        for group in state.groups_with_offsets(&topic) {
-            gone.extend(PopTopic::ALL.map(|retries| retries.topic(&group, &topic)));
-        }
-        gone.insert(topic);
+        let groups = state.groups_with_offsets(topic).into_iter();
+        consumers.extend(groups.map(|group| (group, topic.clone())));
     }
-    gone.retain(|t| state.topic(t).is_some());
-    if gone.is_empty() {
+    let commands = deletion(set, topics, Removal::of(set, &consumers));
+    if commands.is_empty() {
         return done(set.nothing_to_change());
     }
+    set.propose_topics(commands, deadline, done);
+}
+
+/// The commands that delete these topics and retries.
+pub(super) fn deletion(
+    set: &BrokerSet,
+    mut gone: BTreeSet<String>,
+    retries: Removal,
+) -> Vec<Command> {
+    let state = set.state();
+    gone.extend(retries.topics);
+    gone.retain(|t| state.topic(t).is_some());
+    let mut offsets = retries.offsets;
+    offsets.retain(|one| !gone.contains(&one.topic));
     let now_ms = set.now_ms();
     let forget = |topic: &String| [fifo_sets::forget(set, topic), HomeSets::forget(set, topic)];
     let mut commands: Vec<_> = gone.iter().flat_map(forget).flatten().collect();
@@ -203,7 +216,11 @@ pub fn delete(
     commands.extend(gone.iter().filter_map(forget));
     let delete = |topic| Command::DeleteTopic { topic, now_ms };
     commands.extend(gone.into_iter().map(delete));
-    set.propose_topics(commands, deadline, done);
+    if !offsets.is_empty() {
+        let reset = false;
+        commands.push(Command::AssignOffsets { offsets, reset });
+    }
+    commands
 }
 
 #[cfg(test)]

@@ -4,17 +4,21 @@
 //! is unique. But the second group may come when the first has retries waiting, and a leader of an earlier version uses the
 //! shared name. So no table of owners could be trusted, and each message says whose it is ([`OwnRetries`]).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use raftmq_store::AppliedState;
+use raftmq_remoting::body::TopicConfig;
+use raftmq_store::{AppliedState, OffsetCommit};
 
 use super::BrokerSet;
 use crate::filter::{MessageFilter, OwnRetries};
-use crate::names::{PopTopic, RETRY_PREFIX};
+use crate::names::{PopTopic, RETRY_PREFIX, retry_topic};
 
 /// A group that has a retry topic of a certain name, or had it.
 struct Sharer<'a> {
     group: &'a str,
+    /// The topic that it pops. None: the name is that of its retry topic for pulls.
+    topic: Option<&'a str>,
     /// False: only its offset in the retry topic is left.
     is_present: bool,
 }
@@ -32,7 +36,11 @@ fn sharers<'a>(state: &AppliedState, name: &'a str) -> Vec<Sharer<'a>> {
             state.group(group).is_some() && topic.is_none_or(|topic| state.topic(topic).is_some());
         // A group that was deleted without its offsets goes on from them when it is created again.
         let is_present = exists || topic.is_some_and(|topic| has_offset(group, topic));
-        (is_present || has_offset(group, name)).then_some(Sharer { group, is_present })
+        (is_present || has_offset(group, name)).then_some(Sharer {
+            group,
+            topic,
+            is_present,
+        })
     };
     splits.chain([(rest, None)]).filter_map(sharer).collect()
 }
@@ -64,4 +72,62 @@ pub(crate) fn own_messages(
             wanted: wanted.clone(),
         }))
     })
+}
+
+/// The existing topics in which a group finds its retries of `topic`.
+fn existing(state: &AppliedState, group: &str, topic: &str) -> Vec<Arc<TopicConfig>> {
+    let names = [PopTopic::RetryV1, PopTopic::RetryV2].map(|form| form.topic(group, topic));
+    names.iter().filter_map(|name| state.topic(name)).collect()
+}
+
+/// The offsets with which a group has passed all messages of a retry topic.
+fn ends(set: &BrokerSet, group: &str, retries: &TopicConfig) -> Vec<OffsetCommit> {
+    let end = |queue_id| OffsetCommit {
+        group: group.to_owned(),
+        topic: retries.topic_name.clone(),
+        queue_id,
+        offset: set.queue_range(&retries.topic_name, queue_id).1,
+    };
+    (0..retries.read_queue_nums).map(end).collect()
+}
+
+/// The topics whose retries a group may have, as its offsets show them.
+pub(crate) fn consumed_by(state: &AppliedState, group: &str) -> BTreeSet<String> {
+    let prefix = retry_topic(group);
+    let origin = |commit: OffsetCommit| {
+        let rest = commit.topic.strip_prefix(&prefix);
+        let origin = rest.and_then(|rest| rest.strip_prefix(['_', '+']));
+        origin.unwrap_or(&commit.topic).to_owned()
+    };
+    state.offsets_of(group).into_iter().map(origin).collect()
+}
+
+/// How retries go away with their group or their topic.
+#[derive(Default)]
+pub(crate) struct Removal {
+    /// The retry topics to delete.
+    pub topics: BTreeSet<String>,
+    /// A retry topic that another group still needs stays, and these offsets pass its messages.
+    pub offsets: Vec<OffsetCommit>,
+}
+
+impl Removal {
+    /// For the retries of these groups and topics, which all go away together.
+    pub fn of(set: &BrokerSet, leaving: &BTreeSet<(String, String)>) -> Self {
+        let stays = |one: &Sharer<'_>| {
+            let leaves = |topic: &str| leaving.contains(&(one.group.to_owned(), topic.to_owned()));
+            one.is_present && !one.topic.is_some_and(leaves)
+        };
+        let mut removal = Self::default();
+        for (group, topic) in leaving {
+            for retries in existing(set.state(), group, topic) {
+                if sharers(set.state(), &retries.topic_name).iter().any(stays) {
+                    removal.offsets.extend(ends(set, group, &retries));
+                } else {
+                    removal.topics.insert(retries.topic_name.clone());
+                }
+            }
+        }
+        removal
+    }
 }

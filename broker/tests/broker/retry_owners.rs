@@ -126,3 +126,72 @@ async fn the_name_of_a_retry_topic_gives_no_right_to_the_messages_of_another_gro
     assert_eq!(response.code, 16, "{}", remark(&response));
     assert!(remark(&response).contains("eu_paid"), "{response:?}");
 }
+
+async fn delete_group(client: &Client, group: &str, with_offsets: &str) {
+    let fields = [("groupName", group), ("cleanOffset", with_offsets)];
+    let response = client.ask(request::DELETE_SUBSCRIPTIONGROUP, &fields).await;
+    assert_eq!(response.code, 0, "{}", remark(&response));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retries_go_away_with_the_offsets_of_their_group() {
+    let broker = TestBroker::start().await;
+    let client = &broker.client;
+    fail(&broker, client, SHOP, "old").await;
+    delete_group(client, "shop", "false").await;
+    assert!(has_topic(&broker, SHARED), "the group can go on later");
+    delete_group(client, "shop", "true").await;
+    assert!(!has_topic(&broker, SHARED));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shared_retry_topic_goes_away_with_the_last_of_its_groups() {
+    let broker = TestBroker::start().await;
+    let client = &broker.client;
+    fail(&broker, client, SHOP, "of shop").await;
+    fail(&broker, client, SHOP_EU, "of shop_eu").await;
+    let topic = [("topic", "paid")];
+    let deleted = client.ask(request::DELETE_TOPIC_IN_BROKER, &topic).await;
+    assert_eq!(deleted.code, 0);
+    assert!(!has_topic(&broker, "%RETRY%shop_eu+paid"));
+    delete_group(client, "shop_eu", "true").await;
+    assert_eq!(take(client, SHOP).await, ["of shop"]);
+    delete_group(client, "shop", "true").await;
+    assert!(!has_topic(&broker, SHARED));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nobody_gets_the_retries_that_a_deleted_group_has_left_in_a_shared_topic() {
+    let broker = TestBroker::start().await;
+    let client = &broker.client;
+    fail(&broker, client, SHOP, "old").await;
+    create_group(client, "shop_eu").await;
+    send(client, "paid", "new").await;
+    delete_group(client, "shop", "true").await;
+    assert_eq!(take(client, SHOP_EU).await, ["new"]);
+    // The new group of that name gets the message from the topic, and not a second time as a retry.
+    assert_eq!(take(client, SHOP).await, ["old"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_retries_of_another_group_are_no_lag() {
+    let broker = TestBroker::start_with(|config| {
+        config.metrics_exporter = raftmq_broker::config::MetricsExporter::Prom;
+        config.http_port = 0;
+    })
+    .await;
+    let client = &broker.client;
+    fail(&broker, client, SHOP, "of shop").await;
+    create_group(client, "shop_eu").await;
+    send(client, "paid", "consumed").await;
+    crate::console::commit(&broker, "shop_eu", "paid", "1").await;
+    let (_, metrics) = crate::http::get(broker.service(), "/metrics").await;
+    let lag = |group: &str| -> f64 {
+        let label = format!(r#"consumer_group="{group}""#);
+        let lines = metrics.lines().filter(|line| line.contains(&label));
+        let lags = lines.filter(|line| line.starts_with("rocketmq_consumer_lag_messages{"));
+        let value = |line: &str| line.rsplit_once(' ').unwrap().1.parse::<f64>().unwrap();
+        lags.map(value).sum()
+    };
+    assert_eq!((lag("shop"), lag("shop_eu")), (1.0, 0.0), "{metrics}");
+}
