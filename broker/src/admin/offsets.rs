@@ -6,6 +6,7 @@ use raftmq_store::time_index::Boundary;
 use serde::{Deserialize, Serialize};
 
 use super::question::question;
+use crate::consume::skipped_retries::SkippedRetries;
 use crate::failure::Failure;
 use crate::set::expiring;
 use crate::set::lookup::Lookup;
@@ -43,6 +44,9 @@ pub struct QueueTarget {
     /// The messages between the group's offset and `to`. An older program does not send it.
     #[serde(default)]
     pub between: Option<i64>,
+    /// The unacknowledged messages of the whole topic that are skipped, too. The first queue has their number.
+    #[serde(default)]
+    pub retries: i64,
 }
 
 /// See [`AskReset`].
@@ -56,6 +60,11 @@ pub fn targets(lookup: &Lookup, asked: &AskReset) -> Result<Option<Vec<QueueTarg
         return Ok(None);
     };
     let mut found = Vec::new();
+    let skips_all = asked.to == Target::End && asked.queues.is_none();
+    let retries = match skips_all && set.config().server_side_reset {
+        true => SkippedRetries::of(set, group, topic).messages,
+        false => 0,
+    };
     for queue in 0..config.read_queue_nums {
         let is_wanted = asked.queues.as_ref().is_none_or(|all| all.contains(&queue));
         let (min, max) = set.queue_range(topic, queue);
@@ -81,6 +90,7 @@ pub fn targets(lookup: &Lookup, asked: &AskReset) -> Result<Option<Vec<QueueTarg
             queue,
             committed,
             between: committed.map(|from| between(from.max(min), to)),
+            retries: if queue == 0 { retries } else { 0 },
             first: min,
             to,
         }));

@@ -14,5 +14,6 @@ pub mod pop;
 pub mod pull;
 pub mod replica_choice;
 pub mod resets;
+pub mod skipped_retries;
 pub mod slave_offsets;
 pub mod waiting;

@@ -17,6 +17,7 @@ use raftmq_remoting::version;
 use raftmq_store::OffsetCommit;
 
 use super::pull::Pulls;
+use super::skipped_retries::SkippedRetries;
 use crate::clients::line::{Notice, OffsetReset};
 use crate::clients::{Clients, Consumer};
 use crate::failure::{Failure, Reason, Refusal};
@@ -64,7 +65,7 @@ where
     let shared = pulls.clone();
     let work = move |done: F| async move {
         match server_side {
-            true => match targets(&shared.set, &asked).await {
+            true => match prepare(&shared.set, &asked, deadline).await {
                 Ok(targets) => store(&shared, &asked, targets, deadline, done),
                 Err(failure) => done(Err(failure)),
             },
@@ -113,6 +114,24 @@ fn store(
             }
             done(stored.map(|confirmed| (confirmed, targets)))
         });
+}
+
+/// Returns the new offsets of the queues. A skip to the end of the whole topic first gives up the group's retries.
+async fn prepare(
+    set: &Arc<BrokerSet>,
+    asked: &ResetRequest,
+    deadline: Instant,
+) -> Result<NewOffsets, Failure> {
+    let targets = targets(set, asked).await?;
+    if asked.timestamp < 0 && asked.queue_id.is_none_or(|id| id < 0) {
+        let retries = SkippedRetries::of(set, &asked.group, &asked.topic);
+        let messages = retries.messages;
+        retries.commit(set, deadline).await?;
+        if messages > 0 {
+            tracing::info!(topic = %asked.topic, group = %asked.group, messages, "unacknowledged messages are skipped");
+        }
+    }
+    Ok(targets)
 }
 
 /// The new offsets of the queues.

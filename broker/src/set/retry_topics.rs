@@ -75,13 +75,13 @@ pub(crate) fn own_messages(
 }
 
 /// The existing topics in which a group finds its retries of `topic`.
-fn existing(state: &AppliedState, group: &str, topic: &str) -> Vec<Arc<TopicConfig>> {
+pub(crate) fn existing(state: &AppliedState, group: &str, topic: &str) -> Vec<Arc<TopicConfig>> {
     let names = [PopTopic::RetryV1, PopTopic::RetryV2].map(|form| form.topic(group, topic));
     names.iter().filter_map(|name| state.topic(name)).collect()
 }
 
 /// The offsets with which a group has passed all messages of a retry topic.
-fn ends(set: &BrokerSet, group: &str, retries: &TopicConfig) -> Vec<OffsetCommit> {
+pub(crate) fn ends(set: &BrokerSet, group: &str, retries: &TopicConfig) -> Vec<OffsetCommit> {
     let end = |queue_id| OffsetCommit {
         group: group.to_owned(),
         topic: retries.topic_name.clone(),

@@ -195,3 +195,36 @@ async fn the_retries_of_another_group_are_no_lag() {
     };
     assert_eq!((lag("shop"), lag("shop_eu")), (1.0, 0.0), "{metrics}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_skip_to_the_end_covers_the_retries_of_its_group_and_a_reset_to_a_time_does_not() {
+    let broker = TestBroker::start_with(crate::console::with_console).await;
+    let client = &broker.client;
+    let state = broker.service().set().state();
+    send(client, "eu_paid", "in flight").await;
+    for group in ["shop", "other"] {
+        assert_eq!(take(client, (group, "eu_paid")).await, ["in flight"]);
+    }
+    fail(&broker, client, SHOP, "retried").await;
+    let reset = async |timestamp: &str| {
+        let fields = [
+            ("group", "shop"),
+            ("topic", "eu_paid"),
+            ("timestamp", timestamp),
+            ("isForce", "true"),
+        ];
+        let response = client.ask(request::INVOKE_BROKER_TO_RESET_OFFSET, &fields);
+        assert_eq!(response.await.code, 0);
+    };
+    reset("4000000000000").await;
+    let to_end = serde_json::json!({"topic": "eu_paid", "to": "end"});
+    let preview = "POST /groups/shop/reset?preview=true";
+    let preview = crate::console::change(broker.service(), preview, to_end).await;
+    assert_eq!(preview["skipped"], "2");
+
+    reset("-1").await;
+    let in_flight = |group| state.popped().in_flight(group, "eu_paid", 0);
+    assert_eq!((in_flight("shop"), in_flight("other")), (0, 1));
+    send(client, "eu_paid", "new").await;
+    assert_eq!(take(client, SHOP).await, ["new"]);
+}

@@ -146,8 +146,12 @@ fn question(args: &Args, preview: &[OffsetChange]) -> String {
         });
         (again, skipped) = (again.saturating_add(back), skipped.saturating_add(ahead));
     }
+    let retries = match args.timestamp < 0 && args.queue.is_none() {
+        true => " Unacknowledged messages of gRPC and POP consumers are skipped, too.",
+        false => "",
+    };
     format!(
-        "Reset {} in {}? {bound}{again} messages will be redelivered, {bound}{skipped} skipped.",
+        "Reset {} in {}? {bound}{again} messages will be redelivered, {bound}{skipped} skipped.{retries}",
         args.group, args.topic,
     )
 }
@@ -231,7 +235,8 @@ mod tests {
         let cli = Cli::parse_from(["", "-g", "billing", "-t", "orders", "-s", "-1"]);
         assert_eq!(
             question(&cli.args, &preview),
-            "Reset billing in orders? 10 messages will be redelivered, 1 skipped."
+            "Reset billing in orders? 10 messages will be redelivered, 1 skipped. \
+             Unacknowledged messages of gRPC and POP consumers are skipped, too."
         );
         assert_eq!(
             render_preview(&preview[..1]),

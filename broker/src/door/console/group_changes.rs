@@ -290,6 +290,7 @@ pub async fn reset(asked: Asked) -> Result<Reply, Problem> {
                 true => again += between,
                 false => skipped += between,
             }
+            skipped += queue.retries;
         }
         let queues = moves.iter().map(|(line, queue)| QueueReset {
             set: line.name.clone(),
