@@ -22,9 +22,12 @@ use raftmq_store::{Command, OffsetCommit, storable};
 use super::slave_offsets::SlaveOffsets;
 use crate::clients::Clients;
 use crate::failure::{Failure, Reason, Refusal};
+use crate::filter::{MessageFilter, TagFilter};
 use crate::names::PopTopic;
 use crate::set::BrokerSet;
 use crate::set::evidence::Confirmed;
+use crate::set::lookup::{Queued, read_local};
+use crate::set::retry_topics::own_messages;
 
 /// Period of proposals: a consumer persists its offsets every 5 s, so a batch gathers many of them.
 const FLUSH: Duration = Duration::from_millis(75);
@@ -314,6 +317,9 @@ pub(crate) fn of_group(set: &BrokerSet, group: &str) -> Vec<OffsetCommit> {
         [PopTopic::RetryV1, PopTopic::RetryV2].map(|retry| retry.topic(group, topic))
     };
     for topic in topics.iter().flat_map(retry_topics) {
+        if begins_with_foreign_retry(set, group, &topic) {
+            continue;
+        }
         let queues = 0..state.topic(&topic).map_or(0, |topic| topic.read_queue_nums);
         let unread = queues.filter(|queue| state.offset(group, &topic, *queue).is_none());
         offsets.extend(unread.map(|queue_id| OffsetCommit {
@@ -324,6 +330,15 @@ pub(crate) fn of_group(set: &BrokerSet, group: &str) -> Vec<OffsetCommit> {
         }));
     }
     offsets
+}
+
+/// Whether another group with a retry topic of the same name has stored its oldest message.
+fn begins_with_foreign_retry(set: &BrokerSet, group: &str, topic: &str) -> bool {
+    let all = MessageFilter::Tags(TagFilter::All);
+    own_messages(set.state(), group, topic, &all).is_some_and(|own| {
+        let oldest = read_local(set, topic, 0, set.local_queue_range(topic, 0).0);
+        matches!(oldest, Ok(Queued::Local(record)) if !own.matches(&record))
+    })
 }
 
 /// Refuses all offsets when one cannot be stored: they are proposed together.

@@ -23,10 +23,10 @@ use super::claims::Side;
 use super::{Pops, is_retry};
 use crate::message::copy;
 use crate::message::properties::{self, MAX_PROPERTIES};
-use crate::names::PopTopic;
 use crate::set::creation::plain_topic;
+use crate::set::fewer_queues::delivery_queue;
 use crate::set::lookup::{ColdQueue, Queued, read_local};
-use crate::set::{BrokerSet, blocking};
+use crate::set::{BrokerSet, blocking, retry_topics};
 use crate::task::boxed;
 
 /// How often the leader searches for messages whose invisible time is over.
@@ -280,11 +280,7 @@ impl Pops {
         if is_retry(&id.topic) {
             return Some(Some(from));
         }
-        let retries = match self.set.config().retry_topic_v2 {
-            true => PopTopic::RetryV2,
-            false => PopTopic::RetryV1,
-        };
-        let name = retries.topic(&id.group, &id.topic);
+        let name = retry_topics::for_new(&self.set, &id.group, &id.topic);
         let queues = match self.set.config().separate_retry_queues {
             true => from.write_queue_nums.max(1),
             false => 1,
@@ -300,7 +296,7 @@ impl Pops {
             let plain = || plain_topic(&name, queues, perm::READ | perm::WRITE);
             let config = known.map_or_else(plain, |known| TopicConfig::clone(&known));
             batch.missing.push(TopicConfig {
-                read_queue_nums: queues,
+                read_queue_nums: queues.max(config.read_queue_nums),
                 write_queue_nums: queues,
                 ..config
             });
@@ -349,7 +345,7 @@ fn rewrite(
     // A message that keeps its queue keeps its priority.
     let keeps_queue = set.config().separate_retry_queues && id.queue_id < topic.write_queue_nums;
     let queue_id = if keeps_queue { id.queue_id } else { 0 };
-    let target = (topic.topic_name.as_str(), queue_id);
+    let target = (topic.topic_name.as_str(), delivery_queue(topic, queue_id));
     let own = one.later(offset.saturating_sub(id.start));
     let tries = i32::from(!own.is_some_and(|own| own.suspended));
     Some(NewMessage {

@@ -1,0 +1,230 @@
+//! Groups whose retry topics have one name.
+
+use raftmq_remoting::codes::request;
+
+use crate::access::{allow, root, user, with_users};
+use crate::harness::{Client, Message, Pull, Send, TestBroker, eventually, records, remark};
+use crate::pop::{got, pop};
+
+/// That of the group `shop` for `eu_paid`, of `shop_eu` for `paid`, and of the group `shop_eu_paid`.
+const SHARED: &str = "%RETRY%shop_eu_paid";
+const SHOP: (&str, &str) = ("shop", "eu_paid");
+const SHOP_EU: (&str, &str) = ("shop_eu", "paid");
+
+async fn send(client: &Client, topic: &str, body: &str) {
+    let response = client.invoke(Send::to(topic).body(body).command()).await;
+    assert_eq!(response.code, 0, "{}", remark(&response));
+}
+
+async fn popped(client: &Client, (group, topic): (&str, &str), invisible: &str) -> Vec<String> {
+    let fields = [
+        ("consumerGroup", group),
+        ("topic", topic),
+        ("invisibleTime", invisible),
+    ];
+    let all = got(&client.invoke(pop(&fields)).await);
+    all.into_iter().map(|one| one.message.body).collect()
+}
+
+/// Pops, and keeps the messages for longer than the test.
+async fn take(client: &Client, who: (&str, &str)) -> Vec<String> {
+    popped(client, who, "600000").await
+}
+
+async fn create_group(client: &Client, name: &str) {
+    let body = format!(r#"{{"groupName":"{name}"}}"#);
+    let created = client.ask_with(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[], body);
+    assert_eq!(created.await.code, 0);
+}
+
+/// Lets a group miss the acknowledgement of a new message, and waits until that is a retry.
+async fn fail(broker: &TestBroker, client: &Client, who: (&str, &str), body: &str) {
+    create_group(client, who.0).await;
+    send(client, who.1, body).await;
+    let state = broker.service().set().state();
+    let in_flight = state.popped().messages();
+    assert_eq!(popped(client, who, "1").await, [body]);
+    let is_back = async || state.popped().messages() == in_flight;
+    eventually("the message comes back", is_back).await;
+}
+
+async fn pulled(client: &Client, group: &str) -> Vec<Message> {
+    let pull = Pull::of(SHARED).with("consumerGroup", group);
+    records(&client.invoke(pull.command()).await)
+}
+
+fn has_topic(broker: &TestBroker, topic: &str) -> bool {
+    broker.service().set().state().topic(topic).is_some()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_comes_later_does_not_get_the_waiting_retries_of_another() {
+    let mut broker = TestBroker::start().await;
+    fail(&broker, &broker.client, SHOP, "of shop").await;
+    assert!(has_topic(&broker, SHARED));
+    broker.restart().await;
+    let client = &broker.client;
+    fail(&broker, client, SHOP_EU, "of shop_eu").await;
+    assert!(has_topic(&broker, "%RETRY%shop_eu+paid"));
+    assert_eq!(take(client, SHOP_EU).await, ["of shop_eu"]);
+    assert_eq!(take(client, SHOP).await, ["of shop"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_pulls_and_one_that_pops_get_their_own_retries() {
+    let broker = TestBroker::start_with(|c| c.delay_levels = "1s".parse().unwrap()).await;
+    let client = &broker.client;
+    fail(&broker, client, SHOP, "popped").await;
+    create_group(client, "shop_eu_paid").await;
+    // An application has passed the message on with its properties.
+    let passed_on = Send::to("T").properties(&[("ORIGIN_GROUP", "shop_eu"), ("KEYS", "k")]);
+    assert_eq!(
+        client.invoke(passed_on.body("pulled").command()).await.code,
+        0
+    );
+    create_group(client, "shop_eu").await;
+    send(client, "paid", "unrelated").await;
+    let position = records(&broker.pull("T", 0).await)[0].physical_offset;
+    let position = position.to_string();
+    let back = [
+        ("offset", position.as_str()),
+        ("group", "shop_eu_paid"),
+        ("delayLevel", "1"),
+    ];
+    let response = client.ask(request::CONSUMER_SEND_MSG_BACK, &back).await;
+    assert_eq!(response.code, 0, "{}", remark(&response));
+    broker.bodies(SHARED, 0, 2).await;
+
+    let own = pulled(client, "shop_eu_paid").await;
+    assert_eq!(Vec::from_iter(own.iter().map(|one| &*one.body)), ["pulled"]);
+    assert_eq!(take(client, SHOP).await, ["popped"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_name_of_a_retry_topic_gives_no_right_to_the_messages_of_another_group() {
+    let broker = TestBroker::start_with(with_users).await;
+    let root = root(&broker.addr()).await;
+    fail(&broker, &root, SHOP, "secret").await;
+    create_group(&root, "shop_eu").await;
+    user(&root, "eve").await;
+    for resource in ["Group:shop_eu", "Topic:paid"] {
+        assert_eq!(allow(&root, "eve", resource, r#"["Sub"]"#).await.code, 0);
+    }
+    let eve = Client::as_user(&broker.addr(), "eve", "evepass");
+    let pull = Pull::of(SHARED).with("consumerGroup", "shop_eu");
+    let response = eve.invoke(pull.command()).await;
+    assert_ne!(response.code, 16, "{}", remark(&response));
+    assert_eq!(records(&response), []);
+
+    let position = pulled(&root, "shop").await[0].physical_offset.to_string();
+    let back = [
+        ("offset", position.as_str()),
+        ("group", "shop_eu"),
+        ("delayLevel", "1"),
+    ];
+    let response = eve.ask(request::CONSUMER_SEND_MSG_BACK, &back).await;
+    assert_eq!(response.code, 16, "{}", remark(&response));
+    assert!(remark(&response).contains("eu_paid"), "{response:?}");
+}
+
+async fn delete_group(client: &Client, group: &str, with_offsets: &str) {
+    let fields = [("groupName", group), ("cleanOffset", with_offsets)];
+    let response = client.ask(request::DELETE_SUBSCRIPTIONGROUP, &fields).await;
+    assert_eq!(response.code, 0, "{}", remark(&response));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retries_go_away_with_the_offsets_of_their_group() {
+    let broker = TestBroker::start().await;
+    let client = &broker.client;
+    fail(&broker, client, SHOP, "old").await;
+    delete_group(client, "shop", "false").await;
+    assert!(has_topic(&broker, SHARED), "the group can go on later");
+    delete_group(client, "shop", "true").await;
+    assert!(!has_topic(&broker, SHARED));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shared_retry_topic_goes_away_with_the_last_of_its_groups() {
+    let broker = TestBroker::start().await;
+    let client = &broker.client;
+    fail(&broker, client, SHOP, "of shop").await;
+    fail(&broker, client, SHOP_EU, "of shop_eu").await;
+    let topic = [("topic", "paid")];
+    let deleted = client.ask(request::DELETE_TOPIC_IN_BROKER, &topic).await;
+    assert_eq!(deleted.code, 0);
+    assert!(!has_topic(&broker, "%RETRY%shop_eu+paid"));
+    delete_group(client, "shop_eu", "true").await;
+    assert_eq!(take(client, SHOP).await, ["of shop"]);
+    delete_group(client, "shop", "true").await;
+    assert!(!has_topic(&broker, SHARED));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nobody_gets_the_retries_that_a_deleted_group_has_left_in_a_shared_topic() {
+    let broker = TestBroker::start().await;
+    let client = &broker.client;
+    fail(&broker, client, SHOP, "old").await;
+    create_group(client, "shop_eu").await;
+    send(client, "paid", "new").await;
+    delete_group(client, "shop", "true").await;
+    assert_eq!(take(client, SHOP_EU).await, ["new"]);
+    // The new group of that name gets the message from the topic, and not a second time as a retry.
+    assert_eq!(take(client, SHOP).await, ["old"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_retries_of_another_group_are_no_lag() {
+    let broker = TestBroker::start_with(|config| {
+        config.metrics_exporter = raftmq_broker::config::MetricsExporter::Prom;
+        config.http_port = 0;
+    })
+    .await;
+    let client = &broker.client;
+    fail(&broker, client, SHOP, "of shop").await;
+    create_group(client, "shop_eu").await;
+    send(client, "paid", "consumed").await;
+    crate::console::commit(&broker, "shop_eu", "paid", "1").await;
+    let (_, metrics) = crate::http::get(broker.service(), "/metrics").await;
+    let lag = |group: &str| -> f64 {
+        let label = format!(r#"consumer_group="{group}""#);
+        let lines = metrics.lines().filter(|line| line.contains(&label));
+        let lags = lines.filter(|line| line.starts_with("rocketmq_consumer_lag_messages{"));
+        let value = |line: &str| line.rsplit_once(' ').unwrap().1.parse::<f64>().unwrap();
+        lags.map(value).sum()
+    };
+    assert_eq!((lag("shop"), lag("shop_eu")), (1.0, 0.0), "{metrics}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_skip_to_the_end_covers_the_retries_of_its_group_and_a_reset_to_a_time_does_not() {
+    let broker = TestBroker::start_with(crate::console::with_console).await;
+    let client = &broker.client;
+    let state = broker.service().set().state();
+    send(client, "eu_paid", "in flight").await;
+    for group in ["shop", "other"] {
+        assert_eq!(take(client, (group, "eu_paid")).await, ["in flight"]);
+    }
+    fail(&broker, client, SHOP, "retried").await;
+    let reset = async |timestamp: &str| {
+        let fields = [
+            ("group", "shop"),
+            ("topic", "eu_paid"),
+            ("timestamp", timestamp),
+            ("isForce", "true"),
+        ];
+        let response = client.ask(request::INVOKE_BROKER_TO_RESET_OFFSET, &fields);
+        assert_eq!(response.await.code, 0);
+    };
+    reset("4000000000000").await;
+    let to_end = serde_json::json!({"topic": "eu_paid", "to": "end"});
+    let preview = "POST /groups/shop/reset?preview=true";
+    let preview = crate::console::change(broker.service(), preview, to_end).await;
+    assert_eq!(preview["skipped"], "2");
+
+    reset("-1").await;
+    let in_flight = |group| state.popped().in_flight(group, "eu_paid", 0);
+    assert_eq!((in_flight("shop"), in_flight("other")), (0, 1));
+    send(client, "eu_paid", "new").await;
+    assert_eq!(take(client, SHOP).await, ["new"]);
+}
