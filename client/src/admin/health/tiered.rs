@@ -245,7 +245,7 @@ fn backup_objects(status: &TieredStatus, set: &str) -> Vec<Finding> {
         all.push(found(Level::Warn, text).code("backupPartial"));
     }
     if status.backup_losses.is_some_and(|losses| losses > 0) {
-        let text = "objects of the backup were lost or damaged: `mqstore restore URL --list` shows what can be restored; look for a lifecycle rule that deletes them";
+        let text = "objects of the backup were lost or damaged: `mqstore restore URL --verify` shows what can be restored; look for a lifecycle rule that deletes them";
         let age_ms = status.backup_loss_age_ms;
         all.push(
             match age_ms.is_some_and(|ms| ms < TieredStatus::RECENT_HOLE_MS) {
