@@ -237,7 +237,7 @@ impl Survivor {
         )
     }
 
-    /// What the survey does not say.
+    /// Returns the facts about this replica that the survey lacks.
     fn statement(&self) -> String {
         let (dir, belongs) = (&self.directory.path, &self.belongs);
         let (last, _) = self.end.last.unwrap_or_default();

@@ -31,7 +31,7 @@ impl Survey {
         text
     }
 
-    /// What a promotion and `recover-alone` have in common besides the loss. The text ends with a line break.
+    /// Returns the effects that a promotion and `recover-alone` have besides the loss. The text ends with a line break.
     pub fn consequences(&self) -> &'static str {
         "Stop or fence the other members first, and empty their directories before they start again. They accept messages, \
          which are lost later, until they meet a name server that has seen the new set.\n\

@@ -23,7 +23,7 @@ use crate::harness::{self, Pull, Send, records, remark};
 use crate::tool::patiently;
 use crate::with_bucket::{One, TestBucket, assert_has, next_offset, send};
 
-/// What the earlier version has acknowledged to its clients.
+/// The messages and offsets that the earlier version has acknowledged to its clients.
 #[derive(Deserialize)]
 struct Listing {
     url: String,

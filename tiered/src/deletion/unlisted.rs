@@ -134,7 +134,7 @@ impl Search {
     }
 }
 
-/// What the readable indexes of one range and term say. There are several if the upload was repeated.
+/// The facts from the readable indexes of one range and term. There are several if the upload was repeated.
 #[derive(Default)]
 struct Contents {
     newest_ms: i64,

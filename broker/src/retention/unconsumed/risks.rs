@@ -41,7 +41,7 @@ fn expires_soon(stored_ms: i64, retention_ms: i64, now_ms: i64) -> Option<i64> {
     (left <= DAY_MS.min(retention_ms / LAST_PART)).then_some(left.max(0))
 }
 
-/// What decides when a message expires.
+/// The settings and times that decide when a message expires.
 enum Expiry {
     /// Without a bucket a message goes with its segment, whose last message must have this age in ms.
     BySegment(i64),
