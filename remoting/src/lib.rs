@@ -33,6 +33,7 @@ pub mod frame;
 pub mod handler;
 pub mod header;
 pub mod json;
+pub mod json_file;
 pub mod logging;
 pub mod message;
 pub mod names;
