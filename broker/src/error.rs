@@ -15,6 +15,10 @@ pub enum BrokerError {
         expected: String,
     },
 
+    /// A protection was asked for, and would not be in force.
+    #[error("{0}")]
+    Unprotected(String),
+
     #[error("cannot read the settings file {path}: {reason}")]
     ConfigFile { path: PathBuf, reason: String },
 

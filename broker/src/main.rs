@@ -19,9 +19,13 @@ use raftmq_broker::replica::{default_name, prospect};
 use raftmq_broker::{BrokerError, Config, Founding, LostLogEnd, exit};
 use raftmq_namesrv::NamesrvConfig;
 use raftmq_server::arguments;
+use raftmq_server::java_security::JavaSecurity;
 use raftmq_server::logging::{self, Logs};
 use raftmq_server::print;
+use raftmq_server::settings::refuse_stray_words;
 use raftmq_server::signals::StopSignals;
+
+use proxy::ProxyFile;
 
 raftmq_server::allocator!();
 
@@ -173,17 +177,11 @@ fn settings(args: &Args) -> Result<(NodeSettings, Option<ClusterLine>, Notes), B
         java.insert(0, ("remotingListenPort".to_owned(), "8080".to_owned()));
     }
     java.extend(store_below_java_home());
-    let mut of_proxy = Vec::new();
-    if args.enable_proxy || args.proxy_config.is_some() {
-        let file = proxy::ProxyFile::read(args.proxy_config.as_deref());
-        match file.map(proxy::ProxyFile::for_broker) {
-            Ok((settings, ignored)) => {
-                java.extend(settings);
-                of_proxy = ignored;
-            }
-            Err(error) => of_proxy.push(format!("{error}; it is ignored")),
-        }
-    }
+    refuse_stray_words(&args.settings).map_err(BrokerError::Unprotected)?;
+    let security = JavaSecurity::read().map_err(BrokerError::Unprotected)?;
+    java.extend(security.settings);
+    let of_proxy = proxy_file(args)?;
+    java.extend(of_proxy.iter().flat_map(ProxyFile::for_broker));
     let line = args.cluster.as_ref();
     let line = line
         .map(|hosts| cluster::read(hosts, args.own.as_deref()))
@@ -199,7 +197,6 @@ fn settings(args: &Args) -> Result<(NodeSettings, Option<ClusterLine>, Notes), B
     }
     let (mut settings, mut notes) = NodeSettings::read(&java, &args.config, &given)?;
     notes.warnings.extend(ignored);
-    notes.warnings.extend(of_proxy);
     for SetSettings { config, .. } in &mut settings.sets {
         if config.namesrv_addr.is_empty() {
             config.namesrv_addr = std::env::var("NAMESRV_ADDR").unwrap_or_default();
@@ -209,10 +206,51 @@ fn settings(args: &Args) -> Result<(NodeSettings, Option<ClusterLine>, Notes), B
         }
         config.check()?;
     }
+    if let Some(file) = of_proxy {
+        proxy::check_protection(&file, &settings.sets)?;
+        notes.warnings.extend(file.warnings);
+    }
+    if name_server(args, line.as_ref(), &settings).is_some() {
+        standalone::prepare_sets(&mut settings.sets, &mut notes)?;
+    }
+    let trusts_all = |set: &SetSettings| set.config.tls_client && set.config.tls_trusted.is_empty();
+    if security.checks_servers && settings.sets.iter().any(trusts_all) {
+        return Err(BrokerError::Unprotected(
+            "tls.client.authServer=true needs tls.client.trustCertPath: without it every certificate is accepted".to_owned(),
+        ));
+    }
     if let Some(line) = &line {
         line.refuse_further_sets(&settings)?;
     }
     Ok((settings, line, notes))
+}
+
+/// The settings of RocketMQ's proxy. None: this broker does not stand in for one.
+fn proxy_file(args: &Args) -> Result<Option<ProxyFile>, BrokerError> {
+    if !args.enable_proxy && args.proxy_config.is_none() {
+        return Ok(None);
+    }
+    match ProxyFile::read(args.proxy_config.as_deref()) {
+        // Printing the settings starts nothing.
+        Err(error) if args.print || args.print_important => Ok(Some(ProxyFile::ignored(&error))),
+        read => read.map(Some),
+    }
+}
+
+/// The settings of the name server in this process. None: it has none.
+fn name_server(
+    args: &Args,
+    line: Option<&ClusterLine>,
+    settings: &NodeSettings,
+) -> Option<NamesrvConfig> {
+    let config = match line {
+        Some(line) => line.name_server(settings),
+        None => args.standalone.then(NamesrvConfig::default),
+    };
+    Some(standalone::with_tls_of(
+        &settings.sets.first()?.config,
+        config?,
+    ))
 }
 
 /// RocketMQ's default store is below `-Duser.home`, and containers mount their volume there. A store below `$HOME` stays in use.
@@ -343,10 +381,7 @@ async fn serve(
         source,
     };
     let mut signals = StopSignals::catch().map_err(io)?;
-    let name_server = match &line {
-        Some(line) => line.name_server(&settings),
-        None => args.standalone.then(NamesrvConfig::default),
-    };
+    let name_server = name_server(&args, line.as_ref(), &settings);
     rejoin::before_start(&mut settings, line.as_ref()).await?;
     let name_server = match name_server {
         Some(config) => {

@@ -6,8 +6,10 @@ use std::process::ExitCode;
 use clap::Parser;
 use raftmq_namesrv::{NameServer, NamesrvConfig, server_tls};
 use raftmq_server::arguments;
+use raftmq_server::java_security::JavaSecurity;
 use raftmq_server::logging::{self, Logs};
 use raftmq_server::print;
+use raftmq_server::settings::refuse_stray_words;
 use raftmq_server::signals::StopSignals;
 
 raftmq_server::allocator!();
@@ -49,7 +51,10 @@ fn main() -> ExitCode {
 
 fn run(args: &Args) -> anyhow::Result<()> {
     let (given, ignored) = arguments::settings(&args.settings);
-    let (config, mut doubts) = NamesrvConfig::read_with(args.config_file.as_deref(), &given)?;
+    refuse_stray_words(&args.settings).map_err(anyhow::Error::msg)?;
+    let java = JavaSecurity::read().map_err(anyhow::Error::msg)?;
+    let file = args.config_file.as_deref();
+    let (config, mut doubts) = NamesrvConfig::read_over(&java.settings, file, &given)?;
     doubts.extend(ignored);
     doubts.extend(raftmq_server::limits::raise_open_files());
     if args.check {

@@ -107,3 +107,32 @@ fn it_refuses_what_it_cannot_use_and_names_it() {
         .unwrap();
     assert!(!out.status.success() && String::from_utf8(out.stderr).unwrap().contains("none"));
 }
+
+#[test]
+fn the_tls_of_javas_options_is_in_force_or_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("tls.properties");
+    std::fs::write(&file, "tls.server.need.client.auth=require\n").unwrap();
+    let named = format!("-Dtls.config.file={}", file.display());
+    for (java, argument, starts, part) in [
+        (
+            "-Dtls.server.mode=enforcing -Dtls.enable=true",
+            "x",
+            true,
+            "tls.server.mode=enforcing",
+        ),
+        (&named, "x", true, "tls.server.need.client.auth=require"),
+        (&named, "tls.server.mode=disabled", false, "without TLS"),
+        ("-Dtls.ciphers=A", "x", false, "tls.ciphers"),
+        ("", "tls.server.mode:enforcing", false, "KEY=VALUE"),
+    ] {
+        let mut command = mqnamesrv();
+        let out = command.args(["-p", argument]).env("JAVA_OPT_EXT", java);
+        let out = out.output().unwrap();
+        let text = String::from_utf8([out.stdout, out.stderr].concat()).unwrap();
+        assert!(
+            out.status.success() == starts && text.contains(part),
+            "{java}: {text}"
+        );
+    }
+}

@@ -59,6 +59,22 @@ pub fn java_properties() -> Vec<(String, String)> {
     texts.flat_map(|text| properties(&text)).collect()
 }
 
+/// Every `-Dkey=value` that a JVM of RocketMQ would get from the environment. Of equal keys the last one counts.
+pub fn java_options() -> Vec<(String, String)> {
+    // The JVM reads these variables by itself, before and after its command line.
+    let names = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"].iter();
+    let names = names.chain(JAVA_OPTIONS).chain(&["_JAVA_OPTIONS"]);
+    let texts: Vec<String> = names.filter_map(|name| std::env::var(name).ok()).collect();
+    let words = texts.iter().flat_map(|text| text.split_whitespace());
+    let unquoted = |text: &str| text.trim_matches(['"', '\'']).to_owned();
+    let pair = |word: &str| {
+        let word = unquoted(word);
+        let (key, value) = word.strip_prefix("-D")?.split_once('=')?;
+        Some((key.to_owned(), unquoted(value)))
+    };
+    words.filter_map(pair).collect()
+}
+
 /// `-Duser.home=…` in the environment. RocketMQ has its logs and its default store there.
 pub fn java_home_directory() -> Option<PathBuf> {
     let texts = JAVA_OPTIONS

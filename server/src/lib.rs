@@ -7,6 +7,7 @@
 pub mod account;
 pub mod allocator;
 pub mod arguments;
+pub mod java_security;
 pub mod limits;
 mod log_values;
 pub mod logging;

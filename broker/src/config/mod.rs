@@ -165,6 +165,11 @@ impl Config {
             let expected = "none, or the certificates that have signed those of clients, in tls.server.trustCertPath";
             return bad("tls.server.need.client.auth", &self.tls_clients, expected);
         }
+        if self.tls_clients == ClientCertificates::Require && self.tls_mode == TlsMode::Disabled {
+            let expected =
+                "none, or another tls.server.mode: without TLS no client shows a certificate";
+            return bad("tls.server.need.client.auth", &self.tls_clients, expected);
+        }
         if self.by_certificate && !(asks && self.authentication) {
             let expected = "false, or authenticationEnabled=true and tls.server.need.client.auth=optional or require";
             return bad("authenticationByCertificate", &true, expected);

@@ -239,8 +239,17 @@ impl Config {
     fn take(&mut self, pair: &Pair, at: &str, notes: &mut Notes) -> Result<(), BrokerError> {
         let (key, value) = (&*pair.key, &*pair.value);
         let noted = note(key);
-        let asks =
-            !Self::has(key) && noted.is_none() && !is_unused(key) && asks_for_security(key, value);
+        // A mistyped key may have lost the part that shows its purpose.
+        let resembles = || {
+            let meant = meant(key, Self::keys());
+            let protects =
+                |key| matches!(key, "peerAuth" | "peerSecretFile") || asks_for_security(key, value);
+            meant.is_some_and(|meant| Self::has(meant) && protects(meant))
+        };
+        let asks = !Self::has(key)
+            && noted.is_none()
+            && !is_unused(key)
+            && (asks_for_security(key, value) || resembles());
         let refused = |expected: &str| {
             Err(BrokerError::BadSetting {
                 key: format!("{at}{key}"),
@@ -276,11 +285,12 @@ impl Config {
                 notes.infos.push(format!("{key}={value}: built in"));
                 return Ok(());
             }
-            return refused(
+            return refused(&format!(
                 "that it is left out, or false: tls.server.mode says whether clients speak TLS, authenticationEnabled and \
                  authorizationEnabled whether users are asked for (mqadmin createUser; importPlainAcl reads plain_acl.yml); this broker does not start without what \
-                 its settings ask for",
-            );
+                 its settings ask for{}",
+                Self::proposal(key)
+            ));
         }
         let mut bad = REFUSED.iter();
         if let Some((.., expected)) =

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use raftmq_remoting::settings_text::{Pair, trim};
+use raftmq_server::settings::asks_for_security;
 
 use super::held::{HeldSet, HeldSets};
 use super::{directories, peer_address};
@@ -176,6 +177,10 @@ impl NodeSettings {
                 ));
             }
         }
+        // Unknown keys are not kept. One that asks for protection is refused here, as in a settings file.
+        let mut asking = Vec::from_iter(own.clone());
+        asking.retain(|(key, value)| !Config::has(key) && asks_for_security(key, value));
+        Said::read(&[], None, &asking)?.config()?;
         own.retain(|key, value| {
             Config::has(key) && Config::key_of_process(key).is_none() && !value.is_empty()
         });

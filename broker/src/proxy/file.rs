@@ -1,137 +1,187 @@
 //! `rmq-proxy.json`, the settings of RocketMQ's proxy.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use raftmq_broker::BrokerError;
+use raftmq_remoting::json_file::{self, is_key};
+use raftmq_remoting::settings_text::decode;
+use raftmq_server::arguments::java_options;
 use raftmq_server::settings::asks_for_security;
-use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-#[derive(Default, Deserialize)]
+use super::protection::Demand;
+
+#[derive(Default)]
 pub struct ProxyFile {
-    #[serde(skip)]
-    path: PathBuf,
-    #[serde(rename = "grpcServerPort")]
     pub grpc_port: Option<u16>,
-    #[serde(rename = "remotingListenPort")]
     pub remoting_port: Option<u16>,
-    #[serde(rename = "namesrvAddr")]
     pub namesrv: Option<String>,
-    #[serde(rename = "rocketMQClusterName")]
     pub cluster: Option<String>,
-    #[serde(rename = "proxyMode")]
     pub mode: Option<String>,
-    #[serde(rename = "brokerConfigPath")]
     pub broker_file: Option<PathBuf>,
-    #[serde(flatten)]
-    others: BTreeMap<String, Value>,
+    /// The protections that the file switches on.
+    pub demands: Vec<Demand>,
+    /// A sentence for each setting without effect.
+    pub warnings: Vec<String>,
+}
+
+/// The path of a file in RocketMQ's `conf` directory, if it exists.
+pub fn usual_file(name: &str) -> Option<PathBuf> {
+    let homes = ["RMQ_PROXY_HOME", "ROCKETMQ_HOME"].map(std::env::var_os);
+    let mut paths = homes
+        .into_iter()
+        .flatten()
+        .map(|home| Path::new(&home).join("conf").join(name));
+    paths.find(|path| path.exists())
 }
 
 impl ProxyFile {
-    /// Reads the file at `path`. Without a path it is `$ROCKETMQ_HOME/conf/rmq-proxy.json`, which may be missing.
+    /// Reads the file at `path`. Without a path it is the file that Java's options name, or else `conf/rmq-proxy.json`, which may be missing.
     ///
     /// # Errors
-    /// It cannot be read, or a value is bad.
+    /// The file cannot be understood, and may ask for protection: it was named, or mentions such a key.
     pub fn read(path: Option<&Path>) -> Result<Self, BrokerError> {
-        let home = std::env::var_os("ROCKETMQ_HOME").map(PathBuf::from);
-        let usual = home.map(|home| home.join("conf/rmq-proxy.json"));
-        let usual = usual.filter(|path| path.exists());
-        let Some(path) = path.map(Path::to_owned).or(usual) else {
+        let mut options = java_options().into_iter();
+        let of_java = options.rfind(|(key, _)| key == "com.rocketmq.proxy.configPath");
+        let named = path.map(Path::to_owned);
+        let named = named.or(of_java.map(|(_, path)| path.into()));
+        let is_named = named.is_some();
+        let Some(path) = named.or_else(|| usual_file("rmq-proxy.json")) else {
             return Ok(Self::default());
         };
-        let text = std::fs::read_to_string(&path).map_err(|e| e.to_string());
-        match text.and_then(|text| Self::parse(&text).map_err(|e| e.to_string())) {
-            Ok(file) => Ok(Self { path, ..file }),
-            Err(reason) => Err(BrokerError::ConfigFile { path, reason }),
+        let (reason, bytes) = match std::fs::read(&path) {
+            Ok(bytes) => match Self::parse(&path, &bytes) {
+                Ok(file) => return Ok(file),
+                Err(reason) => (reason, bytes),
+            },
+            Err(error) => (error.to_string(), Vec::new()),
+        };
+        let error = BrokerError::ConfigFile { path, reason };
+        match is_named || mentions_security(&decode(&bytes).text) {
+            true => Err(error),
+            false => Ok(Self::ignored(&error)),
         }
     }
 
-    /// RocketMQ's parser also takes a port in quotes. An empty text stands for the default.
-    fn parse(text: &str) -> serde_json::Result<Self> {
-        let mut all: serde_json::Map<_, _> =
-            serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
-        all.retain(|_, value| value.as_str() != Some(""));
-        for (_, value) in all.iter_mut().filter(|(key, _)| key.ends_with("Port")) {
-            if let Some(port) = value
-                .as_str()
-                .and_then(|text| text.trim().parse::<u16>().ok())
-            {
-                *value = port.into();
+    /// The defaults, with a warning that the file could not be read.
+    pub fn ignored(error: &BrokerError) -> Self {
+        Self {
+            warnings: vec![format!("{error}; it is ignored")],
+            ..Self::default()
+        }
+    }
+
+    fn parse(path: &Path, bytes: &[u8]) -> Result<Self, String> {
+        let mut members = json_file::members(bytes).map_err(|e| e.to_string())?;
+        let mut file = Self {
+            grpc_port: take(&mut members, "grpcServerPort")?,
+            remoting_port: take(&mut members, "remotingListenPort")?,
+            namesrv: take(&mut members, "namesrvAddr")?,
+            cluster: take(&mut members, "rocketMQClusterName")?,
+            mode: take(&mut members, "proxyMode")?,
+            broker_file: take(&mut members, "brokerConfigPath")?,
+            ..Self::default()
+        };
+        for (key, value) in members {
+            let value = match value {
+                Value::String(text) => text,
+                Value::Null => String::new(),
+                other => other.to_string(),
+            };
+            match Demand::of(path, &key, &value) {
+                Some(demand) => file.demands.push(demand),
+                None if value.is_empty() => {}
+                None => file.warnings.push(format!(
+                    "{}: {key} is ignored: the brokers serve the clients, with their own settings",
+                    path.display()
+                )),
             }
         }
-        serde_json::from_value(Value::Object(all))
+        Ok(file)
     }
 
-    /// A warning for each setting without effect.
-    pub fn ignored(&self) -> Vec<String> {
-        let path = self.path.display();
-        let warning = |key| {
-            format!(
-                "{path}: {key} is ignored: the brokers serve the clients, with their own settings"
-            )
-        };
-        self.others.keys().map(warning).collect()
-    }
-
-    /// The settings for a broker with `--enable-proxy`, and warnings about the others.
-    pub fn for_broker(self) -> (Vec<(String, String)>, Vec<String>) {
-        let warnings = self.ignored();
+    /// The settings for a broker with `--enable-proxy`.
+    pub fn for_broker(&self) -> Vec<(String, String)> {
         let text = |port: Option<u16>| port.map(|port| port.to_string());
         let settings = [
             ("grpcServerPort", text(self.grpc_port)),
             ("remotingListenPort", text(self.remoting_port)),
-            ("namesrvAddr", self.namesrv),
+            ("namesrvAddr", self.namesrv.clone()),
         ];
         let settings = settings.into_iter();
         let settings = settings.filter_map(|(key, value)| Some((key.to_owned(), value?)));
-        (settings.collect(), warnings)
+        settings.collect()
     }
+}
 
-    /// A relay checks nobody, and brokers behind a proxy that does often check nobody either.
-    ///
-    /// # Errors
-    /// The file switches access control on.
-    pub fn refuse_security(&self) -> Result<(), BrokerError> {
-        let is_on = |value: &Value| *value == true || *value == "true";
-        let mut others = self.others.iter();
-        let asks = |key: &str| key != "tlsTestModeEnable" && asks_for_security(key, "true");
-        match others.find(|(key, value)| is_on(value) && asks(key)) {
-            None => Ok(()),
-            Some((key, _)) => Err(BrokerError::BadSetting {
-                key: format!("{}: {key}", self.path.display()),
-                value: "true".to_owned(),
-                expected: "that it is left out: mqproxy only passes connections on, so set authenticationEnabled and \
-                           authorizationEnabled at the brokers"
-                    .to_owned(),
-            }),
+/// Removes a setting in all its spellings, and returns its last value. The exact spelling wins, and an empty text stands for the default.
+fn take<T: DeserializeOwned>(
+    members: &mut Vec<(String, Value)>,
+    field: &str,
+) -> Result<Option<T>, String> {
+    let found = members.extract_if(.., |(key, _)| is_key(key, field));
+    match found.max_by_key(|(key, _)| key == field) {
+        Some((key, value)) if value != "" => {
+            json_file::from_value(value).map_err(|e| format!("{key}: {e}"))
         }
+        _ => Ok(None),
     }
+}
+
+fn mentions_security(text: &str) -> bool {
+    let mut words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c));
+    words.any(|word| asks_for_security(word, "true"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn files_are_read_as_people_write_them() {
-        let text = "\u{feff}{\"grpcServerPort\": \"18081\", \"namesrvAddr\": \"\", \"useEndpointPortFromRequest\": true}";
-        let (settings, warnings) = ProxyFile::parse(text).unwrap().for_broker();
-        assert_eq!(
-            settings,
-            [("grpcServerPort".to_owned(), "18081".to_owned())]
-        );
-        assert_eq!(warnings.len(), 1);
-        assert!(ProxyFile::parse(r#"{"grpcServerPort": 70000}"#).is_err());
+    fn parse(text: &str) -> Result<ProxyFile, String> {
+        ProxyFile::parse(Path::new("proxy.json"), text.as_bytes())
     }
 
     #[test]
-    fn access_control_at_the_proxy_is_refused() {
-        let starts = |text: &str| ProxyFile::parse(text).unwrap().refuse_security().is_ok();
-        for key in ["enableACL", "authenticationEnabled", "authorizationEnabled"] {
-            assert!(!starts(&format!(r#"{{"{key}": true}}"#)), "{key}");
-            assert!(starts(&format!(r#"{{"{key}": false}}"#)), "{key}");
+    fn files_are_read_as_people_write_them() {
+        for text in [
+            "\u{feff}{\"grpcServerPort\": \"18081\", \"namesrvAddr\": \"\", \"useEndpointPortFromRequest\": true}",
+            "{\n // 8081 is taken\n \"grpcServerPort\": 18081,\n 'other': 1,\n}",
+            "{grpc_server_port: 18081, namesrvAddr: null, other: 1}",
+            "{grpcServerPort: 1, grpcServerPort: 18081, GRPCSERVERPORT: 2, other: 1}",
+        ] {
+            let file = parse(text).expect(text);
+            let expected = [("grpcServerPort".to_owned(), "18081".to_owned())];
+            assert_eq!(file.for_broker(), expected, "{text}");
+            assert_eq!(file.warnings.len(), 1, "{text}");
         }
-        assert!(starts(r#"{"tlsTestModeEnable": true}"#));
+        let refused = parse(r#"{"grpcServerPort": 70000}"#).err().unwrap();
+        assert!(refused.starts_with("grpcServerPort: "), "{refused}");
+    }
+
+    #[test]
+    fn protection_is_noticed_in_every_spelling() {
+        let demands = |key: &str, value: &str| {
+            let file = parse(&format!(r#"{{"{key}": {value}}}"#));
+            file.unwrap().demands.len()
+        };
+        for key in [
+            "enableACL",
+            "enableacl",
+            "authenticationEnabled",
+            "isAuthenticationEnabled",
+            "authorization_enabled",
+        ] {
+            for on in ["true", "'True'", "1", "'1'", "'Y'", "'yes'"] {
+                assert_eq!(demands(key, on), 1, "{key}: {on}");
+            }
+            for off in ["false", "'False'", "0", "'N'", "''", "null"] {
+                assert_eq!(demands(key, off), 0, "{key}: {off}");
+            }
+        }
+        assert_eq!(demands("enableACL", "true, enableACL: false"), 1);
+        assert_eq!(demands("tlsTestModeEnable", "false"), 1);
+        assert_eq!(demands("tlsTestModeEnable", "true"), 0);
+        assert_eq!(demands("aclCacheMaxNum", "1"), 0);
     }
 }

@@ -3,6 +3,7 @@
 //! Every broker serves all protocols itself. So in local mode the proxy is a broker, and in cluster mode it only passes connections on.
 
 mod file;
+mod protection;
 mod relay;
 
 use std::ffi::OsString;
@@ -13,14 +14,17 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use clap::Parser;
+use raftmq_broker::node::SetSettings;
 use raftmq_broker::{BrokerError, Config, exit};
 use raftmq_client::Admin;
+use raftmq_server::java_security::JavaSecurity;
 use raftmq_server::logging::{self, LogFormat, LogLevel, Logs};
 use raftmq_server::signals::StopSignals;
 use raftmq_server::{arguments, print};
 use tokio::net::TcpListener;
 
 pub use file::ProxyFile;
+use protection::Demand;
 
 /// RocketMQ's name for the log of its proxy, also of one inside a broker.
 pub const LOG_FILE: &str = "proxy.log";
@@ -53,6 +57,24 @@ struct Args {
 pub fn is_called() -> bool {
     let called = std::env::args_os().next();
     called.is_some_and(|path| Path::new(&path).ends_with("mqproxy"))
+}
+
+/// Checks that a broker with `--enable-proxy` has the protection that RocketMQ's would have. Without a settings file on its command line,
+/// that one reads the file that the proxy's names, or `conf/broker.conf`.
+///
+/// # Errors
+/// A set would run without it.
+pub fn check_protection(file: &ProxyFile, sets: &[SetSettings]) -> Result<(), BrokerError> {
+    let has_file = sets.iter().any(|set| !set.file.is_empty());
+    let unread = file.broker_file.clone();
+    let unread = unread.or_else(|| file::usual_file("broker.conf"));
+    let of_unread = unread
+        .filter(|_| !has_file)
+        .map(|path| Demand::of_broker_file(&path));
+    for demand in file.demands.iter().chain(of_unread.iter().flatten()) {
+        sets.iter().try_for_each(|set| demand.check(&set.config))?;
+    }
+    Ok(())
 }
 
 /// Prints the line that scripts for RocketMQ's proxy wait for.
@@ -108,7 +130,15 @@ fn run(args: Args) -> Result<(), BrokerError> {
         }
         return Err(failed("mqbroker")(broker.exec()));
     }
-    file.refuse_security()?;
+    let java = JavaSecurity::read().map_err(BrokerError::Unprotected)?;
+    let of_java =
+        |(key, value): &(String, String)| Demand::of(Path::new("Java's options"), key, value);
+    // The relay's own requests to the name servers follow tls.enable.
+    let for_clients = java.settings.iter().filter(|(key, _)| key != "tls.enable");
+    let of_java = Vec::from_iter(for_clients.filter_map(of_java));
+    if let Some(demand) = file.demands.iter().chain(&of_java).next() {
+        return Err(demand.refusal_of_relay());
+    }
     let mut of_java = arguments::java_properties().into_iter();
     let namesrv = args.namesrv.or(file.namesrv.clone());
     let namesrv = namesrv.or_else(|| Some(of_java.find(|(key, _)| key == "namesrvAddr")?.1));
@@ -121,7 +151,7 @@ fn run(args: Args) -> Result<(), BrokerError> {
         default_level: "info",
     })
     .map_err(failed("the log"))?;
-    let warnings = file.ignored().into_iter();
+    let warnings = file.warnings.iter().cloned();
     for warning in warnings.chain(raftmq_server::limits::raise_open_files()) {
         tracing::warn!("{warning}");
     }

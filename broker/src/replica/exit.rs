@@ -32,6 +32,7 @@ pub fn code(error: &BrokerError) -> u8 {
     match error {
         BrokerError::BadSetting { .. }
         | BrokerError::ConfigFile { .. }
+        | BrokerError::Unprotected(_)
         | BrokerError::LoopbackAdvertised { .. }
         | BrokerError::NoSet { .. }
         | BrokerError::OpenPeerPort { .. }

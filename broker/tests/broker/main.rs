@@ -30,6 +30,7 @@ mod delay;
 mod duplicates;
 mod expiry;
 mod external_address;
+mod fail_closed;
 mod findings;
 mod first_leaders;
 #[path = "../../../raft/src/tests/free_port.rs"]

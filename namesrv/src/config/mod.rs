@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use raftmq_remoting::settings_text::{self, Pair};
+use raftmq_remoting::tls::{ClientCertificates, TlsMode};
 use raftmq_server::settings::{Row, asks_for_security};
 
 use crate::error::ConfigError;
@@ -48,8 +49,25 @@ impl NamesrvConfig {
         path: Option<&Path>,
         arguments: &[(String, String)],
     ) -> Result<(Self, Vec<String>), ConfigError> {
+        Self::read_over(&[], path, arguments)
+    }
+
+    /// As [`Self::read_with`]. The file overrides `below`, whose other keys than the name server's are skipped.
+    ///
+    /// # Errors
+    /// As [`Self::load`].
+    pub fn read_over(
+        below: &[(String, String)],
+        path: Option<&Path>,
+        arguments: &[(String, String)],
+    ) -> Result<(Self, Vec<String>), ConfigError> {
         let mut doubts = Vec::new();
         let mut config = Self::default();
+        for (key, value) in below.iter().filter(|(_, value)| !value.is_empty()) {
+            if let Some(row) = Self::row(key) {
+                config.set(row, value)?;
+            }
+        }
         let (mut pairs, mut before) = (Vec::new(), HashMap::new());
         if let Some(path) = path {
             let read = std::fs::read(path).map_err(|source| ConfigError::Read {
@@ -115,6 +133,11 @@ impl NamesrvConfig {
                 }
                 _ => doubts.push(format!("{name} is no known key, it is ignored")),
             }
+        }
+        if config.tls_mode == TlsMode::Disabled && config.tls_clients == ClientCertificates::Require
+        {
+            let key = "tls.server.need.client.auth=require without TLS";
+            return Err(ConfigError::Security(key.to_owned()));
         }
         // Older versions read every file as ISO 8859-1, like RocketMQ. For them this path was another one.
         if let Some(was) = before.get(KV_PATH).map(PathBuf::from)

@@ -11,7 +11,7 @@ use std::ops::RangeInclusive;
 
 use raftmq_remoting::settings_text::narrow;
 
-pub use security::asks_for_security;
+pub use security::{asks_for_security, refuse_stray_words, switches_security_on};
 pub use types::Setting;
 
 /// A row of the table of `S`.

@@ -113,6 +113,7 @@ const HOUSES: &[House] = &[
     (
         "server",
         &[
+            "java_security",
             "settings",
             "account allocator limits logging signals",
             "arguments log_values",

@@ -332,3 +332,16 @@ fn what_is_printed_is_a_file_with_the_same_settings() {
     assert!(notes.warnings.is_empty(), "{:?}", notes.warnings);
     assert_eq!(again.entries(), settings.entries());
 }
+
+#[test]
+fn an_added_set_does_not_drop_a_protection_that_it_asks_for() {
+    let dir = TempDir::new().unwrap();
+    let (mut settings, _) = read_in(&dir, &["storePathRootDir=DIR"], &[]).unwrap();
+    let mut add = |acl: &str| {
+        let given = [("brokerName", "b"), ("aclEnable", acl)];
+        settings.add(&given.map(|(key, value)| (key.to_owned(), value.to_owned())))
+    };
+    let refused = add("true").unwrap_err().to_string();
+    assert!(refused.contains("aclEnable=true"), "{refused}");
+    add("false").unwrap();
+}
