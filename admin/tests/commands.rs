@@ -362,3 +362,21 @@ async fn wrong_usage_is_2_and_what_has_no_meaning_here_is_1() {
         assert_eq!(fake.told(help).0, 0, "{help}");
     }
 }
+
+#[test]
+fn tls_that_the_environment_asks_for_is_not_dropped() {
+    for (variable, value, why) in [
+        (
+            "JAVA_OPT",
+            "-Dtls.enable=true -Dtls.client.trustCertPath=missing.pem",
+            "missing.pem",
+        ),
+        ("RAFTMQ_TLS_CERTIFICATE", "own.pem", "belong together"),
+    ] {
+        let mut mqadmin = Command::new(env!("CARGO_BIN_EXE_mqadmin"));
+        mqadmin.args(["topicList", "-n", "127.0.0.1:0"]);
+        let out = mqadmin.env(variable, value).output().unwrap();
+        let error = String::from_utf8(out.stderr).unwrap();
+        assert!(error.contains(why), "{error}");
+    }
+}

@@ -3,7 +3,7 @@
 //! | variable | |
 //! |---|---|
 //! | `RAFTMQ_CREDENTIALS` | a file with `accessKey` and `secretKey`; else `$ROCKETMQ_HOME/conf/tools.yml`, where RocketMQ's tools read them |
-//! | `RAFTMQ_TLS` | `true`, or a PEM file with the certificates that have signed the servers' |
+//! | `RAFTMQ_TLS` | `true`, or a PEM file with the certificates that have signed the servers'; else `-Dtls.enable` and `-Dtls.client.trustCertPath` in `JAVA_OPT` |
 //! | `RAFTMQ_TLS_CERTIFICATE`, `RAFTMQ_TLS_KEY` | PEM files with a certificate of the tool's own, where servers ask for one |
 
 use std::path::{Path, PathBuf};
@@ -34,15 +34,36 @@ impl ClientConfig {
     }
 }
 
+/// The value of `-Dkey=…` in the variables that RocketMQ's `tools.sh` gives to Java.
+fn java_option(key: &str) -> Option<PathBuf> {
+    let texts = ["JAVA_OPT", "JAVA_OPT_EXT"].map(|name| std::env::var(name).unwrap_or_default());
+    let (text, prefix) = (texts.join(" "), format!("-D{key}="));
+    let mut words = text.split_whitespace().rev();
+    let value = words.find_map(|word| word.strip_prefix(&prefix))?;
+    Some(value.trim_matches(['"', '\'']).into())
+}
+
 fn tls() -> Result<Option<ClientTls>, String> {
-    let own = variable("RAFTMQ_TLS_CERTIFICATE").zip(variable("RAFTMQ_TLS_KEY"));
-    let own = own.as_ref().map(|(chain, key)| (&**chain, &**key));
-    match variable("RAFTMQ_TLS") {
-        None => Ok(None),
-        Some(value) if value.as_os_str() == "false" => Ok(None),
-        Some(value) if value.as_os_str() == "true" => ClientTls::new(None, own).map(Some),
-        Some(path) => ClientTls::new(Some(&path), own).map(Some),
+    let (chain, key) = (
+        variable("RAFTMQ_TLS_CERTIFICATE"),
+        variable("RAFTMQ_TLS_KEY"),
+    );
+    let is = |value: &Path, word: &str| value.as_os_str().eq_ignore_ascii_case(word);
+    let of_java = java_option("tls.enable").filter(|value| is(value, "true"));
+    let of_java = of_java.map(|on| java_option("tls.client.trustCertPath").unwrap_or(on));
+    // A certificate can only be shown over TLS.
+    let implied = chain.as_ref().map(|_| PathBuf::from("true"));
+    let Some(value) = variable("RAFTMQ_TLS").or(of_java).or(implied) else {
+        return Ok(None);
+    };
+    if is(&value, "false") {
+        return Ok(None);
     }
+    if chain.is_some() != key.is_some() {
+        return Err("RAFTMQ_TLS_CERTIFICATE and RAFTMQ_TLS_KEY belong together".to_owned());
+    }
+    let trusted = Some(value.as_path()).filter(|value| !is(value, "true"));
+    ClientTls::new(trusted, chain.as_deref().zip(key.as_deref())).map(Some)
 }
 
 fn credentials() -> Result<Option<Credentials>, String> {

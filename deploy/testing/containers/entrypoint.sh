@@ -5,6 +5,8 @@ same '' "$(self_id)"
 same n2 "$(self_id -e 'RAFTMQ_brokerNames=a;b')"
 same n7 "$(self_id -e 'RAFTMQ_brokerNames=a;b' -e RAFTMQ_raftSelfId=n7)"
 prints tls.server.mode=disabled docker run --rm --network none -e RAFTMQ_tls.server.mode=disabled raftmq:0.1.0 mqbroker -p
+refused 'would be ignored' docker run --rm --network none -e RAFTMQ_AUTHENTICATION_ENABLED=true raftmq:0.1.0 mqbroker -p
+refused 'would be ignored' docker run --rm --network none -e RAFTMQ_authenticationEnabled=true raftmq:0.1.0 mqbroker -p -c /opt/raftmq/conf/broker.conf
 
 (umask 077 && new_secret >secret)
 docker run -d --name lonely --restart unless-stopped --hostname mq-0 -v "$PWD/secret:/run/secrets/raftmq:ro" -e "RAFTMQ_$SMALL_SEGMENTS" \
