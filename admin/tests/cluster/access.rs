@@ -80,3 +80,39 @@ async fn accounts_of_the_old_file_become_users() {
     assert!(why.contains("\"ALL\" is not a permission"), "{why}");
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_import_keeps_traces_and_gives_nobody_the_rights_of_a_namesake() {
+    let cluster = Cluster::with_users().await;
+    cluster.out("createUser -c DefaultCluster -u namesake -p another");
+    let accounts = "accounts:
+- {accessKey: shop-app, secretKey: shop-secret}
+- {accessKey: shop-app, secretKey: shop-secret, defaultTopicPerm: PUB}
+- {accessKey: namesake, secretKey: shop-secret, defaultTopicPerm: PUB}";
+    let file = cluster.file("plain_acl.yml", accounts);
+    let told = cluster.run(&format!("importPlainAcl -c DefaultCluster -f {file}"));
+    for note in [
+        "shop-app is repeated",
+        "namesake exists with another password",
+    ] {
+        assert!(told.code == 0 && told.err.contains(note), "{}", told.err);
+    }
+    for (user, topic, verdict) in [
+        ("shop-app", "RMQ_SYS_TRACE_TOPIC", ": yes: "),
+        ("shop-app", "orders", ": no: "),
+        ("namesake", "orders", ": no: "),
+    ] {
+        let addr = cluster.addr();
+        let told = cluster.run(&format!("explainAcl -b {addr} -u {user} -t {topic} -a Pub"));
+        assert!(told.out.contains(verdict), "{}", told.out);
+    }
+    let other = cluster.file(
+        "other.yml",
+        "accounts: [{accessKey: shop-app, secretKey: b}]",
+    );
+    let why = cluster.failure(&format!(
+        "importPlainAcl -c DefaultCluster -f {other} -f {file}"
+    ));
+    assert!(why.contains("another file has the account"), "{why}");
+    cluster.stop().await;
+}
