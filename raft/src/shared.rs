@@ -129,6 +129,8 @@ pub struct Shared {
     pub policy: RwLock<Policy>,
     /// What the promises of the set mean for this replica.
     pub promises: Promises,
+    /// The lines of the broker's `authenticationKeyFile`, if it has one.
+    pub key_file: OnceLock<raftmq_proto::raft::SecretLines>,
     /// Held while leadership, the membership or the set's version is changed.
     pub changing: tokio::sync::Mutex<()>,
     /// What this replica would do next with its leadership.

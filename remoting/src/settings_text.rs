@@ -3,10 +3,14 @@
 //! Editors save such text with a byte order mark, as UTF-16 or in an encoding of Windows, with the line ends of any system. Chinese keyboards and
 //! copied web pages leave blanks and signs in it that look like ASCII and are not.
 
+mod secret_file;
+
 use std::collections::HashMap;
 
 use encoding_rs::{GB18030, UTF_8};
 use java_properties::{LineContent, PropertiesIter};
+
+pub use secret_file::{MIN_SECRET, SecretFile};
 
 /// Some editors write it before a text.
 const BYTE_ORDER_MARK: char = '\u{feff}';

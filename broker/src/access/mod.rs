@@ -36,7 +36,7 @@ use crate::failure::{Reason, Refusal};
 use crate::set::BrokerSet;
 use audit::Audit;
 use directory::Directory;
-use passwords::{PasswordKeys, StoredPassword};
+use passwords::{KeyFile, PasswordKeys, StoredPassword};
 use policy::{Action, Resource};
 
 /// The user and the address from which a request comes.
@@ -124,6 +124,8 @@ pub struct Access {
     /// Requests that need no permission.
     allowed: Whitelist,
     keys: PasswordKeys,
+    /// See [`Self::sealing_comment`].
+    comment_first: Option<PasswordKeys>,
     directory: ArcSwap<Directory>,
     reading: Mutex<()>,
     /// Counts changes of users and policies.
@@ -136,12 +138,12 @@ pub struct Access {
 ///
 /// # Errors
 /// The file cannot be used.
-fn keys(config: &Config) -> Result<PasswordKeys, BrokerError> {
+fn keys(config: &Config) -> Result<KeyFile, BrokerError> {
     let path = &config.password_key_file;
     if path.is_empty() {
-        return Ok(PasswordKeys::default());
+        return Ok(KeyFile::default());
     }
-    PasswordKeys::read(Path::new(path)).map_err(|expected| BrokerError::BadSetting {
+    KeyFile::read(Path::new(path)).map_err(|expected| BrokerError::BadSetting {
         key: "authenticationKeyFile".to_owned(),
         value: path.clone(),
         expected: format!("a file with a key: {expected}"),
@@ -165,6 +167,10 @@ impl Access {
     /// The file with the keys cannot be used.
     pub fn new(set: Arc<BrokerSet>) -> Result<Self, BrokerError> {
         let config = set.config();
+        let file = keys(&config)?;
+        if let Some(lines) = file.lines {
+            set.replica.report_key_file(lines);
+        }
         Ok(Self {
             audit: Audit::new(config.audit_topic),
             authenticates: config.authentication,
@@ -172,7 +178,8 @@ impl Access {
             by_certificate: config.by_certificate,
             open: Whitelist::read(&config.authentication_whitelist),
             allowed: Whitelist::read(&config.authorization_whitelist),
-            keys: keys(&config)?,
+            keys: file.keys,
+            comment_first: file.comment_first,
             directory: ArcSwap::default(),
             reading: Mutex::default(),
             changes: AtomicU64::new(1),
@@ -233,6 +240,33 @@ impl Access {
         passwords
             .filter(|password| matches!(password, StoredPassword::Password(_)))
             .count()
+    }
+
+    /// The keys that encrypt with a comment, while the set depends on it: a stored password is encrypted with it, and
+    /// `finalizeUpgrade` has not yet found that all members have another key.
+    fn sealing_comment(&self, directory: &Directory) -> Option<&PasswordKeys> {
+        let keys = self.comment_first.as_ref()?;
+        let mut passwords = directory.users.values().map(|user| &user.row.password);
+        let is_needed = !self.set.replica.key_comments_have_ended()
+            && passwords.any(|password| keys.is_current(password));
+        is_needed.then_some(keys)
+    }
+
+    fn sealing_keys(&self, directory: &Directory) -> &PasswordKeys {
+        self.sealing_comment(directory).unwrap_or(&self.keys)
+    }
+
+    /// Returns when the passwords have to be encrypted again, because their comment has ended.
+    async fn comment_ends(&self, is_in_use: bool) {
+        if !is_in_use {
+            return std::future::pending().await;
+        }
+        tracing::warn!(
+            "passwords are encrypted with a comment of authenticationKeyFile: mqadmin finalizeUpgrade changes to its first key"
+        );
+        while !self.set.replica.key_comments_have_ended() {
+            tokio::time::sleep(AGAIN).await;
+        }
     }
 
     /// The current users and policies. Reads them again after a change.
@@ -444,9 +478,12 @@ pub async fn run(access: Arc<Access>) {
         if role.wait_for(|role| role.serving).await.is_err() {
             return;
         }
+        let uses_comment = access.sealing_comment(&access.directory()).is_some();
         match access.create_configured_users().await {
-            Ok(_) if role.wait_for(|role| !role.serving).await.is_err() => return,
-            Ok(_) => {}
+            Ok(_) => tokio::select! {
+                is_gone = async { role.wait_for(|role| !role.serving).await.is_err() } => if is_gone { return },
+                () = access.comment_ends(uses_comment) => {}
+            },
             Err(error) => {
                 tracing::warn!(?error, "the users from the settings cannot be created yet");
                 tokio::time::sleep(AGAIN).await;

@@ -7,17 +7,15 @@ use std::path::Path;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use raftmq_remoting::settings_text::{count_secrets, secrets};
+use raftmq_proto::raft::SecretLines;
+use raftmq_remoting::settings_text::{MIN_SECRET, SecretFile, count_secrets};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::rand::{SecureRandom, SystemRandom};
 use ring::{digest, hkdf};
 use serde::{Deserialize, Serialize};
 
-/// The fewest bytes of a key.
-const MIN_SECRET: usize = 16;
 /// PasswordKeys in a file: the current one, and earlier and later ones while keys are exchanged.
 const MAX_KEYS: usize = 8;
-const MAX_FILE: u64 = 64 << 10;
 
 /// A stored password.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,28 +36,55 @@ struct Key {
 #[derive(Default)]
 pub struct PasswordKeys(Vec<Key>);
 
-impl PasswordKeys {
+/// The keys of a file. Its comments can decrypt, too, because older programs took them for keys.
+#[derive(Default)]
+pub struct KeyFile {
+    pub keys: PasswordKeys,
+    /// The same keys as an older program uses them, if that encrypts with a comment.
+    pub comment_first: Option<PasswordKeys>,
+    /// None: there is no file.
+    pub lines: Option<SecretLines>,
+}
+
+impl KeyFile {
     /// Reads a file with one key a line.
     ///
     /// # Errors
     /// A sentence.
     pub fn read(path: &Path) -> Result<Self, String> {
         let failed = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
-        let length = std::fs::metadata(path).map_err(|e| failed(&e))?.len();
-        if length > MAX_FILE {
-            return Err(failed(&"too large for a file of keys"));
-        }
-        let secrets = secrets(&std::fs::read(path).map_err(|e| failed(&e))?);
-        let secrets: Vec<&str> = secrets.iter().map(String::as_str).collect();
-        Self::new(&secrets).map_err(|e| failed(&e))
+        let file = SecretFile::read(path).map_err(|e| failed(&e))?;
+        let secrets: Vec<&str> = file.secrets.iter().map(String::as_str).collect();
+        let comments: Vec<&str> = file.comments.iter().map(String::as_str).collect();
+        let mut keys = PasswordKeys::new(&secrets).map_err(|e| failed(&e))?;
+        let real = keys.0.iter().filter(|_| !file.has_only_comments);
+        let lines = SecretLines {
+            secrets: real.map(|key| key.name.clone().into()).collect(),
+            has_comments: file.has_only_comments || !comments.is_empty(),
+        };
+        keys.0.extend(PasswordKeys::derive(&comments)?.0);
+        let comment_first = file
+            .begins_with_comment
+            .then(|| PasswordKeys::derive(&[comments, secrets].concat()));
+        Ok(Self {
+            keys,
+            comment_first: comment_first.transpose()?,
+            lines: Some(lines),
+        })
     }
+}
 
+impl PasswordKeys {
     /// # Errors
     /// A sentence.
     pub fn new(secrets: &[&str]) -> Result<Self, String> {
         if !(1..=MAX_KEYS).contains(&count_secrets(secrets)) {
             return Err(format!("expected 1 to {MAX_KEYS} keys, one a line"));
         }
+        Self::derive(secrets)
+    }
+
+    fn derive(secrets: &[&str]) -> Result<Self, String> {
         let keys = secrets.iter().map(|secret| {
             if secret.len() < MIN_SECRET {
                 return Err(format!("a key has at least {MIN_SECRET} characters"));
@@ -189,8 +214,7 @@ mod tests {
         assert!(PasswordKeys::new(&["short"]).is_err());
         assert!(PasswordKeys::new(&[OLD; 9]).is_err());
         assert!(
-            PasswordKeys::read(Path::new("/nowhere/key"))
-                .is_err_and(|e| e.contains("/nowhere/key"))
+            KeyFile::read(Path::new("/nowhere/key")).is_err_and(|e| e.contains("/nowhere/key"))
         );
     }
 }

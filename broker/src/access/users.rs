@@ -9,6 +9,7 @@ use raftmq_server::account::Account;
 use raftmq_store::Command;
 
 use super::directory::{Directory, POLICIES, USERS, User, UserRow};
+use super::passwords::{PasswordKeys, StoredPassword};
 use super::policy::{Action, Policies, Resource, ResourcePattern};
 use super::{Access, Requester, refuse};
 use crate::failure::{Failure, Reason, Refusal};
@@ -74,6 +75,11 @@ fn one_of(text: Option<&str>, yes: &str, no: &str) -> Result<Option<bool>, Refus
     }
 }
 
+fn sealed(keys: &PasswordKeys, name: &str, password: &str) -> Result<StoredPassword, Refusal> {
+    let sealed = keys.seal(name, password);
+    sealed.map_err(|why| Refusal::new(Reason::Other, why))
+}
+
 impl Access {
     /// Makes the change that `decide` derives from the current users and policies. None: nothing changes.
     async fn change(
@@ -131,22 +137,13 @@ impl Access {
                 return Err(refuse(format!("there are {MAX_USERS} users already")));
             }
             let row = UserRow {
-                password: self.sealed(name, password)?,
+                password: sealed(self.sealing_keys(directory), name, password)?,
                 is_super,
                 enabled,
             };
             Ok(Some(vec![put(USERS, name, &row)]))
         })
         .await
-    }
-
-    fn sealed(
-        &self,
-        name: &str,
-        password: &str,
-    ) -> Result<super::passwords::StoredPassword, Refusal> {
-        let sealed = self.keys.seal(name, password);
-        sealed.map_err(|why| Refusal::new(Reason::Other, why))
     }
 
     /// Changes the fields of a user that are set.
@@ -165,7 +162,7 @@ impl Access {
             }
             let row = UserRow {
                 password: match password {
-                    Some(password) => self.sealed(name, password)?,
+                    Some(password) => sealed(self.sealing_keys(directory), name, password)?,
                     None => known.row.password.clone(),
                 },
                 is_super: is_super.unwrap_or(known.row.is_super),
@@ -375,7 +372,7 @@ impl Access {
         let accounts: Vec<Account> = accounts.cloned().collect();
         drop(config);
         self.change(|directory| {
-            let mut commands = Vec::new();
+            let (keys, mut commands) = (self.sealing_keys(directory), Vec::new());
             for account in &accounts {
                 if directory.users.contains_key(account.name.as_str()) {
                     continue;
@@ -385,7 +382,7 @@ impl Access {
                     "a super user from the settings is created"
                 );
                 let row = UserRow {
-                    password: self.sealed(&account.name, &account.password)?,
+                    password: sealed(keys, &account.name, &account.password)?,
                     is_super: true,
                     enabled: true,
                 };
@@ -393,11 +390,11 @@ impl Access {
             }
             for user in directory.users.values() {
                 let old = &user.row.password;
-                if self.keys.is_current(old) {
+                if keys.is_current(old) {
                     continue;
                 }
                 if let Some(password) = self.keys.open(&user.name, old) {
-                    let password = self.sealed(&user.name, &password)?;
+                    let password = sealed(keys, &user.name, &password)?;
                     let row = UserRow {
                         password,
                         ..user.row.clone()

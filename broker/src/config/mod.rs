@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use raftmq_raft::PeerSecret;
-use raftmq_remoting::settings_text::{addresses, host_and_port, is_host, narrow};
+use raftmq_remoting::settings_text::{SecretFile, addresses, host_and_port, is_host, narrow};
 use raftmq_remoting::tls::{ClientCertificates, TlsMode};
 use raftmq_server::settings::{Row, Setting};
 use raftmq_store::{storable, version};
@@ -394,6 +394,21 @@ impl Config {
             value: self.peer_secret_file.clone(),
             expected: format!("a file with a secret: {expected}"),
         })
+    }
+
+    /// A warning for each file of secrets that has nothing but comments. The start reports a file that cannot be read.
+    pub fn comments_as_secrets(&self) -> Vec<String> {
+        let files = [
+            ("peerSecretFile", &self.peer_secret_file),
+            ("authenticationKeyFile", &self.password_key_file),
+        ];
+        let warning = |(key, path): (&str, &String)| {
+            let file = SecretFile::read(Path::new(path)).ok()?;
+            file.has_only_comments.then(|| {
+                format!("{key}={path} has only comments, so a # line is used as the secret: add a line with a random secret")
+            })
+        };
+        files.into_iter().filter_map(warning).collect()
     }
 
     /// The address for metrics and health checks. None: they are not served.

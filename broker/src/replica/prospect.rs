@@ -36,6 +36,7 @@ pub fn prospect(
     refuse_foreign(dir).map_err(store)?;
     let identity = Identity::read(&ReadOnlyFs, dir).map_err(store)?;
     let doubts = doubt.into_iter().chain(tiered::prospect(&config)?);
+    let doubts = doubts.chain(config.comments_as_secrets());
     let doubt = doubts.reduce(|first, second| format!("{first}; {second}"));
     let (kind, of) = match identity.as_ref().and_then(|i| i.membership.as_ref()) {
         Some(membership) if membership.removed => {

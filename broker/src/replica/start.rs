@@ -178,7 +178,10 @@ async fn serve(
     hooks: Arc<Hooks>,
 ) -> Result<Service, BrokerError> {
     let port = store_host.port();
-    let peer_secret = config.peer_secret()?;
+    let peer_secret = replica.peer_secret();
+    for warning in config.comments_as_secrets() {
+        tracing::warn!("{warning}");
+    }
     let (wanted, name) = (config.raft_self_id.clone(), replica.role().me.name.clone());
     if !wanted.is_empty() && !name.is_empty() && wanted != name {
         tracing::warn!(

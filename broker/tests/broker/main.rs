@@ -80,6 +80,7 @@ mod retention;
 mod retries;
 mod rocketmq_settings;
 mod second_sets;
+mod secret_comments;
 mod self_founding;
 mod sends;
 mod sets;

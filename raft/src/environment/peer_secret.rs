@@ -5,8 +5,9 @@
 //! calls cannot be repeated, and there are no certificates to make or renew.
 //!
 //! The secrets are the lines of a file, so that a secret can be changed while the set serves: a replica uses the first
-//! one, and accepts every one.
+//! one, and accepts every one. A line that begins with `#` is a comment ([`comments`]).
 
+mod comments;
 mod keys;
 
 use std::future::Future;
@@ -19,11 +20,11 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use hyper_util::rt::TokioIo;
-use raftmq_remoting::settings_text::{count_secrets, secrets};
-use raftmq_remoting::tls::crypto;
+use raftmq_proto::raft::SecretLines;
+use raftmq_remoting::settings_text::{MIN_SECRET, SecretFile, count_secrets};
 use rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption};
 use rustls::pki_types::ServerName;
-use rustls::server::AlwaysResolvesServerRawPublicKeys;
+use rustls::server::{AlwaysResolvesServerRawPublicKeys, ResolvesServerCert};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, Error, ServerConfig};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -33,17 +34,15 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
 
+pub use self::comments::CommentUse;
+use self::comments::{Comments, NO_COMMENT};
 use self::keys::{Known, key_pair};
 use super::peer_stream::{Accepted, PeerStream, Purpose, dial, plain};
 
 /// Time in which each side has to prove that it knows the secret. An overloaded machine needs seconds.
 pub const HANDSHAKE: Duration = Duration::from_secs(5);
-/// Shortest secret, bytes: 128 bits in any notation.
-const MIN_SECRET: usize = 16;
 /// Secrets in the file at most.
 const MAX_SECRETS: usize = 8;
-/// Size of the file at most, bytes.
-const MAX_FILE: u64 = 64 << 10;
 
 /// [`Purpose::Clients`], and the caller first sends the name of the set: `length u8 | name`. A replica
 /// with an older program does not know this protocol, and holds one set.
@@ -53,12 +52,16 @@ const CLIENTS_OF_SET: &[u8] = b"raftmq-clients-of-set";
 #[derive(Clone)]
 pub struct PeerSecret(Arc<Keys>);
 
+#[derive(Clone)]
 struct Keys {
     calls: Arc<ClientConfig>,
     entries: Arc<ClientConfig>,
     clients: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
-    known: Arc<Known>,
+    comments: Arc<Comments>,
+    /// The public keys of the secrets.
+    public: Vec<Vec<u8>>,
+    lines: SecretLines,
     required: bool,
 }
 
@@ -76,13 +79,8 @@ impl PeerSecret {
     /// A sentence for the operator: the file cannot be read, or has no good secret.
     pub fn from_file(path: &Path, required: bool) -> Result<Self, String> {
         let failed = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
-        let size = std::fs::metadata(path).map_err(|e| failed(&e))?.len();
-        if size > MAX_FILE {
-            return Err(failed(&"too large for a file of secrets"));
-        }
-        let secrets = secrets(&std::fs::read(path).map_err(|e| failed(&e))?);
-        let secrets: Vec<&str> = secrets.iter().map(String::as_str).collect();
-        Self::new(&secrets, required).map_err(|e| failed(&e))
+        let file = SecretFile::read(path).map_err(|e| failed(&e))?;
+        Self::of_file(&file, required).map_err(|e| failed(&e))
     }
 
     /// From the secrets themselves. Empty ones are ignored.
@@ -90,7 +88,18 @@ impl PeerSecret {
     /// # Errors
     /// A sentence for the operator.
     pub fn new(secrets: &[&str], required: bool) -> Result<Self, String> {
-        let secrets: Vec<&str> = secrets.iter().copied().filter(|s| !s.is_empty()).collect();
+        let secrets = secrets.iter().filter(|s| !s.is_empty());
+        let file = SecretFile {
+            secrets: secrets.map(|s| (*s).to_owned()).collect(),
+            comments: Vec::new(),
+            begins_with_comment: false,
+            has_only_comments: false,
+        };
+        Self::of_file(&file, required)
+    }
+
+    fn of_file(file: &SecretFile, required: bool) -> Result<Self, String> {
+        let secrets: Vec<&str> = file.secrets.iter().map(String::as_str).collect();
         if !(1..=MAX_SECRETS).contains(&count_secrets(&secrets)) {
             return Err(format!("expected 1 to {MAX_SECRETS} secrets, one a line"));
         }
@@ -100,13 +109,12 @@ impl PeerSecret {
             ));
         }
         let unusable = |e: Error| format!("the key cannot be used: {e}");
-        let keys = secrets.iter().map(|secret| key_pair(secret));
-        let keys = keys.collect::<Result<Vec<_>, _>>().map_err(unusable)?;
-        let shown = keys[0].clone();
-        let known = Arc::new(Known {
-            keys: keys.iter().flat_map(|key| key.cert.clone()).collect(),
-            provider: crypto(),
-        });
+        let key_pairs = |lines: &[String]| {
+            let keys = lines.iter().map(|line| key_pair(line));
+            keys.collect::<Result<Vec<_>, _>>().map_err(unusable)
+        };
+        let (keys, of_comments) = (key_pairs(&file.secrets)?, key_pairs(&file.comments)?);
+        let (shown, known) = (keys[0].clone(), Known::new(keys.clone()));
         let client = |purpose: Purpose| {
             let builder = ClientConfig::builder_with_provider(known.provider.clone())
                 .with_protocol_versions(&[&TLS13])?;
@@ -121,29 +129,45 @@ impl PeerSecret {
                 _ => Vec::new(),
             };
             config.alpn_protocols.push(purpose.name().to_vec());
+            if !file.has_only_comments {
+                config.alpn_protocols.push(NO_COMMENT.to_vec());
+            }
             config.enable_sni = false;
             // Each connection proves the secret again. So a removed secret ends with its connections.
             config.resumption = Resumption::disabled();
             Ok(Arc::new(config))
         };
-        let mut server = ServerConfig::builder_with_provider(known.provider.clone())
-            .with_protocol_versions(&[&TLS13])
-            .map_err(unusable)?
-            .with_client_cert_verifier(known.clone())
-            .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(
-                shown.clone(),
-            )));
-        // The first one that the caller knows, too, is used.
-        let protocols = Purpose::ALL.map(Purpose::name).into_iter();
-        let protocols = [CLIENTS_OF_SET].into_iter().chain(protocols);
-        server.alpn_protocols = protocols.map(<[u8]>::to_vec).collect();
-        server.send_tls13_tickets = 0;
+        let server = |known: Arc<Known>, shown: Arc<dyn ResolvesServerCert>| {
+            let mut server = ServerConfig::builder_with_provider(known.provider.clone())
+                .with_protocol_versions(&[&TLS13])
+                .map_err(unusable)?
+                .with_client_cert_verifier(known)
+                .with_cert_resolver(shown);
+            // The first one that the caller knows, too, is used.
+            let protocols = Purpose::ALL.map(Purpose::name).into_iter();
+            let protocols = [CLIENTS_OF_SET].into_iter().chain(protocols);
+            server.alpn_protocols = protocols.map(<[u8]>::to_vec).collect();
+            server.send_tls13_tickets = 0;
+            Ok::<_, String>(Arc::new(server))
+        };
+        let comments = Comments::new(&keys, &of_comments, file.begins_with_comment, server)?;
+        let public = keys.iter().flat_map(|key| &key.cert);
+        let public = Vec::from_iter(public.map(|key| key.to_vec()));
+        let real = public.iter().filter(|_| !file.has_only_comments);
         Ok(Self(Arc::new(Keys {
             calls: client(Purpose::Calls).map_err(unusable)?,
             entries: client(Purpose::Entries).map_err(unusable)?,
             clients: client(Purpose::Clients).map_err(unusable)?,
-            server: Arc::new(server),
-            known,
+            server: server(
+                known.clone(),
+                Arc::new(AlwaysResolvesServerRawPublicKeys::new(shown.clone())),
+            )?,
+            comments: Arc::new(comments),
+            lines: SecretLines {
+                secrets: real.map(|key| key.clone().into()).collect(),
+                has_comments: file.has_only_comments || !file.comments.is_empty(),
+            },
+            public,
             required,
         })))
     }
@@ -151,25 +175,29 @@ impl PeerSecret {
     /// As in a program that does not name the set of a connection with requests of clients.
     #[cfg(test)]
     pub(crate) fn of_older_program(&self) -> Self {
-        let Keys {
-            calls,
-            entries,
-            known,
-            required,
-            ..
-        } = &*self.0;
         let (mut clients, mut server) = ((*self.0.clients).clone(), (*self.0.server).clone());
         for protocols in [&mut clients.alpn_protocols, &mut server.alpn_protocols] {
             protocols.retain(|protocol| protocol != CLIENTS_OF_SET);
         }
         Self(Arc::new(Keys {
-            calls: calls.clone(),
-            entries: entries.clone(),
             clients: Arc::new(clients),
             server: Arc::new(server),
-            known: known.clone(),
-            required: *required,
+            ..(*self.0).clone()
         }))
+    }
+
+    /// What the other members may know about the file.
+    pub(crate) fn lines(&self) -> &SecretLines {
+        &self.0.lines
+    }
+
+    pub(crate) fn comment_use(&self) -> CommentUse {
+        self.0.comments.stage()
+    }
+
+    /// Changes the use of comments, for all clones. It never goes back.
+    pub(crate) fn advance_comment_use(&self, to: CommentUse) {
+        self.0.comments.advance(to);
     }
 
     /// Whether replicas without a secret are refused.
@@ -179,7 +207,7 @@ impl PeerSecret {
 
     /// Whether a caller that one of them accepts is accepted by the other one, too.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
-        let (own, others) = (&self.0.known.keys, &other.0.known.keys);
+        let (own, others) = (&self.0.public, &other.0.public);
         let equal = own.iter().all(|key| others.contains(key))
             && others.iter().all(|key| own.contains(key));
         equal && self.0.required == other.0.required
@@ -204,17 +232,26 @@ impl PeerSecret {
         tcp: TcpStream,
         purpose: Purpose,
         set: &str,
+        asks_for_secret: bool,
     ) -> io::Result<PeerStream> {
-        let config = match purpose {
+        let usual = match purpose {
             Purpose::Calls => &self.0.calls,
             Purpose::Entries => &self.0.entries,
             Purpose::Clients => &self.0.clients,
         };
+        let comments = &self.0.comments;
+        let lenient = comments
+            .are_accepted()
+            .then(|| comments.client(usual, asks_for_secret));
+        let config = lenient.as_ref().map_or(usual, |(config, _)| config);
         // TLS wants a name. A raw public key has none, so it is not checked.
         let name = ServerName::try_from("replica").map_err(io::Error::other)?;
         let mut tls = TlsConnector::from(config.clone())
             .connect(name, tcp)
             .await?;
+        if let Some((_, known)) = &lenient {
+            comments.note(known);
+        }
         if tls.get_ref().1.alpn_protocol() == Some(CLIENTS_OF_SET) {
             send_name(&mut tls, set).await?;
         }
@@ -235,7 +272,8 @@ impl PeerSecret {
                 return plain(tcp).await;
             }
         }
-        let mut tls = TlsAcceptor::from(self.0.server.clone()).accept(tcp).await?;
+        let server = self.0.comments.server().unwrap_or(&self.0.server);
+        let mut tls = TlsAcceptor::from(server.clone()).accept(tcp).await?;
         let protocol = tls.get_ref().1.alpn_protocol();
         let (purpose, set) = match protocol {
             Some(CLIENTS_OF_SET) => (Purpose::Clients, Some(read_name(&mut tls).await?)),
@@ -266,7 +304,13 @@ pub(crate) async fn connect(
     let Some(secret) = peer_secret else {
         return Ok(PeerStream::Plain(tcp));
     };
-    match timeout(HANDSHAKE, secret.handshake(tcp, purpose, set)).await? {
+    let mut connected = timeout(HANDSHAKE, secret.handshake(tcp, purpose, set, true)).await?;
+    if connected.is_err() && secret.0.comments.are_accepted() {
+        // The two files may have only a comment in common.
+        let tcp = dial(addr, tcp_timeout).await?;
+        connected = timeout(HANDSHAKE, secret.handshake(tcp, purpose, set, false)).await?;
+    }
+    match connected {
         Ok(stream) => Ok(stream),
         Err(_) if !secret.0.required && purpose != Purpose::Clients => {
             dial(addr, tcp_timeout).await.map(PeerStream::Plain)

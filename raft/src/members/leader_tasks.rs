@@ -14,7 +14,9 @@ use crate::log::Raft;
 use crate::log::lag::FollowerProgress;
 use crate::log::role::{HandOver, Role};
 use crate::members::hand_over::{Preferred, RESTART_WINDOW};
-use crate::members::{automatic_changes, log_ranges, promises, transfer, upgrade, voter_count};
+use crate::members::{
+    automatic_changes, log_ranges, promises, secret_comments, transfer, upgrade, voter_count,
+};
 use crate::shared::Shared;
 use crate::wire::Call;
 use crate::wire::dial::{ask_standing, dial};
@@ -45,6 +47,7 @@ pub async fn run(shared: Arc<Shared>, raft: Raft, call: Call) {
         tokio::time::sleep(MEMBERSHIP).await;
         let role = shared.role.borrow().clone();
         promises::apply(&shared);
+        secret_comments::apply(&shared);
         // Followers log this, too.
         let has_master = match role.leads() {
             true => shared.lease.is_valid(),
@@ -119,11 +122,10 @@ pub async fn run(shared: Arc<Shared>, raft: Raft, call: Call) {
             tracing::info!(voters = role.voters.len(), "the set has all its voters");
         }
         told_few = is_short;
-        if let Some(version) = upgrade::wanted(&shared)
-            && upgrading.is_none_or(|at| clock::since(at) >= UPGRADE)
-        {
+        secret_comments::end_in_new_set(&shared, &role).await;
+        if upgrade::is_due(&shared) && upgrading.is_none_or(|at| clock::since(at) >= UPGRADE) {
             upgrading = Some(clock::now());
-            match upgrade::raise_to(&shared, version).await {
+            match upgrade::automatic(&shared).await {
                 Err(error) if told_upgrade.as_ref() != Some(&error) => {
                     tracing::info!(%error, "the set's version is not raised yet");
                     told_upgrade = Some(error);

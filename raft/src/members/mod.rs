@@ -19,6 +19,7 @@ pub mod membership;
 pub mod operator_changes;
 pub mod pair;
 pub mod promises;
+pub mod secret_comments;
 pub mod status;
 pub mod transfer;
 pub mod upgrade;

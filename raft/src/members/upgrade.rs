@@ -19,6 +19,7 @@ use raftmq_store::Command;
 
 use crate::error::{ChangeError, ProposeError};
 use crate::members::membership::is_final;
+use crate::members::secret_comments;
 use crate::options::Member;
 use crate::shared::Shared;
 use crate::wire::Call;
@@ -77,10 +78,35 @@ async fn ask_all<'a>(shared: &Shared, call: &Call, members: &'a [Member]) -> Vec
 
 /// Raises the set to the newest version that this program knows. All members and learners have to answer and know it.
 ///
+/// It also ends the use of [comments as secrets](secret_comments).
+///
 /// # Errors
 /// As [`ChangeError`] says; a refusal names the members in the way.
 pub async fn finalize(shared: &Arc<Shared>) -> Result<(), ChangeError> {
-    raise_to(shared, shared.compatibility.newest).await
+    // Each change of the membership holds this lock, so no member joins without being asked.
+    let _one_at_a_time = shared.changing.lock().await;
+    let (_, call) = shared.leading()?;
+    let role = shared.role.borrow().clone();
+    let files = secret_comments::can_end(shared, &call, &role).await?;
+    raise(shared, shared.compatibility.newest).await?;
+    secret_comments::end(shared, &role, &files).await
+}
+
+/// Does what the leader has to do by itself: it raises a new set to its founders' version, or finalizes if the settings say so.
+///
+/// # Errors
+/// As those of [`finalize`].
+pub async fn automatic(shared: &Arc<Shared>) -> Result<(), ChangeError> {
+    match founded_for(shared) {
+        founded if founded > shared.store.state.set_version() => raise_to(shared, founded).await,
+        _ => finalize(shared).await,
+    }
+}
+
+/// Whether [`automatic`] has anything to do.
+pub fn is_due(shared: &Shared) -> bool {
+    let finalizes = shared.policy.read().auto_finalize;
+    wanted(shared).is_some() || finalizes && secret_comments::are_pending(shared)
 }
 
 /// Raises the set to a version that this program knows.
@@ -91,6 +117,11 @@ pub async fn raise_to(shared: &Arc<Shared>, version: u32) -> Result<(), ChangeEr
     // Each change of the membership holds this lock, so the membership cannot change before the append. The entry is
     // bound to the term, so another leader cannot change it either.
     let _one_at_a_time = shared.changing.lock().await;
+    raise(shared, version).await
+}
+
+/// As [`raise_to`], for a caller that holds `Shared::changing`.
+async fn raise(shared: &Arc<Shared>, version: u32) -> Result<(), ChangeError> {
     let (raft, call) = shared.leading()?;
     if shared.store.state.set_version() >= version {
         return Ok(());

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use raftmq_proto::raft::SecretLines;
 
+use crate::environment::peer_secret::PeerSecret;
 use crate::error::ChangeError;
 use crate::log::role::HandOver;
 use crate::members::log_ranges::{self, MemberLog};
 use crate::members::status::{self, SetStatus};
-use crate::members::{in_sync, operator_changes, transfer, upgrade};
+use crate::members::{in_sync, operator_changes, secret_comments, transfer, upgrade};
 use crate::options::Member;
 use crate::replica::Replica;
 
@@ -140,6 +142,21 @@ impl Replica {
     pub fn finalize_upgrade(&self) -> BoxFuture<'static, Result<(), ChangeError>> {
         let shared = self.shared.clone();
         self.on_raft(async move { upgrade::finalize(&shared).await })
+    }
+
+    /// The secret of the replicas. Unlike one that is read from the file again, it stops accepting comments when the set does.
+    pub fn peer_secret(&self) -> Option<PeerSecret> {
+        self.shared.options.peer_secret.clone()
+    }
+
+    /// Tells the other members about `authenticationKeyFile`, so that [`Self::finalize_upgrade`] can compare their files.
+    pub fn report_key_file(&self, lines: SecretLines) {
+        let _ = self.shared.key_file.set(lines);
+    }
+
+    /// Whether the set has stopped encrypting with a comment of `authenticationKeyFile`.
+    pub fn key_comments_have_ended(&self) -> bool {
+        secret_comments::have_ended(&self.shared, secret_comments::KEY_FILE)
     }
 
     /// Whether the leader is about to raise the set's version by itself.

@@ -307,6 +307,7 @@ async fn run(
         proposer: Proposer::new(options.policy.ack, limits),
         policy: RwLock::new(options.policy.clone()),
         promises: Default::default(),
+        key_file: OnceLock::new(),
         options,
         environment,
         store,
@@ -338,6 +339,7 @@ async fn run(
         lock: Mutex::new(lock),
     });
     promises::apply(&shared);
+    crate::members::secret_comments::start(&shared);
     listen_to_log(&shared, damaged);
     let hints = watch::Sender::default();
     let started = handle.spawn(start(shared.clone(), parts, slaves, hints.subscribe()));

@@ -71,8 +71,9 @@ async fn accept(
         let given_up = handshakes.next();
         let (port, ready) = (port.clone(), ready.clone());
         tokio::spawn(async move {
+            let secret = port.secret();
             let settled = tokio::select! {
-                settled = timeout(HANDSHAKE, settle(tcp, port.peer_secret.as_ref())) => {
+                settled = timeout(HANDSHAKE, settle(tcp, secret.as_ref())) => {
                     settled.unwrap_or_else(|late| Err(late.into()))
                 }
                 _ = given_up => Err(io::Error::other("given up, because too many other connections came meanwhile")),

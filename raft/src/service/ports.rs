@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tonic::Status;
 
-use crate::environment::peer_secret::PeerSecret;
+use crate::environment::peer_secret::{CommentUse, PeerSecret};
 use crate::error::RaftError;
 use crate::log::applied::Observer;
 use crate::service::peer_server::PeerService;
@@ -156,6 +156,21 @@ impl Drop for Entered {
 }
 
 impl Port {
+    /// The secret for a new connection. A caller names its set only after the handshake, so the port accepts a comment as long as
+    /// one of its sets does.
+    pub fn secret(&self) -> Option<PeerSecret> {
+        let own = self.peer_secret.as_ref()?;
+        let state = self.ports.0.lock();
+        let secrets = state.sets.iter().filter_map(|set| set.peer_secret.as_ref());
+        let leniency = |secret: &&PeerSecret| {
+            Some(secret.comment_use()).filter(|stage| *stage != CommentUse::Ended)
+        };
+        let most = secrets
+            .filter(|secret| secret.is_same(own))
+            .max_by_key(leniency);
+        Some(most.unwrap_or(own).clone())
+    }
+
     /// The sets of the process, with the members of those that callers of this port may reach.
     pub fn list_sets(&self, ask_name_servers: bool) -> BoxFuture<'static, pb::SetList> {
         let mut sets = self.ports.0.lock().sets.clone();

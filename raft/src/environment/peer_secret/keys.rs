@@ -1,8 +1,10 @@
 //! The keys that follow from the secrets, and how TLS checks them.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use raftmq_remoting::tls::crypto;
 use ring::hkdf;
+use rustls::client::ResolvesClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, ring as provider, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{
@@ -38,21 +40,36 @@ pub fn key_pair(secret: &str) -> Result<Arc<CertifiedKey>, Error> {
     Ok(Arc::new(CertifiedKey::new(vec![public], private)))
 }
 
-/// The accepted public keys.
+/// The accepted keys.
 #[derive(Debug)]
 pub struct Known {
     /// One for each secret.
-    pub keys: Vec<CertificateDer<'static>>,
+    keys: Vec<Arc<CertifiedKey>>,
     /// Checks signatures.
     pub provider: Arc<CryptoProvider>,
+    /// The place of the key that the first server has shown.
+    of_server: OnceLock<usize>,
 }
 
 impl Known {
-    fn check(&self, shown: &CertificateDer<'_>) -> Result<(), Error> {
-        match self.keys.iter().any(|key| key.as_ref() == shown.as_ref()) {
-            true => Ok(()),
-            false => Err(CertificateError::UnknownIssuer.into()),
-        }
+    pub fn new(keys: Vec<Arc<CertifiedKey>>) -> Arc<Self> {
+        Arc::new(Self {
+            keys,
+            provider: crypto(),
+            of_server: OnceLock::new(),
+        })
+    }
+
+    /// The place of the key that the first server has shown. None: no server has shown a known one.
+    pub fn of_server(&self) -> Option<usize> {
+        self.of_server.get().copied()
+    }
+
+    fn check(&self, shown: &CertificateDer<'_>) -> Result<usize, Error> {
+        let is_shown =
+            |key: &Arc<CertifiedKey>| key.cert.iter().any(|own| own.as_ref() == shown.as_ref());
+        let found = self.keys.iter().position(is_shown);
+        found.ok_or_else(|| CertificateError::UnknownIssuer.into())
     }
 
     fn check_signature(
@@ -84,7 +101,8 @@ impl ServerCertVerifier for Known {
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.check(shown).map(|()| ServerCertVerified::assertion())
+        let _ = self.of_server.set(self.check(shown)?);
+        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -125,7 +143,7 @@ impl ClientCertVerifier for Known {
         _: &[CertificateDer<'_>],
         _: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.check(shown).map(|()| ClientCertVerified::assertion())
+        self.check(shown).map(|_| ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -151,6 +169,21 @@ impl ClientCertVerifier for Known {
     }
 
     fn requires_raw_public_keys(&self) -> bool {
+        true
+    }
+}
+
+/// A client shows the key that its server has shown, which that server certainly accepts. This needs a `Known` for each connection.
+impl ResolvesClientCert for Known {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        self.keys.get(self.of_server()?).cloned()
+    }
+
+    fn only_raw_public_keys(&self) -> bool {
+        true
+    }
+
+    fn has_certs(&self) -> bool {
         true
     }
 }
