@@ -14,7 +14,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use console::Term;
 use raftmq_remoting::clock::machine_ms;
-use raftmq_remoting::{json, printable};
+use raftmq_remoting::{json_file, printable};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -157,7 +157,7 @@ pub fn read_list<T: DeserializeOwned>(
 ) -> anyhow::Result<Vec<T>> {
     let read = || {
         let text = std::fs::read(file)?;
-        let list: Vec<T> = json::from_slice(&text)?;
+        let list: Vec<T> = json_file::from_slice(&text)?;
         anyhow::ensure!(!list.is_empty(), "the list is empty");
         if let Some(nth) = list.iter().position(|one| name(one).is_empty()) {
             bail!("{what} {} has no {what}Name", nth + 1);

@@ -13,7 +13,7 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread::JoinHandle;
 
 use parking_lot::{Mutex, RwLock};
-use raftmq_remoting::settings_text;
+use raftmq_remoting::json_file;
 use serde::{Deserialize, Serialize};
 
 use crate::error::KvError;
@@ -71,7 +71,7 @@ impl KvConfig {
     pub fn open(path: &Path) -> Result<Self, KvError> {
         let table = match fs::read(path) {
             Ok(text) => {
-                serde_json::from_str::<Stored>(&settings_text::decode(&text).text)
+                json_file::from_slice::<Stored>(&text)
                     .map_err(|e| KvError::Damaged {
                         path: path.to_owned(),
                         why: e.to_string(),

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use raftmq_remoting::json_file;
 use serde::Deserialize;
 
 /// A user and the password, as RocketMQ writes them: `{"username":"…","password":"…"}`, or with `accessKey` and `secretKey`.
@@ -37,7 +38,7 @@ impl FromStr for Account {
         if text.is_empty() {
             return Ok(Self::default());
         }
-        let read: Option<Self> = serde_json::from_str(text).ok();
+        let read: Option<Self> = json_file::from_slice(text.as_bytes()).ok();
         read.filter(|account| {
             !account.name.trim().is_empty() && !account.password.trim().is_empty()
         })
@@ -54,6 +55,7 @@ mod tests {
         for text in [
             r#"{"username":"a","password":"secret"}"#,
             r#"{"accessKey":"a","secretKey":"secret"}"#,
+            "{userName: 'a', password: 'secret',}",
         ] {
             let account: Account = text.parse().unwrap();
             assert_eq!((&*account.name, &*account.password), ("a", "secret"));

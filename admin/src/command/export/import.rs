@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, ensure};
 use raftmq_client::Admin;
 use raftmq_remoting::body::{SubscriptionGroupConfig, TopicConfig};
-use raftmq_remoting::json;
+use raftmq_remoting::json_file;
 use serde::Deserialize;
 
 use crate::brokers::{self, Brokers};
@@ -73,7 +73,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
 }
 
 fn read(file: &str) -> anyhow::Result<Metadata> {
-    let metadata: Metadata = json::from_slice(&std::fs::read(file)?)?;
+    let metadata: Metadata = json_file::from_slice(&std::fs::read(file)?)?;
     ensure!(
         !(metadata.topic_config_table.is_empty() && metadata.subscription_group_table.is_empty()),
         "there is neither a topicConfigTable nor a subscriptionGroupTable"
@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn queues_of_a_cluster_are_divided() {
         let queues = |text: &str, sets| {
-            let metadata: Metadata = json::from_slice(text.as_bytes()).unwrap();
+            let metadata: Metadata = json_file::from_slice(text.as_bytes()).unwrap();
             let (topics, _) = metadata.for_each_of(sets);
             (topics[0].read_queue_nums, topics[0].write_queue_nums)
         };
