@@ -9,7 +9,7 @@ use anyhow::{Context, bail};
 use raftmq_remoting::body::{
     SubscriptionGroupConfig, SubscriptionGroupWrapper, TopicConfig, TopicConfigSerializeWrapper,
 };
-use raftmq_remoting::json;
+use raftmq_remoting::json_file;
 use raftmq_remoting::names::{SYSTEM_TOPIC_PREFIX, SYSTEM_TOPICS, is_system_group};
 use raftmq_store::java_log::Progress;
 use raftmq_store::{Command, OffsetCommit, QueueEnd};
@@ -185,7 +185,7 @@ fn read_json<T: DeserializeOwned>(path: &Path) -> anyhow::Result<Option<T>> {
         match std::fs::read(path) {
             Ok(text) if text.is_empty() => {}
             Ok(text) => {
-                let read = json::from_slice(&text);
+                let read = json_file::from_slice(&text);
                 return read
                     .map(Some)
                     .with_context(|| format!("read {}", path.display()));
