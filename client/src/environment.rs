@@ -8,9 +8,11 @@
 
 use std::path::{Path, PathBuf};
 
-use raftmq_remoting::settings_text;
+use raftmq_remoting::settings_text::{self, is_blank};
 use raftmq_remoting::signature::Credentials;
 use raftmq_remoting::tls::ClientTls;
+use serde::Deserialize;
+use serde_saphyr::DuplicateKeyPolicy;
 
 use crate::config::ClientConfig;
 use crate::error::ClientError;
@@ -76,20 +78,75 @@ fn credentials() -> Result<Option<Credentials>, String> {
 }
 
 fn read_file(path: &Path) -> Result<Option<Credentials>, String> {
-    read(&std::fs::read(path).map_err(|e| e.to_string())?)
+    let keys = read(&std::fs::read(path).map_err(|e| e.to_string())?)?;
+    Ok(keys.map(|(user, password)| Credentials::new(user, &password)))
 }
 
-/// Lines `accessKey: alice`, which are properties as well as YAML.
-fn read(text: &[u8]) -> Result<Option<Credentials>, String> {
-    let pairs = settings_text::pairs(text)?;
-    let value = |key| {
-        let pair = pairs.iter().rfind(|pair| pair.key == key);
-        let value = pair.map(|pair| pair.value.trim_matches(['"', '\'', '“', '”']));
-        value.filter(|value| !value.is_empty())
-    };
-    match (value("accessKey"), value("secretKey")) {
-        (Some(user), Some(password)) => Ok(Some(Credentials::new(user, password))),
-        (None, None) => Ok(None),
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Keys {
+    access_key: Option<String>,
+    secret_key: Option<String>,
+}
+
+impl Keys {
+    fn of_yaml(text: &str) -> Result<Self, String> {
+        // A snippet would show the password.
+        let options = serde_saphyr::options! {
+            duplicate_keys: DuplicateKeyPolicy::LastWins,
+            with_snippet: false,
+        };
+        let keys = serde_saphyr::from_str_with_options::<Option<Self>>(text, options);
+        let place = |error: serde_saphyr::Error| match error.location() {
+            Some(at) => format!("line {}, column {}", at.line(), at.column()),
+            None => "the text".to_owned(),
+        };
+        let why = |error| {
+            format!(
+                "{} is not YAML with the keys accessKey and secretKey",
+                place(error)
+            )
+        };
+        keys.map(Option::unwrap_or_default).map_err(why)
+    }
+
+    fn of_properties(bytes: &[u8]) -> Self {
+        let pairs = settings_text::pairs(bytes).unwrap_or_default();
+        let value = |key| {
+            let pair = pairs.iter().rfind(|pair| pair.key == key)?;
+            Some(pair.value.trim_matches(['"', '\'']).to_owned())
+        };
+        Self {
+            // `accessKey: # none` names nobody.
+            access_key: value("accessKey").filter(|user| !user.starts_with('#')),
+            secret_key: value("secretKey"),
+        }
+    }
+
+    /// The user and the password, without what pasting leaves around them.
+    fn both(&self) -> [Option<&str>; 2] {
+        let is_pasted = |c: char| matches!(c, '“' | '”') || c != ' ' && is_blank(c);
+        [&self.access_key, &self.secret_key].map(|value| {
+            let value = value.as_deref()?.trim_matches(is_pasted);
+            Some(value).filter(|value| !value.is_empty())
+        })
+    }
+}
+
+/// Reads the user and the password as YAML, like RocketMQ. A file that has them only when it is read as properties counts, too:
+/// `accessKey=alice`, or a password that YAML would need in quotes.
+fn read(bytes: &[u8]) -> Result<Option<(String, String)>, String> {
+    let text = settings_text::decode(bytes).text;
+    let yaml = Keys::of_yaml(&text);
+    let properties = Keys::of_properties(bytes);
+    match (yaml.as_ref().map(Keys::both), properties.both()) {
+        (Ok([Some(user), Some(password)]), _) | (_, [Some(user), Some(password)]) => {
+            Ok(Some((user.to_owned(), password.to_owned())))
+        }
+        (Ok([None, None]), [None, _]) => Ok(None),
+        // Properties that name nobody are no YAML.
+        (Err(_), [None, None]) if !text.trim_start().starts_with('{') => Ok(None),
+        (Err(why), _) => Err(why.clone()),
         _ => Err("accessKey and secretKey belong together".to_owned()),
     }
 }
@@ -99,12 +156,59 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rocketmqs_file_is_read() {
-        let text = "# a comment\naccessKey: RocketMQ\nsecretKey: \"1234 5678\"\n";
-        assert!(read(text.as_bytes()).unwrap().is_some());
-        assert!(read(b"").unwrap().is_none());
-        assert!(read(b"accessKey: a\n").is_err());
-        let pasted = format!("\u{feff}{}", text.replace(": ", "：\u{a0}"));
-        assert!(read(pasted.as_bytes()).unwrap().is_some());
+    fn the_file_is_read_as_yaml_or_else_as_properties() {
+        for (text, password) in [
+            (
+                "# a comment\naccessKey: admin\nsecretKey: \"1234 5678\"\n",
+                "1234 5678",
+            ),
+            (
+                "accessKey: admin # ops\nsecretKey: pass-word  # production",
+                "pass-word",
+            ),
+            ("accessKey: admin\nsecretKey: ab\\tcd", "ab\\tcd"),
+            ("{accessKey: admin, secretKey: pass-word}", "pass-word"),
+            (
+                "---\naccessKey: admin\nsecretKey: old\nsecretKey:\n  'it''s'",
+                "it's",
+            ),
+            ("accessKey: admin\nsecretKey: 0012.50", "0012.50"),
+            (
+                "accessKey: \"admin\"\nsecretKey: \"p@ss \\\"w\\\\ord\\\" #1\"",
+                "p@ss \"w\\ord\" #1",
+            ),
+            ("accessKey: “admin”\nsecretKey: pass\u{a0}", "pass"),
+            (
+                "\u{feff}accessKey：\u{a0}admin\r\nsecretKey：\u{a0}\"a b\"",
+                "a b",
+            ),
+            ("accessKey=admin\nsecretKey=a\\\\b", "a\\b"),
+            ("accessKey:admin\nsecretKey:pass", "pass"),
+            ("accessKey: admin\nsecretKey: @a: b", "@a: b"),
+            ("accessKey: admin\nsecretKey: #1", "#1"),
+            ("accessKey: admin\nsecretKey: !pass", "!pass"),
+        ] {
+            let expected = ("admin".to_owned(), password.to_owned());
+            assert_eq!(read(text.as_bytes()), Ok(Some(expected)), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_file_may_name_nobody_and_an_error_shows_no_password() {
+        for text in [
+            "",
+            "# nobody",
+            "accessKey: # none\nsecretKey: # none",
+            "accessKey=\nsecretKey=",
+        ] {
+            assert_eq!(read(text.as_bytes()), Ok(None), "{text}");
+        }
+        for (text, why) in [
+            ("accessKey: a\n", "belong together"),
+            ("{accessKey: a, secretKey: hidden", "line 1"),
+        ] {
+            let error = read(text.as_bytes()).unwrap_err();
+            assert!(error.contains(why) && !error.contains("hidden"), "{error}");
+        }
     }
 }
