@@ -3,10 +3,11 @@
 //! RocketMQ takes the name of a sub-command in any case, and one dash before a long option (`-topic orders`, `-bn broker-a`). There,
 //! `-i SECONDS` repeats many commands. Here that is `--watch`, so `-i` means it wherever a command has no other `-i`. It also takes the
 //! beginning of a long option, `TRUE`, negative numbers as values, and ignores a word behind a switch (`topicList -c DefaultCluster`).
+//! Of an option that is given twice, it uses the first value.
 
 use std::ffi::{OsStr, OsString};
 
-use clap::{Arg, Command};
+use clap::{Arg, ArgAction, Command};
 
 /// The option behind a token, and whether its value is the next token.
 struct Found<'a> {
@@ -19,11 +20,22 @@ struct Found<'a> {
 pub fn known(mut tool: Command, args: impl Iterator<Item = OsString>) -> Vec<OsString> {
     tool.build();
     let mut command: Option<&Command> = None;
-    let mut spelled = Vec::new();
+    let (mut spelled, mut given) = (Vec::new(), Vec::new());
     let mut args = args.peekable();
     while let Some(token) = args.next() {
         let text = token.to_str().unwrap_or_default();
         if let Some(found) = option(command.unwrap_or(&tool), text) {
+            let is_repeated =
+                !matches!(found.arg.get_action(), ArgAction::Append | ArgAction::Count)
+                    && given.contains(&found.arg.get_id());
+            given.push(found.arg.get_id());
+            if is_repeated && found.arg.get_action().takes_values() {
+                // The value is not shown: it may be a password.
+                let name = text.split('=').next().unwrap_or_default();
+                eprintln!("mqadmin: {name} is given twice: the first value counts");
+                args.next_if(|next| found.value_follows && is_value(next));
+                continue;
+            }
             if found.value_follows {
                 spelled.extend(with_value(found, args.next()));
                 continue;
@@ -34,17 +46,24 @@ pub fn known(mut tool: Command, args: impl Iterator<Item = OsString>) -> Vec<OsS
             {
                 eprintln!("mqadmin: {text} takes no value here: {word:?} is ignored");
             }
-            spelled.push(OsString::from(found.spelled));
+            spelled.extend((!is_repeated).then(|| found.spelled.into()));
         } else if command.is_none()
             && let Some(found) = sub_command(&tool, &token)
         {
             command = Some(found);
+            // An option behind the sub-command overrides the same one before it, which RocketMQ does not have.
+            given.clear();
             spelled.push(OsString::from(found.get_name()));
         } else {
             spelled.push(token);
         }
     }
     spelled
+}
+
+fn is_value(token: &OsStr) -> bool {
+    let text = token.to_str().unwrap_or_default();
+    !text.starts_with('-') || text.parse::<i64>().is_ok()
 }
 
 fn with_value(found: Found<'_>, value: Option<OsString>) -> Vec<OsString> {
@@ -116,8 +135,6 @@ fn option<'a>(command: &'a Command, token: &str) -> Option<Found<'a>> {
 
 #[cfg(test)]
 mod tests {
-    use clap::ArgAction;
-
     use super::*;
 
     fn read(line: &str) -> String {
@@ -131,10 +148,11 @@ mod tests {
         let switch = |name, letter| Arg::new(name).short(letter).action(ArgAction::SetTrue);
         let order = Arg::new("order").short('o').value_name("true|false");
         let others = [switch("cluster", 'c'), switch("yes", 'y'), order];
+        let files = Arg::new("files").short('f').action(ArgAction::Append);
         let tool = Command::new("mqadmin")
             .args([watch, names])
             .subcommand(Command::new("topicRoute").args([topic, list]).args(others))
-            .subcommand(Command::new("find").arg(Arg::new("id").short('i')));
+            .subcommand(Command::new("find").args([Arg::new("id").short('i'), files]));
         let args = line.split(' ').map(OsString::from);
         let spelled = known(tool, args).into_iter();
         let spelled: Vec<_> = spelled.map(|arg| arg.into_string().unwrap()).collect();
@@ -158,6 +176,18 @@ mod tests {
                 "x topicRoute -c -t a",
             ),
             ("x find -i -1", "x find -i=-1"),
+            (
+                "x topicRoute -t a -n b --tt=c -n d -topic e",
+                "x topicRoute -t a -n b",
+            ),
+            (
+                "x topicRoute -c -list -c word --list",
+                "x topicRoute -c --list",
+            ),
+            (
+                "x find -i 1 -i -2 --watch 3 --watch -n a",
+                "x find -i 1 --watch 3 -n a",
+            ),
             ("x -n find topicroute", "x -n find topicRoute"),
         ] {
             assert_eq!(read(written), read_as);
@@ -172,6 +202,7 @@ mod tests {
             "x topicRoute -ta --nosuch -x",
             "x topicRoute -y no --list no -t a b",
             "x nosuch -topic a",
+            "x -n a find -n b -f c -f d",
             "x",
         ] {
             assert_eq!(read(line), line);
