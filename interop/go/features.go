@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"net"
 	"strconv"
 	"strings"
 	"sync"
@@ -227,4 +228,30 @@ func sql(e *env) (string, error) {
 		check(len(groups[expression].all()) == n, "<%s> got %d, want %d", expression, len(groups[expression].all()), n)
 	}
 	return fmt.Sprintf("expressions=%d messages=%d", len(want), messages), nil
+}
+
+// hostname gives the client its name server by name. It takes that only behind "http://".
+func hostname(e *env) (string, error) {
+	host, port, err := net.SplitHostPort(namesrv()[0])
+	check(err == nil, "the name server's address: %v", err)
+	if net.ParseIP(host) != nil {
+		names, err := net.LookupAddr(host)
+		check(err == nil && len(names) > 0, "%s has no name: %v", host, err)
+		host = strings.TrimSuffix(names[0], ".")
+	}
+	named := net.JoinHostPort(host, port)
+	_, err = rocketmq.NewProducer(append(e.producerOptions(), producer.WithNameServer([]string{named}))...)
+	check(err != nil, "the client takes %s without a prefix, so docs/clients.md is out of date", named)
+
+	prefixed := []string{"http://" + named}
+	p, err := rocketmq.NewProducer(append(e.producerOptions(), producer.WithNameServer(prefixed))...)
+	check(err == nil && p.Start() == nil, "the producer does not start: %v", err)
+	e.closing(p.Shutdown)
+	topic, got := e.topic(p, "t"), newSeen()
+	all := consumer.MessageSelector{Type: consumer.TAG, Expression: "*"}
+	e.pushWith(e.name("g"), topic, all, got.handler, consumer.WithNameServer(prefixed))
+	_, err = p.SendSync(context.Background(), primitive.NewMessage(topic, []byte("by name")))
+	check(err == nil, "send: %v", err)
+	until(40, func() bool { return got.distinct() >= 1 }, "the message comes")
+	return prefixed[0], nil
 }

@@ -43,6 +43,7 @@ var scenarios = []scenario{
 	{"sends", sends},
 	{"clustering", clustering},
 	{"tags", tags},
+	{"hostname", hostname},
 }
 
 func main() {

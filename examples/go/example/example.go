@@ -31,12 +31,17 @@ var Run = strconv.FormatInt(time.Now().UnixMilli(), 36)
 
 func init() { rlog.SetLogLevel("error") }
 
-// NameServers are those of $NAMESRV_ADDR.
-func NameServers() primitive.NamesrvAddr {
-	if addr := os.Getenv("NAMESRV_ADDR"); addr != "" {
-		return strings.Split(addr, ";")
+// NameServers are those of $NAMESRV_ADDR. The client refuses a host name without "http://" before it. It removes that
+// prefix again, and speaks its usual protocol.
+func NameServers() (all primitive.NamesrvAddr) {
+	list := os.Getenv("NAMESRV_ADDR")
+	if list == "" {
+		list = "127.0.0.1:9876"
 	}
-	return primitive.NamesrvAddr{"127.0.0.1:9876"}
+	for _, addr := range strings.Split(list, ";") {
+		all = append(all, "http://"+strings.TrimPrefix(addr, "http://"))
+	}
+	return all
 }
 
 // Check ends the program with a reason unless all is as it should be.
