@@ -131,6 +131,8 @@ pub struct Shared {
     pub promises: Promises,
     /// The address of a set that has replaced this one, according to a name server.
     pub replaced_by: Mutex<Option<String>>,
+    /// The lines of the broker's `authenticationKeyFile`, if it has one.
+    pub key_file: OnceLock<raftmq_proto::raft::SecretLines>,
     /// Held while leadership, the membership or the set's version is changed.
     pub changing: tokio::sync::Mutex<()>,
     /// What this replica would do next with its leadership.
