@@ -308,6 +308,7 @@ async fn run(
         policy: RwLock::new(options.policy.clone()),
         promises: Default::default(),
         replaced_by: Default::default(),
+        key_file: OnceLock::new(),
         options,
         environment,
         store,
@@ -339,6 +340,7 @@ async fn run(
         lock: Mutex::new(lock),
     });
     promises::apply(&shared);
+    crate::members::secret_comments::start(&shared);
     listen_to_log(&shared, damaged);
     let hints = watch::Sender::default();
     let started = handle.spawn(start(shared.clone(), parts, slaves, hints.subscribe()));

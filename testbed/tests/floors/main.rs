@@ -25,7 +25,7 @@ const HOUSES: &[House] = &[
             "frame signature unread",
             "command",
             "body header survey",
-            "ext logging message",
+            "ext json_file logging message",
             "budget bytestr clock codes json names offset_jump open_files printable random scan settings_text slices stream version",
         ],
     ),
@@ -113,6 +113,7 @@ const HOUSES: &[House] = &[
     (
         "server",
         &[
+            "java_security",
             "settings",
             "account allocator limits logging signals",
             "arguments log_values",
