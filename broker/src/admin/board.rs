@@ -2,7 +2,7 @@
 //!
 //! Names of fields are short, because a set can have tens of thousands of rows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::question::question;
 use crate::clients::Clients;
 use crate::clients::overview::GroupOnline;
+use crate::consume::lag;
 use crate::names;
 use crate::set::BrokerSet;
 
@@ -276,21 +277,13 @@ fn numbers(set: &BrokerSet, topic: &TopicConfig, out_per_second: f64) -> TopicNu
     }
 }
 
-/// Messages of a queue that a group has not consumed: those behind its offset, and those in flight.
-pub fn behind(set: &BrokerSet, topic: &str, queue_id: i32, offset: i64, in_flight: i64) -> i64 {
-    let (min, max) = set.queue_range(topic, queue_id);
-    // Clients may commit any number.
-    set.count_messages(topic, queue_id, offset.clamp(min, max.max(min))..max) + in_flight
-}
-
 /// All groups that exist, have an offset, or are online.
 pub fn groups(set: &BrokerSet, clients: &Clients) -> (Vec<GroupNumbers>, HashMap<String, Mark>) {
     let state = set.state();
     let mut online = clients.groups_online();
-    let mut in_flight: HashMap<String, HashMap<(String, i32), i64>> = HashMap::new();
-    state.popped().each(|group, topic, queue_id, messages| {
-        let queues = in_flight.entry(group.to_owned()).or_default();
-        queues.insert((topic.to_owned(), queue_id), messages as i64);
+    let mut in_flight: HashMap<String, i64> = HashMap::new();
+    state.popped().each(|group, _, _, messages| {
+        *in_flight.entry(group.to_owned()).or_default() += messages as i64;
     });
     // Most groups have one topic: a list is smaller and faster than a map.
     let mut all: BTreeMap<String, Vec<(String, Option<i64>)>> = BTreeMap::new();
@@ -298,20 +291,10 @@ pub fn groups(set: &BrokerSet, clients: &Clients) -> (Vec<GroupNumbers>, HashMap
     for config in state.groups() {
         all.entry(config.group_name.clone()).or_default();
     }
-    for one in state.all_offsets() {
-        if state.topic(&one.topic).is_none() {
-            continue;
-        }
-        let members = online.get(&one.group);
-        let topics = members.map(|members| &members.topics);
-        // Then the group's offsets there are old.
-        if topics.is_some_and(|topics| !topics.is_empty() && !topics.contains(&one.topic)) {
-            continue;
-        }
-        let of_group = in_flight.get(&one.group);
-        let flying = of_group.and_then(|all| all.get(&(one.topic.clone(), one.queue_id)));
-        let flying = flying.copied().unwrap_or_default();
-        let lag = behind(set, &one.topic, one.queue_id, one.offset, flying);
+    let with_offsets = state.all_offsets().into_iter().map(|one| one.group);
+    let with_offsets = BTreeSet::from_iter(with_offsets);
+    for one in (with_offsets.iter()).flat_map(|group| lag::queues(set, clients, group)) {
+        let lag = lag::of_queue(set, &one.group, (&one.topic, one.queue_id), one.offset);
         let mark = marks.entry(one.group.clone()).or_default();
         mark.queues += 1;
         mark.consumed += one.offset;
@@ -330,18 +313,15 @@ pub fn groups(set: &BrokerSet, clients: &Clients) -> (Vec<GroupNumbers>, HashMap
             }
         }
     }
-    let groups = all.into_iter().map(|(name, topics)| {
-        let flying = in_flight.get(&name).into_iter().flatten();
-        GroupNumbers {
-            topics,
-            in_flight: flying.map(|(_, messages)| messages).sum(),
-            dead: dead_letters(set, &name),
-            resent: super::resend::resent_count(set, &name),
-            consumed_per_second: None,
-            drain_per_second: None,
-            online: online.remove(&name).map(members),
-            name,
-        }
+    let groups = all.into_iter().map(|(name, topics)| GroupNumbers {
+        topics,
+        in_flight: in_flight.get(&name).copied().unwrap_or(0),
+        dead: dead_letters(set, &name),
+        resent: super::resend::resent_count(set, &name),
+        consumed_per_second: None,
+        drain_per_second: None,
+        online: online.remove(&name).map(members),
+        name,
     });
     (groups.collect(), marks)
 }

@@ -12,6 +12,7 @@ use raftmq_remoting::message::StoredRecord;
 use raftmq_store::stored::MAX_QUEUE_OFFSET;
 
 use crate::clients::Clients;
+use crate::consume::lag;
 use crate::consume::offsets::Offsets;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
@@ -119,21 +120,37 @@ pub fn topic_stats(lookup: &Lookup, topic: &TopicConfig) -> Result<TopicStatsTab
     Ok(table)
 }
 
+/// What the `consumerOffset` of consume statistics stands for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ShownOffset {
+    /// Tools subtract it from `brokerOffset`, so it lies as far before that as the group's [`lag`] is.
+    ForLag,
+    /// The first message that the group has not consumed.
+    Real,
+}
+
 /// Adds a group's progress in the queues of a topic.
 fn add_queues(
     lookup: &Lookup,
     offsets: &Offsets,
     group: &str,
-    topic: &str,
-    queues: i32,
+    config: &TopicConfig,
+    shown: ShownOffset,
     stats: &mut ConsumeStats,
 ) -> Result<(), Failure> {
-    let set = offsets.set();
-    for queue_id in 0..queues {
+    let (set, topic) = (offsets.set(), config.topic_name.as_str());
+    for queue_id in 0..config.read_queue_nums {
         let (min, max) = set.queue_range(topic, queue_id);
         let progress = offsets.progress(group, topic, queue_id);
         let (consumed, handed_out) = progress.map_or((0, 0), |p| (p.consumed, p.handed_out));
-        let last_consumed = set.last_before(topic, queue_id, consumed);
+        let popped = set.state().popped().in_flight(group, topic, queue_id) as i64;
+        let next = |offset| lag::next_offset(set, topic, queue_id, offset);
+        let (consumed, handed_out, popped) = match shown {
+            ShownOffset::Real => (consumed, handed_out, 0),
+            ShownOffset::ForLag if popped > 0 => (next(handed_out), next(handed_out), popped),
+            ShownOffset::ForLag => (next(consumed), next(handed_out), 0),
+        };
+        let last_consumed = set.last_before(topic, queue_id, consumed - popped);
         let last = match last_consumed >= min && consumed <= max {
             true => shown_time(lookup, topic, queue_id, last_consumed)?,
             false => 0,
@@ -142,7 +159,7 @@ fn add_queues(
             set.without_gaps((topic, queue_id), consumed, [handed_out, max]);
         let wrapper = OffsetWrapper {
             broker_offset: max,
-            consumer_offset: consumed,
+            consumer_offset: (consumed - popped).max(0),
             last_timestamp: last,
             pull_offset: handed_out,
         };
@@ -152,7 +169,7 @@ fn add_queues(
     Ok(())
 }
 
-/// A group's progress in these topics, or in all topics in which it has an offset.
+/// A group's progress in these topics, or in all that count for its lag.
 ///
 /// # Errors
 /// I/O.
@@ -162,27 +179,21 @@ pub fn of_group(
     clients: &Clients,
     group: &str,
     topics: Option<BTreeSet<String>>,
+    shown: ShownOffset,
 ) -> Result<ConsumeStats, Failure> {
     let set = offsets.set();
-    let topics = topics.unwrap_or_else(|| topics_of(set, group));
+    let topics = topics.unwrap_or_else(|| lag::topics(set, clients, group));
     let mut stats = ConsumeStats::default();
     for topic in topics {
         let Some(config) = set.state().topic(&topic) else {
             continue;
         };
         // The group has only old offsets there.
-        if clients.has_unsubscribed(group, &topic) {
+        if lag::has_left(set, clients, group, &topic) {
             continue;
         }
         stats.consume_tps += set.stats.items.get_tps(&topic, group);
-        add_queues(
-            lookup,
-            offsets,
-            group,
-            &topic,
-            config.read_queue_nums,
-            &mut stats,
-        )?;
+        add_queues(lookup, offsets, group, &config, shown, &mut stats)?;
     }
     Ok(stats)
 }
@@ -207,10 +218,8 @@ pub fn of_all_groups(
     for group in groups {
         let group = &group.group_name;
         let mut of_topics = Vec::new();
-        for topic in topics_of(set, group) {
-            let wanted = |config: &Arc<TopicConfig>| {
-                (config.order || !ordered) && !clients.has_unsubscribed(group, &topic)
-            };
+        for topic in lag::topics(set, clients, group) {
+            let wanted = |config: &Arc<TopicConfig>| config.order || !ordered;
             let Some(config) = set.state().topic(&topic).filter(wanted) else {
                 continue;
             };
@@ -219,8 +228,8 @@ pub fn of_all_groups(
                 lookup,
                 offsets,
                 group,
-                &topic,
-                config.write_queue_nums,
+                &config,
+                ShownOffset::ForLag,
                 &mut stats,
             )?;
             let queues = stats.offset_table.values();

@@ -7,13 +7,14 @@ use raftmq_remoting::body::SubscriptionGroupConfig;
 use raftmq_remoting::{offset_jump, version};
 use serde_json::Value;
 
-use super::board::{behind, consumes};
-use super::consumption::{store_time_at, topics_of};
+use super::board::consumes;
+use super::consumption::store_time_at;
 use super::details::queue_waits_since;
 use super::question::question;
 use super::values::{Big, Known, Maybe, Text, answers};
 use crate::clients::Clients;
 use crate::clients::memberships::{Event, Member, Step};
+use crate::consume::lag;
 use crate::consume::locks::QueueLocks;
 use crate::consume::offsets::Offsets;
 use crate::failure::Failure;
@@ -118,11 +119,7 @@ pub fn here(
     let members = clients.members(group);
     let subscribed = members.iter().flat_map(|member| member.wants.iter());
     let subscribed: BTreeSet<String> = subscribed.map(|want| want.topic.clone()).collect();
-    let mut topics = topics_of(set, group);
-    // The group has only old offsets in others.
-    if !subscribed.is_empty() {
-        topics.retain(|topic| subscribed.contains(topic) || names::is_retry_topic(topic));
-    }
+    let mut topics = lag::topics(set, clients, group);
     topics.extend(subscribed);
     let owners = locks.owners(group, Instant::now());
     let mut queues = Vec::new();
@@ -203,7 +200,11 @@ fn queue(
         first: Big(first),
         end: Big(end),
         lag: match committed {
-            Some(offset) => Big(behind(set, topic, queue_id, offset, in_flight)).into(),
+            Some(offset) => Big(lag::of_queue(set, group, (topic, queue_id), offset)).into(),
+            // Every group reads its retries from the beginning.
+            None if set.popped_topic(group, topic) != topic => {
+                Big(lag::behind(set, topic, queue_id, 0)).into()
+            }
             None if end <= first => Big(0).into(),
             None => Known::unknown("the group has committed no offset here yet"),
         },

@@ -7,12 +7,12 @@ use raftmq_remoting::message::perm;
 use raftmq_remoting::version;
 use serde_json::Value;
 
-use super::board::behind;
 use super::consumption::earliest_local_time;
 use super::details::{queue_waits_since, times};
 use super::question::question;
 use super::values::{Big, Known, Maybe, answers};
 use crate::clients::Clients;
+use crate::consume::lag;
 use crate::consume::offsets::Offsets;
 use crate::set::BrokerSet;
 use crate::set::lookup::Lookup;
@@ -235,8 +235,7 @@ fn progress(
             continue;
         };
         knows = true;
-        let in_flight = set.state().popped().in_flight(&group, name, queue) as i64;
-        lag += behind(set, name, queue, offset, in_flight);
+        lag += lag::of_queue(set, &group, (name, queue), offset);
         let waits = queue_waits_since(lookup, offsets, &group, name, queue);
         since = since.into_iter().chain(waits).min();
     }

@@ -16,7 +16,10 @@ use crate::access::Rights;
 use crate::access::policy::{Action, Resource};
 use crate::access::records::owning_topic;
 use crate::failure::{FAQ, Failure, Reason, Refusal};
-use crate::message::properties::{self, MAX_PROPERTIES};
+use crate::message::properties::{
+    self, EARLIER_TIMER_OUT, EARLIER_TRIES, MAX_PROPERTIES, TIMER_NAMES,
+};
+use crate::message::tries;
 use crate::names;
 use crate::random::random_below;
 use crate::set::BrokerSet;
@@ -182,11 +185,12 @@ where
     {
         return done(Err(refusal.into()));
     }
+    let tries = tries::own(&record, &back.sent.group);
     let level = match back.sent.delay_level {
-        0 => FIRST_RETRY_LEVEL.saturating_add(record.reconsume_times()),
+        0 => FIRST_RETRY_LEVEL.saturating_add(tries),
         level => level,
     };
-    let dead = record.reconsume_times() >= back.limit || level < 0;
+    let dead = tries >= back.limit || level < 0;
     let dlq = names::dlq_topic(&back.sent.group);
     if dead && set.state().topic(&dlq).is_none() {
         let config = plain_topic(&dlq, 1, perm::READ | perm::WRITE);
@@ -267,32 +271,40 @@ fn rewrite(
     let origin_topic = origin_topic.unwrap_or_else(|| record.topic()).to_owned();
     let queue = random_below(back.queues);
     let queue_text = queue.to_string();
-    let deliver_at;
+    let (deliver_at, level_text);
     let mut add: Vec<(&str, &str)> = vec![
         (prop::ORIGIN_MESSAGE_ID, origin_id.as_str()),
         (prop::RETRY_TOPIC, origin_topic.as_str()),
+    ];
+    let earlier_tries = level.and_then(|_| tries::note(record, &back.sent.group));
+    add.extend(earlier_tries.as_deref().map(|text| (EARLIER_TRIES, text)));
+    let mut dropped = vec![
+        prop::DELAY,
+        prop::REAL_TOPIC,
+        prop::REAL_QID,
+        prop::WAIT,
+        EARLIER_TIMER_OUT,
+        EARLIER_TRIES,
     ];
     let waits = level.and_then(|level| set.config().delay_levels.resolve(level));
     let (topic, queue_id) = match (level, waits) {
         (None, _) => (ByteStr::from(names::dlq_topic(&back.sent.group)), 0),
         (Some(_), Some((level, delay_ms))) => {
             deliver_at = (set.now_ms() + delay_ms).to_string();
+            level_text = level.to_string();
             add.extend([
                 (prop::REAL_TOPIC, back.topic.as_str()),
                 (prop::REAL_QID, queue_text.as_str()),
                 (prop::TIMER_OUT_MS, deliver_at.as_str()),
+                (prop::DELAY, level_text.as_str()),
             ]);
+            let timer_out = record.property(prop::TIMER_OUT_MS);
+            add.extend(timer_out.map(|ms| (EARLIER_TIMER_OUT, ms)));
+            dropped.extend(TIMER_NAMES);
             (ByteStr::from_static(names::SCHEDULE_TOPIC), level - 1)
         }
         (Some(_), None) => (ByteStr::from(back.topic.as_str()), queue),
     };
-    let dropped = [
-        prop::DELAY,
-        prop::REAL_TOPIC,
-        prop::REAL_QID,
-        prop::TIMER_OUT_MS,
-        prop::WAIT,
-    ];
     NewMessage {
         topic,
         queue_id,

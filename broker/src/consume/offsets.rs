@@ -18,6 +18,7 @@ use ahash::RandomState;
 use parking_lot::Mutex;
 use raftmq_remoting::ByteStr;
 use raftmq_store::{Command, OffsetCommit, storable};
+use tokio::sync::oneshot;
 
 use super::slave_offsets::SlaveOffsets;
 use crate::clients::Clients;
@@ -31,6 +32,9 @@ use crate::set::retry_topics::own_messages;
 
 /// Period of proposals: a consumer persists its offsets every 5 s, so a batch gathers many of them.
 const FLUSH: Duration = Duration::from_millis(75);
+
+/// The longest time for which statistics wait for earlier commits.
+const MAX_READER_WAIT: Duration = Duration::from_millis(300);
 
 /// Queues with a commit that is not proposed yet. Further commits without an answer are dropped: clients repeat them every
 /// 5 s.
@@ -260,6 +264,15 @@ impl Offsets {
         }
         let commands = commits(drain(&mut pending));
         self.propose(commands, deadline, |result| read(result.map(drop)));
+    }
+
+    /// Waits until the commits so far are applied, for a reader that shows offsets. It must work on a set that cannot commit, too.
+    pub async fn wait_for_commits(&self) {
+        if self.set.leads() {
+            let (applied, outcome) = oneshot::channel();
+            self.after_commits(self.set.own_deadline(), |result| drop(applied.send(result)));
+            drop(tokio::time::timeout(MAX_READER_WAIT, outcome).await);
+        }
     }
 
     /// Proposes commits. Queries wait until they are applied.

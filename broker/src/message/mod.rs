@@ -5,6 +5,7 @@ pub mod duplicates;
 pub mod priority;
 #[doc(hidden)]
 pub mod properties;
+pub(crate) mod tries;
 
 use std::net::SocketAddr;
 

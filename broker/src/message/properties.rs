@@ -19,6 +19,22 @@ const PAIR_END: u8 = 2;
 /// Marks a send as a message that was delivered before. Only a half message keeps it, until its commit.
 pub(crate) const DELIVERED: &str = "__RAFTMQ_DELIVERED";
 
+/// The `TIMER_OUT_MS` of an earlier delivery, while a message waits for its delay level and needs that name for its due time.
+pub(crate) const EARLIER_TIMER_OUT: &str = "__RAFTMQ_TIMER_OUT_MS";
+
+/// How many of a retry's `reconsumeTimes` were counted before its group got the message.
+pub(crate) const EARLIER_TRIES: &str = "__RAFTMQ_EARLIER_TRIES";
+
+/// The properties with which a client sets a delay without a level.
+pub(crate) const TIMER_NAMES: [&str; 3] = [
+    names::TIMER_DELAY_SEC,
+    names::TIMER_DELAY_MS,
+    names::TIMER_DELIVER_MS,
+];
+
+/// RocketMQ rounds due times to seconds, and notes the begin of a delay a moment late.
+const SAME_DELAY_MS: u64 = 2_000;
+
 /// Properties that only the broker sets. A client's values are dropped.
 pub(super) const BROKERS_OWN: &[&str] = &[
     names::POP_CK,
@@ -27,6 +43,8 @@ pub(super) const BROKERS_OWN: &[&str] = &[
     names::CLUSTER,
     names::TIMER_OUT_MS,
     DELIVERED,
+    EARLIER_TIMER_OUT,
+    EARLIER_TRIES,
 ];
 
 /// Whether only a delivered message has this property: consumers' clients add the first three, and the broker stores the others.
@@ -116,9 +134,34 @@ impl<'a> Timer<'a> {
     }
 }
 
+impl Timer<'_> {
+    /// The length of a delay, ms. None: it is a point in time, or no number.
+    pub(crate) fn delay_ms(self) -> Option<i64> {
+        match self {
+            Self::DeliverMs(_) => None,
+            _ => self.deliver_at_ms(0),
+        }
+    }
+
+    /// Whether this is the delay that a message with these properties has behind it. Another one was set after the delivery.
+    fn has_passed(self, timer_out: &str, sent: &[u8]) -> bool {
+        let (Some(delay_ms), Ok(end_ms)) = (self.delay_ms(), timer_out.parse::<i64>()) else {
+            return false;
+        };
+        let begin_ms = properties::get(sent, names::TIMER_ENQUEUE_MS);
+        let begin_ms = begin_ms.and_then(|text| text.parse::<i64>().ok());
+        begin_ms.is_none_or(|ms| end_ms.saturating_sub(ms).abs_diff(delay_ms) < SAME_DELAY_MS)
+    }
+}
+
 impl<'a> SendOptions<'a> {
     pub fn read(sent: &'a [u8]) -> Self {
-        let mut wishes = Self::default();
+        Self::read_with_timer_out(sent).0
+    }
+
+    /// Also returns the `TIMER_OUT_MS` of a message that was delivered after a timer, and is sent on.
+    pub(crate) fn read_with_timer_out(sent: &'a [u8]) -> (Self, Option<&'a str>) {
+        let (mut wishes, mut timer_out) = (Self::default(), None);
         for (name, value) in properties::iter(sent) {
             match name {
                 names::UNIQ_KEY if !value.is_empty() => wishes.unique_key = Some(value),
@@ -129,13 +172,17 @@ impl<'a> SendOptions<'a> {
                 names::PRIORITY => wishes.priority = Some(value),
                 names::SHARDING_KEY => wishes.sharded = true,
                 names::INNER_NUM => wishes.inner_batch = true,
+                names::TIMER_OUT_MS => timer_out = Some(value),
                 names::TIMER_DELAY_SEC | names::TIMER_DELAY_MS | names::TIMER_DELIVER_MS => {
                     wishes.timer = wishes.timer.max(Timer::of(name, value));
                 }
                 _ => {}
             }
         }
-        wishes
+        if let Some(timer_out) = timer_out.filter(|_| wishes.takes_back.is_none()) {
+            wishes.timer = (wishes.timer).filter(|timer| !timer.has_passed(timer_out, sent));
+        }
+        (wishes, timer_out)
     }
 
     /// Whether such a send may be dropped as a repeat. Half messages and recalls are always stored.

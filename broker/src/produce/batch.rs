@@ -37,7 +37,7 @@ pub fn prepare(
         let remark = format!("message topic length too long {}", name.len());
         return Err(Refusal::new(Reason::IllegalMessage, remark));
     }
-    if names::is_retry_topic(name) || names::is_dlq_topic(name) {
+    if names::is_retry_topic(name) {
         let remark = format!("batch request does not support retry group {name}");
         return Err(Refusal::new(Reason::IllegalMessage, remark));
     }
@@ -102,7 +102,7 @@ pub fn prepare(
         topic: out.topic.clone(),
         messages,
         queue_id,
-        transaction_id: None,
+        transaction_id: wishes.unique_key.map(str::to_owned),
         inner_batch: None,
         recall_handle: None,
         wait: !wishes.no_wait,

@@ -44,6 +44,7 @@ pub struct Outgoing {
     /// The template for the topic, if it has to be created for this message.
     pub default_topic: ByteStr,
     pub default_topic_queue_nums: i32,
+    pub producer_group: ByteStr,
     /// Negative: any.
     pub queue_id: i32,
     pub sys_flag: i32,
@@ -69,7 +70,7 @@ pub struct Send {
     messages: Vec<NewMessage>,
     /// The queue the client is told.
     queue_id: i32,
-    /// The unique id of a single message.
+    /// The unique id of a single message, or of a batch.
     transaction_id: Option<String>,
     /// How many messages are in it, when it is a batch that is stored as one.
     inner_batch: Option<usize>,

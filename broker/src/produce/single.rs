@@ -12,7 +12,9 @@ use raftmq_store::storable::MAX_ACCEPTED_PROPERTIES;
 use super::{Outgoing, Prepared, Produce, RepeatCheck, Send, bad_timer, too_big};
 use crate::failure::{FAQ, Reason, Refusal};
 use crate::message::duplicates::{checked_id, was_delivered};
-use crate::message::properties::{self, DELIVERED, MAX_PROPERTIES, SendOptions, Timer};
+use crate::message::properties::{
+    self, DELIVERED, EARLIER_TIMER_OUT, MAX_PROPERTIES, SendOptions, TIMER_NAMES, Timer,
+};
 use crate::names::{self, RETRY_PREFIX};
 use crate::schedule::recall::{self, RecalledMessage};
 use crate::set::BrokerSet;
@@ -37,6 +39,8 @@ struct Single<'a> {
     topic: &'a ByteStr,
     queue_id: i32,
     unique_key: &'a str,
+    /// The `TIMER_OUT_MS` of a message that is sent on. It stays, so that the next hop does not delay the message either.
+    timer_out: Option<&'a str>,
 }
 
 impl<'a> Single<'a> {
@@ -45,7 +49,7 @@ impl<'a> Single<'a> {
         Destination {
             topic: self.topic.clone(),
             queue_id: self.queue_id,
-            add: Vec::new(),
+            add: Vec::from_iter((self.timer_out).map(|ms| (prop::TIMER_OUT_MS, Cow::Borrowed(ms)))),
             drop: &[],
             recall_handle: None,
             takes_back: None,
@@ -70,6 +74,10 @@ impl<'a> Single<'a> {
         let mut half = self.system_topic(names::HALF_TOPIC, 0);
         half.add
             .push((prop::TRANSACTION_ID, Cow::Borrowed(self.unique_key)));
+        // A delay that was set after the delivery is found at the commit, like any other.
+        if self.timer_out.is_some() && SendOptions::read(sent).timer.is_none() {
+            half.add.extend(self.own_topic().add);
+        }
         // The commit decides about repeats, and most signs of a delivery are not stored.
         if was_delivered(sent) {
             half.add.push((DELIVERED, Cow::Borrowed("true")));
@@ -110,11 +118,10 @@ impl<'a> Single<'a> {
         let mut delayed = self.system_topic(names::SCHEDULE_TOPIC, level - 1);
         let due = (self.set.now_ms() + delay_ms).to_string();
         delayed.add.push((prop::TIMER_OUT_MS, Cow::Owned(due)));
-        delayed.drop = &[
-            prop::TIMER_DELAY_SEC,
-            prop::TIMER_DELAY_MS,
-            prop::TIMER_DELIVER_MS,
-        ];
+        delayed.add.push((prop::DELAY, level.to_string().into()));
+        let earlier = self.timer_out.map(|ms| (EARLIER_TIMER_OUT, ms.into()));
+        delayed.add.extend(earlier);
+        delayed.drop = &TIMER_NAMES;
         delayed
     }
 
@@ -151,7 +158,7 @@ impl Produce {
     ) -> Result<Prepared, Refusal> {
         let set = &self.set;
         let sent = out.properties.as_bytes();
-        let wishes = SendOptions::read(sent);
+        let (wishes, timer_out) = SendOptions::read_with_timer_out(sent);
         if wishes.inner_batch {
             return Err(too_big(set));
         }
@@ -164,9 +171,16 @@ impl Produce {
             _ => 0,
         };
         let is_retry = reconsume_times > 0 && delay_level > 0;
-        let is_half = wishes.transaction && !is_retry;
-        let refused = set.config().reject_transaction;
-        if (is_half && refused) || (!is_half && sysflag::transaction_type(out.sys_flag) != 0) {
+        let is_committed = wishes.transaction && is_committed_message(&out);
+        let is_half = wishes.transaction && !is_retry && !is_committed;
+        let refused = match sysflag::transaction_type(out.sys_flag) {
+            _ if is_half => set.config().reject_transaction,
+            // A program that copies messages leaves the flag of their commit.
+            0 | sysflag::TRANSACTION_COMMIT => false,
+            // RocketMQ would store it where no consumer finds it.
+            _ => !is_committed,
+        };
+        if refused {
             let remark = format!(
                 "the broker[{}] sending transaction message is forbidden",
                 set.config().ip1
@@ -187,6 +201,7 @@ impl Produce {
             topic: &out.topic,
             queue_id,
             unique_key: &unique_key,
+            timer_out,
         };
         let level = set.config().delay_levels.resolve(delay_level);
         let destination = match (level, due) {
@@ -203,20 +218,21 @@ impl Produce {
             (None, None) => single.own_topic(),
         };
 
-        let drop = match wishes.priority {
-            // It has no effect here, and consumers are not told otherwise.
-            Some(_) if priority_queue.is_none() => {
-                Cow::from([destination.drop, &[prop::PRIORITY]].concat())
-            }
-            _ => Cow::from(destination.drop),
-        };
+        // These have no effect here, and consumers are not told otherwise.
+        let mut drop = Cow::from(destination.drop);
+        if wishes.priority.is_some() && priority_queue.is_none() {
+            drop.to_mut().push(prop::PRIORITY);
+        }
+        if is_committed {
+            drop.to_mut().push(prop::TRAN_MSG);
+        }
         let added = destination.add.iter();
         let added = added.map(|(name, value)| (*name, value.as_ref()));
         let add = std::iter::once((prop::UNIQ_KEY, unique_key.as_str())).chain(added);
         let add: Vec<(&str, &str)> = add.collect();
         let properties = properties::build(&set.stamps, sent, &drop, &add);
         // A half message gets more properties when it is committed or moved.
-        let most = match wishes.transaction {
+        let most = match is_half {
             true => MAX_ACCEPTED_PROPERTIES,
             false => MAX_PROPERTIES,
         };
@@ -284,6 +300,17 @@ impl Produce {
         let in_order = || self.locks.any_held(group, Instant::now());
         Ok(reconsume_times > limit || in_order())
     }
+}
+
+/// Whether a send with `TRAN_MSG` passes on a message that was committed and delivered, and begins no transaction.
+///
+/// Clients set the flag of a half message for both. But a producer that begins a transaction puts its own group into `PGROUP`.
+/// If the group is the same, the send counts as a transaction, because a rollback must not be ignored.
+fn is_committed_message(out: &Outgoing) -> bool {
+    let sent = out.properties.as_bytes();
+    let may_begin = sysflag::transaction_type(out.sys_flag) == sysflag::TRANSACTION_PREPARED
+        && prop::get(sent, prop::PGROUP) == Some(out.producer_group.as_str());
+    !may_begin && prop::get(sent, prop::TRANSACTION_ID).is_some() && was_delivered(sent)
 }
 
 fn level_of(text: &str) -> Result<i32, Refusal> {

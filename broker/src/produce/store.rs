@@ -25,7 +25,7 @@ pub struct Sent {
     pub short: Option<Short>,
     /// The queue the client is told.
     pub queue_id: i32,
-    /// The unique id of a single message.
+    /// The unique id of a single message, or of a batch.
     pub unique_id: Option<String>,
     /// That message is a batch.
     pub is_batch: bool,
@@ -176,11 +176,11 @@ impl Produce {
             let stats = &produce.set.stats;
             match result {
                 Ok(kept) => {
-                    stats.stored(&send.topic, count, bytes as u64);
+                    let took = arrived.elapsed();
+                    stats.stored((&send.topic, send.queue_id), count, bytes as u64, took);
                     if let Some((exporter, counted)) = stats.exporter.as_ref().zip(counted) {
                         exporter.stored(&send.topic, count, counted);
                     }
-                    stats.put_latency.took(arrived.elapsed());
                     done(Ok(send.sent(kept)));
                 }
                 Err(e) => {

@@ -9,6 +9,7 @@
 
 mod batch;
 mod claims;
+pub(crate) mod levels;
 pub mod moves;
 pub mod recall;
 mod set_back;
@@ -23,7 +24,7 @@ use raftmq_store::{TimerKey, storable};
 use tokio::sync::Semaphore;
 
 use crate::message::copy;
-use crate::message::properties::{self, MAX_PROPERTIES};
+use crate::message::properties::{self, EARLIER_TIMER_OUT, MAX_PROPERTIES, Timer};
 use crate::names;
 use crate::set::fewer_queues::delivery_queue;
 use crate::set::{BrokerSet, blocking};
@@ -188,9 +189,20 @@ impl Timers {
 /// A delivered message's properties, as RocketMQ leaves them. Consumers see from them how the message was delayed.
 fn delivered(record: &StoredRecord<'_>, now_ms: i64) -> Bytes {
     if record.topic() == names::SCHEDULE_TOPIC {
-        return properties::rebuild(record.properties(), &[prop::TIMER_OUT_MS], &[]);
+        let earlier = record.property(EARLIER_TIMER_OUT);
+        let earlier = earlier.map(|ms| (prop::TIMER_OUT_MS, ms));
+        let dropped = [prop::TIMER_OUT_MS, EARLIER_TIMER_OUT];
+        return properties::rebuild(record.properties(), &dropped, earlier.as_slice());
     }
-    let (enqueued, dequeued) = (record.store_timestamp().to_string(), now_ms.to_string());
+    // A message that was written again at the log's end has a later store time. When it is sent on, these times must show its delay.
+    let timer = record.property(prop::TIMER_DELAY_SEC).map(Timer::DelaySec);
+    let timer = timer.or(record.property(prop::TIMER_DELAY_MS).map(Timer::DelayMs));
+    let began_ms = || {
+        let due_ms = record.property(prop::TIMER_OUT_MS)?.parse::<i64>().ok()?;
+        due_ms.checked_sub(timer?.delay_ms()?)
+    };
+    let enqueued = began_ms().unwrap_or(record.store_timestamp());
+    let (enqueued, dequeued) = (enqueued.to_string(), now_ms.to_string());
     let times = [
         (prop::TIMER_ENQUEUE_MS, enqueued.as_str()),
         (prop::TIMER_DEQUEUE_MS, dequeued.as_str()),

@@ -2,7 +2,7 @@
 //! whose disk may be slow. A consumer that has read this entry and asks the leader next would be sent back.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::BrokerSet;
 use crate::task::boxed;
@@ -10,7 +10,34 @@ use crate::task::boxed;
 /// Longest wait. After it the answer comes from the entries applied so far.
 const LONGEST: Duration = Duration::from_secs(1);
 
+/// The time between two requests of a follower for the end of its leader's log. Each needs a connection of its own.
+const REQUEST_PAUSE: Duration = Duration::from_millis(50);
+/// Longest wait for that response, and again for the entries.
+const LEADER_WAIT: Duration = Duration::from_millis(500);
+
+/// When a follower last began to catch up with its leader. Callers that came before share that request.
+#[derive(Default)]
+pub(super) struct LastCatchUp(tokio::sync::Mutex<Option<Instant>>);
+
 impl BrokerSet {
+    /// Waits until this replica has applied what its leader has now, or for about two seconds.
+    pub(crate) async fn catch_up_with_leader(&self) {
+        if self.leads() {
+            return;
+        }
+        let arrived = Instant::now();
+        let mut last = self.last_catch_up.0.lock().await;
+        if last.is_some_and(|began| began >= arrived) {
+            return;
+        }
+        if let Some(began) = *last {
+            tokio::time::sleep_until((began + REQUEST_PAUSE).into()).await;
+        }
+        let began = Instant::now();
+        self.replica.catch_up_with_leader(LEADER_WAIT).await;
+        *last = Some(began);
+    }
+
     /// Runs `then` when this replica has applied every entry that it knows to be committed: nearly always at once.
     pub fn when_caught_up(self: &Arc<Self>, then: impl FnOnce() + Send + 'static) {
         let Some(index) = self.replica.committed_ahead() else {

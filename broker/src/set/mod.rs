@@ -122,6 +122,7 @@ pub struct BrokerSet {
     pub disk: Disk,
     pub homes: HomeTable,
     duplicates: duplicates::DuplicateCheck,
+    last_catch_up: caught_up::LastCatchUp,
     member_reads: member_reads::MemberReads,
     /// Addresses of name servers that were found by a search, not in the settings.
     found_name_servers: Mutex<Vec<String>>,
@@ -187,6 +188,7 @@ impl BrokerSet {
             disk: Disk::default(),
             homes: HomeTable::default(),
             duplicates: duplicates::DuplicateCheck::default(),
+            last_catch_up: caught_up::LastCatchUp::default(),
             member_reads: member_reads::MemberReads::default(),
             found_name_servers: Mutex::default(),
             registrations: Registrations::default(),

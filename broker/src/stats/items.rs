@@ -6,15 +6,19 @@
 //! a day without a count, which is the longest window.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use ahash::HashMap;
 use parking_lot::{Mutex, RwLock};
 use raftmq_remoting::body::{BrokerStatsData, BrokerStatsItem};
 use raftmq_remoting::clock::machine_ms;
 
-/// Items of one kind. Further names are counted only in the totals.
+/// Items of one kind, and as many of their queues. Further names are counted only in the totals.
 pub const MAX_ITEMS: usize = 10_000;
+
+/// Queues with higher ids are counted only in their topics.
+const MAX_QUEUE_ID: usize = 1_023;
 
 /// A window: how many ticks of 10 s lie between two samples, and how many samples it has.
 const WINDOWS: [(u64, usize); 3] = [(1, 7), (60, 7), (360, 25)];
@@ -28,14 +32,19 @@ struct ItemSample {
     messages: u64,
     bytes: u64,
     times: u64,
+    micros: u64,
 }
 
-/// One topic, or one group and topic.
+/// One topic, one group and topic, or one queue of these.
 #[derive(Default)]
 struct Item {
     messages: AtomicU64,
     bytes: AtomicU64,
     times: AtomicU64,
+    /// The time that the requests of a queue took.
+    micros: AtomicU64,
+    /// The items of its queues, by their id.
+    queues: Vec<Option<Box<Item>>>,
     windows: Mutex<[VecDeque<ItemSample>; WINDOWS.len()]>,
     /// The last change of the counts: `times` then, and the tick.
     last_change: Mutex<(u64, u64)>,
@@ -48,12 +57,24 @@ impl Item {
         self.times.fetch_add(1, Ordering::Relaxed);
     }
 
+    fn add_timed(&self, messages: u64, bytes: u64, took: Duration) {
+        self.add(messages, bytes);
+        let micros = took.as_micros() as u64;
+        self.micros.fetch_add(micros, Ordering::Relaxed);
+    }
+
+    fn queue(&self, queue_id: usize) -> Option<&Item> {
+        self.queues.get(queue_id)?.as_deref()
+    }
+
     fn look(&self, tick: u64, now: i64) {
+        (self.queues.iter().flatten()).for_each(|queue| queue.look(tick, now));
         let look = ItemSample {
             at_ms: now,
             messages: self.messages.load(Ordering::Relaxed),
             bytes: self.bytes.load(Ordering::Relaxed),
             times: self.times.load(Ordering::Relaxed),
+            micros: self.micros.load(Ordering::Relaxed),
         };
         for (window, (every, kept)) in self.windows.lock().iter_mut().zip(WINDOWS) {
             if window.is_empty() {
@@ -118,20 +139,69 @@ const IDLE_TICKS: u64 = 8_640 + 360;
 
 /// Items of one kind by key.
 #[derive(Default)]
-struct Items(RwLock<HashMap<String, Item>>);
+struct Items {
+    by_key: RwLock<HashMap<String, Item>>,
+    /// The number of queues that have an item.
+    queues: AtomicUsize,
+}
 
 impl Items {
     fn add(&self, key: &str, messages: u64, bytes: u64) {
-        if let Some(item) = self.0.read().get(key) {
-            return item.add(messages, bytes);
+        self.count(key, None, |item, _| item.add(messages, bytes));
+    }
+
+    /// Runs `count` on the item of a key and on that of its queue. Both are created as long as there is room.
+    fn count(&self, key: &str, queue_id: Option<i32>, count: impl FnOnce(&Item, Option<&Item>)) {
+        let queue_id = queue_id.and_then(|id| usize::try_from(id).ok());
+        let queue_id = queue_id.filter(|id| *id <= MAX_QUEUE_ID);
+        let is_new = |item: &Item, id: &usize| {
+            item.queue(*id).is_none() && self.queues.load(Ordering::Relaxed) < MAX_ITEMS
+        };
+        {
+            let items = self.by_key.read();
+            match items.get(key) {
+                Some(item) if !queue_id.is_some_and(|id| is_new(item, &id)) => {
+                    return count(item, queue_id.and_then(|id| item.queue(id)));
+                }
+                None if items.len() >= MAX_ITEMS => return,
+                _ => {}
+            }
         }
-        let mut items = self.0.write();
-        if items.len() < MAX_ITEMS || items.contains_key(key) {
-            items
-                .entry(key.to_owned())
-                .or_default()
-                .add(messages, bytes);
+        let mut items = self.by_key.write();
+        if items.len() >= MAX_ITEMS && !items.contains_key(key) {
+            return;
         }
+        let item = items.entry(key.to_owned()).or_default();
+        if let Some(id) = queue_id.filter(|id| is_new(item, id)) {
+            let length = item.queues.len().max(id + 1);
+            item.queues.resize_with(length, || None);
+            item.queues[id] = Some(Box::default());
+            self.queues.fetch_add(1, Ordering::Relaxed);
+        }
+        count(item, queue_id.and_then(|id| item.queue(id)));
+    }
+
+    /// Removes the items that are not `kept`, and takes a sample of the others.
+    fn look(&self, tick: u64, now: i64, kept: impl Fn(&str) -> bool) {
+        let mut items = self.by_key.write();
+        items.retain(|key, item| kept(key) && !item.is_idle(tick));
+        let queues = items.values().flat_map(|item| item.queues.iter().flatten());
+        self.queues.store(queues.count(), Ordering::Relaxed);
+        drop(items);
+        (self.by_key.read().values()).for_each(|item| item.look(tick, now));
+    }
+
+    fn view(&self, key: &str, of: fn(&ItemSample) -> u64) -> Option<BrokerStatsData> {
+        Some(self.by_key.read().get(key)?.view(of))
+    }
+
+    fn view_queue(
+        &self,
+        (key, queue_id): (&str, &str),
+        of: fn(&ItemSample) -> u64,
+    ) -> Option<BrokerStatsData> {
+        let items = self.by_key.read();
+        Some(items.get(key)?.queue(queue_id.parse().ok()?)?.view(of))
     }
 }
 
@@ -147,9 +217,14 @@ pub struct ItemStats {
 }
 
 impl ItemStats {
-    /// Messages were stored.
-    pub fn stored(&self, topic: &str, messages: u64, bytes: u64) {
-        self.stored.add(topic, messages, bytes);
+    /// A send to a topic and queue was stored.
+    pub fn stored(&self, queue: (&str, i32), messages: u64, bytes: u64, took: Duration) {
+        self.stored.count(queue.0, Some(queue.1), |topic, queue| {
+            topic.add(messages, bytes);
+            if let Some(queue) = queue {
+                queue.add_timed(messages, bytes, took);
+            }
+        });
         self.broker_stored.add(messages, bytes);
     }
 
@@ -157,6 +232,16 @@ impl ItemStats {
     pub fn pulled(&self, topic: &str, group: &str, messages: u64, bytes: u64) {
         self.pulled.add(&pair(topic, group), messages, bytes);
         self.broker_pulled.add(messages, bytes);
+    }
+
+    /// A pull has read messages of a topic and queue.
+    pub fn read(&self, queue: (&str, i32), group: &str, count: (u64, u64), took: Duration) {
+        let (key, (messages, bytes)) = (pair(queue.0, group), count);
+        self.pulled.count(&key, Some(queue.1), |_, queue| {
+            if let Some(queue) = queue {
+                queue.add_timed(messages, bytes, took);
+            }
+        });
     }
 
     /// A consumer sent a message back.
@@ -181,24 +266,14 @@ impl ItemStats {
     /// Has to be called every 10 s. Removes items of deleted topics and groups. `topic` and `group` say which of them exist.
     pub fn look(&self, topic: impl Fn(&str) -> bool, group: impl Fn(&str) -> bool) {
         let (tick, now) = (self.tick.fetch_add(1, Ordering::Relaxed), machine_ms());
-        let of_topic = |key: &str, item: &Item| topic(key) && !item.is_idle(tick);
-        let of_pair = |key: &str, item: &Item| {
+        let has_pair = |key: &str| {
             // No topic has this character.
             let (t, g) = key.split_once('@').unwrap_or((key, ""));
-            topic(t) && group(g) && !item.is_idle(tick)
+            topic(t) && group(g)
         };
-        self.stored
-            .0
-            .write()
-            .retain(|key, item| of_topic(key, item));
-        for items in [&self.pulled, &self.sent_back] {
-            items.0.write().retain(|key, item| of_pair(key, item));
-        }
-        for items in [&self.stored, &self.pulled, &self.sent_back] {
-            for item in items.0.read().values() {
-                item.look(tick, now);
-            }
-        }
+        self.stored.look(tick, now, &topic);
+        self.pulled.look(tick, now, has_pair);
+        self.sent_back.look(tick, now, has_pair);
         self.broker_stored.look(tick, now);
         self.broker_pulled.look(tick, now);
     }
@@ -207,16 +282,24 @@ impl ItemStats {
     pub fn view(&self, name: &str, key: &str, cluster: &str) -> Option<BrokerStatsData> {
         let messages = |look: &ItemSample| look.messages;
         let bytes = |look: &ItemSample| look.bytes;
-        let of = |items: &Items, field: fn(&ItemSample) -> u64| {
-            items.0.read().get(key).map(|item| item.view(field))
-        };
+        let millis = |look: &ItemSample| look.micros / 1_000;
         let own = |item: &Item| (key == cluster).then(|| item.view(messages));
+        // `topic@queue`, `topic@queue@group`, and for latencies `queue@topic` and `queue@topic@group`.
+        let (first, rest) = key.split_once('@').unwrap_or((key, ""));
+        let (second, third) = rest.split_once('@').unwrap_or((rest, ""));
+        let of_pulls = |of| self.pulled.view_queue((&pair(first, third), second), of);
         match name {
-            "TOPIC_PUT_NUMS" => of(&self.stored, messages),
-            "TOPIC_PUT_SIZE" => of(&self.stored, bytes),
-            "GROUP_GET_NUMS" => of(&self.pulled, messages),
-            "GROUP_GET_SIZE" => of(&self.pulled, bytes),
-            "SNDBCK_PUT_NUMS" => of(&self.sent_back, messages),
+            "TOPIC_PUT_NUMS" => self.stored.view(key, messages),
+            "TOPIC_PUT_SIZE" => self.stored.view(key, bytes),
+            "QUEUE_PUT_NUMS" => self.stored.view_queue((first, rest), messages),
+            "QUEUE_PUT_SIZE" => self.stored.view_queue((first, rest), bytes),
+            "TOPIC_PUT_LATENCY" => self.stored.view_queue((rest, first), millis),
+            "GROUP_GET_NUMS" => self.pulled.view(key, messages),
+            "GROUP_GET_SIZE" => self.pulled.view(key, bytes),
+            "QUEUE_GET_NUMS" => of_pulls(messages),
+            "QUEUE_GET_SIZE" => of_pulls(bytes),
+            "GROUP_GET_LATENCY" => self.pulled.view_queue((rest, first), millis),
+            "SNDBCK_PUT_NUMS" => self.sent_back.view(key, messages),
             "BROKER_PUT_NUMS" => own(&self.broker_stored),
             "BROKER_GET_NUMS" => own(&self.broker_pulled),
             _ => None,
@@ -232,7 +315,7 @@ impl ItemStats {
     /// Messages of each topic sent to all groups a second, over the last minute.
     pub fn out_rates(&self) -> HashMap<String, f64> {
         let mut rates: HashMap<String, f64> = HashMap::default();
-        for (key, item) in self.pulled.0.read().iter() {
+        for (key, item) in self.pulled.by_key.read().iter() {
             // No topic has this character.
             let topic = key.split_once('@').map_or(key.as_str(), |(topic, _)| topic);
             let rate = item.view(|look| look.messages).stats_minute.tps;
@@ -285,9 +368,10 @@ mod tests {
     fn items_have_names_and_a_bound() {
         let stats = ItemStats::default();
         for n in 0..MAX_ITEMS + 5 {
-            stats.stored(&format!("t{n}"), 1, 10);
+            stats.stored((&format!("t{n}"), 0), 1, 10, Duration::from_millis(3));
         }
         stats.pulled("t0", "g", 2, 20);
+        stats.read(("t0", 5), "g", (2, 20), Duration::from_millis(4));
         stats.sent_back("t0", "g");
         stats.look(|_| true, |_| true);
         let sum = |name, key| stats.view(name, key, "c").map(|view| view.stats_minute.sum);
@@ -297,6 +381,11 @@ mod tests {
         assert_eq!(sum("TOPIC_PUT_NUMS", &beyond), None);
         assert_eq!(sum("GROUP_GET_NUMS", "t0@g"), Some(2));
         assert_eq!(sum("GROUP_GET_SIZE", "t0@g"), Some(20));
+        assert_eq!(sum("QUEUE_PUT_SIZE", "t0@0"), Some(10));
+        assert_eq!(sum("QUEUE_PUT_NUMS", "t0@1"), None);
+        assert_eq!(sum("TOPIC_PUT_LATENCY", "0@t0"), Some(3));
+        assert_eq!(sum("QUEUE_GET_NUMS", "t0@5@g"), Some(2));
+        assert_eq!(sum("GROUP_GET_LATENCY", "5@t0@g"), Some(4));
         assert_eq!(sum("SNDBCK_PUT_NUMS", "t0@g"), Some(1));
         assert_eq!(sum("BROKER_PUT_NUMS", "c"), Some(MAX_ITEMS as i64 + 5));
         assert_eq!(sum("BROKER_GET_NUMS", "c"), Some(2));
@@ -314,14 +403,14 @@ mod tests {
         for round in 0..5 {
             for n in 0..MAX_ITEMS {
                 let topic = format!("t{round}-{n}");
-                stats.stored(&topic, 1, 10);
+                stats.stored((&topic, 0), 1, 10, Duration::from_millis(3));
                 stats.pulled(&topic, "g", 1, 10);
                 stats.sent_back(&topic, "g");
             }
             stats.look(|topic| topic == "t0-0", |_| true);
         }
-        assert_eq!(stats.stored.0.read().len(), 1);
-        stats.stored("new", 1, 10);
+        assert_eq!(stats.stored.by_key.read().len(), 1);
+        stats.stored(("new", 0), 1, 10, Duration::from_millis(3));
         stats.pulled("new", "g", 1, 10);
         stats.look(|_| true, |_| true);
         assert!(

@@ -6,7 +6,7 @@ pub mod items;
 pub mod latency;
 pub mod series;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -30,6 +30,9 @@ const SAMPLES: usize = 361;
 
 const DAY_MS: i64 = 86_400_000;
 
+/// For each delay level that was used: the number of delivered messages, and that of stored ones.
+pub type DelayLevels = BTreeMap<i32, (i64, i64)>;
+
 /// Totals since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
@@ -52,16 +55,16 @@ struct History {
     yesterday_morning: Totals,
 }
 
-/// A number that takes a while to count.
+/// Numbers that take a while to count.
 #[derive(Default)]
-struct CachedCount {
-    count: u64,
+struct CachedCount<T> {
+    count: T,
     at: Option<Instant>,
     took: Duration,
 }
 
-impl CachedCount {
-    fn now(count: u64, began: Instant) -> Self {
+impl<T> CachedCount<T> {
+    fn now(count: T, began: Instant) -> Self {
         Self {
             count,
             at: Some(Instant::now()),
@@ -92,7 +95,8 @@ pub struct Stats {
     pending_lost: Counter,
     timers_in: AtomicU64,
     timers_out: AtomicU64,
-    pending_timers: Mutex<CachedCount>,
+    pending_timers: Mutex<CachedCount<u64>>,
+    delay_levels: Mutex<CachedCount<DelayLevels>>,
     /// Popped messages that were not acknowledged in time and came back.
     pub pop_revived: Counter,
     /// Acknowledgements of messages that were not in flight any more.
@@ -140,6 +144,7 @@ impl Stats {
             timers_in: AtomicU64::new(0),
             timers_out: AtomicU64::new(0),
             pending_timers: Mutex::default(),
+            delay_levels: Mutex::default(),
             pop_revived: counter!("raftmq_pop_revived_total"),
             pop_late_acks: counter!("raftmq_pop_late_acks_total"),
             forwarded: counter!("raftmq_forwarded_requests_total"),
@@ -153,9 +158,10 @@ impl Stats {
         }
     }
 
-    /// Messages of clients that were stored and acknowledged.
-    pub fn stored(&self, topic: &str, messages: u64, bytes: u64) {
-        self.items.stored(topic, messages, bytes);
+    /// A send of a client to a topic and queue that was stored and acknowledged.
+    pub fn stored(&self, queue: (&str, i32), messages: u64, bytes: u64, took: Duration) {
+        self.items.stored(queue, messages, bytes, took);
+        self.put_latency.took(took);
     }
 
     /// A pull or a pop that found messages. `is_retry`: they come from a retry topic.
@@ -216,6 +222,19 @@ impl Stats {
             }
         }
         last.count
+    }
+
+    /// The result of `count`, now or a moment ago.
+    pub fn delay_levels<E>(
+        &self,
+        count: impl FnOnce() -> Result<DelayLevels, E>,
+    ) -> Result<DelayLevels, E> {
+        let mut last = self.delay_levels.lock();
+        if !last.is_fresh() {
+            let began = Instant::now();
+            *last = CachedCount::now(count()?, began);
+        }
+        Ok(last.count.clone())
     }
 
     /// Sets how many timers were stored since the set exists.
@@ -319,7 +338,7 @@ mod tests {
     fn counts() {
         let stats = Stats::new(&Config::default());
         stats.sample(|_| true, |_| true);
-        stats.stored("T", 3, 300);
+        stats.stored(("T", 0), 3, 300, Duration::ZERO);
         stats.pulled("T", "G", false, 2, 200);
         stats.missed();
         let totals = stats.totals();

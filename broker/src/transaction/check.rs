@@ -12,7 +12,7 @@ use raftmq_remoting::message::{
 use raftmq_store::commitlog::CLOCK_WAS_AHEAD_MS;
 use raftmq_store::{Command, PendingTransaction};
 
-use super::patience::{Patience, Step};
+use super::patience::{Patience, Round, Step};
 use super::{BATCH, TransactionClaim, Transactions, batch_bytes, claim, target, with_checks};
 use crate::clients::line::{HalfMessage, Line, Notice};
 use crate::message::copy;
@@ -44,38 +44,58 @@ pub async fn run(of: Arc<Transactions>) {
         let wait = interval.saturating_sub(last.elapsed());
         tokio::time::sleep(wait.min(MAX_SLEEP)).await;
         let role = of.set.replica.role();
-        if role.serving && role.term != patience.term {
+        let is_new_term = role.serving && role.term != patience.term;
+        if is_new_term {
             patience = Arc::new(Patience::new(role.term, Instant::now()));
         }
-        if last.elapsed() < interval {
+        let found =
+            patience.take_found(|(group, topic)| of.clients.a_producer(group, topic).is_some());
+        let kind = if last.elapsed() >= interval {
+            Round::Regular
+        } else if is_new_term {
+            Round::First
+        } else if !found.is_empty() {
+            Round::Of(found)
+        } else {
             continue;
-        }
+        };
         let (now_ms, rank) = (of.set.now_ms() as u64, settings::rank(&of.set).unwrap_or(0));
         tokio::time::sleep(until_turn(now_ms, rank as u64, interval.as_millis() as u64)).await;
-        last = Instant::now();
+        if matches!(kind, Round::Regular) {
+            last = Instant::now();
+        }
         let role = of.set.replica.role();
         if role.serving && role.term == patience.term {
-            round(&of, &patience).await;
+            round(&of, &patience, Arc::new(kind)).await;
         }
     }
 }
 
 /// Checks every pending transaction once.
-async fn round(of: &Arc<Transactions>, patience: &Arc<Patience>) {
+async fn round(of: &Arc<Transactions>, patience: &Arc<Patience>, kind: Arc<Round>) {
     let mut from = 0;
     if !settle(of, patience.term).await {
         return;
     }
-    patience.begin_round();
+    let is_regular = matches!(*kind, Round::Regular);
+    if is_regular {
+        patience.begin_round();
+    }
     loop {
-        let (shared, own) = (of.clone(), patience.clone());
-        let Some(batch) = blocking(move || CheckBatch::read(&shared, &own, from)).await else {
+        let (shared, own, kind) = (of.clone(), patience.clone(), kind.clone());
+        let read = move || CheckBatch::read(&shared, &own, &kind, from);
+        let Some(batch) = blocking(read).await else {
             return;
         };
         let Some(next) = batch.next else { return };
         from = next;
-        if !batch.claims.is_empty() && !check(of, patience, batch).await {
+        let checked = batch.checked.clone();
+        if !batch.claims.is_empty() && !check(of, patience.term, batch).await {
             return;
+        }
+        // The producer has a whole interval to respond to its last check.
+        if is_regular {
+            patience.note_checks(&checked, of.set.config().transaction_check_max);
         }
     }
 }
@@ -116,7 +136,7 @@ struct CheckBatch {
 }
 
 impl CheckBatch {
-    fn read(of: &Arc<Transactions>, patience: &Patience, from: i64) -> Self {
+    fn read(of: &Arc<Transactions>, patience: &Patience, kind: &Round, from: i64) -> Self {
         let mut batch = Self::default();
         let found = match of.set.state().transactions(from, BATCH) {
             Ok(found) => found,
@@ -129,7 +149,7 @@ impl CheckBatch {
         for pending in found {
             batch.next = Some(pending.position + 1);
             if let Some((claim, pending)) = claim(of, patience.term, pending.position) {
-                bytes += batch.add(of, patience, pending, claim);
+                bytes += batch.add(of, (patience, kind), pending, claim);
             }
             if bytes > batch_bytes(&of.set) {
                 break;
@@ -142,7 +162,7 @@ impl CheckBatch {
     fn add(
         &mut self,
         of: &Transactions,
-        patience: &Patience,
+        (patience, kind): (&Patience, &Round),
         pending: PendingTransaction,
         claim: TransactionClaim,
     ) -> usize {
@@ -181,7 +201,17 @@ impl CheckBatch {
         let topic = target(&record).map_or("", |(topic, _)| topic);
         let producer = of.clients.a_producer(group, topic);
         let max_checks = config.transaction_check_max;
-        let step = patience.step(&pending, max_checks, producer.is_some(), Instant::now());
+        if producer.is_none() {
+            patience.note_missing(group, topic);
+        }
+        let step = match kind {
+            Round::Regular => {
+                patience.step(&pending, max_checks, producer.is_some(), Instant::now())
+            }
+            Round::Of(found) if !found.contains(&(group.into(), topic.into())) => Step::Wait,
+            Round::First | Round::Of(_) if producer.is_some() => Step::Check,
+            Round::First | Round::Of(_) => Step::Wait,
+        };
         if step == Step::Wait {
             return 0;
         }
@@ -199,7 +229,10 @@ impl CheckBatch {
             self.given_up.push(position);
             return bytes.len();
         }
-        let checks = pending.checks.saturating_add(1);
+        let checks = match kind {
+            Round::Regular => pending.checks.saturating_add(1),
+            Round::First | Round::Of(_) => pending.checks.max(1),
+        };
         self.checked.push(PendingTransaction { checks, ..pending });
         if let (Some(line), Some(question)) = (producer, question(&of.set, &bytes, &record, checks))
         {
@@ -240,7 +273,7 @@ fn question(
 }
 
 /// Counts the checks, then asks the producers. False: the round should end.
-async fn check(of: &Arc<Transactions>, patience: &Patience, batch: CheckBatch) -> bool {
+async fn check(of: &Arc<Transactions>, term: u64, batch: CheckBatch) -> bool {
     let CheckBatch {
         mut claims,
         checked,
@@ -249,8 +282,7 @@ async fn check(of: &Arc<Transactions>, patience: &Patience, batch: CheckBatch) -
         messages,
         ..
     } = batch;
-    let pending = checked.clone();
-    let mut commands = vec![Command::TransactionChecked { pending }];
+    let mut commands = vec![Command::TransactionChecked { pending: checked }];
     if !given_up.is_empty() {
         if of.set.state().topic(names::CHECK_MAX_TIME_TOPIC).is_none() {
             let config = plain_topic(names::CHECK_MAX_TIME_TOPIC, 1, perm::READ | perm::WRITE);
@@ -265,12 +297,11 @@ async fn check(of: &Arc<Transactions>, patience: &Patience, batch: CheckBatch) -
     }
     let outcome = of
         .set
-        .proposed(of.set.entry(patience.term, messages, commands))
+        .proposed(of.set.entry(term, messages, commands))
         .await;
     match outcome {
         Some(Ok(_)) => {
             drop(claims);
-            patience.note_checks(&checked, of.set.config().transaction_check_max);
             for (line, question) in questions {
                 line.tell(&question);
             }

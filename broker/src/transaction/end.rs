@@ -6,7 +6,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use raftmq_raft::{AckLevel, Proposal, ProposeError};
 use raftmq_remoting::message::{NewMessage, StoredRecord, properties as prop, sysflag};
-use raftmq_store::{Command, PendingTransaction};
+use raftmq_store::{Command, PendingTransaction, version};
 
 use super::{TransactionClaim, Transactions, find, repeats, target, with_checks};
 use crate::access::Rights;
@@ -84,8 +84,8 @@ impl Transactions {
         let candidate = message.as_ref();
         let candidate = candidate.and_then(|m| repeats::candidate(&self.set, &topic, m, end));
         let wait = (message.as_ref())
-            .filter(|_| end.from_check && candidate.is_some())
-            .and_then(|message| repeats::Wait::of(&self.set, &topic, message, position));
+            .filter(|_| candidate.is_some())
+            .and_then(|message| repeats::Wait::of(&self.set, &topic, message, (end, position)));
         let deadline = match wait {
             Some(_) => deadline + repeats::MAX_WAIT,
             None => deadline,
@@ -204,7 +204,10 @@ fn real(set: &BrokerSet, bytes: &Bytes, record: &StoredRecord<'_>) -> Result<New
         return Err(wrong(format!("topic[{topic}] not exist")));
     };
     let stored = record.properties();
-    let mut dropped = vec![prop::TRAN_MSG, prop::TRANSACTION_CHECK_TIMES, DELIVERED];
+    let mut dropped = vec![prop::TRANSACTION_CHECK_TIMES, DELIVERED];
+    if set.state().set_version() < version::MARKED_COMMITS {
+        dropped.push(prop::TRAN_MSG);
+    }
     let (place, properties) = match due(set, record) {
         // Its properties name the real topic already.
         Some((place, at)) => {

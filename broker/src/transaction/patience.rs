@@ -2,6 +2,9 @@
 //!
 //! A producer sends heartbeats only to the master in its route. So a new leader that knows no producer of a group cannot conclude
 //! that there is none. The answer to the former leader's last check may be lost, too, so each leader makes a last check itself.
+//!
+//! A new leader does not wait for its regular rounds. It makes an early one when its term begins, and another one whenever a producer
+//! that it has missed is connected. These repeat the last check without counting it again, so changes of the leader use up no checks.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -13,6 +16,21 @@ use raftmq_store::PendingTransaction;
 const FIND_LEADER: Duration = Duration::from_secs(90);
 /// Last checks that one round remembers. Further transactions get another check in the next round.
 const MAX_LAST_CHECKS: usize = 1 << 20;
+
+/// Missing producers that a leader remembers. The transactions of further ones wait for a regular round.
+const MAX_MISSING: usize = 4_096;
+
+/// The producer group of a transaction, and its topic.
+pub type Producer = (String, String);
+
+/// The transactions that a round is for.
+pub enum Round {
+    Regular,
+    /// The early round at the begin of a term.
+    First,
+    /// An early round for the transactions of these producers.
+    Of(HashSet<Producer>),
+}
 
 /// The action of a round for a transaction that is old enough for a check.
 #[derive(Debug, PartialEq, Eq)]
@@ -28,6 +46,7 @@ pub struct Patience {
     pub term: u64,
     leads_since: Instant,
     last_checks: Mutex<LastChecks>,
+    missing: Mutex<HashSet<Producer>>,
 }
 
 /// The positions of the transactions that have had their last check.
@@ -43,7 +62,21 @@ impl Patience {
             term,
             leads_since,
             last_checks: Mutex::default(),
+            missing: Mutex::default(),
         }
+    }
+
+    /// Notes that a transaction could not be checked, because no such producer is connected.
+    pub fn note_missing(&self, group: &str, topic: &str) {
+        let mut missing = self.missing.lock();
+        if missing.len() < MAX_MISSING && self.leads_since.elapsed() < FIND_LEADER {
+            missing.insert((group.to_owned(), topic.to_owned()));
+        }
+    }
+
+    /// Takes the missing producers that are connected now.
+    pub fn take_found(&self, is_connected: impl Fn(&Producer) -> bool) -> HashSet<Producer> {
+        self.missing.lock().extract_if(is_connected).collect()
     }
 
     pub fn begin_round(&self) {

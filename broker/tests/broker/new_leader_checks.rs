@@ -55,3 +55,22 @@ async fn the_last_check_of_the_former_leader_is_repeated() {
     let given_up = broker.bodies("TRANS_CHECK_MAX_TIME_TOPIC", 0, 1).await;
     assert_eq!(given_up, ["lost answer"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_leader_asks_as_soon_as_it_knows_a_producer_and_counts_that_once() {
+    let mut broker = TestBroker::start_with(|config| {
+        (
+            config.transaction_timeout_ms,
+            config.transaction_check_interval_ms,
+        ) = (1, 3_600_000);
+    })
+    .await;
+    let sent = send_half(&broker.client, &half("T", "open")).await;
+    for _ in 0..2 {
+        broker.restart().await;
+        announce(&broker.client).await;
+        until_checked(&mut broker.client).await;
+        let state = broker.service().set().state();
+        assert_eq!(state.transaction(sent.1).unwrap().unwrap().checks, 1);
+    }
+}

@@ -4,7 +4,7 @@ use raftmq_remoting::message::parse_offset_msg_id;
 
 use crate::harness::{Send, TestBroker, command, eventually, header, records, remark};
 
-fn quick(config: &mut raftmq_broker::Config) {
+pub fn quick(config: &mut raftmq_broker::Config) {
     let (quick, _) = raftmq_broker::Config::from_map(
         [("messageDelayLevel".to_owned(), "1s 1s 1s 1s 1s".to_owned())]
             .into_iter()
@@ -39,7 +39,7 @@ async fn a_message_given_back_comes_again() {
     assert_eq!(m.reconsume_times, 1);
     assert_eq!(m.property("RETRY_TOPIC"), Some("T"));
     assert_eq!(m.property("ORIGIN_MESSAGE_ID"), Some(id.as_str()));
-    assert_eq!(m.property("DELAY"), None);
+    assert_eq!(m.property("DELAY"), Some("3"));
     assert_eq!(
         m.born_timestamp, 1_700_000_000_000,
         "born when the original was"

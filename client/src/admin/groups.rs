@@ -8,7 +8,7 @@ use raftmq_remoting::body::{
 };
 use raftmq_remoting::header::{
     CloneGroupOffsetRequestHeader, DeleteSubscriptionGroupRequestHeader,
-    GetConsumeStatsRequestHeader, GetConsumerConnectionListRequestHeader,
+    GetConsumeStatsRequestHeader, GetConsumerConnectionListRequestHeader, extra,
 };
 use raftmq_remoting::{RemotingCommand, json, request_code};
 
@@ -156,12 +156,19 @@ impl Admin {
         group: &str,
         topic: Option<&str>,
     ) -> Result<ConsumeStats, ClientError> {
-        let header = GetConsumeStatsRequestHeader {
-            consumer_group: group.to_owned(),
-            topic: topic.map(str::to_owned),
-            topic_list: None,
-        };
-        let cmd = RemotingCommand::request_with(request_code::GET_CONSUME_STATS, &header);
+        self.fetch(addr, stats_request(group, topic)).await
+    }
+
+    /// As [`Self::consume_stats_at`], but each `consumer_offset` is that of the first message that the group has not consumed.
+    /// Later ones may be acknowledged already, so its distance from `broker_offset` is not the lag.
+    pub async fn consume_offsets_at(
+        &self,
+        addr: &str,
+        group: &str,
+        topic: &str,
+    ) -> Result<ConsumeStats, ClientError> {
+        let mut cmd = stats_request(group, Some(topic));
+        cmd.ext.set(extra::REAL_OFFSETS, "true");
         self.fetch(addr, cmd).await
     }
 
@@ -184,6 +191,15 @@ impl Admin {
         self.instance.refresh_route(&queue.topic).await?;
         self.instance.queue_addr(queue).await
     }
+}
+
+fn stats_request(group: &str, topic: Option<&str>) -> RemotingCommand {
+    let header = GetConsumeStatsRequestHeader {
+        consumer_group: group.to_owned(),
+        topic: topic.map(str::to_owned),
+        topic_list: None,
+    };
+    RemotingCommand::request_with(request_code::GET_CONSUME_STATS, &header)
 }
 
 pub(super) fn put_request(config: &SubscriptionGroupConfig) -> RemotingCommand {

@@ -13,6 +13,7 @@ use crate::members::status::{self, SetStatus};
 use crate::members::{in_sync, operator_changes, secret_comments, transfer, upgrade};
 use crate::options::Member;
 use crate::replica::Replica;
+use crate::wire::dial::ask_status;
 
 impl Replica {
     /// Whether this replica leads, or has heard from its leader lately. Asks nobody.
@@ -69,6 +70,22 @@ impl Replica {
             .handle
             .spawn(async move { log_ranges::of_others(&shared).await });
         Box::pin(async { asked.await.unwrap_or_default() })
+    }
+
+    /// Waits until this follower has applied every entry that its leader has now. False: it has no leader, or that took
+    /// longer than `longest` for the leader's response or for the entries.
+    pub async fn catch_up_with_leader(&self, longest: Duration) -> bool {
+        let shared = self.shared.clone();
+        let last_index = self.controls.handle.spawn(async move {
+            let leader = shared.role.borrow().leader.clone()?;
+            let (net, (_, call)) = (&shared.environment.net, shared.core.get()?);
+            let status = ask_status(net, &leader.peer_addr, leader.node_id, call, longest).await;
+            Some(status.ok()?.last?.index)
+        });
+        match last_index.await {
+            Ok(Some(index)) => self.applied_up_to(index, longest).await,
+            _ => false,
+        }
     }
 
     /// Sets the text that the other members get from this one in [`MemberLog::tiered_store_report`].

@@ -84,6 +84,8 @@ pub mod extra {
     pub const TRACE_ON: &str = "TRACE_ON";
     /// The response to a send that another set than the asked one has stored: the name of that set.
     pub const HOME_SET: &str = "homeSet";
+    /// GET_CONSUME_STATS with this field gives a group's real offsets, not those from which tools compute its lag.
+    pub const REAL_OFFSETS: &str = "realOffsets";
     /// Heartbeat responses.
     pub const IS_SUPPORT_HEART_BEAT_V2: &str = "IS_SUPPORT_HEART_BEAT_V2";
     pub const IS_SUB_CHANGE: &str = "IS_SUB_CHANGE";

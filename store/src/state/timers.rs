@@ -230,6 +230,21 @@ impl Timers {
         Ok(found)
     }
 
+    /// The positions of the pending messages with a delay level, sorted. Reads every timer: not for async threads.
+    ///
+    /// # Errors
+    /// [`StoreError::Metadata`].
+    pub fn with_delay_level(&self) -> Result<Vec<i64>> {
+        let mut found = Vec::new();
+        kv::for_each(self.kv.as_ref(), Family::Timers, |key, value| {
+            let key = TimerKey::decode(key).filter(|_| value.is_empty());
+            found.extend(key.map(|key| key.physical_offset));
+            Ok(())
+        })?;
+        found.sort_unstable();
+        Ok(found)
+    }
+
     /// Number of pending timers. Reads every timer: not for async threads.
     ///
     /// # Errors

@@ -106,7 +106,7 @@ async fn look(admin: &Admin, set: &BrokerSet, args: &Args) -> anyhow::Result<Vec
     let (group, topic) = (&args.group, &args.topic);
     let ask = async |addr: &str| {
         let known = admin.groups_at(addr).await?.contains_key(group);
-        let stats = admin.consume_stats_at(addr, group, Some(topic)).await?;
+        let stats = admin.consume_offsets_at(addr, group, topic).await?;
         Ok::<_, ClientError>((known, stats))
     };
     let answers = brokers::ask_each(std::slice::from_ref(set), ask).await;

@@ -72,7 +72,7 @@ async fn track(
         return Ok("CONSUME_BROADCASTING");
     }
     let topic = &message.queue.topic;
-    let stats = admin.consume_stats_at(addr, group, Some(topic)).await?;
+    let stats = admin.consume_offsets_at(addr, group, topic).await?;
     let at = stats.offset_table.get(&message.queue);
     Ok(
         match at.is_some_and(|at| at.consumer_offset > message.queue_offset) {

@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raftmq_remoting::body::SubscriptionGroupConfig;
-use raftmq_store::pops::PopId;
+use raftmq_store::pops::{PopAck, PopId, bit};
 
 use super::request::PoppedMessages;
 use super::{DeadLetter, InvisibleTimeChange, Pops, pop_id};
 use crate::failure::Failure;
+use crate::names;
 
 /// Over remoting, ms: up to ten years, as for timers. Other times become the nearest one of these.
 const REMOTING_MS: RangeInclusive<i64> = 1..=315_360_000_000;
@@ -100,6 +101,24 @@ impl Pops {
             self.bury_unasked(letter(), true);
         }
         is_exhausted
+    }
+
+    /// Buries a message whose body cannot be decompressed for its consumer. One from the group's own dead letters stays there.
+    pub fn bury_undecodable(self: &Arc<Self>, dead: DeadLetter) {
+        let (group, queue, offset) = (&dead.id.group, dead.id.queue_id, dead.offset);
+        tracing::warn!(
+            group,
+            topic = dead.id.topic,
+            queue,
+            offset,
+            "a compressed body is damaged or too large for a gRPC consumer: the message goes to the group's dead letter topic"
+        );
+        if dead.id.topic != names::dlq_topic(group) {
+            return self.bury_unasked(dead, true);
+        }
+        let bits = bit(dead.id.start, offset).unwrap_or(0);
+        let ack = PopAck { id: dead.id, bits };
+        self.ack(vec![ack], self.set.own_deadline(), |_| {});
     }
 
     /// No client repeats this request, and the invisible time of the message may be hours.

@@ -21,8 +21,8 @@ use tokio::task::JoinSet;
 
 use super::claims::Side;
 use super::{Pops, is_retry};
-use crate::message::copy;
-use crate::message::properties::{self, MAX_PROPERTIES};
+use crate::message::properties::{self, EARLIER_TRIES, MAX_PROPERTIES};
+use crate::message::{copy, tries};
 use crate::set::creation::plain_topic;
 use crate::set::fewer_queues::delivery_queue;
 use crate::set::lookup::{ColdQueue, Queued, read_local};
@@ -338,6 +338,8 @@ fn rewrite(
     if record.property(prop::FIRST_POP_TIME).is_none() {
         add.push((prop::FIRST_POP_TIME, first.as_str()));
     }
+    let earlier_tries = tries::note(&record, &id.group);
+    add.extend(earlier_tries.as_deref().map(|text| (EARLIER_TRIES, text)));
     let mut properties = properties::rebuild(record.properties(), &[], &add);
     if properties.len() > MAX_PROPERTIES {
         properties = bytes.slice_ref(record.properties());

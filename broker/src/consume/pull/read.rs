@@ -118,8 +118,15 @@ impl Pulls {
     ) -> Result<ReadOutcome, StoreError> {
         let began = Instant::now();
         let outcome = self.read_queue(pull, from);
-        if let Ok(ReadOutcome::Found { .. }) = &outcome {
-            self.set.stats.get_latency.took(began.elapsed());
+        if let Ok(ReadOutcome::Found {
+            parts, messages, ..
+        }) = &outcome
+        {
+            let (stats, took) = (&self.set.stats, began.elapsed());
+            let bytes = parts.iter().map(|part| part.len() as u64).sum();
+            let (queue, count) = ((&*pull.topic, pull.queue_id), (*messages as u64, bytes));
+            stats.items.read(queue, &pull.group, count, took);
+            stats.get_latency.took(took);
         }
         outcome
     }

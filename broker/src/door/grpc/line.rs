@@ -34,8 +34,6 @@ pub struct GrpcLine {
     id: u64,
     remote: SocketAddr,
     opened_ms: i64,
-    /// The largest message body after decompression, bytes.
-    max_body: usize,
     /// The permissions of the user who opened the stream.
     rights: Rights,
     /// The name of the set that uses it.
@@ -50,7 +48,6 @@ impl GrpcLine {
         remote: SocketAddr,
         opened_ms: i64,
         out: mpsc::Sender<Result<TelemetryCommand, tonic::Status>>,
-        max_body: usize,
         rights: Rights,
         set: Arc<str>,
     ) -> Self {
@@ -58,7 +55,6 @@ impl GrpcLine {
             id: next_id(),
             remote,
             opened_ms,
-            max_body,
             rights,
             set,
             out: Mutex::new(Some(out)),
@@ -156,7 +152,7 @@ impl Line for GrpcLine {
             handle: None,
             invisible_ms: 0,
             tries: 0,
-            max_body: self.max_body,
+            group: None,
         };
         let Some(message) = show(&half.record, fields) else {
             return;
@@ -190,7 +186,7 @@ impl Line for GrpcLine {
                     handle: None,
                     invisible_ms: 0,
                     tries: 0,
-                    max_body: self.max_body,
+                    group: None,
                 };
                 Command::VerifyMessageCommand(VerifyMessageCommand {
                     nonce: nonce.clone(),

@@ -6,9 +6,11 @@ use raftmq_proto::rocketmq::{
     DeadLetterQueue, Digest, DigestType, Encoding, Message, MessageType, Resource, SystemProperties,
 };
 use raftmq_proto::{Duration, Timestamp};
-use raftmq_remoting::message::{StoredRecord, properties as prop, sysflag};
+use raftmq_remoting::message::{StoredRecord, offset_msg_id, properties as prop, sysflag};
 
-use crate::message::compression::{GZIP, decompress};
+use crate::message::compression::{GZIP, MAX_DECOMPRESSED, decompress};
+use crate::message::properties::EARLIER_TRIES;
+use crate::message::tries;
 
 pub fn timestamp(ms: i64) -> Timestamp {
     Timestamp {
@@ -52,13 +54,14 @@ pub struct DeliveryFields<'a> {
     pub invisible_ms: i64,
     /// Earlier deliveries that the stored message does not count.
     pub tries: i32,
-    /// The largest body after decompression, bytes.
-    pub max_body: usize,
+    /// The group that gets it, whose own tries count. None: it is shown outside a group.
+    pub group: Option<&'a str>,
 }
 
 /// A stored message as its consumer gets it. None: it cannot be read.
 pub fn show(bytes: &Bytes, fields: DeliveryFields<'_>) -> Option<Message> {
     let record = StoredRecord::parse(bytes).ok()?;
+    let stored_tries = (fields.group).map_or(record.reconsume_times(), |g| tries::own(&record, g));
     let mut own = SystemProperties {
         message_type: MessageType::Normal.into(),
         born_timestamp: Some(timestamp(record.born_timestamp())),
@@ -68,27 +71,27 @@ pub fn show(bytes: &Bytes, fields: DeliveryFields<'_>) -> Option<Message> {
         queue_id: record.queue_id(),
         queue_offset: Some(record.queue_offset()),
         invisible_duration: (fields.invisible_ms > 0).then(|| duration(fields.invisible_ms)),
-        delivery_attempt: Some(1 + fields.tries.saturating_add(record.reconsume_times())),
+        delivery_attempt: Some(fields.tries.saturating_add(stored_tries).saturating_add(1)),
         ..Default::default()
     };
     let mut user = std::collections::HashMap::new();
     let (mut delay, mut half, mut dead) = (false, false, (None, None));
     for (name, value) in prop::iter(record.properties()) {
         let text = || value.to_owned();
-        if !prop::RESERVED.contains(&name) {
+        if !prop::RESERVED.contains(&name) && name != EARLIER_TRIES {
             user.insert(name.to_owned(), text());
         }
         match name {
             prop::TAGS => own.tag = Some(text()),
-            prop::KEYS => {
-                own.keys = value
-                    .split(prop::KEY_SEPARATOR)
-                    .map(str::to_owned)
-                    .collect()
-            }
+            prop::KEYS => own.keys = prop::split_keys(value).map(str::to_owned).collect(),
             prop::UNIQ_KEY => own.message_id = text(),
             prop::TRAN_MSG => half = value == "true",
-            prop::DELAY | prop::TIMER_DELAY_SEC | prop::TIMER_DELAY_MS => delay = true,
+            prop::DELAY => delay = true,
+            prop::TIMER_DELAY_SEC | prop::TIMER_DELAY_MS => {
+                delay = true;
+                let due = record.property(prop::TIMER_OUT_MS);
+                own.delivery_timestamp = due.and_then(|ms| ms.parse().ok()).map(timestamp);
+            }
             prop::TIMER_DELIVER_MS => {
                 delay = true;
                 own.delivery_timestamp = value.parse().ok().map(timestamp);
@@ -101,6 +104,10 @@ pub fn show(bytes: &Bytes, fields: DeliveryFields<'_>) -> Option<Message> {
             prop::DLQ_ORIGIN_MESSAGE_ID => dead.1 = Some(text()),
             _ => {}
         }
+    }
+    // The messages of Go's batches have no unique id.
+    if own.message_id.is_empty() {
+        own.message_id = offset_msg_id(record.store_host(), record.physical_offset());
     }
     if own.born_host.is_empty() {
         own.born_host = record.born_host().ip().to_string();
@@ -121,7 +128,7 @@ pub fn show(bytes: &Bytes, fields: DeliveryFields<'_>) -> Option<Message> {
         (None, Some(id)) => drop(user.insert(prop::DLQ_ORIGIN_MESSAGE_ID.to_owned(), id)),
         _ => {}
     }
-    let (body, encoding) = body(bytes, &record, fields.max_body);
+    let (body, encoding) = body(bytes, &record);
     own.body_encoding = encoding.into();
     own.body_digest = Some(Digest {
         r#type: DigestType::Md5.into(),
@@ -133,6 +140,12 @@ pub fn show(bytes: &Bytes, fields: DeliveryFields<'_>) -> Option<Message> {
         system_properties: Some(own),
         body,
     })
+}
+
+/// Whether the body could not be decompressed. Clients would hand such bytes to their application as they are.
+pub fn is_undecodable(message: &Message) -> bool {
+    let own = message.system_properties.as_ref();
+    own.is_some_and(|own| own.body_encoding() == Encoding::Unspecified)
 }
 
 /// MD5 in capital hexadecimal digits. Every client supports that.
@@ -149,7 +162,7 @@ fn checksum(body: &[u8]) -> String {
 
 /// The body and its encoding. These clients can decompress GZIP only, so other formats of remoting clients are
 /// decompressed here. A body that cannot be decompressed has no specified encoding.
-fn body(bytes: &Bytes, record: &StoredRecord<'_>, max: usize) -> (Bytes, Encoding) {
+fn body(bytes: &Bytes, record: &StoredRecord<'_>) -> (Bytes, Encoding) {
     let body = bytes.slice_ref(record.body());
     let flag = record.sys_flag();
     if flag & sysflag::COMPRESSED == 0 {
@@ -158,7 +171,7 @@ fn body(bytes: &Bytes, record: &StoredRecord<'_>, max: usize) -> (Bytes, Encodin
     if body.starts_with(&GZIP) {
         return (body, Encoding::Gzip);
     }
-    match decompress(flag & sysflag::COMPRESSION_MASK, &body, max) {
+    match decompress(flag & sysflag::COMPRESSION_MASK, &body, MAX_DECOMPRESSED) {
         Some(unpacked) => (unpacked, Encoding::Identity),
         None => (body, Encoding::Unspecified),
     }

@@ -21,7 +21,7 @@ use super::GrpcDoor;
 use super::call::{Listed, Unary, outcome};
 use super::caller::Caller;
 use super::codes::{self, Code, Refused};
-use super::message::{DeliveryFields, length, millis, show};
+use super::message::{DeliveryFields, is_undecodable, length, millis, show};
 use super::receive::{MAX_ANSWER, WAY_BACK};
 use super::route::{group_of, topic_of};
 use crate::consume::account::Account;
@@ -103,7 +103,7 @@ impl Listed for PullMessageRequest {
         };
         let expression = Some(filter.expression).filter(|text| !text.is_empty());
         let checked = door.pulls.check(PullRequest {
-            group: ByteStr::from(group),
+            group: ByteStr::from(group.as_str()),
             topic: ByteStr::from(queue.topic),
             queue_id: queue.id,
             offset: self.offset,
@@ -125,11 +125,10 @@ impl Listed for PullMessageRequest {
         door.pulls.run(pull, Box::new(waits), true);
         let pulled = hears.await.map_err(|_| Refused::Elsewhere)??;
         let topic = self.message_queue.as_ref().and_then(|q| q.topic.clone());
-        let max_body = door.set.config().max_message_size;
         Ok(answer(
             LocalState::of(self),
             &topic.unwrap_or_default(),
-            max_body,
+            &group,
             &pulled,
         ))
     }
@@ -143,10 +142,10 @@ impl Listed for PullMessageRequest {
 fn answer(
     local: LocalState,
     topic: &Resource,
-    max_body: usize,
+    group: &str,
     pulled: &PullResult,
 ) -> Vec<PullMessageResponse> {
-    let status = match pulled.status {
+    let mut status = match pulled.status {
         PullStatus::Found => codes::ok(local),
         PullStatus::NotFound | PullStatus::Retry => {
             codes::status(Code::MessageNotFound, pulled.name)
@@ -155,10 +154,10 @@ fn answer(
     };
     let (mut messages, mut bytes, mut next) = (Vec::new(), 0, pulled.next);
     for record in pulled.parts.iter() {
+        let offsets = || StoredRecord::parse(record).map_or(next..next, |one| one.queue_offsets());
         if bytes > MAX_ANSWER {
             // What was packed tightly may be large: the rest comes with the next answer.
-            let offset = StoredRecord::parse(record).map(|record| record.queue_offset());
-            next = offset.unwrap_or(next);
+            next = offsets().start;
             break;
         }
         let fields = DeliveryFields {
@@ -166,9 +165,19 @@ fn answer(
             handle: None,
             invisible_ms: 0,
             tries: 0,
-            max_body,
+            group: Some(group),
         };
         let message = show(record, fields);
+        if message.as_ref().is_some_and(is_undecodable) {
+            // It gets a response of its own, with which the consumer can go on behind it.
+            let offsets = offsets();
+            next = offsets.start;
+            if messages.is_empty() {
+                let why = format!("the body at the offset {next} cannot be decompressed");
+                (status, next) = (codes::status(Code::MessageCorrupted, why), offsets.end);
+            }
+            break;
+        }
         bytes += message.as_ref().map_or(0, |message| message.body.len());
         messages.extend(message.map(Content::Message));
     }

@@ -17,7 +17,7 @@ use super::GrpcDoor;
 use super::call::Listed;
 use super::caller::Caller;
 use super::codes::{self, Code, Refused};
-use super::message::{DeliveryFields, length, show, timestamp};
+use super::message::{DeliveryFields, is_undecodable, length, show, timestamp};
 use super::route::{group_of, topic_of};
 use crate::consume::account::Account;
 use crate::consume::pop::delivery::{BadInvisibleTime, grpc_invisible_ms};
@@ -35,6 +35,8 @@ const POLL_MS: std::ops::RangeInclusive<i64> = 5_000..=20_000;
 const SHORTEST_POLL: Duration = Duration::from_secs(1);
 /// An answer that has more bytes has no further messages.
 pub const MAX_ANSWER: usize = 16 << 20;
+/// Bodies that cannot be decompressed, of which one call tries about so many.
+const MAX_UNDECODABLE: usize = 4;
 /// Kept of the caller's time for the way back.
 pub const WAY_BACK: Duration = Duration::from_millis(200);
 
@@ -211,10 +213,7 @@ struct Consumer<'a> {
 impl Consumer<'_> {
     /// Messages as their consumer gets them, without dead letters.
     fn deliverable(&self, door: &Arc<GrpcDoor>, messages: PoppedMessages) -> Vec<Message> {
-        let (broker, max_body) = {
-            let config = door.set.config();
-            (config.name.clone(), config.max_message_size)
-        };
+        let broker = door.set.config().name.clone();
         let (mut all, mut bytes) = (Vec::new(), 0);
         for part in &messages.parts {
             for (record, offset) in part.records.iter().zip(&part.offsets) {
@@ -239,7 +238,7 @@ impl Consumer<'_> {
                     handle: Some(handle.to_string()),
                     invisible_ms: messages.invisible_ms,
                     tries: part.tries as i32,
-                    max_body,
+                    group: Some(self.group),
                 };
                 let message = show(record, fields);
                 bytes += message.as_ref().map_or(0, |message| message.body.len());
@@ -250,7 +249,11 @@ impl Consumer<'_> {
                     offset: *offset,
                     topic: self.topic.to_owned(),
                 };
-                if !door.pops.bury_exhausted(self.config, attempt, letter) {
+                if message.as_ref().is_some_and(is_undecodable) {
+                    // Its decompression may have taken as long as that of the largest body.
+                    bytes += MAX_ANSWER / MAX_UNDECODABLE;
+                    door.pops.bury_undecodable(letter());
+                } else if !door.pops.bury_exhausted(self.config, attempt, letter) {
                     all.extend(message);
                 }
             }

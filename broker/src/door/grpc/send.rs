@@ -179,6 +179,14 @@ pub(super) fn was_delivered(own: &SystemProperties) -> bool {
         || own.delivery_attempt() > 0
 }
 
+/// Whether a message begins a transaction. A committed one that is sent on as it was received has the same type, and begins none.
+fn is_half(message: &Message) -> bool {
+    own(message).is_some_and(|own| {
+        own.message_type() == MessageType::Transaction
+            && !(was_delivered(own) && message.user_properties.contains_key(prop::TRANSACTION_ID))
+    })
+}
+
 /// Message properties in their stored form.
 struct Properties {
     text: String,
@@ -227,7 +235,7 @@ fn outgoing(
         })?,
         _ => message.body.clone(),
     };
-    let is_half = own.message_type() == MessageType::Transaction;
+    let is_half = is_half(message);
     let mut properties = Properties {
         text: String::with_capacity(USUAL_PROPERTIES),
         bytes: 0,
@@ -295,7 +303,10 @@ fn outgoing(
         (_, _, "") => MessageType::Normal,
         _ => MessageType::Fifo,
     };
-    if !types.contains(&kind) && !types.contains(&MessageType::Unspecified) {
+    let is_accepted = types.contains(&kind)
+        || types.contains(&MessageType::Unspecified)
+        || own.message_type() == MessageType::Transaction && types.contains(&own.message_type());
+    if !is_accepted {
         let names: Vec<&str> = types.iter().map(MessageType::as_str_name).collect();
         let why = format!(
             "TopicMessageType validate failed, topic type is {}, message type is {}",
@@ -306,6 +317,7 @@ fn outgoing(
     }
     Ok(Outgoing {
         topic: topic.clone(),
+        producer_group: topic.clone(),
         default_topic: ByteStr::from_static(AUTO_CREATE_TOPIC),
         default_topic_queue_nums: NEW_QUEUES,
         queue_id: -1,
@@ -385,9 +397,8 @@ fn entry(sent: Sent, message: &Message, set: &str) -> SendResultEntry {
     };
     let placed = sent.placed.first();
     let unique = sent.unique_id.unwrap_or_default();
-    let is_half = own(message).is_some_and(|own| own.message_type() == MessageType::Transaction);
     let transaction_id = match placed {
-        Some(placed) if is_half => {
+        Some(placed) if is_half(message) => {
             transaction::id(&unique, placed.physical_offset, placed.queue_offset, set)
         }
         _ => unique.clone(),

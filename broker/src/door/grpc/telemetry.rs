@@ -134,13 +134,11 @@ impl Stream {
     /// Serves the stream as the leader.
     async fn talk(&mut self) -> End {
         let door = self.door.clone();
-        let max_body = door.set.config().max_message_size;
         let (addr, rights) = (self.caller.addr, door.access.rights(&self.caller.requester));
         let line = GrpcLine::new(
             addr,
             self.door.set.now_ms(),
             self.to_client.clone(),
-            max_body,
             rights,
             door.set.config().name.as_str().into(),
         );

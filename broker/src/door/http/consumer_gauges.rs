@@ -5,9 +5,10 @@ use std::collections::HashMap;
 
 use metrics::gauge;
 use raftmq_remoting::message::StoredRecord;
+use raftmq_remoting::offset_jump;
 use raftmq_store::{OffsetCommit, StoreError};
 
-use crate::consume::offsets;
+use crate::consume::lag;
 use crate::door::Services;
 use crate::filter::MessageFilter;
 use crate::names;
@@ -59,7 +60,7 @@ pub fn observe(services: &Services) {
     let mut left = MAX_SERIES;
     for group in set.state().groups() {
         let group = &group.group_name;
-        let commits = offsets::of_group(set, group);
+        let commits = lag::queues(set, &services.clients, group);
         let mut topics: HashMap<(&str, bool), (Option<MessageFilter>, Backlog)> = HashMap::new();
         for commit in &commits {
             let topic = set.popped_topic(group, &commit.topic);
@@ -155,6 +156,9 @@ impl Scrape<'_> {
             popped => popped as i64,
         };
         backlog.ready += self.count(commit, filter, handed_out, max);
+        // Only another member has these, so their tags are not known.
+        let next = lag::next_offset(set, topic, queue_id, commit.offset);
+        backlog.ready += offset_jump::count_at_least(next..min);
         let local_first = set.local_queue_range(topic, queue_id).0;
         for (stage, offset, first) in [
             ("consumed", consumed, &mut backlog.first_unconsumed),

@@ -71,6 +71,9 @@ impl Door {
         }
         let door = self.clone();
         self.set.runtime.spawn(boxed(async move {
+            if requests::shows_offsets(call.cmd.code) {
+                door.offsets.wait_for_commits().await;
+            }
             call.large = door.large_answers.turn(call.left()).await;
             if call.large.is_none() {
                 return call.error(response::SYSTEM_BUSY, BUSY);

@@ -218,6 +218,22 @@ pub const REQUESTS: &[RequestRow] = &[
     row(BATCH_ACK_MESSAGE,                        pop::batch_ack,             Leader, Repeat, Small, ByHandler(&[Sub], "each consumer group and topic of the body")),
 ];
 
+/// Whether the response shows consumer offsets, and so waits for the commits before it. QUERY_CONSUMER_OFFSET and the requests
+/// that change offsets wait by themselves, and fail if they cannot.
+pub fn shows_offsets(code: i32) -> bool {
+    matches!(
+        code,
+        GET_ALL_CONSUMER_OFFSET
+            | GET_CONSUME_STATS
+            | QUERY_TOPIC_CONSUME_BY_WHO
+            | QUERY_CONSUME_TIME_SPAN
+            | QUERY_CORRECTION_OFFSET
+            | GET_BROKER_CONSUME_STATS
+            | QUERY_TOPICS_BY_CONSUMER
+            | ADMIN_QUESTION
+    )
+}
+
 /// The row of a request code.
 pub fn find(code: i32) -> Option<&'static RequestRow> {
     REQUESTS

@@ -9,6 +9,7 @@ use super::Door;
 use super::call::{Call, found};
 use super::reads::on_disk;
 use crate::admin::{runtime, tiered};
+use crate::schedule::levels;
 use crate::set::disk::used_percent;
 use crate::set::evidence::LocalState;
 
@@ -18,8 +19,18 @@ pub fn get(door: &Arc<Door>, call: Call, local: LocalState) {
         door.set.tiered.start_access_check();
     }
     on_disk(door, call, move |door| {
+        let levels = (door.set.stats).delay_levels(|| levels::progress(&door.set));
+        // The other figures are needed most when the disk has a fault.
+        let levels = levels.unwrap_or_else(|error| {
+            tracing::error!(%error, "the delayed messages cannot be counted");
+            Default::default()
+        });
+        let levels = levels.into_iter().map(|(level, (delivered, stored))| {
+            let key = format!("scheduleMessageOffset_{level}");
+            (key, format!("{delivered},{stored}"))
+        });
         let table = KVTable {
-            table: runtime_table(door).into_iter().collect(),
+            table: runtime_table(door).into_iter().chain(levels).collect(),
         };
         Ok(found(local, &table))
     });

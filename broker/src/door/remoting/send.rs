@@ -33,6 +33,7 @@ pub fn outgoing(call: &Call, header: SendMessageRequestHeader) -> Outgoing {
     Outgoing {
         max_tries: max_tries(call, header.max_reconsume_times),
         topic: header.topic,
+        producer_group: header.producer_group,
         default_topic: header.default_topic,
         default_topic_queue_nums: header.default_topic_queue_nums,
         queue_id: match call.home {

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use raftmq_remoting::body::GroupList;
 use raftmq_remoting::header::{
     GetConsumeStatsRequestHeader, GetTopicStatsInfoRequestHeader,
-    QueryTopicConsumeByWhoRequestHeader, ViewBrokerStatsDataRequestHeader,
+    QueryTopicConsumeByWhoRequestHeader, ViewBrokerStatsDataRequestHeader, extra,
 };
 
 use super::Door;
 use super::call::{Call, found};
 use super::reads::look_up;
 use super::response;
-use crate::admin::consumption;
+use crate::admin::consumption::{self, ShownOffset};
 use crate::set::evidence::LocalState;
 use crate::set::new_queues::WITH_OFFSETS;
 
@@ -43,11 +43,14 @@ fn named(header: &GetConsumeStatsRequestHeader) -> Option<BTreeSet<String>> {
 /// GET_CONSUME_STATS.
 pub fn consume_stats(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: GetConsumeStatsRequestHeader = header!(call);
+    let shown = match call.cmd.ext.contains(extra::REAL_OFFSETS) {
+        true => ShownOffset::Real,
+        false => ShownOffset::ForLag,
+    };
     look_up(door, call, move |door, lookup| {
         let (offsets, clients) = (&door.offsets, &door.clients);
-        let topics = named(&header);
-        let stats =
-            consumption::of_group(lookup, offsets, clients, &header.consumer_group, topics)?;
+        let (group, topics) = (&header.consumer_group, named(&header));
+        let stats = consumption::of_group(lookup, offsets, clients, group, topics, shown)?;
         Ok(found(local, &stats))
     });
 }

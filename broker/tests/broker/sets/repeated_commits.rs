@@ -1,7 +1,9 @@
 //! A transaction whose half message was sent to two sets.
 
-use super::Process;
+use super::{Process, leader};
 use crate::duplicates::{bodies, put};
+use crate::registration::name_server;
+use crate::replicas::transfer;
 use crate::transactions::{answer_check, end, half, send_half};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -19,4 +21,36 @@ async fn a_commit_finds_its_twin_in_another_set_of_the_process() {
     assert_eq!(answer_check(&first, lost, "8").await.code, 0);
     assert!(bodies(&first).await.is_empty());
     assert_eq!(bodies(&second).await, ["once"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn twins_that_are_committed_at_the_same_moment_are_delivered_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = name_server(&dir).await;
+    let name_servers = format!("127.0.0.1:{}", server.local_addr().port());
+    let cluster = Process::cluster(&["a", "b"], &name_servers).await;
+    for (nth, set) in ["a", "b"].into_iter().enumerate() {
+        if !cluster[nth].leads(set) {
+            let service = &leader(&cluster, set).await.services[set];
+            transfer(service, &format!("n{nth}")).await;
+        }
+    }
+    let (first, second) = (cluster[0].admin("a"), cluster[1].admin("b"));
+    for client in [&first, &second] {
+        put(client, "+duplicate.window=600").await;
+    }
+    let ids = Vec::from_iter((0..10).map(|n| n.to_string()));
+    for id in &ids {
+        let pairs = [("TRAN_MSG", "true"), ("PGROUP", "PG"), ("UNIQ_KEY", id)];
+        let twin = half("T", id).properties(&pairs);
+        let (one, other) = (
+            send_half(&first, &twin).await,
+            send_half(&second, &twin).await,
+        );
+        let ends = tokio::join!(end(&first, one, "8"), end(&second, other, "8"));
+        assert_eq!((ends.0.code, ends.1.code), (0, 0));
+    }
+    let mut delivered = [bodies(&first).await, bodies(&second).await].concat();
+    delivered.sort();
+    assert_eq!(delivered, ids);
 }

@@ -1,0 +1,59 @@
+//! The lag of a group: the messages that it still has to finish. Consume statistics, the console and the metrics all use these rules.
+//!
+//! - In a queue these are the messages behind the group's offset, and those that it has popped and not acknowledged.
+//! - A popped message that has come back counts in its retry topic, and only there.
+//! - Expired messages do not count, and neither do the topics to which a connected group does not subscribe any more.
+
+use std::collections::BTreeSet;
+
+use raftmq_remoting::offset_jump;
+use raftmq_store::OffsetCommit;
+
+use super::offsets;
+use crate::clients::Clients;
+use crate::set::BrokerSet;
+use crate::set::expiring::{self, Location};
+
+/// The group's offsets in the queues that count, with 0 for retry queues that it has not read yet. May read the disk.
+pub(crate) fn queues(set: &BrokerSet, clients: &Clients, group: &str) -> Vec<OffsetCommit> {
+    let mut all = offsets::of_group(set, group);
+    all.retain(|one| {
+        let topic = set.state().topic(&one.topic);
+        topic.is_some_and(|topic| one.queue_id < topic.read_queue_nums)
+            && !has_left(set, clients, group, &one.topic)
+    });
+    all
+}
+
+/// The topics of [`queues`].
+pub(crate) fn topics(set: &BrokerSet, clients: &Clients, group: &str) -> BTreeSet<String> {
+    let all = queues(set, clients, group).into_iter();
+    all.map(|one| one.topic).collect()
+}
+
+/// Whether a group is connected and consumes a topic no longer. Nobody subscribes to the retry topic of popped messages.
+pub(crate) fn has_left(set: &BrokerSet, clients: &Clients, group: &str, topic: &str) -> bool {
+    clients.has_unsubscribed(group, topic)
+        && clients.has_unsubscribed(group, set.popped_topic(group, topic))
+}
+
+/// The offset at which a consumer with this offset goes on, behind the messages that have expired.
+pub(crate) fn next_offset(set: &BrokerSet, topic: &str, queue_id: i32, offset: i64) -> i64 {
+    match expiring::locate(set, topic, queue_id, offset) {
+        Location::Expired => offset.max(set.queue_range(topic, queue_id).0),
+        _ => offset,
+    }
+}
+
+/// The messages of a queue from an offset on, also those that only another member has. Clients may commit any number.
+pub(crate) fn behind(set: &BrokerSet, topic: &str, queue_id: i32, offset: i64) -> i64 {
+    let (min, max) = set.queue_range(topic, queue_id);
+    let next = next_offset(set, topic, queue_id, offset);
+    offset_jump::count_at_least(next..min) + set.count_messages(topic, queue_id, next.max(min)..max)
+}
+
+/// The lag of a group that has this offset in a queue.
+pub(crate) fn of_queue(set: &BrokerSet, group: &str, queue: (&str, i32), offset: i64) -> i64 {
+    let in_flight = set.state().popped().in_flight(group, queue.0, queue.1);
+    behind(set, queue.0, queue.1, offset) + in_flight as i64
+}

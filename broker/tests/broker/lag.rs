@@ -1,0 +1,121 @@
+//! A group's lag is the same wherever it is shown, and so are the figures of delayed messages.
+
+use raftmq_broker::Config;
+use raftmq_broker::config::MetricsExporter;
+use raftmq_remoting::body::{ConsumeStats, ConsumeStatsList, KVTable};
+use raftmq_remoting::codes::request;
+use raftmq_remoting::json;
+use serde::de::DeserializeOwned;
+
+use crate::console::{self, with_console};
+use crate::harness::{Send, TestBroker, command, eventually, remark};
+use crate::pop::pop_all;
+use crate::{grpc_client, http};
+
+fn with_all_views(config: &mut Config) {
+    with_console(config);
+    (config.metrics_exporter, config.http_port) = (MetricsExporter::Prom, 0);
+}
+
+async fn fetch<T: DeserializeOwned>(broker: &TestBroker, code: i32, fields: &[(&str, &str)]) -> T {
+    let response = broker.client.ask(code, fields).await;
+    assert_eq!(response.code, 0, "{}", remark(&response));
+    json::from_slice(&response.body.to_bytes()).unwrap()
+}
+
+/// Topic, lag and messages in flight of each queue with a lag.
+async fn rows(broker: &TestBroker, more: &[(&str, &str)]) -> Vec<(String, i64, i64)> {
+    let fields = [&[("consumerGroup", "G")], more].concat();
+    let stats: ConsumeStats = fetch(broker, request::GET_CONSUME_STATS, &fields).await;
+    let rows = stats.offset_table.iter().map(|(queue, at)| {
+        let [lag, in_flight] = [at.broker_offset, at.pull_offset].map(|to| to - at.consumer_offset);
+        (queue.topic.clone(), lag, in_flight)
+    });
+    rows.filter(|row| row.1 != 0).collect()
+}
+
+async fn assert_lag_everywhere(broker: &TestBroker, lag: i64) {
+    let all: ConsumeStatsList = fetch(broker, request::GET_BROKER_CONSUME_STATS, &[]).await;
+    assert_eq!(all.total_diff, lag);
+    let (_, metrics) = http::get(broker.service(), "/metrics").await;
+    let series = metrics.lines();
+    let series = series.filter(|line| line.starts_with("rocketmq_consumer_lag_messages{"));
+    let values = series.map(|line| line.rsplit(' ').next().unwrap().parse::<i64>().unwrap());
+    assert_eq!(values.sum::<i64>(), lag);
+    // The list is computed once a second.
+    eventually("the console shows the lag", async || {
+        let groups = console::get(broker.service(), "/groups?sort=lag&desc=true").await;
+        groups["items"][0]["lag"].as_str() == Some(&lag.to_string())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_message_and_its_retry_count_once() {
+    let broker = TestBroker::start_with(with_all_views).await;
+    grpc_client::group(&broker.client).await;
+    for n in 0..30 {
+        broker.send("T", &n.to_string()).await;
+    }
+    let mut member = grpc_client::Client::new(&broker.addr(), "c").await;
+    let mut stream = member.present(grpc_client::consumer("T")).await;
+    stream.hear().await;
+    let popped = pop_all(&broker.client, 30).await;
+    for one in &popped[1..] {
+        one.ack(&broker.client).await;
+    }
+    broker.send("T", "new").await;
+    assert_eq!(rows(&broker, &[]).await, [("T".to_owned(), 2, 1)]);
+    let real = rows(&broker, &[("realOffsets", "true")]).await;
+    assert_eq!(real, [("T".to_owned(), 31, 30)]);
+    assert_lag_everywhere(&broker, 2).await;
+
+    let code = request::CHANGE_MESSAGE_INVISIBLETIME;
+    let change = popped[0].request(code, &[("invisibleTime", "1")]);
+    assert_eq!(broker.client.invoke(change).await.code, 0);
+    broker.bodies("%RETRY%G_T", 0, 1).await;
+    let expected = [("%RETRY%G_T".to_owned(), 1, 0), ("T".to_owned(), 1, 0)];
+    assert_eq!(rows(&broker, &[]).await, expected);
+    assert_lag_everywhere(&broker, 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn statistics_show_a_commit_that_came_one_way_before() {
+    let broker = TestBroker::start().await;
+    grpc_client::group(&broker.client).await;
+    for _ in 0..20 {
+        broker.send("T", "a").await;
+    }
+    for offset in 1..20 {
+        let text = offset.to_string();
+        let fields = [
+            ("consumerGroup", "G"),
+            ("topic", "T"),
+            ("queueId", "0"),
+            ("commitOffset", &text),
+        ];
+        let commit = command(request::UPDATE_CONSUMER_OFFSET, &fields);
+        broker.client.oneway(commit).await;
+        assert_eq!(rows(&broker, &[]).await, [("T".to_owned(), 20 - offset, 0)]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_runtime_info_counts_the_messages_of_each_delay_level() {
+    let broker = TestBroker::start().await;
+    for delay in [
+        ("DELAY", "1"),
+        ("DELAY", "18"),
+        ("DELAY", "18"),
+        ("TIMER_DELAY_SEC", "600"),
+    ] {
+        let send = Send::to("T").properties(&[delay]).command();
+        assert_eq!(broker.client.invoke(send).await.code, 0);
+    }
+    broker.bodies("T", 0, 1).await;
+    let info: KVTable = fetch(&broker, request::GET_BROKER_RUNTIME_INFO, &[]).await;
+    let levels = info.table.iter().filter_map(|(key, value)| {
+        Some((key.strip_prefix("scheduleMessageOffset_")?, value.as_str()))
+    });
+    assert_eq!(Vec::from_iter(levels), [("1", "1,1"), ("18", "0,2")]);
+}

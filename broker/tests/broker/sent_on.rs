@@ -1,0 +1,160 @@
+//! What a delivered message says about its way, and what happens when an application sends it on with all its properties.
+
+use raftmq_remoting::codes::request;
+use raftmq_remoting::header::SendMessageResponseHeader;
+
+use crate::batches::{batch, item};
+use crate::grpc_client::{self, own};
+use crate::harness::{Message, Pull, Send, TestBroker, header, records, remark};
+use crate::retries::quick;
+use crate::transactions::{end, half, send_half};
+
+async fn store(broker: &TestBroker, send: Send) -> SendMessageResponseHeader {
+    let response = broker.client.invoke(send.command()).await;
+    assert_eq!(response.code, 0, "{}", remark(&response));
+    header(&response)
+}
+
+/// Waits for the message at an offset of queue 0.
+async fn delivered(broker: &TestBroker, topic: &str, offset: i64) -> Message {
+    broker.bodies(topic, offset, 1).await;
+    records(&broker.pull(topic, offset).await).remove(0)
+}
+
+fn copy_to(topic: &str, message: &Message, changed: &[(&str, &str)]) -> Send {
+    let pairs = message.properties.iter().map(|(k, v)| (&**k, &**v));
+    let pairs = pairs.filter(|(name, _)| changed.iter().all(|(new, _)| new != name));
+    Send::to(topic).properties(&Vec::from_iter(pairs.chain(changed.iter().copied())))
+}
+
+/// Sends a message to a new topic, and returns it if it is there at once.
+async fn at_once(broker: &TestBroker, topic: &str, send: Send) -> Option<Message> {
+    store(broker, send).await;
+    records(&broker.pull(topic, 0).await).pop()
+}
+
+async fn give_back(broker: &TestBroker, group: &str, message: &Message, level: &str) {
+    let position = message.physical_offset.to_string();
+    let fields = [
+        ("offset", position.as_str()),
+        ("group", group),
+        ("delayLevel", level),
+        ("maxReconsumeTimes", "2"),
+    ];
+    let response = (broker.client).ask(request::CONSUMER_SEND_MSG_BACK, &fields);
+    assert_eq!(response.await.code, 0);
+}
+
+async fn committed(broker: &TestBroker) -> Message {
+    let sent = send_half(&broker.client, &half("T", "paid")).await;
+    assert_eq!(end(&broker.client, sent, "8").await.code, 0);
+    let pull = Pull::of("T").with("queueId", "2").command();
+    records(&broker.client.invoke(pull).await).remove(0)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_committed_message_that_is_sent_on_begins_no_transaction() {
+    let broker = TestBroker::start().await;
+    let message = committed(&broker).await;
+    assert_eq!(message.property("TRAN_MSG"), Some("true"));
+    // Java's producer sets the flag of a half message, other programs leave that of the commit, or set none.
+    for (topic, group, flag) in [("A", "bridge", "4"), ("B", "PG", "8"), ("C", "PG", "0")] {
+        let send = copy_to(topic, &message, &[]).with("a", group);
+        let copy = at_once(&broker, topic, send.with("f", flag)).await;
+        assert_eq!(copy.expect(topic).property("TRAN_MSG"), None);
+    }
+    // A transactional producer names its own group.
+    let send = copy_to("D", &message, &[("PGROUP", "next")]).with("a", "next");
+    assert_eq!(at_once(&broker, "D", send.with("f", "4")).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn over_grpc_a_committed_message_has_its_type_and_can_be_sent_on() {
+    use raftmq_proto::rocketmq::{Code, MessageType};
+    let broker = TestBroker::start().await;
+    committed(&broker).await;
+    grpc_client::group(&broker.client).await;
+    let mut grpc = grpc_client::Client::new(&broker.addr(), "c").await;
+    let mut message = grpc.receive("T", 600).await.1.remove(0);
+    assert_eq!(own(&message).message_type(), MessageType::Transaction);
+    for kind in ["NORMAL", "TRANSACTION"] {
+        grpc_client::topic(&broker.client, kind, kind).await;
+        message.topic = Some(grpc_client::named(kind));
+        let sent = grpc.send(message.clone()).await;
+        assert_eq!(sent.status.unwrap().code(), Code::Ok, "{kind}");
+        assert_eq!(grpc.receive(kind, 600).await.1.len(), 1, "{kind}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_delay_that_has_passed_does_not_begin_again() {
+    let broker = TestBroker::start_with(quick).await;
+    store(
+        &broker,
+        Send::to("T").properties(&[("TIMER_DELAY_SEC", "1")]),
+    )
+    .await;
+    let mut message = delivered(&broker, "T", 0).await;
+    let due = message.property("TIMER_OUT_MS").unwrap().to_owned();
+
+    let another = copy_to("Later", &message, &[("TIMER_DELAY_SEC", "600")]);
+    assert_eq!(at_once(&broker, "Later", another).await, None);
+
+    give_back(&broker, "G", &message, "0").await;
+    let retry = delivered(&broker, "%RETRY%G", 0).await;
+    assert_eq!(retry.property("TIMER_DELAY_SEC"), None);
+    assert_eq!(retry.property("TIMER_OUT_MS"), Some(due.as_str()));
+    assert!(retry.properties.iter().all(|(k, _)| !k.contains("RAFTMQ")));
+
+    give_back(&broker, "G", &message, "-1").await;
+    let dead = delivered(&broker, "%DLQ%G", 0).await;
+    assert!(
+        at_once(&broker, "D", copy_to("D", &dead, &[]))
+            .await
+            .is_some()
+    );
+
+    for hop in ["A", "B"] {
+        let copy = at_once(&broker, hop, copy_to(hop, &message, &[])).await;
+        message = copy.expect(hop);
+        assert_eq!(message.property("TIMER_OUT_MS"), Some(due.as_str()));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_names_the_delay_level_that_was_used() {
+    let broker = TestBroker::start_with(quick).await;
+    store(&broker, Send::to("T").properties(&[("DELAY", "99")])).await;
+    let mut message = delivered(&broker, "T", 0).await;
+    assert_eq!(message.property("DELAY"), Some("5"));
+    for (offset, level) in [(0, "3"), (1, "4")] {
+        give_back(&broker, "G", &message, "0").await;
+        message = delivered(&broker, "%RETRY%G", offset).await;
+        assert_eq!(message.property("DELAY"), Some(level));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_has_all_its_retries_for_the_dead_letters_of_another() {
+    let broker = TestBroker::start_with(quick).await;
+    store(&broker, Send::to("%DLQ%billing").with("j", "17")).await;
+    let mut message = delivered(&broker, "%DLQ%billing", 0).await;
+    for offset in 0..2 {
+        give_back(&broker, "repair", &message, "1").await;
+        message = delivered(&broker, "%RETRY%repair", offset).await;
+        assert_eq!(i64::from(message.reconsume_times), 18 + offset);
+    }
+    give_back(&broker, "repair", &message, "1").await;
+    let dead = delivered(&broker, "%DLQ%repair", 0).await;
+    assert!(dead.properties.iter().all(|(k, _)| !k.contains("RAFTMQ")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_may_go_to_a_dead_letter_topic_and_its_response_has_its_id() {
+    let broker = TestBroker::start().await;
+    let items = [item(b"one", b""), item(b"two", b"")].concat();
+    let send = batch("%DLQ%G", items).properties(&[("UNIQ_KEY", "B")]);
+    let sent = store(&broker, send).await;
+    assert_eq!(sent.transaction_id.as_deref(), Some("B"));
+    assert_eq!(broker.bodies("%DLQ%G", 0, 2).await, ["one", "two"]);
+}
