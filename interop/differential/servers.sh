@@ -1,0 +1,74 @@
+# shellcheck shell=bash
+# Sourced by run, after lib.sh and temp_dir: the servers of both sides. Each start sets $namesrv and $grpc.
+
+port=${DIFFERENTIAL_PORT:-27911}
+pids=()
+
+# What the scenarios need of both sides. Level 17 is for retries that have to stay waiting.
+settings=(enablePropertyFilter=true traceTopicEnable=true recallMessageEnable=true
+  transactionTimeOut=3000 transactionCheckInterval=2000 transactionCheckMax=3
+  'messageDelayLevel=1s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1s 1h 2s')
+
+stop_servers() {
+  [ ${#pids[@]} = 0 ] || { kill -9 "${pids[@]}" || true; wait "${pids[@]}" || true; } 2>/dev/null
+  pids=()
+  rm -rf "$TMP/servers"
+}
+
+wait_for() { # WHAT COMMAND...
+  local deadline=$((SECONDS + 120))
+  until "${@:2}"; do
+    if ((SECONDS > deadline)) || ! kill -0 "${pids[-1]}" 2>/dev/null; then
+      tail -n 20 "$TMP"/servers/*.log >&2
+      die "gave up waiting for $1"
+    fi
+    sleep 0.2
+  done
+}
+
+# The leaders move until each machine has one. A scenario must not meet such a move.
+leaders_are_spread() {
+  [ "$("$programs/mqadmin" clusterList -n "$namesrv" 2>/dev/null | awk '$3 == "0" { sub(/:.*/, "", $4); print $4 }' | sort -u | wc -l)" = 3 ]
+}
+
+start_raftmq() {
+  local hosts=(127.0.0.{1,2,3}:"$port") n
+  mkdir -p "$TMP/servers"
+  head -c 32 /dev/urandom | base64 >"$TMP/servers/peer.secret"
+  for n in 0 1 2; do
+    env -u NAMESRV_ADDR "$programs/mqbroker" --cluster "$(IFS=, && echo "${hosts[*]}")" --self "${hosts[n]}" --secret "$TMP/servers/peer.secret" \
+      "storePathRootDir=$TMP/servers/store$n" mappedFileSizeCommitLog=33554432 grpcServerPort=0 consolePort=0 "${settings[@]}" \
+      >"$TMP/servers/broker$n.log" 2>&1 &
+    pids+=($!)
+  done
+  namesrv=127.0.0.1:$((port - 1035)) grpc=master
+  wait_for "a leader on each machine" leaders_are_spread
+}
+
+java_server() { # VERSION NAME CLASS ARGS...
+  local home=$TMP/servers/$2
+  mkdir -p "$home/conf"
+  env -u NAMESRV_ADDR ROCKETMQ_HOME="$home" "$JAVA" "${JAVA_OPENS[@]}" "${quick_java[@]}" -Xmx768m -Duser.home="$home" \
+    -cp "$INTEROP_HOME/rocketmq-$1/*" "org.apache.rocketmq.$3" "${@:4}" >"$home.log" 2>&1 &
+  pids+=($!)
+}
+
+start_rocketmq() { # VERSION
+  local dir=$TMP/servers
+  mkdir -p "$dir"
+  namesrv=127.0.0.1:$((port - 1035)) grpc=127.0.0.1:$((port + 70))
+  printf '%s\n' "listenPort=${namesrv#*:}" bindAddress=127.0.0.1 >"$dir/namesrv.conf"
+  # The last line keeps a busy machine from refusing sends, and from checking transactions that have ended.
+  printf '%s\n' "${settings[@]}" brokerName=broker-a brokerIP1=127.0.0.1 brokerIP2=127.0.0.1 bindAddress=127.0.0.1 "listenPort=$port" \
+    "haListenPort=$((port + 1))" "namesrvAddr=$namesrv" "storePathRootDir=$dir/store" mappedFileSizeCommitLog=33554432 mappedFileSizeConsumeQueue=60000 \
+    brokerFastFailureEnable=false osPageCacheBusyTimeOutMills=20000 transactionOpBatchInterval=100 >"$dir/broker.conf"
+  printf '{"rocketMQClusterName": "DefaultCluster", "namesrvAddr": "%s", "grpcServerPort": %s, "remotingListenPort": %s,
+    "transactionHeartbeatPeriodSecond": 1}\n' \
+    "$namesrv" "${grpc#*:}" $((port + 69)) >"$dir/proxy.json"
+  java_server "$1" namesrv namesrv.NamesrvStartup -c "$dir/namesrv.conf"
+  wait_for "the name server" port_open "$namesrv"
+  java_server "$1" broker broker.BrokerStartup -c "$dir/broker.conf"
+  wait_for "the broker" grep -qs 'boot success' "$dir/broker.log"
+  java_server "$1" proxy proxy.ProxyStartup -pc "$dir/proxy.json"
+  wait_for "the proxy" grep -qs 'startup successfully' "$dir/proxy.log"
+}
