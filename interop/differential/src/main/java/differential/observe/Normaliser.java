@@ -84,7 +84,8 @@ public final class Normaliser {
         text = UUID.matcher(text).replaceAll(id -> ids.getOrDefault(id.group(), "<uuid>"));
         text = ADDRESS.matcher(text).replaceAll(found -> found.group(1).equals(master) ? "<master>" : found.group(2) == null ? "<ip>" : "<address>");
         text = TIME.matcher(text).replaceAll(time -> time(field, Long.parseLong(time.group())));
-        return text.replaceAll("\\p{Cntrl}", "?");
+        // RocketMQ's remarks name lines of the JDK.
+        return text.replaceAll("\\.java:\\d+", ".java").replaceAll("\\p{Cntrl}", "?");
     }
 
     private String time(String field, long time) {

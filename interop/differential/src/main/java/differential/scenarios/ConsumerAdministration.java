@@ -26,6 +26,7 @@ final class ConsumerAdministration extends Scenario {
     }
 
     @Override
+    @SuppressWarnings("deprecation") // No other method makes a push consumer commit now.
     void run() throws Exception {
         DefaultMQProducer producer = producer(cluster.topic(name, 1));
         SendResult first = label("send 0", producer.send(message(name, 0)));
@@ -33,7 +34,6 @@ final class ConsumerAdministration extends Scenario {
         remoting.stored(name, 0, 2);
         DefaultMQPushConsumer consumer = clients.pushConsumer(group, name);
         consumer.subscribe(name, "tag || other");
-        consumer.setPersistConsumerOffsetInterval(500);
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
             received.addAll(messages);
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;

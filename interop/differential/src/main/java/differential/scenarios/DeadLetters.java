@@ -22,7 +22,7 @@ final class DeadLetters extends Scenario {
         String group = cluster.group(name + "-billing");
         String letters = "%DLQ%" + group;
         remoting.send(name, bytes("body 0"), "reconsumeTimes=16", "properties=UNIQ_KEY\u0001ID\u0002");
-        scope.record("send-back", remoting.sendBack(group, last(remoting.stored(name, 0, 1))));
+        scope.record("send-back", remoting.sendBack(group, last(remoting.stored(name, 0, 1)), "delayLevel=-1"));
         recordEach("pull", remoting.stored(letters, 0, 1));
         scope.call("topic", () -> admin.examineTopicConfig(master, letters));
         Wait.until("the route", () -> admin.examineTopicRouteInfo(letters) != null);

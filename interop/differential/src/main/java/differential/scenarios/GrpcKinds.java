@@ -33,8 +33,12 @@ final class GrpcKinds {
             String id = message.getSystemProperties().getMessageId();
             journey.scope.known().id(id, "id of send");
             SendMessageResponse response = producer.send(message);
-            boolean held = type == MessageType.DELAY || type == MessageType.TRANSACTION;
-            journey.scope.record("send", response, held ? new String[] {"offset"} : new String[0]);
+            if (type == MessageType.DELAY || type == MessageType.TRANSACTION) {
+                // The offset is in a shared queue. If it happened to be 0, protobuf would leave the field out.
+                journey.scope.record("send", response.toBuilder().setEntries(0, response.getEntries(0).toBuilder().setOffset(1)).build(), "offset");
+            } else {
+                journey.scope.record("send", response);
+            }
             if (type == MessageType.TRANSACTION) {
                 journey.scope.record("commit", producer.commit(journey.name, id, response.getEntries(0).getTransactionId(), TransactionSource.SOURCE_CLIENT));
             }

@@ -124,6 +124,7 @@ final class Journey extends Scenario {
         }
         long firstPop = Long.parseLong(last(popped).getProperty("1ST_POP_TIME"));
         scope.known().time("1ST_POP_TIME", firstPop, firstPop, "time of the first pop");
+        Wait.until("a later time than that of the pop", () -> System.currentTimeMillis() > firstPop);
         remoting.release(group, last(popped));
         sendOn("pop", last(popped));
         sendOn("pop-retry", last(recordEach("pop-retry", remoting.pop(Remoting.popHeader(name, group)))));
@@ -155,8 +156,9 @@ final class Journey extends Scenario {
     private void sendOn(String form, Message received) throws Exception {
         Message copy = copy(received);
         copy.setTopic(name + "-from-" + form);
-        SendResult result = scope.call("sent-on/" + form + "/send", () -> label("second send", bridge.send(copy, queue(copy.getTopic(), 0))), SHARED_OFFSET);
+        SendResult result = scope.call("sent-on/" + form + "/send", () -> bridge.send(copy, queue(copy.getTopic(), 0)), SHARED_OFFSET);
         if (result != null) {
+            scope.known().offsetId(result.getOffsetMsgId(), "second send");
             List<MessageExt> arrived = remoting.stored(copy.getTopic(), 0, 1);
             boolean atOnce = arrived.stream().anyMatch(message -> ((MessageClientExt) message).getOffsetMsgId().equals(result.getOffsetMsgId()));
             scope.record("sent-on/" + form + "/arrives", arrived.isEmpty() ? "never" : atOnce ? "at once" : "after it was held back");

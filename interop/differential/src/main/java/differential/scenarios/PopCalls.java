@@ -72,7 +72,11 @@ final class PopCalls extends Scenario {
         String group = cluster.group(name + "-expired");
         remoting.rawPop(name, group, "invisibleTime=1000");
         MessageExt retry = last(recordEach("expired/retry", remoting.pop(Remoting.popHeader(name, group))));
-        scope.record("expired/change-invisible-time", remoting.release(group, retry));
+        long before = System.currentTimeMillis();
+        Response changed = remoting.release(group, retry);
+        long visibleAt = Long.parseLong(changed.header().get("popTime")) + Long.parseLong(changed.header().get("invisibleTime"));
+        scope.record("expired/change-invisible-time", changed, "invisibleTime");
+        scope.record("expired/visible-a-second-later", before <= visibleAt - 1000 && visibleAt - 1000 <= System.currentTimeMillis());
         Response again = Wait.atMost(() -> remoting.rawPop(name, group), response -> response.code() == 0);
         scope.record("expired/second-retry", again.withoutBody());
         recordEach("expired/second-retry/raw", again.messages());

@@ -21,8 +21,8 @@ public final class Scenarios {
         run(all, List.of(new NewCluster(cluster)));
         List<Scenario> scenarios = new ArrayList<>(List.of(new Transactions(cluster), new PopCalls(cluster), new GrpcCalls(cluster),
             new DeadLetters(cluster), new Recalls(cluster), new Traces(cluster)));
-        scenarios.addAll(RemotingKinds.all(cluster));
         scenarios.addAll(GrpcKinds.all(cluster));
+        scenarios.addAll(RemotingKinds.all(cluster));
         scenarios.addAll(List.of(new PopLag(cluster), new PullLag(cluster), new Replies(cluster), new PullCalls(cluster), new SendCalls(cluster),
             new ConsumerAdministration(cluster), new Metadata(cluster), new WrongAdministration(cluster)));
         run(all, scenarios);

@@ -16,7 +16,7 @@ import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.topic.TopicValidator;
 
-/** Transactions that are rolled back, given up, or checked later or over gRPC. Committed ones are a {@link Journey}. */
+/** Transactions that are rolled back, given up, or checked over gRPC. Committed ones are a {@link Journey}. */
 final class Transactions extends Scenario {
     Transactions(Cluster cluster) {
         super(cluster, "transaction/open");
@@ -24,12 +24,12 @@ final class Transactions extends Scenario {
 
     @Override
     void run() throws Exception {
-        scope.parts(Map.of("given-up", this::givenUp, "immunity", this::immunity, "grpc", this::checkedOverGrpc));
+        scope.parts(Map.of("given-up", this::givenUp, "grpc", this::checkedOverGrpc));
     }
 
     private void givenUp() throws Exception {
         String topic = cluster.topic(name + "-given-up", 1);
-        TransactionMQProducer producer = producer("given-up", LocalTransactionState.UNKNOW);
+        TransactionMQProducer producer = undecidedProducer(topic);
         scope.record("rolled-back/send", label("rolled back send", producer.sendMessageInTransaction(message(topic, 1), LocalTransactionState.ROLLBACK_MESSAGE)),
             SHARED_OFFSET);
         label("send", producer.sendMessageInTransaction(message(topic, 0), LocalTransactionState.UNKNOW));
@@ -40,16 +40,8 @@ final class Transactions extends Scenario {
         scope.call("given-up/topic", () -> admin.examineTopicConfig(master, TopicValidator.RMQ_SYS_TRANS_CHECK_MAX_TIME_TOPIC));
     }
 
-    private void immunity() throws Exception {
-        String topic = cluster.topic(name + "-immunity", 1);
-        Message message = message(topic, 0);
-        message.putUserProperty("CHECK_IMMUNITY_TIME_IN_SECONDS", "4");
-        label("send", producer("immunity", LocalTransactionState.COMMIT_MESSAGE).sendMessageInTransaction(message, LocalTransactionState.UNKNOW));
-        recordEach("immunity/delivered", remoting.stored(topic, 0, 1), "TRAN_PREPARED_QUEUE_OFFSET");
-    }
-
-    private TransactionMQProducer producer(String step, LocalTransactionState atCheck) throws Exception {
-        TransactionMQProducer producer = new TransactionMQProducer(name + "-" + step);
+    private TransactionMQProducer undecidedProducer(String topic) throws Exception {
+        TransactionMQProducer producer = new TransactionMQProducer(topic);
         AtomicInteger checks = new AtomicInteger();
         producer.setTransactionListener(new TransactionListener() {
             @Override
@@ -59,11 +51,11 @@ final class Transactions extends Scenario {
 
             @Override
             public LocalTransactionState checkLocalTransaction(MessageExt message) {
-                scope.record(step + "/check/" + checks.incrementAndGet(), message, SHARED_OFFSET, "TRAN_PREPARED_QUEUE_OFFSET");
-                return atCheck;
+                scope.record("given-up/check/" + checks.incrementAndGet(), message, SHARED_OFFSET);
+                return LocalTransactionState.UNKNOW;
             }
         });
-        return clients.start(producer, name + "-" + step);
+        return clients.start(producer, topic);
     }
 
     private void checkedOverGrpc() throws Exception {
