@@ -58,12 +58,16 @@ pub fn check_topic(name: &str) -> Result<(), &'static str> {
 
 /// Topics that belong to the broker and cannot be created, changed or deleted by an administrator.
 pub fn is_system_topic(config: &Config, topic: &str) -> bool {
-    SYSTEM_TOPICS.contains(&topic)
-        || topic.starts_with(SYSTEM_TOPIC_PREFIX)
+    has_system_name(topic)
         || topic == config.cluster
         || topic == config.name
         || topic == config.trace_topic_name
         || is_reply_topic(config, topic)
+}
+
+/// Whether a topic is a system topic with any settings.
+pub(crate) fn has_system_name(topic: &str) -> bool {
+    SYSTEM_TOPICS.contains(&topic) || topic.starts_with(SYSTEM_TOPIC_PREFIX)
 }
 
 /// Whether this is the topic for replies in the cluster.

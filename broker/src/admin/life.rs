@@ -7,6 +7,7 @@ use raftmq_remoting::message::{StoredRecord, properties as prop};
 use super::question::question;
 use super::values::{Big, Known, Maybe, Text, answers};
 use crate::access::Rights;
+use crate::access::records::owning_topic;
 use crate::clients::Clients;
 use crate::consume::offsets::Offsets;
 use crate::failure::Failure;
@@ -158,7 +159,7 @@ fn events(
         .property(prop::TIMER_OUT_MS)
         .and_then(|ms| ms.parse().ok())
     {
-        let target = record.property(prop::REAL_TOPIC).unwrap_or(topic);
+        let target = owning_topic(record);
         let (what, sentence) = match topic == target {
             true => ("delivered", "Its delay ended."),
             false => ("waits", "Scheduled for delivery to {topic}."),

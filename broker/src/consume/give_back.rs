@@ -19,7 +19,7 @@ use crate::failure::{FAQ, Failure, Reason, Refusal};
 use crate::message::properties::{
     self, EARLIER_TIMER_OUT, EARLIER_TRIES, MAX_PROPERTIES, TIMER_NAMES,
 };
-use crate::message::tries;
+use crate::message::tries::Tries;
 use crate::names;
 use crate::random::random_below;
 use crate::set::BrokerSet;
@@ -185,7 +185,7 @@ where
     {
         return done(Err(refusal.into()));
     }
-    let tries = tries::own(&record, &back.sent.group);
+    let tries = Tries::of_sent_back(&record, &back.sent.group).own;
     let level = match back.sent.delay_level {
         0 => FIRST_RETRY_LEVEL.saturating_add(tries),
         level => level,
@@ -276,19 +276,15 @@ fn rewrite(
         (prop::ORIGIN_MESSAGE_ID, origin_id.as_str()),
         (prop::RETRY_TOPIC, origin_topic.as_str()),
     ];
-    let earlier_tries = level.and_then(|_| tries::note(record, &back.sent.group));
+    let earlier_tries = level.and_then(|_| Tries::of_sent_back(record, &back.sent.group).note());
     add.extend(earlier_tries.as_deref().map(|text| (EARLIER_TRIES, text)));
-    let mut dropped = vec![
-        prop::DELAY,
-        prop::REAL_TOPIC,
-        prop::REAL_QID,
-        prop::WAIT,
-        EARLIER_TIMER_OUT,
-        EARLIER_TRIES,
-    ];
+    let mut dropped = vec![prop::DELAY, prop::WAIT, EARLIER_TIMER_OUT, EARLIER_TRIES];
     let waits = level.and_then(|level| set.config().delay_levels.resolve(level));
     let (topic, queue_id) = match (level, waits) {
-        (None, _) => (ByteStr::from(names::dlq_topic(&back.sent.group)), 0),
+        (None, _) => {
+            add.push((prop::DELAY, "0"));
+            (ByteStr::from(names::dlq_topic(&back.sent.group)), 0)
+        }
         (Some(_), Some((level, delay_ms))) => {
             deliver_at = (set.now_ms() + delay_ms).to_string();
             level_text = level.to_string();
@@ -303,7 +299,10 @@ fn rewrite(
             dropped.extend(TIMER_NAMES);
             (ByteStr::from_static(names::SCHEDULE_TOPIC), level - 1)
         }
-        (Some(_), None) => (ByteStr::from(back.topic.as_str()), queue),
+        (Some(_), None) => {
+            dropped.extend([prop::REAL_TOPIC, prop::REAL_QID]);
+            (ByteStr::from(back.topic.as_str()), queue)
+        }
     };
     NewMessage {
         topic,

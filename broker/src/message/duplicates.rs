@@ -68,6 +68,8 @@ fn compared_properties<'a>(
         // Older programs have stored the id of the batch as a second one.
         prop::UNIQ_KEY => !std::mem::replace(&mut has_id, true),
         prop::REAL_QID => !waits,
+        // gRPC sends have these. The time differs between attempts, and older programs have stored neither.
+        prop::BORN_TIMESTAMP | prop::RECONSUME_TIME => false,
         prop::INNER_BASE => !is_inner_batch,
         name => !BROKERS_OWN.contains(&name) && !is_trace_context(name),
     });

@@ -4,30 +4,48 @@
 //! consumes it. But that group has all its own retries, so each retry notes where its group began.
 
 use raftmq_remoting::message::StoredRecord;
-use raftmq_remoting::names::RETRY_PREFIX;
+use raftmq_remoting::names::{DLQ_PREFIX, RETRY_PREFIX};
 
 use super::properties::EARLIER_TRIES;
 
-/// The tries that were counted before `group` got the message.
-pub(crate) fn earlier(record: &StoredRecord<'_>, group: &str) -> i32 {
-    let rest = record.topic().strip_prefix(RETRY_PREFIX);
-    let rest = rest.and_then(|rest| rest.strip_prefix(group));
-    match rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['_', '+'])) {
-        true => (record.property(EARLIER_TRIES))
-            .and_then(|text| text.parse().ok())
-            .unwrap_or(0),
-        false => record.reconsume_times().max(0),
+/// The `reconsumeTimes` of a message, divided at the time when a group got it.
+#[derive(Clone, Copy)]
+pub(crate) struct Tries {
+    earlier: i32,
+    /// How often the group has failed to consume the message.
+    pub own: i32,
+}
+
+impl Tries {
+    /// For a message that the broker itself delivers again. Every message outside the group's retry topics begins anew, or a
+    /// group that reads its own dead letters would store them again without end.
+    pub(crate) fn of(record: &StoredRecord<'_>, group: &str) -> Self {
+        Self::divide(record, group, true)
     }
-}
 
-/// How often `group` has failed to consume the message.
-pub(crate) fn own(record: &StoredRecord<'_>, group: &str) -> i32 {
-    let earlier = earlier(record, group);
-    record.reconsume_times().saturating_sub(earlier).max(0)
-}
+    /// For a message that a consumer sends back. Only the dead letter of another group begins anew.
+    pub(crate) fn of_sent_back(record: &StoredRecord<'_>, group: &str) -> Self {
+        let owner = record.topic().strip_prefix(DLQ_PREFIX);
+        Self::divide(record, group, owner.is_some_and(|owner| owner != group))
+    }
 
-/// The value of [`EARLIER_TRIES`] for the group's next retry. None: it needs none.
-pub(crate) fn note(record: &StoredRecord<'_>, group: &str) -> Option<String> {
-    let earlier = earlier(record, group);
-    (earlier > 0).then(|| earlier.to_string())
+    fn divide(record: &StoredRecord<'_>, group: &str, begins_anew: bool) -> Self {
+        let all = record.reconsume_times().max(0);
+        let rest = record.topic().strip_prefix(RETRY_PREFIX);
+        let rest = rest.and_then(|rest| rest.strip_prefix(group));
+        let is_retry = rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['_', '+']));
+        let noted = || record.property(EARLIER_TRIES)?.parse::<i32>().ok();
+        let earlier = match (is_retry, begins_anew) {
+            (true, _) => noted().unwrap_or(0).clamp(0, all),
+            (false, true) => all,
+            (false, false) => 0,
+        };
+        let own = all - earlier;
+        Self { earlier, own }
+    }
+
+    /// The value of [`EARLIER_TRIES`] for the group's next retry. None: it needs none.
+    pub(crate) fn note(self) -> Option<String> {
+        (self.earlier > 0).then(|| self.earlier.to_string())
+    }
 }

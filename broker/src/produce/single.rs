@@ -105,12 +105,13 @@ impl<'a> Single<'a> {
         if self.set.state().topic(&topic).is_none() {
             return Err(plain_topic(&topic, 1, perm::READ | perm::WRITE));
         }
-        Ok(Destination {
+        let mut dead = Destination {
             topic: ByteStr::from(topic),
             queue_id: 0,
-            drop: &[prop::DELAY],
             ..self.own_topic()
-        })
+        };
+        dead.add.push((prop::DELAY, Cow::Borrowed("-1")));
+        Ok(dead)
     }
 
     /// The topic of delayed messages, where each level has a queue.

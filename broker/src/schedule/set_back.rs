@@ -13,7 +13,7 @@ use raftmq_store::TimerKey;
 use super::batch::{DueMessage, MAX_BATCH, read_batch};
 use super::{PAUSE, Timers, moves};
 use crate::message::copy;
-use crate::message::properties::{self, SendOptions, Timer};
+use crate::message::properties;
 use crate::names;
 use crate::set::clock_steps::{ClockStep, ClockSteps};
 use crate::set::{BrokerSet, blocking};
@@ -119,7 +119,7 @@ fn sooner(
 
 /// Whether the producer gave a delay, not a time.
 fn is_delay(record: &StoredRecord<'_>) -> bool {
-    let timer = || SendOptions::read(record.properties()).timer;
+    let delays = [prop::TIMER_DELAY_SEC, prop::TIMER_DELAY_MS];
     record.topic() == names::SCHEDULE_TOPIC
-        || matches!(timer(), Some(Timer::DelayMs(_) | Timer::DelaySec(_)))
+        || delays.iter().any(|name| record.property(name).is_some())
 }

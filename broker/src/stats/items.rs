@@ -14,6 +14,8 @@ use parking_lot::{Mutex, RwLock};
 use raftmq_remoting::body::{BrokerStatsData, BrokerStatsItem};
 use raftmq_remoting::clock::machine_ms;
 
+use crate::names::has_system_name;
+
 /// Items of one kind, and as many of their queues. Further names are counted only in the totals.
 pub const MAX_ITEMS: usize = 10_000;
 
@@ -214,6 +216,9 @@ pub struct ItemStats {
     sent_back: Items,
     broker_stored: Item,
     broker_pulled: Item,
+    /// The same two totals without the system topics.
+    users_stored: Item,
+    users_pulled: Item,
 }
 
 impl ItemStats {
@@ -226,12 +231,18 @@ impl ItemStats {
             }
         });
         self.broker_stored.add(messages, bytes);
+        if !has_system_name(queue.0) {
+            self.users_stored.add(messages, bytes);
+        }
     }
 
     /// Messages were sent to a consumer.
     pub fn pulled(&self, topic: &str, group: &str, messages: u64, bytes: u64) {
         self.pulled.add(&pair(topic, group), messages, bytes);
         self.broker_pulled.add(messages, bytes);
+        if !has_system_name(topic) {
+            self.users_pulled.add(messages, bytes);
+        }
     }
 
     /// A pull has read messages of a topic and queue.
@@ -276,6 +287,8 @@ impl ItemStats {
         self.sent_back.look(tick, now, has_pair);
         self.broker_stored.look(tick, now);
         self.broker_pulled.look(tick, now);
+        self.users_stored.look(tick, now);
+        self.users_pulled.look(tick, now);
     }
 
     /// The statistics with this name of RocketMQ, for a key. The broker's own totals have the key `cluster`. None: nothing was counted.
@@ -302,6 +315,8 @@ impl ItemStats {
             "SNDBCK_PUT_NUMS" => self.sent_back.view(key, messages),
             "BROKER_PUT_NUMS" => own(&self.broker_stored),
             "BROKER_GET_NUMS" => own(&self.broker_pulled),
+            "BROKER_PUT_NUMS_WITHOUT_SYSTEM_TOPIC" => own(&self.users_stored),
+            "BROKER_GET_NUMS_WITHOUT_SYSTEM_TOPIC" => own(&self.users_pulled),
             _ => None,
         }
     }
@@ -373,6 +388,7 @@ mod tests {
         stats.pulled("t0", "g", 2, 20);
         stats.read(("t0", 5), "g", (2, 20), Duration::from_millis(4));
         stats.sent_back("t0", "g");
+        stats.pulled("RMQ_SYS_TRACE_TOPIC", "g", 5, 50);
         stats.look(|_| true, |_| true);
         let sum = |name, key| stats.view(name, key, "c").map(|view| view.stats_minute.sum);
         assert_eq!(sum("TOPIC_PUT_NUMS", "t0"), Some(1));
@@ -388,7 +404,8 @@ mod tests {
         assert_eq!(sum("GROUP_GET_LATENCY", "5@t0@g"), Some(4));
         assert_eq!(sum("SNDBCK_PUT_NUMS", "t0@g"), Some(1));
         assert_eq!(sum("BROKER_PUT_NUMS", "c"), Some(MAX_ITEMS as i64 + 5));
-        assert_eq!(sum("BROKER_GET_NUMS", "c"), Some(2));
+        assert_eq!(sum("BROKER_GET_NUMS", "c"), Some(7));
+        assert_eq!(sum("BROKER_GET_NUMS_WITHOUT_SYSTEM_TOPIC", "c"), Some(2));
         assert_eq!(sum("BROKER_GET_NUMS", "another"), None);
         assert_eq!(sum("NO_SUCH", "t0"), None);
         assert_eq!(stats.put_tps("t0"), 0.1);

@@ -243,7 +243,9 @@ async fn a_batch_is_compared_as_a_whole() {
     assert_eq!(send(client, &of(&["a", "b"])).await, first);
     let with_id = |id| of(&["c", "d"]).properties(&[("UNIQ_KEY", id)]);
     let second = send(client, &with_id("X")).await;
-    assert_eq!(send(client, &with_id("Y")).await, second);
+    let repeated = send(client, &with_id("Y")).await;
+    assert_eq!(repeated.msg_id, second.msg_id);
+    assert_eq!(repeated.queue_offset, second.queue_offset);
     send(client, &of(&["a", "e"])).await;
     let without_ids = batch("T", item(b"go", b""));
     for _ in 0..2 {

@@ -35,7 +35,7 @@ use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
 
 pub use self::comments::CommentUse;
-use self::comments::{Comments, NO_COMMENT};
+use self::comments::{Attempt, Comments, NO_COMMENT};
 use self::keys::{Known, key_pair};
 use super::peer_stream::{Accepted, PeerStream, Purpose, dial, plain};
 
@@ -227,13 +227,13 @@ impl PeerSecret {
         Box::pin(connect(Some(self), addr, purpose, set, HANDSHAKE))
     }
 
+    /// None: the server has shown a key that calls for the changed `attempt`.
     async fn handshake(
         &self,
         tcp: TcpStream,
-        purpose: Purpose,
-        set: &str,
-        asks_for_secret: bool,
-    ) -> io::Result<PeerStream> {
+        (purpose, set): (Purpose, &str),
+        attempt: &mut Attempt,
+    ) -> io::Result<Option<PeerStream>> {
         let usual = match purpose {
             Purpose::Calls => &self.0.calls,
             Purpose::Entries => &self.0.entries,
@@ -242,20 +242,24 @@ impl PeerSecret {
         let comments = &self.0.comments;
         let lenient = comments
             .are_accepted()
-            .then(|| comments.client(usual, asks_for_secret));
+            .then(|| comments.client(usual, *attempt));
         let config = lenient.as_ref().map_or(usual, |(config, _)| config);
         // TLS wants a name. A raw public key has none, so it is not checked.
         let name = ServerName::try_from("replica").map_err(io::Error::other)?;
-        let mut tls = TlsConnector::from(config.clone())
-            .connect(name, tcp)
-            .await?;
+        let connected = TlsConnector::from(config.clone()).connect(name, tcp).await;
         if let Some((_, known)) = &lenient {
-            comments.note(known);
+            if attempt.adapt(known) {
+                return Ok(None);
+            }
+            if connected.is_ok() {
+                comments.note(known);
+            }
         }
+        let mut tls = connected?;
         if tls.get_ref().1.alpn_protocol() == Some(CLIENTS_OF_SET) {
             send_name(&mut tls, set).await?;
         }
-        Ok(PeerStream::Encrypted(Box::new(tls.into())))
+        Ok(Some(PeerStream::Encrypted(Box::new(tls.into()))))
     }
 
     /// The other side of [`Self::connect`].
@@ -300,16 +304,18 @@ pub(crate) async fn connect(
     set: &str,
     tcp_timeout: Duration,
 ) -> io::Result<PeerStream> {
-    let tcp = dial(addr, tcp_timeout).await?;
+    let mut tcp = dial(addr, tcp_timeout).await?;
     let Some(secret) = peer_secret else {
         return Ok(PeerStream::Plain(tcp));
     };
-    let mut connected = timeout(HANDSHAKE, secret.handshake(tcp, purpose, set, true)).await?;
-    if connected.is_err() && secret.0.comments.are_accepted() {
-        // The two files may have only a comment in common.
-        let tcp = dial(addr, tcp_timeout).await?;
-        connected = timeout(HANDSHAKE, secret.handshake(tcp, purpose, set, false)).await?;
-    }
+    let mut attempt = Attempt::FIRST;
+    let connected = loop {
+        let handshake = secret.handshake(tcp, (purpose, set), &mut attempt);
+        match timeout(HANDSHAKE, handshake).await?.transpose() {
+            Some(connected) => break connected,
+            None => tcp = dial(addr, tcp_timeout).await?,
+        }
+    };
     match connected {
         Ok(stream) => Ok(stream),
         Err(_) if !secret.0.required && purpose != Purpose::Clients => {

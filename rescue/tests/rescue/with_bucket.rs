@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use raftmq_broker::{Config, Founding, Service};
 use raftmq_raft::Command;
 use raftmq_remoting::codes::request;
+use raftmq_store::version::TIERED_STORE;
 use raftmq_tiered::backup::BackupStatus;
 use tempfile::TempDir;
 
@@ -111,7 +112,12 @@ impl One {
 
     /// Waits until a broker that was started in this directory serves.
     pub async fn serving(service: Service, dir: TempDir) -> Self {
-        let serves = async || service.set().replica.is_serving() && harness::is_founded(&service);
+        let (replica, state) = (&service.set().replica, service.set().state());
+        // The store of an earlier version keeps its set version.
+        let has_version = || state.set_version() >= TIERED_STORE && !replica.is_being_upgraded();
+        let serves = async || {
+            replica.is_serving() && has_version() && state.group("CID_RMQ_SYS_TRANS").is_some()
+        };
         patiently("the broker leads", serves).await;
         Self {
             client: Client::new(&service.addr().to_string()),

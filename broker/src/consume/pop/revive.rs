@@ -21,8 +21,9 @@ use tokio::task::JoinSet;
 
 use super::claims::Side;
 use super::{Pops, is_retry};
+use crate::message::copy;
 use crate::message::properties::{self, EARLIER_TRIES, MAX_PROPERTIES};
-use crate::message::{copy, tries};
+use crate::message::tries::Tries;
 use crate::set::creation::plain_topic;
 use crate::set::fewer_queues::delivery_queue;
 use crate::set::lookup::{ColdQueue, Queued, read_local};
@@ -338,7 +339,7 @@ fn rewrite(
     if record.property(prop::FIRST_POP_TIME).is_none() {
         add.push((prop::FIRST_POP_TIME, first.as_str()));
     }
-    let earlier_tries = tries::note(&record, &id.group);
+    let earlier_tries = Tries::of(&record, &id.group).note();
     add.extend(earlier_tries.as_deref().map(|text| (EARLIER_TRIES, text)));
     let mut properties = properties::rebuild(record.properties(), &[], &add);
     if properties.len() > MAX_PROPERTIES {
@@ -352,6 +353,7 @@ fn rewrite(
     let tries = i32::from(!own.is_some_and(|own| own.suspended));
     Some(NewMessage {
         reconsume_times: record.reconsume_times().saturating_add(tries),
+        prepared_transaction_offset: 0,
         ..copy(set.store_host, bytes, &record, target, properties)
     })
 }

@@ -10,7 +10,7 @@ use raftmq_remoting::message::{StoredRecord, offset_msg_id, properties as prop, 
 
 use crate::message::compression::{GZIP, MAX_DECOMPRESSED, decompress};
 use crate::message::properties::EARLIER_TRIES;
-use crate::message::tries;
+use crate::message::tries::Tries;
 
 pub fn timestamp(ms: i64) -> Timestamp {
     Timestamp {
@@ -61,7 +61,8 @@ pub struct DeliveryFields<'a> {
 /// A stored message as its consumer gets it. None: it cannot be read.
 pub fn show(bytes: &Bytes, fields: DeliveryFields<'_>) -> Option<Message> {
     let record = StoredRecord::parse(bytes).ok()?;
-    let stored_tries = (fields.group).map_or(record.reconsume_times(), |g| tries::own(&record, g));
+    let stored_tries =
+        (fields.group).map_or(record.reconsume_times(), |g| Tries::of(&record, g).own);
     let mut own = SystemProperties {
         message_type: MessageType::Normal.into(),
         born_timestamp: Some(timestamp(record.born_timestamp())),

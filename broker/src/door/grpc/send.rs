@@ -285,6 +285,9 @@ fn outgoing(
         return Err(refuse(Code::IllegalMessageGroup, why));
     }
     properties.add(prop::SHARDING_KEY, group);
+    let born_ms = (own.born_timestamp.as_ref()).map_or_else(|| door.set.now_ms(), millis);
+    properties.add(prop::BORN_TIMESTAMP, itoa::Buffer::new().format(born_ms));
+    properties.add(prop::RECONSUME_TIME, "0");
     // The client's host name. Without it consumers see the address of the connection.
     let host = own.born_host.trim();
     if host.len() <= MAX_HOST && !has_control(host) {
@@ -326,10 +329,7 @@ fn outgoing(
             false => 0,
         },
         flag: 0,
-        born_timestamp: own
-            .born_timestamp
-            .as_ref()
-            .map_or_else(|| door.set.now_ms(), millis),
+        born_timestamp: born_ms,
         properties: ByteStr::from(properties.text),
         reconsume_times: None,
         max_tries: None,

@@ -149,6 +149,7 @@ fn run(door: &Arc<Door>, call: Call, request: PopRequest, notification: Option<L
         wait: request.wait,
         notification,
         in_order: request.in_order.is_some(),
+        is_peek: matches!(request.purpose, PopPurpose::Peek),
         topic: request.topic.to_string(),
         has_waited: false,
     };
@@ -166,6 +167,8 @@ struct WaitingCall {
     /// Only a NOTIFICATION succeeds without messages.
     notification: Option<LocalState>,
     in_order: bool,
+    /// Its messages stay, and count among the rest.
+    is_peek: bool,
     topic: String,
     /// Nothing is left of its request.
     has_waited: bool,
@@ -269,9 +272,8 @@ impl WaitingCall {
                 text.push_str(digits.format(*offset));
             }
         });
-        let is_counted = |all: &&[PoppedPart]| all.iter().any(|one| one.tries > 0);
-        let counted: Vec<&[PoppedPart]> = queues.iter().copied().filter(is_counted).collect();
-        let counts = listed(&counted, |text, all| {
+        let counted = if self.in_order { &queues[..] } else { &[] };
+        let counts = listed(counted, |text, all| {
             let (mark, queue) = (mark(all[0].retries), all[0].queue_id);
             // Older clients take the queue's number for all of them.
             let least = all.iter().map(|one| one.tries).min().unwrap_or(0);
@@ -282,11 +284,13 @@ impl WaitingCall {
                 }
             }
         });
+        let peeked = messages.parts.iter().filter(|_| self.is_peek);
+        let peeked = peeked.map(|one| one.offsets.len() as i64);
         let header = PopMessageResponseHeader {
             pop_time: messages.pop_time,
             invisible_time: messages.invisible_ms,
             revive_qid,
-            rest_num: messages.rest,
+            rest_num: messages.rest + peeked.sum::<i64>(),
             start_offset_info: Some(starts),
             msg_offset_info: Some(offsets),
             order_count_info: self.in_order.then_some(counts),

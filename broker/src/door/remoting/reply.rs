@@ -24,6 +24,7 @@ use super::lines::RemotingLine;
 use super::response;
 use super::send::{answer, outgoing, refuse};
 use crate::access::policy::{Action, Resource};
+use crate::message::properties::rebuild;
 use crate::names;
 use crate::produce::{Found, find_queue, find_topic, stored_reply};
 use crate::set::evidence::LocalState;
@@ -102,7 +103,16 @@ fn pushed_header(
     sent: &[u8],
 ) -> ReplyMessageRequestHeader {
     let now = door.set.now_ms();
-    let text = properties::set(sent, prop::PUSH_REPLY_TIME, &now.to_string());
+    let (config, now_text) = (door.set.config(), now.to_string());
+    let added = [
+        (prop::PUSH_REPLY_TIME, now_text.as_str()),
+        (prop::MSG_REGION, config.region.as_str()),
+        (
+            prop::TRACE_ON,
+            if config.trace_on { "true" } else { "false" },
+        ),
+    ];
+    let text = rebuild(sent, &[], &added);
     ReplyMessageRequestHeader {
         producer_group: header.producer_group.clone(),
         topic: header.topic.clone(),

@@ -2,11 +2,13 @@
 //! until the upgrade is finalized.
 //!
 //! A client first asks for a real secret, with [`NO_COMMENT`] among its protocols. If it does not know that secret, it connects again
-//! without asking. Either way it shows what the server has shown.
+//! without asking. A server certainly accepts the key that it shows. But a client chooses its own key before it sees that one, and
+//! is not told of a refusal within the handshake. So it also connects again if the two keys differ.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use rustls::client::AlwaysResolvesClientRawPublicKeys;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, ServerConfig};
@@ -27,6 +29,31 @@ pub enum CommentUse {
     Shown,
     /// The set has ended the use of comments.
     Ended,
+}
+
+/// How a client with comments in its file connects. It makes three attempts at most.
+#[derive(Clone, Copy)]
+pub struct Attempt {
+    asks_for_secret: bool,
+    /// The place of the key that a server has shown. None: the client shows its first secret.
+    key: Option<usize>,
+}
+
+impl Attempt {
+    pub const FIRST: Self = Self {
+        asks_for_secret: true,
+        key: None,
+    };
+
+    /// Learns from a handshake. True: the client has to connect again.
+    pub fn adapt(&mut self, known: &Known) -> bool {
+        match known.of_server() {
+            _ if self.key.is_some() => false,
+            Some(0) => false,
+            Some(place) => self.key.replace(place).is_none(),
+            None => std::mem::take(&mut self.asks_for_secret),
+        }
+    }
 }
 
 /// The keys of the comments, and their use.
@@ -95,14 +122,15 @@ impl Comments {
     pub fn client(
         &self,
         usual: &ClientConfig,
-        asks_for_secret: bool,
+        attempt: Attempt,
     ) -> (Arc<ClientConfig>, Arc<Known>) {
         let (mut config, known) = (usual.clone(), Known::new(self.keys.clone()));
         config.dangerous().set_certificate_verifier(known.clone());
-        config.client_auth_cert_resolver = known.clone();
+        let shown = self.keys[attempt.key.unwrap_or(0)].clone();
+        config.client_auth_cert_resolver = Arc::new(AlwaysResolvesClientRawPublicKeys::new(shown));
         config
             .alpn_protocols
-            .retain(|name| asks_for_secret || name != NO_COMMENT);
+            .retain(|name| attempt.asks_for_secret || name != NO_COMMENT);
         (Arc::new(config), known)
     }
 

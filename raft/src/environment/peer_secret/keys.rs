@@ -4,7 +4,6 @@ use std::sync::{Arc, OnceLock};
 
 use raftmq_remoting::tls::crypto;
 use ring::hkdf;
-use rustls::client::ResolvesClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, ring as provider, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{
@@ -169,21 +168,6 @@ impl ClientCertVerifier for Known {
     }
 
     fn requires_raw_public_keys(&self) -> bool {
-        true
-    }
-}
-
-/// A client shows the key that its server has shown, which that server certainly accepts. This needs a `Known` for each connection.
-impl ResolvesClientCert for Known {
-    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        self.keys.get(self.of_server()?).cloned()
-    }
-
-    fn only_raw_public_keys(&self) -> bool {
-        true
-    }
-
-    fn has_certs(&self) -> bool {
         true
     }
 }
