@@ -39,6 +39,14 @@ impl Slices {
         self.bytes.push(bytes);
     }
 
+    /// Replaces a part with one that lies in memory.
+    pub fn replace(&mut self, nth: usize, bytes: Bytes) {
+        self.bytes[nth] = bytes;
+        if let Some(mapped) = self.mapped.get_mut(nth) {
+            *mapped = false;
+        }
+    }
+
     /// Appends others.
     pub fn extend(&mut self, others: &Self) {
         for (nth, bytes) in others.iter().enumerate() {

@@ -292,6 +292,12 @@ fn a_set_of_one_that_was_killed() {
 }
 
 #[test]
+fn a_set_whose_committed_messages_keep_their_mark() {
+    let (store, ..) = serves("v7/one-killed");
+    assert_eq!(store.state.set_version(), 7);
+}
+
+#[test]
 fn a_leader_of_three_that_was_killed() {
     for version in VERSIONS {
         serves(&format!("{version}/three-leader"));

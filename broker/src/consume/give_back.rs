@@ -132,7 +132,9 @@ fn find(lookup: &Lookup, sent: &SentBackMessage) -> Result<Option<Bytes>, Failur
         let of_topic = record.topic() == topic || record.topic() == retry;
         // Some clients name the id that the broker has given.
         let given = || offset_msg_id(record.store_host(), sent.position);
-        of_topic && (record.property(prop::UNIQ_KEY) == Some(id) || given() == *id)
+        // A message of an old batch has two ids.
+        let has_id = prop::iter(record.properties()).any(|pair| pair == (prop::UNIQ_KEY, id));
+        of_topic && (has_id || given() == *id)
     };
     if let Some(record) = lookup.message_at(sent.position, is_it)? {
         return Ok(Some(record));

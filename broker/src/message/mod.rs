@@ -2,6 +2,7 @@
 
 pub mod compression;
 pub mod duplicates;
+pub(crate) mod old_batches;
 pub mod priority;
 #[doc(hidden)]
 pub mod properties;
@@ -9,9 +10,9 @@ pub(crate) mod tries;
 
 use std::net::SocketAddr;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use raftmq_remoting::ByteStr;
-use raftmq_remoting::message::{NewMessage, StoredRecord};
+use raftmq_remoting::message::{NewMessage, StoredRecord, stamp};
 
 /// A copy of a stored message, for another queue and with these properties. `bytes` are those of the record.
 pub fn copy(
@@ -35,4 +36,13 @@ pub fn copy(
         body: bytes.slice_ref(record.body()),
         properties,
     }
+}
+
+/// The bytes of a changed message, with the offsets and the store time of its `record`. None: it is too large.
+pub(crate) fn encode_as(message: &NewMessage, record: &StoredRecord<'_>) -> Option<Bytes> {
+    let mut out = BytesMut::with_capacity(message.encoded_len());
+    message.try_encode_into(&mut out).ok()?;
+    let (offset, position) = (record.queue_offset(), record.physical_offset());
+    stamp(&mut out, offset, position, record.store_timestamp());
+    Some(out.freeze())
 }

@@ -9,6 +9,7 @@ use raftmq_proto::{Duration, Timestamp};
 use raftmq_remoting::message::{StoredRecord, offset_msg_id, properties as prop, sysflag};
 
 use crate::message::compression::{GZIP, MAX_DECOMPRESSED, decompress};
+use crate::message::old_batches;
 use crate::message::properties::EARLIER_TRIES;
 use crate::message::tries::Tries;
 
@@ -60,6 +61,8 @@ pub struct DeliveryFields<'a> {
 
 /// A stored message as its consumer gets it. None: it cannot be read.
 pub fn show(bytes: &Bytes, fields: DeliveryFields<'_>) -> Option<Message> {
+    let corrected = old_batches::with_own_properties(bytes);
+    let bytes = corrected.as_ref().unwrap_or(bytes);
     let record = StoredRecord::parse(bytes).ok()?;
     let stored_tries =
         (fields.group).map_or(record.reconsume_times(), |g| Tries::of(&record, g).own);

@@ -8,7 +8,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use raftmq_remoting::body::{BatchAck, BatchAckMessageRequestBody};
 use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::command::Body;
@@ -19,7 +19,7 @@ use raftmq_remoting::header::{
     PollingInfoRequestHeader, PollingInfoResponseHeader, PopMessageRequestHeader,
     PopMessageResponseHeader,
 };
-use raftmq_remoting::message::{StoredRecord, properties as prop, stamp};
+use raftmq_remoting::message::{StoredRecord, properties as prop};
 use raftmq_remoting::slices::Slices;
 use raftmq_store::pops::{PopAck, PopId, bit};
 
@@ -33,7 +33,7 @@ use crate::consume::pop::{
 };
 use crate::consume::waiting::ConsumerRequest;
 use crate::failure::{Failure, Reason, Refusal};
-use crate::message::copy;
+use crate::message::{copy, encode_as, old_batches};
 use crate::names::PopTopic;
 use crate::set::evidence::LocalState;
 use crate::set::expiring::may_be_elsewhere;
@@ -315,7 +315,7 @@ impl WaitingCall {
         let answer = Response::success(messages.confirmed)
             .with_remark("FOUND")
             .with_header(&header)
-            .with_body(Body::Parts(parts));
+            .with_body(Body::Parts(old_batches::shown(parts)));
         self.call.reply(answer);
     }
 
@@ -342,16 +342,7 @@ impl WaitingCall {
         let properties = prop::set(record.properties(), prop::POP_CK, &handle);
         let target = (self.topic.as_str(), record.queue_id());
         let message = copy(record.store_host(), bytes, &record, target, properties);
-        let mut out = BytesMut::with_capacity(message.encoded_len());
-        message.try_encode_into(&mut out).ok()?;
-        let position = record.physical_offset();
-        stamp(
-            &mut out,
-            record.queue_offset(),
-            position,
-            record.store_timestamp(),
-        );
-        Some(out.freeze())
+        encode_as(&message, &record)
     }
 }
 

@@ -21,6 +21,7 @@ use crate::consume::pull::{PullRequest, PullResult, PullStatus, Selector, TOO_MA
 use crate::consume::replica_choice::LEADER;
 use crate::consume::waiting::ConsumerRequest;
 use crate::failure::Failure;
+use crate::message::old_batches;
 use crate::set::evidence::LocalState;
 
 /// A forwarded pull may be held by the master for its suspend time; this much more for both ways.
@@ -197,9 +198,10 @@ fn reply(door: &Door, call: Call, local: LocalState, pulled: PullResult) {
         .with_remark(pulled.name)
         .with_header(&header);
     if !pulled.parts.is_empty() {
+        let parts = old_batches::shown(pulled.parts);
         answer = answer.with_body(match door.set.follows() {
-            true => Body::One(without_positions(&pulled.parts)),
-            false => Body::Parts(pulled.parts),
+            true => Body::One(without_positions(&parts)),
+            false => Body::Parts(parts),
         });
     }
     call.reply(answer);
