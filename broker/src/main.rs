@@ -165,8 +165,17 @@ fn abort_on_panic() {
     }));
 }
 
-/// The settings of the process, and what `--cluster` says.
-fn settings(args: &Args) -> Result<(NodeSettings, Option<ClusterLine>, Notes), BrokerError> {
+/// All that the files and the command line say.
+struct ProcessSettings {
+    settings: NodeSettings,
+    /// What `--cluster` says.
+    line: Option<ClusterLine>,
+    /// None: the process has no name server.
+    name_server: Option<NamesrvConfig>,
+    notes: Notes,
+}
+
+fn settings(args: &Args) -> Result<ProcessSettings, BrokerError> {
     let (mut given, ignored) = arguments::settings(&args.settings);
     if let Some(namesrv) = &args.namesrv {
         given.push(("namesrvAddr".to_owned(), namesrv.clone()));
@@ -179,6 +188,7 @@ fn settings(args: &Args) -> Result<(NodeSettings, Option<ClusterLine>, Notes), B
     java.extend(store_below_java_home());
     refuse_stray_words(&args.settings).map_err(BrokerError::Unprotected)?;
     let security = JavaSecurity::read().map_err(BrokerError::Unprotected)?;
+    given.extend(security.demands());
     java.extend(security.settings);
     let of_proxy = proxy_file(args)?;
     java.extend(of_proxy.iter().flat_map(ProxyFile::for_broker));
@@ -210,8 +220,12 @@ fn settings(args: &Args) -> Result<(NodeSettings, Option<ClusterLine>, Notes), B
         proxy::check_protection(&file, &settings.sets)?;
         notes.warnings.extend(file.warnings);
     }
-    if name_server(args, line.as_ref(), &settings).is_some() {
-        standalone::prepare_sets(&mut settings.sets, &mut notes)?;
+    let mut name_server = match &line {
+        Some(line) => line.name_server(&settings),
+        None => args.standalone.then(NamesrvConfig::default),
+    };
+    if let Some(config) = &mut name_server {
+        standalone::share_tls(config, &mut settings.sets, line.is_some(), &mut notes)?;
     }
     let trusts_all = |set: &SetSettings| set.config.tls_client && set.config.tls_trusted.is_empty();
     if security.checks_servers && settings.sets.iter().any(trusts_all) {
@@ -222,7 +236,12 @@ fn settings(args: &Args) -> Result<(NodeSettings, Option<ClusterLine>, Notes), B
     if let Some(line) = &line {
         line.refuse_further_sets(&settings)?;
     }
-    Ok((settings, line, notes))
+    Ok(ProcessSettings {
+        settings,
+        line,
+        name_server,
+        notes,
+    })
 }
 
 /// The settings of RocketMQ's proxy. None: this broker does not stand in for one.
@@ -235,22 +254,6 @@ fn proxy_file(args: &Args) -> Result<Option<ProxyFile>, BrokerError> {
         Err(error) if args.print || args.print_important => Ok(Some(ProxyFile::ignored(&error))),
         read => read.map(Some),
     }
-}
-
-/// The settings of the name server in this process. None: it has none.
-fn name_server(
-    args: &Args,
-    line: Option<&ClusterLine>,
-    settings: &NodeSettings,
-) -> Option<NamesrvConfig> {
-    let config = match line {
-        Some(line) => line.name_server(settings),
-        None => args.standalone.then(NamesrvConfig::default),
-    };
-    Some(standalone::with_tls_of(
-        &settings.sets.first()?.config,
-        config?,
-    ))
 }
 
 /// RocketMQ's default store is below `-Duser.home`, and containers mount their volume there. A store below `$HOME` stays in use.
@@ -289,7 +292,12 @@ fn is_important(key: &str) -> bool {
 }
 
 fn run(args: Args) -> Result<(), Arc<BrokerError>> {
-    let (settings, line, mut notes) = settings(&args)?;
+    let ProcessSettings {
+        settings,
+        line,
+        name_server,
+        mut notes,
+    } = settings(&args)?;
     notes
         .warnings
         .extend(raftmq_server::limits::raise_open_files());
@@ -356,7 +364,7 @@ fn run(args: Args) -> Result<(), Arc<BrokerError>> {
         what: "threads".to_owned(),
         source,
     })?;
-    let served = runtime.block_on(serve(args, settings, line));
+    let served = runtime.block_on(serve(args, settings, line, name_server));
     if served.is_err() {
         // A disk that hangs must not hold up the end.
         runtime.shutdown_background();
@@ -375,13 +383,13 @@ async fn serve(
     args: Args,
     mut settings: NodeSettings,
     line: Option<ClusterLine>,
+    name_server: Option<NamesrvConfig>,
 ) -> Result<(), Arc<BrokerError>> {
     let io = |source| BrokerError::Io {
         what: "signals".to_owned(),
         source,
     };
     let mut signals = StopSignals::catch().map_err(io)?;
-    let name_server = name_server(&args, line.as_ref(), &settings);
     rejoin::before_start(&mut settings, line.as_ref()).await?;
     let name_server = match name_server {
         Some(config) => {

@@ -1,38 +1,47 @@
 //! The name server inside the broker's process, for `--standalone` and `--cluster`.
 
+use raftmq_broker::BrokerError;
 use raftmq_broker::config::Notes;
 use raftmq_broker::node::SetSettings;
-use raftmq_broker::{BrokerError, Config};
 use raftmq_namesrv::{NameServer, NamesrvConfig};
 use raftmq_remoting::tls::{ClientCertificates, TlsMode};
 
 /// Its address for the broker in the same process.
 pub const ADDR: &str = "127.0.0.1:9876";
 
-/// Gives the name server the TLS of the broker's client ports, because clients call both. It keeps its own default in place of `disabled`.
-pub fn with_tls_of(broker: &Config, config: NamesrvConfig) -> NamesrvConfig {
-    if broker.tls_mode == TlsMode::Disabled {
-        return config;
-    }
-    NamesrvConfig {
-        tls_mode: broker.tls_mode,
-        tls_certificate: broker.tls_certificate.clone(),
-        tls_key: broker.tls_key.clone(),
-        tls_clients: broker.tls_clients,
-        tls_clients_trusted: broker.tls_clients_trusted.clone(),
-        ..config
-    }
-}
-
-/// Makes the sets able to register at a name server with [their TLS](with_tls_of).
+/// Gives the name server the TLS of the broker's client ports, because clients call both, and makes the sets able to register there.
+/// It keeps its own default in place of `disabled`.
+///
+/// In a cluster it demands TLS and certificates only with `tls.enable=true`. Without that setting, machines with an older program
+/// register in plain text, and would be missing from its routes.
 ///
 /// # Errors
-/// The name server would ask them for a certificate, and they have none.
-pub fn prepare_sets(sets: &mut [SetSettings], notes: &mut Notes) -> Result<(), BrokerError> {
+/// The name server would ask the sets for a certificate, and they have none.
+pub fn share_tls(
+    name_server: &mut NamesrvConfig,
+    sets: &mut [SetSettings],
+    is_in_cluster: bool,
+    notes: &mut Notes,
+) -> Result<(), BrokerError> {
+    let broker = sets.first().map(|set| &set.config);
+    if let Some(broker) = broker.filter(|broker| broker.tls_mode != TlsMode::Disabled) {
+        name_server.tls_certificate = broker.tls_certificate.clone();
+        name_server.tls_key = broker.tls_key.clone();
+        if broker.tls_client || !is_in_cluster {
+            name_server.tls_mode = broker.tls_mode;
+            name_server.tls_clients = broker.tls_clients;
+            name_server.tls_clients_trusted = broker.tls_clients_trusted.clone();
+        } else if broker.tls_mode == TlsMode::Enforcing {
+            notes.warnings.push(
+                "the name server in this process also accepts connections without TLS: set tls.enable=true, and it refuses them"
+                    .to_owned(),
+            );
+        }
+    }
     for SetSettings { config, .. } in sets.iter_mut() {
         config.tls_client |= config.tls_mode == TlsMode::Enforcing;
         let needs_certificate =
-            config.tls_client && config.tls_clients == ClientCertificates::Require;
+            config.tls_client && name_server.tls_clients == ClientCertificates::Require;
         if needs_certificate && config.tls_client_certificate.is_empty() {
             return Err(BrokerError::BadSetting {
                 key: "tls.client.certPath".to_owned(),

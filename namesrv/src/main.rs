@@ -50,9 +50,10 @@ fn main() -> ExitCode {
 }
 
 fn run(args: &Args) -> anyhow::Result<()> {
-    let (given, ignored) = arguments::settings(&args.settings);
+    let (mut given, ignored) = arguments::settings(&args.settings);
     refuse_stray_words(&args.settings).map_err(anyhow::Error::msg)?;
     let java = JavaSecurity::read().map_err(anyhow::Error::msg)?;
+    given.extend(java.demands());
     let file = args.config_file.as_deref();
     let (config, mut doubts) = NamesrvConfig::read_over(&java.settings, file, &given)?;
     doubts.extend(ignored);

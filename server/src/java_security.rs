@@ -1,6 +1,7 @@
 //! The protection that Java's options ask for: `-Dtls.…` in the environment, and the file that `-Dtls.config.file` names. RocketMQ has no
 //! other way to configure TLS.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use raftmq_remoting::settings_text;
@@ -43,6 +44,13 @@ pub struct JavaSecurity {
 }
 
 impl JavaSecurity {
+    /// The settings that switch a protection on. They override all others, because RocketMQ has no other place for them.
+    pub fn demands(&self) -> Vec<(String, String)> {
+        let last = BTreeMap::from_iter(self.settings.iter().cloned()).into_iter();
+        last.filter(|(key, value)| switches_security_on(key, value))
+            .collect()
+    }
+
     /// Reads the environment, and the file of TLS settings.
     ///
     /// # Errors
@@ -50,7 +58,10 @@ impl JavaSecurity {
     pub fn read() -> Result<Self, String> {
         let mut all = java_options();
         let named = all.iter().rfind(|(key, _)| key == "tls.config.file");
+        let mode = all.iter().rfind(|(key, _)| key == "tls.server.mode");
+        let is_disabled = mode.is_some_and(|(_, mode)| mode == "disabled");
         let named = named.map(|(_, path)| path.as_str());
+        let named = named.filter(|path| !is_disabled || Path::new(path).exists());
         // RocketMQ ignores a usual file that this user may not read.
         let usual = || std::fs::File::open(USUAL_FILE).ok().map(|_| USUAL_FILE);
         if let Some(path) = named.filter(|path| !path.is_empty()).or_else(usual) {

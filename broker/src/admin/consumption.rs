@@ -139,7 +139,7 @@ fn add_queues(
     stats: &mut ConsumeStats,
 ) -> Result<(), Failure> {
     let (set, topic) = (offsets.set(), config.topic_name.as_str());
-    for queue_id in 0..config.read_queue_nums {
+    for queue_id in lag::queue_ids(set, group, config) {
         let (min, max) = set.queue_range(topic, queue_id);
         let progress = offsets.progress(group, topic, queue_id);
         let (consumed, handed_out) = progress.map_or((0, 0), |p| (p.consumed, p.handed_out));

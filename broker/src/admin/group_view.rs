@@ -129,7 +129,7 @@ pub fn here(
             continue;
         };
         let mut waits = 0;
-        for queue_id in 0..config.read_queue_nums {
+        for queue_id in lag::queue_ids(set, group, &config) {
             if queues.len() >= MAX_QUEUES {
                 break;
             }

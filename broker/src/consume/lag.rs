@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use raftmq_remoting::body::TopicConfig;
 use raftmq_remoting::offset_jump;
 use raftmq_store::OffsetCommit;
 
@@ -16,13 +17,34 @@ use crate::set::expiring::{self, Location};
 
 /// The group's offsets in the queues that count, with 0 for retry queues that it has not read yet. May read the disk.
 pub(crate) fn queues(set: &BrokerSet, clients: &Clients, group: &str) -> Vec<OffsetCommit> {
+    let mut all = queues_of_all_topics(set, group);
+    all.retain(|one| !has_left(set, clients, group, &one.topic));
+    all
+}
+
+/// As [`queues`], with the topics that the group seems to have left. Alerts need them: the only consumer of a topic may have died.
+pub(crate) fn queues_of_all_topics(set: &BrokerSet, group: &str) -> Vec<OffsetCommit> {
     let mut all = offsets::of_group(set, group);
     all.retain(|one| {
         let topic = set.state().topic(&one.topic);
-        topic.is_some_and(|topic| one.queue_id < topic.read_queue_nums)
-            && !has_left(set, clients, group, &one.topic)
+        topic.is_some_and(|topic| counts(set, group, &topic, one.queue_id))
     });
     all
+}
+
+/// The queues of a topic that count for a group.
+pub(crate) fn queue_ids(set: &BrokerSet, group: &str, topic: &TopicConfig) -> Vec<i32> {
+    let all = 0..topic.read_queue_nums.max(topic.write_queue_nums);
+    all.filter(|id| counts(set, group, topic, *id)).collect()
+}
+
+/// A queue that producers write and consumers do not see counts while the group has messages left there.
+fn counts(set: &BrokerSet, group: &str, topic: &TopicConfig, queue_id: i32) -> bool {
+    let name = topic.topic_name.as_str();
+    let offset = || set.state().offset(group, name, queue_id).unwrap_or(0);
+    queue_id < topic.read_queue_nums
+        || (queue_id < topic.write_queue_nums
+            && of_queue(set, group, (name, queue_id), offset()) > 0)
 }
 
 /// The topics of [`queues`].

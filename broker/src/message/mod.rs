@@ -3,6 +3,7 @@
 pub mod compression;
 pub mod duplicates;
 pub(crate) mod old_batches;
+pub(crate) mod passed_delay;
 pub mod priority;
 #[doc(hidden)]
 pub mod properties;

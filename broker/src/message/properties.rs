@@ -32,8 +32,9 @@ pub(crate) const TIMER_NAMES: [&str; 3] = [
     names::TIMER_DELIVER_MS,
 ];
 
-/// RocketMQ rounds due times to seconds, and notes the begin of a delay a moment late.
-const SAME_DELAY_MS: u64 = 2_000;
+/// The `TRAN_MSG` of a committed message. Clients read it as true, and write `true` when they begin a transaction. Nothing else
+/// tells a producer that sends a committed message on from one that uses it for a new transaction.
+pub(crate) const COMMITTED: &str = "TRUE";
 
 /// Properties that only the broker sets. A client's values are dropped.
 pub(super) const BROKERS_OWN: &[&str] = &[
@@ -113,7 +114,7 @@ pub enum Timer<'a> {
 }
 
 impl<'a> Timer<'a> {
-    fn of(name: &str, value: &'a str) -> Option<Self> {
+    pub(super) fn of(name: &str, value: &'a str) -> Option<Self> {
         match name {
             names::TIMER_DELIVER_MS => Some(Self::DeliverMs(value)),
             names::TIMER_DELAY_MS => Some(Self::DelayMs(value)),
@@ -142,16 +143,6 @@ impl Timer<'_> {
             _ => self.deliver_at_ms(0),
         }
     }
-
-    /// Whether this is the delay that a message with these properties has behind it. Another one was set after the delivery.
-    fn has_passed(self, timer_out: &str, sent: &[u8]) -> bool {
-        let (Some(delay_ms), Ok(end_ms)) = (self.delay_ms(), timer_out.parse::<i64>()) else {
-            return false;
-        };
-        let begin_ms = properties::get(sent, names::TIMER_ENQUEUE_MS);
-        let begin_ms = begin_ms.and_then(|text| text.parse::<i64>().ok());
-        begin_ms.is_none_or(|ms| end_ms.saturating_sub(ms).abs_diff(delay_ms) < SAME_DELAY_MS)
-    }
 }
 
 impl<'a> SendOptions<'a> {
@@ -178,9 +169,6 @@ impl<'a> SendOptions<'a> {
                 }
                 _ => {}
             }
-        }
-        if let Some(timer_out) = timer_out.filter(|_| wishes.takes_back.is_none()) {
-            wishes.timer = (wishes.timer).filter(|timer| !timer.has_passed(timer_out, sent));
         }
         (wishes, timer_out)
     }

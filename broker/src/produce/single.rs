@@ -12,8 +12,9 @@ use raftmq_store::storable::MAX_ACCEPTED_PROPERTIES;
 use super::{Outgoing, Prepared, Produce, RepeatCheck, Send, bad_timer, too_big};
 use crate::failure::{FAQ, Reason, Refusal};
 use crate::message::duplicates::{checked_id, was_delivered};
+use crate::message::passed_delay;
 use crate::message::properties::{
-    self, DELIVERED, EARLIER_TIMER_OUT, MAX_PROPERTIES, SendOptions, TIMER_NAMES, Timer,
+    self, COMMITTED, DELIVERED, EARLIER_TIMER_OUT, MAX_PROPERTIES, SendOptions, TIMER_NAMES, Timer,
 };
 use crate::names::{self, RETRY_PREFIX};
 use crate::schedule::recall::{self, RecalledMessage};
@@ -39,7 +40,7 @@ struct Single<'a> {
     topic: &'a ByteStr,
     queue_id: i32,
     unique_key: &'a str,
-    /// The `TIMER_OUT_MS` of a message that is sent on. It stays, so that the next hop does not delay the message either.
+    /// The `TIMER_OUT_MS` of a message that is sent on. It stays, as in RocketMQ.
     timer_out: Option<&'a str>,
 }
 
@@ -74,10 +75,6 @@ impl<'a> Single<'a> {
         let mut half = self.system_topic(names::HALF_TOPIC, 0);
         half.add
             .push((prop::TRANSACTION_ID, Cow::Borrowed(self.unique_key)));
-        // A delay that was set after the delivery is found at the commit, like any other.
-        if self.timer_out.is_some() && SendOptions::read(sent).timer.is_none() {
-            half.add.extend(self.own_topic().add);
-        }
         // The commit decides about repeats, and most signs of a delivery are not stored.
         if was_delivered(sent) {
             half.add.push((DELIVERED, Cow::Borrowed("true")));
@@ -163,6 +160,12 @@ impl Produce {
         if wishes.inner_batch {
             return Err(too_big(set));
         }
+        let may_have_passed = timer_out.is_some() && wishes.takes_back.is_none();
+        let shortened = may_have_passed.then(|| passed_delay::remove(sent, &out.topic));
+        let (sent, wishes) = match shortened.as_ref().and_then(Option::as_deref) {
+            Some(sent) => (sent, SendOptions::read(sent)),
+            None => (sent, wishes),
+        };
         let reconsume_times = out.reconsume_times.unwrap_or(0);
         let priority_queue = wishes.priority_queue(topic.write_queue_nums);
         let queue_id = priority_queue.unwrap_or(queue_id);
@@ -172,7 +175,7 @@ impl Produce {
             _ => 0,
         };
         let is_retry = reconsume_times > 0 && delay_level > 0;
-        let is_committed = wishes.transaction && is_committed_message(&out);
+        let is_committed = wishes.transaction && is_committed_message(sent);
         let is_half = wishes.transaction && !is_retry && !is_committed;
         let refused = match sysflag::transaction_type(out.sys_flag) {
             _ if is_half => set.config().reject_transaction,
@@ -304,14 +307,10 @@ impl Produce {
 }
 
 /// Whether a send with `TRAN_MSG` passes on a message that was committed and delivered, and begins no transaction.
-///
-/// Clients set the flag of a half message for both. But a producer that begins a transaction puts its own group into `PGROUP`.
-/// If the group is the same, the send counts as a transaction, because a rollback must not be ignored.
-fn is_committed_message(out: &Outgoing) -> bool {
-    let sent = out.properties.as_bytes();
-    let may_begin = sysflag::transaction_type(out.sys_flag) == sysflag::TRANSACTION_PREPARED
-        && prop::get(sent, prop::PGROUP) == Some(out.producer_group.as_str());
-    !may_begin && prop::get(sent, prop::TRANSACTION_ID).is_some() && was_delivered(sent)
+fn is_committed_message(sent: &[u8]) -> bool {
+    prop::get(sent, prop::TRAN_MSG) == Some(COMMITTED)
+        && prop::get(sent, prop::TRANSACTION_ID).is_some()
+        && was_delivered(sent)
 }
 
 fn level_of(text: &str) -> Result<i32, Refusal> {

@@ -13,7 +13,7 @@ use crate::access::Rights;
 use crate::access::policy::{Action, Resource};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::message::copy;
-use crate::message::properties::{self, DELIVERED, MAX_PROPERTIES, SendOptions};
+use crate::message::properties::{self, COMMITTED, DELIVERED, MAX_PROPERTIES, SendOptions};
 use crate::names;
 use crate::set::BrokerSet;
 use crate::set::duplicates::Verdict;
@@ -85,7 +85,7 @@ impl Transactions {
         let candidate = candidate.and_then(|m| repeats::candidate(&self.set, &topic, m, end));
         let wait = (message.as_ref())
             .filter(|_| candidate.is_some())
-            .and_then(|message| repeats::Wait::of(&self.set, &topic, message, (end, position)));
+            .and_then(|message| repeats::Wait::of(self, &topic, message, (end, position)));
         let deadline = match wait {
             Some(_) => deadline + repeats::MAX_WAIT,
             None => deadline,
@@ -204,20 +204,21 @@ fn real(set: &BrokerSet, bytes: &Bytes, record: &StoredRecord<'_>) -> Result<New
         return Err(wrong(format!("topic[{topic}] not exist")));
     };
     let stored = record.properties();
-    let mut dropped = vec![prop::TRANSACTION_CHECK_TIMES, DELIVERED];
-    if set.state().set_version() < version::MARKED_COMMITS {
-        dropped.push(prop::TRAN_MSG);
+    let mut dropped = vec![prop::TRAN_MSG, prop::TRANSACTION_CHECK_TIMES, DELIVERED];
+    let mut add = Vec::new();
+    if set.state().set_version() >= version::MARKED_COMMITS {
+        add.push((prop::TRAN_MSG, COMMITTED));
     }
     let (place, properties) = match due(set, record) {
         // Its properties name the real topic already.
         Some((place, at)) => {
             let at = at.to_string();
-            let add = [(prop::TIMER_OUT_MS, at.as_str())];
+            let add = [&add[..], &[(prop::TIMER_OUT_MS, at.as_str())]].concat();
             (place, properties::rebuild(stored, &dropped, &add))
         }
         None => {
             dropped.extend([prop::REAL_TOPIC, prop::REAL_QID]);
-            let properties = properties::rebuild(stored, &dropped, &[]);
+            let properties = properties::rebuild(stored, &dropped, &add);
             ((topic, delivery_queue(&config, queue)), properties)
         }
     };

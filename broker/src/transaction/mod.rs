@@ -26,6 +26,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use raftmq_remoting::message::{StoredRecord, properties as prop};
 use raftmq_store::PendingTransaction;
+use tokio::sync::oneshot;
 
 use crate::clients::Clients;
 use crate::message::properties::{self, MAX_PROPERTIES};
@@ -63,6 +64,8 @@ pub struct Transactions {
     set: Arc<BrokerSet>,
     clients: Arc<Clients>,
     claimed: Mutex<PerTerm<ClaimedTransactions>>,
+    /// Closes when the last commit that waits for its twin has gone on.
+    last_waiting: Mutex<Option<oneshot::Receiver<()>>>,
 }
 
 impl Transactions {
@@ -71,6 +74,7 @@ impl Transactions {
             set,
             clients,
             claimed: Mutex::default(),
+            last_waiting: Mutex::default(),
         }
     }
 }

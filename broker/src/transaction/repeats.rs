@@ -13,12 +13,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::join_all;
+use futures_util::future::{OptionFuture, join_all};
 use raftmq_raft::ProposeError;
 use raftmq_remoting::message::{NewMessage, StoredRecord, properties as prop};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 
-use super::{TransactionEnd, find, target};
+use super::{TransactionEnd, Transactions, find, target};
 use crate::message::properties::DELIVERED;
 use crate::message::{copy, duplicates};
 use crate::set::duplicates::{Candidate, Verdict};
@@ -161,17 +161,21 @@ pub struct Wait {
     position: i64,
     /// It also waits for sets that cannot be searched now.
     is_patient: bool,
+    /// Commits go on in the order of their arrival: each waits for the one before it. Answers to checks have no order.
+    previous: Option<oneshot::Receiver<()>>,
+    _next: oneshot::Sender<()>,
     _memory: SemaphorePermit<'static>,
 }
 
 impl Wait {
     /// For the end of the half message at `position`. None: its commit of `message` goes on at once.
     pub fn of(
-        set: &Arc<BrokerSet>,
+        transactions: &Transactions,
         topic: &str,
         message: &NewMessage,
         (end, position): (&TransactionEnd, i64),
     ) -> Option<Self> {
+        let set = &transactions.set;
         // If this leader is replaced meanwhile, the next one must be able to ask again.
         let pending = set.state().transaction(position).ok()??;
         if pending.checks >= set.config().transaction_check_max {
@@ -182,8 +186,16 @@ impl Wait {
             return None;
         }
         let bytes = u32::try_from(COMMIT_BYTES + message.encoded_len()).ok()?;
+        let _memory = WAITING_BYTES.try_acquire_many(bytes).ok()?;
+        let (_next, own) = oneshot::channel();
+        let previous = match end.from_check {
+            true => None,
+            false => transactions.last_waiting.lock().replace(own),
+        };
         Some(Self {
-            _memory: WAITING_BYTES.try_acquire_many(bytes).ok()?,
+            previous,
+            _next,
+            _memory,
             topic: topic.to_owned(),
             position,
             is_patient,
@@ -193,7 +205,7 @@ impl Wait {
     /// As [`BrokerSet::check_duplicate`], when no set or twin is awaited any more, this replica's `term` is over, or after [`MAX_WAIT`].
     /// The transaction is claimed meanwhile, so no check is counted.
     pub async fn then_check(
-        self,
+        mut self,
         set: Arc<BrokerSet>,
         term: u64,
         mut candidate: Candidate,
@@ -206,11 +218,13 @@ impl Wait {
                     .await,
             );
         };
+        let previous = self.previous.take();
         let complete = async {
             while self.is_patient && misses_a_set(&set, &self.topic) {
                 tokio::time::sleep(LOOK_AGAIN).await;
             }
             wait_for_twin(&set, &self.topic, self.position).await;
+            OptionFuture::from(previous).await;
         };
         tokio::select! {
             () = replaced => {}

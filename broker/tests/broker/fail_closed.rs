@@ -119,8 +119,11 @@ fn the_options_of_java_are_in_force_or_refused() {
     let java =
         "-Dtls.server.mode=enforcing -Dtls.config.file=tls.properties -Djavax.net.ssl.trustStore=x";
     for setting in ["tls.server.mode=enforcing", "client.auth=require"] {
-        assert_ends(home.run("mqbroker -p", java), 0, setting);
+        let line = "mqbroker -p tls.server.mode=permissive";
+        assert_ends(home.run(line, java), 0, setting);
     }
+    let disabled = "-Dtls.server.mode=disabled -Dtls.config.file=missing";
+    assert_ends(home.check("-n 127.0.0.1:1", disabled), 0, "OK");
     assert_ends(home.run("mqproxy", java), REFUSED, "tls.server.mode");
     for (java, why) in [
         ("-Dtls.config.file=missing", "tls.config.file missing"),
@@ -176,19 +179,22 @@ async fn the_name_server_in_the_process_enforces_the_tls_of_the_broker() {
          listenPort=0 grpcServerPort=0 healthCheckEnable=false"
     );
     assert_ends(home.run(&format!("{line} -p"), ""), 0, "tls.enable=true");
-    let mut command = home.command(&line, "");
-    command.stdout(Stdio::null()).stderr(Stdio::piped());
-    let mut broker = Running(command.spawn().expect("it starts"));
-    let mut log = BufReader::new(broker.0.stderr.take().expect("its log")).lines();
-    assert!(log.any(|line| line.expect("text").contains("name server listens")));
+    // Machines with an older program register without TLS, unless their files have this setting.
+    for (more, accepts_plain) in [("", true), ("tls.enable=true", false)] {
+        let mut command = home.command(&format!("{line} {more}"), "");
+        command.stdout(Stdio::null()).stderr(Stdio::piped());
+        let mut broker = Running(command.spawn().expect("it starts"));
+        let mut log = BufReader::new(broker.0.stderr.take().expect("its log")).lines();
+        assert!(log.any(|line| line.expect("text").contains("name server listens")));
 
-    let addr = format!("127.0.0.1:{names}");
-    let tls = ClientTls::new(None, None).expect("TLS").connector();
-    let with_tls = RemotingClient::through(ClientOptions::default(), None, tls);
-    let without = RemotingClient::new(ClientOptions::default(), None);
-    for (client, is_served) in [(with_tls, true), (without, false)] {
-        let request = RemotingCommand::request(request::GET_NAMESRV_CONFIG);
-        let response = client.invoke(&addr, request, TIMEOUT).await;
-        assert_eq!(response.is_ok(), is_served);
+        let addr = format!("127.0.0.1:{names}");
+        let tls = ClientTls::new(None, None).expect("TLS").connector();
+        let with_tls = RemotingClient::through(ClientOptions::default(), None, tls);
+        let without = RemotingClient::new(ClientOptions::default(), None);
+        for (client, is_served) in [(with_tls, true), (without, accepts_plain)] {
+            let request = RemotingCommand::request(request::GET_NAMESRV_CONFIG);
+            let response = client.invoke(&addr, request, TIMEOUT).await;
+            assert_eq!(response.is_ok(), is_served, "{more}");
+        }
     }
 }

@@ -8,7 +8,7 @@ use raftmq_remoting::json;
 use serde::de::DeserializeOwned;
 
 use crate::console::{self, with_console};
-use crate::harness::{Send, TestBroker, command, eventually, remark};
+use crate::harness::{Send, TestBroker, command, creation, eventually, remark};
 use crate::pop::pop_all;
 use crate::{grpc_client, http};
 
@@ -34,14 +34,18 @@ async fn rows(broker: &TestBroker, more: &[(&str, &str)]) -> Vec<(String, i64, i
     rows.filter(|row| row.1 != 0).collect()
 }
 
-async fn assert_lag_everywhere(broker: &TestBroker, lag: i64) {
-    let all: ConsumeStatsList = fetch(broker, request::GET_BROKER_CONSUME_STATS, &[]).await;
-    assert_eq!(all.total_diff, lag);
+async fn lag_in_metrics(broker: &TestBroker) -> i64 {
     let (_, metrics) = http::get(broker.service(), "/metrics").await;
     let series = metrics.lines();
     let series = series.filter(|line| line.starts_with("rocketmq_consumer_lag_messages{"));
     let values = series.map(|line| line.rsplit(' ').next().unwrap().parse::<i64>().unwrap());
-    assert_eq!(values.sum::<i64>(), lag);
+    values.sum()
+}
+
+async fn assert_lag_everywhere(broker: &TestBroker, lag: i64) {
+    let all: ConsumeStatsList = fetch(broker, request::GET_BROKER_CONSUME_STATS, &[]).await;
+    assert_eq!(all.total_diff, lag);
+    assert_eq!(lag_in_metrics(broker).await, lag);
     // The list is computed once a second.
     eventually("the console shows the lag", async || {
         let groups = console::get(broker.service(), "/groups?sort=lag&desc=true").await;
@@ -77,6 +81,37 @@ async fn a_slow_message_and_its_retry_count_once() {
     let expected = [("%RETRY%G_T".to_owned(), 1, 0), ("T".to_owned(), 1, 0)];
     assert_eq!(rows(&broker, &[]).await, expected);
     assert_lag_everywhere(&broker, 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_in_a_queue_that_consumers_no_longer_see_are_lag() {
+    let broker = TestBroker::start_with(with_all_views).await;
+    grpc_client::group(&broker.client).await;
+    let send = Send::to("T").with("e", "3").command();
+    assert_eq!(broker.client.invoke(send).await.code, 0);
+    for queue in ["0", "3"] {
+        let fields = [
+            ("consumerGroup", "G"),
+            ("topic", "T"),
+            ("queueId", queue),
+            ("commitOffset", "0"),
+        ];
+        let commit = broker.client.ask(request::UPDATE_CONSUMER_OFFSET, &fields);
+        assert_eq!(commit.await.code, 0);
+    }
+    let fields = creation("T", &[("readQueueNums", "2"), ("writeQueueNums", "4")]);
+    let update = broker.client.ask(request::UPDATE_AND_CREATE_TOPIC, &fields);
+    assert_eq!(update.await.code, 0);
+    assert_eq!(rows(&broker, &[]).await, [("T".to_owned(), 1, 0)]);
+    assert_lag_everywhere(&broker, 1).await;
+
+    // The group's only live consumer reads another topic.
+    broker.send("U", "a").await;
+    let mut member = grpc_client::Client::new(&broker.addr(), "c").await;
+    let mut stream = member.present(grpc_client::consumer("U")).await;
+    stream.hear().await;
+    assert_eq!(rows(&broker, &[]).await, []);
+    assert_eq!(lag_in_metrics(&broker).await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

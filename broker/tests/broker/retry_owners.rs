@@ -71,6 +71,19 @@ async fn a_group_that_comes_later_does_not_get_the_waiting_retries_of_another() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_older_client_acknowledges_a_retry_under_the_name_of_its_topic() {
+    let broker = TestBroker::start().await;
+    let client = &broker.client;
+    create_group(client, "G_T").await;
+    fail(&broker, client, ("G", "T"), "again").await;
+    assert!(has_topic(&broker, "%RETRY%G+T"));
+    let retry = got(&client.invoke(pop(&[])).await).remove(0);
+    let ack = retry.request(request::ACK_MESSAGE, &[("topic", "T")]);
+    assert_eq!(client.invoke(ack).await.code, 0);
+    assert_eq!(broker.service().set().state().popped().messages(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_group_that_pulls_and_one_that_pops_get_their_own_retries() {
     let broker = TestBroker::start_with(|c| c.delay_levels = "1s".parse().unwrap()).await;
     let client = &broker.client;

@@ -56,16 +56,18 @@ async fn committed(broker: &TestBroker) -> Message {
 async fn a_committed_message_that_is_sent_on_begins_no_transaction() {
     let broker = TestBroker::start().await;
     let message = committed(&broker).await;
-    assert_eq!(message.property("TRAN_MSG"), Some("true"));
+    assert_eq!(message.property("TRAN_MSG"), Some("TRUE"));
     // Java's producer sets the flag of a half message, other programs leave that of the commit, or set none.
-    for (topic, group, flag) in [("A", "bridge", "4"), ("B", "PG", "8"), ("C", "PG", "0")] {
+    for (topic, group, flag) in [("A", "PG", "4"), ("B", "PG", "8"), ("C", "bridge", "0")] {
         let send = copy_to(topic, &message, &[]).with("a", group);
         let copy = at_once(&broker, topic, send.with("f", flag)).await;
         assert_eq!(copy.expect(topic).property("TRAN_MSG"), None);
     }
-    // A transactional producer names its own group.
-    let send = copy_to("D", &message, &[("PGROUP", "next")]).with("a", "next");
-    assert_eq!(at_once(&broker, "D", send.with("f", "4")).await, None);
+    // A transactional producer writes the property anew. A half message that was given up has that value, too.
+    for (topic, group) in [("D", "PG"), ("E", "bridge")] {
+        let send = copy_to(topic, &message, &[("TRAN_MSG", "true")]).with("a", group);
+        assert_eq!(at_once(&broker, topic, send.with("f", "4")).await, None);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -118,6 +120,32 @@ async fn a_delay_that_has_passed_does_not_begin_again() {
         let copy = at_once(&broker, hop, copy_to(hop, &message, &[])).await;
         message = copy.expect(hop);
         assert_eq!(message.property("TIMER_OUT_MS"), Some(due.as_str()));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_delay_on_a_delivered_timer_counts() {
+    let broker = TestBroker::start_with(quick).await;
+    let second = [("TIMER_DELAY_SEC", "1")];
+    store(&broker, Send::to("T").properties(&second)).await;
+    let message = delivered(&broker, "T", 0).await;
+    let forwarded = at_once(&broker, "A", copy_to("A", &message, &[])).await;
+    give_back(&broker, "G", &message, "0").await;
+    let retry = delivered(&broker, "%RETRY%G", 0).await;
+    let due = message.property("TIMER_OUT_MS").unwrap();
+    let later = (due.parse::<i64>().unwrap() + 600_000).to_string();
+    for (topic, received, delay) in [
+        ("T", &message, second[0]),
+        ("A", &forwarded.unwrap(), second[0]),
+        ("B", &retry, second[0]),
+        ("B", &message, ("TIMER_DELAY_SEC", "2")),
+        ("B", &message, ("TIMER_DELAY_MS", "600000")),
+        ("B", &message, ("TIMER_DELIVER_MS", &later)),
+    ] {
+        // The delay level of a retry would count before a timer.
+        let copy = copy_to(topic, received, &[delay, ("DELAY", "0")]);
+        let sent = store(&broker, copy).await;
+        assert!(sent.recall_handle.is_some(), "{topic} {delay:?}");
     }
 }
 

@@ -114,7 +114,7 @@ async fn a_commit_delivers_once_and_a_rollback_nothing() {
     assert_eq!(found.len(), 1);
     let message = &found[0];
     assert_eq!((message.body.as_str(), message.flag), ("one", 7));
-    assert_eq!(message.property("TRAN_MSG"), Some("true"));
+    assert_eq!(message.property("TRAN_MSG"), Some("TRUE"));
     assert_eq!(message.property("REAL_TOPIC"), None);
     assert_eq!(message.property("KEYS"), Some("k"));
     assert_eq!(message.property("PGROUP"), Some("PG"));
@@ -437,7 +437,7 @@ async fn a_half_message_with_a_delay_waits_from_its_commit_on() {
     assert_eq!(order, ["at", "level", "past", "seconds"]);
     for message in found {
         assert_eq!(message.property("KEYS"), Some("k"));
-        assert_eq!(message.property("TRAN_MSG"), Some("true"));
+        assert_eq!(message.property("TRAN_MSG"), Some("TRUE"));
     }
 }
 

@@ -89,7 +89,7 @@ pub fn show(bytes: &Bytes, fields: DeliveryFields<'_>) -> Option<Message> {
             prop::TAGS => own.tag = Some(text()),
             prop::KEYS => own.keys = prop::split_keys(value).map(str::to_owned).collect(),
             prop::UNIQ_KEY => own.message_id = text(),
-            prop::TRAN_MSG => half = value == "true",
+            prop::TRAN_MSG => half = value.eq_ignore_ascii_case("true"),
             prop::DELAY => delay = true,
             prop::TIMER_DELAY_SEC | prop::TIMER_DELAY_MS => {
                 delay = true;

@@ -60,7 +60,7 @@ pub fn observe(services: &Services) {
     let mut left = MAX_SERIES;
     for group in set.state().groups() {
         let group = &group.group_name;
-        let commits = lag::queues(set, &services.clients, group);
+        let commits = lag::queues_of_all_topics(set, group);
         let mut topics: HashMap<(&str, bool), (Option<MessageFilter>, Backlog)> = HashMap::new();
         for commit in &commits {
             let topic = set.popped_topic(group, &commit.topic);

@@ -34,7 +34,7 @@ use crate::consume::pop::{
 use crate::consume::waiting::ConsumerRequest;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::message::{copy, encode_as, old_batches};
-use crate::names::PopTopic;
+use crate::names::{PopTopic, is_retry_topic};
 use crate::set::evidence::LocalState;
 use crate::set::expiring::may_be_elsewhere;
 
@@ -364,6 +364,11 @@ fn popped(
     info: &str,
     offset: i64,
 ) -> Result<PopId, Refusal> {
+    // Java's clients before 5.2 do not know this mark, and name the topic itself.
+    let is_retry_v2 = info.split(' ').nth(4).map(retries) == Some(PopTopic::RetryV2);
+    let retry_topic =
+        (is_retry_v2 && !is_retry_topic(topic)).then(|| PopTopic::RetryV2.topic(group, topic));
+    let topic = retry_topic.as_deref().unwrap_or(topic);
     let Some(config) = door.set.state().topic(topic) else {
         let remark = format!("topic[{topic}] not exist");
         return Err(Refusal::new(Reason::NoTopic, remark));

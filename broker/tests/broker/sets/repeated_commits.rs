@@ -54,3 +54,20 @@ async fn twins_that_are_committed_at_the_same_moment_are_delivered_once() {
     delivered.sort();
     assert_eq!(delivered, ids);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_that_waits_for_its_twin_is_not_overtaken() {
+    let process = Process::start(&["a", "b"], |_| {}).await;
+    let (first, second) = (process.admin("a"), process.admin("b"));
+    for client in [&first, &second] {
+        put(client, "+duplicate.window=600").await;
+    }
+    let of =
+        |id| half("T", id).properties(&[("TRAN_MSG", "true"), ("PGROUP", "PG"), ("UNIQ_KEY", id)]);
+    send_half(&first, &of("1")).await;
+    let one = send_half(&second, &of("1")).await;
+    let other = send_half(&second, &of("2")).await;
+    let ends = tokio::join!(biased; end(&second, one, "8"), end(&second, other, "8"));
+    assert_eq!((ends.0.code, ends.1.code), (0, 0));
+    assert_eq!(bodies(&second).await, ["1", "2"]);
+}
