@@ -53,7 +53,9 @@ fn run(args: &Args) -> anyhow::Result<()> {
     let (mut given, ignored) = arguments::settings(&args.settings);
     refuse_stray_words(&args.settings).map_err(anyhow::Error::msg)?;
     let java = JavaSecurity::read().map_err(anyhow::Error::msg)?;
-    given.extend(java.demands());
+    // A name server calls nobody, so the options for clients ask nothing of it.
+    let demands = java.demands().into_iter();
+    given.extend(demands.filter(|(key, _)| key.starts_with("tls.server.")));
     let file = args.config_file.as_deref();
     let (config, mut doubts) = NamesrvConfig::read_over(&java.settings, file, &given)?;
     doubts.extend(ignored);
