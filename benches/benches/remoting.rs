@@ -14,7 +14,7 @@ use raftmq_remoting::signature::{Credentials, Key};
 use raftmq_remoting::{ByteStr, RemotingCommand, SerializeType, request_code};
 
 /// The broker's own, which is no part of its interface; it knows nothing but tags.
-#[path = "../../broker/src/filter/tags.rs"]
+#[path = "../../broker/core/src/filter/tags.rs"]
 #[allow(dead_code, unused_imports)]
 mod tag_filter;
 

@@ -1,4 +1,4 @@
-//! Puts the console's pages, everything under `console/`, into the program: compressed, with a tag that changes with the
+//! Puts the console's pages, everything under `web/`, into the program: compressed, with a tag that changes with the
 //! content.
 
 use std::collections::hash_map::DefaultHasher;
@@ -30,13 +30,13 @@ fn files(dir: &Path, all: &mut Vec<PathBuf>) -> io::Result<()> {
 }
 
 fn main() -> io::Result<()> {
-    let root = Path::new("console");
+    let root = Path::new("web");
     let out = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
     println!("cargo::rerun-if-changed=build.rs");
     let mut all = Vec::new();
     // Cargo would run this each time for a folder that is not there.
     if root.is_dir() {
-        println!("cargo::rerun-if-changed=console");
+        println!("cargo::rerun-if-changed=web");
         files(root, &mut all)?;
     }
     all.sort();

@@ -1,51 +1,32 @@
-//! The broker: it serves RocketMQ clients from a replicated broker set.
+//! The broker process: it serves RocketMQ clients from replicated broker sets.
 //!
-//! Floors, from the top. Imports run down only:
+//! Layers, from the top. Imports run down only, and the services are in `raftmq-broker-core` below all of them:
 //!
-//! | floor | its work | does not know |
+//! | layer | its job | does not know |
 //! |---|---|---|
 //! | [`node`] | a process with several sets | what is in a set |
 //! | [`replica`] | starts and stops the broker of one set; the only place that knows all its parts | |
-//! | [`door`] | bytes ↔ typed requests and outcomes, codes, forwarding, the waiting room | rules of delivery |
-//! | `admin`, `produce`, `retention`, `transaction`, `consume`, `schedule`, `clients`, `access`, `attach` | the services: rules, each with its own state | sockets, codes, protocols |
-//! | [`set`] | one replica of one broker set: its log and state, settings in force, registration | clients |
-//! | `stats`, [`filter`], [`message`], `names`, [`config`], … | functions and state that belong to no set | the set |
+//! | [`remoting`], [`grpc`], [`http`] | bytes ↔ typed requests and outcomes, response codes, forwarding | rules of delivery, each other |
+//! | [`listener`] | ports and connections | protocols |
+//! | [`services`] | the services of one set, as all protocols share them | protocols |
 //!
 //! Invariants: handlers never block. Every queue and table is bounded. Each successful answer to a send stands for one stored message. Consumers see
 //! committed messages only.
 
-#[doc(hidden)]
-pub mod access;
-mod admin;
-mod attach;
-mod clients;
-pub mod config;
-mod consume;
-pub mod container;
-pub mod door;
-mod error;
-mod failure;
-#[doc(hidden)]
-pub mod filter;
-#[doc(hidden)]
-pub mod message;
-mod names;
+pub mod grpc;
+pub mod http;
+pub mod listener;
 pub mod node;
-mod produce;
-mod random;
+mod released;
+pub mod remoting;
 pub mod replica;
-mod retention;
-mod schedule;
-pub mod set;
-mod stats;
-mod task;
-mod transaction;
+pub mod services;
 
-pub use config::Config;
-pub use error::BrokerError;
-/// The released name of [`replica`].
+pub use raftmq_broker_core::config::{self, Config};
+pub use raftmq_broker_core::container;
+pub use raftmq_broker_core::error::BrokerError;
 #[doc(hidden)]
-pub use replica as process;
+pub use released::*;
 pub use replica::{Founding, LostLogEnd, Service, exit};
 
 #[cfg(test)]

@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
+use raftmq_broker_core::config::Config;
+use raftmq_broker_core::stats::explained::METRICS;
 use raftmq_namesrv::NamesrvConfig;
 use raftmq_remoting::codes::request;
 use raftmq_server::settings::Row;
 
-use crate::config::Config;
-use crate::door::remoting::requests::REQUESTS;
-use crate::stats::explained::METRICS;
+use crate::remoting::requests::REQUESTS;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -44,7 +44,9 @@ fn sources(dir: &Path, all: &mut String) {
 
 fn own_sources() -> String {
     let mut all = String::new();
-    sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut all);
+    for dir in ["broker/src", "broker/core/src", "broker/console/src"] {
+        sources(&root().join(dir), &mut all);
+    }
     all
 }
 

@@ -52,5 +52,5 @@ export default [
       ],
     },
   },
-  { files: ['**/broker/console/**/*.js'], ...ours, rules: { 'console/texts': 'error' } },
+  { files: ['**/broker/console/web/**/*.js'], ...ours, rules: { 'console/texts': 'error' } },
 ];

@@ -12,7 +12,7 @@ import org.apache.rocketmq.filter.expression.EvaluationContext;
 import org.apache.rocketmq.filter.parser.SelectorParser;
 
 /**
- * Random SQL92 expressions, random properties, and what RocketMQ's own evaluator makes of them, for broker/src/filter/sql/golden.txt. A line
+ * Random SQL92 expressions, random properties, and what RocketMQ's own evaluator makes of them, for broker/core/src/filter/sql/golden.txt. A line
  * is a letter, a tab, the properties the expression names, a tab, the expression. T, F, N (null), E (the evaluation fails), X (refused).
  * Properties are NAME=VALUE with {@code &} between them; what is no letter, digit, dot or sign stands in them as %XX of its UTF-8 bytes.
  *

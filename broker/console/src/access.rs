@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::admin::audit::{AskAudit, AuditView};
+use raftmq_broker_core::admin::views::values::answers;
 use futures_util::future::join_all;
 use raftmq_remoting::body::{AccessExplained, AclInfo, UserInfo};
 use raftmq_remoting::codes::request;
@@ -16,8 +18,6 @@ use super::asked::{Asked, List, MissingSet, Reply};
 use super::each::ask_each;
 use super::reply::Problem;
 use super::sets::SetLine;
-use crate::admin::audit::{AskAudit, AuditView};
-use crate::admin::values::answers;
 
 answers! {
     /// A user.

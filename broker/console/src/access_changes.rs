@@ -1,5 +1,7 @@
 //! Changes of users and policies. They are made in all sets, so that these stay the same.
 
+use raftmq_broker_core::access::policy::{Policies, ResourcePattern};
+use raftmq_broker_core::admin::views::values::{Text, requests};
 use raftmq_remoting::body::{AclInfo, PolicyEntryInfo, PolicyInfo, UserInfo};
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
@@ -11,8 +13,6 @@ use super::asked::{Asked, Reply};
 use super::changes::{self, ChangedValue, Undo, difference};
 use super::reply::Problem;
 use super::{SLOW_ANSWER, encoded};
-use crate::access::policy::{Policies, ResourcePattern};
-use crate::admin::values::{Text, requests};
 
 /// Stands for a new password in a preview.
 const HIDDEN: &str = "…";

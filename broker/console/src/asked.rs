@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use raftmq_broker_core::admin::views::values::{Big, Schemas, Shape, answers, object};
 use hyper::body::Bytes;
 use hyper::header::HeaderMap;
 use percent_encoding::percent_decode_str;
@@ -13,7 +14,6 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use super::Console;
 use super::reply::{self, Problem};
 use super::sessions::Viewer;
-use crate::admin::values::{Big, Schemas, Shape, answers, object};
 
 /// Rows in one answer.
 const MAX_ROWS: usize = 500;

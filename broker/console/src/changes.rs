@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use raftmq_broker_core::admin::views::question::Question;
+use raftmq_broker_core::admin::views::values::{Text, answers};
 use hyper::StatusCode;
 use hyper::header::IF_NONE_MATCH;
 use raftmq_client::admin::{Responses, send_each};
@@ -13,8 +15,6 @@ use super::asked::{Asked, Reply};
 use super::reply::Problem;
 pub use super::sets::CHANGE_TIME;
 use super::sets::SetLine;
-use crate::admin::question::Question;
-use crate::admin::values::{Text, answers};
 
 answers! {
     /// One thing that changes.

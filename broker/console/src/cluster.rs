@@ -1,5 +1,7 @@
 //! The cluster's page: sets, replicas and elections, and one sentence on top of all pages.
 
+use raftmq_broker_core::admin::replica::{AskReplica, DiskSpace, FollowedBroker, LeaderElected, ReplicaFacts};
+use raftmq_broker_core::admin::views::values::{Big, Known, Maybe, Text, answers};
 use futures_util::future::join_all;
 use raftmq_client::admin::health::spare_voters;
 use raftmq_client::admin::members::{leader, newer_version};
@@ -16,8 +18,6 @@ use super::reply::Problem;
 use super::sessions::Viewer;
 use super::sets::SetLine;
 use super::{ANSWER, Console, health};
-use crate::admin::replica::{AskReplica, DiskSpace, FollowedBroker, LeaderElected, ReplicaFacts};
-use crate::admin::values::{Big, Known, Maybe, Text, answers};
 
 answers! {
     /// A sentence about something that is wrong.

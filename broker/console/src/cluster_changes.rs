@@ -1,5 +1,6 @@
 //! Changes of sets: who leads, who belongs to a set, and emptying a machine.
 
+use raftmq_broker_core::admin::views::values::{Text, requests};
 use raftmq_client::admin::members::{self, Quorum};
 use raftmq_remoting::body::{ProcessStatus, RaftReplica, RaftStatus};
 use raftmq_remoting::codes::request;
@@ -18,7 +19,6 @@ use super::changes::{self, ChangedValue, difference};
 use super::cluster::status;
 use super::reply::Problem;
 use super::sets::SetLine;
-use crate::admin::values::{Text, requests};
 
 /// Time for a change of a set's members or of its leader.
 const CHANGE_TIME: Duration = Duration::from_secs(20);

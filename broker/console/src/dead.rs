@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use raftmq_broker_core::admin::views::details::AskDetails;
+use raftmq_broker_core::admin::views::values::{Big, Known, Maybe, answers};
 use base64::Engine as _;
 use futures_util::stream;
 use http_body_util::{BodyExt, StreamBody};
@@ -15,8 +17,6 @@ use super::asked::{Asked, List, Reply};
 use super::merged::OF_LISTS;
 use super::messages::{Found, browse, read};
 use super::reply::{self, Problem};
-use crate::admin::details::AskDetails;
-use crate::admin::values::{Big, Known, Maybe, answers};
 
 /// Messages in one file.
 const MAX_EXPORTED: usize = 100_000;

@@ -1,13 +1,13 @@
 //! Times and sizes in the rows of lists. The sets read them from their disks, for the shown rows alone.
 
+use raftmq_broker_core::admin::views::details::{AskDetails, Details};
+use raftmq_broker_core::admin::views::values::{Known, Maybe};
 use futures_util::future::join_all;
 
 use super::asked::Asked;
 use super::reply::Problem;
 use super::sets::At;
 use super::{ANSWER, Console};
-use crate::admin::details::{AskDetails, Details};
-use crate::admin::values::{Known, Maybe};
 
 /// The answers of all sets. Rows have their place in the question.
 pub struct RowDetails(Vec<Result<Details, Problem>>);

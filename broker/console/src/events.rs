@@ -8,6 +8,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use raftmq_broker_core::task::boxed;
 use futures_util::stream;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::Response;
@@ -24,7 +25,6 @@ use super::asked::{List, Reply};
 use super::cluster::{self, Overview, SetView};
 use super::reply::{self, Problem};
 use super::sessions::{Viewer, ViewerKey};
-use crate::task::boxed;
 
 /// Time between two frames.
 const PERIOD: Duration = Duration::from_secs(1);

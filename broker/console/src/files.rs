@@ -1,9 +1,10 @@
-//! The pages. `build.rs` puts everything under `broker/console/` into the program, compressed. With `consoleDir` they are
+//! The pages. `build.rs` puts everything under `broker/console/web/` into the program, compressed. With `consoleDir` they are
 //! read from a folder at each request, while somebody works on them.
 
 use std::io::Read;
 use std::path::{Component, Path, PathBuf};
 
+use raftmq_broker_core::set::blocking;
 use flate2::read::GzDecoder;
 use hyper::body::Bytes;
 use hyper::header::{
@@ -14,7 +15,6 @@ use hyper::{Method, StatusCode};
 use super::Console;
 use super::asked::{Reply, decoded};
 use super::reply::{self, Problem};
-use crate::set::blocking;
 
 /// The largest file in `consoleDir`, bytes.
 const MAX_FILE: u64 = 8 << 20;

@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use raftmq_broker_core::admin::views::group_view::AskGroup;
+use raftmq_broker_core::admin::offsets::{AskReset, QueueTarget, Target};
+use raftmq_broker_core::admin::views::values::{Big, Maybe, Schemas, Shape, Text, answers, requests};
 use raftmq_client::admin::changes::{Change, delete_group, put_group, reset_offsets};
 use raftmq_remoting::body::SubscriptionGroupConfig;
 use raftmq_remoting::header::ResetOffsetRequestHeader;
@@ -13,9 +16,6 @@ use super::asked::{Asked, Reply};
 use super::changes::{self, CHANGE_TIME, ChangedValue, Undo, difference, differences};
 use super::reply::Problem;
 use super::sets::{At, SetLine};
-use crate::admin::group_view::AskGroup;
-use crate::admin::offsets::{AskReset, QueueTarget, Target};
-use crate::admin::values::{Big, Maybe, Schemas, Shape, Text, answers, requests};
 
 requests! {
     /// What a request changes. Missing fields stay as they are.

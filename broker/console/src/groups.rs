@@ -3,6 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use raftmq_broker_core::admin::views::board::GroupNumbers;
+use raftmq_broker_core::admin::views::details::AskDetails;
+use raftmq_broker_core::admin::views::group_view::{AskGroup, GroupEvent, GroupHere, GroupMember, GroupQueue, GroupSettings};
+use raftmq_broker_core::admin::views::values::{Big, Known, Maybe, answers};
+use raftmq_broker_core::names;
 use raftmq_remoting::clock::machine_ms;
 
 use super::asked::{Asked, MissingSet, Reply};
@@ -11,13 +16,6 @@ use super::merged::{Group, Merged, OF_LISTS};
 use super::ordered::{self, Number};
 use super::reply::Problem;
 use super::sets::SetLine;
-use crate::admin::board::GroupNumbers;
-use crate::admin::details::AskDetails;
-use crate::admin::group_view::{
-    AskGroup, GroupEvent, GroupHere, GroupMember, GroupQueue, GroupSettings,
-};
-use crate::admin::values::{Big, Known, Maybe, answers};
-use crate::names;
 
 /// Events of a group in an answer.
 const SHOWN_EVENTS: usize = 100;

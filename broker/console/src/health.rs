@@ -1,12 +1,12 @@
 //! The findings about the cluster's health as the first page shows them, and what one more failure would cost.
 
+use raftmq_broker_core::admin::replica::ReplicaFacts;
+use raftmq_broker_core::admin::views::values::Text;
 use raftmq_client::admin::health::{self, Finding, Level, SetState, StoreState, spare_voters};
 use raftmq_remoting::body::TieredStatus;
 
 use super::asked::MissingSet;
 use super::cluster::{Told, Trouble};
-use crate::admin::replica::ReplicaFacts;
-use crate::admin::values::Text;
 
 const GOOD: &str = "good";
 const WARNING: &str = "warning";

@@ -6,6 +6,9 @@
 
 use std::collections::BTreeMap;
 
+use raftmq_broker_core::admin::views::lags::{self, AskLags};
+use raftmq_broker_core::admin::replica::{AskCourse, CoursePoint};
+use raftmq_broker_core::admin::views::values::{Big, Known, answers};
 use futures_util::future::join_all;
 use raftmq_remoting::clock::machine_ms;
 
@@ -13,9 +16,6 @@ use super::ANSWER;
 use super::asked::{Asked, Reply};
 use super::cluster;
 use super::reply::Problem;
-use crate::admin::lags::{self, AskLags};
-use crate::admin::replica::{AskCourse, CoursePoint};
-use crate::admin::values::{Big, Known, answers};
 
 /// Time between two points, ms.
 const STEP: i64 = 10_000;

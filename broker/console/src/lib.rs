@@ -56,6 +56,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_broker_core::access::audit::shortened;
+use raftmq_broker_core::config::Config;
+use raftmq_broker_core::forward::siblings::Siblings;
+use raftmq_broker_core::error::BrokerError;
+use raftmq_broker_core::task::boxed;
 use hyper::body::Incoming;
 use hyper::header::{ALLOW, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use hyper::{Method, Request, Response, StatusCode};
@@ -74,11 +79,6 @@ use self::merged::Copies;
 use self::reply::{Answer, Problem};
 use self::sessions::{Sessions, User, Viewer, basic};
 use self::sets::OwnSet;
-use crate::access::audit::shortened;
-use crate::config::Config;
-use crate::door::siblings::Siblings;
-use crate::error::BrokerError;
-use crate::task::boxed;
 
 /// Time for the answer of a replica. A later answer counts as unknown.
 const ANSWER: Duration = Duration::from_millis(1_500);

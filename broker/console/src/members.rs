@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use raftmq_broker_core::admin::views::group_view::AskGroup;
+use raftmq_broker_core::admin::views::topic_view::{AskProducers, ProducerSeen};
+use raftmq_broker_core::admin::views::values::{Big, answers};
 use futures_util::future::join_all;
 use raftmq_remoting::body::ConsumerRunningInfo;
 use raftmq_remoting::codes::request;
@@ -18,9 +21,6 @@ use super::messages::SetAndPosition;
 use super::reply::Problem;
 use super::sets::{At, SetLine};
 use super::{ANSWER, SLOW_ANSWER, messages};
-use crate::admin::group_view::AskGroup;
-use crate::admin::topic_view::{AskProducers, ProducerSeen};
-use crate::admin::values::{Big, answers};
 
 /// Consumers that one request asks for their queues.
 const MAX_ASKED: usize = 64;

@@ -7,6 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use raftmq_broker_core::admin::views::board::{AskBoard, Board, GroupNumbers, TopicKind, TopicNumbers};
+use raftmq_broker_core::admin::views::values::{Big, Known};
+use raftmq_broker_core::names;
 use parking_lot::Mutex as Lock;
 use tokio::sync::Mutex;
 
@@ -16,9 +19,6 @@ use super::each::ask_each;
 use super::reply::Problem;
 use super::sessions::{Viewer, ViewerKey};
 use super::sets::SetLine;
-use crate::admin::board::{AskBoard, Board, GroupNumbers, TopicKind, TopicNumbers};
-use crate::admin::values::{Big, Known};
-use crate::names;
 
 /// How old the copy for a list may be.
 pub const OF_LISTS: Duration = Duration::from_millis(1_000);

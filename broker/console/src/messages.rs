@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use raftmq_broker_core::admin::views::life::AskLife;
+use raftmq_broker_core::admin::messages::{AskBrowse, AskKeyed, AskMessage, MessageRow, MessageView, QueuePart};
+use raftmq_broker_core::admin::views::values::{Big, Maybe, answers, requests};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use hyper::StatusCode;
@@ -15,9 +18,6 @@ use super::asked::{Asked, MissingSet, Query, Reply};
 use super::each::ask_each;
 use super::reply::{self, Problem};
 use super::sets::{At, SetLine};
-use crate::admin::life::AskLife;
-use crate::admin::messages::{AskBrowse, AskKeyed, AskMessage, MessageRow, MessageView, QueuePart};
-use crate::admin::values::{Big, Maybe, answers, requests};
 
 /// Messages in one answer.
 const MAX_MESSAGES: usize = 100;

@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::admin::views::pending::{AskFlying, AskHalves, AskPending, AskTimers, FlyingRow, HalfRow, PendingHere, TimerRow};
+use raftmq_broker_core::admin::views::question::Question;
+use raftmq_broker_core::admin::views::values::{Big, Known, Maybe, Shape, answers};
+use raftmq_broker_core::schedule::recall;
 use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
@@ -16,12 +20,6 @@ use super::each::{Parts, ask_each};
 use super::messages::read;
 use super::reply::Problem;
 use super::sets::{At, SetLine};
-use crate::admin::pending::{
-    AskFlying, AskHalves, AskPending, AskTimers, FlyingRow, HalfRow, PendingHere, TimerRow,
-};
-use crate::admin::question::Question;
-use crate::admin::values::{Big, Known, Maybe, Shape, answers};
-use crate::schedule::recall;
 
 answers! {
     /// Delayed messages.
@@ -66,7 +64,7 @@ pub struct Rows<T> {
 }
 
 impl<T: Shape> Shape for Rows<T> {
-    fn shape(all: &mut crate::admin::values::Schemas) -> serde_json::Value {
+    fn shape(all: &mut raftmq_broker_core::admin::views::values::Schemas) -> serde_json::Value {
         let items = Vec::<T>::shape(all);
         serde_json::json!({"type": "object", "properties": {
             "items": items,

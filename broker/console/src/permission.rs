@@ -3,13 +3,13 @@
 //! They protect nothing: every set checks every request. They give the status 403 where the refusals of the sets would look
 //! like an outage, an empty list or a missing topic.
 
+use raftmq_broker_core::access::policy::{Action, Resource, ResourceKind};
+use raftmq_broker_core::access::{RequestName, Requester};
 use raftmq_remoting::codes::request;
 
 use super::Console;
 use super::reply::Problem;
 use super::sessions::Viewer;
-use crate::access::policy::{Action, Resource, ResourceKind};
-use crate::access::{RequestName, Requester};
 
 /// The routes that add up what all sets say about the whole cluster, and leave out a set that says nothing.
 pub const ABOUT_THE_CLUSTER: [&str; 7] = [

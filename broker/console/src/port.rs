@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_broker_core::task::boxed;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Body, Bytes, Incoming};
 use hyper::server::conn::http1;
@@ -20,7 +21,6 @@ use tokio::time::timeout;
 use super::Console;
 use super::connections::{Connection, Connections};
 use super::reply::{Answer, Problem};
-use crate::task::boxed;
 
 /// How long a request's head may take to arrive, and how long an idle connection stays open.
 const MAX_SILENCE: Duration = Duration::from_secs(30);

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use raftmq_broker_core::admin::resend::{Job, JobState, MAX_PER_SECOND, ResendRequest, ResendResponse, Selection};
+use raftmq_broker_core::admin::views::values::{Big, answers, requests};
 use futures_util::future::join_all;
 use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::codes::request;
@@ -15,10 +17,6 @@ use super::each::ask_each;
 use super::messages::SetAndPosition;
 use super::reply::Problem;
 use super::sets::SetLine;
-use crate::admin::resend::{
-    Job, JobState, MAX_PER_SECOND, ResendRequest, ResendResponse, Selection,
-};
-use crate::admin::values::{Big, answers, requests};
 
 const DEFAULT_PER_SECOND: u32 = 100;
 

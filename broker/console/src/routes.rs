@@ -4,6 +4,13 @@ mod openapi;
 
 use std::pin::Pin;
 
+use raftmq_broker_core::admin::audit::AuditView;
+use raftmq_broker_core::admin::views::life::Life;
+use raftmq_broker_core::admin::messages::MessageView;
+use raftmq_broker_core::admin::views::pending::{FlyingRow, HalfRow, TimerRow};
+use raftmq_broker_core::admin::views::settings_view::SettingView;
+use raftmq_broker_core::admin::views::topic_view::ProducerSeen;
+use raftmq_broker_core::admin::views::values::{Schemas, Shape};
 use hyper::Method;
 use serde_json::Value;
 
@@ -14,13 +21,6 @@ use super::{
     access, access_changes, cluster, cluster_changes, dead, group_changes, groups, history,
     members, messages, pending, resend, sending, session, settings, topic_changes, topics,
 };
-use crate::admin::audit::AuditView;
-use crate::admin::life::Life;
-use crate::admin::messages::MessageView;
-use crate::admin::pending::{FlyingRow, HalfRow, TimerRow};
-use crate::admin::settings_view::SettingView;
-use crate::admin::topic_view::ProducerSeen;
-use crate::admin::values::{Schemas, Shape};
 pub use openapi::openapi;
 
 /// All routes begin with this.
@@ -128,7 +128,7 @@ pub static ROUTES: &[Route] = &[
     route!(GET "/history", history::History, history::last_hour, "Messages a second in the last hour."),
     route!(GET "/sets", List<cluster::SetView>, cluster::sets, "All broker sets with their replicas."),
     route!(GET "/sets/{set}", cluster::SetView, cluster::set, "One broker set."),
-    route!(GET "/elections", List<crate::admin::replica::LeaderElected>, cluster::elections, "Changes of leaders, the newest first.",
+    route!(GET "/elections", List<raftmq_broker_core::admin::replica::LeaderElected>, cluster::elections, "Changes of leaders, the newest first.",
         "set": "only of this set"),
     route!(POST "/sets/{set}/transfer", Done, cluster_changes::transfer, "Makes another replica the leader.", "preview": "true: changes nothing")
         .body::<cluster_changes::To>(),

@@ -3,6 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use raftmq_broker_core::admin::messages::MessageView;
+use raftmq_broker_core::admin::resend::{OF_DELIVERY, ResendRequest};
+use raftmq_broker_core::admin::views::values::{Big, answers, requests};
+use raftmq_broker_core::random::random_below;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use raftmq_remoting::clock::machine_ms;
@@ -18,10 +22,6 @@ use super::merged::{Merged, OF_LISTS};
 use super::messages::{SetAndPosition, read};
 use super::reply::Problem;
 use super::resend;
-use crate::admin::messages::MessageView;
-use crate::admin::resend::{OF_DELIVERY, ResendRequest};
-use crate::admin::values::{Big, answers, requests};
-use crate::random::random_below;
 
 /// Messages that one request sends again.
 const MAX_AGAIN: usize = 100;

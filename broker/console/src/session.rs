@@ -1,5 +1,6 @@
 //! Logging in and out, and what the viewer may do.
 
+use raftmq_broker_core::admin::views::values::{Big, Text, answers, requests};
 use hyper::StatusCode;
 use hyper::header::{HeaderMap, HeaderValue, ORIGIN, SET_COOKIE};
 use raftmq_remoting::program_version;
@@ -8,7 +9,6 @@ use super::asked::{Asked, Reply};
 use super::reply::{self, Problem};
 use super::sessions::{User, Viewer};
 use super::{Console, MayChange};
-use crate::admin::values::{Big, Text, answers, requests};
 
 answers! {
     /// The viewer.

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
+use raftmq_broker_core::access::PasswordProof;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use hyper::header::{AUTHORIZATION, COOKIE, HeaderMap};
@@ -16,7 +17,6 @@ use raftmq_remoting::signature::Credentials;
 use ring::rand::{SecureRandom, SystemRandom};
 
 use super::reply::Problem;
-use crate::access::PasswordProof;
 
 /// How long a session lives.
 const LIFE: Duration = Duration::from_secs(12 * 3600);

@@ -7,6 +7,12 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_broker_core::access::Access;
+use raftmq_broker_core::admin::views::question::{self, Question};
+use raftmq_broker_core::forward::hop;
+use raftmq_broker_core::forward::peer_connector::peer_connector;
+use raftmq_broker_core::forward::routes::Routes;
+use raftmq_broker_core::set::BrokerSet;
 use raftmq_client::ClientError;
 use raftmq_client::admin::{self, Call, Transport};
 use raftmq_raft::PeerSecret;
@@ -21,12 +27,6 @@ use super::asked::{Asked, MissingSet};
 use super::reply::Problem;
 use super::sessions::Viewer;
 use super::{ANSWER, SLOW_ANSWER};
-use crate::access::Access;
-use crate::admin::question::{self, Question};
-use crate::door::hop;
-use crate::door::peer_connector::peer_connector;
-use crate::door::routes::Routes;
-use crate::set::BrokerSet;
 
 /// Bytes that a request or an answer in the pipe may be ahead of its reader.
 const PIPE: usize = 256 << 10;

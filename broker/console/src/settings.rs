@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use raftmq_broker_core::admin::views::settings_view::AskSettings;
+use raftmq_broker_core::admin::views::values::{Big, answers, requests};
+use raftmq_broker_core::config::Config;
 use raftmq_client::admin::changes::update_settings;
 use raftmq_remoting::codes::request;
 use serde_json::{Value, json};
@@ -11,9 +14,6 @@ use super::asked::{Asked, List, Reply};
 use super::changes::{self, Undo, difference};
 use super::reply::Problem;
 use super::sets::At;
-use crate::admin::settings_view::AskSettings;
-use crate::admin::values::{Big, answers, requests};
-use crate::config::Config;
 
 /// GET /settings
 pub async fn list(asked: Asked) -> Result<Reply, Problem> {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use raftmq_broker_core::admin::views::topic_view::{AskTopic, perm_name, type_of};
+use raftmq_broker_core::admin::views::values::{Text, requests};
 use raftmq_client::admin::changes::{Change, TopicOutcome, delete_topic, put_topic};
 use raftmq_remoting::body::{DUPLICATE_WINDOW, TopicConfig};
 use raftmq_remoting::message::perm;
@@ -11,8 +13,6 @@ use super::asked::{Asked, Reply};
 use super::changes::{self, ChangedValue, Undo, difference, differences};
 use super::merged::OF_LISTS;
 use super::reply::Problem;
-use crate::admin::topic_view::{AskTopic, perm_name, type_of};
-use crate::admin::values::{Text, requests};
 
 requests! {
     /// What a request changes. Missing fields stay as they are.

@@ -3,6 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use raftmq_broker_core::admin::views::board::TopicKind;
+use raftmq_broker_core::admin::views::details::AskDetails;
+use raftmq_broker_core::admin::views::topic_view::{AskTopic, ProducerSeen, TopicGroup, TopicHere, TopicQueue, TopicSettings};
+use raftmq_broker_core::admin::views::values::{Big, Known, Maybe, answers};
 use futures_util::future::join_all;
 use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::message::perm;
@@ -15,12 +19,6 @@ use super::ordered::{self, Number};
 use super::reply::Problem;
 use super::sessions::Viewer;
 use super::sets::SetLine;
-use crate::admin::board::TopicKind;
-use crate::admin::details::AskDetails;
-use crate::admin::topic_view::{
-    AskTopic, ProducerSeen, TopicGroup, TopicHere, TopicQueue, TopicSettings,
-};
-use crate::admin::values::{Big, Known, Maybe, answers};
 
 answers! {
     /// A topic of all sets. Its numbers are sums.
@@ -241,7 +239,7 @@ async fn route(line: &SetLine, viewer: &Viewer) -> RouteOfSet {
 pub fn row(merged: &Merged, topic: &Topic, span: Maybe<(i64, i64)>) -> TopicRow {
     let parts = || merged.of_topic(topic).map(|(_, numbers)| numbers);
     let all = |flag: fn(i32) -> bool| parts().any(|one| flag(one.perm));
-    let queues = |of: fn(&crate::admin::board::TopicNumbers) -> i32| {
+    let queues = |of: fn(&raftmq_broker_core::admin::views::board::TopicNumbers) -> i32| {
         parts().map(|one| of(one).max(0) as u32).sum()
     };
     TopicRow {

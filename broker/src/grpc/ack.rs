@@ -5,6 +5,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use raftmq_broker_core::consume::pop::delivery::grpc_changed_ms;
+use raftmq_broker_core::consume::pop::handle::Handle;
+use raftmq_broker_core::consume::pop::{DeadLetter, InvisibleTimeChange};
 use futures_util::future::join_all;
 use raftmq_proto::rocketmq::{
     AckMessageEntry, AckMessageRequest, AckMessageResponse, AckMessageResultEntry,
@@ -22,9 +25,6 @@ use super::message::length;
 use super::receive::bad_invisible_time;
 use super::route::{group_of, topic_of};
 use super::sets::of_handle;
-use crate::consume::pop::delivery::grpc_changed_ms;
-use crate::consume::pop::handle::Handle;
-use crate::consume::pop::{DeadLetter, InvisibleTimeChange};
 
 /// Acknowledgements in one request.
 const MAX_ACKS: usize = 4_096;

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker, ready};
 
+use raftmq_broker_core::set::BrokerSet;
 use bytes::{Buf, BytesMut};
 use futures_util::task::AtomicWaker;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::door::delegate::delegate_read;
-use crate::set::BrokerSet;
+use crate::listener::delegate::delegate_read;
 
 /// Bytes that a connection holds back. Longer writes are not delayed.
 const ROOM: usize = 16 << 10;

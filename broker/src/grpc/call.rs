@@ -1,5 +1,5 @@
 //! How a call is served: here when this replica leads, else by the leader, to which this replica forwards it. A call that finds no
-//! leader waits for one ([`crate::door::waiting_room`]).
+//! leader waits for one ([`crate::services::waiting_room`]).
 //!
 //! [`Unary`] calls have one answer. [`Listed`] calls are a consumer's polls; they may wait for messages and are answered with a list.
 
@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use raftmq_broker_core::consume::account::Account;
+use raftmq_broker_core::failure::Failure;
 use futures_util::future::Either;
 use prost::Message;
 use raftmq_proto::rocketmq::Status;
@@ -22,9 +24,7 @@ use super::GrpcDoor;
 use super::caller::{Answers, Caller, metadata_bytes};
 use super::codes::{self, Code, Refused};
 use super::permission::RequiresPermission;
-use crate::consume::account::Account;
-use crate::door::waiting_room::{self, NO_LEADER};
-use crate::failure::Failure;
+use crate::services::waiting_room::{self, NO_LEADER};
 
 /// In the status of a forwarded call: this replica did nothing, so the call may be served elsewhere.
 const NOTHING_DONE: &str = "x-raftmq-nothing-done";

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use raftmq_broker_core::access::Requester;
 use futures_util::Stream;
 use parking_lot::RwLock;
 use raftmq_proto::rocketmq::Status;
@@ -17,8 +18,7 @@ use tonic::{Extensions, Request};
 use super::GrpcDoor;
 use super::codes;
 use super::codes::Code;
-use crate::access::Requester;
-use crate::door::entrance::ConnectionOrigin;
+use crate::listener::entrance::ConnectionOrigin;
 
 /// Metadata that a replica adds when it forwards a call: a mark, the client's address, the user.
 const HOP: &str = "x-raftmq-hop";

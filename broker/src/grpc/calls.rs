@@ -28,7 +28,7 @@ use super::call::Unary;
 use super::meter::{Meter, Metered};
 use super::service::Service;
 use super::{GrpcDoor, MAX_REQUEST, ack};
-use crate::door::entrance::ConnectionOrigin;
+use crate::listener::entrance::ConnectionOrigin;
 
 /// Bytes before each message: whether it is compressed, and its length.
 const PREFIX: usize = 5;

@@ -4,6 +4,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use raftmq_broker_core::clients::HeartbeatSender;
+use raftmq_broker_core::clients::line::Line;
+use raftmq_broker_core::failure::Failure;
+use raftmq_broker_core::set::write::evidence::LocalState;
 use parking_lot::Mutex;
 use raftmq_proto::rocketmq::settings::PubSub;
 use raftmq_proto::rocketmq::{
@@ -23,10 +27,6 @@ use super::caller::Caller;
 use super::codes::{self, Code, Refused};
 use super::line::GrpcLine;
 use super::route::{group_of, topic_of};
-use crate::clients::HeartbeatSender;
-use crate::clients::line::Line;
-use crate::failure::Failure;
-use crate::set::evidence::LocalState;
 
 /// Telemetry streams of one client. It opens one to each address that it knows.
 const MAX_STREAMS: usize = 16;

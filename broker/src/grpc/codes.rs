@@ -1,11 +1,11 @@
 //! Turns the failures of services into this protocol's status codes, as RocketMQ's proxy turns a broker's response
 //! codes.
 
+use raftmq_broker_core::failure::{Failure, Reason};
+use raftmq_broker_core::set::write::evidence::Evidence;
 use raftmq_proto::rocketmq::{self, Status};
 use raftmq_raft::ProposeError;
 
-use crate::failure::{Failure, Reason};
-use crate::set::evidence::{Evidence, ServedLocally};
 
 macro_rules! error_codes {
     ($($name:ident)*) => {
@@ -25,14 +25,6 @@ error_codes! {
     MessagePropertyConflictWithType MultipleResults OffsetNotFound PayloadTooLarge SlavePersistenceTimeout TooManyRequests
     TopicNotFound Unauthorized UnrecognizedClientType Unsupported
 }
-
-// The calls that may succeed from local state. All others need a stored entry or the lease.
-impl ServedLocally for rocketmq::HeartbeatRequest {}
-impl ServedLocally for rocketmq::NotifyClientTerminationRequest {}
-impl ServedLocally for rocketmq::PullMessageRequest {}
-impl ServedLocally for rocketmq::QueryAssignmentRequest {}
-impl ServedLocally for rocketmq::QueryRouteRequest {}
-impl ServedLocally for rocketmq::telemetry_command::Command {}
 
 /// Why a call is not served.
 #[derive(Debug)]
@@ -147,7 +139,7 @@ fn not_logged(error: ProposeError) -> Refused {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::set::evidence::LocalState;
+    use raftmq_broker_core::set::write::evidence::LocalState;
 
     #[test]
     fn several_results_have_one_status() {

@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use super::GrpcDoor;
 use super::batching::BatchedWrites;
 use super::calls::Calls;
-use crate::door::entrance::GrpcConnection;
+use crate::listener::entrance::GrpcConnection;
 
 /// Calls at a time on one connection. A client with many queues waits for messages with one call for each.
 const MAX_CALLS: u32 = 4_096;

@@ -9,6 +9,8 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::forward::routes::MAX_PEERS;
+use raftmq_broker_core::task::boxed;
 use futures_util::FutureExt;
 use raftmq_proto::rocketmq::{SendMessageRequest, SendMessageResponse, Status};
 use tonic::transport::Channel;
@@ -19,9 +21,7 @@ use super::caller::{Answers, has_hopped, passed_on, passed_on_undecided};
 use super::codes::Code;
 use super::sets::OfOneSet;
 use super::{GrpcDoor, codes, home_set, message_group};
-use crate::door::entrance::ConnectionOrigin;
-use crate::door::routes::MAX_PEERS;
-use crate::task::boxed;
+use crate::listener::entrance::ConnectionOrigin;
 
 impl GrpcDoor {
     /// Answers a call with one answer.

@@ -13,6 +13,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use raftmq_broker_core::set::registration::external::directory::Directory;
+use raftmq_broker_core::task::boxed;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use raftmq_proto::rocketmq::{Address, AddressScheme, Broker, Endpoints};
@@ -23,8 +25,6 @@ use tokio::sync::Semaphore;
 
 use super::GrpcDoor;
 use super::caller::Caller;
-use crate::set::external::directory::Directory;
-use crate::task::boxed;
 
 /// Addresses in a client's request.
 const MAX_ADDRESSES: usize = 16;

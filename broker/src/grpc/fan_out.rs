@@ -7,6 +7,7 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_broker_core::task::boxed;
 use futures_util::{Stream, StreamExt};
 use raftmq_proto::rocketmq::TelemetryCommand;
 use raftmq_proto::rocketmq::telemetry_command::Command;
@@ -20,8 +21,7 @@ use super::GrpcDoor;
 use super::call::stub;
 use super::caller::{Answers, has_hopped, passed_on};
 use super::telemetry::{MAX_WAITING, PATH, ToClient, serve};
-use crate::door::entrance::ConnectionOrigin;
-use crate::task::boxed;
+use crate::listener::entrance::ConnectionOrigin;
 
 /// How often the streams to other sets are completed: after a set has ended one, or when the client has learned by now
 /// that it has one address for all.

@@ -1,4 +1,4 @@
-//! Finds the home set of a gRPC send: [`crate::door::home_set`].
+//! Finds the home set of a gRPC send: [`crate::services::home_set`].
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use super::codes::{self, Code};
 use super::dispatch::copy;
 use super::permission::RequiresPermission;
 use super::send::was_delivered;
-use crate::door::home_set::{self, Choice};
+use crate::services::home_set::{self, Choice};
 
 /// Marks a send whose home set was chosen.
 const HOME: &str = "x-raftmq-home";

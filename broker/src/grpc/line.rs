@@ -5,6 +5,10 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use raftmq_broker_core::access::Rights;
+use raftmq_broker_core::access::policy::{Action, Resource};
+use raftmq_broker_core::clients::line::{ClientQuestion, Line, Notice};
+use raftmq_broker_core::set::write::evidence::LocalState;
 use parking_lot::Mutex;
 use raftmq_proto::rocketmq::telemetry_command::Command;
 use raftmq_proto::rocketmq::{
@@ -18,10 +22,6 @@ use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::message::{DeliveryFields, resource, show};
 use super::{codes, transaction};
-use crate::access::Rights;
-use crate::access::policy::{Action, Resource};
-use crate::clients::line::{ClientQuestion, Line, Notice};
-use crate::set::evidence::LocalState;
 
 /// Commands to one client that are not answered yet.
 const MAX_ASKED: usize = 64;

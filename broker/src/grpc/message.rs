@@ -1,5 +1,9 @@
 //! Converts stored messages into messages of this protocol.
 
+use raftmq_broker_core::message::compression::{GZIP, MAX_DECOMPRESSED, decompress};
+use raftmq_broker_core::message::old_batches;
+use raftmq_broker_core::message::properties::EARLIER_TRIES;
+use raftmq_broker_core::message::tries::Tries;
 use bytes::Bytes;
 use md5::{Digest as _, Md5};
 use raftmq_proto::rocketmq::{
@@ -8,10 +12,6 @@ use raftmq_proto::rocketmq::{
 use raftmq_proto::{Duration, Timestamp};
 use raftmq_remoting::message::{StoredRecord, offset_msg_id, properties as prop, sysflag};
 
-use crate::message::compression::{GZIP, MAX_DECOMPRESSED, decompress};
-use crate::message::old_batches;
-use crate::message::properties::EARLIER_TRIES;
-use crate::message::tries::Tries;
 
 pub fn timestamp(ms: i64) -> Timestamp {
     Timestamp {

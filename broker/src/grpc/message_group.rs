@@ -4,22 +4,22 @@
 //! First the group has a set, among those that have the topic, by rendezvous hashing. So a topic that comes to one more
 //! set, or leaves one, moves only the groups of that set. Then it has a queue of that set, as in RocketMQ's proxy.
 //!
-//! The sets are stored with the topic ([`crate::set::topic_sets`]). A set that starts, has stopped or has no replica in this
+//! The sets are stored with the topic ([`raftmq_broker_core::set::topics::topic_sets`]). A set that starts, has stopped or has no replica in this
 //! process keeps its groups. Another process serves them, or they are refused.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use raftmq_broker_core::set::BrokerSet;
+use raftmq_broker_core::set::topics::fifo_sets::{self, FifoSets};
+use raftmq_broker_core::set::duplicates::home_sets::{ById, HomeSets};
+use raftmq_broker_core::set::topics::topic_sets::{Spread, weight};
 use raftmq_proto::rocketmq::Message;
 use raftmq_remoting::body::QueueData;
 use raftmq_remoting::message::java_hash;
 
 use super::GrpcDoor;
-use crate::set::BrokerSet;
-use crate::set::fifo_sets::{self, FifoSets};
-use crate::set::home_sets::{ById, HomeSets};
-use crate::set::topic_sets::{Spread, weight};
 
 /// How often a leader looks whether the topics of the sets in its process have changed.
 const LOOK: Duration = Duration::from_millis(250);

@@ -40,13 +40,13 @@ mod transaction;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use raftmq_broker_core::forward::routes::Routes;
+use raftmq_broker_core::forward::siblings::Siblings;
 use raftmq_raft::PeerSecret;
 use tokio::sync::{mpsc, watch};
 
-use super::Services;
-use super::entrance::GrpcConnection;
-use super::routes::Routes;
-use super::siblings::Siblings;
+use crate::services::Services;
+use crate::listener::entrance::GrpcConnection;
 use batching::BatchedProposals;
 use clients::Sessions;
 use endpoints::HostLookup;

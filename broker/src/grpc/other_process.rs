@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use raftmq_broker_core::forward::routes::Routes;
 use parking_lot::Mutex;
 use raftmq_proto::rocketmq::HeartbeatRequest;
 use raftmq_raft::PeerSecret;
@@ -13,7 +14,6 @@ use tonic::transport::Channel;
 
 use super::call::forward;
 use super::forward::connect;
-use crate::door::routes::Routes;
 
 /// Connections at most.
 const MAX_CONNECTIONS: usize = 256;

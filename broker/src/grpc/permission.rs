@@ -3,6 +3,9 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use raftmq_broker_core::access::policy::{Action, Resource};
+use raftmq_broker_core::access::{ClaimedIdentity, RequestName, Requester};
+use raftmq_broker_core::failure::Refusal;
 use chrono::{DateTime, NaiveDateTime, Utc};
 use raftmq_proto::rocketmq::settings::PubSub;
 use raftmq_proto::rocketmq::telemetry_command::Command;
@@ -14,9 +17,6 @@ use tonic::metadata::MetadataMap;
 use super::GrpcDoor;
 use super::caller::Caller;
 use super::codes;
-use crate::access::policy::{Action, Resource};
-use crate::access::{ClaimedIdentity, RequestName, Requester};
-use crate::failure::Refusal;
 use Action::{Pub, Sub};
 
 use super::codes::Code;

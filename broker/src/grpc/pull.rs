@@ -3,6 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_broker_core::consume::account::Account;
+use raftmq_broker_core::consume::pull::{PullRequest, PullResult, PullStatus, Selector};
+use raftmq_broker_core::consume::waiting::ConsumerRequest;
+use raftmq_broker_core::failure::Failure;
+use raftmq_broker_core::set::write::evidence::LocalState;
+use raftmq_broker_core::set::read::expiring;
 use raftmq_proto::Duration as Length;
 use raftmq_proto::rocketmq::pull_message_response::Content;
 use raftmq_proto::rocketmq::{
@@ -24,12 +30,6 @@ use super::codes::{self, Code, Refused};
 use super::message::{DeliveryFields, is_undecodable, length, millis, show};
 use super::receive::{MAX_ANSWER, WAY_BACK};
 use super::route::{group_of, topic_of};
-use crate::consume::account::Account;
-use crate::consume::pull::{PullRequest, PullResult, PullStatus, Selector};
-use crate::consume::waiting::ConsumerRequest;
-use crate::failure::Failure;
-use crate::set::evidence::LocalState;
-use crate::set::expiring;
 
 /// Messages of one answer.
 const MAX_MESSAGES: i32 = 1_024;

@@ -3,6 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_broker_core::consume::account::Account;
+use raftmq_broker_core::consume::pop::delivery::{BadInvisibleTime, grpc_invisible_ms};
+use raftmq_broker_core::consume::pop::handle::Handle;
+use raftmq_broker_core::consume::pop::{DeadLetter, MAX_MESSAGES, PopOutcome, PopPurpose, PopRequest, PoppedMessages, Pops};
+use raftmq_broker_core::consume::waiting::ConsumerRequest;
+use raftmq_broker_core::failure::Failure;
+use raftmq_broker_core::set::write::evidence::Confirmed;
 use raftmq_proto::Duration as Length;
 use raftmq_proto::rocketmq::receive_message_response::Content;
 use raftmq_proto::rocketmq::{
@@ -19,15 +26,6 @@ use super::caller::Caller;
 use super::codes::{self, Code, Refused};
 use super::message::{DeliveryFields, is_undecodable, length, show, timestamp};
 use super::route::{group_of, topic_of};
-use crate::consume::account::Account;
-use crate::consume::pop::delivery::{BadInvisibleTime, grpc_invisible_ms};
-use crate::consume::pop::handle::Handle;
-use crate::consume::pop::{
-    DeadLetter, MAX_MESSAGES, PopOutcome, PopPurpose, PopRequest, PoppedMessages, Pops,
-};
-use crate::consume::waiting::ConsumerRequest;
-use crate::failure::Failure;
-use crate::set::evidence::Confirmed;
 
 /// How long a consumer waits for a message, ms.
 const POLL_MS: std::ops::RangeInclusive<i64> = 5_000..=20_000;

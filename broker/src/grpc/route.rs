@@ -5,6 +5,10 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::forward::routes::{self, NoRoute};
+use raftmq_broker_core::names;
+use raftmq_broker_core::set::write::evidence::LocalState;
+use raftmq_broker_core::set::registration::external::directory::Directory;
 use raftmq_proto::rocketmq::{
     Assignment, Broker, Endpoints, MessageQueue, MessageType, Permission, QueryAssignmentRequest,
     QueryAssignmentResponse, QueryRouteRequest, QueryRouteResponse, Resource, Status,
@@ -18,10 +22,6 @@ use super::caller::Caller;
 use super::codes::{self, Code, Refused};
 use super::endpoints;
 use super::permission::RequiresPermission;
-use crate::door::routes::{self, NoRoute};
-use crate::names;
-use crate::set::evidence::LocalState;
-use crate::set::external::directory::Directory;
 
 /// A call that any replica answers.
 pub trait Question: RequiresPermission + Sized + Send + Sync + 'static {

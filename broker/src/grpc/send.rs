@@ -3,6 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_broker_core::failure::Failure;
+use raftmq_broker_core::message::compression::gunzip;
+use raftmq_broker_core::message::properties::DELIVERED;
+use raftmq_broker_core::produce::{Outgoing, Sent};
+use raftmq_broker_core::random::random_below;
 use futures_util::future::join_all;
 use raftmq_proto::rocketmq::{
     Encoding, Message, MessageType, RecallMessageRequest, RecallMessageResponse,
@@ -19,11 +24,6 @@ use super::codes::{self, Code, Refused};
 use super::message::{length, millis};
 use super::route::{accepted, topic_of};
 use super::{GrpcDoor, MAX_REQUEST, message_group, transaction};
-use crate::failure::Failure;
-use crate::message::compression::gunzip;
-use crate::message::properties::DELIVERED;
-use crate::produce::{Outgoing, Sent};
-use crate::random::random_below;
 
 /// Messages of one request.
 const MAX_MESSAGES: usize = 1_024;

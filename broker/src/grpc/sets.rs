@@ -15,6 +15,9 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use raftmq_broker_core::consume::pop::handle::Handle;
+use raftmq_broker_core::random::random_below;
+use raftmq_broker_core::schedule::recall;
 use raftmq_proto::rocketmq::{self as calls, MessageQueue};
 use raftmq_remoting::body::QueueData;
 use raftmq_remoting::message::perm;
@@ -22,10 +25,7 @@ use tonic::Request;
 
 use super::caller::{has_hopped, is_undecided};
 use super::{GrpcDoor, message_group, transaction};
-use crate::consume::pop::handle::Handle;
-use crate::door::entrance::ConnectionOrigin;
-use crate::random::random_below;
-use crate::schedule::recall;
+use crate::listener::entrance::ConnectionOrigin;
 
 /// A call that belongs to one set.
 pub trait OfOneSet {

@@ -7,6 +7,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use raftmq_broker_core::clients::line::Line;
+use raftmq_broker_core::set::write::evidence::LocalState;
+use raftmq_broker_core::task::boxed;
 use futures_util::StreamExt;
 use prost::Message;
 use raftmq_proto::rocketmq::telemetry_command::Command;
@@ -25,9 +28,6 @@ use super::codes::{self, Refused};
 use super::line::GrpcLine;
 use super::permission::RequiresPermission;
 use super::settings::merged;
-use crate::clients::line::Line;
-use crate::set::evidence::LocalState;
-use crate::task::boxed;
 
 pub const PATH: &str = "/apache.rocketmq.v2.MessagingService/Telemetry";
 /// Commands that wait for a client to read them.

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::transaction::TransactionEnd;
 use raftmq_proto::rocketmq::{
     EndTransactionRequest, EndTransactionResponse, Status, TransactionResolution, TransactionSource,
 };
@@ -14,7 +15,6 @@ use super::call::{Unary, outcome};
 use super::caller::Caller;
 use super::codes::{self, Code, Refused};
 use super::route::topic_of;
-use crate::transaction::TransactionEnd;
 
 /// The id of the transaction whose half message is at this position of a set's log.
 pub fn id(unique: &str, position: i64, queue_offset: i64, set: &str) -> String {

@@ -1,10 +1,10 @@
 //! Gauges of a set that follows another RocketMQ broker. Its leader reports them.
 
+use raftmq_broker_core::attach;
 use metrics::gauge;
 use raftmq_remoting::body::AttachState;
 
-use crate::attach;
-use crate::door::Services;
+use crate::services::Services;
 
 /// Sets the gauges in the recorder of this scrape.
 pub fn observe(services: &Services) {

@@ -1,13 +1,13 @@
 //! Gauges of clients, topics and groups, with RocketMQ's names.
 
+use raftmq_broker_core::clients::Clients;
+use raftmq_broker_core::names;
+use raftmq_broker_core::stats::series::MAX_SERIES;
 use metrics::gauge;
 use raftmq_remoting::body::ConsumeType;
 use raftmq_remoting::version;
 
-use crate::clients::Clients;
-use crate::door::Services;
-use crate::names;
-use crate::stats::series::MAX_SERIES;
+use crate::services::Services;
 
 /// Sets the gauges in the recorder of this scrape.
 pub fn observe(services: &Services) {

@@ -3,19 +3,19 @@
 
 use std::collections::HashMap;
 
+use raftmq_broker_core::consume::lag;
+use raftmq_broker_core::filter::MessageFilter;
+use raftmq_broker_core::names;
+use raftmq_broker_core::set::BrokerSet;
+use raftmq_broker_core::set::read::expiring::newest_cold_time;
+use raftmq_broker_core::stats::exporter::consumer_labels;
+use raftmq_broker_core::stats::series::MAX_SERIES;
 use metrics::gauge;
 use raftmq_remoting::message::StoredRecord;
 use raftmq_remoting::offset_jump;
 use raftmq_store::{OffsetCommit, StoreError};
 
-use crate::consume::lag;
-use crate::door::Services;
-use crate::filter::MessageFilter;
-use crate::names;
-use crate::set::BrokerSet;
-use crate::set::expiring::newest_cold_time;
-use crate::stats::exporter::consumer_labels;
-use crate::stats::series::MAX_SERIES;
+use crate::services::Services;
 
 /// Queue entries that are read to estimate how many messages of a range a filter wants.
 const MAX_SAMPLE: usize = 5_000;

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::set::blocking;
+use raftmq_broker_core::stats::exporter::{histogram, recorder};
 use metrics::with_local_recorder;
 
 use super::{
     attach_gauges, client_gauges, consumer_gauges, pending_gauges, raft_gauges, storage_gauges,
     tiered_gauges,
 };
-use crate::door::Services;
-use crate::set::blocking;
-use crate::stats::exporter::{histogram, recorder};
+use crate::services::Services;
 
 /// All metrics in Prometheus' text format. None: the settings switch them off. One scrape runs at a time.
 pub async fn render(services: &Arc<Services>) -> Option<String> {

@@ -22,6 +22,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_broker_core::error::BrokerError;
+use raftmq_broker_core::task::boxed;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -34,8 +36,6 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::error::BrokerError;
-use crate::task::boxed;
 use overview::Overview;
 
 /// Connections at a time. More wait to be accepted.

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use raftmq_broker_core::forward::siblings::{Entered, Siblings};
+use raftmq_broker_core::set::health;
 use parking_lot::Mutex;
 
 use super::{families, metrics};
-use crate::door::Services;
-use crate::door::siblings::{Entered, Siblings};
-use crate::set::health;
+use crate::services::Services;
 
 /// See the module's text.
 #[derive(Default)]

@@ -1,9 +1,9 @@
 //! Gauges of the replicated set. Every replica reports itself. Only the leader reports the other replicas.
 
+use raftmq_broker_core::set::BrokerSet;
 use metrics::gauge;
 use raftmq_raft::{ReplicaRole, SetStatus};
 
-use crate::set::BrokerSet;
 
 /// Sets the gauges in the recorder of this scrape.
 pub fn observe(set: &BrokerSet, status: &SetStatus) {

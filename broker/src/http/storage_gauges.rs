@@ -2,11 +2,11 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use raftmq_broker_core::set::write::disk::used_percent;
+use raftmq_broker_core::stats::exporter::STORAGE_LABELS;
 use metrics::{counter, gauge};
 
-use crate::door::Services;
-use crate::set::disk::used_percent;
-use crate::stats::exporter::STORAGE_LABELS;
+use crate::services::Services;
 
 /// Sets the gauges in the recorder of this scrape.
 pub fn observe(services: &Services) {

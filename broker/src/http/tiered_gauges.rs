@@ -1,10 +1,10 @@
 //! Metrics of the tiered store. A replica without one has none of them.
 
+use raftmq_broker_core::admin::tiered;
+use raftmq_broker_core::set::BrokerSet;
 use metrics::{counter, gauge};
 
-use crate::admin::tiered;
-use crate::door::Services;
-use crate::set::BrokerSet;
+use crate::services::Services;
 
 /// Sets the metrics in the recorder of this scrape.
 pub fn observe(services: &Services) {

@@ -48,4 +48,4 @@ macro_rules! delegate_write {
     };
 }
 
-pub(super) use {delegate_read, delegate_write};
+pub(crate) use {delegate_read, delegate_write};

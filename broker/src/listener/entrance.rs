@@ -17,6 +17,11 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use raftmq_broker_core::config::Networks;
+use raftmq_broker_core::set::quotas::Connected;
+use raftmq_broker_core::set::BrokerSet;
+use raftmq_broker_core::set::registration::external;
+use raftmq_broker_core::task::boxed;
 use parking_lot::RwLock;
 use raftmq_raft::PeerStream;
 use raftmq_remoting::logging::LogLimit;
@@ -31,10 +36,6 @@ use tokio::time::timeout;
 use super::authority::CorrectedAuthority;
 use super::delegate::{delegate_read, delegate_write};
 use super::proxy_protocol::{self, ProxyHeader};
-use crate::config::Networks;
-use crate::set::quotas::Connected;
-use crate::set::{BrokerSet, external};
-use crate::task::boxed;
 
 /// The first byte of HTTP/2: `PRI * HTTP/2.0`.
 const HTTP2: u8 = b'P';

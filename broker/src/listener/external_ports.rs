@@ -16,6 +16,12 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use raftmq_broker_core::forward::siblings::{Entered, Siblings};
+use raftmq_broker_core::config::external::nth_port;
+use raftmq_broker_core::set::BrokerSet;
+use raftmq_broker_core::set::registration::external::directory::{Directory, ask_name_servers};
+use raftmq_broker_core::set::registration::external::{is_wanted, serves};
+use raftmq_broker_core::task::boxed;
 use raftmq_remoting::client::RemotingClient;
 use raftmq_remoting::handler::{Handler, Request};
 use raftmq_remoting::logging::LogLimit;
@@ -27,13 +33,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::entrance::{Entrance, log_refusal};
 use super::relay::{self, Stop};
-use super::siblings::{Entered, Siblings};
 use super::silence::SilenceProbes;
-use crate::config::external::nth_port;
-use crate::set::BrokerSet;
-use crate::set::external::directory::{Directory, ask_name_servers};
-use crate::set::external::{is_wanted, serves};
-use crate::task::boxed;
 
 /// Connections of a process for sets that it does not serve itself. More are closed.
 const MAX_RELAYED: u32 = 4_096;

@@ -6,15 +6,15 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
+use raftmq_broker_core::error::BrokerError;
+use raftmq_broker_core::set::registration::member_name_servers::BELOW_PEER_PORT;
 use raftmq_namesrv::NamesrvConfig;
 use raftmq_remoting::settings_text::{addresses, host_and_port, is_host};
 
 use super::held::HeldSets;
 use super::survey::Survey;
 use super::{NodeSettings, directories};
-use crate::error::BrokerError;
 use crate::replica::is_here;
-use crate::set::member_name_servers::BELOW_PEER_PORT;
 
 /// Sets that one line founds: `broker-a` to `broker-z`.
 const MAX_SETS: usize = 26;

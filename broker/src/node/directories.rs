@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use raftmq_broker_core::config::Config;
+use raftmq_broker_core::error::BrokerError;
 use raftmq_raft::rescue::{Identity, OwnMembership};
 use raftmq_store::vfs::ReadOnlyFs;
 
-use crate::config::Config;
-use crate::error::BrokerError;
 
 /// Entries of a directory that are examined in a search for a set.
 const MAX_EXAMINED: usize = 1_000;

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use raftmq_broker_core::error::BrokerError;
 use raftmq_raft::rescue::JOIN_ONLY;
 use raftmq_store::refuse_foreign;
 
 use super::{NodeSettings, directories};
-use crate::error::BrokerError;
 use crate::replica::{Absence, Founding, default_name};
 
 /// How the sets start without `--bootstrap`. Each set's own settings can still forbid that it founds itself.

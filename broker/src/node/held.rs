@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use raftmq_broker_core::error::BrokerError;
 use raftmq_store::StoreError;
 use raftmq_store::vfs::{FileSystem, ReadOnlyFs, RealFs};
 use serde::{Deserialize, Serialize};
 
-use crate::error::BrokerError;
 
 const FILE: &str = "sets.json";
 /// The folder of the sets whose files do not lie directly in `storePathRootDir`.

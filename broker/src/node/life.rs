@@ -8,6 +8,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use raftmq_broker_core::error::BrokerError;
+use raftmq_broker_core::set::Place;
 use rustix::fs::{FlockOperation, flock};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -15,9 +17,7 @@ use tracing::{Instrument, Span};
 
 use super::settings::SetSettings;
 use super::{Say, SetState, Start, States, Wish};
-use crate::error::BrokerError;
 use crate::replica::{LostLogEnd, Service, Shared, exit};
-use crate::set::Place;
 
 /// First pause after a failure. Each further one is twice as long.
 const PAUSE: Duration = Duration::from_secs(1);

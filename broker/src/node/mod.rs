@@ -30,6 +30,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use raftmq_broker_core::error::BrokerError;
+use raftmq_broker_core::set::Place;
+use raftmq_broker_core::task::boxed;
 use parking_lot::Mutex;
 use raftmq_raft::environment::Environment;
 use raftmq_raft::environment::locks::EarlyLock;
@@ -38,10 +41,7 @@ use raftmq_store::sabotage::{self, Sabotage};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::error::BrokerError;
 use crate::replica::{Founding, LostLogEnd, Shared};
-use crate::set::Place;
-use crate::task::boxed;
 use life::Life;
 pub use settings::{NodeSettings, SetSettings};
 

@@ -1,11 +1,11 @@
 //! The address at which other replicas reach this process. A set that was added to the running process has it in its own
 //! `raftPeers`, in `sets.json`. That entry follows the process when the directory moves to another address.
 
+use raftmq_broker_core::config::Config;
 use raftmq_remoting::settings_text::host_and_port;
 
 use super::directories;
 use super::held::HeldSets;
-use crate::config::Config;
 
 const PEERS: &str = "raftPeers";
 

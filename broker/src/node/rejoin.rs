@@ -9,6 +9,8 @@ use std::path::Path;
 use std::sync::Weak;
 use std::time::Duration;
 
+use raftmq_broker_core::config::Config;
+use raftmq_broker_core::error::BrokerError;
 use raftmq_proto::raft::{SetMember, SetMembership};
 use raftmq_raft::rescue::Identity;
 use raftmq_remoting::settings_text::host_and_port;
@@ -17,8 +19,6 @@ use raftmq_store::vfs::ReadOnlyFs;
 use super::cluster::ClusterLine;
 use super::survey::Survey;
 use super::{Node, NodeSettings, Wish, directories, peer_address};
-use crate::config::Config;
-use crate::error::BrokerError;
 
 /// Pause between two surveys.
 const PAUSE: Duration = Duration::from_millis(500);

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use raftmq_broker_core::config::{Config, Notes, Said, is_unused};
+use raftmq_broker_core::error::BrokerError;
 use raftmq_remoting::settings_text::{Pair, trim};
 use raftmq_server::settings::asks_for_security;
 
 use super::held::{HeldSet, HeldSets};
 use super::{directories, peer_address};
-use crate::config::{Config, Notes, Said, is_unused};
-use crate::error::BrokerError;
 
 /// Sets of one process. Each has threads, files and memory of its own.
 pub const MAX_SETS: usize = 32;

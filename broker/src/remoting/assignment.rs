@@ -3,6 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use raftmq_broker_core::access::policy::{Action, Resource};
+use raftmq_broker_core::consume::assignment::{ConsumeMode, assign};
+use raftmq_broker_core::consume::pop::is_retry;
+use raftmq_broker_core::failure::{Reason, Refusal};
+use raftmq_broker_core::names;
+use raftmq_broker_core::set::topics::consume_modes;
+use raftmq_broker_core::set::write::evidence::LocalState;
+use raftmq_broker_core::task::boxed;
 use raftmq_remoting::body::{
     MessageModel, MessageQueue, MessageQueueAssignment, MessageRequestMode,
     QueryAssignmentRequestBody, QueryAssignmentResponseBody, SetMessageRequestModeRequestBody,
@@ -11,14 +19,6 @@ use raftmq_remoting::message::perm;
 
 use super::Door;
 use super::call::Call;
-use crate::access::policy::{Action, Resource};
-use crate::consume::assignment::{ConsumeMode, assign};
-use crate::consume::pop::is_retry;
-use crate::failure::{Reason, Refusal};
-use crate::names;
-use crate::set::consume_modes;
-use crate::set::evidence::LocalState;
-use crate::task::boxed;
 
 fn mode_of(door: &Door, group: &str, topic: &str) -> ConsumeMode {
     let set = door.set.consume_mode(group, topic);

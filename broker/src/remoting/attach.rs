@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::attach;
+use raftmq_broker_core::failure::{Failure, Reason, Refusal};
+use raftmq_broker_core::set::write::evidence::LocalState;
+use raftmq_broker_core::task::boxed;
 use raftmq_remoting::header::{AttachRequestHeader, AttachStatusRequestHeader};
 
 use super::Door;
 use super::call::Call;
 use super::reads::with_lease;
-use crate::attach;
-use crate::failure::{Failure, Reason, Refusal};
-use crate::set::evidence::LocalState;
-use crate::task::boxed;
 
 /// ATTACH_STATUS.
 pub fn status(door: &Arc<Door>, call: Call, local: LocalState) {

@@ -8,6 +8,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use raftmq_broker_core::access::Requester;
+use raftmq_broker_core::consume::account::{Account, Seat};
+use raftmq_broker_core::forward::hop;
+use raftmq_broker_core::set::write::evidence::Evidence;
+use raftmq_broker_core::stats::exporter::Exporter;
 use raftmq_remoting::LanguageCode;
 use raftmq_remoting::channel::Channel;
 use raftmq_remoting::codes::request;
@@ -22,11 +27,6 @@ use serde::de::DeserializeOwned;
 
 use super::large_answers::Ticket;
 use super::response::{self, Code, Response};
-use crate::access::Requester;
-use crate::consume::account::{Account, Seat};
-use crate::door::hop;
-use crate::set::evidence::Evidence;
-use crate::stats::exporter::Exporter;
 
 /// The latest deadline. Later ones would let clients fill the broker's memory with waiting requests.
 const MAX_LEFT: Duration = Duration::from_secs(120);

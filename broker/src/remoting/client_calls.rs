@@ -7,6 +7,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_broker_core::clients::Consumer;
+use raftmq_broker_core::clients::line::{ClientQuestion, Line};
+use raftmq_broker_core::consume::resets::too_old;
+use raftmq_broker_core::forward::hop;
+use raftmq_broker_core::set::write::evidence::LocalState;
+use raftmq_broker_core::task::boxed;
 use bytes::Bytes;
 use raftmq_remoting::body::GetConsumerStatusBody;
 use raftmq_remoting::channel::RemotingError;
@@ -26,12 +32,6 @@ use super::lines::RemotingLine;
 use super::reads::{Pass, in_passes, with_disk};
 use super::response::{self, Code, Response};
 use super::{Door, forward};
-use crate::clients::Consumer;
-use crate::clients::line::{ClientQuestion, Line};
-use crate::consume::resets::too_old;
-use crate::door::hop;
-use crate::set::evidence::LocalState;
-use crate::task::boxed;
 
 /// How long the broker waits for a client's answer, as in RocketMQ.
 pub const CLIENT_TIME: Duration = Duration::from_secs(10);

@@ -5,6 +5,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_broker_core::clients::lookup::Producer;
+use raftmq_broker_core::clients::lost::Sighting;
+use raftmq_broker_core::clients::sharing::Departure;
+use raftmq_broker_core::clients::{GroupName, HeartbeatSender};
+use raftmq_broker_core::filter::{BY_CLASS, MessageFilter, is_tag_type};
+use raftmq_broker_core::set::write::evidence::LocalState;
+use raftmq_broker_core::task::boxed;
 use raftmq_remoting::body::{
     CheckClientRequestBody, GetConsumerListByGroupResponseBody, HeartbeatData, ProducerTableInfo,
 };
@@ -19,13 +26,6 @@ use super::Door;
 use super::call::Call;
 use super::lines::RemotingLine;
 use super::response;
-use crate::clients::lookup::Producer;
-use crate::clients::lost::Sighting;
-use crate::clients::sharing::Departure;
-use crate::clients::{GroupName, HeartbeatSender};
-use crate::filter::{BY_CLASS, MessageFilter, is_tag_type};
-use crate::set::evidence::LocalState;
-use crate::task::boxed;
 
 /// Longest wait of a heartbeat for the leader. Clients wait 3 s for the response.
 const LEADER_TIME: Duration = Duration::from_secs(1);

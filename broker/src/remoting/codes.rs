@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::failure::{Failure, Reason};
+use raftmq_broker_core::set::write::evidence::Evidence;
+use raftmq_broker_core::task::boxed;
 use raftmq_raft::ProposeError;
 
 use super::call::{Call, OUTCOME_UNKNOWN};
 use super::response::{self, Code};
 use super::{Door, forward};
-use crate::door::waiting_room::NO_LEADER;
-use crate::failure::{Failure, Reason};
-use crate::set::evidence::Evidence;
-use crate::task::boxed;
+use crate::services::waiting_room::NO_LEADER;
 
 const DISK_FULL: &str = "service not available now: the broker's disk is full, messages are refused until there is room";
 

@@ -5,6 +5,10 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use raftmq_broker_core::access::policy::{Action, Resource};
+use raftmq_broker_core::admin::consumption::{self, OffsetCopy};
+use raftmq_broker_core::consume::give_back::{self, SentBackMessage};
+use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_remoting::body::{
     ConsumerOffsets, QueryConsumeTimeSpanBody, QueryCorrectionOffsetBody,
     QuerySubscriptionResponseBody, TopicList,
@@ -22,10 +26,6 @@ use super::call::{Call, found};
 use super::reads::{look_up, with_lease};
 use super::response;
 use super::send::max_tries;
-use crate::access::policy::{Action, Resource};
-use crate::admin::consumption::{self, OffsetCopy};
-use crate::consume::give_back::{self, SentBackMessage};
-use crate::set::evidence::LocalState;
 
 /// CONSUMER_SEND_MSG_BACK.
 pub fn give_back(door: &Arc<Door>, call: Call) {

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use raftmq_broker_core::set::{BrokerSet, settings};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
@@ -19,7 +20,6 @@ use raftmq_remoting::header::{
 };
 
 use super::{Door, external};
-use crate::set::{BrokerSet, settings};
 
 /// Time between two heartbeats of the master, and between two requests of the slave.
 const PERIOD: Duration = Duration::from_millis(500);

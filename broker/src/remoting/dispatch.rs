@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::task::boxed;
+
 use super::call::Call;
 use super::home_set::{self, Next};
 use super::permission::Permission;
 use super::requests::{self, AnswerSize, Handler, LostAnswer, RunsOn};
 use super::response;
 use super::{Door, clients, forward};
-use crate::door::home_set::Choice;
-use crate::task::boxed;
+use crate::services::home_set::Choice;
 
 impl Door {
     /// Starts a request, or starts it again after it has waited. Runs on the connection's read task, in the order of

@@ -12,6 +12,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use raftmq_broker_core::access::Requester;
+use raftmq_broker_core::forward::hop;
+use raftmq_broker_core::forward::peer_connector::peer_connector;
+use raftmq_broker_core::set::write::evidence::Evidence;
+use raftmq_broker_core::task::boxed;
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use raftmq_raft::{Member, PeerSecret};
@@ -24,12 +29,7 @@ use raftmq_remoting::message::sysflag::pull::COMMIT_OFFSET;
 use super::Door;
 use super::call::{Call, Home, OUTCOME_UNKNOWN};
 use super::response::{self, Response};
-use crate::access::Requester;
-use crate::door::hop;
-use crate::door::peer_connector::peer_connector;
-use crate::door::waiting_room::NO_LEADER;
-use crate::set::evidence::Evidence;
-use crate::task::boxed;
+use crate::services::waiting_room::NO_LEADER;
 
 /// The leader answers before the deadline that it gets. This is the time for the answer's way back.
 const WAY_BACK: Duration = Duration::from_millis(200);

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::access::policy::{Action, Resource};
+use raftmq_broker_core::admin::groups;
+use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_remoting::body::{
     DataVersion, DeleteSubscriptionGroupListRequestBody, SubscriptionGroupConfig,
     SubscriptionGroupList, SubscriptionGroupWrapper,
@@ -13,9 +16,6 @@ use raftmq_remoting::header::{
 use super::Door;
 use super::call::Call;
 use super::response;
-use crate::access::policy::{Action, Resource};
-use crate::admin::groups;
-use crate::set::evidence::LocalState;
 
 /// UPDATE_AND_CREATE_SUBSCRIPTIONGROUP.
 pub fn put(door: &Arc<Door>, call: Call) {

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::admin::replication::replication;
+use raftmq_broker_core::set::write::evidence::LocalState;
+use raftmq_broker_core::task::boxed;
+
 use super::Door;
 use super::call::Call;
-use crate::admin::replication::replication;
-use crate::set::evidence::LocalState;
-use crate::task::boxed;
 
 /// GET_BROKER_HA_STATUS.
 pub fn status(door: &Arc<Door>, call: Call, local: LocalState) {

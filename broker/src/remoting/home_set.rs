@@ -1,22 +1,22 @@
-//! Finds the home set of a remoting send: [`crate::door::home_set`].
+//! Finds the home set of a remoting send: [`crate::services::home_set`].
 //!
 //! A send that recalls a delayed message goes to the set that has the timer. That need not be the home set: the timer may be
 //! older than the attribute, have a sharding key, or lie in its next choice.
 
 use std::sync::Arc;
 
+use raftmq_broker_core::message::duplicates::checked_id;
+use raftmq_broker_core::message::properties::SendOptions;
+use raftmq_broker_core::schedule::recall::RecalledMessage;
+use raftmq_broker_core::set::duplicates::home_sets::Candidate;
+use raftmq_broker_core::set::topics::topic_sets::is_current;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::header::extra;
 use raftmq_remoting::message::{batch, properties as prop};
 
 use super::call::{Call, Home, TimerSet};
 use super::{Door, response};
-use crate::door::home_set::{self, Choice};
-use crate::message::duplicates::checked_id;
-use crate::message::properties::SendOptions;
-use crate::schedule::recall::RecalledMessage;
-use crate::set::home_sets::Candidate;
-use crate::set::topic_sets::is_current;
+use crate::services::home_set::{self, Choice};
 
 /// The result of [`choose`].
 pub enum Next {

@@ -6,6 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use raftmq_broker_core::access::policy::{Action, Resource};
+use raftmq_broker_core::access::{Requester, Rights};
+use raftmq_broker_core::clients::line::{HalfMessage, Line, Notice, OffsetReset};
+use raftmq_broker_core::forward::hop;
 use raftmq_remoting::body::{
     MessageQueue, MessageQueueForC, MessageQueueMap, ResetOffsetBody, ResetOffsetBodyForC,
 };
@@ -20,10 +24,6 @@ use raftmq_remoting::json;
 
 use super::Door;
 use super::call::canonical;
-use crate::access::policy::{Action, Resource};
-use crate::access::{Requester, Rights};
-use crate::clients::line::{HalfMessage, Line, Notice, OffsetReset};
-use crate::door::hop;
 
 /// See the module's text.
 pub struct RemotingLine {

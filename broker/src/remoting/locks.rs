@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use raftmq_broker_core::consume::locks::check_names;
+use raftmq_broker_core::failure::Refusal;
 use raftmq_remoting::body::{LockBatchRequestBody, LockBatchResponseBody};
 
 use super::Door;
 use super::call::Call;
 use super::reads::with_lease;
-use crate::consume::locks::check_names;
-use crate::failure::Refusal;
 
 fn permit(door: &Door, call: &Call, body: &LockBatchRequestBody) -> Result<(), Refusal> {
     let topics = body.mq_set.iter().map(|queue| queue.topic.as_str());

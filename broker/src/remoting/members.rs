@@ -5,6 +5,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_broker_core::set::BrokerSet;
+use raftmq_broker_core::set::write::evidence::{LocalState, MemberChange};
+use raftmq_broker_core::task::boxed;
 use raftmq_raft::{ChangeError, Member, ReplicaRole, ReplicaStatus, SetStatus};
 use raftmq_remoting::body::{RaftReplica, RaftRole, RaftStatus};
 use raftmq_remoting::header::{
@@ -16,10 +19,7 @@ use tokio::sync::Semaphore;
 use super::call::Call;
 use super::response;
 use super::{Door, forward};
-use crate::door::waiting_room::NO_LEADER;
-use crate::set::BrokerSet;
-use crate::set::evidence::{LocalState, MemberChange};
-use crate::task::boxed;
+use crate::services::waiting_room::NO_LEADER;
 
 /// The longest time for a change.
 const CHANGE_TIME: Duration = Duration::from_secs(20);

@@ -3,6 +3,9 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::admin::stored::{Mark, Search, marked};
+use raftmq_broker_core::set::write::evidence::{Confirmed, LocalState};
+use raftmq_broker_core::set::read::lookup::Matches;
 use raftmq_remoting::command::Body;
 use raftmq_remoting::header::{
     QueryMessageRequestHeader, QueryMessageResponseHeader, ViewMessageRequestHeader, extra,
@@ -15,9 +18,6 @@ use super::call::Call;
 use super::codes::code;
 use super::reads::{look_up, with_lease};
 use super::response::{self, Response};
-use crate::admin::stored::{Mark, Search, marked};
-use crate::set::evidence::{Confirmed, LocalState};
-use crate::set::lookup::Matches;
 
 /// QUERY_MESSAGE: messages with a key, a unique id or a tag, in the order in which they were stored. The leader needs
 /// its lease for this, so that every acknowledged message is found.

@@ -72,6 +72,9 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use raftmq_broker_core::forward::hop;
+use raftmq_broker_core::forward::routes::Routes;
+use raftmq_broker_core::forward::siblings::Siblings;
 use parking_lot::Mutex;
 use raftmq_raft::PeerSecret;
 use raftmq_remoting::channel::{Channel, corked};
@@ -80,10 +83,7 @@ use raftmq_remoting::command::{LanguageCode, RemotingCommand};
 use raftmq_remoting::handler::{Handler, Request};
 use raftmq_remoting::header::extra;
 
-use super::Services;
-use super::hop;
-use super::routes::Routes;
-use super::siblings::Siblings;
+use crate::services::Services;
 use call::Call;
 use forward::Forwarder;
 use large_answers::LargeAnswers;

@@ -2,6 +2,11 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::consume::resets::{self, NewOffsets, ResetRequest};
+use raftmq_broker_core::failure::Failure;
+use raftmq_broker_core::set::write::evidence::{Confirmed, MasterOrSlave};
+use raftmq_broker_core::set::read::expiring;
+use raftmq_broker_core::task::boxed;
 use raftmq_raft::Boundary;
 use raftmq_remoting::body::TopicConfig;
 use raftmq_remoting::command::LanguageCode;
@@ -21,11 +26,6 @@ use super::lines::reset_body;
 use super::reads::{with_lease, with_lease_or_as_slave};
 use super::response::{self, Response};
 use super::slave_offsets::SLAVE_APPLIED;
-use crate::consume::resets::{self, NewOffsets, ResetRequest};
-use crate::failure::Failure;
-use crate::set::evidence::{Confirmed, MasterOrSlave};
-use crate::set::expiring;
-use crate::task::boxed;
 
 /// QUERY_CONSUMER_OFFSET.
 pub fn query(door: &Arc<Door>, call: Call) {

@@ -4,17 +4,17 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::access::policy::{Action, Resource, ResourceKind};
+use raftmq_broker_core::access::{ClaimedIdentity, RequestName, Requester};
+use raftmq_broker_core::forward::hop;
+use raftmq_broker_core::failure::{Reason, Refusal};
+use raftmq_broker_core::names::RETRY_PREFIX;
+use raftmq_broker_core::set::registration::find_set::{self, OF_RAFTMQ};
 use raftmq_remoting::codes::request;
 use raftmq_remoting::header::extra;
 
 use super::Door;
 use super::call::Call;
-use crate::access::policy::{Action, Resource, ResourceKind};
-use crate::access::{ClaimedIdentity, RequestName, Requester};
-use crate::door::hop;
-use crate::failure::{Reason, Refusal};
-use crate::names::RETRY_PREFIX;
-use crate::set::find_set::{self, OF_RAFTMQ};
 use Action::{Create, Delete, Pub, Sub, Update};
 
 /// A header field that names topics or groups.

@@ -8,6 +8,15 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_broker_core::consume::pop::delivery::remoting_invisible_ms;
+use raftmq_broker_core::consume::pop::handle::{Handle, IN_ORDER, REVIVE_QUEUE, mark, retries};
+use raftmq_broker_core::consume::pop::{InvisibleTimeChange, PopOutcome, PopPurpose, PopRequest, PoppedMessages, PoppedPart, pop_id};
+use raftmq_broker_core::consume::waiting::ConsumerRequest;
+use raftmq_broker_core::failure::{Failure, Reason, Refusal};
+use raftmq_broker_core::message::{copy, encode_as, old_batches};
+use raftmq_broker_core::names::{PopTopic, is_retry_topic};
+use raftmq_broker_core::set::write::evidence::LocalState;
+use raftmq_broker_core::set::read::expiring::may_be_elsewhere;
 use bytes::Bytes;
 use raftmq_remoting::body::{BatchAck, BatchAckMessageRequestBody};
 use raftmq_remoting::clock::machine_ms;
@@ -26,17 +35,6 @@ use raftmq_store::pops::{PopAck, PopId, bit};
 use super::call::Call;
 use super::response::{self, Response};
 use super::{Door, forward};
-use crate::consume::pop::delivery::remoting_invisible_ms;
-use crate::consume::pop::handle::{Handle, IN_ORDER, REVIVE_QUEUE, mark, retries};
-use crate::consume::pop::{
-    InvisibleTimeChange, PopOutcome, PopPurpose, PopRequest, PoppedMessages, PoppedPart, pop_id,
-};
-use crate::consume::waiting::ConsumerRequest;
-use crate::failure::{Failure, Reason, Refusal};
-use crate::message::{copy, encode_as, old_batches};
-use crate::names::{PopTopic, is_retry_topic};
-use crate::set::evidence::LocalState;
-use crate::set::expiring::may_be_elsewhere;
 
 /// Longest wait a client may ask for.
 const MAX_WAIT: Duration = Duration::from_secs(60);

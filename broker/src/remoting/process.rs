@@ -5,6 +5,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use raftmq_broker_core::container::Container;
+use raftmq_broker_core::failure::{Reason, Refusal};
+use raftmq_broker_core::set::blocking;
+use raftmq_broker_core::set::write::evidence::LocalState;
+use raftmq_broker_core::task::boxed;
 use futures_util::future::BoxFuture;
 use raftmq_remoting::body::{ProcessStatus, ReplicaOfProcess};
 use raftmq_remoting::header::{AddBrokerRequestHeader, RemoveBrokerRequestHeader};
@@ -14,11 +19,6 @@ use raftmq_server::logging;
 use super::Door;
 use super::call::Call;
 use super::response::Response;
-use crate::container::Container;
-use crate::failure::{Reason, Refusal};
-use crate::set::blocking;
-use crate::set::evidence::LocalState;
-use crate::task::boxed;
 
 /// Longest settings of a new set, bytes.
 const MAX_SETTINGS: u64 = 64 * 1024;

@@ -3,6 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_broker_core::consume::check::ConsumerRefusal;
+use raftmq_broker_core::consume::pull::{PullRequest, PullResult, PullStatus, Selector, TOO_MANY_WAIT};
+use raftmq_broker_core::consume::replica_choice::LEADER;
+use raftmq_broker_core::consume::waiting::ConsumerRequest;
+use raftmq_broker_core::failure::Failure;
+use raftmq_broker_core::message::old_batches;
+use raftmq_broker_core::set::write::evidence::LocalState;
 use bytes::Bytes;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::{Body, RemotingCommand};
@@ -16,13 +23,6 @@ use super::call::Call;
 use super::codes::code;
 use super::response::{self, Response};
 use super::{Door, forward};
-use crate::consume::check::ConsumerRefusal;
-use crate::consume::pull::{PullRequest, PullResult, PullStatus, Selector, TOO_MANY_WAIT};
-use crate::consume::replica_choice::LEADER;
-use crate::consume::waiting::ConsumerRequest;
-use crate::failure::Failure;
-use crate::message::old_batches;
-use crate::set::evidence::LocalState;
 
 /// A forwarded pull may be held by the master for its suspend time; this much more for both ways.
 const FORWARD_GRACE: Duration = Duration::from_secs(5);

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::admin::stored::queue_entries;
+use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_remoting::header::{HeaderError, QueryConsumeQueueRequestHeader};
 use raftmq_remoting::json;
 
@@ -9,8 +11,6 @@ use super::Door;
 use super::call::Call;
 use super::reads::look_up;
 use super::response::{self, Response};
-use crate::admin::stored::queue_entries;
-use crate::set::evidence::LocalState;
 
 /// QUERY_CONSUME_QUEUE.
 pub fn query(door: &Arc<Door>, call: Call, local: LocalState) {

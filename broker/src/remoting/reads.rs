@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::failure::{Failure, Reason, Refusal};
+use raftmq_broker_core::set::write::evidence::{Confirmed, MasterOrSlave};
+use raftmq_broker_core::set::read::lookup::Lookup;
 use raftmq_store::StoreError;
 
 use super::Door;
 use super::call::Call;
 use super::response::Response;
-use crate::failure::{Failure, Reason, Refusal};
-use crate::set::evidence::{Confirmed, MasterOrSlave};
-use crate::set::lookup::Lookup;
 
 /// Runs a read under the leader's lease, without which its result could be old. A leader without a lease lets the call
 /// wait.

@@ -7,6 +7,11 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::access::policy::{Action, Resource};
+use raftmq_broker_core::message::properties::rebuild;
+use raftmq_broker_core::names;
+use raftmq_broker_core::produce::{Found, find_queue, find_topic, stored_reply};
+use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_remoting::ByteStr;
 use raftmq_remoting::channel::RemotingError;
 use raftmq_remoting::codes::request;
@@ -23,11 +28,6 @@ use super::client_calls::CLIENT_TIME;
 use super::lines::RemotingLine;
 use super::response;
 use super::send::{answer, outgoing, refuse};
-use crate::access::policy::{Action, Resource};
-use crate::message::properties::rebuild;
-use crate::names;
-use crate::produce::{Found, find_queue, find_topic, stored_reply};
-use crate::set::evidence::LocalState;
 
 /// SEND_REPLY_MESSAGE, SEND_REPLY_MESSAGE_V2.
 pub fn reply(door: &Arc<Door>, call: Call, local: LocalState) {

@@ -6,6 +6,8 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::access::policy::Action;
+use raftmq_broker_core::set::write::evidence::{LocalState, ServedLocally};
 use raftmq_remoting::codes::request::*;
 
 use super::call::Call;
@@ -15,7 +17,6 @@ use super::{
     locks, members, messages, offsets, pop, process, pull, questions, queues, reply, resend, route,
     runtime_info, send, settings, sharing, stats, topics, transactions, users,
 };
-use crate::access::policy::Action;
 
 /// Reads the request, asks a service and answers.
 pub type Handler = fn(&Arc<Door>, Call);
@@ -100,7 +101,6 @@ use LostAnswer::{Once, Repeat};
 use Permission::{AnyUser, ByHandler, Cluster, Named, Replica};
 use RunsOn::{Acting, Any, Leader};
 
-use crate::set::evidence::{LocalState, ServedLocally};
 
 const GROUP: Field = Group("consumerGroup");
 const TOPIC: Field = Topic("topic");

@@ -3,14 +3,15 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::access::policy::{Action, Resource};
+use raftmq_broker_core::admin::resend::ResendRequest;
+use raftmq_broker_core::failure::Refusal;
+use raftmq_broker_core::names;
+use raftmq_broker_core::task::boxed;
+
 use super::Door;
 use super::call::Call;
 use super::response::{self, Response};
-use crate::access::policy::{Action, Resource};
-use crate::admin::resend::ResendRequest;
-use crate::failure::Refusal;
-use crate::names;
-use crate::task::boxed;
 
 /// RESEND_DEAD_LETTERS.
 pub fn serve(door: &Arc<Door>, call: Call) {

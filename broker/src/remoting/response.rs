@@ -1,12 +1,12 @@
 //! Responses and their codes. Handlers use these instead of RocketMQ's numbers: a code that a client takes for success exists
 //! only for a caller with [`Evidence`].
 
+use raftmq_broker_core::set::write::evidence::{Confirmed, Evidence};
 use raftmq_raft::Short;
 use raftmq_remoting::codes::response as number;
 use raftmq_remoting::command::{Body, RemotingCommand};
 use raftmq_remoting::header::Header;
 
-use crate::set::evidence::{Confirmed, Evidence};
 
 /// A response code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

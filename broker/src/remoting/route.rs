@@ -4,6 +4,10 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::forward::routes::{self, ASKED_BY_BROKER, NoRoute};
+use raftmq_broker_core::set::write::evidence::LocalState;
+use raftmq_broker_core::set::registration::external::directory::Directory;
+use raftmq_broker_core::task::boxed;
 use raftmq_remoting::body::TopicRouteData;
 use raftmq_remoting::codes::NAME_SERVER_NOT_READY;
 use raftmq_remoting::header::{GetRouteInfoRequestHeader, extra};
@@ -11,10 +15,6 @@ use raftmq_remoting::header::{GetRouteInfoRequestHeader, extra};
 use super::Door;
 use super::call::Call;
 use super::response::{self, Code, Response};
-use crate::door::routes::{self, ASKED_BY_BROKER, NoRoute};
-use crate::set::evidence::LocalState;
-use crate::set::external::directory::Directory;
-use crate::task::boxed;
 
 pub fn topic(door: &Arc<Door>, call: Call, local: LocalState) {
     // Brokers that have each other in `namesrvAddr` would ask in a circle.

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::admin::{runtime, tiered};
+use raftmq_broker_core::schedule::levels;
+use raftmq_broker_core::set::write::disk::used_percent;
+use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_remoting::body::{KVTable, TieredStatus};
 use raftmq_remoting::version;
 
 use super::Door;
 use super::call::{Call, found};
 use super::reads::on_disk;
-use crate::admin::{runtime, tiered};
-use crate::schedule::levels;
-use crate::set::disk::used_percent;
-use crate::set::evidence::LocalState;
 
 /// GET_BROKER_RUNTIME_INFO. `mqadmin` and RocketMQ's exporter fail when one of their keys is missing.
 pub fn get(door: &Arc<Door>, call: Call, local: LocalState) {

@@ -2,6 +2,11 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::config::Config;
+use raftmq_broker_core::failure::{Failure, Refusal};
+use raftmq_broker_core::message::duplicates::checked_id;
+use raftmq_broker_core::produce::{Outgoing, Sent};
+use raftmq_broker_core::task::boxed;
 use raftmq_raft::ProposeError;
 use raftmq_remoting::codes::request::{SEND_BATCH_MESSAGE, SEND_MESSAGE, SEND_MESSAGE_V2};
 use raftmq_remoting::frame::Value;
@@ -14,11 +19,6 @@ use super::Door;
 use super::call::{Call, Home};
 use super::codes::code;
 use super::response::{self, Code, Response};
-use crate::config::Config;
-use crate::failure::{Failure, Refusal};
-use crate::message::duplicates::checked_id;
-use crate::produce::{Outgoing, Sent};
-use crate::task::boxed;
 
 /// The first client version whose `maxReconsumeTimes` counts (V3_4_9).
 const VERSION_WITH_MAX_RECONSUME: i32 = 121;

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::failure::{Failure, Reason, Refusal};
+use raftmq_broker_core::set::write::evidence::LocalState;
+use raftmq_broker_core::set::settings;
 use raftmq_remoting::body::DataVersion;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::header::GetBrokerConfigResponseHeader;
@@ -11,9 +14,6 @@ use raftmq_remoting::settings_text;
 use super::Door;
 use super::call::Call;
 use super::response::Response;
-use crate::failure::{Failure, Reason, Refusal};
-use crate::set::evidence::LocalState;
-use crate::set::settings;
 
 /// Longest request, bytes.
 const MAX_BODY: usize = 64 * 1024;

@@ -1,4 +1,4 @@
-//! SHARE_CLIENTS (7040): the connections over which replicas share their clients ([`crate::clients::sharing`]).
+//! SHARE_CLIENTS (7040): the connections over which replicas share their clients ([`raftmq_broker_core::clients::sharing`]).
 //!
 //! A replica connects to each other member, where it would forward requests, and sends updates, one JSON text a line.
 //! Requests for its clients come back over the same connection, marked with [`hop::CONNECTION`]. When the connection
@@ -8,6 +8,12 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use raftmq_broker_core::access::Requester;
+use raftmq_broker_core::clients::line::Line;
+use raftmq_broker_core::clients::sharing::Update;
+use raftmq_broker_core::forward::hop;
+use raftmq_broker_core::set::write::evidence::{Evidence, LocalState};
+use raftmq_broker_core::task::boxed;
 use parking_lot::Mutex;
 use raftmq_raft::PeerSecret;
 use raftmq_remoting::channel::Channel;
@@ -25,12 +31,6 @@ use super::client_calls::CLIENT_TIME;
 use super::forward::peer_client;
 use super::lines::RemotingLine;
 use super::response::{self, Response};
-use crate::access::Requester;
-use crate::clients::line::Line;
-use crate::clients::sharing::Update;
-use crate::door::hop;
-use crate::set::evidence::{Evidence, LocalState};
-use crate::task::boxed;
 
 /// A holder sends a request at least so often.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);

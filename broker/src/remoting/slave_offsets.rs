@@ -1,10 +1,11 @@
-//! Hands the offsets that a slave took without a master ([`crate::consume::slave_offsets`]) to the next master. Each one is
+//! Hands the offsets that a slave took without a master ([`raftmq_broker_core::consume::slave_offsets`]) to the next master. Each one is
 //! an UPDATE_CONSUMER_OFFSET of its user, with the further field [`SLAVE_APPLIED`].
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_broker_core::consume::slave_offsets::SlaveOffset;
 use futures_util::future::join_all;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
@@ -12,7 +13,6 @@ use raftmq_remoting::header::UpdateConsumerOffsetRequestHeader;
 use tokio::sync::oneshot;
 
 use super::{Door, forward};
-use crate::consume::slave_offsets::SlaveOffset;
 
 /// The end of the entries that the slave had applied when it took the offset, byte position.
 pub const SLAVE_APPLIED: &str = "__RAFTMQ_SLAVE_APPLIED";

@@ -4,6 +4,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use raftmq_broker_core::admin::consumption::{self, ShownOffset};
+use raftmq_broker_core::set::write::evidence::LocalState;
+use raftmq_broker_core::set::topics::new_queues::WITH_OFFSETS;
 use raftmq_remoting::body::GroupList;
 use raftmq_remoting::header::{
     GetConsumeStatsRequestHeader, GetTopicStatsInfoRequestHeader,
@@ -14,9 +17,6 @@ use super::Door;
 use super::call::{Call, found};
 use super::reads::look_up;
 use super::response;
-use crate::admin::consumption::{self, ShownOffset};
-use crate::set::evidence::LocalState;
-use crate::set::new_queues::WITH_OFFSETS;
 
 /// GET_TOPIC_STATS_INFO.
 pub fn topic_stats(door: &Arc<Door>, call: Call, local: LocalState) {

@@ -4,6 +4,12 @@ use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use raftmq_broker_core::access::policy::{Action, Resource};
+use raftmq_broker_core::admin::reserve_time;
+use raftmq_broker_core::admin::topics::{self, TopicAttributes};
+use raftmq_broker_core::names;
+use raftmq_broker_core::set::write::evidence::LocalState;
+use raftmq_broker_core::set::topics::new_queues::CONSUMER_GROUPS;
 use raftmq_remoting::body::{
     CreateTopicListRequestBody, DeleteTopicListRequestBody, TopicConfig, TopicFilterType, TopicList,
 };
@@ -15,12 +21,6 @@ use super::Door;
 use super::call::Call;
 use super::response;
 use super::response::Response;
-use crate::access::policy::{Action, Resource};
-use crate::admin::reserve_time;
-use crate::admin::topics::{self, TopicAttributes};
-use crate::names;
-use crate::set::evidence::LocalState;
-use crate::set::new_queues::CONSUMER_GROUPS;
 
 /// UPDATE_AND_CREATE_TOPIC.
 pub fn put(door: &Arc<Door>, call: Call) {

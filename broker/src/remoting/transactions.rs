@@ -2,6 +2,11 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::access::RequestName;
+use raftmq_broker_core::access::policy::{Action, Resource};
+use raftmq_broker_core::failure::Refusal;
+use raftmq_broker_core::set::read::lookup::Lookup;
+use raftmq_broker_core::transaction::TransactionEnd;
 use bytes::Bytes;
 use raftmq_remoting::header::EndTransactionRequestHeader;
 use raftmq_remoting::message::{StoredRecord, parse_offset_msg_id, properties as prop, sysflag};
@@ -10,11 +15,6 @@ use super::Door;
 use super::call::Call;
 use super::reads::{Pass, in_passes, with_disk};
 use super::response;
-use crate::access::RequestName;
-use crate::access::policy::{Action, Resource};
-use crate::failure::Refusal;
-use crate::set::lookup::Lookup;
-use crate::transaction::TransactionEnd;
 
 /// END_TRANSACTION.
 pub fn end(door: &Arc<Door>, call: Call) {

@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::access::{Access, Requester};
+use raftmq_broker_core::failure::{Failure, Reason, Refusal};
+use raftmq_broker_core::set::write::evidence::{Confirmed, LocalState};
+use raftmq_broker_core::task::boxed;
 use raftmq_remoting::body::{AclInfo, UserInfo};
 use raftmq_remoting::header::{
     AclRequestHeader, ExplainAccessRequestHeader, ListAclsRequestHeader, ListUsersRequestHeader,
@@ -11,10 +15,6 @@ use raftmq_remoting::header::{
 use super::Door;
 use super::call::Call;
 use super::response::{self, Response};
-use crate::access::{Access, Requester};
-use crate::failure::{Failure, Reason, Refusal};
-use crate::set::evidence::{Confirmed, LocalState};
-use crate::task::boxed;
 
 /// Runs a change and answers with its result.
 fn change<F>(

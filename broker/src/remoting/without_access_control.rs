@@ -4,10 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_broker_core::failure::Refusal;
+
 use super::call::Call;
 use super::requests::{AnswerSize, LostAnswer, RequestRow, RunsOn};
 use super::{Door, external, forward};
-use crate::failure::Refusal;
 
 /// The leader holds a poll for a minute at most, and answers it earlier if the client asks for that.
 const LONGEST_POLL: Duration = Duration::from_secs(65);

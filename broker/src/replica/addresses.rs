@@ -4,8 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs, UdpSocket};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use crate::config::{Config, default_ip, is_loopback_host};
-use crate::error::BrokerError;
+use raftmq_broker_core::config::{Config, default_ip, is_loopback_host};
+use raftmq_broker_core::error::BrokerError;
 use raftmq_remoting::settings_text::host_and_port;
 
 /// Longest wait for the addresses of a name: DNS may be silent.

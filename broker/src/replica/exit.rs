@@ -13,10 +13,10 @@
 //!
 //! The unit in `deploy/systemd` has all but the first two in `RestartPreventExitStatus`.
 
+use raftmq_broker_core::error::BrokerError;
 use raftmq_raft::RaftError;
 use raftmq_store::StoreError;
 
-use crate::error::BrokerError;
 
 /// A failure that may be over at the next start.
 pub const FAILED: u8 = 1;

@@ -6,6 +6,11 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 
+use raftmq_broker_core::access::Access;
+use raftmq_broker_core::consume::pop::Pops;
+use raftmq_broker_core::consume::pull::Pulls;
+use raftmq_broker_core::forward::siblings::Siblings;
+use raftmq_broker_core::set::{BrokerSet, StateChanges, settings};
 use futures_util::future::BoxFuture;
 use raftmq_proto::raft::SetList;
 use raftmq_raft::{Arrived, Observer, PeerStream};
@@ -13,14 +18,10 @@ use raftmq_remoting::channel::corked;
 use raftmq_remoting::server::Adopter;
 use tokio::runtime::Handle;
 
-use super::{namesakes, set_list};
-use crate::access::Access;
-use crate::consume::pop::Pops;
-use crate::consume::pull::Pulls;
-use crate::door::entrance::Entrance;
-use crate::door::remoting::Door;
-use crate::door::siblings::Siblings;
-use crate::set::{BrokerSet, StateChanges, settings};
+use super::bootstrap::namesakes;
+use super::set_list;
+use crate::listener::entrance::Entrance;
+use crate::remoting::Door;
 
 /// Serves connections of other replicas that pass requests on.
 pub struct FromPeers {

@@ -1,32 +1,32 @@
-//! The broker as a process: the only place that knows all its parts, and gives each what it needs.
+//! The broker of one set: the only place that knows all its parts, and gives each what it needs.
 //!
 //! [`Service::start`] returns when the client ports are open and the replica has recovered its store. [`Service::stop`] first takes the broker
 //! out of the name servers, so that clients leave before the ports close. The replica has a runtime of its own. Everything here runs on the
 //! caller's.
 
+pub(crate) mod bootstrap;
 mod addresses;
-pub mod default_name;
 pub mod exit;
-mod founding;
 mod hooks;
 mod machine_size;
-mod namesakes;
 mod options;
 mod peer_port;
-mod prospect;
-mod self_founding;
-mod set_inquiry;
 mod set_list;
 pub mod shared;
 mod start;
 mod tiered;
-mod waiting;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use raftmq_broker_core::access;
+use raftmq_broker_console::sets::OwnSet;
+use raftmq_broker_core::forward::siblings::Entered;
+use raftmq_broker_core::error::BrokerError;
+use raftmq_broker_core::set::BrokerSet;
+use raftmq_broker_core::set::write::drain;
 use futures_util::future::BoxFuture;
 use raftmq_raft::RaftError;
 use raftmq_remoting::channel::Channel;
@@ -35,20 +35,16 @@ use raftmq_remoting::server::Server;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::task::JoinHandle;
 
-use crate::access;
-use crate::door::Services;
-use crate::door::console::sets::OwnSet;
-use crate::door::external_ports::LocalReplica;
-use crate::door::grpc::GrpcDoor;
-use crate::door::remoting::Door;
-use crate::door::siblings::Entered;
-use crate::error::BrokerError;
-use crate::set::{BrokerSet, drain};
+use crate::services::Services;
+use crate::listener::external_ports::LocalReplica;
+use crate::grpc::GrpcDoor;
+use crate::remoting::Door;
 pub(crate) use addresses::is_here;
-pub use founding::Founding;
+pub use bootstrap::default_name;
+pub use bootstrap::founding::Founding;
 use hooks::FromPeers;
-pub use prospect::prospect;
-pub use set_inquiry::Absence;
+pub use bootstrap::prospect::prospect;
+pub use bootstrap::set_inquiry::Absence;
 pub use shared::Shared;
 
 /// Time for the last answers before the ports close.

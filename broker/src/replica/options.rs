@@ -6,6 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_broker_core::config::{Config, FlushDiskType};
+use raftmq_broker_core::error::BrokerError;
+use raftmq_broker_core::set::settings;
 use raftmq_raft::{FlushEvery, FlushMode, Peer, ReplicaOptions};
 use raftmq_remoting::client::{ClientOptions, RemotingClient};
 use raftmq_remoting::signature::Credentials;
@@ -13,11 +16,8 @@ use raftmq_remoting::stream::Stream;
 use raftmq_remoting::tls::{ClientCertificates, ClientTls, ServerTls, TlsMode, TlsOptions};
 use tokio::net::TcpStream;
 
-use super::founding::Founding;
+use super::bootstrap::founding::Founding;
 use super::peer_port;
-use crate::config::{Config, FlushDiskType};
-use crate::error::BrokerError;
-use crate::set::settings;
 
 /// `flushCommitLogLeastPages` counts pages of this many bytes.
 const PAGE: u64 = 4096;

@@ -4,12 +4,12 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
+use raftmq_broker_core::config::{Config, PeerAuth};
+use raftmq_broker_core::error::BrokerError;
 use raftmq_raft::rescue::Identity;
 use raftmq_store::vfs::ReadOnlyFs;
 
-use super::founding::{Founding, founds_by_itself, is_empty, no_set};
-use crate::config::{Config, PeerAuth};
-use crate::error::BrokerError;
+use super::bootstrap::founding::{Founding, founds_by_itself, is_empty, no_set};
 use raftmq_remoting::settings_text::host_and_port;
 
 /// Longest wait for the connection that holds a free port.

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_broker_core::forward::siblings::Siblings;
+use raftmq_broker_core::set::{BrokerSet, blocking};
 use futures_util::future::{BoxFuture, join_all};
 use raftmq_proto::raft::{ListedSet, SetList};
 use raftmq_remoting::body::ClusterInfo;
@@ -13,9 +15,7 @@ use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::json;
 
 use super::options;
-use crate::door::remoting::Door;
-use crate::door::siblings::Siblings;
-use crate::set::{BrokerSet, blocking};
+use crate::remoting::Door;
 
 /// Longest wait for a name server.
 const ANSWER: Duration = Duration::from_secs(3);

@@ -3,6 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use raftmq_broker_core::container::OwnProcess;
+use raftmq_broker_console::ConsoleDoor;
+use raftmq_broker_core::forward::siblings::Siblings;
+use raftmq_broker_core::retention::Cleaners;
+use raftmq_broker_core::set::registration::member_name_servers::MemberNameServers;
 use raftmq_raft::environment::Environment;
 use raftmq_remoting::budget::Budget;
 use raftmq_tiered::TieredStore;
@@ -10,15 +15,10 @@ use tokio::sync::Semaphore;
 
 use super::machine_size::MachineSize;
 use super::tiered::Stores;
-use crate::container::OwnProcess;
-use crate::door::console::ConsoleDoor;
-use crate::door::external_ports::ExternalPorts;
-use crate::door::grpc::GrpcDoor;
-use crate::door::http::HttpDoor;
-use crate::door::remoting::Door;
-use crate::door::siblings::Siblings;
-use crate::retention::Cleaners;
-use crate::set::member_name_servers::MemberNameServers;
+use crate::listener::external_ports::ExternalPorts;
+use crate::grpc::GrpcDoor;
+use crate::http::HttpDoor;
+use crate::remoting::Door;
 
 /// The ends of all logs together take one part in so many of the memory that the process may use.
 const TAILS_PART: usize = 8;

@@ -4,6 +4,17 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_broker_core::admin::views::lags;
+use raftmq_broker_core::config::Config;
+use raftmq_broker_console::sets::OwnSet;
+use raftmq_broker_core::forward::routes::Routes;
+use raftmq_broker_core::error::BrokerError;
+use raftmq_broker_core::set::{BrokerSet, Place, blocking, counting, duplicates, settings};
+use raftmq_broker_core::set::write::disk;
+use raftmq_broker_core::set::registration::{find_set, name_servers, successor};
+use raftmq_broker_core::set::topics::system_topics;
+use raftmq_broker_core::task::boxed;
+use raftmq_broker_core::{access, attach, clients, consume, retention, schedule, transaction};
 use futures_util::future::BoxFuture;
 use raftmq_raft::environment::Environment;
 use raftmq_raft::{RaftError, Replica};
@@ -13,28 +24,18 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tracing::Instrument;
 
-use super::founding::{self, Founding};
+use super::bootstrap::founding::{self, Founding};
 use super::hooks::{FromPeers, Hooks};
 use super::peer_port::{self, free_port};
 use super::shared::Shared;
-use super::{LostLogEnd, Service, addresses, options, self_founding, tiered};
-use crate::admin::lags;
-use crate::config::Config;
-use crate::door::Services;
-use crate::door::console::sets::OwnSet;
-use crate::door::entrance::Entrance;
-use crate::door::external_ports::LocalReplica;
-use crate::door::grpc::{self, GrpcDoor};
-use crate::door::remoting::external::{ExternalClientPort, RoutesOnlyPort};
-use crate::door::remoting::{self, ClientPort, Door};
-use crate::door::routes::Routes;
-use crate::error::BrokerError;
-use crate::set::{
-    BrokerSet, Place, blocking, counting, disk, duplicates, find_set, name_servers, settings,
-    successor, system_topics,
-};
-use crate::task::boxed;
-use crate::{access, attach, clients, consume, retention, schedule, transaction};
+use super::{LostLogEnd, Service, addresses, options, tiered};
+use super::bootstrap::self_founding;
+use crate::services::Services;
+use crate::listener::entrance::Entrance;
+use crate::listener::external_ports::LocalReplica;
+use crate::grpc::{self, GrpcDoor};
+use crate::remoting::external::{ExternalClientPort, RoutesOnlyPort};
+use crate::remoting::{self, ClientPort, Door};
 
 /// Distance of the second client port below listenPort.
 const SECOND_PORT: u16 = 2;
@@ -329,12 +330,12 @@ async fn serve(
             door.retention.clone(),
             door.clients.clone(),
         )),
-        spawn(crate::admin::resend::job::run(door.resends.clone())),
+        spawn(raftmq_broker_core::admin::resend::job::run(door.resends.clone())),
         spawn(raftmq_tiered::run(set.tiered.clone())),
         spawn(disk::watch(set.clone())),
         spawn(duplicates::run(set.clone(), shared.recent_sends_budget)),
         spawn(system_topics::run(set.clone())),
-        spawn(crate::set::external::choose::run(
+        spawn(raftmq_broker_core::set::registration::external::choose::run(
             set.clone(),
             client.clone(),
         )),

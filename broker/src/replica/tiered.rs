@@ -5,6 +5,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
+use raftmq_broker_core::config::Config;
+use raftmq_broker_core::error::BrokerError;
 use parking_lot::Mutex;
 use raftmq_bucket::{Bucket, BucketError, BucketUrl};
 use raftmq_raft::AppliedState;
@@ -14,8 +16,6 @@ use raftmq_store::kv::ReadOnlyKv;
 use raftmq_store::vfs::ReadOnlyFs;
 use raftmq_tiered::{TieredStore, attachment};
 
-use crate::config::Config;
-use crate::error::BrokerError;
 
 /// The tiered stores of a process, by URL. `tieredStoreUrl` belongs to the process, so there is one, unless the files of several
 /// sets give RocketMQ's plug-in different paths.

@@ -1,4 +1,4 @@
-//! Chooses the home set of a send ([`crate::set::home_sets`]), for both protocols.
+//! Chooses the home set of a send ([`raftmq_broker_core::set::duplicates::home_sets`]), for both protocols.
 //!
 //! The send is given to the home set's door in this process, before the user is authenticated. From there it takes the way
 //! of any send: that set checks the user, its permission and its quotas, and forwards the send or lets it wait for a leader.
@@ -9,10 +9,11 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+use raftmq_broker_core::forward::siblings::Siblings;
+use raftmq_broker_core::set::duplicates::home_sets::{Candidate, HomeSets, ranked};
+use raftmq_broker_core::set::topics::topic_sets::is_current;
+
 use super::Services;
-use super::siblings::Siblings;
-use crate::set::home_sets::{Candidate, HomeSets, ranked};
-use crate::set::topic_sets::is_current;
 
 /// Where a send goes. `D` is the door of a set.
 pub enum Choice<D> {

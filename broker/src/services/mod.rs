@@ -1,49 +1,33 @@
-//! Doors translate between the bytes of a protocol and the typed requests and results of the services. They hold no
-//! rule of delivery, and no door imports another.
+//! What all protocols of one broker set share: its services, and the requests that wait for a leader or go to their home set.
 //!
-//! Each protocol has a folder with its codes, headers and bodies, which the services do not know. A service refuses a
-//! request with a [`crate::failure::Reason`], and each door turns that into a code of its protocol.
+//! The services do not know codes, headers and bodies. One refuses a request with a
+//! [`raftmq_broker_core::failure::Reason`], and each protocol turns that into a code of its own.
 
-mod authority;
-pub mod console;
-mod delegate;
-pub mod entrance;
-pub mod external_ports;
-pub mod grpc;
-mod home_set;
-mod hop;
-pub mod http;
-mod peer_connector;
-mod proxy_protocol;
-mod relay;
-pub mod remoting;
-pub mod routes;
-pub mod siblings;
-mod silence;
-mod waiting_room;
+pub(crate) mod home_set;
+pub(crate) mod waiting_room;
 
 use std::sync::Arc;
 
+use raftmq_broker_core::access::Access;
+use raftmq_broker_core::admin::views::board::Boards;
+use raftmq_broker_core::admin::views::lags::Lags;
+use raftmq_broker_core::admin::replica::OldestMessage;
+use raftmq_broker_core::admin::resend::Resends;
+use raftmq_broker_core::attach::Attach;
+use raftmq_broker_core::clients::Clients;
+use raftmq_broker_core::consume::locks::QueueLocks;
+use raftmq_broker_core::consume::offsets::Offsets;
+use raftmq_broker_core::consume::pop::Pops;
+use raftmq_broker_core::consume::pull::Pulls;
+use raftmq_broker_core::container::OwnProcess;
+use raftmq_broker_core::error::BrokerError;
+use raftmq_broker_core::produce::Produce;
+use raftmq_broker_core::retention::Retention;
+use raftmq_broker_core::schedule::Timers;
+use raftmq_broker_core::set::BrokerSet;
+use raftmq_broker_core::transaction::Transactions;
 use raftmq_remoting::budget::Budget;
 
-use crate::access::Access;
-use crate::admin::board::Boards;
-use crate::admin::lags::Lags;
-use crate::admin::replica::OldestMessage;
-use crate::admin::resend::Resends;
-use crate::attach::Attach;
-use crate::clients::Clients;
-use crate::consume::locks::QueueLocks;
-use crate::consume::offsets::Offsets;
-use crate::consume::pop::Pops;
-use crate::consume::pull::Pulls;
-use crate::container::OwnProcess;
-use crate::error::BrokerError;
-use crate::produce::Produce;
-use crate::retention::Retention;
-use crate::schedule::Timers;
-use crate::set::BrokerSet;
-use crate::transaction::Transactions;
 use waiting_room::WaitingRoom;
 
 /// The services of one broker set, which all doors share.

@@ -74,6 +74,7 @@ mod raw_http;
 mod readiness;
 mod recall;
 mod registration;
+mod released_paths;
 mod replicas;
 mod replies;
 mod resend;

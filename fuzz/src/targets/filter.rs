@@ -46,7 +46,7 @@ fn record(properties: &[u8]) -> Vec<u8> {
 }
 
 pub fn seeds() -> Vec<Vec<u8>> {
-    let golden = text("../broker/src/filter/sql/golden.txt");
+    let golden = text("../broker/core/src/filter/sql/golden.txt");
     let lines = golden.lines().filter(|line| !line.starts_with('X'));
     let seeds = lines.step_by(EACH).filter_map(|line| {
         let mut fields = line.splitn(3, '\t').skip(1);

@@ -14,7 +14,7 @@ import { fileURLToPath } from 'node:url';
 import { gzipSync } from 'node:zlib';
 import { answer } from './answers.js';
 
-const FILES = fileURLToPath(new URL('../../../broker/console/', import.meta.url));
+const FILES = fileURLToPath(new URL('../../../broker/console/web/', import.meta.url));
 const TYPES = /** @type {Record<string, string>} */ ({
   '.html': 'text/html; charset=utf-8',
   '.js': 'text/javascript; charset=utf-8',

@@ -8,7 +8,7 @@ import { gzipSync } from 'node:zlib';
 import { serve } from '../mock/server.js';
 import { stop, visit } from './browser.js';
 
-const CONSOLE = fileURLToPath(new URL('../../../broker/console/', import.meta.url));
+const CONSOLE = fileURLToPath(new URL('../../../broker/console/web/', import.meta.url));
 const FIRST_LOAD = 60_000;
 const IN_THE_BINARY = 300_000;
 

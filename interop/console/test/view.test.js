@@ -17,7 +17,7 @@ after(async () => {
 
 /**
  * Runs a function in a page, with the module.
- * @param {(view: typeof import('../../../broker/console/core/view.js')) => unknown} check
+ * @param {(view: typeof import('../../../broker/console/web/core/view.js')) => unknown} check
  */
 async function inBrowser(check) {
   /** @type {any} */

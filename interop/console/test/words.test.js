@@ -5,7 +5,7 @@ import { readdir, readFile } from 'node:fs/promises';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 
-const CONSOLE = fileURLToPath(new URL('../../../broker/console/', import.meta.url));
+const CONSOLE = fileURLToPath(new URL('../../../broker/console/web/', import.meta.url));
 /** @param {string} language @returns {Promise<Record<string, string>>} */
 const words = async language => JSON.parse(await readFile(`${CONSOLE}words/${language}.json`, 'utf8'));
 const en = await words('en');
@@ -39,8 +39,8 @@ test('every text is used', async () => {
 });
 
 test('what the broker says has a Chinese text', async () => {
-  const rust = fileURLToPath(new URL('../../../broker/src/', import.meta.url));
-  const files = (await readdir(rust, { recursive: true })).filter(name => /^(admin|door.console).*\.rs$/.test(name));
+  const rust = fileURLToPath(new URL('../../../broker/', import.meta.url));
+  const files = (await readdir(rust, { recursive: true })).filter(name => /^(core.src.admin|console.src).*\.rs$/.test(name));
   const code = (await Promise.all(files.map(name => readFile(rust + name, 'utf8')))).map(
     text => text.split('mod tests')[0],
   );

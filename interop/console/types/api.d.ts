@@ -1,6 +1,6 @@
 // The answers of the console's JSON API, and the words that the console has. Only `tsc` reads this file.
 
-type Words = typeof import('../../../broker/console/words/en.json');
+type Words = typeof import('../../../broker/console/web/words/en.json');
 
 type Nested<T> = T | readonly Nested<T>[];
 

@@ -85,11 +85,17 @@ const HOUSES: &[House] = &[
     (
         "broker",
         &[
-            "proxy standalone",
+            "proxy released standalone",
             "node",
             "replica",
-            "door/console door/grpc door/http door/remoting",
-            "door",
+            "grpc http remoting",
+            "listener services",
+        ],
+    ),
+    (
+        "broker/core",
+        &[
+            "forward",
             "admin produce retention",
             "consume transaction",
             "access attach clients schedule",

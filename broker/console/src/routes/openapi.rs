@@ -1,12 +1,12 @@
 //! `/api/v1/openapi.json`: the table of routes as OpenAPI 3.1. The schemas come from the types of the requests and answers.
 
+use raftmq_broker_core::admin::views::values::{Big, Schemas, Shape, object};
 use hyper::Method;
 use serde_json::{Value, json};
 
 use super::{BASE, ROUTES, Route};
-use crate::admin::values::{Big, Schemas, Shape, object};
-use crate::door::console::asked::List;
-use crate::door::console::cluster::{Overview, SetView};
+use crate::asked::List;
+use crate::cluster::{Overview, SetView};
 
 pub const JSON: &str = "application/json";
 

@@ -6,7 +6,7 @@
 //! The replica that receives a request authenticates it ([`Access::authenticate`]), by its signature or by the
 //! certificate of its connection. The replica that serves the request checks the permission ([`Access::permit`]). The
 //! user's name travels between them over the replicas' own secured connection. Each protocol lists the permissions of
-//! its requests: `requests.rs` in `door/remoting/`, `permission.rs` in `door/grpc/`.
+//! its requests: `requests.rs` in `broker/src/remoting/`, `permission.rs` in `broker/src/grpc/`.
 //!
 //! Invariants: a request needs a rule that allows it. A rule that cannot be read allows nothing. Only super users get
 //! passwords from this module. A replica whose file lacks the access control of its set serves no client by itself

@@ -9,7 +9,7 @@ use crate::failure::Refusal;
 use crate::filter::retried_by;
 use crate::names::{HALF_TOPIC, RETRY_PREFIX, SCHEDULE_TOPIC, TIMER_TOPIC};
 use crate::set::BrokerSet;
-use crate::set::lookup::Lookup;
+use crate::set::read::lookup::Lookup;
 
 /// One of these actions lets a user read the messages of a topic.
 pub const READ: &[Action] = &[Action::Sub, Action::Get];

@@ -13,7 +13,7 @@ use super::passwords::{PasswordKeys, StoredPassword};
 use super::policy::{Action, Policies, Resource, ResourcePattern};
 use super::{Access, Requester, refuse};
 use crate::failure::{Failure, Reason, Refusal};
-use crate::set::evidence::{Confirmed, confirmed};
+use crate::set::write::evidence::{Confirmed, confirmed};
 
 /// Users of a set. Each replica has all of them in memory.
 const MAX_USERS: usize = 10_000;

@@ -1,7 +1,7 @@
 //! The latest records of the audit.
 
-use super::question::question;
-use super::values::{Big, answers};
+use super::views::question::question;
+use super::views::values::{Big, answers};
 use crate::access::Access;
 
 question! {

@@ -11,8 +11,8 @@ use raftmq_remoting::message::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::question::question;
-use super::values::{Big, Text, answers};
+use super::views::question::question;
+use super::views::values::{Big, Text, answers};
 use crate::access::Rights;
 use crate::access::policy::Resource;
 use crate::access::records::{READ, owning_topic};
@@ -20,7 +20,7 @@ use crate::failure::Failure;
 use crate::message::compression::{beginning, plain};
 use crate::names;
 use crate::set::BrokerSet;
-use crate::set::lookup::Lookup;
+use crate::set::read::lookup::Lookup;
 
 /// Messages in one answer of a set, for each queue.
 pub(super) const MAX_FOUND: usize = 100;

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use raftmq_store::time_index::Boundary;
 use serde::{Deserialize, Serialize};
 
-use super::question::question;
+use super::views::question::question;
 use crate::consume::skipped_retries::SkippedRetries;
 use crate::failure::Failure;
-use crate::set::expiring;
-use crate::set::lookup::Lookup;
+use crate::set::read::expiring;
+use crate::set::read::lookup::Lookup;
 
 /// Where queues are to go on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,15 +9,15 @@ use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::program_version;
 use serde::{Deserialize, Serialize};
 
-use super::question::question;
-use super::values::{Big, Known, Maybe, Text, answers};
+use super::views::question::question;
+use super::views::values::{Big, Known, Maybe, Text, answers};
 use super::{consumption, tiered};
 use crate::access::Access;
 use crate::attach::{self, Attach};
 use crate::clients::Clients;
 use crate::set::BrokerSet;
 use crate::set::counting::{Election, LeaderChange};
-use crate::set::disk::used_percent;
+use crate::set::write::disk::used_percent;
 
 /// Growth that fills no disk within years, bytes a day.
 const NO_GROWTH: i64 = 1 << 20;

@@ -10,7 +10,7 @@ use crate::clients::Clients;
 use crate::consume::by_tag;
 use crate::failure::Failure;
 use crate::filter::is_tag_type;
-use crate::set::lookup::{Lookup, Matches};
+use crate::set::read::lookup::{Lookup, Matches};
 
 /// Most bytes of messages in one answer. A single message may be larger.
 const MAX_BYTES: usize = 8 << 20;

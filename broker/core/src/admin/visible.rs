@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 
-use super::board::Board;
-use super::details::AskDetails;
+use super::views::board::Board;
+use super::views::details::AskDetails;
 use crate::access::Rights;
 use crate::access::policy::{Action, Resource, ResourceKind};
 use crate::failure::Refusal;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use super::source::{About, Source};
 use super::{Attach, unavailable};
 use crate::failure::{Failure, Reason, Refusal};
-use crate::set::evidence::Confirmed;
+use crate::set::write::evidence::Confirmed;
 use crate::set::following::ImportFact;
 use crate::task::boxed;
 

@@ -33,7 +33,7 @@ use tokio::sync::Notify;
 
 use crate::failure::{Failure, Reason, Refusal};
 use crate::set::BrokerSet;
-use crate::set::evidence::Confirmed;
+use crate::set::write::evidence::Confirmed;
 use crate::set::following::ImportFact;
 use source::{LogRange, Source};
 pub use status::status;

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::Attach;
 use super::source::{About, LogRange, Source, TimersRead};
 use crate::names;
-use crate::set::consume_modes;
+use crate::set::topics::consume_modes;
 use crate::set::following::ImportFact;
 
 /// Pause between two rounds.

@@ -7,7 +7,7 @@ use raftmq_store::Command;
 use super::{Attach, progress, status, unavailable};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::set::blocking;
-use crate::set::evidence::Confirmed;
+use crate::set::write::evidence::Confirmed;
 
 /// Longest wait until the rest of the other broker's log is stored.
 const REST: Duration = Duration::from_secs(10);

@@ -12,7 +12,7 @@ use super::sharing::Change;
 use super::{Clients, Full, HeartbeatSender, Presence, SeenClient};
 use crate::failure::{Reason, Refusal};
 use crate::names::{self, MAX_CLIENT_ID, MAX_NAMED_TOPIC, MAX_TEXT, check_text};
-use crate::set::creation::{plain_topic, with_retry_queues};
+use crate::set::topics::creation::{plain_topic, with_retry_queues};
 
 /// Groups and subscriptions in one heartbeat: far more than a client needs, and few enough to be handled at once.
 const MAX_HEARTBEAT_ITEMS: usize = 10_000;

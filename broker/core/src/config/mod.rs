@@ -64,7 +64,7 @@ pub struct PeerEntry {
 
 impl Config {
     /// Sets one key. `Ok(false)`: no such key.
-    pub(crate) fn set(&mut self, key: &str, value: &str) -> Result<bool, BrokerError> {
+    pub fn set(&mut self, key: &str, value: &str) -> Result<bool, BrokerError> {
         let Some(row) = Self::row(key) else {
             return Ok(false);
         };

@@ -66,7 +66,7 @@ impl Config {
     }
 
     /// Returns the checksum that uploads to S3 carry.
-    pub(crate) fn s3_checksum(&self) -> Checksum {
+    pub fn s3_checksum(&self) -> Checksum {
         match self.tiered_checksum {
             true => Checksum::Sha256,
             false => Checksum::None,

@@ -10,8 +10,9 @@ use raftmq_store::StoreError;
 use raftmq_store::time_index::Boundary;
 
 use crate::failure::Failure;
-use crate::set::lookup::{ColdQueue, Lookup, Matches};
-use crate::set::{BrokerSet, expiring};
+use crate::set::read::lookup::{ColdQueue, Lookup, Matches};
+use crate::set::BrokerSet;
+use crate::set::read::expiring;
 
 /// Queue entries that one search reads, 20 bytes each. Older messages are not found.
 const MAX_ENTRIES: i64 = 1_000_000;

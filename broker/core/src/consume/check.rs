@@ -9,7 +9,8 @@ use raftmq_remoting::message::perm;
 use crate::access::policy;
 use crate::failure::{FAQ, Reason, Refusal};
 use crate::filter::{MessageFilter, is_tag_type};
-use crate::set::{BrokerSet, retry_topics};
+use crate::set::BrokerSet;
+use crate::set::topics::retry_topics;
 
 /// How a consumer reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

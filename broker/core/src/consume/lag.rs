@@ -13,7 +13,7 @@ use raftmq_store::OffsetCommit;
 use super::offsets;
 use crate::clients::Clients;
 use crate::set::BrokerSet;
-use crate::set::expiring::{self, Location};
+use crate::set::read::expiring::{self, Location};
 
 /// The group's offsets in the queues that count, with 0 for retry queues that it has not read yet. May read the disk.
 pub(crate) fn queues(set: &BrokerSet, clients: &Clients, group: &str) -> Vec<OffsetCommit> {
@@ -23,7 +23,7 @@ pub(crate) fn queues(set: &BrokerSet, clients: &Clients, group: &str) -> Vec<Off
 }
 
 /// As [`queues`], with the topics that the group seems to have left. Alerts need them: the only consumer of a topic may have died.
-pub(crate) fn queues_of_all_topics(set: &BrokerSet, group: &str) -> Vec<OffsetCommit> {
+pub fn queues_of_all_topics(set: &BrokerSet, group: &str) -> Vec<OffsetCommit> {
     let mut all = offsets::of_group(set, group);
     all.retain(|one| {
         let topic = set.state().topic(&one.topic);
@@ -60,7 +60,7 @@ pub(crate) fn has_left(set: &BrokerSet, clients: &Clients, group: &str, topic: &
 }
 
 /// The offset at which a consumer with this offset goes on, behind the messages that have expired.
-pub(crate) fn next_offset(set: &BrokerSet, topic: &str, queue_id: i32, offset: i64) -> i64 {
+pub fn next_offset(set: &BrokerSet, topic: &str, queue_id: i32, offset: i64) -> i64 {
     match expiring::locate(set, topic, queue_id, offset) {
         Location::Expired => offset.max(set.queue_range(topic, queue_id).0),
         _ => offset,

@@ -8,7 +8,7 @@ pub mod assignment;
 pub mod by_tag;
 pub mod check;
 pub mod give_back;
-pub(crate) mod lag;
+pub mod lag;
 pub mod locks;
 pub mod offsets;
 pub mod pop;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use raftmq_remoting::offset_jump;
 
 use crate::set::BrokerSet;
-use crate::set::expiring::{self, Location};
+use crate::set::read::expiring::{self, Location};
 
 /// The leader's id in answers.
 pub const LEADER: i64 = 0;

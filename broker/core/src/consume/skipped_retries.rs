@@ -10,7 +10,8 @@ use raftmq_store::{Command, OffsetCommit};
 use tokio::sync::oneshot;
 
 use crate::failure::Failure;
-use crate::set::{BrokerSet, retry_topics};
+use crate::set::BrokerSet;
+use crate::set::topics::retry_topics;
 
 /// Pops or offsets in one proposal, which bounds an entry's size.
 const MAX_IN_ENTRY: usize = 1_024;

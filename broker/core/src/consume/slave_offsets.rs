@@ -19,7 +19,7 @@ use tokio::sync::Notify;
 
 use crate::access::Requester;
 use crate::failure::{Failure, Reason, Refusal};
-use crate::set::evidence::OnSlaveDisk;
+use crate::set::write::evidence::OnSlaveDisk;
 use crate::set::{BrokerSet, blocking};
 
 const FILE: &str = "slave-offsets.json";

@@ -15,7 +15,7 @@ use raftmq_remoting::header::{GetRouteInfoRequestHeader, extra};
 use raftmq_remoting::json;
 
 use crate::set::BrokerSet;
-use crate::set::find_set::{BrokerClients, OF_RAFTMQ, brokers};
+use crate::set::registration::find_set::{BrokerClients, OF_RAFTMQ, brokers};
 
 /// How long to wait for an answer.
 const ANSWER: Duration = Duration::from_secs(1);
@@ -115,7 +115,7 @@ impl Routes {
     }
 
     /// The other brokers that the name servers list for this set now, with the peer addresses that each of them names.
-    pub(crate) async fn registered(&self) -> Vec<Registered> {
+    pub async fn registered(&self) -> Vec<Registered> {
         let name = self.set.config().name.clone();
         let addrs = brokers(&self.set, &name, &self.client).await;
         let query = |client_addr: String| async move {

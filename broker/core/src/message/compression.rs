@@ -13,7 +13,7 @@ pub const GZIP: [u8; 2] = [0x1f, 0x8b];
 
 /// The largest body that is decompressed for a reader. `maxMessageSize` limits the stored body, and Java's producers compress
 /// up to 4 MiB by default.
-pub(crate) const MAX_DECOMPRESSED: usize = 64 << 20;
+pub const MAX_DECOMPRESSED: usize = 64 << 20;
 
 /// The body of a stored message as its producer has written it. None: it is damaged, or longer than `max` bytes.
 pub fn plain(bytes: &Bytes, record: &StoredRecord<'_>, max: usize) -> Option<Bytes> {

@@ -2,12 +2,12 @@
 
 pub mod compression;
 pub mod duplicates;
-pub(crate) mod old_batches;
+pub mod old_batches;
 pub(crate) mod passed_delay;
 pub mod priority;
 #[doc(hidden)]
 pub mod properties;
-pub(crate) mod tries;
+pub mod tries;
 
 use std::net::SocketAddr;
 
@@ -40,7 +40,7 @@ pub fn copy(
 }
 
 /// The bytes of a changed message, with the offsets and the store time of its `record`. None: it is too large.
-pub(crate) fn encode_as(message: &NewMessage, record: &StoredRecord<'_>) -> Option<Bytes> {
+pub fn encode_as(message: &NewMessage, record: &StoredRecord<'_>) -> Option<Bytes> {
     let mut out = BytesMut::with_capacity(message.encoded_len());
     message.try_encode_into(&mut out).ok()?;
     let (offset, position) = (record.queue_offset(), record.physical_offset());

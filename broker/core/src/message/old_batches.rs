@@ -17,7 +17,7 @@ use super::{copy, encode_as};
 static ID: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"UNIQ_KEY\x01"));
 
 /// The record with its own id and properties. None: it has no second id.
-pub(crate) fn with_own_properties(bytes: &Bytes) -> Option<Bytes> {
+pub fn with_own_properties(bytes: &Bytes) -> Option<Bytes> {
     let record = StoredRecord::parse(bytes).ok()?;
     let stored = record.properties();
     // This runs for every delivered message, and is quicker than reading the pairs.
@@ -34,7 +34,7 @@ pub(crate) fn with_own_properties(bytes: &Bytes) -> Option<Bytes> {
 }
 
 /// The records as their consumer gets them.
-pub(crate) fn shown(mut records: Slices) -> Slices {
+pub fn shown(mut records: Slices) -> Slices {
     for nth in 0..records.len() {
         if let Some(record) = with_own_properties(&records[nth]) {
             records.replace(nth, record);

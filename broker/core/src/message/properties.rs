@@ -17,13 +17,13 @@ const NAME_END: u8 = 1;
 const PAIR_END: u8 = 2;
 
 /// Marks a send as a message that was delivered before. Only a half message keeps it, until its commit.
-pub(crate) const DELIVERED: &str = "__RAFTMQ_DELIVERED";
+pub const DELIVERED: &str = "__RAFTMQ_DELIVERED";
 
 /// The `TIMER_OUT_MS` of an earlier delivery, while a message waits for its delay level and needs that name for its due time.
 pub(crate) const EARLIER_TIMER_OUT: &str = "__RAFTMQ_TIMER_OUT_MS";
 
 /// How many of a retry's `reconsumeTimes` were counted before its group got the message.
-pub(crate) const EARLIER_TRIES: &str = "__RAFTMQ_EARLIER_TRIES";
+pub const EARLIER_TRIES: &str = "__RAFTMQ_EARLIER_TRIES";
 
 /// The properties with which a client sets a delay without a level.
 pub(crate) const TIMER_NAMES: [&str; 3] = [

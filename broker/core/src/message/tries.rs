@@ -10,7 +10,7 @@ use super::properties::EARLIER_TRIES;
 
 /// The `reconsumeTimes` of a message, divided at the time when a group got it.
 #[derive(Clone, Copy)]
-pub(crate) struct Tries {
+pub struct Tries {
     earlier: i32,
     /// How often the group has failed to consume the message.
     pub own: i32,
@@ -19,7 +19,7 @@ pub(crate) struct Tries {
 impl Tries {
     /// For a message that the broker itself delivers again. Every message outside the group's retry topics begins anew, or a
     /// group that reads its own dead letters would store them again without end.
-    pub(crate) fn of(record: &StoredRecord<'_>, group: &str) -> Self {
+    pub fn of(record: &StoredRecord<'_>, group: &str) -> Self {
         Self::divide(record, group, true)
     }
 

@@ -33,7 +33,7 @@ use crate::random::random_below;
 use crate::schedule::Timers;
 use crate::schedule::recall::RecalledMessage;
 use crate::set::BrokerSet;
-use crate::set::creation::plain_topic;
+use crate::set::topics::creation::plain_topic;
 
 use repeats::RepeatCheck;
 pub use store::Sent;

@@ -12,7 +12,7 @@ use crate::failure::Failure;
 use crate::message::duplicates;
 use crate::schedule::recall;
 use crate::set::duplicates::{Candidate, Verdict};
-use crate::set::first_copy::FirstCopy;
+use crate::set::duplicates::first_copy::FirstCopy;
 
 /// How a send is checked for being a repeat.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -19,7 +19,7 @@ use crate::message::properties::{
 use crate::names::{self, RETRY_PREFIX};
 use crate::schedule::recall::{self, RecalledMessage};
 use crate::set::BrokerSet;
-use crate::set::creation::plain_topic;
+use crate::set::topics::creation::plain_topic;
 
 /// Where a message is stored, and the properties that it gets and loses for that.
 struct Destination<'a> {

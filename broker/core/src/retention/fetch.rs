@@ -12,7 +12,7 @@ use raftmq_raft::{FetchLimits, Fetched, MemberLog, Space};
 
 use super::{policy_in, situation};
 use crate::config::Config;
-use crate::set::disk::{forcibly_percent, used_percent};
+use crate::set::write::disk::{forcibly_percent, used_percent};
 use crate::set::{BrokerSet, blocking};
 
 /// How often a replica that lacks messages asks the others, unless `cleanResourceInterval` is shorter.

@@ -10,7 +10,7 @@
 //! 2. It proposes the new beginning, bound to its term. Every replica applies that.
 //! 3. Each replica deletes its files ([`raftmq_store::housekeeping`]). Consume queues and key index follow by
 //!    themselves. A reader that meets a deleted message meanwhile looks for the first that is still stored
-//!    ([`crate::set::expiring`]).
+//!    ([`crate::set::read::expiring`]).
 //!
 //! With a tiered store the set deletes only what is uploaded, unless a majority is short of space ([`uploaded`]). While it
 //! has a `tieredStoreUrl` and is not attached, its log has the longest retention of the bucket ([`policy_in`]).
@@ -27,7 +27,7 @@ mod lost;
 mod pending;
 mod policy;
 mod proof;
-pub(crate) mod unconsumed;
+pub mod unconsumed;
 mod uploaded;
 
 use std::sync::Arc;

@@ -13,7 +13,7 @@
 use raftmq_raft::{MemberLog, TrimPoint};
 
 use crate::config::Config;
-use crate::set::disk::forcibly_percent;
+use crate::set::write::disk::forcibly_percent;
 
 /// RocketMQ's bounds of diskMaxUsedSpaceRatio.
 const MAX_USED: std::ops::RangeInclusive<u32> = 10..=95;

@@ -18,7 +18,7 @@ const CHUNK: i64 = 4_096;
 ///
 /// # Errors
 /// I/O.
-pub(crate) fn progress(set: &BrokerSet) -> Result<DelayLevels, StoreError> {
+pub fn progress(set: &BrokerSet) -> Result<DelayLevels, StoreError> {
     let pending = set.state().timers().with_delay_level()?;
     let mut is_counted = vec![false; pending.len()];
     let mut waiting: BTreeMap<i32, i64> = BTreeMap::new();

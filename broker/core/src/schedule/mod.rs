@@ -9,7 +9,7 @@
 
 mod batch;
 mod claims;
-pub(crate) mod levels;
+pub mod levels;
 pub mod moves;
 pub mod recall;
 mod set_back;
@@ -26,7 +26,7 @@ use tokio::sync::Semaphore;
 use crate::message::copy;
 use crate::message::properties::{self, EARLIER_TIMER_OUT, MAX_PROPERTIES, Timer};
 use crate::names;
-use crate::set::fewer_queues::delivery_queue;
+use crate::set::topics::fewer_queues::delivery_queue;
 use crate::set::{BrokerSet, blocking};
 pub use batch::MAX_BATCH;
 use batch::{DueMessage, read_batch};

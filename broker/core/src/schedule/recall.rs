@@ -21,7 +21,7 @@ use super::Timers;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
 use crate::set::BrokerSet;
-use crate::set::evidence::{Confirmed, Written};
+use crate::set::write::evidence::{Confirmed, Written};
 
 /// Requests under way at once.
 pub const MAX_UNDER_WAY: usize = 1_024;

@@ -6,42 +6,20 @@
 //! Invariants: only the leader creates, proposes and trims. A read that must not be stale checks the lease, too
 //! ([`BrokerSet::lease`]).
 
-mod caught_up;
+pub mod topics;
+pub mod registration;
+pub mod write;
+pub mod read;
 pub mod clock_steps;
-pub mod cold_reads;
-pub mod consume_modes;
 pub mod counting;
-pub mod creation;
-pub mod disk;
-pub mod drain;
 pub mod duplicates;
-pub mod evidence;
-pub mod expiring;
-pub mod external;
-pub(crate) mod fewer_queues;
-pub mod fifo_sets;
-pub mod find_set;
-pub mod first_copy;
 pub mod following;
-mod gaps;
 pub mod health;
-pub mod home_sets;
-pub mod lookup;
-pub mod member_name_servers;
-pub(crate) mod member_reads;
-pub mod name_claim;
-pub mod name_servers;
-pub(crate) mod new_queues;
 pub(crate) mod per_term;
 pub mod quotas;
-pub mod register;
-pub(crate) mod retry_topics;
 mod same_cluster;
 pub mod settings;
-pub mod successor;
 mod survey;
-pub mod system_topics;
-pub mod topic_sets;
 
 use std::any::Any;
 use std::net::SocketAddr;
@@ -66,15 +44,15 @@ use crate::message::properties::Stamps;
 use crate::names;
 use crate::stats::Stats;
 use crate::task::boxed;
-use cold_reads::ColdReads;
+use read::cold_reads::ColdReads;
 use counting::Elections;
-use creation::Creations;
-use disk::Disk;
-use evidence::Confirmed;
+use topics::creation::Creations;
+use write::disk::Disk;
+use write::evidence::Confirmed;
 use health::StatusCache;
-use home_sets::HomeTable;
+use duplicates::home_sets::HomeTable;
 use quotas::Meter;
-use register::Registrations;
+use registration::register::Registrations;
 use settings::Settings;
 
 /// The place of a set in its process.
@@ -122,13 +100,13 @@ pub struct BrokerSet {
     pub disk: Disk,
     pub homes: HomeTable,
     duplicates: duplicates::DuplicateCheck,
-    last_catch_up: caught_up::LastCatchUp,
-    member_reads: member_reads::MemberReads,
+    last_catch_up: read::caught_up::LastCatchUp,
+    member_reads: read::member_reads::MemberReads,
     /// Addresses of name servers that were found by a search, not in the settings.
     found_name_servers: Mutex<Vec<String>>,
     /// The version of the topic table at each name server.
     pub registrations: Registrations,
-    pub external: external::ExternalState,
+    pub external: registration::external::ExternalState,
     pub status: StatusCache,
     pub stats: Stats,
     pub elections: Elections,
@@ -188,11 +166,11 @@ impl BrokerSet {
             disk: Disk::default(),
             homes: HomeTable::default(),
             duplicates: duplicates::DuplicateCheck::default(),
-            last_catch_up: caught_up::LastCatchUp::default(),
-            member_reads: member_reads::MemberReads::default(),
+            last_catch_up: read::caught_up::LastCatchUp::default(),
+            member_reads: read::member_reads::MemberReads::default(),
             found_name_servers: Mutex::default(),
             registrations: Registrations::default(),
-            external: external::ExternalState::default(),
+            external: registration::external::ExternalState::default(),
             status: StatusCache::default(),
             stats: Stats::new(&config),
             elections: Elections::default(),

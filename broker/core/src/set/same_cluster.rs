@@ -6,7 +6,7 @@ use super::BrokerSet;
 impl BrokerSet {
     /// Whether the two sets may pass messages to each other: they have one cluster name, and their lists of name servers
     /// overlap. A set without such a list has its routes from the process or from an address server, so only its name counts.
-    pub(crate) fn is_in_cluster_of(&self, other: &Self) -> bool {
+    pub fn is_in_cluster_of(&self, other: &Self) -> bool {
         let (own, theirs) = (self.config(), other.config());
         own.cluster == theirs.cluster
             && (own.namesrv_addr == theirs.namesrv_addr
@@ -16,7 +16,7 @@ impl BrokerSet {
     }
 
     /// Whether a route of one set can have the other. Name servers put the sets of all their clusters into a topic's route.
-    pub(crate) fn shares_routes_with(&self, other: &Self) -> bool {
+    pub fn shares_routes_with(&self, other: &Self) -> bool {
         self.is_in_cluster_of(other) || self.shares_name_server(other)
     }
 

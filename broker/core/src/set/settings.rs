@@ -18,7 +18,7 @@ use raftmq_tiered::attachment::check_url;
 use tokio::sync::watch;
 
 use super::BrokerSet;
-use super::evidence::Confirmed;
+use super::write::evidence::Confirmed;
 use crate::config::{AckQuorum, Config, FlushDiskType, instead, is_unused, note};
 use crate::error::BrokerError;
 use crate::failure::{Failure, Reason, Refusal};
@@ -186,7 +186,7 @@ pub fn refresh(set: &BrokerSet) {
     }
     settings.now.store(Arc::new(now));
     apply(set);
-    super::external::refresh(set);
+    super::registration::external::refresh(set);
     if !changes.is_empty() {
         changes.iter().for_each(|line| tracing::info!("{line}"));
         settings.changed.send_replace(());

@@ -11,7 +11,7 @@ impl BrokerSet {
     ///
     /// # Errors
     /// This replica belongs to no set, or stops.
-    pub(crate) async fn survey(&self, registered: Vec<Registered>) -> Result<Survey, ChangeError> {
+    pub async fn survey(&self, registered: Vec<Registered>) -> Result<Survey, ChangeError> {
         let name = self.config().name.clone();
         // The settings count, and not the applied state: a stale replica may not know that its set uses the bucket.
         let backup = async {

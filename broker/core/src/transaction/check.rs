@@ -17,7 +17,7 @@ use super::{BATCH, TransactionClaim, Transactions, batch_bytes, claim, target, w
 use crate::clients::line::{HalfMessage, Line, Notice};
 use crate::message::copy;
 use crate::names;
-use crate::set::creation::plain_topic;
+use crate::set::topics::creation::plain_topic;
 use crate::set::{BrokerSet, blocking, settings};
 
 /// Longest sleep, because the interval may be made shorter meanwhile.

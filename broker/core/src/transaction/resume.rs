@@ -18,7 +18,7 @@ use crate::failure::{Failure, Reason, Refusal};
 use crate::message::{copy, properties};
 use crate::names;
 use crate::set::BrokerSet;
-use crate::set::evidence::{Confirmed, confirmed};
+use crate::set::write::evidence::{Confirmed, confirmed};
 
 /// How a transaction is resumed.
 enum Resumption {

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use raftmq_broker_core::config::Config;
+use raftmq_broker_core::error::BrokerError;
 use raftmq_store::{storable, version};
 
-use super::options;
+use crate::replica::options;
 use super::set_inquiry::{Absence, Inquiry, Obstacle, ROUND};
-use crate::config::Config;
-use crate::error::BrokerError;
 
 /// RocketMQ's name for a broker whose host has none.
 const WITHOUT_HOST_NAME: &str = "DEFAULT_BROKER";

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
+use raftmq_broker_core::config::{BrokerRole, Config, PeerAuth, is_loopback_host};
+use raftmq_broker_core::error::BrokerError;
 use raftmq_raft::rescue::{Identity, OwnMembership};
 use raftmq_store::vfs::ReadOnlyFs;
 
-use super::addresses::is_here;
+use crate::replica::addresses::is_here;
 use super::set_inquiry::Absence;
-use crate::config::{BrokerRole, Config, PeerAuth, is_loopback_host};
-use crate::error::BrokerError;
 
 /// What to do when the store's directory is empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

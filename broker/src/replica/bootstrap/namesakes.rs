@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use raftmq_broker_core::set::registration::find_set::{self, BrokerClients};
+use raftmq_broker_core::set::{BrokerSet, blocking};
 use futures_util::future::join_all;
 
-use super::options;
-use crate::set::find_set::{self, BrokerClients};
-use crate::set::{BrokerSet, blocking};
+use crate::replica::options;
 
 /// Peer addresses that are returned at most.
 const MAX_PEERS: usize = 64;

@@ -2,17 +2,17 @@
 
 use std::path::Path;
 
+use raftmq_broker_core::access;
+use raftmq_broker_core::config::Config;
+use raftmq_broker_core::error::BrokerError;
 use raftmq_raft::RaftError;
 use raftmq_raft::rescue::Identity;
 use raftmq_store::vfs::ReadOnlyFs;
 use raftmq_store::{StoreError, refuse_foreign};
 
-use super::addresses::settle;
+use crate::replica::addresses::settle;
 use super::founding::{self, Founding};
-use super::{options, tiered};
-use crate::access;
-use crate::config::Config;
-use crate::error::BrokerError;
+use crate::replica::{options, tiered};
 
 /// Describes the broker that these settings would start, and lists the warnings. It changes nothing on this machine, but
 /// writes and deletes one object in the tiered store.

@@ -5,12 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use raftmq_broker_core::set::BrokerSet;
+use raftmq_broker_core::set::registration::find_set;
 use raftmq_raft::rescue::JOIN_ONLY;
 use raftmq_remoting::client::RemotingClient;
 use tokio::sync::watch;
 
 use super::set_inquiry::{Absence, Inquiry, Obstacle, ROUND, SEEN_LATELY};
-use crate::set::{BrokerSet, find_set};
 
 /// For so long after the peer port has opened, the members of an existing set have time to call.
 const FIRST_SECONDS: Duration = Duration::from_secs(3);

@@ -4,6 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use raftmq_broker_core::config::Config;
+use raftmq_broker_core::set::registration::{name_claim, name_servers};
 use futures_util::future::join_all;
 use raftmq_remoting::body::{ClusterInfo, GetBrokerMemberGroupResponseBody};
 use raftmq_remoting::client::RemotingClient;
@@ -12,8 +14,6 @@ use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{GetBrokerMemberGroupRequestHeader, extra, set_memory};
 use raftmq_remoting::json;
 
-use crate::config::Config;
-use crate::set::{name_claim, name_servers};
 
 /// Pause between two inquiries.
 pub const ROUND: Duration = Duration::from_millis(250);

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use raftmq_broker_core::set::BrokerSet;
 use raftmq_remoting::body::ClusterInfo;
 use raftmq_remoting::client::RemotingClient;
 use raftmq_remoting::codes::{request, response};
@@ -10,8 +11,8 @@ use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::json;
 use tokio::time::{sleep, timeout};
 
-use super::{Service, founding};
-use crate::set::BrokerSet;
+use crate::replica::Service;
+use super::founding;
 
 /// A broker that serves within this time prints nothing.
 const SHORT: Duration = Duration::from_millis(500);

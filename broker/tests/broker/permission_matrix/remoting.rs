@@ -465,8 +465,9 @@ impl Rows<'_> {
 /// The names of all questions. They have no table, so they are read from their declarations: `"name": AskName {`.
 fn questions() -> BTreeSet<String> {
     let mut names = BTreeSet::new();
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/admin");
-    for file in std::fs::read_dir(folder).expect("the sources") {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/core/src/admin");
+    let files_of = |dir: String| std::fs::read_dir(dir).expect("the sources");
+    for file in files_of(folder.to_owned()).chain(files_of(format!("{folder}/views"))) {
         let source = std::fs::read_to_string(file.expect("a file").path()).unwrap_or_default();
         let declared = source
             .lines()

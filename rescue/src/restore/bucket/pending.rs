@@ -1,7 +1,7 @@
 //! Finds the delayed and half messages that are pending in a restored state and are not in the restored log.
 //!
-//! Those in intact pieces are written again at the end of the log, as a broker does before a trim (`broker/src/schedule/moves.rs`
-//! and `broker/src/transaction/moves.rs`). The others are ended, because the set would wait for them for ever.
+//! Those in intact pieces are written again at the end of the log, as a broker does before a trim (`broker/core/src/schedule/moves.rs`
+//! and `broker/core/src/transaction/moves.rs`). The others are ended, because the set would wait for them for ever.
 
 use std::collections::BTreeMap;
 

@@ -12,7 +12,7 @@ use super::ledger::{JobState, Ledger};
 use super::{Entry, Resends};
 use crate::failure::{Failure, Reason};
 use crate::set::blocking;
-use crate::set::lookup::Lookup;
+use crate::set::read::lookup::Lookup;
 
 /// How often the leader looks for ledgers that can be deleted.
 const CLEANUP: Duration = Duration::from_secs(600);

@@ -317,7 +317,7 @@ pub fn groups(set: &BrokerSet, clients: &Clients) -> (Vec<GroupNumbers>, HashMap
         topics,
         in_flight: in_flight.get(&name).copied().unwrap_or(0),
         dead: dead_letters(set, &name),
-        resent: super::resend::resent_count(set, &name),
+        resent: crate::admin::resend::resent_count(set, &name),
         consumed_per_second: None,
         drain_per_second: None,
         online: online.remove(&name).map(members),

@@ -12,11 +12,11 @@ use raftmq_store::StoreError;
 use raftmq_store::time_index::Boundary;
 use raftmq_tiered::read::ColdMessage;
 
-use super::messages::{AskBrowse, LONGEST, MAX_FOUND, QueuePart, row};
+use crate::admin::messages::{AskBrowse, LONGEST, MAX_FOUND, QueuePart, row};
 use super::values::Big;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::filter::MessageFilter;
-use crate::set::lookup::{ColdQueue, Lookup};
+use crate::set::read::lookup::{ColdQueue, Lookup};
 use crate::set::{BrokerSet, blocking};
 
 /// Queue entries and messages that one request looks at.

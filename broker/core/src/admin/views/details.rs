@@ -4,12 +4,12 @@
 use raftmq_store::time_index::Boundary;
 use serde::{Deserialize, Serialize};
 
-use super::consumption::{earliest_store_time, store_time_at};
+use crate::admin::consumption::{earliest_store_time, store_time_at};
 use super::question::question;
 use crate::consume::offsets::Offsets;
 use crate::failure::Failure;
-use crate::set::expiring::newest_cold_time;
-use crate::set::lookup::Lookup;
+use crate::set::read::expiring::newest_cold_time;
+use crate::set::read::lookup::Lookup;
 
 /// Names in one question.
 const MAX_NAMES: usize = 500;

@@ -8,7 +8,7 @@ use raftmq_remoting::{offset_jump, version};
 use serde_json::Value;
 
 use super::board::consumes;
-use super::consumption::store_time_at;
+use crate::admin::consumption::store_time_at;
 use super::details::queue_waits_since;
 use super::question::question;
 use super::values::{Big, Known, Maybe, Text, answers};
@@ -20,7 +20,7 @@ use crate::consume::offsets::Offsets;
 use crate::failure::Failure;
 use crate::names;
 use crate::set::BrokerSet;
-use crate::set::lookup::Lookup;
+use crate::set::read::lookup::Lookup;
 
 /// Queues in one answer. Further ones are counted in the sums of the list only.
 const MAX_QUEUES: usize = 5_000;

@@ -13,7 +13,7 @@ use crate::consume::offsets::Offsets;
 use crate::failure::Failure;
 use crate::names::{self, PopTopic};
 use crate::set::BrokerSet;
-use crate::set::lookup::Lookup;
+use crate::set::read::lookup::Lookup;
 
 /// Copies of a message in one retry topic.
 const MAX_COPIES: usize = 64;

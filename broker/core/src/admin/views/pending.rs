@@ -4,12 +4,12 @@ use raftmq_remoting::message::{StoredRecord, properties as prop};
 use raftmq_store::TimerKey;
 use raftmq_store::pops::PopId;
 
-use super::messages::{MessageRow, row};
+use crate::admin::messages::{MessageRow, row};
 use super::question::question;
 use super::values::{Big, Known, Maybe, answers};
 use crate::failure::Failure;
 use crate::set::BrokerSet;
-use crate::set::lookup::Lookup;
+use crate::set::read::lookup::Lookup;
 
 /// Rows in one answer.
 const MAX_ROWS: usize = 500;

@@ -17,6 +17,7 @@ pub trait Question: Serialize + DeserializeOwned + Send + Sync + 'static {
 }
 
 /// Declares a question and its answer.
+#[macro_export]
 macro_rules! question {
     (
         $(#[$meta:meta])*
@@ -29,10 +30,10 @@ macro_rules! question {
             $($(#[$field_meta])* pub $field: $type,)*
         }
 
-        impl $crate::admin::question::Question for $name {
+        impl $crate::admin::views::question::Question for $name {
             const NAME: &'static str = $text;
             type Answer = $answer;
         }
     };
 }
-pub(crate) use question;
+pub use question;

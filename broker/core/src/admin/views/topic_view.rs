@@ -7,7 +7,7 @@ use raftmq_remoting::message::perm;
 use raftmq_remoting::version;
 use serde_json::Value;
 
-use super::consumption::earliest_local_time;
+use crate::admin::consumption::earliest_local_time;
 use super::details::{queue_waits_since, times};
 use super::question::question;
 use super::values::{Big, Known, Maybe, answers};
@@ -15,7 +15,7 @@ use crate::clients::Clients;
 use crate::consume::lag;
 use crate::consume::offsets::Offsets;
 use crate::set::BrokerSet;
-use crate::set::lookup::Lookup;
+use crate::set::read::lookup::Lookup;
 
 /// Groups in one answer.
 const MAX_GROUPS: usize = 1_000;

@@ -327,30 +327,33 @@ pub fn request_schema(all: &mut Schemas, attributes: &[Attribute], fields: &[Fie
     described(schema, attributes)
 }
 
+#[macro_export]
 macro_rules! attribute {
     (doc = $line:literal) => {
-        $crate::admin::values::Attribute::Doc($line)
+        $crate::admin::views::values::Attribute::Doc($line)
     };
     ($($other:tt)*) => {
-        $crate::admin::values::Attribute::Other(stringify!($($other)*))
+        $crate::admin::views::values::Attribute::Other(stringify!($($other)*))
     };
 }
-pub(crate) use attribute;
+pub use attribute;
 
+#[macro_export]
 macro_rules! field {
     ($(#[$($attribute:tt)*])* $name:ident: $type:ty) => {
-        $crate::admin::values::Field {
+        $crate::admin::views::values::Field {
             name: stringify!($name),
-            attributes: &[$($crate::admin::values::attribute!($($attribute)*)),*],
-            is_optional: <$type as $crate::admin::values::Shape>::IS_OPTIONAL,
-            shape: <$type as $crate::admin::values::Shape>::shape,
+            attributes: &[$($crate::admin::views::values::attribute!($($attribute)*)),*],
+            is_optional: <$type as $crate::admin::views::values::Shape>::IS_OPTIONAL,
+            shape: <$type as $crate::admin::views::values::Shape>::shape,
         }
     };
 }
-pub(crate) use field;
+pub use field;
 
 /// Declares answers: JSON objects with names in camel case, which describe themselves. `struct One: Other` also has all
 /// fields of `Other`, in `base`. Their comments become the descriptions in OpenAPI.
+#[macro_export]
 macro_rules! answers {
     ($(
         $(#[$($meta:tt)*])*
@@ -366,24 +369,25 @@ macro_rules! answers {
             $($(#[$($field_meta)*])* pub $field: $type,)*
         }
 
-        impl $crate::admin::values::Shape for $name {
-            fn shape(all: &mut $crate::admin::values::Schemas) -> serde_json::Value {
+        impl $crate::admin::views::values::Shape for $name {
+            fn shape(all: &mut $crate::admin::views::values::Schemas) -> serde_json::Value {
                 #[allow(unused_mut, unused_assignments)]
-                let mut base: Option<fn(&mut $crate::admin::values::Schemas) -> serde_json::Value> = None;
-                $(base = Some(<$base as $crate::admin::values::Shape>::shape);)?
-                $crate::admin::values::answer_schema(
+                let mut base: Option<fn(&mut $crate::admin::views::values::Schemas) -> serde_json::Value> = None;
+                $(base = Some(<$base as $crate::admin::views::values::Shape>::shape);)?
+                $crate::admin::views::values::answer_schema(
                     all,
-                    (stringify!($name), &[$($crate::admin::values::attribute!($($meta)*)),*]),
+                    (stringify!($name), &[$($crate::admin::views::values::attribute!($($meta)*)),*]),
                     base,
-                    &[$($crate::admin::values::field!($(#[$($field_meta)*])* $field: $type)),*],
+                    &[$($crate::admin::views::values::field!($(#[$($field_meta)*])* $field: $type)),*],
                 )
             }
         }
     )*};
 }
-pub(crate) use answers;
+pub use answers;
 
 /// Declares the bodies of requests, as [`answers`] does answers. A field may be left out if it is an `Option` or has a default.
+#[macro_export]
 macro_rules! requests {
     ($(
         $(#[$($meta:tt)*])*
@@ -398,18 +402,18 @@ macro_rules! requests {
             $($(#[$($field_meta)*])* $field_visibility $field: $type,)*
         }
 
-        impl $crate::admin::values::Shape for $name {
-            fn shape(all: &mut $crate::admin::values::Schemas) -> serde_json::Value {
-                $crate::admin::values::request_schema(
+        impl $crate::admin::views::values::Shape for $name {
+            fn shape(all: &mut $crate::admin::views::values::Schemas) -> serde_json::Value {
+                $crate::admin::views::values::request_schema(
                     all,
-                    &[$($crate::admin::values::attribute!($($meta)*)),*],
-                    &[$($crate::admin::values::field!($(#[$($field_meta)*])* $field: $type)),*],
+                    &[$($crate::admin::views::values::attribute!($($meta)*)),*],
+                    &[$($crate::admin::views::values::field!($(#[$($field_meta)*])* $field: $type)),*],
                 )
             }
         }
     )*};
 }
-pub(crate) use requests;
+pub use requests;
 
 #[cfg(test)]
 mod tests {

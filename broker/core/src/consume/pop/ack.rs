@@ -14,7 +14,7 @@ use raftmq_store::pops::{InFlight, PopAck, PopChange, PopId, bit};
 use super::Pops;
 use super::claims::Side;
 use crate::failure::Failure;
-use crate::set::evidence::{Confirmed, confirmed};
+use crate::set::write::evidence::{Confirmed, confirmed};
 
 /// A new invisible time for a message in flight.
 #[derive(Clone)]

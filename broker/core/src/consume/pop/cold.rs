@@ -12,8 +12,8 @@ use raftmq_remoting::ByteStr;
 use raftmq_tiered::read::{ColdMessages, Fetch};
 
 use super::Pops;
-use crate::set::expiring::{self, Location};
-use crate::set::member_reads::{MemberMessages, MemberRead};
+use crate::set::read::expiring::{self, Location};
+use crate::set::read::member_reads::{MemberMessages, MemberRead};
 use crate::task::boxed;
 
 /// Cold queues of a topic that a group reads at a time. A pop takes a small part of a block, so reading hundreds of queues in

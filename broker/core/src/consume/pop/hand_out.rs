@@ -22,7 +22,7 @@ use super::round::{Round, Share};
 use super::waiting::{PopGroup, WaitingPop};
 use crate::consume::waiting::LongPolling;
 use crate::names::PopTopic;
-use crate::set::evidence::{Confirmed, Written};
+use crate::set::write::evidence::{Confirmed, Written};
 use crate::task::boxed;
 
 /// How soon a queue is looked at again whose messages were being acknowledged, ms.

@@ -16,9 +16,9 @@ use super::proposed::Progress;
 use crate::consume::replica_choice::is_first_offset;
 use crate::filter::MessageFilter;
 use crate::set::BrokerSet;
-use crate::set::expiring::{self, Location};
-use crate::set::lookup::{Queued, message_at_offset, read_local};
-use crate::set::member_reads::MemberMessages;
+use crate::set::read::expiring::{self, Location};
+use crate::set::read::lookup::{Queued, message_at_offset, read_local};
+use crate::set::read::member_reads::MemberMessages;
 
 /// Queue entries read for one filtered pop, as for a pull.
 const MAX_FILTERED_ENTRIES: usize = 800;

@@ -8,7 +8,7 @@ use raftmq_remoting::slices::Slices;
 use raftmq_store::pops::InFlight;
 
 use crate::names::PopTopic;
-use crate::set::evidence::Confirmed;
+use crate::set::write::evidence::Confirmed;
 
 /// A pop as a consumer sends it.
 pub struct PopRequest {

@@ -17,7 +17,7 @@ use crate::failure::{Reason, Refusal};
 use crate::message::priority::{self, PRIORITY_FACTOR};
 use crate::names::PopTopic;
 use crate::random::random_below;
-use crate::set::retry_topics::own_messages;
+use crate::set::topics::retry_topics::own_messages;
 
 /// How soon a cold queue is looked at again if no arriving block wakes the group, ms.
 const COLD_LOOK_MS: i64 = 500;

@@ -18,7 +18,7 @@ use super::Pulls;
 use super::read::{MAX_FILTERED_ENTRIES, ReadOutcome};
 use super::request::{CheckedPull, PullResult};
 use crate::consume::waiting::ConsumerRequest;
-use crate::set::expiring;
+use crate::set::read::expiring;
 use crate::task::boxed;
 
 /// A pull is held for a fetch for this long even if it may not wait for new messages. Clients allow a request 3 s or more.

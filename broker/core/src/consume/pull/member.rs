@@ -1,4 +1,4 @@
-//! Pulls of messages that only another member has ([`crate::set::member_reads`]).
+//! Pulls of messages that only another member has ([`crate::set::read::member_reads`]).
 //!
 //! The pull is held while they are read. If no member sends them, the consumer has to repeat the pull with the same offset.
 
@@ -11,7 +11,7 @@ use super::Pulls;
 use super::read::ReadOutcome;
 use super::request::{CheckedPull, PullResult};
 use crate::consume::waiting::ConsumerRequest;
-use crate::set::member_reads::MemberMessages;
+use crate::set::read::member_reads::MemberMessages;
 use crate::task::boxed;
 
 /// The longest wait for a member. Clients allow a request 3 s or more.

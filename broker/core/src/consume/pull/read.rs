@@ -1,7 +1,7 @@
 //! Reading a queue for a pull.
 //!
 //! Records are sent as they lie in the log, one slice each. Those that may have to come from disk are read by
-//! [`crate::set::cold_reads`].
+//! [`crate::set::read::cold_reads`].
 
 use std::time::Instant;
 
@@ -13,7 +13,7 @@ use raftmq_store::StoreError;
 use super::Pulls;
 use super::request::{CheckedPull, PullStatus, QueuePosition};
 use crate::consume::replica_choice::is_first_offset;
-use crate::set::expiring::{self, Location};
+use crate::set::read::expiring::{self, Location};
 
 /// Queue entries looked at for one filtered pull, as in RocketMQ (16000 bytes of consume queue).
 pub(super) const MAX_FILTERED_ENTRIES: usize = 800;

@@ -22,7 +22,7 @@ use super::Retention;
 use crate::clients::Clients;
 use crate::clients::overview::GroupOnline;
 use crate::consume::offsets::of_group;
-use crate::set::lookup::Lookup;
+use crate::set::read::lookup::Lookup;
 use crate::set::{BrokerSet, blocking};
 use deleted::{Deleted, QueueStarts};
 pub(super) use losses::Losses;
@@ -56,7 +56,7 @@ fn knows_queues(set: &BrokerSet) -> bool {
 }
 
 /// Counts the losses; for the life of the set.
-pub(crate) async fn run(retention: Arc<Retention>, clients: Arc<Clients>) {
+pub async fn run(retention: Arc<Retention>, clients: Arc<Clients>) {
     let set = &retention.set;
     let mut last: Option<Sample> = None;
     let mut changed = (progress(set), Instant::now());
@@ -209,7 +209,7 @@ impl<'a> Groups<'a> {
 
 impl Retention {
     /// Returns the losses of the last day, the largest first. Those of deleted groups and topics are forgotten.
-    pub(crate) fn recent_losses(&self) -> Vec<ConsumerLoss> {
+    pub fn recent_losses(&self) -> Vec<ConsumerLoss> {
         let state = self.set.state();
         let exists =
             |group: &str, topic: &str| state.group(group).is_some() && state.topic(topic).is_some();
@@ -217,7 +217,7 @@ impl Retention {
     }
 
     /// Returns the losses and the backlogs at risk. It reads files, so async threads must not call it.
-    pub(crate) fn unconsumed(&self, clients: &Clients, lookup: &Lookup) -> UnconsumedReport {
+    pub fn unconsumed(&self, clients: &Clients, lookup: &Lookup) -> UnconsumedReport {
         let mut losses = self.recent_losses();
         let mut risks = risks::find(&Groups::of(self, clients), lookup);
         losses.truncate(UnconsumedReport::MAX_ROWS);

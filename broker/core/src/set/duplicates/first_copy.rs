@@ -11,8 +11,8 @@ use raftmq_store::TimerKey;
 use raftmq_store::commitlog::draft::PlacedMessage;
 use raftmq_store::sabotage::{self, Sabotage};
 
-use super::BrokerSet;
-use super::fewer_queues::delivery_queue;
+use crate::set::BrokerSet;
+use crate::set::topics::fewer_queues::delivery_queue;
 use crate::message::duplicates::is_equal;
 use crate::names::{SCHEDULE_TOPIC, TIMER_TOPIC};
 

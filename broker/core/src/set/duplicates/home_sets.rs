@@ -1,7 +1,7 @@
 //! The sets that can be the home set of a message, on topics with `duplicate.window`.
 //!
 //! A set recognises only repeats of messages that it has stored itself, and clients retry at another set. So the id of a
-//! message chooses its set. [`super::topic_sets`] says how the list of sets is stored, and [`HomeTable`] has it in a form
+//! message chooses its set. [`crate::set::topics::topic_sets`] says how the list of sets is stored, and [`HomeTable`] has it in a form
 //! that is quick enough for every send. A set takes part only if its own copy of the topic has the attribute, so none of
 //! its members runs a program that does not know home sets.
 
@@ -15,8 +15,8 @@ use parking_lot::{Mutex, RwLock};
 use raftmq_remoting::body::TopicConfig;
 use raftmq_remoting::message::java_hash;
 
-use super::BrokerSet;
-use super::topic_sets::{Spread, TopicSets, weight};
+use crate::set::BrokerSet;
+use crate::set::topics::topic_sets::{Spread, TopicSets, weight};
 
 /// The longest time for which sends insist on a home set without a leader. It covers the retries of every client. A shorter
 /// window of the topic ends it earlier, because the set's messages are outside the window by then.

@@ -2,9 +2,12 @@
 //!
 //! A send whose hash the set has not seen lately ([`raftmq_store::recent_sends`]) goes on at once. Otherwise its first copy
 //! may still be on its way into the log. So the send waits for an empty entry. When that is applied, every earlier proposal
-//! is applied or lost for good, and the caller can read the first copy ([`super::first_copy`]).
+//! is applied or lost for good, and the caller can read the first copy ([`super::duplicates::first_copy`]).
 //!
 //! A send that waits may turn out to be new. So later sends of its connection wait behind it, and keep their order.
+
+pub mod first_copy;
+pub mod home_sets;
 
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;

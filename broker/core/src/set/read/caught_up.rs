@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::BrokerSet;
+use crate::set::BrokerSet;
 use crate::task::boxed;
 
 /// Longest wait. After it the answer comes from the entries applied so far.
@@ -17,7 +17,7 @@ const LEADER_WAIT: Duration = Duration::from_millis(500);
 
 /// When a follower last began to catch up with its leader. Callers that came before share that request.
 #[derive(Default)]
-pub(super) struct LastCatchUp(tokio::sync::Mutex<Option<Instant>>);
+pub(crate) struct LastCatchUp(tokio::sync::Mutex<Option<Instant>>);
 
 impl BrokerSet {
     /// Waits until this replica has applied what its leader has now, or for about two seconds.

@@ -14,7 +14,7 @@ use raftmq_remoting::message::StoredRecord;
 use raftmq_store::StoreError;
 use raftmq_tiered::read::{Access, ColdError, ColdReader};
 
-use super::BrokerSet;
+use crate::set::BrokerSet;
 use crate::failure::{Failure, Reason, Refusal};
 
 /// Attempts to read a queue whose bounds are about to follow the log, and the time between them.
@@ -89,7 +89,7 @@ pub fn checked_first(
 ///
 /// # Errors
 /// A member that does not respond may have earlier messages.
-pub(crate) async fn first_in_set(
+pub async fn first_in_set(
     set: &BrokerSet,
     topic: &str,
     queue_id: i32,

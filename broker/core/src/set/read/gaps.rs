@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use raftmq_remoting::offset_jump;
 
-use super::BrokerSet;
+use crate::set::BrokerSet;
 
 impl BrokerSet {
     /// How many of these offsets of a queue have a message: a queue may have gaps.

@@ -18,7 +18,7 @@ use raftmq_raft::QueuePart;
 use raftmq_tiered::read::ColdMessage;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::BrokerSet;
+use crate::set::BrokerSet;
 use crate::task::boxed;
 
 /// Reads that run at a time. Further consumers try again later.
@@ -91,7 +91,7 @@ struct Reads {
 
 /// One replica's reads from the other members.
 #[derive(Default)]
-pub(super) struct MemberReads(Arc<Mutex<Reads>>);
+pub(crate) struct MemberReads(Arc<Mutex<Reads>>);
 
 impl BrokerSet {
     /// Returns the messages from an offset before the local log on, if they are in memory.

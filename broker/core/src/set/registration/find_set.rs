@@ -22,7 +22,7 @@ use raftmq_remoting::json;
 use raftmq_remoting::settings_text::host_and_port;
 use raftmq_remoting::tls::ClientTls;
 
-use super::BrokerSet;
+use crate::set::BrokerSet;
 use crate::config::{Config, PeerAuth};
 
 /// Pause between two rounds.

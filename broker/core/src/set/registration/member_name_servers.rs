@@ -13,7 +13,7 @@ use raftmq_remoting::client::RemotingClient;
 use raftmq_remoting::settings_text::host_and_port;
 use tokio::sync::watch;
 
-use super::BrokerSet;
+use crate::set::BrokerSet;
 use super::find_set::brokers_at;
 
 /// The name server of a machine is so much below its peer port: 9876 for 10912.

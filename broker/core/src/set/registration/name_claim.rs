@@ -14,7 +14,7 @@ use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{SetClaimHeader, extra, set_memory};
 use raftmq_store::Command;
 
-use super::BrokerSet;
+use crate::set::BrokerSet;
 use crate::names;
 
 /// The KV config with the time of the founding, ms since 1970.
@@ -47,7 +47,7 @@ pub fn header(set: &BrokerSet) -> SetClaimHeader {
 }
 
 /// Adds the claim to a registration, with the ids of the sets that this one has replaced.
-pub(super) fn add_to(request: RemotingCommand, set: &BrokerSet) -> RemotingCommand {
+pub(crate) fn add_to(request: RemotingCommand, set: &BrokerSet) -> RemotingCommand {
     let claim = header(set);
     let request = request.with_header(&claim);
     let has_caught_up = set.replica.has_caught_up();
@@ -60,7 +60,7 @@ pub(super) fn add_to(request: RemotingCommand, set: &BrokerSet) -> RemotingComma
 }
 
 /// The command that makes these name servers forget all that they remember of a set's name.
-pub(crate) fn erase_command(name_servers: &[String], name: &str) -> String {
+pub fn erase_command(name_servers: &[String], name: &str) -> String {
     format!(
         "mqadmin deleteKvConfig -n '{}' -s {} -k {name}",
         name_servers.join(";"),
@@ -116,7 +116,7 @@ impl NameConflicts {
     }
 
     /// Notes the successor that a name server's response names. Returns one that any name server has named last.
-    pub(super) fn note_successor(&self, name_server: &str, addr: Option<String>) -> Option<String> {
+    pub(crate) fn note_successor(&self, name_server: &str, addr: Option<String>) -> Option<String> {
         let mut successors = self.successors.lock();
         let holders = self.holders.lock();
         successors.retain(|other, _| other != name_server && holders.contains_key(other));

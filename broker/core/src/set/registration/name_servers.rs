@@ -22,7 +22,8 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::member_name_servers::MemberNameServers;
-use super::{BrokerSet, register};
+use crate::set::BrokerSet;
+use super::register;
 use crate::config::Config;
 
 /// Name servers at most. Each has a task, and gets every topic.

@@ -30,7 +30,7 @@ use raftmq_remoting::json;
 use raftmq_remoting::message::body_crc;
 use tokio::sync::{Notify, watch};
 
-use super::BrokerSet;
+use crate::set::BrokerSet;
 use super::name_claim::{self, NameConflicts};
 
 /// Topic changes that come within this time make one registration.
@@ -346,7 +346,7 @@ impl NameServer {
         }
         let header = RegisterBrokerRequestHeader {
             broker_name: config.name.clone(),
-            broker_addr: super::settings::registered_addr(&self.set),
+            broker_addr: crate::set::settings::registered_addr(&self.set),
             cluster_name: config.cluster.clone(),
             ha_server_addr: ha_addr(self.set.store_host).to_string(),
             broker_id: id,
@@ -384,7 +384,7 @@ impl NameServer {
         let config = self.set.config();
         let header = UnRegisterBrokerRequestHeader {
             broker_name: config.name.clone(),
-            broker_addr: super::settings::registered_addr(&self.set),
+            broker_addr: crate::set::settings::registered_addr(&self.set),
             cluster_name: config.cluster.clone(),
             broker_id: id,
         };

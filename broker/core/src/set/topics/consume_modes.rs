@@ -4,7 +4,7 @@ use raftmq_remoting::body::SetMessageRequestModeRequestBody;
 use raftmq_remoting::json;
 use raftmq_store::Command;
 
-use super::BrokerSet;
+use crate::set::BrokerSet;
 
 /// The namespace of the KV configs with the modes. A key is group and topic with a blank between them.
 const NAMESPACE: &str = "messageRequestMode";

@@ -11,7 +11,7 @@ use raftmq_raft::ProposeError;
 use raftmq_remoting::body::{SubscriptionGroupConfig, TopicConfig};
 use raftmq_store::Command;
 
-use super::BrokerSet;
+use crate::set::BrokerSet;
 use super::new_queues::{self, NewQueues};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names;

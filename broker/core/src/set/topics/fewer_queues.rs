@@ -6,7 +6,7 @@
 
 use raftmq_remoting::body::TopicConfig;
 
-use super::BrokerSet;
+use crate::set::BrokerSet;
 use crate::message::priority;
 
 /// The queue for a message that has waited for the queue `wanted`: one that consumers read, and that is not being emptied.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raftmq_remoting::body::TopicConfig;
 use raftmq_store::Command;
 
-use super::BrokerSet;
+use crate::set::BrokerSet;
 use super::topic_sets::{Spread, TopicSets};
 
 /// Spreads the messages of a topic by their message group.

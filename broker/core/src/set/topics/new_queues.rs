@@ -11,8 +11,8 @@ use std::time::Instant;
 use raftmq_remoting::body::TopicConfig;
 use raftmq_store::{Command, OffsetCommit};
 
-use super::BrokerSet;
-use super::evidence::Confirmed;
+use crate::set::BrokerSet;
+use crate::set::write::evidence::Confirmed;
 use crate::failure::Failure;
 
 /// Header field of a request that creates topics: the groups that consume them in other sets, separated by commas.

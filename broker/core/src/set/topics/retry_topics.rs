@@ -10,7 +10,7 @@ use std::sync::Arc;
 use raftmq_remoting::body::TopicConfig;
 use raftmq_store::{AppliedState, OffsetCommit};
 
-use super::BrokerSet;
+use crate::set::BrokerSet;
 use crate::filter::{MessageFilter, OwnRetries};
 use crate::names::{PopTopic, RETRY_PREFIX, retry_topic};
 

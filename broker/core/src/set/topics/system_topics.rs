@@ -6,7 +6,8 @@ use std::time::Duration;
 use raftmq_store::Command;
 
 use super::creation::{default_group, plain_topic};
-use super::{BrokerSet, name_claim, settings};
+use crate::set::{BrokerSet, settings};
+use crate::set::registration::name_claim;
 use crate::names;
 
 /// Pause between attempts.

@@ -1,5 +1,5 @@
 //! The sets over which a topic spreads its messages: by their message group ([`super::fifo_sets`]) or by their id
-//! ([`super::home_sets`]). Each set stores them with the topic, as a KV config.
+//! ([`crate::set::duplicates::home_sets`]). Each set stores them with the topic, as a KV config.
 //!
 //! When a set gets the topic, it notes its *partners*: the sets of its cluster that are in the same processes, apart
 //! from replicas that join or leave. A partner's partner is one, too. Sets share the messages while they are partners and take messages
@@ -20,7 +20,7 @@ use raftmq_remoting::random::splitmix64;
 use raftmq_store::Command;
 use serde::{Deserialize, Serialize};
 
-use super::BrokerSet;
+use crate::set::BrokerSet;
 
 /// A reason to spread the messages of a topic over its sets.
 pub trait Spread: Clone + PartialEq + 'static {

@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use raftmq_raft::{Proposal, ProposeError, Space, Stored};
 
-use super::{BrokerSet, blocking};
+use crate::set::{BrokerSet, blocking};
 use crate::config::Config;
 
 /// How often the disk is measured.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use super::BrokerSet;
+use crate::set::BrokerSet;
 
 /// Attempts to hand leadership over. After them the broker stops in any case.
 const ATTEMPTS: u32 = 5;

@@ -10,11 +10,12 @@
 use std::path::Path;
 use std::time::Instant;
 
+use raftmq_proto::rocketmq;
 use raftmq_raft::{ChangeError, Proposal, ProposeError, Stored};
 use raftmq_store::Command;
 use raftmq_store::vfs::{FileSystem, RealFs};
 
-use super::BrokerSet;
+use crate::set::BrokerSet;
 use crate::failure::Failure;
 
 /// A reason to respond with success.
@@ -35,6 +36,14 @@ impl Evidence for LocalState {}
 
 /// A request that writes nothing to the log and does not need the newest state.
 pub trait ServedLocally {}
+
+// The gRPC calls that may succeed from local state. All others need a stored entry or the lease.
+impl ServedLocally for rocketmq::HeartbeatRequest {}
+impl ServedLocally for rocketmq::NotifyClientTerminationRequest {}
+impl ServedLocally for rocketmq::PullMessageRequest {}
+impl ServedLocally for rocketmq::QueryAssignmentRequest {}
+impl ServedLocally for rocketmq::QueryRouteRequest {}
+impl ServedLocally for rocketmq::telemetry_command::Command {}
 
 impl LocalState {
     pub fn of(_request: &impl ServedLocally) -> Self {
@@ -127,7 +136,7 @@ impl BrokerSet {
     }
 
     /// As [`Self::promote_slave`], with the brokers that the name servers list, and the operator's word about a loss.
-    pub(crate) async fn promote_slave_among(
+    pub async fn promote_slave_among(
         &self,
         registered: Vec<raftmq_raft::rescue::Registered>,
         cluster_id: &str,

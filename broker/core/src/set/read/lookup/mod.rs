@@ -20,7 +20,7 @@ use futures_util::stream::{self, StreamExt};
 pub use messages::Matches;
 pub use queue::{ColdQueue, Queued, message_at_offset, read_local};
 
-use super::BrokerSet;
+use crate::set::BrokerSet;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::task::boxed;
 

@@ -13,7 +13,7 @@ use raftmq_tiered::read::{Access, ColdMessage, ColdMessages};
 use super::{Lookup, try_again};
 use crate::failure::Failure;
 use crate::set::BrokerSet;
-use crate::set::expiring::{self, Location};
+use crate::set::read::expiring::{self, Location};
 
 /// How long a view waits for details of cold messages. It shows them as unknown then.
 const DETAILS_WAIT: Duration = Duration::from_secs(1);

@@ -16,7 +16,7 @@ use raftmq_store::Command;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use super::BrokerSet;
+use crate::set::BrokerSet;
 use directory::Directory;
 
 const NAMESPACE: &str = "externalAddress";

@@ -1,0 +1,8 @@
+//! Reads of stored messages: where an offset lies, and how it is read from the disk, the bucket or another member.
+
+pub(crate) mod caught_up;
+pub mod cold_reads;
+pub mod expiring;
+pub(crate) mod gaps;
+pub mod lookup;
+pub(crate) mod member_reads;

@@ -1,0 +1,9 @@
+//! What a set registers at the name servers, and what it learns from them.
+
+pub mod external;
+pub mod find_set;
+pub mod member_name_servers;
+pub mod name_claim;
+pub mod name_servers;
+pub mod register;
+pub mod successor;
