@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use raftmq_broker_core::admin::audit::{AskAudit, AuditView};
 use raftmq_broker_core::admin::views::values::answers;
-use futures_util::future::join_all;
 use raftmq_remoting::body::{AccessExplained, AclInfo, UserInfo};
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;

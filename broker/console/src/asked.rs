@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use raftmq_broker_core::admin::views::values::{Big, Schemas, Shape, answers, object};
 use hyper::body::Bytes;
 use hyper::header::HeaderMap;
 use percent_encoding::percent_decode_str;
+use raftmq_broker_core::admin::views::values::{Big, Schemas, Shape, answers, object};
 use raftmq_remoting::clock::machine_ms;
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};

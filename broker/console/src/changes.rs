@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use raftmq_broker_core::admin::views::question::Question;
-use raftmq_broker_core::admin::views::values::{Text, answers};
 use hyper::StatusCode;
 use hyper::header::IF_NONE_MATCH;
+use raftmq_broker_core::admin::views::question::Question;
+use raftmq_broker_core::admin::views::values::{Text, answers};
 use raftmq_client::admin::{Responses, send_each};
 use raftmq_remoting::command::RemotingCommand;
 use serde_json::{Value, json};

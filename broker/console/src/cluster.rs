@@ -1,8 +1,10 @@
 //! The cluster's page: sets, replicas and elections, and one sentence on top of all pages.
 
-use raftmq_broker_core::admin::replica::{AskReplica, DiskSpace, FollowedBroker, LeaderElected, ReplicaFacts};
-use raftmq_broker_core::admin::views::values::{Big, Known, Maybe, Text, answers};
 use futures_util::future::join_all;
+use raftmq_broker_core::admin::replica::{
+    AskReplica, DiskSpace, FollowedBroker, LeaderElected, ReplicaFacts,
+};
+use raftmq_broker_core::admin::views::values::{Big, Known, Maybe, Text, answers};
 use raftmq_client::admin::health::spare_voters;
 use raftmq_client::admin::members::{leader, newer_version};
 use raftmq_remoting::body::{RaftReplica, RaftRole, RaftStatus, TieredStatus};

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use raftmq_broker_core::admin::views::details::AskDetails;
-use raftmq_broker_core::admin::views::values::{Big, Known, Maybe, answers};
 use base64::Engine as _;
 use futures_util::stream;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::Response;
 use hyper::body::{Bytes, Frame};
 use hyper::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderValue};
+use raftmq_broker_core::admin::views::details::AskDetails;
+use raftmq_broker_core::admin::views::values::{Big, Known, Maybe, answers};
 use raftmq_remoting::names::dlq_topic;
 use serde_json::json;
 

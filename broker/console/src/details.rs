@@ -1,8 +1,8 @@
 //! Times and sizes in the rows of lists. The sets read them from their disks, for the shown rows alone.
 
+use futures_util::future::join_all;
 use raftmq_broker_core::admin::views::details::{AskDetails, Details};
 use raftmq_broker_core::admin::views::values::{Known, Maybe};
-use futures_util::future::join_all;
 
 use super::asked::Asked;
 use super::reply::Problem;

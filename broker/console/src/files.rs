@@ -4,13 +4,13 @@
 use std::io::Read;
 use std::path::{Component, Path, PathBuf};
 
-use raftmq_broker_core::set::blocking;
 use flate2::read::GzDecoder;
 use hyper::body::Bytes;
 use hyper::header::{
     CACHE_CONTROL, CONTENT_ENCODING, ETAG, HeaderMap, HeaderValue, IF_NONE_MATCH, VARY,
 };
 use hyper::{Method, StatusCode};
+use raftmq_broker_core::set::blocking;
 
 use super::Console;
 use super::asked::{Reply, decoded};

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use raftmq_broker_core::admin::views::group_view::AskGroup;
 use raftmq_broker_core::admin::offsets::{AskReset, QueueTarget, Target};
-use raftmq_broker_core::admin::views::values::{Big, Maybe, Schemas, Shape, Text, answers, requests};
+use raftmq_broker_core::admin::views::group_view::AskGroup;
+use raftmq_broker_core::admin::views::values::{
+    Big, Maybe, Schemas, Shape, Text, answers, requests,
+};
 use raftmq_client::admin::changes::{Change, delete_group, put_group, reset_offsets};
 use raftmq_remoting::body::SubscriptionGroupConfig;
 use raftmq_remoting::header::ResetOffsetRequestHeader;

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use raftmq_broker_core::admin::views::board::GroupNumbers;
 use raftmq_broker_core::admin::views::details::AskDetails;
-use raftmq_broker_core::admin::views::group_view::{AskGroup, GroupEvent, GroupHere, GroupMember, GroupQueue, GroupSettings};
+use raftmq_broker_core::admin::views::group_view::{
+    AskGroup, GroupEvent, GroupHere, GroupMember, GroupQueue, GroupSettings,
+};
 use raftmq_broker_core::admin::views::values::{Big, Known, Maybe, answers};
 use raftmq_broker_core::names;
 use raftmq_remoting::clock::machine_ms;

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use raftmq_broker_core::admin::views::lags::{self, AskLags};
-use raftmq_broker_core::admin::replica::{AskCourse, CoursePoint};
-use raftmq_broker_core::admin::views::values::{Big, Known, answers};
 use futures_util::future::join_all;
+use raftmq_broker_core::admin::replica::{AskCourse, CoursePoint};
+use raftmq_broker_core::admin::views::lags::{self, AskLags};
+use raftmq_broker_core::admin::views::values::{Big, Known, answers};
 use raftmq_remoting::clock::machine_ms;
 
 use super::ANSWER;

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use raftmq_broker_core::admin::views::group_view::AskGroup;
 use raftmq_broker_core::admin::views::topic_view::{AskProducers, ProducerSeen};
 use raftmq_broker_core::admin::views::values::{Big, answers};
-use futures_util::future::join_all;
 use raftmq_remoting::body::ConsumerRunningInfo;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;

@@ -7,10 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use raftmq_broker_core::admin::views::board::{AskBoard, Board, GroupNumbers, TopicKind, TopicNumbers};
+use parking_lot::Mutex as Lock;
+use raftmq_broker_core::admin::views::board::{
+    AskBoard, Board, GroupNumbers, TopicKind, TopicNumbers,
+};
 use raftmq_broker_core::admin::views::values::{Big, Known};
 use raftmq_broker_core::names;
-use parking_lot::Mutex as Lock;
 use tokio::sync::Mutex;
 
 use super::Console;

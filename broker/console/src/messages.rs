@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use raftmq_broker_core::admin::views::life::AskLife;
-use raftmq_broker_core::admin::messages::{AskBrowse, AskKeyed, AskMessage, MessageRow, MessageView, QueuePart};
-use raftmq_broker_core::admin::views::values::{Big, Maybe, answers, requests};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use hyper::StatusCode;
 use hyper::header::{CONTENT_DISPOSITION, HeaderValue};
+use raftmq_broker_core::admin::messages::{
+    AskBrowse, AskKeyed, AskMessage, MessageRow, MessageView, QueuePart,
+};
+use raftmq_broker_core::admin::views::life::AskLife;
+use raftmq_broker_core::admin::views::values::{Big, Maybe, answers, requests};
 use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::names::dlq_topic;
 

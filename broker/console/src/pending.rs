@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use raftmq_broker_core::admin::views::pending::{AskFlying, AskHalves, AskPending, AskTimers, FlyingRow, HalfRow, PendingHere, TimerRow};
+use raftmq_broker_core::admin::views::pending::{
+    AskFlying, AskHalves, AskPending, AskTimers, FlyingRow, HalfRow, PendingHere, TimerRow,
+};
 use raftmq_broker_core::admin::views::question::Question;
 use raftmq_broker_core::admin::views::values::{Big, Known, Maybe, Shape, answers};
 use raftmq_broker_core::schedule::recall;

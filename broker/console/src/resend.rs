@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use raftmq_broker_core::admin::resend::{Job, JobState, MAX_PER_SECOND, ResendRequest, ResendResponse, Selection};
-use raftmq_broker_core::admin::views::values::{Big, answers, requests};
 use futures_util::future::join_all;
+use raftmq_broker_core::admin::resend::{
+    Job, JobState, MAX_PER_SECOND, ResendRequest, ResendResponse, Selection,
+};
+use raftmq_broker_core::admin::views::values::{Big, answers, requests};
 use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;

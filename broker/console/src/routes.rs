@@ -4,14 +4,14 @@ mod openapi;
 
 use std::pin::Pin;
 
+use hyper::Method;
 use raftmq_broker_core::admin::audit::AuditView;
-use raftmq_broker_core::admin::views::life::Life;
 use raftmq_broker_core::admin::messages::MessageView;
+use raftmq_broker_core::admin::views::life::Life;
 use raftmq_broker_core::admin::views::pending::{FlyingRow, HalfRow, TimerRow};
 use raftmq_broker_core::admin::views::settings_view::SettingView;
 use raftmq_broker_core::admin::views::topic_view::ProducerSeen;
 use raftmq_broker_core::admin::views::values::{Schemas, Shape};
-use hyper::Method;
 use serde_json::Value;
 
 use super::asked::{Asked, List, Query, Reply, decoded};

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use raftmq_broker_core::admin::messages::MessageView;
 use raftmq_broker_core::admin::resend::{OF_DELIVERY, ResendRequest};
 use raftmq_broker_core::admin::views::values::{Big, answers, requests};
 use raftmq_broker_core::random::random_below;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;

@@ -1,8 +1,8 @@
 //! Logging in and out, and what the viewer may do.
 
-use raftmq_broker_core::admin::views::values::{Big, Text, answers, requests};
 use hyper::StatusCode;
 use hyper::header::{HeaderMap, HeaderValue, ORIGIN, SET_COOKIE};
+use raftmq_broker_core::admin::views::values::{Big, Text, answers, requests};
 use raftmq_remoting::program_version;
 
 use super::asked::{Asked, Reply};

@@ -7,11 +7,11 @@ use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use raftmq_broker_core::access::PasswordProof;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use hyper::header::{AUTHORIZATION, COOKIE, HeaderMap};
 use parking_lot::Mutex;
+use raftmq_broker_core::access::PasswordProof;
 use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::signature::Credentials;
 use ring::rand::{SecureRandom, SystemRandom};

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use raftmq_broker_core::admin::views::board::TopicKind;
 use raftmq_broker_core::admin::views::details::AskDetails;
-use raftmq_broker_core::admin::views::topic_view::{AskTopic, ProducerSeen, TopicGroup, TopicHere, TopicQueue, TopicSettings};
+use raftmq_broker_core::admin::views::topic_view::{
+    AskTopic, ProducerSeen, TopicGroup, TopicHere, TopicQueue, TopicSettings,
+};
 use raftmq_broker_core::admin::views::values::{Big, Known, Maybe, answers};
-use futures_util::future::join_all;
 use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::message::perm;
 

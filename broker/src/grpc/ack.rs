@@ -5,10 +5,10 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use raftmq_broker_core::consume::pop::delivery::grpc_changed_ms;
 use raftmq_broker_core::consume::pop::handle::Handle;
 use raftmq_broker_core::consume::pop::{DeadLetter, InvisibleTimeChange};
-use futures_util::future::join_all;
 use raftmq_proto::rocketmq::{
     AckMessageEntry, AckMessageRequest, AckMessageResponse, AckMessageResultEntry,
     ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse,

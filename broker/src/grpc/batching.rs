@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker, ready};
 
-use raftmq_broker_core::set::BrokerSet;
 use bytes::{Buf, BytesMut};
 use futures_util::task::AtomicWaker;
+use raftmq_broker_core::set::BrokerSet;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::listener::delegate::delegate_read;

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use raftmq_broker_core::consume::account::Account;
-use raftmq_broker_core::failure::Failure;
 use futures_util::future::Either;
 use prost::Message;
+use raftmq_broker_core::consume::account::Account;
+use raftmq_broker_core::failure::Failure;
 use raftmq_proto::rocketmq::Status;
 use tokio::sync::oneshot;
 use tonic::client::Grpc;

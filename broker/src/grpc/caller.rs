@@ -6,9 +6,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use raftmq_broker_core::access::Requester;
 use futures_util::Stream;
 use parking_lot::RwLock;
+use raftmq_broker_core::access::Requester;
 use raftmq_proto::rocketmq::Status;
 use raftmq_remoting::command::LanguageCode;
 use raftmq_remoting::version::{CURRENT_VERSION, V5_0_0};

@@ -4,11 +4,11 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raftmq_broker_core::clients::HeartbeatSender;
 use raftmq_broker_core::clients::line::Line;
 use raftmq_broker_core::failure::Failure;
 use raftmq_broker_core::set::write::evidence::LocalState;
-use parking_lot::Mutex;
 use raftmq_proto::rocketmq::settings::PubSub;
 use raftmq_proto::rocketmq::{
     ClientType, FilterType, HeartbeatRequest, HeartbeatResponse, NotifyClientTerminationRequest,

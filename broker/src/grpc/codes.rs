@@ -6,7 +6,6 @@ use raftmq_broker_core::set::write::evidence::Evidence;
 use raftmq_proto::rocketmq::{self, Status};
 use raftmq_raft::ProposeError;
 
-
 macro_rules! error_codes {
     ($($name:ident)*) => {
         /// The protocol's codes without OK, which only [`ok`] returns.

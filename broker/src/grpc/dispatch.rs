@@ -9,9 +9,9 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use raftmq_broker_core::forward::routes::MAX_PEERS;
 use raftmq_broker_core::task::boxed;
-use futures_util::FutureExt;
 use raftmq_proto::rocketmq::{SendMessageRequest, SendMessageResponse, Status};
 use tonic::transport::Channel;
 use tonic::{Request, Response};

@@ -13,10 +13,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use raftmq_broker_core::set::registration::external::directory::Directory;
-use raftmq_broker_core::task::boxed;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use raftmq_broker_core::set::registration::external::directory::Directory;
+use raftmq_broker_core::task::boxed;
 use raftmq_proto::rocketmq::{Address, AddressScheme, Broker, Endpoints};
 use raftmq_remoting::body::BrokerData;
 use raftmq_remoting::command::LanguageCode;

@@ -7,8 +7,8 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raftmq_broker_core::task::boxed;
 use futures_util::{Stream, StreamExt};
+use raftmq_broker_core::task::boxed;
 use raftmq_proto::rocketmq::TelemetryCommand;
 use raftmq_proto::rocketmq::telemetry_command::Command;
 use tokio::sync::mpsc;

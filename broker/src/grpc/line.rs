@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raftmq_broker_core::access::Rights;
 use raftmq_broker_core::access::policy::{Action, Resource};
 use raftmq_broker_core::clients::line::{ClientQuestion, Line, Notice};
 use raftmq_broker_core::set::write::evidence::LocalState;
-use parking_lot::Mutex;
 use raftmq_proto::rocketmq::telemetry_command::Command;
 use raftmq_proto::rocketmq::{
     Code, PrintThreadStackTraceCommand, RecoverOrphanedTransactionCommand, Status,

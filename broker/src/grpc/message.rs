@@ -1,17 +1,16 @@
 //! Converts stored messages into messages of this protocol.
 
+use bytes::Bytes;
+use md5::{Digest as _, Md5};
 use raftmq_broker_core::message::compression::{GZIP, MAX_DECOMPRESSED, decompress};
 use raftmq_broker_core::message::old_batches;
 use raftmq_broker_core::message::properties::EARLIER_TRIES;
 use raftmq_broker_core::message::tries::Tries;
-use bytes::Bytes;
-use md5::{Digest as _, Md5};
 use raftmq_proto::rocketmq::{
     DeadLetterQueue, Digest, DigestType, Encoding, Message, MessageType, Resource, SystemProperties,
 };
 use raftmq_proto::{Duration, Timestamp};
 use raftmq_remoting::message::{StoredRecord, offset_msg_id, properties as prop, sysflag};
-
 
 pub fn timestamp(ms: i64) -> Timestamp {
     Timestamp {

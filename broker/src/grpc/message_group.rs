@@ -12,8 +12,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raftmq_broker_core::set::BrokerSet;
-use raftmq_broker_core::set::topics::fifo_sets::{self, FifoSets};
 use raftmq_broker_core::set::duplicates::home_sets::{ById, HomeSets};
+use raftmq_broker_core::set::topics::fifo_sets::{self, FifoSets};
 use raftmq_broker_core::set::topics::topic_sets::{Spread, weight};
 use raftmq_proto::rocketmq::Message;
 use raftmq_remoting::body::QueueData;

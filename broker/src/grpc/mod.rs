@@ -45,8 +45,8 @@ use raftmq_broker_core::forward::siblings::Siblings;
 use raftmq_raft::PeerSecret;
 use tokio::sync::{mpsc, watch};
 
-use crate::services::Services;
 use crate::listener::entrance::GrpcConnection;
+use crate::services::Services;
 use batching::BatchedProposals;
 use clients::Sessions;
 use endpoints::HostLookup;

@@ -4,8 +4,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use raftmq_broker_core::forward::routes::Routes;
 use parking_lot::Mutex;
+use raftmq_broker_core::forward::routes::Routes;
 use raftmq_proto::rocketmq::HeartbeatRequest;
 use raftmq_raft::PeerSecret;
 use tokio::time::timeout;

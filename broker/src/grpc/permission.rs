@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use chrono::{DateTime, NaiveDateTime, Utc};
 use raftmq_broker_core::access::policy::{Action, Resource};
 use raftmq_broker_core::access::{ClaimedIdentity, RequestName, Requester};
 use raftmq_broker_core::failure::Refusal;
-use chrono::{DateTime, NaiveDateTime, Utc};
 use raftmq_proto::rocketmq::settings::PubSub;
 use raftmq_proto::rocketmq::telemetry_command::Command;
 use raftmq_proto::rocketmq::{self as calls, Status};

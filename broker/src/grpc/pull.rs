@@ -7,8 +7,8 @@ use raftmq_broker_core::consume::account::Account;
 use raftmq_broker_core::consume::pull::{PullRequest, PullResult, PullStatus, Selector};
 use raftmq_broker_core::consume::waiting::ConsumerRequest;
 use raftmq_broker_core::failure::Failure;
-use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_broker_core::set::read::expiring;
+use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_proto::Duration as Length;
 use raftmq_proto::rocketmq::pull_message_response::Content;
 use raftmq_proto::rocketmq::{

@@ -6,7 +6,9 @@ use std::time::Duration;
 use raftmq_broker_core::consume::account::Account;
 use raftmq_broker_core::consume::pop::delivery::{BadInvisibleTime, grpc_invisible_ms};
 use raftmq_broker_core::consume::pop::handle::Handle;
-use raftmq_broker_core::consume::pop::{DeadLetter, MAX_MESSAGES, PopOutcome, PopPurpose, PopRequest, PoppedMessages, Pops};
+use raftmq_broker_core::consume::pop::{
+    DeadLetter, MAX_MESSAGES, PopOutcome, PopPurpose, PopRequest, PoppedMessages, Pops,
+};
 use raftmq_broker_core::consume::waiting::ConsumerRequest;
 use raftmq_broker_core::failure::Failure;
 use raftmq_broker_core::set::write::evidence::Confirmed;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use raftmq_broker_core::forward::routes::{self, NoRoute};
 use raftmq_broker_core::names;
-use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_broker_core::set::registration::external::directory::Directory;
+use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_proto::rocketmq::{
     Assignment, Broker, Endpoints, MessageQueue, MessageType, Permission, QueryAssignmentRequest,
     QueryAssignmentResponse, QueryRouteRequest, QueryRouteResponse, Resource, Status,

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use raftmq_broker_core::failure::Failure;
 use raftmq_broker_core::message::compression::gunzip;
 use raftmq_broker_core::message::properties::DELIVERED;
 use raftmq_broker_core::produce::{Outgoing, Sent};
 use raftmq_broker_core::random::random_below;
-use futures_util::future::join_all;
 use raftmq_proto::rocketmq::{
     Encoding, Message, MessageType, RecallMessageRequest, RecallMessageResponse,
     SendMessageRequest, SendMessageResponse, SendResultEntry, Status, SystemProperties,

@@ -7,11 +7,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::StreamExt;
+use prost::Message;
 use raftmq_broker_core::clients::line::Line;
 use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_broker_core::task::boxed;
-use futures_util::StreamExt;
-use prost::Message;
 use raftmq_proto::rocketmq::telemetry_command::Command;
 use raftmq_proto::rocketmq::{Settings, TelemetryCommand};
 use tokio::sync::futures::Notified;

@@ -1,7 +1,7 @@
 //! Gauges of a set that follows another RocketMQ broker. Its leader reports them.
 
-use raftmq_broker_core::attach;
 use metrics::gauge;
+use raftmq_broker_core::attach;
 use raftmq_remoting::body::AttachState;
 
 use crate::services::Services;

@@ -1,9 +1,9 @@
 //! Gauges of clients, topics and groups, with RocketMQ's names.
 
+use metrics::gauge;
 use raftmq_broker_core::clients::Clients;
 use raftmq_broker_core::names;
 use raftmq_broker_core::stats::series::MAX_SERIES;
-use metrics::gauge;
 use raftmq_remoting::body::ConsumeType;
 use raftmq_remoting::version;
 

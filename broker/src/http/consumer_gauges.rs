@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 
+use metrics::gauge;
 use raftmq_broker_core::consume::lag;
 use raftmq_broker_core::filter::MessageFilter;
 use raftmq_broker_core::names;
@@ -10,7 +11,6 @@ use raftmq_broker_core::set::BrokerSet;
 use raftmq_broker_core::set::read::expiring::newest_cold_time;
 use raftmq_broker_core::stats::exporter::consumer_labels;
 use raftmq_broker_core::stats::series::MAX_SERIES;
-use metrics::gauge;
 use raftmq_remoting::message::StoredRecord;
 use raftmq_remoting::offset_jump;
 use raftmq_store::{OffsetCommit, StoreError};

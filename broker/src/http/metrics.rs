@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use metrics::with_local_recorder;
 use raftmq_broker_core::set::blocking;
 use raftmq_broker_core::stats::exporter::{histogram, recorder};
-use metrics::with_local_recorder;
 
 use super::{
     attach_gauges, client_gauges, consumer_gauges, pending_gauges, raft_gauges, storage_gauges,

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use parking_lot::Mutex;
 use raftmq_broker_core::forward::siblings::{Entered, Siblings};
 use raftmq_broker_core::set::health;
-use parking_lot::Mutex;
 
 use super::{families, metrics};
 use crate::services::Services;

@@ -2,12 +2,11 @@
 
 use std::collections::HashMap;
 
+use metrics::gauge;
 use raftmq_broker_core::set::BrokerSet;
 use raftmq_broker_core::stats::exporter::STORAGE_LABELS;
-use metrics::gauge;
 use raftmq_remoting::message::{StoredRecord, properties as prop};
 use raftmq_store::TimerKey;
-
 
 /// Timers, half messages and overdue pops that a scrape looks at; the next ones first.
 const MAX_LISTED: usize = 100_000;

@@ -1,9 +1,8 @@
 //! Gauges of the replicated set. Every replica reports itself. Only the leader reports the other replicas.
 
-use raftmq_broker_core::set::BrokerSet;
 use metrics::gauge;
+use raftmq_broker_core::set::BrokerSet;
 use raftmq_raft::{ReplicaRole, SetStatus};
-
 
 /// Sets the gauges in the recorder of this scrape.
 pub fn observe(set: &BrokerSet, status: &SetStatus) {

@@ -2,9 +2,9 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use metrics::{counter, gauge};
 use raftmq_broker_core::set::write::disk::used_percent;
 use raftmq_broker_core::stats::exporter::STORAGE_LABELS;
-use metrics::{counter, gauge};
 
 use crate::services::Services;
 

@@ -1,8 +1,8 @@
 //! Metrics of the tiered store. A replica without one has none of them.
 
+use metrics::{counter, gauge};
 use raftmq_broker_core::admin::tiered;
 use raftmq_broker_core::set::BrokerSet;
-use metrics::{counter, gauge};
 
 use crate::services::Services;
 

@@ -17,12 +17,12 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use parking_lot::RwLock;
 use raftmq_broker_core::config::Networks;
-use raftmq_broker_core::set::quotas::Connected;
 use raftmq_broker_core::set::BrokerSet;
+use raftmq_broker_core::set::quotas::Connected;
 use raftmq_broker_core::set::registration::external;
 use raftmq_broker_core::task::boxed;
-use parking_lot::RwLock;
 use raftmq_raft::PeerStream;
 use raftmq_remoting::logging::LogLimit;
 use raftmq_remoting::server::{self, Adopter};

@@ -16,8 +16,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use raftmq_broker_core::forward::siblings::{Entered, Siblings};
 use raftmq_broker_core::config::external::nth_port;
+use raftmq_broker_core::forward::siblings::{Entered, Siblings};
 use raftmq_broker_core::set::BrokerSet;
 use raftmq_broker_core::set::registration::external::directory::{Directory, ask_name_servers};
 use raftmq_broker_core::set::registration::external::{is_wanted, serves};

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use raftmq_broker_core::container::Container;
 use raftmq_broker_core::failure::{Reason, Refusal};
 use raftmq_broker_core::set::blocking;
-use futures_util::future::BoxFuture;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::{Node, SetState, Start, Wish};
-use crate::replica::{Founding, LostLogEnd};
 use crate::replica::prospect;
+use crate::replica::{Founding, LostLogEnd};
 
 /// Longest wait for a set that starts.
 const CHANGE: Duration = Duration::from_secs(60);

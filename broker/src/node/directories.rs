@@ -7,7 +7,6 @@ use raftmq_broker_core::error::BrokerError;
 use raftmq_raft::rescue::{Identity, OwnMembership};
 use raftmq_store::vfs::ReadOnlyFs;
 
-
 /// Entries of a directory that are examined in a search for a set.
 const MAX_EXAMINED: usize = 1_000;
 

@@ -10,7 +10,6 @@ use raftmq_store::StoreError;
 use raftmq_store::vfs::{FileSystem, ReadOnlyFs, RealFs};
 use serde::{Deserialize, Serialize};
 
-
 const FILE: &str = "sets.json";
 /// The folder of the sets whose files do not lie directly in `storePathRootDir`.
 const FOLDER: &str = "sets";

@@ -30,10 +30,10 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raftmq_broker_core::error::BrokerError;
 use raftmq_broker_core::set::Place;
 use raftmq_broker_core::task::boxed;
-use parking_lot::Mutex;
 use raftmq_raft::environment::Environment;
 use raftmq_raft::environment::locks::EarlyLock;
 use raftmq_server::allocator::use_common_arena;

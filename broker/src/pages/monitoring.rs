@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 use raftmq_broker_core::stats::explained::METRICS;
 
-
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }

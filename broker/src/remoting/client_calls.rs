@@ -7,13 +7,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use raftmq_broker_core::clients::Consumer;
 use raftmq_broker_core::clients::line::{ClientQuestion, Line};
 use raftmq_broker_core::consume::resets::too_old;
 use raftmq_broker_core::forward::hop;
 use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_broker_core::task::boxed;
-use bytes::Bytes;
 use raftmq_remoting::body::GetConsumerStatusBody;
 use raftmq_remoting::channel::RemotingError;
 use raftmq_remoting::codes::request;

@@ -8,10 +8,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use raftmq_broker_core::set::{BrokerSet, settings};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use raftmq_broker_core::set::{BrokerSet, settings};
 use raftmq_remoting::client::RemotingClient;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;

@@ -12,13 +12,13 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
 use raftmq_broker_core::access::Requester;
 use raftmq_broker_core::forward::hop;
 use raftmq_broker_core::forward::peer_connector::peer_connector;
 use raftmq_broker_core::set::write::evidence::Evidence;
 use raftmq_broker_core::task::boxed;
-use arc_swap::ArcSwapOption;
-use parking_lot::Mutex;
 use raftmq_raft::{Member, PeerSecret};
 use raftmq_remoting::channel::{Channel, RemotingError};
 use raftmq_remoting::client::{ClientOptions, RemotingClient};

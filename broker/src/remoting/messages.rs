@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use raftmq_broker_core::admin::stored::{Mark, Search, marked};
-use raftmq_broker_core::set::write::evidence::{Confirmed, LocalState};
 use raftmq_broker_core::set::read::lookup::Matches;
+use raftmq_broker_core::set::write::evidence::{Confirmed, LocalState};
 use raftmq_remoting::command::Body;
 use raftmq_remoting::header::{
     QueryMessageRequestHeader, QueryMessageResponseHeader, ViewMessageRequestHeader, extra,

@@ -72,10 +72,10 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use raftmq_broker_core::forward::hop;
 use raftmq_broker_core::forward::routes::Routes;
 use raftmq_broker_core::forward::siblings::Siblings;
-use parking_lot::Mutex;
 use raftmq_raft::PeerSecret;
 use raftmq_remoting::channel::{Channel, corked};
 use raftmq_remoting::codes::request;

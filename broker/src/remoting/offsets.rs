@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use raftmq_broker_core::consume::resets::{self, NewOffsets, ResetRequest};
 use raftmq_broker_core::failure::Failure;
-use raftmq_broker_core::set::write::evidence::{Confirmed, MasterOrSlave};
 use raftmq_broker_core::set::read::expiring;
+use raftmq_broker_core::set::write::evidence::{Confirmed, MasterOrSlave};
 use raftmq_broker_core::task::boxed;
 use raftmq_raft::Boundary;
 use raftmq_remoting::body::TopicConfig;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use raftmq_broker_core::access::policy::{Action, Resource, ResourceKind};
 use raftmq_broker_core::access::{ClaimedIdentity, RequestName, Requester};
-use raftmq_broker_core::forward::hop;
 use raftmq_broker_core::failure::{Reason, Refusal};
+use raftmq_broker_core::forward::hop;
 use raftmq_broker_core::names::RETRY_PREFIX;
 use raftmq_broker_core::set::registration::find_set::{self, OF_RAFTMQ};
 use raftmq_remoting::codes::request;

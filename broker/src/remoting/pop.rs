@@ -8,16 +8,18 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use raftmq_broker_core::consume::pop::delivery::remoting_invisible_ms;
 use raftmq_broker_core::consume::pop::handle::{Handle, IN_ORDER, REVIVE_QUEUE, mark, retries};
-use raftmq_broker_core::consume::pop::{InvisibleTimeChange, PopOutcome, PopPurpose, PopRequest, PoppedMessages, PoppedPart, pop_id};
+use raftmq_broker_core::consume::pop::{
+    InvisibleTimeChange, PopOutcome, PopPurpose, PopRequest, PoppedMessages, PoppedPart, pop_id,
+};
 use raftmq_broker_core::consume::waiting::ConsumerRequest;
 use raftmq_broker_core::failure::{Failure, Reason, Refusal};
 use raftmq_broker_core::message::{copy, encode_as, old_batches};
 use raftmq_broker_core::names::{PopTopic, is_retry_topic};
-use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_broker_core::set::read::expiring::may_be_elsewhere;
-use bytes::Bytes;
+use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_remoting::body::{BatchAck, BatchAckMessageRequestBody};
 use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::command::Body;

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use raftmq_broker_core::container::Container;
 use raftmq_broker_core::failure::{Reason, Refusal};
 use raftmq_broker_core::set::blocking;
 use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_broker_core::task::boxed;
-use futures_util::future::BoxFuture;
 use raftmq_remoting::body::{ProcessStatus, ReplicaOfProcess};
 use raftmq_remoting::header::{AddBrokerRequestHeader, RemoveBrokerRequestHeader};
 use raftmq_remoting::settings_text;

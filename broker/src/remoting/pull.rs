@@ -3,14 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use raftmq_broker_core::consume::check::ConsumerRefusal;
-use raftmq_broker_core::consume::pull::{PullRequest, PullResult, PullStatus, Selector, TOO_MANY_WAIT};
+use raftmq_broker_core::consume::pull::{
+    PullRequest, PullResult, PullStatus, Selector, TOO_MANY_WAIT,
+};
 use raftmq_broker_core::consume::replica_choice::LEADER;
 use raftmq_broker_core::consume::waiting::ConsumerRequest;
 use raftmq_broker_core::failure::Failure;
 use raftmq_broker_core::message::old_batches;
 use raftmq_broker_core::set::write::evidence::LocalState;
-use bytes::Bytes;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::{Body, RemotingCommand};
 use raftmq_remoting::ext::ExtFields;

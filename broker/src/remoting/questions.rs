@@ -4,28 +4,30 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use raftmq_broker_core::access::RequestName;
 use raftmq_broker_core::access::policy::{Action, Resource, ResourceKind};
 use raftmq_broker_core::access::records::READ;
 use raftmq_broker_core::admin::audit::{self, AskAudit};
+use raftmq_broker_core::admin::messages::{self, AskBrowse, AskKeyed, AskMessage};
+use raftmq_broker_core::admin::offsets::{self, AskReset};
+use raftmq_broker_core::admin::replica::{self, AskCourse, AskReplica};
 use raftmq_broker_core::admin::views::board::AskBoard;
 use raftmq_broker_core::admin::views::browse::browse;
 use raftmq_broker_core::admin::views::details::{self, AskDetails};
 use raftmq_broker_core::admin::views::group_view::{self, AskGroup};
 use raftmq_broker_core::admin::views::lags::{AskLags, AskUnconsumed};
 use raftmq_broker_core::admin::views::life::{self, AskLife};
-use raftmq_broker_core::admin::messages::{self, AskBrowse, AskKeyed, AskMessage};
-use raftmq_broker_core::admin::offsets::{self, AskReset};
-use raftmq_broker_core::admin::views::pending::{self, AskFlying, AskHalves, AskPending, AskTimers};
+use raftmq_broker_core::admin::views::pending::{
+    self, AskFlying, AskHalves, AskPending, AskTimers,
+};
 use raftmq_broker_core::admin::views::question::{self, Question};
-use raftmq_broker_core::admin::replica::{self, AskCourse, AskReplica};
 use raftmq_broker_core::admin::views::settings_view::{self, AskSettings};
 use raftmq_broker_core::admin::views::topic_view::{self, AskProducers, AskTopic};
 use raftmq_broker_core::admin::visible::Visible;
 use raftmq_broker_core::failure::{Failure, Reason, Refusal};
-use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_broker_core::set::read::lookup::Lookup;
-use bytes::Bytes;
+use raftmq_broker_core::set::write::evidence::LocalState;
 
 use super::call::Call;
 use super::reads::in_passes;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use raftmq_broker_core::failure::{Failure, Reason, Refusal};
-use raftmq_broker_core::set::write::evidence::{Confirmed, MasterOrSlave};
 use raftmq_broker_core::set::read::lookup::Lookup;
+use raftmq_broker_core::set::write::evidence::{Confirmed, MasterOrSlave};
 use raftmq_store::StoreError;
 
 use super::Door;

@@ -101,7 +101,6 @@ use LostAnswer::{Once, Repeat};
 use Permission::{AnyUser, ByHandler, Cluster, Named, Replica};
 use RunsOn::{Acting, Any, Leader};
 
-
 const GROUP: Field = Group("consumerGroup");
 const TOPIC: Field = Topic("topic");
 

@@ -7,7 +7,6 @@ use raftmq_remoting::codes::response as number;
 use raftmq_remoting::command::{Body, RemotingCommand};
 use raftmq_remoting::header::Header;
 
-
 /// A response code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Code(i32);

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use raftmq_broker_core::forward::routes::{self, ASKED_BY_BROKER, NoRoute};
-use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_broker_core::set::registration::external::directory::Directory;
+use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_broker_core::task::boxed;
 use raftmq_remoting::body::TopicRouteData;
 use raftmq_remoting::codes::NAME_SERVER_NOT_READY;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use raftmq_broker_core::failure::{Failure, Reason, Refusal};
-use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_broker_core::set::settings;
+use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_remoting::body::DataVersion;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::header::GetBrokerConfigResponseHeader;

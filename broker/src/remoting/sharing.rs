@@ -8,13 +8,13 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use raftmq_broker_core::access::Requester;
 use raftmq_broker_core::clients::line::Line;
 use raftmq_broker_core::clients::sharing::Update;
 use raftmq_broker_core::forward::hop;
 use raftmq_broker_core::set::write::evidence::{Evidence, LocalState};
 use raftmq_broker_core::task::boxed;
-use parking_lot::Mutex;
 use raftmq_raft::PeerSecret;
 use raftmq_remoting::channel::Channel;
 use raftmq_remoting::codes::request;

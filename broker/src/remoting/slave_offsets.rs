@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raftmq_broker_core::consume::slave_offsets::SlaveOffset;
 use futures_util::future::join_all;
+use raftmq_broker_core::consume::slave_offsets::SlaveOffset;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::UpdateConsumerOffsetRequestHeader;

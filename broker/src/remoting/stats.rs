@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use raftmq_broker_core::admin::consumption::{self, ShownOffset};
-use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_broker_core::set::topics::new_queues::WITH_OFFSETS;
+use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_remoting::body::GroupList;
 use raftmq_remoting::header::{
     GetConsumeStatsRequestHeader, GetTopicStatsInfoRequestHeader,

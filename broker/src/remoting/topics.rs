@@ -8,8 +8,8 @@ use raftmq_broker_core::access::policy::{Action, Resource};
 use raftmq_broker_core::admin::reserve_time;
 use raftmq_broker_core::admin::topics::{self, TopicAttributes};
 use raftmq_broker_core::names;
-use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_broker_core::set::topics::new_queues::CONSUMER_GROUPS;
+use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_remoting::body::{
     CreateTopicListRequestBody, DeleteTopicListRequestBody, TopicConfig, TopicFilterType, TopicList,
 };

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use raftmq_broker_core::access::RequestName;
 use raftmq_broker_core::access::policy::{Action, Resource};
 use raftmq_broker_core::failure::Refusal;
 use raftmq_broker_core::set::read::lookup::Lookup;
 use raftmq_broker_core::transaction::TransactionEnd;
-use bytes::Bytes;
 use raftmq_remoting::header::EndTransactionRequestHeader;
 use raftmq_remoting::message::{StoredRecord, parse_offset_msg_id, properties as prop, sysflag};
 

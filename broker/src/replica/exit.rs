@@ -17,7 +17,6 @@ use raftmq_broker_core::error::BrokerError;
 use raftmq_raft::RaftError;
 use raftmq_store::StoreError;
 
-
 /// A failure that may be over at the next start.
 pub const FAILED: u8 = 1;
 /// A setting or a switch cannot work.

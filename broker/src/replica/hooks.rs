@@ -6,12 +6,12 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 
+use futures_util::future::BoxFuture;
 use raftmq_broker_core::access::Access;
 use raftmq_broker_core::consume::pop::Pops;
 use raftmq_broker_core::consume::pull::Pulls;
 use raftmq_broker_core::forward::siblings::Siblings;
 use raftmq_broker_core::set::{BrokerSet, StateChanges, settings};
-use futures_util::future::BoxFuture;
 use raftmq_proto::raft::SetList;
 use raftmq_raft::{Arrived, Observer, PeerStream};
 use raftmq_remoting::channel::corked;

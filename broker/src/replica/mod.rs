@@ -4,8 +4,8 @@
 //! out of the name servers, so that clients leave before the ports close. The replica has a runtime of its own. Everything here runs on the
 //! caller's.
 
-pub(crate) mod bootstrap;
 mod addresses;
+pub(crate) mod bootstrap;
 pub mod exit;
 mod hooks;
 mod machine_size;
@@ -21,13 +21,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use raftmq_broker_core::access;
+use futures_util::future::BoxFuture;
 use raftmq_broker_console::sets::OwnSet;
-use raftmq_broker_core::forward::siblings::Entered;
+use raftmq_broker_core::access;
 use raftmq_broker_core::error::BrokerError;
+use raftmq_broker_core::forward::siblings::Entered;
 use raftmq_broker_core::set::BrokerSet;
 use raftmq_broker_core::set::write::drain;
-use futures_util::future::BoxFuture;
 use raftmq_raft::RaftError;
 use raftmq_remoting::channel::Channel;
 use raftmq_remoting::client::RemotingClient;
@@ -35,16 +35,16 @@ use raftmq_remoting::server::Server;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::task::JoinHandle;
 
-use crate::services::Services;
-use crate::listener::external_ports::LocalReplica;
 use crate::grpc::GrpcDoor;
+use crate::listener::external_ports::LocalReplica;
 use crate::remoting::Door;
+use crate::services::Services;
 pub(crate) use addresses::is_here;
 pub use bootstrap::default_name;
 pub use bootstrap::founding::Founding;
-use hooks::FromPeers;
 pub use bootstrap::prospect::prospect;
 pub use bootstrap::set_inquiry::Absence;
+use hooks::FromPeers;
 pub use shared::Shared;
 
 /// Time for the last answers before the ports close.

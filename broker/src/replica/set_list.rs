@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{BoxFuture, join_all};
 use raftmq_broker_core::forward::siblings::Siblings;
 use raftmq_broker_core::set::{BrokerSet, blocking};
-use futures_util::future::{BoxFuture, join_all};
 use raftmq_proto::raft::{ListedSet, SetList};
 use raftmq_remoting::body::ClusterInfo;
 use raftmq_remoting::codes::{request, response};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use raftmq_broker_core::container::OwnProcess;
 use raftmq_broker_console::ConsoleDoor;
+use raftmq_broker_core::container::OwnProcess;
 use raftmq_broker_core::forward::siblings::Siblings;
 use raftmq_broker_core::retention::Cleaners;
 use raftmq_broker_core::set::registration::member_name_servers::MemberNameServers;
@@ -15,9 +15,9 @@ use tokio::sync::Semaphore;
 
 use super::machine_size::MachineSize;
 use super::tiered::Stores;
-use crate::listener::external_ports::ExternalPorts;
 use crate::grpc::GrpcDoor;
 use crate::http::HttpDoor;
+use crate::listener::external_ports::ExternalPorts;
 use crate::remoting::Door;
 
 /// The ends of all logs together take one part in so many of the memory that the process may use.

@@ -4,18 +4,18 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use raftmq_broker_console::sets::OwnSet;
 use raftmq_broker_core::admin::views::lags;
 use raftmq_broker_core::config::Config;
-use raftmq_broker_console::sets::OwnSet;
-use raftmq_broker_core::forward::routes::Routes;
 use raftmq_broker_core::error::BrokerError;
-use raftmq_broker_core::set::{BrokerSet, Place, blocking, counting, duplicates, settings};
-use raftmq_broker_core::set::write::disk;
+use raftmq_broker_core::forward::routes::Routes;
 use raftmq_broker_core::set::registration::{find_set, name_servers, successor};
 use raftmq_broker_core::set::topics::system_topics;
+use raftmq_broker_core::set::write::disk;
+use raftmq_broker_core::set::{BrokerSet, Place, blocking, counting, duplicates, settings};
 use raftmq_broker_core::task::boxed;
 use raftmq_broker_core::{access, attach, clients, consume, retention, schedule, transaction};
-use futures_util::future::BoxFuture;
 use raftmq_raft::environment::Environment;
 use raftmq_raft::{RaftError, Replica};
 use raftmq_remoting::server::{Server, ServerOptions};
@@ -25,17 +25,17 @@ use tokio::task::JoinHandle;
 use tracing::Instrument;
 
 use super::bootstrap::founding::{self, Founding};
+use super::bootstrap::self_founding;
 use super::hooks::{FromPeers, Hooks};
 use super::peer_port::{self, free_port};
 use super::shared::Shared;
 use super::{LostLogEnd, Service, addresses, options, tiered};
-use super::bootstrap::self_founding;
-use crate::services::Services;
+use crate::grpc::{self, GrpcDoor};
 use crate::listener::entrance::Entrance;
 use crate::listener::external_ports::LocalReplica;
-use crate::grpc::{self, GrpcDoor};
 use crate::remoting::external::{ExternalClientPort, RoutesOnlyPort};
 use crate::remoting::{self, ClientPort, Door};
+use crate::services::Services;
 
 /// Distance of the second client port below listenPort.
 const SECOND_PORT: u16 = 2;
@@ -330,15 +330,19 @@ async fn serve(
             door.retention.clone(),
             door.clients.clone(),
         )),
-        spawn(raftmq_broker_core::admin::resend::job::run(door.resends.clone())),
+        spawn(raftmq_broker_core::admin::resend::job::run(
+            door.resends.clone(),
+        )),
         spawn(raftmq_tiered::run(set.tiered.clone())),
         spawn(disk::watch(set.clone())),
         spawn(duplicates::run(set.clone(), shared.recent_sends_budget)),
         spawn(system_topics::run(set.clone())),
-        spawn(raftmq_broker_core::set::registration::external::choose::run(
-            set.clone(),
-            client.clone(),
-        )),
+        spawn(
+            raftmq_broker_core::set::registration::external::choose::run(
+                set.clone(),
+                client.clone(),
+            ),
+        ),
         spawn(shared.external_ports.follow(&set)),
         spawn(remoting::external::follow_port(door.clone())),
         spawn(remoting::external::follow_contact(door.clone())),

@@ -5,9 +5,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raftmq_broker_core::config::Config;
 use raftmq_broker_core::error::BrokerError;
-use parking_lot::Mutex;
 use raftmq_bucket::{Bucket, BucketError, BucketUrl};
 use raftmq_raft::AppliedState;
 use raftmq_raft::rescue::Identity;
@@ -15,7 +15,6 @@ use raftmq_store::commitlog::marks::Mark;
 use raftmq_store::kv::ReadOnlyKv;
 use raftmq_store::vfs::ReadOnlyFs;
 use raftmq_tiered::{TieredStore, attachment};
-
 
 /// The tiered stores of a process, by URL. `tieredStoreUrl` belongs to the process, so there is one, unless the files of several
 /// sets give RocketMQ's plug-in different paths.

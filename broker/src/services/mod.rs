@@ -9,10 +9,10 @@ pub(crate) mod waiting_room;
 use std::sync::Arc;
 
 use raftmq_broker_core::access::Access;
-use raftmq_broker_core::admin::views::board::Boards;
-use raftmq_broker_core::admin::views::lags::Lags;
 use raftmq_broker_core::admin::replica::OldestMessage;
 use raftmq_broker_core::admin::resend::Resends;
+use raftmq_broker_core::admin::views::board::Boards;
+use raftmq_broker_core::admin::views::lags::Lags;
 use raftmq_broker_core::attach::Attach;
 use raftmq_broker_core::clients::Clients;
 use raftmq_broker_core::consume::locks::QueueLocks;

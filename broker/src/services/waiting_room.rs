@@ -10,10 +10,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use raftmq_broker_core::set::BrokerSet;
 use parking_lot::Mutex;
+use raftmq_broker_core::set::BrokerSet;
 use tokio::sync::{Notify, oneshot};
-
 
 /// Requests beyond this number are refused even if they are small. A gRPC client has one for each topic that it consumes.
 const MAX_WAITING: usize = 1 << 18;

@@ -1,7 +1,7 @@
 //! `/api/v1/openapi.json`: the table of routes as OpenAPI 3.1. The schemas come from the types of the requests and answers.
 
-use raftmq_broker_core::admin::views::values::{Big, Schemas, Shape, object};
 use hyper::Method;
+use raftmq_broker_core::admin::views::values::{Big, Schemas, Shape, object};
 use serde_json::{Value, json};
 
 use super::{BASE, ROUTES, Route};

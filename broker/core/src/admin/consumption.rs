@@ -16,10 +16,10 @@ use crate::consume::lag;
 use crate::consume::offsets::Offsets;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
-use crate::set::write::evidence::Confirmed;
-use crate::set::read::lookup::Lookup;
 use crate::set::BrokerSet;
 use crate::set::read::expiring;
+use crate::set::read::lookup::Lookup;
+use crate::set::write::evidence::Confirmed;
 
 /// Topics of which a group has an offset.
 pub fn topics_of(set: &BrokerSet, group: &str) -> BTreeSet<String> {

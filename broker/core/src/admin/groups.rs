@@ -13,8 +13,8 @@ use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
 use crate::set::BrokerSet;
 use crate::set::topics::creation::with_retry_queues;
-use crate::set::write::evidence::Confirmed;
 use crate::set::topics::retry_topics::{self, Removal};
+use crate::set::write::evidence::Confirmed;
 
 /// Groups in one request, which bounds an entry's size.
 const MAX_GROUPS: usize = 4_096;

@@ -1,6 +1,5 @@
 //! Operations of administrators, independent of their protocol: topics, groups, and the progress of consumers.
 
-pub mod views;
 mod attributes;
 pub mod audit;
 pub mod consumption;
@@ -15,4 +14,5 @@ pub mod runtime;
 pub mod stored;
 pub mod tiered;
 pub mod topics;
+pub mod views;
 pub mod visible;

@@ -13,12 +13,12 @@ use super::attributes::{self, OF_TOPICS};
 use super::reserve_time;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
-use crate::set::write::evidence::Confirmed;
+use crate::set::BrokerSet;
 use crate::set::duplicates::home_sets::HomeSets;
 use crate::set::topics::new_queues::{self, NewQueues};
 use crate::set::topics::retry_topics::Removal;
-use crate::set::BrokerSet;
 use crate::set::topics::{fewer_queues, fifo_sets};
+use crate::set::write::evidence::Confirmed;
 
 /// Queues of one topic. Each queue has files at every replica.
 pub const MAX_QUEUES: i32 = 65_536;

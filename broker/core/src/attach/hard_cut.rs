@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use super::source::{About, Source};
 use super::{Attach, unavailable};
 use crate::failure::{Failure, Reason, Refusal};
-use crate::set::write::evidence::Confirmed;
 use crate::set::following::ImportFact;
+use crate::set::write::evidence::Confirmed;
 use crate::task::boxed;
 
 /// The setting that makes a broker refuse messages, and its value for that.

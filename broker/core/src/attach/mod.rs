@@ -33,8 +33,8 @@ use tokio::sync::Notify;
 
 use crate::failure::{Failure, Reason, Refusal};
 use crate::set::BrokerSet;
-use crate::set::write::evidence::Confirmed;
 use crate::set::following::ImportFact;
+use crate::set::write::evidence::Confirmed;
 use source::{LogRange, Source};
 pub use status::status;
 

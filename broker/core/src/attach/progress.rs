@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 use super::Attach;
 use super::source::{About, LogRange, Source, TimersRead};
 use crate::names;
-use crate::set::topics::consume_modes;
 use crate::set::following::ImportFact;
+use crate::set::topics::consume_modes;
 
 /// Pause between two rounds.
 const ROUND: Duration = Duration::from_secs(1);

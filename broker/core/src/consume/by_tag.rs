@@ -10,9 +10,9 @@ use raftmq_store::StoreError;
 use raftmq_store::time_index::Boundary;
 
 use crate::failure::Failure;
-use crate::set::read::lookup::{ColdQueue, Lookup, Matches};
 use crate::set::BrokerSet;
 use crate::set::read::expiring;
+use crate::set::read::lookup::{ColdQueue, Lookup, Matches};
 
 /// Queue entries that one search reads, 20 bytes each. Older messages are not found.
 const MAX_ENTRIES: i64 = 1_000_000;

@@ -23,9 +23,9 @@ use crate::message::tries::Tries;
 use crate::names;
 use crate::random::random_below;
 use crate::set::BrokerSet;
+use crate::set::read::lookup::Lookup;
 use crate::set::topics::creation::plain_topic;
 use crate::set::write::evidence::{Confirmed, confirmed};
-use crate::set::read::lookup::Lookup;
 
 /// The first retry waits delay level 3 (10 s), the next level 4, and so on.
 const FIRST_RETRY_LEVEL: i32 = 3;

@@ -26,9 +26,9 @@ use crate::failure::{Failure, Reason, Refusal};
 use crate::filter::{MessageFilter, TagFilter};
 use crate::names::PopTopic;
 use crate::set::BrokerSet;
-use crate::set::write::evidence::Confirmed;
 use crate::set::read::lookup::{Queued, read_local};
 use crate::set::topics::retry_topics::own_messages;
+use crate::set::write::evidence::Confirmed;
 
 /// Period of proposals: a consumer persists its offsets every 5 s, so a batch gathers many of them.
 const FLUSH: Duration = Duration::from_millis(75);

@@ -21,9 +21,9 @@ use super::skipped_retries::SkippedRetries;
 use crate::clients::line::{Notice, OffsetReset};
 use crate::clients::{Clients, Consumer};
 use crate::failure::{Failure, Reason, Refusal};
-use crate::set::write::evidence::Confirmed;
 use crate::set::BrokerSet;
 use crate::set::read::expiring;
+use crate::set::write::evidence::Confirmed;
 use crate::task::boxed;
 
 /// The queues that one reset searches at the same time.

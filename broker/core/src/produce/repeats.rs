@@ -11,8 +11,8 @@ use super::{Produce, Send, Sent};
 use crate::failure::Failure;
 use crate::message::duplicates;
 use crate::schedule::recall;
-use crate::set::duplicates::{Candidate, Verdict};
 use crate::set::duplicates::first_copy::FirstCopy;
+use crate::set::duplicates::{Candidate, Verdict};
 
 /// How a send is checked for being a repeat.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -11,8 +11,8 @@ use raftmq_store::commitlog::draft::PlacedMessage;
 use super::{Prepared, Produce, RepeatCheck, Send, bad_timer};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::schedule::recall::{RecallError, RecalledMessage};
-use crate::set::write::evidence::{Confirmed, Written};
 use crate::set::quotas::{Sender, Sending, Turn};
+use crate::set::write::evidence::{Confirmed, Written};
 use crate::stats::exporter::CountedSend;
 use crate::task::boxed;
 

@@ -11,8 +11,8 @@ use tokio::sync::watch;
 
 use super::policy::{LogOnDisk, make_room};
 use super::{policy_in, situation};
-use crate::set::{BrokerSet, blocking};
 use crate::set::write::disk;
+use crate::set::{BrokerSet, blocking};
 
 /// A set that has not made room for so long is stuck: younger messages of other sets are deleted before its own. It may have
 /// no leader, or pending messages that cannot be copied.

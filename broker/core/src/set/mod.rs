@@ -6,10 +6,6 @@
 //! Invariants: only the leader creates, proposes and trims. A read that must not be stale checks the lease, too
 //! ([`BrokerSet::lease`]).
 
-pub mod topics;
-pub mod registration;
-pub mod write;
-pub mod read;
 pub mod clock_steps;
 pub mod counting;
 pub mod duplicates;
@@ -17,9 +13,13 @@ pub mod following;
 pub mod health;
 pub(crate) mod per_term;
 pub mod quotas;
+pub mod read;
+pub mod registration;
 mod same_cluster;
 pub mod settings;
 mod survey;
+pub mod topics;
+pub mod write;
 
 use std::any::Any;
 use std::net::SocketAddr;
@@ -44,16 +44,16 @@ use crate::message::properties::Stamps;
 use crate::names;
 use crate::stats::Stats;
 use crate::task::boxed;
-use read::cold_reads::ColdReads;
 use counting::Elections;
+use duplicates::home_sets::HomeTable;
+use health::StatusCache;
+use quotas::Meter;
+use read::cold_reads::ColdReads;
+use registration::register::Registrations;
+use settings::Settings;
 use topics::creation::Creations;
 use write::disk::Disk;
 use write::evidence::Confirmed;
-use health::StatusCache;
-use duplicates::home_sets::HomeTable;
-use quotas::Meter;
-use registration::register::Registrations;
-use settings::Settings;
 
 /// The place of a set in its process.
 #[derive(Clone, Debug, Default)]

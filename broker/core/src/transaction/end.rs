@@ -17,8 +17,8 @@ use crate::message::properties::{self, COMMITTED, DELIVERED, MAX_PROPERTIES, Sen
 use crate::names;
 use crate::set::BrokerSet;
 use crate::set::duplicates::Verdict;
-use crate::set::write::evidence::{Confirmed, confirmed};
 use crate::set::topics::fewer_queues::delivery_queue;
+use crate::set::write::evidence::{Confirmed, confirmed};
 use crate::task::boxed;
 
 /// A producer's decision about its half message.

@@ -8,8 +8,8 @@ use raftmq_broker_core::config::Config;
 use raftmq_broker_core::error::BrokerError;
 use raftmq_store::{storable, version};
 
-use crate::replica::options;
 use super::set_inquiry::{Absence, Inquiry, Obstacle, ROUND};
+use crate::replica::options;
 
 /// RocketMQ's name for a broker whose host has none.
 const WITHOUT_HOST_NAME: &str = "DEFAULT_BROKER";

@@ -7,8 +7,8 @@ use raftmq_broker_core::error::BrokerError;
 use raftmq_raft::rescue::{Identity, OwnMembership};
 use raftmq_store::vfs::ReadOnlyFs;
 
-use crate::replica::addresses::is_here;
 use super::set_inquiry::Absence;
+use crate::replica::addresses::is_here;
 
 /// What to do when the store's directory is empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

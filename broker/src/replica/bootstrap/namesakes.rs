@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use raftmq_broker_core::set::registration::find_set::{self, BrokerClients};
 use raftmq_broker_core::set::{BrokerSet, blocking};
-use futures_util::future::join_all;
 
 use crate::replica::options;
 

@@ -10,8 +10,8 @@ use raftmq_raft::rescue::Identity;
 use raftmq_store::vfs::ReadOnlyFs;
 use raftmq_store::{StoreError, refuse_foreign};
 
-use crate::replica::addresses::settle;
 use super::founding::{self, Founding};
+use crate::replica::addresses::settle;
 use crate::replica::{options, tiered};
 
 /// Describes the broker that these settings would start, and lists the warnings. It changes nothing on this machine, but

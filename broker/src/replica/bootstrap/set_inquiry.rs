@@ -4,16 +4,15 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use raftmq_broker_core::config::Config;
 use raftmq_broker_core::set::registration::{name_claim, name_servers};
-use futures_util::future::join_all;
 use raftmq_remoting::body::{ClusterInfo, GetBrokerMemberGroupResponseBody};
 use raftmq_remoting::client::RemotingClient;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{GetBrokerMemberGroupRequestHeader, extra, set_memory};
 use raftmq_remoting::json;
-
 
 /// Pause between two inquiries.
 pub const ROUND: Duration = Duration::from_millis(250);

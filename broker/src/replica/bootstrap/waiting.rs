@@ -11,8 +11,8 @@ use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::json;
 use tokio::time::{sleep, timeout};
 
-use crate::replica::Service;
 use super::founding;
+use crate::replica::Service;
 
 /// A broker that serves within this time prints nothing.
 const SHORT: Duration = Duration::from_millis(500);

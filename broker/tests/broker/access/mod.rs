@@ -1,5 +1,10 @@
 //! Users who have to prove who they are, and may do what their policies say.
 
+mod fail_closed;
+pub mod peer_secret;
+mod permission_matrix;
+mod secret_comments;
+
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -10,8 +15,8 @@ use raftmq_remoting::RemotingCommand;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::tls::ClientCertificates;
 
+use crate::access::peer_secret::with_secret;
 use crate::harness::{Client, Pull, Send, TIMEOUT, TestBroker, command, records, remark};
-use crate::peer_secret::with_secret;
 use crate::replicas::Cluster;
 use crate::transactions::{half, send_half};
 

@@ -10,7 +10,7 @@ use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::json;
 use serde::de::DeserializeOwned;
 
-use crate::answering::{Answering, NEW, silent};
+use crate::clients::answering::{Answering, NEW, silent};
 use crate::harness::{TestBroker, eventually, remark};
 use crate::replicas::Cluster;
 

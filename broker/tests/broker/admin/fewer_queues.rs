@@ -2,8 +2,8 @@
 
 use raftmq_remoting::codes::request;
 
+use crate::consume::pop::{got, pop, pop_all};
 use crate::harness::{Pull, Send, TestBroker, creation, eventually, records, remark};
-use crate::pop::{got, pop, pop_all};
 use crate::transactions::{end, half, send_half};
 
 async fn set_queues(broker: &TestBroker, topic: &str, read: &str, write: &str) {

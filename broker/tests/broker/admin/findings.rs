@@ -7,10 +7,10 @@ use raftmq_remoting::codes::request;
 use raftmq_remoting::json;
 
 use crate::harness::{Client, eventually};
-use crate::lone_slave::{MASTER, SLAVE, alone, quick};
-use crate::one_short_disk::{ROOM, SHORT, TIGHT, fill, start, three, unexpired};
 use crate::pairs::Pair;
-use crate::successors::promote;
+use crate::pairs::lone_slave::{MASTER, SLAVE, alone, quick};
+use crate::pairs::successors::promote;
+use crate::retention::one_short_disk::{ROOM, SHORT, TIGHT, fill, start, three, unexpired};
 
 /// The findings that come from the set's status alone, without any figure of a disk.
 pub async fn findings(client: &Client) -> Vec<Finding> {

@@ -1,3 +1,12 @@
+mod consumer_admin;
+mod fewer_queues;
+pub mod findings;
+mod groups;
+pub mod new_queues;
+mod queries;
+mod resend;
+mod topics;
+
 use std::time::Duration;
 
 use raftmq_remoting::body::{

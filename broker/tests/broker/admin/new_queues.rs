@@ -4,7 +4,7 @@ use raftmq_remoting::codes::{request, response};
 use serde_json::json;
 
 use crate::console::{change, commit, with_console};
-use crate::grpc_client::group;
+use crate::grpc::grpc_client::group;
 use crate::harness::{Client, TestBroker, creation};
 
 /// The stored offset of a group in a queue of T.

@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 
 use crate::access::{allow, root, user, with_users};
 use crate::console::{ask, change, console, get, with_console};
-use crate::grpc_client::{self, message, named, own};
+use crate::consume::pop::{got, pop};
+use crate::grpc::grpc_client::{self, message, named, own};
 use crate::harness::{Client, Pull, Send, TestBroker, eventually, records, remark};
-use crate::pop::{got, pop};
 use crate::replicas::{Cluster, transfer};
 
 async fn group(client: &Client, config: Value) {

@@ -10,10 +10,10 @@ use raftmq_remoting::message::{PHYSICAL_OFFSET_POSITION, StoredRecord};
 use raftmq_remoting::random::splitmix64;
 use tempfile::TempDir;
 
+use crate::attach::java_master::JavaMaster;
 use crate::free_port::free_port;
 use crate::harness::{Client, Pull, command};
-use crate::java_master::JavaMaster;
-use crate::several_sets::{Process, address, file};
+use crate::node::several_sets::{Process, address, file};
 
 /// Longest wait. Elections and restarts take their time on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);

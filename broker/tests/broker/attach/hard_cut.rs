@@ -7,8 +7,8 @@ use raftmq_remoting::body::{AttachState, MessageRequestMode};
 use raftmq_remoting::codes::{request, response};
 
 use crate::attach::Follower;
+use crate::attach::java_master::JavaMaster;
 use crate::harness::{Send, eventually, remark};
-use crate::java_master::JavaMaster;
 
 const CUT: [(&str, &str); 1] = [("action", "cutHard")];
 

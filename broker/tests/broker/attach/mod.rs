@@ -1,5 +1,9 @@
 //! A set that follows a RocketMQ broker, and takes over from it.
 
+mod attach_leaders;
+mod hard_cut;
+pub mod java_master;
+
 use raftmq_broker::{Config, Founding, Service};
 use raftmq_remoting::body::{AttachPlan, AttachState, AttachStatus};
 use raftmq_remoting::codes::{request, response};
@@ -7,8 +11,8 @@ use raftmq_remoting::json;
 use raftmq_remoting::message::offset_msg_id;
 use tempfile::TempDir;
 
+use crate::attach::java_master::{JavaMaster, STORE_PORT};
 use crate::harness::{Client, Pull, Send, config, end, eventually, records, remark};
-use crate::java_master::{JavaMaster, STORE_PORT};
 use crate::registration::{name_server, route};
 
 pub struct Follower {

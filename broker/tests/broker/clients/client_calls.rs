@@ -8,7 +8,7 @@ use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::SendMessageResponseHeader;
 use raftmq_remoting::{json, message::StoredRecord};
 
-use crate::answering::{Answering, NEW, silent};
+use crate::clients::answering::{Answering, NEW, silent};
 use crate::harness::{Client, TIMEOUT, TestBroker, command, eventually, header, remark, text};
 use crate::replicas::Cluster;
 

@@ -1,3 +1,9 @@
+pub mod answering;
+mod client_calls;
+mod connection_resets;
+mod shared_clients;
+mod subscriptions;
+
 use std::time::Duration;
 
 use raftmq_remoting::body::{ConsumerConnection, GetConsumerListByGroupResponseBody};

@@ -8,10 +8,10 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::json;
 
+use crate::access::peer_secret::with_secret;
 use crate::access::{allow, root, user, with_users};
-use crate::answering::{Answering, NEW};
+use crate::clients::answering::{Answering, NEW};
 use crate::harness::{Client, Pull, Send, TIMEOUT, command, eventually, remark, text};
-use crate::peer_secret::with_secret;
 use crate::replicas::{Cluster, transfer};
 use crate::transactions::{half, send_half};
 

@@ -8,15 +8,15 @@ use raftmq_client::admin::health::Level;
 use raftmq_proto::rocketmq::Code;
 use raftmq_remoting::codes::{request, response};
 
+use crate::access::peer_secret::with_secret;
 use crate::access::{root, with_users};
-use crate::findings::{finds, is_healthy};
-use crate::grpc_client;
+use crate::admin::findings::{finds, is_healthy};
+use crate::grpc::grpc_client;
 use crate::harness::{Client, Pull, Send, eventually, records, remark, text};
-use crate::lone_slave::{MASTER, SLAVE, alone, applied, quick, send};
 use crate::pairs::Pair;
-use crate::peer_secret::with_secret;
+use crate::pairs::lone_slave::{MASTER, SLAVE, alone, applied, quick, send};
+use crate::pairs::successors::{ask_to_promote, promote};
 use crate::replicas::{Cluster, transfer};
-use crate::successors::{ask_to_promote, promote};
 
 /// Waits until the file `abort` has this flush mode. It tells the next start what a power cut may have cost.
 async fn runs_with(service: &Service, mode: &str) {

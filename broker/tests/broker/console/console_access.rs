@@ -8,9 +8,9 @@ use serde_json::json;
 use tokio::net::{TcpSocket, TcpStream};
 
 use crate::access::{allow, root, user, with_users};
+use crate::console::raw_http::{Http, basic};
 use crate::console::{change, console, get, with_console};
 use crate::harness::{Client, Send, TestBroker, eventually};
-use crate::raw_http::{Http, basic};
 
 /// A broker with the topics `orders` and `payroll`, the user `shop` without policies, a client of `root`, and the console.
 async fn start() -> (TestBroker, Client, SocketAddr) {

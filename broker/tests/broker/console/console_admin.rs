@@ -4,7 +4,7 @@ use raftmq_remoting::codes::request;
 use serde_json::{Value, json};
 
 use crate::access::with_users;
-use crate::answering::{Answering, NEW};
+use crate::clients::answering::{Answering, NEW};
 use crate::console::{ask, change, commit, console, with_console};
 use crate::free_port::free_port;
 use crate::harness::{TestBroker, eventually};

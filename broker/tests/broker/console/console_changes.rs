@@ -9,7 +9,7 @@ use raftmq_remoting::command::RemotingCommand;
 use serde_json::{Value, json};
 
 use crate::access::with_users;
-use crate::answering::{Answering, NEW};
+use crate::clients::answering::{Answering, NEW};
 use crate::console::{ask, change, console, get, with_console};
 use crate::free_port::free_port;
 use crate::harness::{Pull, Send, TestBroker, eventually, records};

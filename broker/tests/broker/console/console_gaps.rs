@@ -4,7 +4,7 @@ use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
 use serde_json::json;
 
-use crate::answering::{Answering, NEW};
+use crate::clients::answering::{Answering, NEW};
 use crate::console::{get, with_console};
 use crate::harness::{TestBroker, eventually};
 

@@ -1,5 +1,11 @@
 //! The console's JSON API over its port, with real brokers behind it.
 
+mod console_access;
+mod console_admin;
+mod console_changes;
+mod console_gaps;
+pub mod raw_http;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,7 +4,7 @@ use raftmq_proto::rocketmq::{
     ChangeInvisibleDurationRequest, Code, ForwardMessageToDeadLetterQueueRequest,
 };
 
-use crate::grpc_client::{self, Client, message, named, own, seconds};
+use crate::grpc::grpc_client::{self, Client, message, named, own, seconds};
 use crate::harness::TestBroker;
 
 /// A client renews the invisible time while it gives up on the message. Both requests claim it.

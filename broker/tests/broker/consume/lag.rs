@@ -8,9 +8,10 @@ use raftmq_remoting::json;
 use serde::de::DeserializeOwned;
 
 use crate::console::{self, with_console};
+use crate::consume::pop::pop_all;
+use crate::grpc::grpc_client;
 use crate::harness::{Send, TestBroker, command, creation, eventually, remark};
-use crate::pop::pop_all;
-use crate::{grpc_client, http};
+use crate::http;
 
 fn with_all_views(config: &mut Config) {
     with_console(config);

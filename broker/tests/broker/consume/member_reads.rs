@@ -4,14 +4,14 @@ use raftmq_broker::{Config, Founding, Service};
 use raftmq_proto::rocketmq::{Code, MessageQueue};
 use raftmq_remoting::codes::{request, response};
 
+use crate::access::peer_secret::with_secret;
 use crate::access::{allow, root, user, with_users};
-use crate::grpc_client;
+use crate::consume::pop::{got, pop};
+use crate::grpc::grpc_client;
 use crate::harness::{Client, Pull, Send, eventually, records, remark};
-use crate::lone_slave::{MASTER, SLAVE, applied, next_offset, offset};
-use crate::one_short_disk::{COUNT, Disk, TIGHT, fill, unexpired};
 use crate::pairs::Pair;
-use crate::peer_secret::with_secret;
-use crate::pop::{got, pop};
+use crate::pairs::lone_slave::{MASTER, SLAVE, applied, next_offset, offset};
+use crate::retention::one_short_disk::{COUNT, Disk, TIGHT, fill, unexpired};
 use crate::retention::range;
 
 /// A pair whose disks have no room to fetch anything back.

@@ -11,7 +11,7 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::{ChangeInvisibleTimeResponseHeader, PopMessageResponseHeader};
 use tokio::task::JoinHandle;
 
-use crate::grpc_client;
+use crate::grpc::grpc_client;
 use crate::harness::{
     Client, LONG_HOLD_MS, Message, Send, TIMEOUT, TestBroker, command, creation, eventually,
     fast_at_least_once, header, records, remark, text,

@@ -6,11 +6,11 @@ use raftmq_proto::rocketmq::{
 };
 use raftmq_remoting::codes::{request, response};
 
-use crate::batches::{batch, item};
-use crate::grpc_client::{self, named, own, seconds};
+use crate::consume::pop::{got, pop_all};
+use crate::consume::pop_overlap::{HeldSet, bodies, long_lease, pop_one};
+use crate::grpc::grpc_client::{self, named, own, seconds};
 use crate::harness::{Send, eventually};
-use crate::pop::{got, pop_all};
-use crate::pop_overlap::{HeldSet, bodies, long_lease, pop_one};
+use crate::produce::batches::{batch, item};
 
 fn early(config: &mut Config) {
     long_lease(config);

@@ -6,8 +6,8 @@ use raftmq_remoting::RemotingCommand;
 use raftmq_remoting::codes::{request, response};
 use tokio::task::JoinHandle;
 
+use crate::consume::pop::{Got, got, pop};
 use crate::harness::{Client, Send, eventually, remark};
-use crate::pop::{Got, got, pop};
 use crate::replicas::Cluster;
 
 /// A leader with messages "0", "1", … in one queue. Group G has popped and acknowledged "0".

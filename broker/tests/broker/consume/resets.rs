@@ -6,7 +6,7 @@ use raftmq_remoting::command::{LanguageCode, RemotingCommand};
 use raftmq_remoting::header::PullMessageResponseHeader;
 use raftmq_remoting::json;
 
-use crate::answering::{Answering, NEW, silent};
+use crate::clients::answering::{Answering, NEW, silent};
 use crate::harness::{
     Client, LONG_HOLD_MS, Pull, TestBroker, command, header, held_pulls, remark, text,
 };

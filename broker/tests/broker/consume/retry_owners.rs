@@ -3,8 +3,8 @@
 use raftmq_remoting::codes::request;
 
 use crate::access::{allow, root, user, with_users};
+use crate::consume::pop::{got, pop};
 use crate::harness::{Client, Message, Pull, Send, TestBroker, eventually, records, remark};
-use crate::pop::{got, pop};
 
 /// That of the group `shop` for `eu_paid`, of `shop_eu` for `paid`, and of the group `shop_eu_paid`.
 const SHARED: &str = "%RETRY%shop_eu_paid";

@@ -6,9 +6,9 @@ use flate2::write::ZlibEncoder;
 use raftmq_proto::rocketmq::{ChangeInvisibleDurationRequest, Code, Message, MessageQueue};
 use raftmq_remoting::codes::request;
 
-use crate::batches::{batch, item};
-use crate::grpc_client::{Client, group, named, own, seconds};
+use crate::grpc::grpc_client::{Client, group, named, own, seconds};
 use crate::harness::{Send, TestBroker, records};
+use crate::produce::batches::{batch, item};
 
 async fn start() -> (TestBroker, Client) {
     let broker = TestBroker::start_with(|config| config.max_message_size = 65_536).await;

@@ -1,5 +1,8 @@
 //! Clients of RocketMQ 5 that speak gRPC, at the port where all others are.
 
+pub mod grpc_client;
+mod grpc_deliveries;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +24,9 @@ use tonic::Request;
 use tonic::transport::Endpoint;
 
 use crate::access;
-use crate::grpc_client::{Client, consumer, group, message, named, own, seconds, settings, topic};
+use crate::grpc::grpc_client::{
+    Client, consumer, group, message, named, own, seconds, settings, topic,
+};
 use crate::harness::{Send, TestBroker, command, eventually, fast_at_least_once, text};
 use crate::replicas::Cluster;
 

@@ -4,7 +4,7 @@ use tempfile::TempDir;
 
 use crate::free_port::free_port;
 use crate::harness::eventually;
-use crate::several_sets::{Process, file, get};
+use crate::node::several_sets::{Process, file, get};
 
 const LENIENT: &str = "/readyz?leaderless=ok";
 

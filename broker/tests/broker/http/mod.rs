@@ -1,5 +1,8 @@
 //! The HTTP port: metrics that Prometheus can read, and what /healthz and /readyz say as a replica comes and goes.
 
+mod leaderless_set;
+mod readiness;
+
 use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;

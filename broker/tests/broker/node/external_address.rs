@@ -26,11 +26,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::free_port::{free_port, free_ports, free_ports_at};
-use crate::grpc_client::{self, named};
+use crate::grpc::grpc_client::{self, named};
 use crate::harness::{self, Client, Pull, Send, TIMEOUT, TestBroker, command, eventually, text};
+use crate::node::several_sets::{Process, file};
 use crate::registration::{name_server, route};
 use crate::replicas::Cluster;
-use crate::several_sets::{Process, file};
 
 struct Broker {
     service: Option<Service>,

@@ -21,13 +21,13 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::access;
+use crate::access::peer_secret::with_secret;
 use crate::console;
 use crate::free_port::free_port;
-use crate::grpc_client::{
+use crate::grpc::grpc_client::{
     Client, Presented, consumer, group, message, named, own, settings, topic,
 };
 use crate::harness::{self, Send, config, eventually, remark, text};
-use crate::peer_secret::with_secret;
 use crate::registration::name_server;
 
 /// Longest wait for messages that were received before a change of the leader.

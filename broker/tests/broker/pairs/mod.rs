@@ -1,5 +1,11 @@
 //! A name server, a master and its slaves in one process, with the settings of RocketMQ's files.
 
+pub mod lone_slave;
+pub mod offset_jumps;
+mod pair_files;
+pub mod successors;
+mod surveys;
+
 use raftmq_broker::config::BrokerRole;
 use raftmq_broker::{Config, Founding, Service};
 use raftmq_namesrv::{NameServer, NamesrvConfig};

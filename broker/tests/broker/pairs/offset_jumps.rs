@@ -6,7 +6,7 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::json;
 
 use crate::harness::{Client, Pull, Send, TestBroker};
-use crate::lone_slave::{bodies, commit, create_group, next_offset, send};
+use crate::pairs::lone_slave::{bodies, commit, create_group, next_offset, send};
 
 /// Restarts the broker as if its machine had lost power.
 pub async fn cut_power(broker: &mut TestBroker) {

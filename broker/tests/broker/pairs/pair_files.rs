@@ -6,10 +6,10 @@ use raftmq_broker::{Config, Founding, Service};
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::tls::{ClientCertificates, TlsMode};
 
+use crate::access::peer_secret::with_secret;
 use crate::access::with_users;
 use crate::harness::{Client, Send, eventually};
 use crate::pairs::Pair;
-use crate::peer_secret::with_secret;
 use crate::registration::route;
 
 async fn send(pair: &Pair) -> i32 {

@@ -10,13 +10,13 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use crate::console::{change, with_console};
+use crate::consume::pop::pop_all;
 use crate::harness::{Client, Pull, Send, TIMEOUT, eventually, records, remark};
-use crate::lone_slave::{
+use crate::pairs::Pair;
+use crate::pairs::lone_slave::{
     MASTER, SLAVE, alone, applied, bodies, commit, create_group, handed_over, next_offset, offset,
     quick, quick_async, send, serves,
 };
-use crate::pairs::Pair;
-use crate::pop::pop_all;
 
 pub async fn ask_to_promote(pair: &Pair, n: usize) -> RemotingCommand {
     let id = pair.service(n).set().replica.cluster_id().unwrap();

@@ -6,8 +6,8 @@ use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::extra;
 
 use crate::harness::{Send, eventually, remark};
-use crate::lone_slave::{MASTER, SLAVE, applied, quick_async, send, serves};
 use crate::pairs::Pair;
+use crate::pairs::lone_slave::{MASTER, SLAVE, applied, quick_async, send, serves};
 
 async fn promote(pair: &Pair, n: usize, more: &[(&str, &str)]) -> RemotingCommand {
     let id = pair.service(n).set().replica.cluster_id().unwrap();

@@ -7,9 +7,9 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::{PullMessageResponseHeader, SendMessageResponseHeader};
 use raftmq_remoting::message::parse_offset_msg_id;
 
-use crate::batches::{batch, item};
+use crate::consume::pop::{self, got, pop, pop_all};
 use crate::harness::{Client, Pull, Send, TestBroker, creation, header, records, remark};
-use crate::pop::{self, got, pop, pop_all};
+use crate::produce::batches::{batch, item};
 
 /// Creates topic T with batches.
 async fn create(client: &Client) {

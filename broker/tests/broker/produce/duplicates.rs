@@ -15,11 +15,13 @@ use raftmq_remoting::header::SendMessageResponseHeader;
 use serde_json::json;
 use tokio::sync::oneshot;
 
-use crate::batches::{batch, item};
+use crate::console;
+use crate::grpc::grpc_client;
 use crate::harness::{
     Client, Pull, Send, TIMEOUT, TestBroker, creation, eventually, header, records, remark,
 };
-use crate::{console, grpc_client, retention};
+use crate::produce::batches::{batch, item};
+use crate::retention;
 
 /// Longer than any test.
 const WINDOW: &str = "+duplicate.window=600";

@@ -5,7 +5,7 @@ use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{ReplyMessageRequestHeader, SendMessageResponseHeader};
 use raftmq_remoting::message::properties;
 
-use crate::answering::{Answering, NEW, silent};
+use crate::clients::answering::{Answering, NEW, silent};
 use crate::harness::{Send, TIMEOUT, TestBroker, command, header, records, remark, text};
 
 const TOPIC: &str = "DefaultCluster_REPLY_TOPIC";

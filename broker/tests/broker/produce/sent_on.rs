@@ -3,10 +3,10 @@
 use raftmq_remoting::codes::request;
 use raftmq_remoting::header::SendMessageResponseHeader;
 
-use crate::batches::{batch, item};
-use crate::grpc_client::{self, own};
+use crate::consume::retries::quick;
+use crate::grpc::grpc_client::{self, own};
 use crate::harness::{Message, Pull, Send, TestBroker, header, records, remark};
-use crate::retries::quick;
+use crate::produce::batches::{batch, item};
 use crate::transactions::{end, half, send_half};
 
 async fn store(broker: &TestBroker, send: Send) -> SendMessageResponseHeader {

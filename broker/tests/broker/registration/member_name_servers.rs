@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 use crate::free_port::free_ports_at;
 use crate::harness::{config, eventually};
-use crate::name_server_restarts::name_server;
+use crate::registration::name_server_restarts::name_server;
 
 /// The port of a name server, and the peer port that belongs to it.
 fn ports_of_machine() -> (u16, u16) {

@@ -1,3 +1,8 @@
+mod member_name_servers;
+pub mod name_server_restarts;
+mod name_servers;
+mod second_sets;
+
 use raftmq_namesrv::{NameServer, NamesrvConfig};
 use raftmq_remoting::body::TopicRouteData;
 use raftmq_remoting::codes::request;

@@ -6,7 +6,7 @@ use raftmq_proto::rocketmq::{Code, QueryRouteRequest};
 use tempfile::TempDir;
 
 use crate::free_port::free_port;
-use crate::grpc_client;
+use crate::grpc::grpc_client;
 use crate::harness::{Client, config, eventually};
 use crate::registration::route;
 

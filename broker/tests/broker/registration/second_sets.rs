@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use crate::free_port::free_port;
 use crate::harness::{Client, Send, config, eventually};
-use crate::name_server_restarts::name_server;
+use crate::registration::name_server_restarts::name_server;
 use crate::registration::route;
 
 fn registering_at(dir: &TempDir, port: u16) -> Config {

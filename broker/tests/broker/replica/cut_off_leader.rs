@@ -5,7 +5,7 @@ use raftmq_proto::rocketmq::{Code, EndTransactionRequest};
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 
-use crate::grpc_client::{self, named};
+use crate::grpc::grpc_client::{self, named};
 use crate::harness::{Client, Send, command, eventually};
 use crate::replicas::Cluster;
 

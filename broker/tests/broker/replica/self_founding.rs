@@ -13,9 +13,9 @@ use tempfile::TempDir;
 
 use crate::free_port::free_port;
 use crate::harness::{Client, Send, config, eventually};
-use crate::name_server_restarts::name_server;
+use crate::node::several_sets::{Process, address, file};
+use crate::registration::name_server_restarts::name_server;
 use crate::registration::route;
-use crate::several_sets::{Process, address, file};
 
 fn local(port: u16) -> String {
     format!("127.0.0.1:{port}")

@@ -1,5 +1,12 @@
 //! Old messages go: from the log, the queues and the index, on every replica.
 
+pub mod clocks;
+mod expiry;
+pub mod one_short_disk;
+mod short_disk;
+mod short_disks_in_turn;
+pub mod unconsumed;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};

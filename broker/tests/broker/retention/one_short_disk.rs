@@ -16,9 +16,9 @@ use raftmq_remoting::header::PullMessageResponseHeader;
 use raftmq_store::vfs::{File, FileSystem, RealFs, Space};
 use tempfile::TempDir;
 
-use crate::grpc_client;
+use crate::consume::pop::{got, pop};
+use crate::grpc::grpc_client;
 use crate::harness::{Client, Pull, Send, config, header, records, remark};
-use crate::pop::{got, pop};
 use crate::replicas::Cluster;
 use crate::retention::{SMALL, range, small};
 use crate::transactions::{half, send_half};
@@ -272,7 +272,7 @@ async fn consumers_wait_for_messages_that_a_silent_member_may_have() {
     })
     .await;
     assert_eq!(first_pulled(&client).await, 0);
-    let all = crate::pop::pop_all(&client, COUNT as usize).await;
+    let all = crate::consume::pop::pop_all(&client, COUNT as usize).await;
     assert_eq!(all.len(), COUNT as usize);
     cluster.stop().await;
 }

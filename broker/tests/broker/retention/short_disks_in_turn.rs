@@ -10,10 +10,10 @@ use tempfile::TempDir;
 
 use crate::free_port::free_port;
 use crate::harness::{Client, Pull, config, records};
-use crate::one_short_disk::{
+use crate::replicas::Cluster;
+use crate::retention::one_short_disk::{
     COUNT, Disk, ROOM, SHORT, TIGHT, eventually, fill, start, three, unexpired,
 };
-use crate::replicas::Cluster;
 use crate::retention::{SMALL, range};
 
 /// Fills the disk of a replica until it has deleted two segments, and leaves it at `then` percent.

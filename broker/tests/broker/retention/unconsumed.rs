@@ -9,12 +9,13 @@ use raftmq_remoting::body::UnconsumedReport;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::json;
 
+use crate::consume::pop::{got, pop};
 use crate::harness::{Client, TestBroker, eventually, remark};
-use crate::lone_slave::{commit, create_group, send};
-use crate::one_short_disk::{COUNT, SHORT, TIGHT, fill, three, unexpired};
-use crate::pop::{got, pop};
+use crate::http;
+use crate::pairs::lone_slave::{commit, create_group, send};
+use crate::pairs::offset_jumps;
+use crate::retention::one_short_disk::{COUNT, SHORT, TIGHT, fill, three, unexpired};
 use crate::retention::{self, range, small};
-use crate::{http, offset_jumps};
 
 pub async fn report(client: &Client) -> UnconsumedReport {
     let ext = [("question", UnconsumedReport::QUESTION)];

@@ -8,11 +8,12 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::message::{StoredRecord, offset_msg_id, parse_offset_msg_id};
 
 use crate::access::{allow, root, user, with_users};
-use crate::cold::{ColdSet, make_cold};
-use crate::cold_pops::{broken, send};
 use crate::harness::{Client, Pull, eventually, records, remark};
+use crate::pairs::lone_slave;
+use crate::produce::duplicates;
+use crate::tiered::cold::{ColdSet, make_cold};
+use crate::tiered::cold_pops::{broken, send};
 use crate::transactions::{announce, half, impatient, send_half};
-use crate::{duplicates, lone_slave};
 
 fn with_metrics(config: &mut Config) {
     (config.metrics_exporter, config.http_port) = (MetricsExporter::Prom, 0);

@@ -10,10 +10,10 @@ use raftmq_remoting::{LanguageCode, RemotingCommand};
 use raftmq_store::QueueEnd;
 
 use crate::access::{allow, root, user, with_users};
-use crate::answering::{Answering, NEW};
-use crate::cold::{ColdSet, make_cold};
-use crate::cold_pops::{broken, hanging, number, send};
+use crate::clients::answering::{Answering, NEW};
 use crate::harness::{Client, Pull, command, eventually, records, remark, text};
+use crate::tiered::cold::{ColdSet, make_cold};
+use crate::tiered::cold_pops::{broken, hanging, number, send};
 
 pub fn position(offset_id: &str) -> String {
     parse_offset_msg_id(offset_id).unwrap().1.to_string()

@@ -7,12 +7,12 @@ use raftmq_bucket::Faults;
 use raftmq_proto::rocketmq::{Code, ForwardMessageToDeadLetterQueueRequest};
 use raftmq_remoting::codes::{request, response};
 
-use crate::cold::ColdSet;
-use crate::grpc_client::{self, message, named, own};
+use crate::consume::pop::{Got, got, pop, pop_all};
+use crate::grpc::grpc_client::{self, message, named, own};
 use crate::harness::{
     Client, Pull, Send, TIMEOUT, creation, eventually, fast_at_least_once, records, remark,
 };
-use crate::pop::{Got, got, pop, pop_all};
+use crate::tiered::cold::ColdSet;
 
 /// Sends messages of 1 KiB to the topic T, in turn to so many queues. Each has its number as its body, its key `k…` and its
 /// id `ID…`, and the key `all`. Every tenth has the tag `ten`. Returns their offset ids.

@@ -15,15 +15,15 @@ use raftmq_remoting::header::PullMessageResponseHeader;
 use raftmq_remoting::message::StoredRecord;
 use raftmq_store::QueueEnd;
 
-use crate::batches::{batch, item};
-use crate::cold::{ColdSet, cools_quickly, make_cold};
-use crate::grpc_client;
+use crate::grpc::grpc_client;
 use crate::harness::{
     Client, LONG_HOLD_MS, Pull, Send, TIMEOUT, creation, eventually, header, held_pulls, records,
     remark,
 };
-use crate::lone_slave::{self, MASTER, SLAVE};
 use crate::pairs::Pair;
+use crate::pairs::lone_slave::{self, MASTER, SLAVE};
+use crate::produce::batches::{batch, item};
+use crate::tiered::cold::{ColdSet, cools_quickly, make_cold};
 
 /// Sends messages of 2 KiB whose bodies begin with their numbers. Every tenth has the tag `ten`.
 async fn send(client: &Client, topic: &str, numbers: Range<i64>) {

@@ -8,12 +8,12 @@ use raftmq_remoting::codes::request;
 use raftmq_remoting::json::from_slice;
 use serde_json::{Value, json};
 
-use crate::cold::ColdSet;
-use crate::cold_lookups::{give_up, position};
-use crate::cold_pops::{broken, number, send};
+use crate::console::raw_http::Http;
 use crate::console::{ask, change, console, get, with_console};
 use crate::harness::{Client, Pull, eventually, records};
-use crate::raw_http::Http;
+use crate::tiered::cold::ColdSet;
+use crate::tiered::cold_lookups::{give_up, position};
+use crate::tiered::cold_pops::{broken, number, send};
 
 /// The numbers of the messages that a search finds on all its pages.
 async fn found(service: &Service, search: &str) -> Vec<i64> {
@@ -42,7 +42,7 @@ async fn stored_ms(service: &Service, offset_id: &str) -> i64 {
 }
 
 async fn commit(client: &Client, offset: &str) {
-    crate::grpc_client::group(client).await;
+    crate::grpc::grpc_client::group(client).await;
     let fields = [
         ("consumerGroup", "G"),
         ("topic", "T"),

@@ -5,10 +5,10 @@ use raftmq_broker::{Config, Service};
 use raftmq_bucket::Faults;
 use serde_json::json;
 
-use crate::cold::ColdSet;
-use crate::cold_pops::{broken, hanging, send};
 use crate::console::{get, with_console};
 use crate::harness::{Pull, eventually};
+use crate::tiered::cold::ColdSet;
+use crate::tiered::cold_pops::{broken, hanging, send};
 
 fn with_metrics(config: &mut Config) {
     with_console(config);

@@ -29,7 +29,7 @@ use tokio::sync::watch;
 
 use crate::free_port::free_port;
 use crate::harness::{self, Client, Send, eventually, remark};
-use crate::one_short_disk::{Disk, ROOM, SHORT, unexpired};
+use crate::retention::one_short_disk::{Disk, ROOM, SHORT, unexpired};
 use crate::retention::{SMALL, small};
 
 /// The requests of the upload of a range, in order.

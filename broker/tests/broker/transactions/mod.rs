@@ -1,5 +1,7 @@
 //! Half messages: their end, and what happens to those without one.
 
+mod new_leader_checks;
+
 use std::time::{Duration, Instant};
 
 use raftmq_broker::Config;

@@ -14,10 +14,10 @@ use crate::failure::{Failure, Reason, Refusal};
 use crate::message::copy;
 use crate::message::properties::{self, MAX_PROPERTIES};
 use crate::names::{self, PopTopic};
-use crate::set::topics::creation::plain_topic;
+use crate::set::BrokerSet;
 use crate::set::read::expiring::{self, Location};
 use crate::set::read::lookup::{Lookup, Queued, read_local};
-use crate::set::BrokerSet;
+use crate::set::topics::creation::plain_topic;
 use crate::set::topics::retry_topics;
 
 /// Messages in one entry, and their bytes.

@@ -12,8 +12,8 @@ use raftmq_store::StoreError;
 use raftmq_store::time_index::Boundary;
 use raftmq_tiered::read::ColdMessage;
 
-use crate::admin::messages::{AskBrowse, LONGEST, MAX_FOUND, QueuePart, row};
 use super::values::Big;
+use crate::admin::messages::{AskBrowse, LONGEST, MAX_FOUND, QueuePart, row};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::filter::MessageFilter;
 use crate::set::read::lookup::{ColdQueue, Lookup};

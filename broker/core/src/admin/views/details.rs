@@ -4,8 +4,8 @@
 use raftmq_store::time_index::Boundary;
 use serde::{Deserialize, Serialize};
 
-use crate::admin::consumption::{earliest_store_time, store_time_at};
 use super::question::question;
+use crate::admin::consumption::{earliest_store_time, store_time_at};
 use crate::consume::offsets::Offsets;
 use crate::failure::Failure;
 use crate::set::read::expiring::newest_cold_time;

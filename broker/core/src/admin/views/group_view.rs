@@ -8,10 +8,10 @@ use raftmq_remoting::{offset_jump, version};
 use serde_json::Value;
 
 use super::board::consumes;
-use crate::admin::consumption::store_time_at;
 use super::details::queue_waits_since;
 use super::question::question;
 use super::values::{Big, Known, Maybe, Text, answers};
+use crate::admin::consumption::store_time_at;
 use crate::clients::Clients;
 use crate::clients::memberships::{Event, Member, Step};
 use crate::consume::lag;

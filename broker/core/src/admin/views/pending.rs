@@ -4,9 +4,9 @@ use raftmq_remoting::message::{StoredRecord, properties as prop};
 use raftmq_store::TimerKey;
 use raftmq_store::pops::PopId;
 
-use crate::admin::messages::{MessageRow, row};
 use super::question::question;
 use super::values::{Big, Known, Maybe, answers};
+use crate::admin::messages::{MessageRow, row};
 use crate::failure::Failure;
 use crate::set::BrokerSet;
 use crate::set::read::lookup::Lookup;

@@ -7,10 +7,10 @@ use raftmq_remoting::message::perm;
 use raftmq_remoting::version;
 use serde_json::Value;
 
-use crate::admin::consumption::earliest_local_time;
 use super::details::{queue_waits_since, times};
 use super::question::question;
 use super::values::{Big, Known, Maybe, answers};
+use crate::admin::consumption::earliest_local_time;
 use crate::clients::Clients;
 use crate::consume::lag;
 use crate::consume::offsets::Offsets;

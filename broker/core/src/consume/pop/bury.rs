@@ -15,9 +15,9 @@ use super::claims::Side;
 use crate::consume::give_back::dead_letter;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
+use crate::set::read::lookup::{ColdQueue, Queued, read_local};
 use crate::set::topics::creation::plain_topic;
 use crate::set::write::evidence::{Confirmed, confirmed};
-use crate::set::read::lookup::{ColdQueue, Queued, read_local};
 use crate::task::boxed;
 
 /// A message in flight that becomes a dead letter.

@@ -24,11 +24,11 @@ use super::{Pops, is_retry};
 use crate::message::copy;
 use crate::message::properties::{self, EARLIER_TRIES, MAX_PROPERTIES};
 use crate::message::tries::Tries;
+use crate::set::read::lookup::{ColdQueue, Queued, read_local};
 use crate::set::topics::creation::plain_topic;
 use crate::set::topics::fewer_queues::delivery_queue;
-use crate::set::read::lookup::{ColdQueue, Queued, read_local};
-use crate::set::{BrokerSet, blocking};
 use crate::set::topics::retry_topics;
+use crate::set::{BrokerSet, blocking};
 use crate::task::boxed;
 
 /// How often the leader searches for messages whose invisible time is over.

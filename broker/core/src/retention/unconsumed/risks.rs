@@ -12,8 +12,8 @@ use super::losses::DAY_MS;
 use super::{Activity, Groups};
 use crate::retention::{policy_in, situation};
 use crate::set::BrokerSet;
-use crate::set::write::disk::{forcibly_percent, used_percent};
 use crate::set::read::lookup::Lookup;
+use crate::set::write::disk::{forcibly_percent, used_percent};
 
 /// A message expires soon in this last part of its retention, and a day before its end at the earliest.
 const LAST_PART: i64 = 4;

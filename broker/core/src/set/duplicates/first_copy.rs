@@ -11,10 +11,10 @@ use raftmq_store::TimerKey;
 use raftmq_store::commitlog::draft::PlacedMessage;
 use raftmq_store::sabotage::{self, Sabotage};
 
-use crate::set::BrokerSet;
-use crate::set::topics::fewer_queues::delivery_queue;
 use crate::message::duplicates::is_equal;
 use crate::names::{SCHEDULE_TOPIC, TIMER_TOPIC};
+use crate::set::BrokerSet;
+use crate::set::topics::fewer_queues::delivery_queue;
 
 /// Messages with the id of a half message that are read in each topic, the newest first.
 const MAX_WITH_ONE_ID: usize = 64;

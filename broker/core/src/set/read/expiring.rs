@@ -14,8 +14,8 @@ use raftmq_remoting::message::StoredRecord;
 use raftmq_store::StoreError;
 use raftmq_tiered::read::{Access, ColdError, ColdReader};
 
-use crate::set::BrokerSet;
 use crate::failure::{Failure, Reason, Refusal};
+use crate::set::BrokerSet;
 
 /// Attempts to read a queue whose bounds are about to follow the log, and the time between them.
 const TRIES: u32 = 20;
@@ -89,11 +89,7 @@ pub fn checked_first(
 ///
 /// # Errors
 /// A member that does not respond may have earlier messages.
-pub async fn first_in_set(
-    set: &BrokerSet,
-    topic: &str,
-    queue_id: i32,
-) -> Result<i64, Failure> {
+pub async fn first_in_set(set: &BrokerSet, topic: &str, queue_id: i32) -> Result<i64, Failure> {
     let (first, _) = set.queue_range(topic, queue_id);
     if let Ok(first) = checked_first(set, topic, queue_id, first) {
         return Ok(first);

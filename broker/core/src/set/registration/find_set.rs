@@ -22,8 +22,8 @@ use raftmq_remoting::json;
 use raftmq_remoting::settings_text::host_and_port;
 use raftmq_remoting::tls::ClientTls;
 
-use crate::set::BrokerSet;
 use crate::config::{Config, PeerAuth};
+use crate::set::BrokerSet;
 
 /// Pause between two rounds.
 const ROUND: Duration = Duration::from_secs(1);

@@ -13,8 +13,8 @@ use raftmq_remoting::client::RemotingClient;
 use raftmq_remoting::settings_text::host_and_port;
 use tokio::sync::watch;
 
-use crate::set::BrokerSet;
 use super::find_set::brokers_at;
+use crate::set::BrokerSet;
 
 /// The name server of a machine is so much below its peer port: 9876 for 10912.
 pub const BELOW_PEER_PORT: u16 = 1036;

@@ -14,8 +14,8 @@ use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{SetClaimHeader, extra, set_memory};
 use raftmq_store::Command;
 
-use crate::set::BrokerSet;
 use crate::names;
+use crate::set::BrokerSet;
 
 /// The KV config with the time of the founding, ms since 1970.
 const NAMESPACE: &str = "founding";

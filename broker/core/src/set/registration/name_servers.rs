@@ -22,9 +22,9 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::member_name_servers::MemberNameServers;
-use crate::set::BrokerSet;
 use super::register;
 use crate::config::Config;
+use crate::set::BrokerSet;
 
 /// Name servers at most. Each has a task, and gets every topic.
 const MAX_FOUND: usize = 32;

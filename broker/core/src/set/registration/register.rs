@@ -30,8 +30,8 @@ use raftmq_remoting::json;
 use raftmq_remoting::message::body_crc;
 use tokio::sync::{Notify, watch};
 
-use crate::set::BrokerSet;
 use super::name_claim::{self, NameConflicts};
+use crate::set::BrokerSet;
 
 /// Topic changes that come within this time make one registration.
 const GATHER: Duration = Duration::from_millis(10);

@@ -14,8 +14,8 @@ use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{GetBrokerMemberGroupRequestHeader, SetClaimHeader, extra};
 
-use crate::set::BrokerSet;
 use super::name_claim;
+use crate::set::BrokerSet;
 
 /// Time between two rounds.
 const ROUND: Duration = Duration::from_secs(1);

@@ -11,10 +11,10 @@ use raftmq_raft::ProposeError;
 use raftmq_remoting::body::{SubscriptionGroupConfig, TopicConfig};
 use raftmq_store::Command;
 
-use crate::set::BrokerSet;
 use super::new_queues::{self, NewQueues};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
+use crate::set::BrokerSet;
 
 /// Creations under way at once; each is one small proposal.
 const MAX_CREATIONS: usize = 4_096;

@@ -6,8 +6,8 @@
 
 use raftmq_remoting::body::TopicConfig;
 
-use crate::set::BrokerSet;
 use crate::message::priority;
+use crate::set::BrokerSet;
 
 /// The queue for a message that has waited for the queue `wanted`: one that consumers read, and that is not being emptied.
 pub(crate) fn delivery_queue(topic: &TopicConfig, wanted: i32) -> i32 {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use raftmq_remoting::body::TopicConfig;
 use raftmq_store::Command;
 
-use crate::set::BrokerSet;
 use super::topic_sets::{Spread, TopicSets};
+use crate::set::BrokerSet;
 
 /// Spreads the messages of a topic by their message group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -11,9 +11,9 @@ use std::time::Instant;
 use raftmq_remoting::body::TopicConfig;
 use raftmq_store::{Command, OffsetCommit};
 
+use crate::failure::Failure;
 use crate::set::BrokerSet;
 use crate::set::write::evidence::Confirmed;
-use crate::failure::Failure;
 
 /// Header field of a request that creates topics: the groups that consume them in other sets, separated by commas.
 pub const CONSUMER_GROUPS: &str = "consumerGroups";

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use raftmq_remoting::body::TopicConfig;
 use raftmq_store::{AppliedState, OffsetCommit};
 
-use crate::set::BrokerSet;
 use crate::filter::{MessageFilter, OwnRetries};
 use crate::names::{PopTopic, RETRY_PREFIX, retry_topic};
+use crate::set::BrokerSet;
 
 /// A group that has a retry topic of a certain name, or had it.
 struct Sharer<'a> {

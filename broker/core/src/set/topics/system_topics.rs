@@ -6,9 +6,9 @@ use std::time::Duration;
 use raftmq_store::Command;
 
 use super::creation::{default_group, plain_topic};
-use crate::set::{BrokerSet, settings};
-use crate::set::registration::name_claim;
 use crate::names;
+use crate::set::registration::name_claim;
+use crate::set::{BrokerSet, settings};
 
 /// Pause between attempts.
 const PAUSE: Duration = Duration::from_millis(200);

@@ -21,8 +21,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use raftmq_raft::{Proposal, ProposeError, Space, Stored};
 
-use crate::set::{BrokerSet, blocking};
 use crate::config::Config;
+use crate::set::{BrokerSet, blocking};
 
 /// How often the disk is measured.
 const PERIOD: Duration = Duration::from_secs(1);

@@ -15,8 +15,8 @@ use raftmq_raft::{ChangeError, Proposal, ProposeError, Stored};
 use raftmq_store::Command;
 use raftmq_store::vfs::{FileSystem, RealFs};
 
-use crate::set::BrokerSet;
 use crate::failure::Failure;
+use crate::set::BrokerSet;
 
 /// A reason to respond with success.
 pub trait Evidence: Copy + Send + 'static {}

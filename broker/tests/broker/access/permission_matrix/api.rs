@@ -8,7 +8,7 @@ use super::Expected::{self, Nothing, Own, Refusal};
 use super::fixture::{Fixture, GROUP, SECRET, TOPIC};
 use super::{Row, Status, check};
 use crate::console::console;
-use crate::raw_http::{Http, basic};
+use crate::console::raw_http::{Http, basic};
 
 struct Rows<'a> {
     fixture: &'a Fixture,

@@ -13,12 +13,12 @@ use raftmq_remoting::{ClientOptions, RemotingClient};
 use serde_json::json;
 
 use crate::access::{allow, root, user, with_users};
-use crate::answering::NEW;
+use crate::clients::answering::NEW;
 use crate::console::with_console;
+use crate::consume::pop::pop;
 use crate::harness::{
     Client, Pull, Send, TIMEOUT, TestBroker, command, creation, eventually, header, records, remark,
 };
-use crate::pop::pop;
 
 /// In the body and the keys of every message of [`TOPIC`].
 pub const SECRET: &str = "SECRET";

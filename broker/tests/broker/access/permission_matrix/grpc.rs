@@ -15,7 +15,7 @@ use super::Control::{self, NotRefused, Shows, Succeeds};
 use super::Expected::{self, Nothing, Refusal};
 use super::fixture::{DEAD_LETTERS, Fixture, GROUP, POP_RETRIES, SECRET, TOPIC};
 use super::{Outcome, Row, Status, check};
-use crate::grpc_client::{message, named, seconds, settings};
+use crate::grpc::grpc_client::{message, named, seconds, settings};
 use crate::harness::TIMEOUT;
 
 /// Makes a call, and prints its responses. On the wire every call is a stream in both directions.
@@ -231,7 +231,7 @@ async fn no_grpc_call_reaches_what_belongs_to_others() {
         NotifyClientTerminationRequest { group: Some(named(GROUP)) }, Refusal, NotRefused);
     rows.of_producers();
 
-    let service = include_str!("../../../../proto/proto/rocketmq.proto").lines();
+    let service = include_str!("../../../../../proto/proto/rocketmq.proto").lines();
     let calls = service.filter_map(|line| line.trim().strip_prefix("rpc ")?.split_once('('));
     check(
         fixture,

@@ -1,9 +1,9 @@
 //! A master and its slave behind `externalAddress`.
 
 use super::*;
-use crate::lone_slave::{MASTER, SLAVE, alone, applied, bodies, quick, send};
+use crate::access::peer_secret::with_secret;
 use crate::pairs::Pair;
-use crate::peer_secret::with_secret;
+use crate::pairs::lone_slave::{MASTER, SLAVE, alone, applied, bodies, quick, send};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slave_that_is_cut_off_disconnects_its_clients_while_the_master_runs() {

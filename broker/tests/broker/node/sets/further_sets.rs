@@ -2,7 +2,7 @@
 
 use super::spread_topics::{places, until_stored};
 use super::*;
-use crate::new_queues::offset;
+use crate::admin::new_queues::offset;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_gets_all_messages_of_a_set_where_a_send_creates_the_topic() {

@@ -1,7 +1,7 @@
 //! A transaction whose half message was sent to two sets.
 
 use super::{Process, leader};
-use crate::duplicates::{bodies, put};
+use crate::produce::duplicates::{bodies, put};
 use crate::registration::name_server;
 use crate::replicas::transfer;
 use crate::transactions::{answer_check, end, half, send_half};

@@ -4,8 +4,8 @@ use raftmq_remoting::body::TopicConfig;
 use raftmq_store::Command;
 
 use super::*;
+use crate::admin::new_queues::offset;
 use crate::harness::creation;
-use crate::new_queues::offset;
 
 const SETS: [&str; 3] = ["a", "b", "c"];
 const GROUPS: usize = 12;

@@ -9,11 +9,13 @@ use tokio::task::JoinHandle;
 
 use super::{WINDOW, bodies, message, put, send, stored, try_put};
 use crate::free_port::free_port;
+use crate::grpc::grpc_client;
 use crate::harness::{Client, Send, TestBroker, eventually, header};
+use crate::node::several_sets::{Process, address, file};
 use crate::pairs::Pair;
+use crate::replica::late_joiners;
 use crate::replicas::{Cluster, transfer};
-use crate::several_sets::{Process, address, file};
-use crate::{grpc_client, late_joiners, retention};
+use crate::retention;
 
 /// Sends until the message is acknowledged, as an application does.
 async fn insist(client: &Client, send: &Send) -> SendMessageResponseHeader {

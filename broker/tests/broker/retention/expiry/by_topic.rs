@@ -8,8 +8,8 @@ use super::{
     wait_for_first_offset, with_store,
 };
 use crate::console::{change, with_console};
+use crate::consume::pop::{got, pop, pop_all};
 use crate::harness::{Pull, Send, TestBroker, creation, eventually, records, remark};
-use crate::pop::{got, pop, pop_all};
 use crate::replicas::transfer;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -18,10 +18,10 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_tiered::names::{Area, SetFolder};
 use tempfile::TempDir;
 
-use crate::clocks::Machine;
 use crate::harness::{Client, Pull, Send, creation, eventually, records, remark};
-use crate::one_short_disk::Disk;
 use crate::replicas::Cluster;
+use crate::retention::clocks::Machine;
+use crate::retention::one_short_disk::Disk;
 use crate::retention::{SMALL, small};
 
 thread_local! {

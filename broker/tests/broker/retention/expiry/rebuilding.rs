@@ -7,9 +7,9 @@ use raftmq_broker::set::BrokerSet;
 
 use super::{Fixture, new_bucket, pull_all, with_store};
 use crate::harness::{Send, eventually};
-use crate::one_short_disk::{ROOM, TIGHT};
 use crate::replicas::transfer;
 use crate::retention::SMALL;
+use crate::retention::one_short_disk::{ROOM, TIGHT};
 
 /// With this limit a disk that is [`TIGHT`] has no room for a fetch, so a log stays as it has begun.
 fn with_limit(config: &mut Config) {

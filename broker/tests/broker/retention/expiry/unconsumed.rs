@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::{Fixture, put_topic, send, wait_for_first_offset, with_short_log};
 use crate::harness::eventually;
-use crate::unconsumed::{counts, group_at, losses, report};
+use crate::retention::unconsumed::{counts, group_at, losses, report};
 
 async fn wait_for_losses(fixture: &Fixture, expected: BTreeMap<String, i64>) {
     eventually(&format!("the losses are {expected:?}"), || async {

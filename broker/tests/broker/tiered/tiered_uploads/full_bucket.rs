@@ -8,7 +8,7 @@ use raftmq_tiered::names::Area;
 
 use super::{Gate, Machines, STEPS};
 use crate::harness::remark;
-use crate::one_short_disk::{eventually, unexpired};
+use crate::retention::one_short_disk::{eventually, unexpired};
 
 /// Segments leave the disk at once, and their messages stay in the bucket.
 fn short_log(config: &mut Config) {

@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use raftmq_broker::Service;
 
 use super::{Gate, Machines};
-use crate::one_short_disk::{eventually, unexpired};
+use crate::retention::one_short_disk::{eventually, unexpired};
 
 /// Starts three replicas, and sends a message that no regular upload takes. Returns the end of the log, too.
 async fn with_pending_message() -> (Machines, u64) {

@@ -5,8 +5,8 @@ use tempfile::TempDir;
 
 use super::{Gate, Machines};
 use crate::harness::{Pull, creation, eventually, records};
-use crate::one_short_disk::{ROOM, TIGHT, unexpired};
 use crate::retention::SMALL;
+use crate::retention::one_short_disk::{ROOM, TIGHT, unexpired};
 
 /// Starts a set whose leader has uploaded more than four segments.
 async fn uploaded() -> Machines {

@@ -13,8 +13,8 @@ use raftmq_tiered::names::{Area, SetFolder};
 
 use super::{Gate, Machines, STEPS, numbers};
 use crate::harness::{Send, remark};
-use crate::one_short_disk::{ROOM, SHORT, eventually, unexpired};
 use crate::retention::SMALL;
+use crate::retention::one_short_disk::{ROOM, SHORT, eventually, unexpired};
 
 impl Machines {
     pub(super) async fn change_setting(&self, setting: String) {

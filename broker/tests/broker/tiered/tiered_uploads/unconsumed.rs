@@ -2,8 +2,8 @@
 
 use super::{Gate, Machines};
 use crate::harness::eventually;
-use crate::one_short_disk::{SHORT, unexpired};
-use crate::unconsumed::{counts, group_at, losses};
+use crate::retention::one_short_disk::{SHORT, unexpired};
+use crate::retention::unconsumed::{counts, group_at, losses};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_messages_that_missed_the_bucket_are_lost() {

@@ -20,8 +20,8 @@ use futures_util::stream::{self, StreamExt};
 pub use messages::Matches;
 pub use queue::{ColdQueue, Queued, message_at_offset, read_local};
 
-use crate::set::BrokerSet;
 use crate::failure::{Failure, Reason, Refusal};
+use crate::set::BrokerSet;
 use crate::task::boxed;
 
 /// Passes of one request. Each but the last may wait for the bucket.

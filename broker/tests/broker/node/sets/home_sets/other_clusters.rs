@@ -79,7 +79,7 @@ async fn a_new_topic_gets_no_consumer_offsets_from_another_cluster() {
     let c = process.admin("c");
     put(&c, &[]).await;
     group(&c).await;
-    crate::lone_slave::commit(&c, "G", "T", 0).await;
+    crate::pairs::lone_slave::commit(&c, "G", "T", 0).await;
     put(&process.admin("a"), &[]).await;
     let state = process.services["a"].set().state();
     assert_eq!(state.offset("G", "T", 0), None);

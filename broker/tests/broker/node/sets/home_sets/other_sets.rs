@@ -3,7 +3,7 @@
 use raftmq_broker::set::fifo_sets::FifoSets;
 
 use super::*;
-use crate::batches::{batch, item};
+use crate::produce::batches::{batch, item};
 use crate::replicas::transfer;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -101,7 +101,7 @@ async fn the_answer_to_a_check_waits_for_the_set_with_its_twin() {
     let mut process = Process::start(&["a", "b"], |_| {}).await;
     let (a, b) = (process.admin("a"), process.admin("b"));
     for admin in [&a, &b] {
-        crate::duplicates::put(admin, WINDOW.1).await;
+        crate::produce::duplicates::put(admin, WINDOW.1).await;
     }
     until_listed(&process, &["a", "b"]).await;
     let pairs = [("TRAN_MSG", "true"), ("PGROUP", "PG"), ("UNIQ_KEY", "M")];
@@ -115,6 +115,6 @@ async fn the_answer_to_a_check_waits_for_the_set_with_its_twin() {
     assert_ne!(refused.code, 0);
     process.start_one("b").await;
     assert_eq!(waiting.remove(0).await.code, 0);
-    assert!(crate::duplicates::bodies(&a).await.is_empty());
+    assert!(crate::produce::duplicates::bodies(&a).await.is_empty());
     process.stop().await;
 }

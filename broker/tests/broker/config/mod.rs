@@ -1,0 +1,5 @@
+//! Settings: in files, and changed while the broker runs.
+
+mod promises;
+mod rocketmq_settings;
+mod settings;

@@ -1,0 +1,15 @@
+//! Pulls, POP, retries, and the offsets of groups.
+
+mod dead_letters;
+mod lag;
+mod locks;
+mod long_polling;
+mod member_reads;
+mod offsets;
+pub mod pop;
+mod pop_before_commit;
+pub mod pop_overlap;
+mod pulls;
+mod resets;
+pub mod retries;
+mod retry_owners;

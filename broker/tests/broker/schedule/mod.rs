@@ -1,0 +1,4 @@
+//! Delay levels and timers.
+
+mod delay;
+mod recall;
