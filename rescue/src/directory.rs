@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use raftmq_store::commitlog::format::{FORMAT_VERSION, MAX_SEGMENT_SIZE, MIN_SEGMENT_SIZE};
 use raftmq_store::commitlog::marks::{Mark, Marker, boot_id};
+use raftmq_store::crc::crc32c;
 use raftmq_store::vfs::{FileSystem, ReadOnlyFs};
 use raftmq_store::{DirectoryLock, snapshots};
 
@@ -69,7 +70,7 @@ impl Directory {
     /// The log had been written up to this position and must be readable up to it.
     pub fn bound(&self) -> u64 {
         let marker = ReadOnlyFs.read(&self.file("commitlog/marker"));
-        let boot = crc32c::crc32c(boot_id().as_bytes());
+        let boot = crc32c(boot_id().as_bytes());
         let written = Marker::decode(&marker.unwrap_or_default()).bound(boot);
         let checkpoint = Mark::load(&ReadOnlyFs, &self.file("commitlog/checkpoint"));
         let checkpoint = checkpoint

@@ -59,6 +59,7 @@
 mod command;
 pub mod commitlog;
 pub mod consume_queue;
+pub mod crc;
 mod directory;
 mod error;
 pub mod housekeeping;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use raftmq_bucket::{Bucket, BucketError};
+use raftmq_store::crc::crc32c;
 use raftmq_store::manifest::{ColdRange, DataObject};
 
 use crate::format::{self, Directory, Extent, MAX_EXTENT_LEN, QueuePage, Root};
@@ -71,7 +72,7 @@ pub async fn data(bucket: &dyn Bucket, object: &DataObject, mut blocks: Vec<Exte
     blocks.push(Extent {
         offset: 0,
         len: header.len() as u32,
-        crc: crc32c::crc32c(&header),
+        crc: crc32c(&header),
     });
     visit(bucket, &object.name, blocks, |_, _| Ok(())).await
 }

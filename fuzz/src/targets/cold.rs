@@ -1,6 +1,7 @@
 //! The pages and blocks of the objects in a bucket's `cold/`.
 
 use bytes::Bytes;
+use raftmq_store::crc::crc32c;
 use raftmq_tiered::format::{Directory, Extent, QueuePage, Root, TablePage, decode_block};
 
 const INDEX: &[u8] = include_bytes!("../../../tiered/tests/data/cold-v1/index");
@@ -14,7 +15,7 @@ fn extent_of(bytes: &[u8]) -> Extent {
     Extent {
         offset: 0,
         len: bytes.len() as u32,
-        crc: crc32c::crc32c(bytes),
+        crc: crc32c(bytes),
     }
 }
 

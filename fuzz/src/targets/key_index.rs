@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use raftmq_store::commitlog::format::MIN_SEGMENT_SIZE;
+use raftmq_store::crc::crc32c;
 use raftmq_store::key_index::{KeyIndex, MessageKeys};
 use raftmq_store::testing::SimFs;
 use raftmq_store::vfs::FileSystem;
@@ -68,7 +69,7 @@ fn file(header: &[u8], entries: &[u8]) -> Vec<u8> {
         .collect();
     let mut header = header.to_vec();
     header[COUNT..COUNT + 8].copy_from_slice(&(count as u64).to_be_bytes());
-    header[ENTRIES_CRC..HEADER].copy_from_slice(&crc32c::crc32c(&blocks).to_be_bytes());
+    header[ENTRIES_CRC..HEADER].copy_from_slice(&crc32c(&blocks).to_be_bytes());
     [block(&header, 0), blocks].concat()
 }
 
@@ -77,7 +78,7 @@ fn block(payload: &[u8], number: u64) -> Vec<u8> {
     block.resize(PAYLOAD, 0);
     block.extend_from_slice(&number.to_be_bytes());
     block.extend_from_slice(&[0; 4]);
-    let crc = crc32c::crc32c(&block);
+    let crc = crc32c(&block);
     block.extend_from_slice(&crc.to_be_bytes());
     block
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use raftmq_store::commitlog::entry_index::EntryIndex;
 use raftmq_store::commitlog::marks::{Mark, Marker};
 use raftmq_store::commitlog::vote::VoteFile;
+use raftmq_store::crc::crc32c;
 use raftmq_store::testing::SimFs;
 use raftmq_store::vfs::FileSystem;
 
@@ -17,7 +18,7 @@ pub fn decode(bytes: &[u8]) -> bool {
 }
 
 fn crc(bytes: &[u8]) -> [u8; 4] {
-    crc32c::crc32c(bytes).to_be_bytes()
+    crc32c(bytes).to_be_bytes()
 }
 
 fn in_file(content: &[u8]) -> (SimFs, &'static Path) {
@@ -28,7 +29,7 @@ fn in_file(content: &[u8]) -> (SimFs, &'static Path) {
 }
 
 fn mark(line: &[u8]) -> bool {
-    let crc = format!("\n{:08x}\n", crc32c::crc32c(line));
+    let crc = format!("\n{:08x}\n", crc32c(line));
     let (fs, path) = in_file(&[line, crc.as_bytes()].concat());
     let Ok(Some(mark)) = Mark::load(&fs, path) else {
         return false;

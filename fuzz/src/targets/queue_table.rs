@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use raftmq_store::consume_queue::QueueTable;
+use raftmq_store::crc::crc32c;
 use raftmq_store::testing::SimFs;
 use raftmq_store::vfs::FileSystem;
 
@@ -15,7 +16,7 @@ const MAGIC_AND_CRC: usize = 8;
 pub fn decode(bytes: &[u8]) -> bool {
     let mut file = bytes.to_vec();
     if let Some((head, rest)) = file.split_at_mut_checked(MAGIC_AND_CRC) {
-        head[4..].copy_from_slice(&crc32c::crc32c(rest).to_be_bytes());
+        head[4..].copy_from_slice(&crc32c(rest).to_be_bytes());
     }
     let fs = SimFs::new(0);
     let dir = Path::new("/queues");

@@ -1,5 +1,6 @@
 //! Snapshot files from a leader or from the disk: read, installed, and loaded as the replica's state.
 
+use raftmq_store::crc::crc32c;
 use raftmq_store::vfs::FileSystem;
 
 use super::log;
@@ -32,7 +33,7 @@ fn sealed(bytes: &[u8]) -> Vec<u8> {
         let length = u32::from_be_bytes([head[0], head[1], head[2], head[3]]) as usize;
         let begin = at + 8;
         let end = begin.saturating_add(length).min(file.len());
-        let crc = crc32c::crc32c(&file[begin..end]);
+        let crc = crc32c(&file[begin..end]);
         file[at..at + 4].copy_from_slice(&((end - begin) as u32).to_be_bytes());
         file[at + 4..begin].copy_from_slice(&crc.to_be_bytes());
         at = end;

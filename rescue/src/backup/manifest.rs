@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 use raftmq_store::commitlog::marks::Mark;
+use raftmq_store::crc::crc32c;
 use raftmq_store::vfs::{FileSystem, ReadOnlyFs, RealFs};
 use serde::{Deserialize, Serialize};
 
@@ -87,7 +88,7 @@ impl Manifest {
             checksum: 0,
             ..self.clone()
         };
-        crc32c::crc32c(&serde_json::to_vec(&zeroed).unwrap_or_default())
+        crc32c(&serde_json::to_vec(&zeroed).unwrap_or_default())
     }
 
     /// Replaces the file, durably.

@@ -1,6 +1,7 @@
 //! A sparse map from Raft index to byte position, with one point every few KiB. It is derived from the log. A copy of
 //! each segment's points lies beside the segment (`<base>.idx`), so opening a store reads no sealed segment.
 
+use crate::crc::crc32c;
 use crate::error::{Result, StoreError};
 
 /// Distance between two points, bytes: a lookup reads at most this much and one entry.
@@ -94,7 +95,7 @@ impl EntryIndex {
             out.extend_from_slice(&point.index.to_be_bytes());
             out.extend_from_slice(&((point.position - base) as u32).to_be_bytes());
         }
-        let crc = crc32c::crc32c(&out[8..]);
+        let crc = crc32c(&out[8..]);
         out[4..8].copy_from_slice(&crc.to_be_bytes());
         out
     }
@@ -111,7 +112,7 @@ impl EntryIndex {
         }
         let word = |at: usize| super::format::read_u32(bytes, at).unwrap_or(0);
         if word(0) != IDX_MAGIC
-            || word(4) != crc32c::crc32c(&bytes[8..])
+            || word(4) != crc32c(&bytes[8..])
             || bytes[8..16] != base.to_be_bytes()
         {
             return Err(bad("wrong magic number, checksum or base"));
@@ -175,7 +176,7 @@ mod tests {
         file.extend_from_slice(&base.to_be_bytes());
         file.extend_from_slice(&7_u64.to_be_bytes());
         file.extend_from_slice(&101_u32.to_be_bytes());
-        let crc = crc32c::crc32c(&file[8..]);
+        let crc = crc32c(&file[8..]);
         file[4..8].copy_from_slice(&crc.to_be_bytes());
         assert!(EntryIndex::default().load_segment(base, &file).is_err());
     }

@@ -143,7 +143,6 @@ impl EntryHeader {
 
 /// CRC32C of a whole entry, its CRC field counted as zero.
 pub fn compute_crc(entry: &[u8]) -> u32 {
-    // With vector instructions this library is four times as fast as `crc32c` on long entries.
     let mut crc = Digest::new(CrcAlgorithm::Crc32Iscsi);
     crc.update(&entry[..CRC_AT]);
     crc.update(&[0; 4]);

@@ -11,6 +11,7 @@ use std::sync::OnceLock;
 
 use serde::{Deserialize, Serialize};
 
+use crate::crc::crc32c;
 use crate::error::{Result, StoreError};
 use crate::vfs::FileSystem;
 
@@ -48,7 +49,7 @@ impl Mark {
     /// One line of JSON, and its checksum.
     pub fn encode(&self) -> Vec<u8> {
         let json = serde_json::to_string(self).unwrap_or_default();
-        format!("{json}\n{:08x}\n", crc32c::crc32c(json.as_bytes())).into_bytes()
+        format!("{json}\n{:08x}\n", crc32c(json.as_bytes())).into_bytes()
     }
 
     fn decode(bytes: &[u8]) -> Option<Mark> {
@@ -56,7 +57,7 @@ impl Mark {
         let (json, crc) = text.split_once('\n')?;
         // The rest belongs to a longer mark that this one has overwritten.
         let crc = u32::from_str_radix(crc.get(..8)?, 16).ok()?;
-        (crc == crc32c::crc32c(json.as_bytes()))
+        (crc == crc32c(json.as_bytes()))
             .then(|| serde_json::from_str(json).ok())
             .flatten()
     }
@@ -107,7 +108,7 @@ impl Marker {
         out[..8].copy_from_slice(&self.written.to_be_bytes());
         out[8..16].copy_from_slice(&self.durable.to_be_bytes());
         out[16..20].copy_from_slice(&self.boot.to_be_bytes());
-        let crc = crc32c::crc32c(&out[..20]);
+        let crc = crc32c(&out[..20]);
         out[20..].copy_from_slice(&crc.to_be_bytes());
         out
     }
@@ -115,7 +116,7 @@ impl Marker {
     /// Reads the bytes of the file. A damaged marker counts as zeros, which only means that less is known.
     pub fn decode(bytes: &[u8]) -> Self {
         let word = |at: usize| u64::from(super::format::read_u32(bytes, at).unwrap_or(0));
-        if bytes.len() < MARKER_LEN || word(20) as u32 != crc32c::crc32c(&bytes[..20]) {
+        if bytes.len() < MARKER_LEN || word(20) as u32 != crc32c(&bytes[..20]) {
             return Self::default();
         }
         Self {

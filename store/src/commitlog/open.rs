@@ -20,6 +20,7 @@ use super::thread::{flusher_loop, segments_loop, storage_loop};
 use super::vote::VoteFile;
 use super::writer::SegmentWriter;
 use super::{CommitLog, Driver, LogShared};
+use crate::crc::crc32c;
 use crate::error::{Result, StoreError};
 use crate::io_error::{ErrorMeaning, meaning};
 use crate::vfs::FileSystem;
@@ -40,7 +41,7 @@ impl CommitLog {
         // Makes names durable that the last process changed and did not sync, before anything depends on them.
         fs.sync_dir(&dir)
             .map_err(|e| StoreError::io(format!("sync {}", dir.display()), e))?;
-        let boot = crc32c::crc32c(options.boot.as_bytes());
+        let boot = crc32c(options.boot.as_bytes());
         let reserve = Arc::new(Reserve::of(fs.clone(), &dir, options.segment_size));
         let vote = VoteFile::open(fs.as_ref(), &dir.join("vote"))?;
         let saved_vote = vote.current().map(<[u8]>::to_vec);

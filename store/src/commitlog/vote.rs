@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::crc::crc32c;
 use crate::error::{Result, StoreError};
 use crate::io_error::is_damage;
 use crate::testing::sabotage::{self, Sabotage, sync_data};
@@ -28,7 +29,7 @@ pub struct VoteFile {
 fn decode(slot: &[u8]) -> Option<(u64, Vec<u8>)> {
     let word = |at: usize| super::format::read_u32(slot, at).unwrap_or(0);
     let len = word(16) as usize;
-    if word(0) != MAGIC || len > MAX_VOTE || word(4) != crc32c::crc32c(&slot[8..HEADER + len]) {
+    if word(0) != MAGIC || len > MAX_VOTE || word(4) != crc32c(&slot[8..HEADER + len]) {
         return None;
     }
     let sequence = u64::from(word(8)) << 32 | u64::from(word(12));
@@ -127,7 +128,7 @@ impl VoteFile {
         slot[8..16].copy_from_slice(&sequence.to_be_bytes());
         slot[16..20].copy_from_slice(&(vote.len() as u32).to_be_bytes());
         slot[HEADER..HEADER + vote.len()].copy_from_slice(vote);
-        let crc = crc32c::crc32c(&slot[8..HEADER + vote.len()]);
+        let crc = crc32c(&slot[8..HEADER + vote.len()]);
         slot[4..8].copy_from_slice(&crc.to_be_bytes());
         let failed = |e| StoreError::io("save the vote", e);
         let slot = Bytes::from(slot);

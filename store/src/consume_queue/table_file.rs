@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
 
+use crate::crc::crc32c;
 use crate::error::{Result, StoreError};
 use crate::stored::{MAX_QUEUE_ID, MAX_QUEUE_OFFSET};
 use crate::vfs::FileSystem;
@@ -99,7 +100,7 @@ impl TableImage {
                 }
             }
         }
-        let crc = crc32c::crc32c(&out[PREFIX_LEN..]);
+        let crc = crc32c(&out[PREFIX_LEN..]);
         out[4..PREFIX_LEN].copy_from_slice(&crc.to_be_bytes());
         out
     }
@@ -110,7 +111,7 @@ impl TableImage {
         let crc = bytes.try_get_u32().ok()?;
         let one_offset_each = magic == ONE_OFFSET_EACH;
         let known = [MAGIC, ONE_OFFSET_EACH, WITH_GAPS];
-        if !known.contains(&magic) || crc != crc32c::crc32c(bytes) {
+        if !known.contains(&magic) || crc != crc32c(bytes) {
             return None;
         }
         let mut image = TableImage {

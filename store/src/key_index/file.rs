@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::format::{BLOCK, BLOCK_ENTRIES, IndexHeader, KeyEntry, check_block};
+use crate::crc::crc32c_append;
 use crate::error::{Result, StoreError};
 use crate::vfs::{File, FileSystem};
 
@@ -264,7 +265,7 @@ impl FileScan {
             self.blocks_read += 1;
             check_block(block, self.blocks_read, &what)?;
         }
-        self.crc = crc32c::crc32c_append(self.crc, &self.chunk);
+        self.crc = crc32c_append(self.crc, &self.chunk);
         self.in_chunk = 0;
         Ok(())
     }

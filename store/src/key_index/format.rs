@@ -14,6 +14,7 @@
 //! not fit into 32 bits. It is stored as `u32::MAX` and stands for all times up to the maximum. So a query by time may
 //! return such a message wrongly, but never misses it.
 
+use crate::crc::crc32c;
 use crate::error::{Result, StoreError};
 use crate::key_hash::hashes;
 
@@ -195,7 +196,7 @@ pub fn seal_block(block: &mut Vec<u8>, number: u64) {
     block.resize(PAYLOAD, 0);
     block.extend_from_slice(&number.to_be_bytes());
     block.extend_from_slice(&[0; 4]);
-    let crc = crc32c::crc32c(block);
+    let crc = crc32c(block);
     block.extend_from_slice(&crc.to_be_bytes());
 }
 
@@ -205,7 +206,7 @@ pub fn seal_block(block: &mut Vec<u8>, number: u64) {
 /// [`StoreError::Corrupt`].
 pub fn check_block(block: &[u8], number: u64, what: &str) -> Result<()> {
     if block.len() != BLOCK
-        || u32_at(block, CRC_AT) != crc32c::crc32c(&block[..CRC_AT])
+        || u32_at(block, CRC_AT) != crc32c(&block[..CRC_AT])
         || u64_at(block, PAYLOAD) != number
     {
         return Err(StoreError::corrupt(

@@ -8,6 +8,7 @@
 
 use std::path::Path;
 
+use crate::crc::crc32c;
 use crate::error::{Result, StoreError};
 use crate::vfs::{FileSystem, replace_or_write_over};
 
@@ -34,7 +35,7 @@ impl IndexStart {
         let mut body = self.position.to_be_bytes().to_vec();
         body.push(u8::from(self.dropping));
         let mut out = MAGIC.to_be_bytes().to_vec();
-        out.extend_from_slice(&crc32c::crc32c(&body).to_be_bytes());
+        out.extend_from_slice(&crc32c(&body).to_be_bytes());
         out.extend_from_slice(&body);
         let path = dir.join(START_FILE);
         replace_or_write_over(fs, &path, &out)
@@ -57,7 +58,7 @@ impl IndexStart {
     fn decode(bytes: &[u8]) -> Option<Self> {
         if bytes.len() != LEN
             || bytes[..4] != MAGIC.to_be_bytes()
-            || bytes[4..8] != crc32c::crc32c(&bytes[8..]).to_be_bytes()
+            || bytes[4..8] != crc32c(&bytes[8..]).to_be_bytes()
         {
             return None;
         }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::file::{IndexFile, sealed_name};
 use super::format::{BLOCK, BLOCK_ENTRIES, IndexHeader, KeyEntry, TimeSpan, seal_block};
+use crate::crc::crc32c_append;
 use crate::error::{Result, StoreError};
 use crate::vfs::{File, FileSystem};
 
@@ -112,7 +113,7 @@ impl<'a> FileWriter<'a> {
     fn end_block(&mut self) -> Result<()> {
         self.blocks += 1;
         seal_block(&mut self.block, self.blocks);
-        self.header.entries_crc = crc32c::crc32c_append(self.header.entries_crc, &self.block);
+        self.header.entries_crc = crc32c_append(self.header.entries_crc, &self.block);
         self.ready.append(&mut self.block);
         self.in_block = 0;
         if self.ready.len() >= WRITE_LEN {

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::commitlog::format::read_u32;
 use crate::commitlog::marks::Mark;
 use crate::commitlog::queue_offsets::QueueOffsets;
+use crate::crc::crc32c;
 use crate::error::{Result, StoreError};
 use crate::kv::{self, Family, Kv, carried};
 use crate::vfs::{File, FileSystem};
@@ -128,7 +129,7 @@ impl Writer {
     fn end_frame(&mut self) -> Result<()> {
         let mut frame = std::mem::replace(&mut self.frame, vec![0; FRAME_HEADER]);
         let len = (frame.len() - FRAME_HEADER) as u32;
-        let crc = crc32c::crc32c(&frame[FRAME_HEADER..]);
+        let crc = crc32c(&frame[FRAME_HEADER..]);
         frame[..4].copy_from_slice(&len.to_be_bytes());
         frame[4..8].copy_from_slice(&crc.to_be_bytes());
         self.write(frame.into())
@@ -226,7 +227,7 @@ impl SnapshotReader {
         self.file
             .read_exact_at(&mut bytes, self.at)
             .map_err(failed)?;
-        if read_u32(&head, 4) != Some(crc32c::crc32c(&bytes)) {
+        if read_u32(&head, 4) != Some(crc32c(&bytes)) {
             return Err(bad("bad checksum"));
         }
         self.at += size as u64;

@@ -2,6 +2,7 @@
 
 use super::file::{FRAME_HEADER, MAGIC, MAX_FRAME, SnapshotItem, item};
 use crate::commitlog::format::read_u32;
+use crate::crc::crc32c;
 
 /// It holds one frame and one part at most.
 #[derive(Default)]
@@ -28,7 +29,7 @@ impl ItemStream {
             let Some(mut frame) = rest.get(FRAME_HEADER..FRAME_HEADER + len) else {
                 break;
             };
-            if read_u32(rest, 4)? != crc32c::crc32c(frame) {
+            if read_u32(rest, 4)? != crc32c(frame) {
                 return None;
             }
             while self.has_header && !frame.is_empty() {

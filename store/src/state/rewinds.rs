@@ -9,6 +9,7 @@
 
 use super::{AppliedState, Touched};
 use crate::command::{Command, OffsetCommit};
+use crate::crc::crc32c;
 use crate::kv::Batch;
 use crate::version;
 
@@ -20,7 +21,7 @@ const BUCKETS: u32 = 1 << 16;
 
 /// An empty name stands for all groups, or for all topics.
 fn bucket(group: &str, topic: &str) -> String {
-    let hash = crc32c::crc32c(format!("{group}\0{topic}").as_bytes());
+    let hash = crc32c(format!("{group}\0{topic}").as_bytes());
     (hash % BUCKETS).to_string()
 }
 

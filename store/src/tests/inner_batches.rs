@@ -11,6 +11,7 @@ use super::reference::dir;
 use super::world::World;
 use crate::commitlog::FlushPolicy;
 use crate::commitlog::draft::Draft;
+use crate::crc::crc32c;
 use crate::testing::Crash;
 use crate::vfs::FileSystem;
 use crate::{Command, StoreError, version};
@@ -128,7 +129,7 @@ fn a_table_that_an_older_program_wrote_is_not_believed() {
     let end = table.len() - 8;
     assert_eq!(table[end..], 3i64.to_be_bytes());
     table[end..].copy_from_slice(&1i64.to_be_bytes());
-    let crc = crc32c::crc32c(&table[8..]);
+    let crc = crc32c(&table[8..]);
     table[..4].copy_from_slice(b"CQT1");
     table[4..8].copy_from_slice(&crc.to_be_bytes());
     world.store = None;

@@ -42,7 +42,7 @@ const HOUSES: &[House] = &[
             "testing/sabotage",
             "queue_change vfs",
             "io_error storable",
-            "command error key_hash mapped stored",
+            "command crc error key_hash mapped stored",
             "version",
         ],
     ),

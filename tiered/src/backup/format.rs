@@ -14,6 +14,7 @@ use std::ops::Range;
 use bytes::{BufMut, Bytes};
 use raftmq_bucket::{Bucket, BucketError, Object};
 use raftmq_store::commitlog::format::read_u32;
+use raftmq_store::crc::{crc32c, crc32c_append};
 use serde::{Deserialize, Serialize};
 
 use super::{BackupError, Result, blocking};
@@ -91,7 +92,7 @@ pub fn head(name: &str, set: Description) -> Bytes {
     let json = serde_json::json!(head).to_string().into_bytes();
     let mut bytes = MAGIC.to_vec();
     bytes.put_u32(json.len() as u32);
-    bytes.put_u32(crc32c::crc32c(&json));
+    bytes.put_u32(crc32c(&json));
     bytes.extend(json);
     bytes.into()
 }
@@ -111,7 +112,7 @@ fn decode_head(object: &Object, bytes: &[u8]) -> Result<(Description, usize)> {
     let json = || {
         let len = read_u32(bytes.strip_prefix(MAGIC)?, 0)? as usize;
         let json = bytes.get(PREFIX..)?.get(..len)?;
-        (read_u32(bytes, PREFIX - 4)? == crc32c::crc32c(json)).then_some(json)
+        (read_u32(bytes, PREFIX - 4)? == crc32c(json)).then_some(json)
     };
     let invalid = || damaged(object, "has an invalid head");
     let json = json().ok_or_else(invalid)?;
@@ -188,7 +189,7 @@ async fn read_once<W: Write + Send + 'static>(
         let body = bytes.split_to(bytes.len().saturating_sub(trailer_len));
         (sink, crc) = blocking(move || {
             sink.write_all(&body).map_err(not_written)?;
-            Ok((sink, crc32c::crc32c_append(crc, &body)))
+            Ok((sink, crc32c_append(crc, &body)))
         })
         .await?;
         if is_last {

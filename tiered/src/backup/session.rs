@@ -10,6 +10,7 @@ use futures_util::future::{OptionFuture, join};
 use parking_lot::Mutex;
 use raftmq_bucket::Object;
 use raftmq_store::commitlog::damage::Damage;
+use raftmq_store::crc::crc32c_append;
 use tokio::sync::{RwLockReadGuard, SemaphorePermit};
 
 use super::catalog::{Catalog, Stretch};
@@ -276,7 +277,7 @@ impl Session {
             size += part.len() as u64;
             let read = blocking(move || {
                 let part = next_part()?;
-                let crc = crc32c::crc32c_append(crc, &part);
+                let crc = crc32c_append(crc, &part);
                 Ok((next_part, part, crc))
             });
             let (read, written) = join(read, upload.write(part)).await;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use raftmq_remoting::message::{StoredRecord, properties};
+use raftmq_store::crc::crc32c_append;
 use raftmq_store::key_index::hashes;
 use raftmq_store::stored::queued_view;
 
@@ -83,7 +84,7 @@ impl Builder {
         let number = self.block_for(&view, len);
         let block = &mut self.blocks[number as usize];
         block.extent.len += len;
-        block.extent.crc = crc32c::crc32c_append(block.extent.crc, bytes);
+        block.extent.crc = crc32c_append(block.extent.crc, bytes);
         block.next = block.next.max(view.queue_offsets().end);
         block.oldest_ms = block.oldest_ms.min(view.store_timestamp());
         block.newest_ms = block.newest_ms.max(view.store_timestamp());

@@ -1,5 +1,6 @@
 //! Reading and writing the fields of index pages.
 
+use raftmq_store::crc::crc32c;
 use std::sync::Arc;
 
 use bytes::BufMut;
@@ -102,6 +103,6 @@ pub(super) fn extent_from(out: &[u8], offset: usize) -> Extent {
     Extent {
         offset: offset as u64,
         len: (out.len() - offset) as u32,
-        crc: crc32c::crc32c(&out[offset..]),
+        crc: crc32c(&out[offset..]),
     }
 }

@@ -35,6 +35,7 @@ use bytes::Bytes;
 use raftmq_remoting::message::StoredRecord;
 use raftmq_remoting::names::{HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC};
 use raftmq_store::commitlog::format::read_u32;
+use raftmq_store::crc::crc32c;
 pub use raftmq_store::manifest::Extent;
 
 pub use builder::{Builder, PlannedQueue};
@@ -74,7 +75,7 @@ pub fn data_header() -> Vec<u8> {
 /// # Errors
 /// Their length or checksum differs.
 pub fn verify(extent: Extent, bytes: &[u8]) -> Result<(), FormatError> {
-    match bytes.len() == extent.len as usize && crc32c::crc32c(bytes) == extent.crc {
+    match bytes.len() == extent.len as usize && crc32c(bytes) == extent.crc {
         true => Ok(()),
         false => Err(FormatError("the checksum is wrong")),
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raftmq_raft::{Replica, StoreError};
+use raftmq_store::crc::crc32c;
 use raftmq_store::manifest::{ColdRange, DataObject, IndexObject};
 
 use super::{UploadError, paced, still_writes};
@@ -82,7 +83,7 @@ pub(super) async fn index(
 }
 
 async fn checksum(set: &TieredSet, bytes: Bytes) -> Result<u32, UploadError> {
-    paced(set, move |_| Ok(crc32c::crc32c(&bytes))).await
+    paced(set, move |_| Ok(crc32c(&bytes))).await
 }
 
 async fn read_back(

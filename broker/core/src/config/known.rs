@@ -1,5 +1,7 @@
 //! RocketMQ's other setting names. A settings file that was written for RocketMQ starts this broker, too.
 
+use strsim::osa_distance;
+
 /// Settings that are accepted with a note.
 pub const NOTED: &[(&str, &str)] = &[
     (
@@ -177,32 +179,11 @@ pub fn meant<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a 
     let all = known.chain(noted).chain(KNOWN_UNUSED.iter().copied());
     // One letter in five may be wrong.
     let most = (key.len() / 5).clamp(1, 4);
-    let near = all.filter_map(|known| Some((distance(key, known, most)?, known)));
-    near.min().map(|(_, known)| known)
-}
-
-/// The number of letters to change, remove, add or swap to make one text of the other, without regard to case. None: more than `most`.
-fn distance(one: &str, other: &str, most: usize) -> Option<usize> {
-    let a: Vec<char> = one.chars().flat_map(char::to_lowercase).collect();
-    let b: Vec<char> = other.chars().flat_map(char::to_lowercase).collect();
-    if a.len().abs_diff(b.len()) > most {
-        return None;
-    }
-    let mut before: Vec<usize> = Vec::new();
-    let mut last: Vec<usize> = (0..=b.len()).collect();
-    for i in 1..=a.len() {
-        let mut row = vec![i];
-        for j in 1..=b.len() {
-            let change = last[j - 1] + usize::from(a[i - 1] != b[j - 1]);
-            let mut least = change.min(last[j] + 1).min(row[j - 1] + 1);
-            if i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1] {
-                least = least.min(before[j - 2] + 1);
-            }
-            row.push(least);
-        }
-        before = std::mem::replace(&mut last, row);
-    }
-    last.last().copied().filter(|d| *d <= most)
+    let key = key.to_lowercase();
+    let similar_length = all.filter(|known| known.len().abs_diff(key.chars().count()) <= most);
+    let near = similar_length.map(|known| (osa_distance(&key, &known.to_lowercase()), known));
+    let (distance, known) = near.min()?;
+    (distance <= most).then_some(known)
 }
 
 /// Sorted, for binary search.
