@@ -5,10 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use raftmq_remoting::body::{BrokerData, ClusterInfo};
-use raftmq_remoting::codes::{request, response};
-use raftmq_remoting::command::RemotingCommand;
-use raftmq_remoting::json;
+use raftmq_broker_core::set::registration::queries;
+use raftmq_remoting::body::BrokerData;
 use tokio::sync::Mutex;
 
 use super::Console;
@@ -77,12 +75,7 @@ impl Console {
 /// All brokers that a name server knows.
 async fn brokers(by: &OwnSet) -> Vec<BrokerData> {
     for name_server in by.set.name_servers() {
-        let asked = RemotingCommand::request(request::GET_BROKER_CLUSTER_INFO);
-        let answer = by.name_servers.invoke(&name_server, asked, ANSWER).await;
-        let found = answer.ok().filter(|a| a.code == response::SUCCESS);
-        let info: Option<ClusterInfo> =
-            found.and_then(|answer| json::from_slice(&answer.body.to_bytes()).ok());
-        if let Some(info) = info {
+        if let Some(info) = queries::cluster_info(&by.name_servers, &name_server, ANSWER).await {
             return info.broker_addr_table.into_values().collect();
         }
     }

@@ -432,3 +432,12 @@ where
         Err(_) => Err(Refused::Elsewhere),
     }
 }
+
+/// A request for one more attempt.
+pub fn copy<Q: Clone>(request: &Request<Q>) -> Request<Q> {
+    Request::from_parts(
+        request.metadata().clone(),
+        request.extensions().clone(),
+        request.get_ref().clone(),
+    )
+}

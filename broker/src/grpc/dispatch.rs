@@ -16,7 +16,7 @@ use raftmq_proto::rocketmq::{SendMessageRequest, SendMessageResponse, Status};
 use tonic::transport::Channel;
 use tonic::{Request, Response};
 
-use super::call::{Listed, Unary, did_nothing, forward, forward_listed, list};
+use super::call::{Listed, Unary, copy, did_nothing, forward, forward_listed, list};
 use super::caller::{Answers, has_hopped, passed_on, passed_on_undecided};
 use super::codes::Code;
 use super::sets::OfOneSet;
@@ -204,14 +204,6 @@ impl GrpcDoor {
         }
         None
     }
-}
-
-pub fn copy<Q: Clone>(request: &Request<Q>) -> Request<Q> {
-    Request::from_parts(
-        request.metadata().clone(),
-        request.extensions().clone(),
-        request.get_ref().clone(),
-    )
 }
 
 fn not_reached(set: &str) -> Status {

@@ -10,10 +10,9 @@ use tonic::metadata::MetadataValue;
 use tonic::{Request, Response};
 
 use super::GrpcDoor;
-use super::call::Unary;
+use super::call::{Unary, copy};
 use super::caller::{Caller, is_from_follower, leave_set, metadata_bytes};
 use super::codes::{self, Code};
-use super::dispatch::copy;
 use super::permission::RequiresPermission;
 use super::send::was_delivered;
 use crate::services::home_set::{self, Choice};

@@ -168,10 +168,9 @@ impl Scrape<'_> {
                 let (cold, watcher) = (set.cold().ok(), format!("{group} {stage}"));
                 let time = cold.and_then(|c| c.watch_store_time(&watcher, topic, queue_id, offset));
                 Some(time.map_or(Oldest::ColdUnread, Oldest::Cold))
-            } else if offset < max
-                && let Ok(entries) = set.replica.read_queue(topic, queue_id, offset, 1)
-            {
-                (entries.first()).map(|entry| Oldest::Local(entry.physical_offset))
+            } else if offset < max {
+                let entry = set.local_entry(topic, queue_id, offset);
+                entry.map(|entry| Oldest::Local(entry.physical_offset))
             } else {
                 None
             };
@@ -198,11 +197,9 @@ impl Scrape<'_> {
         };
         self.sampled += size;
         let from = from.max(set.local_queue_range(&queue.topic, queue.queue_id).0);
-        match set
-            .replica
-            .read_queue(&queue.topic, queue.queue_id, from, size)
-        {
-            Ok(sample) if !sample.is_empty() => {
+        let sample = set.queue_entries(&queue.topic, queue.queue_id, from, size);
+        match sample.ok().and_then(|sample| sample.local()) {
+            Some(sample) if !sample.is_empty() => {
                 let wanted = sample.iter().filter(|e| filter.may_match(e.tags_code));
                 (all as f64 * wanted.count() as f64 / sample.len() as f64).round() as i64
             }

@@ -11,13 +11,12 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use raftmq_broker_core::set::registration::queries;
 use raftmq_broker_core::set::{BrokerSet, settings};
 use raftmq_remoting::client::RemotingClient;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
-use raftmq_remoting::header::{
-    BrokerHeartbeatRequestHeader, GetBrokerMemberGroupRequestHeader, extra,
-};
+use raftmq_remoting::header::{BrokerHeartbeatRequestHeader, extra};
 
 use super::{Door, external};
 
@@ -62,17 +61,14 @@ async fn send_heartbeats(set: &BrokerSet, client: &RemotingClient) {
 }
 
 async fn is_master_running(set: &BrokerSet, client: &RemotingClient, alone_for: Duration) -> bool {
-    let header = GetBrokerMemberGroupRequestHeader {
-        cluster_name: set.config().cluster.clone(),
-        broker_name: set.config().name.clone(),
-    };
-    let request = RemotingCommand::request_with(request::GET_BROKER_MEMBER_GROUP, &header);
+    let config = Arc::clone(&set.config());
+    let name = (&*config.cluster, &*config.name);
     let (name_servers, mut responses) = (set.name_servers(), FuturesUnordered::new());
     for addr in &name_servers {
-        responses.push(client.invoke(addr, request.clone(), TIMEOUT));
+        responses.push(queries::member_group(client, addr, name, TIMEOUT));
     }
     while let Some(response) = responses.next().await {
-        if response.is_ok_and(|response| has_heard_master(&response, alone_for)) {
+        if response.is_some_and(|response| has_heard_master(&response, alone_for)) {
             return true;
         }
     }

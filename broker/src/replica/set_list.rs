@@ -5,14 +5,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use raftmq_broker_core::forward::siblings::Siblings;
+use raftmq_broker_core::set::registration::queries;
 use raftmq_broker_core::set::{BrokerSet, blocking};
 use raftmq_proto::raft::{ListedSet, SetList};
-use raftmq_remoting::body::ClusterInfo;
-use raftmq_remoting::codes::{request, response};
-use raftmq_remoting::command::RemotingCommand;
-use raftmq_remoting::json;
 
 use super::options;
 use crate::remoting::Door;
@@ -67,16 +64,10 @@ async fn registered(set: Arc<BrokerSet>) -> Option<BTreeSet<String>> {
     let cluster = config.cluster.clone();
     let client = blocking(move || options::client(&config, true)).await?;
     let client = &client.ok()?;
-    let answers = name_servers.iter().map(|addr| async move {
-        let request = RemotingCommand::request(request::GET_BROKER_CLUSTER_INFO);
-        let answer = client.invoke(addr, request, ANSWER).await.ok();
-        let answer = answer.filter(|answer| answer.code == response::SUCCESS)?;
-        json::from_slice::<ClusterInfo>(&answer.body.to_bytes()).ok()
-    });
-    let answers = join_all(answers).await;
+    let answers = queries::cluster_infos(client, &name_servers, ANSWER).await;
     client.close();
     let mut names = None;
-    for mut info in answers.into_iter().flatten() {
+    for mut info in answers {
         let known = info.cluster_addr_table.remove(&cluster).unwrap_or_default();
         names.get_or_insert_with(BTreeSet::new).extend(known);
     }

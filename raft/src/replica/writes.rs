@@ -1,5 +1,6 @@
 //! Proposals of the broker: messages and state changes for the log.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use raftmq_store::Command;
@@ -8,8 +9,8 @@ use tokio::sync::oneshot;
 use crate::environment::clock;
 use crate::error::ProposeError;
 use crate::log::full_disk::DiskUse;
-use crate::log::proposal::Stored;
-use crate::log::proposal::{ForeignMessages, Proposal};
+use crate::log::proposal::{Done, ForeignMessages, Proposal, Stored};
+use crate::log::proposer::Proposer;
 use crate::options::AckLevel;
 use crate::replica::Replica;
 
@@ -36,10 +37,9 @@ impl Replica {
         proposal: Proposal,
         done: impl FnOnce(Result<Stored, ProposeError>) + Send + 'static,
     ) {
-        match self.check_proposal(&proposal) {
-            Ok(()) => self.shared.proposer.propose(proposal, Box::new(done)),
-            Err(error) => done(Err(error)),
-        }
+        self.submit(proposal, Box::new(done), |to, proposal, done| {
+            to.propose(proposal, done)
+        });
     }
 
     /// As [`Replica::propose`]. Within [`Replica::together`], all such proposals enter the queue at once, at its end or
@@ -49,13 +49,7 @@ impl Replica {
         proposal: Proposal,
         done: impl FnOnce(Result<Stored, ProposeError>) + Send + 'static,
     ) {
-        match self.check_proposal(&proposal) {
-            Ok(()) => self
-                .shared
-                .proposer
-                .propose_deferred(proposal, Box::new(done)),
-            Err(error) => done(Err(error)),
-        }
+        self.submit(proposal, Box::new(done), Proposer::propose_deferred);
     }
 
     /// As [`Replica::propose`], for a proposal whose outcome no client waits for. It waits up to 2 ms to share an entry with
@@ -65,11 +59,20 @@ impl Replica {
         proposal: Proposal,
         done: impl FnOnce(Result<Stored, ProposeError>) + Send + 'static,
     ) {
+        self.submit(proposal, Box::new(done), |to, proposal, done| {
+            to.propose_unhurried(proposal, done)
+        });
+    }
+
+    /// Refuses a proposal that this replica cannot take now, and passes any other to `enqueue`.
+    fn submit(
+        &self,
+        proposal: Proposal,
+        done: Done,
+        enqueue: impl FnOnce(&Arc<Proposer>, Proposal, Done),
+    ) {
         match self.check_proposal(&proposal) {
-            Ok(()) => self
-                .shared
-                .proposer
-                .propose_unhurried(proposal, Box::new(done)),
+            Ok(()) => enqueue(&self.shared.proposer, proposal, done),
             Err(error) => done(Err(error)),
         }
     }

@@ -9,6 +9,7 @@ type Module = Vec<String>;
 /// The files of one crate, named as below `src` without `.rs` (`log/propose`, `log` for `log/mod.rs`), and what each imports.
 pub struct Imports {
     pub files: BTreeMap<String, BTreeSet<String>>,
+    sources: BTreeMap<Module, Source>,
 }
 
 struct Source {
@@ -51,7 +52,18 @@ impl Imports {
                 )
             })
             .collect();
-        Self { files }
+        Self {
+            files,
+            sources: modules,
+        }
+    }
+
+    /// The files that contain this code, if white space and closing parentheses are left out.
+    pub fn naming(&self, code: &str) -> Vec<String> {
+        let is_kept = |c: char| !c.is_whitespace() && c != ')';
+        let has = |text: &str| String::from_iter(text.matches(is_kept)).contains(code);
+        let found = self.sources.iter().filter(|(_, source)| has(&source.text));
+        found.map(|(module, _)| module.join("/")).collect()
     }
 
     /// Files that import each other in a circle. An import between a module and its own parent does not make one.

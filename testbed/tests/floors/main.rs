@@ -197,17 +197,35 @@ fn imports_run_down() {
 #[test]
 fn circles_are_small() {
     const LARGEST: usize = 3;
+    const MOST: usize = 7;
+    let mut all = Vec::new();
     for (name, _) in HOUSES {
         let imports = imports(name);
         let circles = imports.circles();
         let largest = circles.iter().map(BTreeSet::len).max().unwrap_or_default();
         let files: usize = circles.iter().map(BTreeSet::len).sum();
         println!(
-            "{name}: {} files, {files} in circles, the largest circle has {largest}",
+            "{name}: {} files, {files} in circles: {circles:?}",
             imports.files.len()
         );
         assert!(largest <= LARGEST, "{name}: {circles:#?}");
+        all.extend(circles);
     }
+    assert!(all.len() <= MOST, "{all:#?}");
+}
+
+/// A consume queue answers for an offset that has left the log with later entries. `set/read` knows where the earlier ones are.
+#[test]
+fn services_read_queues_through_the_set() {
+    // `lost_end` compares the log itself with RocketMQ's.
+    let may_read = |file: &str| file.starts_with("set/read/") || file == "attach/lost_end";
+    let mut readers = Vec::new();
+    for name in ["broker", "broker/core", "broker/console"] {
+        readers.extend(imports(name).naming("replica.read_queue("));
+    }
+    assert!(readers.iter().any(|file| file == "set/read/entries"));
+    readers.retain(|file| !may_read(file));
+    assert!(readers.is_empty(), "use queue_entries: {readers:?}");
 }
 
 /// The control: a small crate in which one import runs up, one runs sideways through a re-export, and three files form a circle.

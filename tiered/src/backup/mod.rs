@@ -26,6 +26,7 @@ pub(crate) mod progress;
 pub mod restore;
 mod session;
 mod spares;
+mod start;
 mod upkeep;
 mod upload;
 

@@ -7,7 +7,7 @@
 use super::local::View;
 use super::names::Stored;
 use super::session::{End, Session};
-use super::upload::open_start;
+use super::start::open_start;
 use super::{BackupError, Result};
 
 /// Spare starts add at most one part in so many to the bytes of the backup.

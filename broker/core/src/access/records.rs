@@ -28,8 +28,7 @@ pub fn owning_topic<'a>(record: &StoredRecord<'a>) -> &'a str {
 /// Whether the consume queue that a record names points to it.
 fn is_queued(set: &BrokerSet, record: &StoredRecord<'_>) -> bool {
     let (topic, queue, offset) = (record.topic(), record.queue_id(), record.queue_offset());
-    let entries = set.replica.read_queue(topic, queue, offset, 1);
-    let entry = entries.ok().and_then(|all| all.first().copied());
+    let entry = set.local_entry(topic, queue, offset);
     entry.is_some_and(|entry| entry.physical_offset == record.physical_offset())
 }
 

@@ -139,8 +139,8 @@ pub fn queue_entries(
             }));
         }
     } else if (min..max).contains(&offset) {
-        let entries = set.replica.read_queue(topic, queue_id, offset, count)?;
-        let shown = entries.iter().map(|entry| ConsumeQueueData {
+        let entries = set.queue_entries(topic, queue_id, offset, count)?.local();
+        let shown = entries.iter().flatten().map(|entry| ConsumeQueueData {
             physic_offset: entry.physical_offset,
             physic_size: entry.size as i32,
             tags_code: entry.tags_code,

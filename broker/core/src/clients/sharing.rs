@@ -19,9 +19,9 @@ use raftmq_remoting::command::LanguageCode;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, oneshot};
 
-use super::heartbeat::check_heartbeat;
 use super::line::Line;
 use super::memberships::Step;
+use super::validation::check_heartbeat;
 use super::{Client, ClientTables, Clients, GroupName, HeartbeatSender, Presence, SeenClient};
 use crate::failure::Refusal;
 

@@ -12,6 +12,7 @@ mod ha_port;
 pub mod hours;
 mod known;
 mod nearest;
+mod notes;
 mod of_process;
 mod older;
 pub mod quotas;
@@ -33,7 +34,8 @@ use raftmq_store::{storable, version};
 
 use crate::error::BrokerError;
 pub use known::{instead, is_unused, note};
-pub use read::{Notes, Said};
+pub use notes::Notes;
+pub use read::Said;
 pub use table::Config;
 pub use values::{AckQuorum, BrokerRole, FlushDiskType, MetricsExporter, Networks, PeerAuth};
 

@@ -8,7 +8,7 @@ use raftmq_server::settings::asks_for_security;
 
 use super::known::{REFUSED, instead, is_unused, meant, note};
 use super::nearest::nearest;
-use super::{Config, ha_port, older, tiered};
+use super::{Config, Notes, ha_port, older, tiered};
 use crate::error::BrokerError;
 
 /// Messages show so many characters of a line or a value.
@@ -16,32 +16,6 @@ const SHOWN: usize = 60;
 
 /// Settings for the place of RocketMQ's commitlog.
 const LOG_PATHS: &[&str] = &["storePathCommitLog", "storePathDLedgerCommitLog"];
-
-/// Messages about the settings.
-#[derive(Debug, Default)]
-pub struct Notes {
-    /// Something may be wrong, for example an unknown key.
-    pub warnings: Vec<String>,
-    /// Nothing is wrong, and the operator may want to know it.
-    pub infos: Vec<String>,
-}
-
-impl Notes {
-    /// Adds the messages that are not there yet.
-    pub fn add(&mut self, others: Self) {
-        let lists = [
-            (&mut self.warnings, others.warnings),
-            (&mut self.infos, others.infos),
-        ];
-        for (all, others) in lists {
-            for other in others {
-                if !all.contains(&other) {
-                    all.push(other);
-                }
-            }
-        }
-    }
-}
 
 /// Whether this setting only switches TLS or access control off.
 fn is_switched_off(key: &str, value: &str) -> bool {

@@ -158,7 +158,8 @@ fn find_local(
             if from >= end {
                 break;
             }
-            let mut entries = replica.read_queue(topic, queue_id, from, (end - from) as usize)?;
+            let entries = set.queue_entries(topic, queue_id, from, (end - from) as usize)?;
+            let mut entries = entries.local().unwrap_or_default();
             // A read that begins in a gap reaches further.
             entries.retain(|entry| entry.queue_offset < end);
             (entries_left, end) = (entries_left - (end - from), from);

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use raftmq_remoting::offset_jump;
 
 use crate::set::BrokerSet;
-use crate::set::read::expiring::{self, Location};
 
 /// The leader's id in answers.
 pub const LEADER: i64 = 0;
@@ -45,12 +44,9 @@ impl ReplicaChoice {
         if !is_first_offset(min) || min == max {
             return false;
         }
-        if expiring::locate(&self.set, topic, queue_id, min) != Location::Local {
-            return false;
-        }
-        match self.set.replica.read_queue(topic, queue_id, min, 1) {
+        match self.set.queue_entries(topic, queue_id, min, 1) {
             Ok(entries) => {
-                let first = entries.first();
+                let first = entries.local().and_then(|mut entries| entries.pop());
                 first.is_some_and(|entry| !self.is_far_behind(entry.physical_offset))
             }
             Err(error) => {

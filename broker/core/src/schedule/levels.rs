@@ -30,7 +30,8 @@ pub fn progress(set: &BrokerSet) -> Result<DelayLevels, StoreError> {
             let from = (end - CHUNK).max(first);
             let size = (end - from) as usize;
             let before = *count;
-            for entry in (set.replica).read_queue(SCHEDULE_TOPIC, queue_id, from, size)? {
+            let entries = set.queue_entries(SCHEDULE_TOPIC, queue_id, from, size)?;
+            for entry in entries.local().unwrap_or_default() {
                 if let Ok(nth) = pending.binary_search(&entry.physical_offset) {
                     *count += i64::from(!std::mem::replace(&mut is_counted[nth], true));
                 }

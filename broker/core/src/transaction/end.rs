@@ -8,8 +8,7 @@ use raftmq_raft::{AckLevel, Proposal, ProposeError};
 use raftmq_remoting::message::{NewMessage, StoredRecord, properties as prop, sysflag};
 use raftmq_store::{Command, PendingTransaction, version};
 
-use super::{TransactionClaim, Transactions, find, repeats, target, with_checks};
-use crate::access::Rights;
+use super::{TransactionClaim, TransactionEnd, Transactions, find, repeats, target, with_checks};
 use crate::access::policy::{Action, Resource};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::message::copy;
@@ -20,23 +19,6 @@ use crate::set::duplicates::Verdict;
 use crate::set::topics::fewer_queues::delivery_queue;
 use crate::set::write::evidence::{Confirmed, confirmed};
 use crate::task::boxed;
-
-/// A producer's decision about its half message.
-#[derive(Clone)]
-pub struct TransactionEnd {
-    /// False: roll it back.
-    pub commit: bool,
-    pub producer_group: String,
-    /// The position of the half message, as its producer knows it.
-    pub position: i64,
-    /// Its offset in its queue then.
-    pub queue_offset: i64,
-    pub unique_id: String,
-    /// It answers a check.
-    pub from_check: bool,
-    /// The rights of its user.
-    pub rights: Rights,
-}
 
 impl Transactions {
     /// Ends a transaction. `done` may run on another thread.

@@ -12,6 +12,7 @@
 //! the term is applied. A half message with a delay waits from its commit on, as a delayed message.
 
 mod check;
+mod decision;
 mod end;
 mod find;
 pub mod moves;
@@ -34,7 +35,7 @@ use crate::set::BrokerSet;
 use crate::set::per_term::PerTerm;
 
 pub use check::run;
-pub use end::TransactionEnd;
+pub use decision::TransactionEnd;
 
 /// Transactions that are read together.
 const BATCH: usize = 256;

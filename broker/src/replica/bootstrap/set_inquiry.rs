@@ -6,13 +6,9 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use raftmq_broker_core::config::Config;
-use raftmq_broker_core::set::registration::{name_claim, name_servers};
-use raftmq_remoting::body::{ClusterInfo, GetBrokerMemberGroupResponseBody};
+use raftmq_broker_core::set::registration::{name_claim, name_servers, queries};
 use raftmq_remoting::client::RemotingClient;
-use raftmq_remoting::codes::{request, response};
-use raftmq_remoting::command::RemotingCommand;
-use raftmq_remoting::header::{GetBrokerMemberGroupRequestHeader, extra, set_memory};
-use raftmq_remoting::json;
+use raftmq_remoting::header::{extra, set_memory};
 
 /// Pause between two inquiries.
 pub const ROUND: Duration = Duration::from_millis(250);
@@ -87,19 +83,13 @@ impl Inquiry {
 
     async fn ask_one(&self, addr: &str, name: &str, all: &[String]) -> Finding {
         let silent = || Obstacle::Silent(addr.to_owned());
-        let header = GetBrokerMemberGroupRequestHeader {
-            cluster_name: self.config.cluster.clone(),
-            broker_name: name.to_owned(),
-        };
-        let request = RemotingCommand::request_with(request::GET_BROKER_MEMBER_GROUP, &header);
-        let reply = self.client.invoke(addr, request, RESPONSE).await;
-        let reply = reply.map_err(|_| silent())?;
+        let set = (&*self.config.cluster, name);
+        let reply = queries::member_group(&self.client, addr, set, RESPONSE).await;
+        let reply = reply.ok_or_else(silent)?;
         let Some(memory) = reply.ext.get(extra::SET_MEMORY) else {
             return self.ask_without_memory(addr, name).await;
         };
-        let body = json::from_slice::<GetBrokerMemberGroupResponseBody>(&reply.body.to_bytes());
-        let group = body.map_err(|_| silent())?.broker_member_group;
-        self.refuse_others(group.broker_addrs.into_values())?;
+        self.refuse_others(queries::members(&reply).ok_or_else(silent)?.into_values())?;
         match memory {
             set_memory::NONE => Ok(RECONNECT),
             set_memory::OTHER_CLUSTER => Err(Obstacle::OtherCluster(addr.to_owned())),
@@ -110,10 +100,7 @@ impl Inquiry {
     /// Such a name server may have just started, and knows every running broker only after a registration period. RocketMQ 4 has
     /// no request for one set.
     async fn ask_without_memory(&self, addr: &str, name: &str) -> Finding {
-        let request = RemotingCommand::request(request::GET_BROKER_CLUSTER_INFO);
-        let reply = self.client.invoke(addr, request, RESPONSE).await.ok();
-        let reply = reply.filter(|reply| reply.code == response::SUCCESS);
-        let info = reply.and_then(|r| json::from_slice::<ClusterInfo>(&r.body.to_bytes()).ok());
+        let info = queries::cluster_info(&self.client, addr, RESPONSE).await;
         let mut info = info.ok_or_else(|| Obstacle::Silent(addr.to_owned()))?;
         if let Some(set) = info.broker_addr_table.remove(name) {
             if set.cluster != self.config.cluster {

@@ -4,11 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use raftmq_broker_core::set::BrokerSet;
-use raftmq_remoting::body::ClusterInfo;
+use raftmq_broker_core::set::registration::queries;
 use raftmq_remoting::client::RemotingClient;
-use raftmq_remoting::codes::{request, response};
-use raftmq_remoting::command::RemotingCommand;
-use raftmq_remoting::json;
 use tokio::time::{sleep, timeout};
 
 use super::founding;
@@ -154,15 +151,8 @@ async fn other_sets(set: &BrokerSet, client: &RemotingClient) -> BTreeSet<String
     if has_peers || set.replica.role().me.node_id != 0 {
         return names;
     }
-    for addr in set.name_servers() {
-        let request = RemotingCommand::request(request::GET_BROKER_CLUSTER_INFO);
-        let answer = client.invoke(&addr, request, ANSWER).await.ok();
-        let answer = answer.filter(|answer| answer.code == response::SUCCESS);
-        let info = answer.and_then(|a| json::from_slice::<ClusterInfo>(&a.body.to_bytes()).ok());
-        names.extend(
-            info.into_iter()
-                .flat_map(|i| i.broker_addr_table.into_keys()),
-        );
+    for info in queries::cluster_infos(client, &set.name_servers(), ANSWER).await {
+        names.extend(info.broker_addr_table.into_keys());
     }
     match names.contains(&config.name) {
         true => BTreeSet::new(),

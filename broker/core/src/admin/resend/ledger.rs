@@ -144,8 +144,7 @@ impl Ledger {
 
 /// The log position of a dead letter.
 pub fn position_of(set: &BrokerSet, topic: &str, offset: i64) -> Option<i64> {
-    let entries = set.replica.read_queue(topic, QUEUE, offset.max(0), 1);
-    let entry = entries.ok()?.first().copied()?;
+    let entry = set.local_entry(topic, QUEUE, offset.max(0))?;
     (entry.queue_offset == offset).then_some(entry.physical_offset)
 }
 

@@ -164,7 +164,11 @@ impl Search {
             if entries <= 0 || Instant::now() >= until {
                 break;
             }
-            let mut step = replica.read_queue(topic, queue, from, (to - from) as usize)?;
+            let step = (self.set).queue_entries(topic, queue, from, (to - from) as usize)?;
+            let Some(mut step) = step.local() else {
+                // It has just been trimmed. The next request finds it in the bucket.
+                break;
+            };
             if step.is_empty() {
                 part.ended = true;
                 break;

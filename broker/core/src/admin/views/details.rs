@@ -78,13 +78,12 @@ fn size(lookup: &Lookup, topic: &str) -> (Option<i64>, i64) {
             from.unwrap_or(local_first).clamp(min, max)..max,
         );
         let count = set.count_messages(topic, queue, min..max);
-        let entries = match count <= MAX_SIZED && local_first <= min {
-            true => set
-                .replica
-                .read_queue(topic, queue, min, count as usize)
-                .ok(),
-            false => None,
+        let read = || {
+            set.queue_entries(topic, queue, min, count as usize)
+                .ok()?
+                .local()
         };
+        let entries = (count <= MAX_SIZED).then(read).flatten();
         let own = entries.map(|all| all.iter().map(|entry| i64::from(entry.size)).sum::<i64>());
         bytes = bytes.zip(own).map(|(bytes, own)| bytes + own);
     }

@@ -4,12 +4,10 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raftmq_raft::LogWindow;
-use raftmq_remoting::message::{StoredRecord, inner_batch};
 use raftmq_remoting::slices::Slices;
 use raftmq_store::StoreError;
 use raftmq_store::pops::{InFlight, InOrder, PLACES, Pop as Handing, PopId, bit};
-use raftmq_tiered::read::{ColdMessage, ColdMessages};
+use raftmq_tiered::read::ColdMessages;
 
 use super::Pops;
 use super::proposed::Progress;
@@ -19,9 +17,7 @@ use crate::set::BrokerSet;
 use crate::set::read::expiring::{self, Location};
 use crate::set::read::lookup::{Queued, message_at_offset, read_local};
 use crate::set::read::member_reads::MemberMessages;
-
-/// Queue entries read for one filtered pop, as for a pull.
-const MAX_FILTERED_ENTRIES: usize = 800;
+use crate::set::read::scan::{Interruption, MAX_FILTERED_ENTRIES, Scan};
 
 /// How often a queue in order is read whose messages a client keeps, ms.
 const KEPT_LOOK_MS: i64 = 1_000;
@@ -134,16 +130,9 @@ impl QueueReader<'_> {
         if !from_end || max == 0 {
             return min;
         }
-        let oldest = self
-            .set
-            .replica
-            .read_queue(self.topic, self.queue_id, min, 1);
-        let oldest = oldest.ok().and_then(|entries| entries.first().copied());
-        match oldest {
+        match self.set.local_entry(self.topic, self.queue_id, min) {
             Some(entry)
-                if is_first_offset(min)
-                    && self.locate(min) == Location::Local
-                    && self.set.replica.is_hot(entry.physical_offset) =>
+                if is_first_offset(min) && self.set.replica.is_hot(entry.physical_offset) =>
             {
                 min
             }
@@ -371,173 +360,84 @@ impl QueueReader<'_> {
 
     /// Whether the message at an offset is in the newest part of the log.
     fn is_hot(&self, offset: i64) -> bool {
-        let replica = &self.set.replica;
-        let entries = replica.read_queue(self.topic, self.queue_id, offset, 1);
-        let entry = entries.ok().and_then(|entries| entries.first().copied());
-        entry.is_some_and(|entry| replica.is_hot(entry.physical_offset))
+        let entry = self.set.local_entry(self.topic, self.queue_id, offset);
+        entry.is_some_and(|entry| self.set.replica.is_hot(entry.physical_offset))
     }
 
     /// Messages from an offset on, within the places of one pop. The pop begins at `first`, or else with the first message found.
     fn read(&self, from: i64, first: Option<i64>) -> Result<FoundMessages, OnDisk> {
         let (min, max) = self.set.queue_range(self.topic, self.queue_id);
-        let mut found = FoundMessages {
-            next: match from < min && self.locate(from) == Location::Member {
-                true => from,
-                // Messages before `min` have expired, and there are none after `max`.
-                false => from.clamp(min, max),
-            },
-            ..FoundMessages::default()
+        let from = match from < min && self.locate(from) == Location::Member {
+            true => from,
+            // Messages before `min` have expired, and there are none after `max`.
+            false => from.clamp(min, max),
         };
-        match self.locate(found.next) {
-            Location::Local => self.read_log(&mut found, first)?,
-            Location::Bucket | Location::Member => self.read_cold(&mut found, first),
+        let mut scan = Scan::new(self.filter, from, self.count, self.room).for_pop(first);
+        let location = self.locate(from);
+        match location {
+            Location::Local => self.read_log(&mut scan)?,
+            Location::Bucket | Location::Member => self.read_cold(&mut scan),
             // An offset that has just expired is passed by the next round.
             Location::Expired => {}
         }
-        found.left = (self.set).count_messages(self.topic, self.queue_id, found.next..max);
-        Ok(found)
+        Ok(FoundMessages {
+            offsets: scan.offsets,
+            records: scan.records,
+            was: None,
+            next: scan.next,
+            left: (self.set).count_messages(self.topic, self.queue_id, scan.next..max),
+            is_cold: matches!(location, Location::Bucket | Location::Member),
+        })
     }
 
-    /// Reads cached messages of the bucket or of another member into `found`.
-    fn read_cold(&self, found: &mut FoundMessages, first: Option<i64>) {
+    /// Scans cached messages of the bucket or of another member.
+    fn read_cold(&self, scan: &mut Scan<'_>) {
         let (topic, queue) = (self.topic, self.queue_id);
-        found.is_cold = true;
         if self.takes_turns && !self.pops.has_turn(self.group, topic, queue) {
             return self.has_missed.set(true);
         }
-        if self.locate(found.next) != Location::Member {
-            match self.try_read_cold(found.next) {
-                Some(Some(messages)) => return self.select(found, first, messages),
+        if self.locate(scan.next) != Location::Member {
+            match self.try_read_cold(scan.next) {
+                Some(Some(messages)) => return scan.read_fetched(messages),
                 Some(None) => {}
                 None => return,
             }
-            if let Some(local) = expiring::after_bucket(self.set, topic, queue, found.next) {
-                found.next = local;
+            if let Some(local) = expiring::after_bucket(self.set, topic, queue, scan.next) {
+                scan.next = local;
                 return;
             }
         }
-        if let Some(messages) = self.try_read_member(found.next) {
-            found.next = messages.first_offset();
-            self.select(found, first, messages.iter());
+        if let Some(messages) = self.try_read_member(scan.next) {
+            scan.next = messages.first_offset();
+            scan.read_fetched(messages.iter());
         }
     }
 
-    /// Adds the messages that the consumer wants and has room for.
-    fn select(
-        &self,
-        found: &mut FoundMessages,
-        first: Option<i64>,
-        messages: impl Iterator<Item = ColdMessage>,
-    ) {
-        let is_wanted = |record: &[u8]| {
-            let may_match = |record: StoredRecord<'_>| self.filter.may_match(record.tags_code());
-            self.filter.wants_all()
-                || StoredRecord::parse(record).is_ok_and(may_match) && self.filter.matches(record)
-        };
-        let (mut bytes, mut count) = (0, 0);
-        for message in messages.take(MAX_FILTERED_ENTRIES) {
-            let offsets = message.offsets;
-            let start = first.or(found.offsets.first().copied());
-            if bit(start.unwrap_or(offsets.start), offsets.start).is_none() {
-                break;
-            }
-            if is_wanted(&message.record) {
-                bytes += message.record.len();
-                count += offsets.end - offsets.start;
-                if !found.records.is_empty() && (bytes > self.room || count > self.count as i64) {
-                    break;
-                }
-                found.offsets.push(offsets.start);
-                found.records.push(message.record, false);
-            }
-            found.next = offsets.end;
-        }
-    }
-
-    /// Reads messages of the local log into `found`.
-    fn read_log(&self, found: &mut FoundMessages, first: Option<i64>) -> Result<(), OnDisk> {
-        found.next = (self.set.replica).skip_gap(self.topic, self.queue_id, found.next);
-        match self.fill(found, first) {
-            // The segment was trimmed a moment ago, and the queue's bounds have not followed yet.
-            Err(Some(StoreError::NotLocal { .. })) => {
-                self.has_missed.set(self.set.tiered.is_attached());
-            }
-            Err(Some(error)) if found.records.is_empty() => {
-                let (topic, queue) = (self.topic, self.queue_id);
-                tracing::error!(topic, queue, offset = found.next, %error, "a queue cannot be popped from");
-            }
-            Err(None) => return Err(OnDisk),
-            // The messages before the error are good.
-            _ => {}
-        }
-        Ok(())
-    }
-
-    /// Reads entries into `found`. The inner None of an error: the next record may be on disk only.
-    fn fill(
-        &self,
-        found: &mut FoundMessages,
-        first: Option<i64>,
-    ) -> Result<(), Option<StoreError>> {
-        let replica = &self.set.replica;
-        let scan = match self.filter.wants_all() {
+    /// Scans messages of the local log.
+    fn read_log(&self, scan: &mut Scan<'_>) -> Result<(), OnDisk> {
+        let (set, topic, queue) = (self.set, self.topic, self.queue_id);
+        scan.next = set.replica.skip_gap(topic, queue, scan.next);
+        let examined = match self.filter.wants_all() {
             true => self.count.min(PLACES as usize),
             false => MAX_FILTERED_ENTRIES,
         };
-        let entries = replica.read_queue(self.topic, self.queue_id, found.next, scan);
-        let entries = entries.map_err(Some)?;
-        // The queue may have been trimmed since its bounds were read.
-        let skips = entries.first().is_some_and(|e| e.queue_offset > found.next);
-        if skips && expiring::may_be_elsewhere(self.set, self.topic, self.queue_id, found.next) {
-            return Ok(());
-        }
-        let (mut bytes, mut messages, mut window) = (0, 0, LogWindow::default());
-        for (nth, entry) in entries.iter().enumerate() {
-            if entry.queue_offset < found.next {
-                // Another offset of the batch before it.
-                continue;
+        let entries = set.queue_entries(topic, queue, scan.next, examined);
+        let scanned = entries.map_err(Interruption::Failed).and_then(|entries| {
+            // If the queue has just been trimmed, the next round reads the bucket.
+            let entries = entries.local().unwrap_or_default();
+            scan.read_log(set, (topic, queue), &entries, self.disk)
+        });
+        match scanned {
+            // The segment was trimmed a moment ago, and the queue's bounds have not followed yet.
+            Err(Interruption::Failed(StoreError::NotLocal { .. })) => {
+                self.has_missed.set(set.tiered.is_attached());
             }
-            let start = first.or(found.offsets.first().copied());
-            let start = start.unwrap_or(entry.queue_offset);
-            if bit(start, entry.queue_offset).is_none() {
-                break;
+            Err(Interruption::Failed(error)) if scan.records.is_empty() => {
+                tracing::error!(topic, queue, offset = scan.next, %error, "a queue cannot be popped from");
             }
-            let mut taken = entry.queue_offset..entry.queue_offset + 1;
-            if self.filter.may_match(entry.tags_code) {
-                let size = entry.size as usize;
-                let full = messages >= self.count as i64 || bytes + size > self.room;
-                if !found.records.is_empty() && full {
-                    break;
-                }
-                if !self.disk && !replica.is_in_memory(entry, &mut window) {
-                    return Err(None);
-                }
-                let others = entries[nth + 1..].iter();
-                let others = others.filter(|entry| self.filter.may_match(entry.tags_code));
-                let others = others.take(self.count.saturating_sub(found.records.len() + 1));
-                let (topic, queue) = (self.topic, self.queue_id);
-                let read = replica.read_first_queued(topic, queue, entry, others, &mut window);
-                match read {
-                    Ok(record) => {
-                        // A batch is handed out whole, and known by its first offset.
-                        taken = inner_batch::queue_offsets(&record).unwrap_or(taken);
-                        let count = taken.end - taken.start;
-                        let over = messages + count > self.count as i64;
-                        if self.filter.matches(&record) {
-                            if !found.records.is_empty() && over {
-                                break;
-                            }
-                            bytes += size;
-                            messages += count;
-                            found.offsets.push(taken.start);
-                            found.records.push(record, window.is_mapped());
-                        }
-                    }
-                    Err(StoreError::Expired { .. }) => {}
-                    Err(error) => return Err(Some(error)),
-                }
-            }
-            found.next = taken.end;
+            Err(Interruption::OnDisk) => return Err(OnDisk),
+            // The messages before the error are good.
+            _ => {}
         }
         Ok(())
     }

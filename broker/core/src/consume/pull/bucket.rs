@@ -10,15 +10,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use raftmq_remoting::message::StoredRecord;
-use raftmq_remoting::slices::Slices;
 use raftmq_tiered::read::{ColdMessage, DEADLINE};
 
 use super::Pulls;
-use super::read::{MAX_FILTERED_ENTRIES, ReadOutcome};
+use super::read::ReadOutcome;
 use super::request::{CheckedPull, PullResult};
 use crate::consume::waiting::ConsumerRequest;
 use crate::set::read::expiring;
+use crate::set::read::scan::Scan;
 use crate::task::boxed;
 
 /// A pull is held for a fetch for this long even if it may not wait for new messages. Clients allow a request 3 s or more.
@@ -68,40 +67,17 @@ impl Pulls {
     pub(super) fn select(
         &self,
         pull: &CheckedPull,
-        mut next: i64,
+        next: i64,
         messages: impl Iterator<Item = ColdMessage>,
     ) -> ReadOutcome {
         let config = self.set.config();
-        let most = config.max_count_memory.min(pull.count.max(1) as usize) as i64;
-        let mut parts = Slices::default();
-        let (mut count, mut bytes, mut last_position) = (0, 0, 0);
-        for message in messages.take(MAX_FILTERED_ENTRIES.max(most as usize)) {
-            let Ok(record) = StoredRecord::parse(&message.record) else {
-                break;
-            };
-            let filter = &pull.filter;
-            if filter.wants_all()
-                || filter.may_match(record.tags_code()) && filter.matches(&message.record)
-            {
-                let more = message.offsets.end - message.offsets.start;
-                bytes += message.record.len();
-                // A batch comes whole: alone when it has more than was asked for.
-                if !parts.is_empty() && (count + more > most || bytes > config.max_bytes_memory) {
-                    break;
-                }
-                (count, last_position) = (count + more, record.physical_offset());
-                parts.push(message.record, false);
-            }
-            next = message.offsets.end;
-        }
-        match parts.is_empty() {
+        let count = config.max_count_memory.min(pull.count.max(1) as usize);
+        let mut scan = Scan::new(&pull.filter, next, count, config.max_bytes_memory);
+        scan.read_fetched(messages);
+        let next = scan.next;
+        match scan.records.is_empty() {
             true => self.retry_at(pull, next),
-            false => ReadOutcome::Found {
-                parts,
-                messages: count,
-                position: self.position(pull, next),
-                last_position,
-            },
+            false => ReadOutcome::found(scan, self.position(pull, next)),
         }
     }
 }

@@ -5,18 +5,15 @@
 
 use std::time::Instant;
 
-use raftmq_raft::LogWindow;
-use raftmq_remoting::message::inner_batch;
 use raftmq_remoting::slices::Slices;
 use raftmq_store::StoreError;
 
 use super::Pulls;
 use super::request::{CheckedPull, PullStatus, QueuePosition};
 use crate::consume::replica_choice::is_first_offset;
+use crate::set::read::entries::Entries;
 use crate::set::read::expiring::{self, Location};
-
-/// Queue entries looked at for one filtered pull, as in RocketMQ (16000 bytes of consume queue).
-pub(super) const MAX_FILTERED_ENTRIES: usize = 800;
+use crate::set::read::scan::{Interruption, MAX_FILTERED_ENTRIES, Scan};
 
 /// How a read of the queue ended.
 pub enum ReadOutcome {
@@ -39,6 +36,17 @@ pub enum ReadOutcome {
     InBucket,
     /// Another member may have the message.
     AtMember,
+}
+
+impl ReadOutcome {
+    pub(super) fn found(scan: Scan<'_>, position: QueuePosition) -> Self {
+        Self::Found {
+            parts: scan.records,
+            messages: scan.messages,
+            position,
+            last_position: scan.last_position,
+        }
+    }
 }
 
 /// Where a read may take records from.
@@ -170,25 +178,16 @@ impl Pulls {
 
         let config = set.config();
         let wanted = pull.count.max(1) as usize;
-        let scan = if pull.filter.wants_all() {
+        let examined = if pull.filter.wants_all() {
             wanted.min(config.max_count_memory.max(config.max_count_disk))
         } else {
             MAX_FILTERED_ENTRIES
         };
-        let entries = set
-            .replica
-            .read_queue(&pull.topic, pull.queue_id, offset, scan)?;
-        // The queue may have been trimmed since its bounds were read.
-        if entries
-            .first()
-            .is_none_or(|first| first.queue_offset > offset)
-        {
-            match expiring::locate(set, &pull.topic, pull.queue_id, offset) {
-                Location::Bucket => return Ok(ReadOutcome::InBucket),
-                Location::Member => return Ok(ReadOutcome::AtMember),
-                Location::Local | Location::Expired => {}
-            }
-        }
+        let entries = match set.queue_entries(&pull.topic, pull.queue_id, offset, examined)? {
+            Entries::Local(entries) => entries,
+            Entries::InBucket => return Ok(ReadOutcome::InBucket),
+            Entries::AtMember => return Ok(ReadOutcome::AtMember),
+        };
         let Some(first) = entries.first() else {
             return match set.replica.skip_gap(&pull.topic, pull.queue_id, offset) {
                 next if next > offset => nothing(PullStatus::Retry, "NO_MATCHED_MESSAGE", next),
@@ -200,65 +199,19 @@ impl Pulls {
             true => (config.max_count_disk, config.max_bytes_disk),
             false => (config.max_count_memory, config.max_bytes_memory),
         };
-        let count_limit = count_limit.min(wanted);
-        let mut parts = Slices::with_capacity(entries.len().min(count_limit));
-        let (mut bytes, mut next, mut last_position) = (0, offset, 0);
-        let mut messages = 0;
-        let mut window = LogWindow::default();
-        for (nth, entry) in entries.iter().enumerate() {
-            if entry.queue_offset < next {
-                // Another offset of the batch before it.
-                continue;
-            }
-            let mut after = entry.queue_offset + 1;
-            if pull.filter.may_match(entry.tags_code) {
-                let size = entry.size as usize;
-                let full = messages >= count_limit as i64 || bytes + size > bytes_limit;
-                if !parts.is_empty() && full {
-                    break;
-                }
-                if from == ReadFrom::Memory && !set.replica.is_in_memory(entry, &mut window) {
-                    return Ok(ReadOutcome::OnDisk);
-                }
-                let others = entries[nth + 1..].iter();
-                let others = others.filter(|entry| pull.filter.may_match(entry.tags_code));
-                let others = others.take(count_limit - parts.len() - 1);
-                let (topic, queue) = (&pull.topic, pull.queue_id);
-                let replica = &set.replica;
-                match replica.read_first_queued(topic, queue, entry, others, &mut window) {
-                    Ok(record) => {
-                        let mut count = 1;
-                        if let Some(batch) = inner_batch::queue_offsets(&record) {
-                            (after, count) = (batch.end, batch.end - batch.start);
-                        }
-                        if !pull.filter.matches(&record) {
-                            next = after;
-                            continue;
-                        }
-                        // A batch comes whole: alone when it has more than was asked for.
-                        if !parts.is_empty() && messages + count > count_limit as i64 {
-                            break;
-                        }
-                        parts.push(record, window.is_mapped());
-                        messages += count;
-                    }
-                    // The messages before the damage are good.
-                    Err(StoreError::Corrupt { .. }) if !parts.is_empty() => break,
-                    Err(e) => return Err(e),
-                }
-                bytes += size;
-                last_position = entry.physical_offset;
-            }
-            next = after;
+        let mut scan = Scan::new(&pull.filter, offset, count_limit.min(wanted), bytes_limit);
+        let queue = (&*pull.topic, pull.queue_id);
+        match scan.read_log(set, queue, &entries, from == ReadFrom::Disk) {
+            Ok(()) => {}
+            Err(Interruption::OnDisk) => return Ok(ReadOutcome::OnDisk),
+            // The messages before the damage are good.
+            Err(Interruption::Failed(StoreError::Corrupt { .. })) if !scan.records.is_empty() => {}
+            Err(Interruption::Failed(error)) => return Err(error),
         }
-        if parts.is_empty() {
-            return nothing(PullStatus::Retry, "NO_MATCHED_MESSAGE", next);
+        let next = scan.next;
+        match scan.records.is_empty() {
+            true => nothing(PullStatus::Retry, "NO_MATCHED_MESSAGE", next),
+            false => Ok(ReadOutcome::found(scan, QueuePosition { next, min, max })),
         }
-        Ok(ReadOutcome::Found {
-            parts,
-            messages,
-            position: QueuePosition { next, min, max },
-            last_position,
-        })
     }
 }

@@ -108,8 +108,7 @@ impl<'a> Outlook<'a> {
         let (set, topic, id) = (self.set, at.topic.as_str(), at.queue_id);
         let offset = set.replica.skip_gap(topic, id, at.offset);
         let is_local = offset >= set.local_queue_range(topic, id).0;
-        let entries = is_local.then(|| set.replica.read_queue(topic, id, offset, 1).ok());
-        let entry = entries.flatten().and_then(|mut entries| entries.pop());
+        let entry = set.local_entry(topic, id, offset).filter(|_| is_local);
         let position = entry.map(|entry| entry.physical_offset as u64);
         let expires_in_ms = match &self.expiry {
             Expiry::BySegment(ms) => position.and_then(|at| self.segment_expires(at, *ms)),

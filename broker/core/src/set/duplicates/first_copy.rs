@@ -137,8 +137,7 @@ impl BrokerSet {
         } else {
             // The queues of a deleted topic are gone, so those of its successor do not point to the record.
             let (queue_id, offset) = (record.queue_id(), record.queue_offset());
-            let entries = self.replica.read_queue(topic, queue_id, offset, 1).ok()?;
-            let is_there = entries.first()?.physical_offset == position
+            let is_there = self.local_entry(topic, queue_id, offset)?.physical_offset == position
                 && offset >= self.queue_range(topic, queue_id).0;
             is_there.then_some(queue_id)?
         };

@@ -2,7 +2,9 @@
 
 pub(crate) mod caught_up;
 pub mod cold_reads;
+pub mod entries;
 pub mod expiring;
 pub(crate) mod gaps;
 pub mod lookup;
 pub(crate) mod member_reads;
+pub(crate) mod scan;

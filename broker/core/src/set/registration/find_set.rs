@@ -13,15 +13,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use raftmq_remoting::body::{GetBrokerMemberGroupResponseBody, RaftStatus};
+use raftmq_remoting::body::RaftStatus;
 use raftmq_remoting::client::{ClientOptions, RemotingClient};
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
-use raftmq_remoting::header::GetBrokerMemberGroupRequestHeader;
 use raftmq_remoting::json;
 use raftmq_remoting::settings_text::host_and_port;
 use raftmq_remoting::tls::ClientTls;
 
+use super::queries;
 use crate::config::{Config, PeerAuth};
 use crate::set::BrokerSet;
 
@@ -155,24 +155,10 @@ pub async fn brokers_at(
     client: &RemotingClient,
     name_server: &str,
 ) -> Vec<String> {
-    let header = GetBrokerMemberGroupRequestHeader {
-        cluster_name: set.config().cluster.clone(),
-        broker_name: name.to_owned(),
-    };
-    let request = RemotingCommand::request_with(request::GET_BROKER_MEMBER_GROUP, &header);
-    let body = ask(client, name_server, request).await;
-    let group = body.and_then(|b| json::from_slice::<GetBrokerMemberGroupResponseBody>(&b).ok());
-    let addrs = group.map(|g| g.broker_member_group.broker_addrs);
-    addrs.unwrap_or_default().into_values().collect()
-}
-
-async fn ask(
-    client: &RemotingClient,
-    addr: &str,
-    request: RemotingCommand,
-) -> Option<bytes::Bytes> {
-    let answer = client.invoke(addr, request, ANSWER).await.ok()?;
-    (answer.code == response::SUCCESS).then(|| answer.body.to_bytes())
+    let cluster = set.config().cluster.clone();
+    let response = queries::member_group(client, name_server, (&cluster, name), ANSWER).await;
+    let members = response.and_then(|response| queries::members(&response));
+    members.unwrap_or_default().into_values().collect()
 }
 
 #[cfg(test)]

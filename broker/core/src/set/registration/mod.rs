@@ -5,5 +5,6 @@ pub mod find_set;
 pub mod member_name_servers;
 pub mod name_claim;
 pub mod name_servers;
+pub mod queries;
 pub mod register;
 pub mod successor;

@@ -17,20 +17,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use raftmq_remoting::body::{GetBrokerMemberGroupResponseBody, RegisterBrokerBody};
+use raftmq_remoting::body::RegisterBrokerBody;
 use raftmq_remoting::channel::{Channel, RemotingError};
 use raftmq_remoting::client::RemotingClient;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
-use raftmq_remoting::header::{
-    GetBrokerMemberGroupRequestHeader, RegisterBrokerRequestHeader, UnRegisterBrokerRequestHeader,
-    extra,
-};
+use raftmq_remoting::header::{RegisterBrokerRequestHeader, UnRegisterBrokerRequestHeader, extra};
 use raftmq_remoting::json;
 use raftmq_remoting::message::body_crc;
 use tokio::sync::{Notify, watch};
 
 use super::name_claim::{self, NameConflicts};
+use super::queries;
 use crate::set::BrokerSet;
 
 /// Topic changes that come within this time make one registration.
@@ -303,25 +301,12 @@ impl NameServer {
 
     /// Whether this name server has another leader than this broker.
     async fn has_another_leader(&self) -> bool {
-        let config = self.set.config();
-        let header = GetBrokerMemberGroupRequestHeader {
-            cluster_name: config.cluster.clone(),
-            broker_name: config.name.clone(),
-        };
-        let request = RemotingCommand::request_with(request::GET_BROKER_MEMBER_GROUP, &header);
-        let Ok(answer) = self.client.invoke(&self.addr, request, GOODBYE).await else {
-            return false;
-        };
-        let Ok(body) =
-            json::from_slice::<GetBrokerMemberGroupResponseBody>(&answer.body.to_bytes())
-        else {
-            return false;
-        };
-        let own = &self.set.client_addr;
-        body.broker_member_group
-            .broker_addrs
-            .get(&MASTER_ID)
-            .is_some_and(|addr| addr != own)
+        let config = Arc::clone(&self.set.config());
+        let set = (&*config.cluster, &*config.name);
+        let response = queries::member_group(&self.client, &self.addr, set, GOODBYE).await;
+        let members = response.and_then(|response| queries::members(&response));
+        let leader = members.and_then(|mut members| members.remove(&MASTER_ID));
+        leader.is_some_and(|addr| addr != self.set.client_addr)
     }
 
     async fn register(&mut self, id: i64) -> Result<(), String> {

@@ -10,11 +10,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use raftmq_raft::RaftError;
 use raftmq_remoting::client::RemotingClient;
-use raftmq_remoting::codes::request;
-use raftmq_remoting::command::RemotingCommand;
-use raftmq_remoting::header::{GetBrokerMemberGroupRequestHeader, SetClaimHeader, extra};
+use raftmq_remoting::header::{SetClaimHeader, extra};
 
-use super::name_claim;
+use super::{name_claim, queries};
 use crate::set::BrokerSet;
 
 /// Time between two rounds.
@@ -64,12 +62,9 @@ enum Successor {
 
 /// The successor that a name server has in this cluster. RocketMQ's name servers know no sets, and name none.
 async fn ask(set: &BrokerSet, client: &RemotingClient, name_server: &str) -> Option<Successor> {
-    let header = GetBrokerMemberGroupRequestHeader {
-        cluster_name: set.config().cluster.clone(),
-        broker_name: set.config().name.clone(),
-    };
-    let request = RemotingCommand::request_with(request::GET_BROKER_MEMBER_GROUP, &header);
-    let answer = client.invoke(name_server, request, ANSWER).await.ok()?;
+    let config = Arc::clone(&set.config());
+    let name = (&*config.cluster, &*config.name);
+    let answer = queries::member_group(client, name_server, name, ANSWER).await?;
     let (own, replaced) = (
         set.replica.cluster_id()?,
         answer.ext.get(extra::REPLACED_SETS),

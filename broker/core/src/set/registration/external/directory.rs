@@ -4,15 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use raftmq_remoting::body::{ClusterInfo, ExternalPort};
 use raftmq_remoting::client::RemotingClient;
-use raftmq_remoting::codes::{request, response};
-use raftmq_remoting::command::RemotingCommand;
-use raftmq_remoting::json;
 
 use super::{is_member, is_wanted, with_siblings};
 use crate::set::BrokerSet;
+use crate::set::registration::queries;
 
 /// Longest wait for a name server.
 const RESPONSE: Duration = Duration::from_secs(1);
@@ -36,14 +33,7 @@ pub async fn ask_name_servers(
     name_servers: &[String],
     client: &RemotingClient,
 ) -> Vec<ClusterInfo> {
-    let ask = |addr| async move {
-        let request = RemotingCommand::request(request::GET_BROKER_CLUSTER_INFO);
-        let answer = client.invoke(addr, request, RESPONSE).await.ok();
-        let answer = answer.filter(|answer| answer.code == response::SUCCESS)?;
-        json::from_slice::<ClusterInfo>(&answer.body.to_bytes()).ok()
-    };
-    let responses = join_all(name_servers.iter().map(String::as_str).map(ask)).await;
-    responses.into_iter().flatten().collect()
+    queries::cluster_infos(client, name_servers, RESPONSE).await
 }
 
 impl Directory {

@@ -1,0 +1,152 @@
+//! Queries about the connections and subscriptions of groups.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use ahash::{HashMap, HashMapExt};
+use raftmq_remoting::body::{
+    Connection, ConsumeType, ConsumerConnection, MessageModel, ProducerConnection,
+};
+use raftmq_remoting::command::LanguageCode;
+
+use super::Clients;
+use super::client::{Client, listed};
+use super::line::Line;
+use super::subscriptions::Subscription;
+use crate::random::random_below;
+
+/// The part of a consumer group that a pull needs.
+pub struct GroupView {
+    pub model: MessageModel,
+    /// The subscription of the member that pulls, and the version in which it is known.
+    pub subscription: Option<(Arc<Subscription>, i64)>,
+}
+
+/// Numbers of connections by kind.
+pub type Counts<K> = HashMap<K, usize>;
+/// Language and version.
+pub type ProducerKind = (LanguageCode, i32);
+/// Group, how it consumes, language and version.
+pub type ConsumerKind = (String, ConsumeType, LanguageCode, i32);
+
+impl Clients {
+    /// A connection of this producer group whose user may send to the topic, chosen at random. The right is checked because any client
+    /// can claim to belong to the group.
+    pub fn a_producer(&self, group: &str, topic: &str) -> Option<Arc<dyn Line>> {
+        let lines: Vec<Arc<dyn Line>> = {
+            let tables = self.tables.read();
+            let clients = tables.producers.get(group)?.values();
+            clients.map(|client| client.line.clone()).collect()
+        };
+        let first = usize::try_from(random_below(i32::try_from(lines.len()).ok()?)).ok()?;
+        let (before, from) = lines.split_at(first);
+        let mut all = from.iter().chain(before);
+        all.find(|line| !line.is_closed() && line.may_send_to(topic))
+            .cloned()
+    }
+
+    /// Connections of producers and of consumers, by kind.
+    pub fn count_connections(&self) -> (Counts<ProducerKind>, Counts<ConsumerKind>) {
+        let tables = self.tables.read();
+        let (mut producers, mut consumers) = (Counts::new(), Counts::new());
+        let is_own = |client: &&Client| client.is_named() && !client.line.is_shared();
+        for client in tables
+            .producers
+            .values()
+            .flat_map(HashMap::values)
+            .filter(is_own)
+        {
+            *producers
+                .entry((client.language, client.version))
+                .or_default() += 1;
+        }
+        for (name, group) in &tables.consumers {
+            for client in group.clients.values().filter(is_own) {
+                let kind = (
+                    name.clone(),
+                    group.consume_type,
+                    client.language,
+                    client.version,
+                );
+                *consumers.entry(kind).or_default() += 1;
+            }
+        }
+        (producers, consumers)
+    }
+
+    /// The group as a pull from `remote` with this version of its subscription needs it; None: no consumer of the group is online.
+    pub fn group_view(
+        &self,
+        group: &str,
+        topic: &str,
+        remote: SocketAddr,
+        version: i64,
+    ) -> Option<GroupView> {
+        let tables = self.tables.read();
+        let group = tables.consumers.get(group)?;
+        Some(GroupView {
+            model: group.model,
+            subscription: group.subscriptions.for_pull(topic, remote, version),
+        })
+    }
+
+    /// Ids of a group's consumers, each once, sorted.
+    pub fn client_ids(&self, group: &str) -> Vec<String> {
+        let tables = self.tables.read();
+        let mut ids: Vec<String> = tables
+            .consumers
+            .get(group)
+            .map(|g| {
+                g.clients
+                    .values()
+                    .filter(|c| c.is_named())
+                    .map(|c| (*c.client_id).to_owned())
+                    .collect()
+            })
+            .unwrap_or_default();
+        ids.sort();
+        ids.dedup();
+        ids
+    }
+
+    /// Groups online that subscribe to a topic.
+    pub fn groups_of_topic(&self, topic: &str) -> Vec<String> {
+        let tables = self.tables.read();
+        let subscribed = tables
+            .consumers
+            .iter()
+            .filter(|(_, g)| g.subscriptions.has(topic));
+        subscribed.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// A group's connections and subscriptions; None: no consumer is online.
+    pub fn consumer_connection(&self, group: &str) -> Option<ConsumerConnection> {
+        let tables = self.tables.read();
+        let group = tables.consumers.get(group)?;
+        let mut connection_set: Vec<Connection> = listed(&group.clients)
+            .into_iter()
+            .map(Client::connection)
+            .collect();
+        connection_set.sort();
+        Some(ConsumerConnection {
+            connection_set,
+            consume_from_where: group.from_where,
+            consume_type: group.consume_type,
+            message_model: group.model,
+            subscription_table: group
+                .subscriptions
+                .topics()
+                .filter_map(|t| Some((t.clone(), group.subscriptions.get(t)?.data.clone())))
+                .collect(),
+        })
+    }
+
+    /// A producer group's connections; None: no producer is online.
+    pub fn producer_connection(&self, group: &str) -> Option<ProducerConnection> {
+        let tables = self.tables.read();
+        let clients = listed(tables.producers.get(group)?).into_iter();
+        let mut connection_set: Vec<Connection> = clients.map(Client::connection).collect();
+        connection_set.sort();
+        Some(ProducerConnection { connection_set })
+    }
+}
