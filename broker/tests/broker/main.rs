@@ -16,7 +16,6 @@ mod node;
 mod pairs;
 mod produce;
 mod registration;
-mod released_paths;
 mod replica;
 mod replicas;
 mod retention;

@@ -1,11 +1,10 @@
 //! Clients that come and go.
 
-use std::net::SocketAddr;
-
 use raftmq_remoting::body::SubscriptionData;
 use raftmq_remoting::command::LanguageCode;
 
 use super::line::Notice;
+use super::subscriptions::{Subscription, Subscriptions};
 use super::*;
 use crate::filter::{BY_CLASS, BadFilter, MessageFilter, TagFilter};
 
