@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use raftmq_broker::config::BrokerRole;
 use raftmq_broker::{Config, Founding, Service};
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::handler::{Handler, Request};
 use raftmq_remoting::header::Header;
@@ -264,7 +264,7 @@ impl TestBroker {
             .client
             .invoke(Send::to(topic).body(body).command())
             .await;
-        assert_eq!(answer.code, 0, "{:?}", answer.remark);
+        assert_eq!(answer.code, response::SUCCESS, "{:?}", answer.remark);
         answer
     }
 
@@ -280,7 +280,7 @@ impl TestBroker {
         loop {
             let answer = self.pull(topic, from).await;
             let found = records(&answer).len();
-            if answer.code == 0 && found >= count {
+            if answer.code == response::SUCCESS && found >= count {
                 return records(&answer).into_iter().map(|r| r.body).collect();
             }
             assert!(
@@ -325,15 +325,65 @@ impl Send {
         }
     }
 
-    pub fn with(mut self, letter: &'static str, value: &str) -> Self {
-        self.ext.retain(|(k, _)| *k != letter);
-        self.ext.push((letter, value.to_owned()));
+    /// Sets a header field by its name on the wire.
+    pub fn with(mut self, field: &'static str, value: impl ToString) -> Self {
+        self.ext.retain(|(k, _)| *k != field);
+        self.ext.push((field, value.to_string()));
         self
     }
 
-    pub fn without(mut self, letter: &str) -> Self {
-        self.ext.retain(|(k, _)| *k != letter);
+    pub fn without_topic(mut self) -> Self {
+        self.ext.retain(|(k, _)| *k != "b");
         self
+    }
+
+    pub fn producer_group(self, group: &str) -> Self {
+        self.with("a", group)
+    }
+
+    pub fn topic(self, topic: &str) -> Self {
+        self.with("b", topic)
+    }
+
+    /// The topic whose settings a new topic inherits.
+    pub fn template(self, topic: &str) -> Self {
+        self.with("c", topic)
+    }
+
+    pub fn default_queues(self, count: i32) -> Self {
+        self.with("d", count)
+    }
+
+    pub fn queue(self, id: impl ToString) -> Self {
+        self.with("e", id)
+    }
+
+    pub fn sys_flag(self, flag: i32) -> Self {
+        self.with("f", flag)
+    }
+
+    pub fn born(self, ms: i64) -> Self {
+        self.with("g", ms)
+    }
+
+    pub fn flag(self, flag: i32) -> Self {
+        self.with("h", flag)
+    }
+
+    pub fn raw_properties(self, text: &str) -> Self {
+        self.with("i", text)
+    }
+
+    pub fn reconsume_times(self, count: impl ToString) -> Self {
+        self.with("j", count)
+    }
+
+    pub fn max_reconsume_times(self, count: i32) -> Self {
+        self.with("l", count)
+    }
+
+    pub fn batch(self, is_batch: bool) -> Self {
+        self.with("m", is_batch)
     }
 
     pub fn properties(self, pairs: &[(&str, &str)]) -> Self {
@@ -341,7 +391,7 @@ impl Send {
             .iter()
             .map(|(k, v)| format!("{k}\u{1}{v}\u{2}"))
             .collect();
-        self.with("i", &text)
+        self.raw_properties(&text)
     }
 
     pub fn body(mut self, body: impl Into<Vec<u8>>) -> Self {
@@ -397,6 +447,14 @@ impl Pull {
     pub fn without(mut self, key: &str) -> Self {
         self.ext.retain(|(k, _)| *k != key);
         self
+    }
+
+    pub fn group(self, group: &str) -> Self {
+        self.with("consumerGroup", group)
+    }
+
+    pub fn queue(self, id: impl ToString) -> Self {
+        self.with("queueId", &id.to_string())
     }
 
     pub fn offset(self, offset: i64) -> Self {

@@ -32,7 +32,7 @@ pub fn with_users(config: &mut raftmq_broker::Config) {
 pub async fn root(addr: &str) -> Client {
     let root = Client::as_user(addr, "root", "rootpass");
     crate::harness::eventually("the first user is there", || async {
-        root.ask(request::AUTH_LIST_USER, &[]).await.code == 0
+        root.ask(request::AUTH_LIST_USER, &[]).await.code == response::SUCCESS
     })
     .await;
     root
@@ -43,7 +43,7 @@ pub async fn user(root: &Client, name: &str) {
     let fields = [("username", name)];
     let made = root.ask_with(request::AUTH_CREATE_USER, &fields, body);
     let made = made.await;
-    assert_eq!(made.code, 0, "{}", remark(&made));
+    assert_eq!(made.code, response::SUCCESS, "{}", remark(&made));
 }
 
 pub async fn allow(root: &Client, name: &str, resource: &str, actions: &str) -> RemotingCommand {
@@ -121,7 +121,8 @@ async fn no_request_is_served_without_a_user_and_his_right() {
             let answer = eve.invoke(ask).await;
             // Without its fields a request may be unreadable before it is judged.
             let refused = answer.code == response::NO_PERMISSION
-                || row.code == request::CONSUMER_SEND_MSG_BACK && answer.code == 1;
+                || row.code == request::CONSUMER_SEND_MSG_BACK
+                    && answer.code == response::SYSTEM_ERROR;
             assert!(refused, "{}: {} {}", row.code, answer.code, remark(&answer));
         }
     }
@@ -146,20 +147,20 @@ async fn a_user_does_what_his_policies_allow_until_they_are_taken_back() {
         allow(&root, "alice", "Topic:Orders*", r#"["Pub"]"#)
             .await
             .code,
-        0
+        response::SUCCESS
     );
     assert_eq!(
         allow(&root, "bob", "Topic:Orders*", r#"["Sub"]"#)
             .await
             .code,
-        0
+        response::SUCCESS
     );
     let (alice, bob) = (
         Client::as_user(&addr, "alice", "alicepass"),
         Client::as_user(&addr, "bob", "bobpass"),
     );
     let sent = alice.invoke(Send::to("Orders1").command()).await;
-    assert_eq!(sent.code, 0, "{}", remark(&sent));
+    assert_eq!(sent.code, response::SUCCESS, "{}", remark(&sent));
     for (client, ask) in [
         (&alice, Send::to("Other").command()),
         (&alice, Pull::of("Orders1").command()),
@@ -175,9 +176,12 @@ async fn a_user_does_what_his_policies_allow_until_they_are_taken_back() {
             remark(&answer)
         );
     }
-    assert_eq!(allow(&root, "bob", "Group:CG", r#"["Sub"]"#).await.code, 0);
+    assert_eq!(
+        allow(&root, "bob", "Group:CG", r#"["Sub"]"#).await.code,
+        response::SUCCESS
+    );
     let pulled = bob.invoke(Pull::of("Orders1").command()).await;
-    assert_eq!(pulled.code, 0, "{}", remark(&pulled));
+    assert_eq!(pulled.code, response::SUCCESS, "{}", remark(&pulled));
     // A reply is stored, too.
     let reply = Send::to("Orders1").code(request::SEND_REPLY_MESSAGE_V2);
     assert_eq!(
@@ -195,7 +199,7 @@ async fn a_user_does_what_his_policies_allow_until_they_are_taken_back() {
         )
     };
     assert_eq!(alice.invoke(ask()).await.code, response::NO_PERMISSION);
-    assert_eq!(bob.invoke(ask()).await.code, 0);
+    assert_eq!(bob.invoke(ask()).await.code, response::SUCCESS);
 
     let explain = async |user: &str, action: &str| {
         let fields = [
@@ -221,7 +225,7 @@ async fn a_user_does_what_his_policies_allow_until_they_are_taken_back() {
         &fields,
         r#"{"userStatus":"disable"}"#,
     );
-    assert_eq!(off.await.code, 0);
+    assert_eq!(off.await.code, response::SUCCESS);
     let pulled = bob.invoke(Pull::of("Orders1").command()).await;
     assert!(
         remark(&pulled).contains("is disabled"),
@@ -233,7 +237,7 @@ async fn a_user_does_what_his_policies_allow_until_they_are_taken_back() {
     let addr = broker.addr();
     let alice = Client::as_user(&addr, "alice", "alicepass");
     let sent = alice.invoke(Send::to("Orders1").command()).await;
-    assert_eq!(sent.code, 0, "{}", remark(&sent));
+    assert_eq!(sent.code, response::SUCCESS, "{}", remark(&sent));
     broker.stop().await;
 }
 
@@ -265,7 +269,7 @@ async fn clients_are_told_nothing_that_is_not_for_them() {
     user(&root, "eve").await;
     for resource in ["Topic:Hers", "Group:G"] {
         let allowed = allow(&root, "eve", resource, r#"["Sub"]"#).await;
-        assert_eq!(allowed.code, 0, "{}", remark(&allowed));
+        assert_eq!(allowed.code, response::SUCCESS, "{}", remark(&allowed));
     }
     let sent = root.invoke(Send::to("Salaries").body("much").command());
     let secret = sent.await.ext.get("msgId").expect("an id").to_owned();
@@ -273,7 +277,7 @@ async fn clients_are_told_nothing_that_is_not_for_them() {
     let heartbeat = r#"{"clientID":"e","producerDataSet":[{"groupName":"PG"}],
         "consumerDataSet":[{"groupName":"G","subscriptionDataSet":[{"topic":"Hers","subString":"*"}]}]}"#;
     let heard = eve.ask_with(request::HEART_BEAT, &[], heartbeat).await;
-    assert_eq!(heard.code, 0, "{}", remark(&heard));
+    assert_eq!(heard.code, response::SUCCESS, "{}", remark(&heard));
 
     // An administrator's signature would do for his other requests.
     let code = request::GET_CONSUMER_RUNNING_INFO;
@@ -309,7 +313,7 @@ async fn clients_are_told_nothing_that_is_not_for_them() {
             .is_none()
     );
     let allowed = allow(&root, "eve", "Topic:Salaries", r#"["Pub"]"#).await;
-    assert_eq!(allowed.code, 0, "{}", remark(&allowed));
+    assert_eq!(allowed.code, response::SUCCESS, "{}", remark(&allowed));
     assert!(asked(&mut eve, code, TIMEOUT).await.is_some());
 }
 
@@ -328,13 +332,13 @@ async fn users_are_changed_as_rocketmqs_tools_do_it() {
         allow(&root, "alice", "Cluster:*", r#"["Update","Get"]"#)
             .await
             .code,
-        0
+        response::SUCCESS
     );
     let alice = Client::as_user(&addr, "alice", "alicepass");
     // She makes users, but none that may do more than she.
     let new = [("username", "carol")];
     let made = alice.ask_with(request::AUTH_CREATE_USER, &new, r#"{"password":"x"}"#);
-    assert_eq!(made.await.code, 0);
+    assert_eq!(made.await.code, response::SUCCESS);
     for (code, name, body) in [
         (
             request::AUTH_CREATE_USER,
@@ -378,7 +382,10 @@ async fn users_are_changed_as_rocketmqs_tools_do_it() {
     );
     let fields = [("subject", "User:alice"), ("resource", "Cluster:*")];
     for _ in 0..2 {
-        assert_eq!(root.ask(request::AUTH_DELETE_ACL, &fields).await.code, 0);
+        assert_eq!(
+            root.ask(request::AUTH_DELETE_ACL, &fields).await.code,
+            response::SUCCESS
+        );
     }
     assert_eq!(text(root.ask(request::AUTH_LIST_ACL, &[]).await), "");
     let answer = alice.ask(request::AUTH_LIST_USER, &[]).await;
@@ -403,11 +410,14 @@ async fn every_replica_knows_the_users_and_believes_the_others() {
     let addr = |n: usize| cluster.service(n).addr().to_string();
     let root = root(&addr(leader)).await;
     user(&root, "alice").await;
-    assert_eq!(allow(&root, "alice", "Topic:T", r#"["Pub"]"#).await.code, 0);
+    assert_eq!(
+        allow(&root, "alice", "Topic:T", r#"["Pub"]"#).await.code,
+        response::SUCCESS
+    );
     for n in 0..3 {
         let alice = Client::as_user(&addr(n), "alice", "alicepass");
         crate::harness::eventually("the replica knows her", || async {
-            alice.invoke(Send::to("T").command()).await.code == 0
+            alice.invoke(Send::to("T").command()).await.code == response::SUCCESS
         })
         .await;
         for ask in [Send::to("U").command(), Pull::of("T").command()] {
@@ -453,7 +463,7 @@ async fn what_is_on_the_lists_needs_nothing() {
             .ask(request::GET_BROKER_CONFIG, &[])
             .await
             .code,
-        0
+        response::SUCCESS
     );
     let answer = broker
         .client
@@ -461,7 +471,10 @@ async fn what_is_on_the_lists_needs_nothing() {
         .await;
     assert_eq!(remark(&answer), "username cannot be null.");
     let alice = Client::as_user(&addr, "alice", "alicepass");
-    assert_eq!(alice.invoke(Send::to("T").command()).await.code, 0);
+    assert_eq!(
+        alice.invoke(Send::to("T").command()).await.code,
+        response::SUCCESS
+    );
     let answer = broker.client.invoke(Send::to("T").command()).await;
     assert_eq!(answer.code, response::NO_PERMISSION);
     // Settings tell no password.
@@ -520,8 +533,11 @@ async fn a_certificate_is_as_good_as_a_signature() {
     assert_eq!(alice.invoke(send()).await.code, response::NO_PERMISSION);
     user(&root, "alice").await;
     assert_eq!(alice.invoke(send()).await.code, response::NO_PERMISSION);
-    assert_eq!(allow(&root, "alice", "Topic:T", r#"["Pub"]"#).await.code, 0);
-    assert_eq!(alice.invoke(send()).await.code, 0);
+    assert_eq!(
+        allow(&root, "alice", "Topic:T", r#"["Pub"]"#).await.code,
+        response::SUCCESS
+    );
+    assert_eq!(alice.invoke(send()).await.code, response::SUCCESS);
     // A signed request acts as the user in its signature.
     let other = send()
         .with_ext("AccessKey", "root")
@@ -565,7 +581,7 @@ async fn the_audit_can_be_read_as_a_topic() {
     })
     .await;
     let forged = root.invoke(Send::to(topic).command()).await;
-    assert_ne!(forged.code, 0);
+    assert_ne!(forged.code, response::SUCCESS);
     broker.stop().await;
 }
 
@@ -586,7 +602,7 @@ async fn a_replica_that_asks_nobody_yet_lets_nobody_past_one_that_does() {
     let addr = cluster.service(behind).addr().to_string();
     let known = Client::as_user(&addr, "root", "rootpass");
     crate::harness::eventually("it passes requests on", || async {
-        known.invoke(Send::to("T").command()).await.code == 0
+        known.invoke(Send::to("T").command()).await.code == response::SUCCESS
     })
     .await;
     let unknown = [

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use raftmq_broker::{BrokerError, Config, Founding, Service};
+use raftmq_remoting::codes::response;
 use raftmq_remoting::message::StoredRecord;
 
 use crate::harness::{Pull, Send, config};
@@ -43,10 +44,10 @@ async fn requests_are_passed_on_over_proved_connections_alone() {
     let leader = cluster.wait_for_leader().await;
     for n in 0..3 {
         let answer = cluster.client(n).invoke(Send::to("T").command()).await;
-        assert_eq!(answer.code, 0, "{:?}", answer.remark);
+        assert_eq!(answer.code, response::SUCCESS, "{:?}", answer.remark);
     }
     let answer = cluster.client(leader).invoke(forged("T")).await;
-    assert_eq!(answer.code, 0, "{:?}", answer.remark);
+    assert_eq!(answer.code, response::SUCCESS, "{:?}", answer.remark);
     let hosts = born_hosts(&cluster, "T").await;
     assert_eq!(hosts.len(), 4);
     assert!(
@@ -62,7 +63,7 @@ async fn without_a_secret_whoever_says_so_is_a_replica() {
     let cluster = Cluster::start().await;
     let leader = cluster.wait_for_leader().await;
     let answer = cluster.client(leader).invoke(forged("T")).await;
-    assert_eq!(answer.code, 0, "{:?}", answer.remark);
+    assert_eq!(answer.code, response::SUCCESS, "{:?}", answer.remark);
     let hosts = born_hosts(&cluster, "T").await;
     assert_eq!(hosts, [FORGED.parse().expect("an address")]);
     cluster.stop().await;

@@ -5,6 +5,7 @@
 use raftmq_broker::Config;
 use raftmq_raft::PeerSecret;
 use raftmq_raft::rescue::Source;
+use raftmq_remoting::codes::response;
 
 use crate::access::{root, with_users};
 use crate::harness::{Send, eventually};
@@ -42,7 +43,7 @@ async fn restart(cluster: &mut Cluster, files: impl Fn(usize) -> (String, String
 
 async fn sends_through(cluster: &Cluster, n: usize) {
     let root = root(&cluster.service(n).addr().to_string()).await;
-    let is_sent = || async { root.invoke(Send::to("T").command()).await.code == 0 };
+    let is_sent = || async { root.invoke(Send::to("T").command()).await.code == response::SUCCESS };
     eventually("a send is acknowledged", is_sent).await;
 }
 

@@ -5,7 +5,7 @@ use raftmq_remoting::body::{
     QueryConsumeQueueResponseBody, QueryConsumeTimeSpanBody, QueryCorrectionOffsetBody,
     QuerySubscriptionResponseBody, TopicList,
 };
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::json;
 use serde::de::DeserializeOwned;
@@ -15,14 +15,17 @@ use crate::harness::{TestBroker, eventually, remark};
 use crate::replicas::Cluster;
 
 fn body<T: DeserializeOwned>(answer: &RemotingCommand) -> T {
-    assert_eq!(answer.code, 0, "{}", remark(answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(answer));
     json::from_slice(&answer.body.to_bytes()).unwrap()
 }
 
 async fn commit(broker: &TestBroker, group: &str, topic: &str, offset: &str) {
     let config = format!(r#"{{"groupName":"{group}"}}"#);
     let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-    assert_eq!(broker.client.ask_with(code, &[], config).await.code, 0);
+    assert_eq!(
+        broker.client.ask_with(code, &[], config).await.code,
+        response::SUCCESS
+    );
     let ext = [
         ("consumerGroup", group),
         ("topic", topic),
@@ -30,7 +33,7 @@ async fn commit(broker: &TestBroker, group: &str, topic: &str, offset: &str) {
         ("commitOffset", offset),
     ];
     let code = request::UPDATE_CONSUMER_OFFSET;
-    assert_eq!(broker.client.ask(code, &ext).await.code, 0);
+    assert_eq!(broker.client.ask(code, &ext).await.code, response::SUCCESS);
 }
 
 /// Four messages in T, three in U; G has consumed 3 and 1, H 2 of T.
@@ -77,7 +80,10 @@ async fn topics_and_subscriptions_of_a_group() {
         request::QUERY_TOPICS_BY_CONSUMER,
         request::QUERY_SUBSCRIPTION_BY_CONSUMER,
     ] {
-        assert_eq!(broker.client.ask(code, &[]).await.code, 1);
+        assert_eq!(
+            broker.client.ask(code, &[]).await.code,
+            response::SYSTEM_ERROR
+        );
     }
 }
 
@@ -127,8 +133,11 @@ async fn times_between_which_a_group_consumes() {
     commit(&broker, "G", "T", "4").await;
     assert_eq!(spans("G").await[0].delay_time, 0, "it has everything");
     let answer = ask(&[("topic", "V"), ("group", "G")]).await;
-    assert_eq!((answer.code, remark(&answer)), (17, "topic[V] not exist"));
-    assert_eq!(ask(&[("topic", "T")]).await.code, 1);
+    assert_eq!(
+        (answer.code, remark(&answer)),
+        (response::TOPIC_NOT_EXIST, "topic[V] not exist")
+    );
+    assert_eq!(ask(&[("topic", "T")]).await.code, response::SYSTEM_ERROR);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -199,7 +208,7 @@ async fn statistics_of_all_groups() {
     assert_eq!(stats("true").await.total_diff, 0, "no topic is ordered");
     // Without a word about the order it is all of them, as with RocketMQ.
     let code = request::GET_BROKER_CONSUME_STATS;
-    assert_eq!(broker.client.ask(code, &[]).await.code, 0);
+    assert_eq!(broker.client.ask(code, &[]).await.code, response::SUCCESS);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -235,7 +244,10 @@ async fn queues_are_looked_into() {
             .is_empty()
     );
     let answer = ask(&[("queueId", "7")]).await;
-    assert_eq!((answer.code, remark(&answer)), (1, "7@T is not exist!"));
+    assert_eq!(
+        (answer.code, remark(&answer)),
+        (response::SYSTEM_ERROR, "7@T is not exist!")
+    );
     let none: QueryConsumeQueueResponseBody = body(&ask(&[("count", "-1")]).await);
     assert!(none.queue_data.is_empty());
     assert_eq!(
@@ -244,7 +256,7 @@ async fn queues_are_looked_into() {
             .ask(request::QUERY_CONSUME_QUEUE, &[])
             .await
             .code,
-        1
+        response::SYSTEM_ERROR
     );
 }
 
@@ -273,17 +285,25 @@ async fn offsets_of_all_groups_and_their_correction() {
     let less = [("filterGroups", "H"), ("compareGroup", "H")];
     assert_eq!(correct(&less).await[&0], i64::MAX);
     assert!(correct(&[("topic", "V")]).await.is_empty());
-    let after: ConsumerOffsets = body(&broker.client.ask(43, &[]).await);
+    let after: ConsumerOffsets = body(
+        &broker
+            .client
+            .ask(request::GET_ALL_CONSUMER_OFFSET, &[])
+            .await,
+    );
     assert_eq!(after, all, "asking changes nothing");
     let code = request::QUERY_CORRECTION_OFFSET;
-    assert_eq!(broker.client.ask(code, &[("topic", "T")]).await.code, 1);
+    assert_eq!(
+        broker.client.ask(code, &[("topic", "T")]).await.code,
+        response::SYSTEM_ERROR
+    );
     assert_eq!(
         broker
             .client
             .ask(request::CLEAN_UNUSED_TOPIC, &[])
             .await
             .code,
-        0
+        response::SUCCESS
     );
 }
 

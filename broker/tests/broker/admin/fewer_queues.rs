@@ -1,6 +1,6 @@
 //! Messages that wait for a queue while their topic gives that queue up.
 
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 
 use crate::consume::pop::{got, pop, pop_all};
 use crate::harness::{Pull, Send, TestBroker, creation, eventually, records, remark};
@@ -10,14 +10,14 @@ async fn set_queues(broker: &TestBroker, topic: &str, read: &str, write: &str) {
     let fields = creation(topic, &[("readQueueNums", read), ("writeQueueNums", write)]);
     let response = broker.client.ask(request::UPDATE_AND_CREATE_TOPIC, &fields);
     let response = response.await;
-    assert_eq!(response.code, 0, "{}", remark(&response));
+    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
 }
 
 /// The messages in the first two queues of `T`.
 async fn readable(broker: &TestBroker) -> usize {
     let mut count = 0;
     for queue in ["0", "1"] {
-        let pull = Pull::of("T").with("queueId", queue).command();
+        let pull = Pull::of("T").queue(queue).command();
         count += records(&broker.client.invoke(pull).await).len();
     }
     count
@@ -31,8 +31,11 @@ async fn delayed_messages_arrive_in_the_queues_that_are_left() {
         set_queues(&broker, "T", read, write).await;
         for queue in ["0", "1", "2", "3"] {
             for delay in [("DELAY", "1"), ("TIMER_DELAY_SEC", "1")] {
-                let send = Send::to("T").with("e", queue).properties(&[delay]);
-                assert_eq!(broker.client.invoke(send.command()).await.code, 0);
+                let send = Send::to("T").queue(queue).properties(&[delay]);
+                assert_eq!(
+                    broker.client.invoke(send.command()).await.code,
+                    response::SUCCESS
+                );
             }
         }
         let all_arrived = async || readable(&broker).await == 8 * (round + 1);
@@ -46,7 +49,7 @@ async fn a_transaction_is_committed_to_a_queue_that_is_left() {
     set_queues(&broker, "T", "4", "4").await;
     let open = send_half(&broker.client, &half("T", "paid")).await;
     set_queues(&broker, "T", "2", "2").await;
-    assert_eq!(end(&broker.client, open, "8").await.code, 0);
+    assert_eq!(end(&broker.client, open, "8").await.code, response::SUCCESS);
     assert_eq!(readable(&broker).await, 1);
 }
 
@@ -55,8 +58,11 @@ async fn a_popped_message_comes_back_to_a_retry_queue_that_is_read() {
     let broker = TestBroker::start_with(|c| c.separate_retry_queues = true).await;
     set_queues(&broker, "T", "4", "4").await;
     set_queues(&broker, "%RETRY%G_T", "2", "4").await;
-    let send = Send::to("T").with("e", "3").body("again");
-    assert_eq!(broker.client.invoke(send.command()).await.code, 0);
+    let send = Send::to("T").queue(3).body("again");
+    assert_eq!(
+        broker.client.invoke(send.command()).await.code,
+        response::SUCCESS
+    );
     let first = broker.client.invoke(pop(&[("invisibleTime", "1")])).await;
     assert_eq!(got(&first).len(), 1);
     assert_eq!(pop_all(&broker.client, 1).await[0].message.body, "again");

@@ -1,5 +1,5 @@
 use raftmq_remoting::body::{SubscriptionGroupConfig, SubscriptionGroupWrapper};
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::json;
 
 use crate::harness::{Pull, TestBroker, eventually, remark};
@@ -27,7 +27,7 @@ async fn groups_are_created_changed_listed_and_deleted() {
         .client
         .ask_with(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[], put)
         .await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     let answer = broker
         .client
         .ask(request::GET_SUBSCRIPTIONGROUP_CONFIG, &[("group", "G")])
@@ -41,7 +41,7 @@ async fn groups_are_created_changed_listed_and_deleted() {
             .ask_with(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST, &[], list)
             .await
             .code,
-        0
+        response::SUCCESS
     );
     let table = groups(&broker).await.subscription_group_table;
     assert!(table.contains_key("G1") && table.contains_key("G2"));
@@ -52,7 +52,7 @@ async fn groups_are_created_changed_listed_and_deleted() {
             .ask(request::DELETE_SUBSCRIPTIONGROUP, &delete)
             .await
             .code,
-        0
+        response::SUCCESS
     );
     assert!(
         !groups(&broker)
@@ -66,7 +66,7 @@ async fn groups_are_created_changed_listed_and_deleted() {
             .ask(request::DELETE_SUBSCRIPTIONGROUP, &delete)
             .await
             .code,
-        0,
+        response::SUCCESS,
         "gone is gone"
     );
     assert_eq!(
@@ -75,7 +75,7 @@ async fn groups_are_created_changed_listed_and_deleted() {
             .ask(request::DELETE_SUBSCRIPTIONGROUP, &[])
             .await
             .code,
-        1
+        response::SYSTEM_ERROR
     );
 }
 
@@ -85,9 +85,9 @@ async fn a_group_is_created_when_it_is_used() {
     broker.send("T", "x").await;
     let answer = broker
         .client
-        .invoke(Pull::of("T").with("consumerGroup", "Fresh").command())
+        .invoke(Pull::of("T").group("Fresh").command())
         .await;
-    assert_eq!(answer.code, 0);
+    assert_eq!(answer.code, response::SUCCESS);
     eventually("the group exists", || async {
         groups(&broker)
             .await
@@ -102,12 +102,17 @@ async fn without_auto_creation_a_group_must_exist() {
     let broker = TestBroker::start_with(|c| c.auto_create_group = false).await;
     broker.send("T", "x").await;
     let answer = broker.pull("T", 0).await;
-    assert_eq!(answer.code, 26, "{}", remark(&answer));
+    assert_eq!(
+        answer.code,
+        response::SUBSCRIPTION_GROUP_NOT_EXIST,
+        "{}",
+        remark(&answer)
+    );
     let answer = broker
         .client
         .ask(request::GET_SUBSCRIPTIONGROUP_CONFIG, &[("group", "Nope")])
         .await;
-    assert_eq!(answer.code, 26);
+    assert_eq!(answer.code, response::SUBSCRIPTION_GROUP_NOT_EXIST);
     let back = [("offset", "0"), ("group", "Nope"), ("delayLevel", "0")];
     assert_eq!(
         broker
@@ -115,10 +120,13 @@ async fn without_auto_creation_a_group_must_exist() {
             .ask(request::CONSUMER_SEND_MSG_BACK, &back)
             .await
             .code,
-        26
+        response::SUBSCRIPTION_GROUP_NOT_EXIST
     );
-    let pull = Pull::of("T").with("consumerGroup", "TOOLS_CONSUMER");
-    assert_eq!(broker.client.invoke(pull.command()).await.code, 0);
+    let pull = Pull::of("T").group("TOOLS_CONSUMER");
+    assert_eq!(
+        broker.client.invoke(pull.command()).await.code,
+        response::SUCCESS
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -126,13 +134,19 @@ async fn bad_groups_are_refused() {
     let broker = TestBroker::start().await;
     let long = format!(r#"{{"groupName":"{}"}}"#, "g".repeat(121));
     for (body, code) in [
-        ("", 1),
-        ("x", 1),
-        ("{}", 29),
-        (r#"{"groupName":"a b"}"#, 29),
-        (long.as_str(), 29),
-        (r#"{"groupName":"G","retryQueueNums":-1}"#, 29),
-        (r#"{"groupName":"G","attributes":{"+foo":"bar"}}"#, 1),
+        ("", response::SYSTEM_ERROR),
+        ("x", response::SYSTEM_ERROR),
+        ("{}", response::INVALID_PARAMETER),
+        (r#"{"groupName":"a b"}"#, response::INVALID_PARAMETER),
+        (long.as_str(), response::INVALID_PARAMETER),
+        (
+            r#"{"groupName":"G","retryQueueNums":-1}"#,
+            response::INVALID_PARAMETER,
+        ),
+        (
+            r#"{"groupName":"G","attributes":{"+foo":"bar"}}"#,
+            response::SYSTEM_ERROR,
+        ),
     ] {
         let answer = broker
             .client

@@ -12,7 +12,7 @@ use std::time::Duration;
 use raftmq_remoting::body::{
     BrokerStatsData, ConsumeStats, KVTable, MessageQueue, TopicStatsTable,
 };
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::json;
 
 use crate::harness::{Send, TestBroker, eventually, remark, text};
@@ -81,7 +81,7 @@ async fn topic_and_consume_stats() {
         .await;
     assert_eq!(
         (answer.code, remark(&answer)),
-        (17, "topic[Nope] not exist")
+        (response::TOPIC_NOT_EXIST, "topic[Nope] not exist")
     );
 
     let group = r#"{"groupName":"G"}"#;
@@ -101,7 +101,7 @@ async fn topic_and_consume_stats() {
             .ask(request::UPDATE_CONSUMER_OFFSET, &commit)
             .await
             .code,
-        0
+        response::SUCCESS
     );
     for ext in [
         vec![("consumerGroup", "G")],
@@ -120,7 +120,7 @@ async fn topic_and_consume_stats() {
         .await;
     assert_eq!(
         (answer.code, text(&answer).as_str()),
-        (0, r#"{"consumeTps":0.0,"offsetTable":{}}"#)
+        (response::SUCCESS, r#"{"consumeTps":0.0,"offsetTable":{}}"#)
     );
     let answer = broker
         .client
@@ -140,7 +140,10 @@ async fn topic_and_consume_stats() {
         .await;
     assert_eq!(
         (answer.code, remark(&answer)),
-        (1, "The stats <TOPIC_PUT_NUMS> <Nope> not exist")
+        (
+            response::SYSTEM_ERROR,
+            "The stats <TOPIC_PUT_NUMS> <Nope> not exist"
+        )
     );
 }
 
@@ -163,10 +166,13 @@ async fn the_runtime_information_counts_timers_and_room_for_sends() {
         broker.client.invoke(send.command())
     };
     for _ in 0..3 {
-        assert_eq!(wait("TIMER_DELAY_SEC", "1000").await.code, 0);
+        assert_eq!(
+            wait("TIMER_DELAY_SEC", "1000").await.code,
+            response::SUCCESS
+        );
     }
-    assert_eq!(wait("DELAY", "18").await.code, 0);
-    assert_eq!(wait("DELAY", "1").await.code, 0);
+    assert_eq!(wait("DELAY", "18").await.code, response::SUCCESS);
+    assert_eq!(wait("DELAY", "1").await.code, response::SUCCESS);
     broker.bodies("T", 1, 1).await;
     eventually("four of five wait", async || {
         let now = runtime(&broker).await.table;
@@ -176,13 +182,13 @@ async fn the_runtime_information_counts_timers_and_room_for_sends() {
     assert_eq!(runtime(&broker).await.table["timerReadBehind"], "0");
     // Rates are of the last seconds.
     eventually("timers come in", async || {
-        assert_eq!(wait("DELAY", "18").await.code, 0);
+        assert_eq!(wait("DELAY", "18").await.code, response::SUCCESS);
         let now = runtime(&broker).await.table;
         now["timerEnqueueTps"].parse::<f64>().unwrap() > 0.0
     })
     .await;
     eventually("timers go out", async || {
-        assert_eq!(wait("TIMER_DELAY_MS", "20").await.code, 0);
+        assert_eq!(wait("TIMER_DELAY_MS", "20").await.code, response::SUCCESS);
         tokio::time::sleep(Duration::from_millis(100)).await;
         let now = runtime(&broker).await.table;
         now["timerDequeueTps"].parse::<f64>().unwrap() > 0.0
@@ -193,30 +199,30 @@ async fn the_runtime_information_counts_timers_and_room_for_sends() {
 /// Requests without header and body, and what RocketMQ 5.3.3 answers to them.
 #[rustfmt::skip]
 const EMPTY: &[(i32, i32)] = &[
-    (request::SEND_MESSAGE, 1), (request::PULL_MESSAGE, 1), (request::QUERY_MESSAGE, 1),
-    (request::QUERY_CONSUMER_OFFSET, 1), (request::UPDATE_CONSUMER_OFFSET, 1),
-    (request::UPDATE_AND_CREATE_TOPIC, 1), (request::UPDATE_AND_CREATE_TOPIC_LIST, 1),
-    (request::GET_ALL_TOPIC_CONFIG, 0), (request::UPDATE_BROKER_CONFIG, 0), (request::GET_BROKER_CONFIG, 0),
-    (request::GET_BROKER_RUNTIME_INFO, 0), (request::SEARCH_OFFSET_BY_TIMESTAMP, 1), (request::GET_MAX_OFFSET, 1),
-    (request::GET_MIN_OFFSET, 1), (request::GET_EARLIEST_MSG_STORETIME, 1), (request::VIEW_MESSAGE_BY_ID, 1),
-    (request::HEART_BEAT, 1), (request::UNREGISTER_CLIENT, 0), (request::CONSUMER_SEND_MSG_BACK, 1),
-    (request::END_TRANSACTION, 1), (request::GET_CONSUMER_LIST_BY_GROUP, 1), (request::LOCK_BATCH_MQ, 1),
-    (request::UNLOCK_BATCH_MQ, 1), (request::CHECK_CLIENT_CONFIG, 0),
-    (request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, 1), (request::GET_ALL_SUBSCRIPTIONGROUP_CONFIG, 0),
-    (request::GET_TOPIC_STATS_INFO, 1), (request::GET_CONSUMER_CONNECTION_LIST, 1),
-    (request::GET_PRODUCER_CONNECTION_LIST, 1), (request::DELETE_SUBSCRIPTIONGROUP, 1),
-    (request::GET_CONSUME_STATS, 1), (request::DELETE_TOPIC_IN_BROKER, 29),
-    (request::INVOKE_BROKER_TO_RESET_OFFSET, 1), (request::INVOKE_BROKER_TO_GET_CONSUMER_STATUS, 1),
-    (request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST, 1), (request::QUERY_TOPIC_CONSUME_BY_WHO, 1),
-    (request::QUERY_CONSUME_TIME_SPAN, 1), (request::GET_SYSTEM_TOPIC_LIST_FROM_BROKER, 0),
-    (request::CLEAN_EXPIRED_CONSUMEQUEUE, 0), (request::GET_CONSUMER_RUNNING_INFO, 1),
-    (request::CONSUME_MESSAGE_DIRECTLY, 1), (request::SEND_MESSAGE_V2, 1), (request::CLONE_GROUP_OFFSET, 1),
-    (request::VIEW_BROKER_STATS_DATA, 1), (request::CLEAN_UNUSED_TOPIC, 0), (request::GET_BROKER_CONSUME_STATS, 0),
-    (request::SEND_BATCH_MESSAGE, 1), (request::QUERY_CONSUME_QUEUE, 1), (request::RESUME_CHECK_HALF_MESSAGE, 1),
-    (request::SEND_REPLY_MESSAGE, 1), (request::SEND_REPLY_MESSAGE_V2, 1), (request::GET_ALL_PRODUCER_INFO, 0),
-    (request::DELETE_EXPIRED_COMMITLOG, 0), (request::QUERY_TOPICS_BY_CONSUMER, 1),
-    (request::QUERY_SUBSCRIPTION_BY_CONSUMER, 1), (request::GET_TOPIC_CONFIG, 1),
-    (request::GET_SUBSCRIPTIONGROUP_CONFIG, 1), (request::LITE_PULL_MESSAGE, 1),
+    (request::SEND_MESSAGE, response::SYSTEM_ERROR), (request::PULL_MESSAGE, response::SYSTEM_ERROR), (request::QUERY_MESSAGE, response::SYSTEM_ERROR),
+    (request::QUERY_CONSUMER_OFFSET, response::SYSTEM_ERROR), (request::UPDATE_CONSUMER_OFFSET, response::SYSTEM_ERROR),
+    (request::UPDATE_AND_CREATE_TOPIC, response::SYSTEM_ERROR), (request::UPDATE_AND_CREATE_TOPIC_LIST, response::SYSTEM_ERROR),
+    (request::GET_ALL_TOPIC_CONFIG, response::SUCCESS), (request::UPDATE_BROKER_CONFIG, response::SUCCESS), (request::GET_BROKER_CONFIG, response::SUCCESS),
+    (request::GET_BROKER_RUNTIME_INFO, response::SUCCESS), (request::SEARCH_OFFSET_BY_TIMESTAMP, response::SYSTEM_ERROR), (request::GET_MAX_OFFSET, response::SYSTEM_ERROR),
+    (request::GET_MIN_OFFSET, response::SYSTEM_ERROR), (request::GET_EARLIEST_MSG_STORETIME, response::SYSTEM_ERROR), (request::VIEW_MESSAGE_BY_ID, response::SYSTEM_ERROR),
+    (request::HEART_BEAT, response::SYSTEM_ERROR), (request::UNREGISTER_CLIENT, response::SUCCESS), (request::CONSUMER_SEND_MSG_BACK, response::SYSTEM_ERROR),
+    (request::END_TRANSACTION, response::SYSTEM_ERROR), (request::GET_CONSUMER_LIST_BY_GROUP, response::SYSTEM_ERROR), (request::LOCK_BATCH_MQ, response::SYSTEM_ERROR),
+    (request::UNLOCK_BATCH_MQ, response::SYSTEM_ERROR), (request::CHECK_CLIENT_CONFIG, response::SUCCESS),
+    (request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, response::SYSTEM_ERROR), (request::GET_ALL_SUBSCRIPTIONGROUP_CONFIG, response::SUCCESS),
+    (request::GET_TOPIC_STATS_INFO, response::SYSTEM_ERROR), (request::GET_CONSUMER_CONNECTION_LIST, response::SYSTEM_ERROR),
+    (request::GET_PRODUCER_CONNECTION_LIST, response::SYSTEM_ERROR), (request::DELETE_SUBSCRIPTIONGROUP, response::SYSTEM_ERROR),
+    (request::GET_CONSUME_STATS, response::SYSTEM_ERROR), (request::DELETE_TOPIC_IN_BROKER, response::INVALID_PARAMETER),
+    (request::INVOKE_BROKER_TO_RESET_OFFSET, response::SYSTEM_ERROR), (request::INVOKE_BROKER_TO_GET_CONSUMER_STATUS, response::SYSTEM_ERROR),
+    (request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST, response::SYSTEM_ERROR), (request::QUERY_TOPIC_CONSUME_BY_WHO, response::SYSTEM_ERROR),
+    (request::QUERY_CONSUME_TIME_SPAN, response::SYSTEM_ERROR), (request::GET_SYSTEM_TOPIC_LIST_FROM_BROKER, response::SUCCESS),
+    (request::CLEAN_EXPIRED_CONSUMEQUEUE, response::SUCCESS), (request::GET_CONSUMER_RUNNING_INFO, response::SYSTEM_ERROR),
+    (request::CONSUME_MESSAGE_DIRECTLY, response::SYSTEM_ERROR), (request::SEND_MESSAGE_V2, response::SYSTEM_ERROR), (request::CLONE_GROUP_OFFSET, response::SYSTEM_ERROR),
+    (request::VIEW_BROKER_STATS_DATA, response::SYSTEM_ERROR), (request::CLEAN_UNUSED_TOPIC, response::SUCCESS), (request::GET_BROKER_CONSUME_STATS, response::SUCCESS),
+    (request::SEND_BATCH_MESSAGE, response::SYSTEM_ERROR), (request::QUERY_CONSUME_QUEUE, response::SYSTEM_ERROR), (request::RESUME_CHECK_HALF_MESSAGE, response::SYSTEM_ERROR),
+    (request::SEND_REPLY_MESSAGE, response::SYSTEM_ERROR), (request::SEND_REPLY_MESSAGE_V2, response::SYSTEM_ERROR), (request::GET_ALL_PRODUCER_INFO, response::SUCCESS),
+    (request::DELETE_EXPIRED_COMMITLOG, response::SUCCESS), (request::QUERY_TOPICS_BY_CONSUMER, response::SYSTEM_ERROR),
+    (request::QUERY_SUBSCRIPTION_BY_CONSUMER, response::SYSTEM_ERROR), (request::GET_TOPIC_CONFIG, response::SYSTEM_ERROR),
+    (request::GET_SUBSCRIPTIONGROUP_CONFIG, response::SYSTEM_ERROR), (request::LITE_PULL_MESSAGE, response::SYSTEM_ERROR),
 ];
 
 #[tokio::test(flavor = "multi_thread")]

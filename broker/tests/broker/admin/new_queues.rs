@@ -30,7 +30,7 @@ async fn added_queues_start_at_zero_for_the_groups_of_the_topic() {
     let broker = TestBroker::start_with(with_console).await;
     let client = &broker.client;
     group(client).await;
-    assert_eq!(put(&broker, &[]).await, 0);
+    assert_eq!(put(&broker, &[]).await, response::SUCCESS);
     commit(&broker, "G", "T", "7").await;
     let more = json!({"readQueues": 6, "writeQueues": 6});
     change(broker.service(), "PUT /topics/T", more).await;
@@ -46,8 +46,14 @@ async fn added_queues_start_at_zero_for_the_groups_of_the_topic() {
     assert_eq!(offset(client, "Other", 4).await, None);
 
     // A queue that comes back keeps its offset. So many offsets take several entries.
-    assert_eq!(put(&broker, &[("readQueueNums", "0")]).await, 0);
-    assert_eq!(put(&broker, &[("readQueueNums", "2500")]).await, 0);
+    assert_eq!(
+        put(&broker, &[("readQueueNums", "0")]).await,
+        response::SUCCESS
+    );
+    assert_eq!(
+        put(&broker, &[("readQueueNums", "2500")]).await,
+        response::SUCCESS
+    );
     assert_eq!(offset(client, "G", 0).await, Some(7));
     assert_eq!(broker.service().set().state().offsets_of("G").len(), 2500);
 }
@@ -57,7 +63,10 @@ async fn a_request_names_the_groups_of_other_sets() {
     let broker = TestBroker::start().await;
     let refused = put(&broker, &[("consumerGroups", "G,no name")]).await;
     assert_eq!(refused, response::INVALID_PARAMETER);
-    assert_eq!(put(&broker, &[("consumerGroups", "G,H")]).await, 0);
+    assert_eq!(
+        put(&broker, &[("consumerGroups", "G,H")]).await,
+        response::SUCCESS
+    );
     for group in ["G", "H"] {
         assert_eq!(offset(&broker.client, group, 3).await, Some(0));
     }

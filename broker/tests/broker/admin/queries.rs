@@ -1,6 +1,6 @@
 //! Messages by key and by unique id.
 
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::QueryMessageResponseHeader;
 
@@ -33,7 +33,7 @@ async fn by_key(client: &Client, key: &str) -> RemotingCommand {
 }
 
 fn bodies(answer: &RemotingCommand) -> Vec<String> {
-    assert_eq!(answer.code, 0, "{}", remark(answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(answer));
     records(answer)
         .into_iter()
         .map(|m: Message| m.body)
@@ -46,7 +46,7 @@ async fn send(client: &Client, n: usize) {
         .properties(&[("UNIQ_KEY", id.as_str()), ("KEYS", keys.as_str())])
         .body(format!("body{n}"));
     let answer = client.invoke(send.command()).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
 }
 
 async fn finds_three(client: &Client) {
@@ -104,12 +104,15 @@ async fn messages_are_found_by_key_and_unique_id() {
     ] {
         assert_eq!(
             (answer.code, remark(&answer)),
-            (22, "can not find message, maybe time range not correct")
+            (
+                response::QUERY_NOT_FOUND,
+                "can not find message, maybe time range not correct"
+            )
         );
         assert!(answer.body.is_empty());
     }
     let answer = client.ask(request::QUERY_MESSAGE, &[("topic", "T")]).await;
-    assert_eq!(answer.code, 1, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SYSTEM_ERROR, "{}", remark(&answer));
 
     broker.restart().await;
     finds_three(&broker.client).await;
@@ -162,7 +165,7 @@ async fn white_space_that_is_no_blank_belongs_to_a_key() {
     let all = keys.join(" ");
     let send = Send::to("T").properties(&[("UNIQ_KEY", "U1"), ("KEYS", &all)]);
     let answer = broker.client.invoke(send.body("found").command()).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     for key in keys {
         assert_eq!(
             bodies(&by_key(&broker.client, key).await),
@@ -171,7 +174,11 @@ async fn white_space_that_is_no_blank_belongs_to_a_key() {
         );
     }
     for part in ["b", "\"x\":2}", "d"] {
-        assert_ne!(by_key(&broker.client, part).await.code, 0, "{part:?}");
+        assert_ne!(
+            by_key(&broker.client, part).await.code,
+            response::SUCCESS,
+            "{part:?}"
+        );
     }
 }
 
@@ -182,9 +189,9 @@ async fn messages_are_found_by_their_tag() {
     // "Aa" and "BB" have the same hash.
     for (n, tag) in ["Aa", "BB", "Aa", "C", "Aa"].iter().enumerate() {
         let queue = (n % 2).to_string();
-        let send = Send::to("T").with("e", &queue).properties(&[("TAGS", tag)]);
+        let send = Send::to("T").queue(queue).properties(&[("TAGS", tag)]);
         let answer = client.invoke(send.body(format!("{n}")).command()).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     }
     let between = async |tag: &str, max: &str, from: i64, to: i64| {
         let (from, to) = (from.to_string(), to.to_string());
@@ -199,7 +206,10 @@ async fn messages_are_found_by_their_tag() {
         client.ask(request::QUERY_MESSAGE, &ext).await
     };
     let by_tag = async |tag: &str, max: &str, from: i64| between(tag, max, from, i64::MAX).await;
-    assert_eq!(between("Aa", "32", 0, 1).await.code, 22);
+    assert_eq!(
+        between("Aa", "32", 0, 1).await.code,
+        response::QUERY_NOT_FOUND
+    );
     assert_eq!(bodies(&by_tag("Aa", "32", 0).await), ["0", "2", "4"]);
     assert_eq!(
         bodies(&by_tag("Aa", "2", 0).await),
@@ -207,6 +217,9 @@ async fn messages_are_found_by_their_tag() {
         "the newest"
     );
     assert_eq!(bodies(&by_tag("BB", "32", 0).await), ["1"]);
-    assert_eq!(by_tag("Aa", "32", i64::MAX).await.code, 22);
-    assert_eq!(by_tag("D", "32", 0).await.code, 22);
+    assert_eq!(
+        by_tag("Aa", "32", i64::MAX).await.code,
+        response::QUERY_NOT_FOUND
+    );
+    assert_eq!(by_tag("D", "32", 0).await.code, response::QUERY_NOT_FOUND);
 }

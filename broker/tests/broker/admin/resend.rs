@@ -2,7 +2,7 @@
 
 use raftmq_broker::Service;
 use raftmq_proto::rocketmq::{Code, ForwardMessageToDeadLetterQueueRequest, Message};
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use serde_json::{Value, json};
 
 use crate::access::{allow, root, user, with_users};
@@ -15,7 +15,7 @@ use crate::replicas::{Cluster, transfer};
 async fn group(client: &Client, config: Value) {
     let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
     let made = client.ask_with(code, &[], config.to_string()).await;
-    assert_eq!(made.code, 0, "{}", remark(&made));
+    assert_eq!(made.code, response::SUCCESS, "{}", remark(&made));
 }
 
 /// The bodies in queue 0 of a topic.
@@ -31,14 +31,14 @@ async fn pulled_dead_letters(client: &Client, count: usize) {
         let key = if n % 2 == 0 { "even" } else { "odd" };
         let send = Send::to("T").body(n.to_string());
         let sent = client.invoke(send.properties(&[("KEYS", key)]).command());
-        assert_eq!(sent.await.code, 0);
+        assert_eq!(sent.await.code, response::SUCCESS);
     }
     let pulled = records(&client.invoke(Pull::of("T").command()).await);
     for one in &pulled[pulled.len() - count..] {
         let position = one.physical_offset.to_string();
         let fields = [("offset", &*position), ("group", "G"), ("delayLevel", "-1")];
         let back = client.ask(request::CONSUMER_SEND_MSG_BACK, &fields).await;
-        assert_eq!(back.code, 0, "{}", remark(&back));
+        assert_eq!(back.code, response::SUCCESS, "{}", remark(&back));
     }
 }
 
@@ -172,7 +172,7 @@ async fn a_dead_letter_reaches_a_group_that_pulls_in_order() {
     let queue = json!({"topic": "T", "brokerName": "broker-a", "queueId": 0});
     let lock = json!({"consumerGroup": "G", "clientId": "c", "mqSet": [queue]}).to_string();
     let locked = broker.client.ask_with(request::LOCK_BATCH_MQ, &[], lock);
-    assert_eq!(locked.await.code, 0);
+    assert_eq!(locked.await.code, response::SUCCESS);
     change(service, "POST /messages/resend", body).await;
     let pulled = records(&broker.pull("%RETRY%G", 0).await);
     assert_eq!((pulled.len(), stored(service, "%DLQ%G")), (1, 1));
@@ -187,7 +187,7 @@ async fn a_dead_letter_reaches_a_group_that_pops_over_remoting() {
     pulled_dead_letters(client, 1).await;
     let mode = r#"{"topic":"T","consumerGroup":"G","mode":"POP","popShareQueueNum":0}"#;
     let set = client.ask_with(request::SET_MESSAGE_REQUEST_MODE, &[], mode);
-    assert_eq!(set.await.code, 0);
+    assert_eq!(set.await.code, response::SUCCESS);
     let in_order = || client.invoke(pop(&[("order", "true")]));
     got(&in_order().await)[0].ack(client).await;
     change(broker.service(), "POST /dead/G/resend", json!({})).await;
@@ -277,7 +277,7 @@ async fn marks_do_not_outlive_the_dead_letter_topic() {
     job(service, "done").await;
     let fields = [("topic", "%DLQ%G")];
     let deleted = broker.client.ask(request::DELETE_TOPIC_IN_BROKER, &fields);
-    assert_eq!(deleted.await.code, 0);
+    assert_eq!(deleted.await.code, response::SUCCESS);
     pulled_dead_letters(&broker.client, 2).await;
     let rows = listed(service, 2).await;
     assert!(rows.iter().all(|row| row["resent"] == false), "{rows:?}");
@@ -348,7 +348,10 @@ async fn a_job_needs_the_permissions_to_read_and_to_send() {
     let addr = console(broker.service());
     let status = async |what: &str, body: Value| ask(addr, what, alice, &body).await.status;
     let grant = async |resource: &str, actions: &str| {
-        assert_eq!(allow(&root, "alice", resource, actions).await.code, 0);
+        assert_eq!(
+            allow(&root, "alice", resource, actions).await.code,
+            response::SUCCESS
+        );
     };
     let (start, to_topic) = ("POST /dead/G/resend", json!({"topic": "T"}));
 

@@ -1,5 +1,5 @@
 use raftmq_remoting::body::{TopicConfig, TopicConfigSerializeWrapper};
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::SendMessageResponseHeader;
 use raftmq_remoting::json;
 
@@ -10,7 +10,7 @@ async fn config_of(broker: &TestBroker, topic: &str) -> Option<TopicConfig> {
         .client
         .ask(request::GET_TOPIC_CONFIG, &[("topic", topic)])
         .await;
-    (answer.code == 0).then(|| json::from_slice(&answer.body.to_bytes()).unwrap())
+    (answer.code == response::SUCCESS).then(|| json::from_slice(&answer.body.to_bytes()).unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -24,7 +24,7 @@ async fn a_send_creates_its_topic_from_the_template() {
     );
     broker
         .client
-        .invoke(Send::to("Many").with("d", "100").command())
+        .invoke(Send::to("Many").default_queues(100).command())
         .await;
     assert_eq!(
         config_of(&broker, "Many").await.unwrap().write_queue_nums,
@@ -33,9 +33,9 @@ async fn a_send_creates_its_topic_from_the_template() {
     );
     let answer = broker
         .client
-        .invoke(Send::to("%RETRY%NewGroup").with("c", "NOPE").command())
+        .invoke(Send::to("%RETRY%NewGroup").template("NOPE").command())
         .await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     assert_eq!(
         config_of(&broker, "%RETRY%NewGroup")
             .await
@@ -51,7 +51,7 @@ async fn concurrent_first_sends_create_one_topic() {
     let mut tasks = Vec::new();
     for n in 0..40 {
         let client = broker.another_client();
-        let send = Send::to("Rush").with("e", "0").body(format!("m{n}"));
+        let send = Send::to("Rush").queue(0).body(format!("m{n}"));
         tasks.push(tokio::spawn(
             async move { client.invoke(send.command()).await },
         ));
@@ -59,7 +59,7 @@ async fn concurrent_first_sends_create_one_topic() {
     let mut offsets = Vec::new();
     for task in tasks {
         let answer = task.await.unwrap();
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
         offsets.push(header::<SendMessageResponseHeader>(&answer).queue_offset);
     }
     offsets.sort_unstable();
@@ -70,7 +70,12 @@ async fn concurrent_first_sends_create_one_topic() {
 async fn without_auto_creation_a_topic_must_exist() {
     let broker = TestBroker::start_with(|c| c.auto_create_topic = false).await;
     let answer = broker.client.invoke(Send::to("New").command()).await;
-    assert_eq!(answer.code, 17, "{}", remark(&answer));
+    assert_eq!(
+        answer.code,
+        response::TOPIC_NOT_EXIST,
+        "{}",
+        remark(&answer)
+    );
     assert!(
         config_of(&broker, "TBW102").await.is_none(),
         "no client may see the template"
@@ -82,7 +87,7 @@ async fn without_auto_creation_a_topic_must_exist() {
             .ask(request::UPDATE_AND_CREATE_TOPIC, &create)
             .await
             .code,
-        0
+        response::SUCCESS
     );
     broker.send("New", "x").await;
 }
@@ -96,7 +101,10 @@ async fn topics_are_created_changed_listed_and_deleted() {
             .ask(request::UPDATE_AND_CREATE_TOPIC, &creation("T", changes))
             .await
     };
-    assert_eq!(put(&[("attributes", "+message.type=FIFO")]).await.code, 0);
+    assert_eq!(
+        put(&[("attributes", "+message.type=FIFO")]).await.code,
+        response::SUCCESS
+    );
     assert_eq!(
         config_of(&broker, "T").await.unwrap().attributes["message.type"],
         "FIFO"
@@ -109,14 +117,14 @@ async fn topics_are_created_changed_listed_and_deleted() {
         ])
         .await
         .code,
-        0
+        response::SUCCESS
     );
     let changed = config_of(&broker, "T").await.unwrap();
     assert_eq!((changed.read_queue_nums, changed.perm), (2, 4));
     assert_eq!(changed.attributes["message.type"], "FIFO", "kept");
     assert_eq!(
         broker.client.invoke(Send::to("T").command()).await.code,
-        0,
+        response::SUCCESS,
         "taken until clients have read the new route"
     );
 
@@ -137,7 +145,7 @@ async fn topics_are_created_changed_listed_and_deleted() {
             .ask(request::DELETE_TOPIC_IN_BROKER, &[("topic", "T")])
             .await
             .code,
-        0
+        response::SUCCESS
     );
     assert!(config_of(&broker, "T").await.is_none());
     assert_eq!(
@@ -146,7 +154,7 @@ async fn topics_are_created_changed_listed_and_deleted() {
             .ask(request::DELETE_TOPIC_IN_BROKER, &[("topic", "T")])
             .await
             .code,
-        0,
+        response::SUCCESS,
         "gone is gone"
     );
 }
@@ -171,29 +179,20 @@ async fn bad_topics_are_refused() {
     let broker = TestBroker::start().await;
     let long = "x".repeat(128);
     type Case<'a> = (&'a str, &'a [(&'a str, &'a str)], i32, &'a str);
+    #[rustfmt::skip]
     let cases: Vec<Case<'_>> = vec![
-        ("TBW102", &[], 29, "is conflict with system topic"),
-        ("DefaultCluster", &[], 29, "is conflict with system topic"),
-        ("a b", &[], 29, "illegal characters"),
-        ("", &[], 29, "blank"),
-        (&long, &[], 29, "longer"),
-        (
-            "T",
-            &[("topicFilterType", "X")],
-            1,
-            "topicFilterType = [X] value invalid",
-        ),
-        ("T", &[("readQueueNums", "-4")], 29, "queues"),
-        ("T", &[("writeQueueNums", "99999999")], 29, "queues"),
-        ("T", &[("writeQueueNums", "four")], 1, "writeQueueNums"),
-        ("T", &[("perm", "9")], 29, "perm"),
-        (
-            "T",
-            &[("attributes", "+foo=bar")],
-            1,
-            "unsupported key: foo",
-        ),
-        ("T", &[("attributes", "+message.type=MIXED")], 29, "MIXED"),
+        ("TBW102", &[], response::INVALID_PARAMETER, "is conflict with system topic"),
+        ("DefaultCluster", &[], response::INVALID_PARAMETER, "is conflict with system topic"),
+        ("a b", &[], response::INVALID_PARAMETER, "illegal characters"),
+        ("", &[], response::INVALID_PARAMETER, "blank"),
+        (&long, &[], response::INVALID_PARAMETER, "longer"),
+        ("T", &[("topicFilterType", "X")], response::SYSTEM_ERROR, "topicFilterType = [X] value invalid"),
+        ("T", &[("readQueueNums", "-4")], response::INVALID_PARAMETER, "queues"),
+        ("T", &[("writeQueueNums", "99999999")], response::INVALID_PARAMETER, "queues"),
+        ("T", &[("writeQueueNums", "four")], response::SYSTEM_ERROR, "writeQueueNums"),
+        ("T", &[("perm", "9")], response::INVALID_PARAMETER, "perm"),
+        ("T", &[("attributes", "+foo=bar")], response::SYSTEM_ERROR, "unsupported key: foo"),
+        ("T", &[("attributes", "+message.type=MIXED")], response::INVALID_PARAMETER, "MIXED"),
     ];
     for (topic, changes, code, part) in cases {
         let answer = broker
@@ -216,14 +215,14 @@ async fn bad_topics_are_refused() {
         .client
         .ask(request::DELETE_TOPIC_IN_BROKER, &[("topic", "TBW102")])
         .await;
-    assert_eq!(answer.code, 29);
+    assert_eq!(answer.code, response::INVALID_PARAMETER);
     assert_eq!(
         broker
             .client
             .ask(request::DELETE_TOPIC_IN_BROKER, &[])
             .await
             .code,
-        29
+        response::INVALID_PARAMETER
     );
     let answer = broker
         .client
@@ -231,7 +230,10 @@ async fn bad_topics_are_refused() {
         .await;
     assert_eq!(
         (answer.code, remark(&answer)),
-        (17, "No topic in this broker. topic: Nope")
+        (
+            response::TOPIC_NOT_EXIST,
+            "No topic in this broker. topic: Nope"
+        )
     );
 }
 
@@ -250,11 +252,11 @@ async fn lists_of_topics_are_all_or_none() {
             .ask_with(request::UPDATE_AND_CREATE_TOPIC_LIST, &[], body)
             .await
     };
-    assert_eq!(put(list("TBW102")).await.code, 29);
+    assert_eq!(put(list("TBW102")).await.code, response::INVALID_PARAMETER);
     assert!(config_of(&broker, "L1").await.is_none());
-    assert_eq!(put(list("L2")).await.code, 0);
+    assert_eq!(put(list("L2")).await.code, response::SUCCESS);
     assert!(config_of(&broker, "L1").await.is_some() && config_of(&broker, "L2").await.is_some());
-    assert_eq!(put("nonsense".into()).await.code, 1);
+    assert_eq!(put("nonsense".into()).await.code, response::SYSTEM_ERROR);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -282,7 +284,10 @@ async fn lists_of_topics_and_groups_are_deleted() {
         broker.send(topic, "x").await;
         let group = format!(r#"{{"groupName":"G{topic}"}}"#);
         let create = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-        assert_eq!(client.ask_with(create, &[], group).await.code, 0);
+        assert_eq!(
+            client.ask_with(create, &[], group).await.code,
+            response::SUCCESS
+        );
     }
     let state = broker.service().set().state();
     let left = || {
@@ -302,7 +307,12 @@ async fn lists_of_topics_and_groups_are_deleted() {
         (groups, r#"{"groupNameList":["GA",""]}"#),
     ] {
         let answer = client.ask_with(code, &[], body).await;
-        assert_eq!(answer.code, 29, "{body}: {:?}", answer.remark);
+        assert_eq!(
+            answer.code,
+            response::INVALID_PARAMETER,
+            "{body}: {:?}",
+            answer.remark
+        );
     }
     assert_eq!(left(), ([true; 3], [true; 3]), "all or none");
     for (code, body) in [
@@ -313,7 +323,12 @@ async fn lists_of_topics_and_groups_are_deleted() {
         ),
     ] {
         let answer = client.ask_with(code, &[], body).await;
-        assert_eq!(answer.code, 0, "{body}: {:?}", answer.remark);
+        assert_eq!(
+            answer.code,
+            response::SUCCESS,
+            "{body}: {:?}",
+            answer.remark
+        );
     }
     assert_eq!(left(), ([false, true, false], [false, true, false]));
 }

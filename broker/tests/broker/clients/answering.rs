@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::handler::{Handler, Request};
 use raftmq_remoting::{Channel, ClientOptions, RemotingClient};
@@ -62,7 +62,7 @@ impl Answering {
         );
         let mut beat = command(request::HEART_BEAT, &[]).with_body(body.into_bytes());
         beat.version = version;
-        assert_eq!(self.invoke(beat).await.code, 0);
+        assert_eq!(self.invoke(beat).await.code, response::SUCCESS);
     }
 
     pub async fn invoke(&self, command: RemotingCommand) -> RemotingCommand {

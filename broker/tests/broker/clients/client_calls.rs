@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use raftmq_remoting::body::{GetConsumerStatusBody, MessageQueue};
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::SendMessageResponseHeader;
 use raftmq_remoting::{json, message::StoredRecord};
@@ -13,7 +13,7 @@ use crate::harness::{Client, TIMEOUT, TestBroker, command, eventually, header, r
 use crate::replicas::Cluster;
 
 fn known(cmd: &RemotingCommand) -> Option<RemotingCommand> {
-    let answer = RemotingCommand::response(0);
+    let answer = RemotingCommand::response(response::SUCCESS);
     match cmd.code {
         request::GET_CONSUMER_RUNNING_INFO => {
             Some(answer.with_body(r#"{"jstack":"main"}"#).with_remark("told"))
@@ -46,7 +46,7 @@ async fn a_consumer_tells_about_itself() {
         broker.client.ask(code, ext).await
     };
     let answer = ask(&asks("c1")).await;
-    assert_eq!((answer.code, remark(&answer)), (0, "told"));
+    assert_eq!((answer.code, remark(&answer)), (response::SUCCESS, "told"));
     assert_eq!(text(&answer), r#"{"jstack":"main"}"#);
     let asked = consumer.asked(request::GET_CONSUMER_RUNNING_INFO).await;
     assert_eq!(asked.ext.get("jstackEnable"), Some("true"));
@@ -54,14 +54,21 @@ async fn a_consumer_tells_about_itself() {
 
     let answer = ask(&asks("c2")).await;
     let not_online = "The Consumer <G> <c2> not online";
-    assert_eq!((answer.code, remark(&answer)), (1, not_online));
+    assert_eq!(
+        (answer.code, remark(&answer)),
+        (response::SYSTEM_ERROR, not_online)
+    );
     for missing in [&asks("c1")[..1], &asks("c1")[1..], &[]] {
-        assert_eq!(ask(missing).await.code, 1, "{missing:?}");
+        assert_eq!(
+            ask(missing).await.code,
+            response::SYSTEM_ERROR,
+            "{missing:?}"
+        );
     }
 
     consumer.beat("c1", 61).await;
     let answer = ask(&asks("c1")).await;
-    assert_eq!(answer.code, 1);
+    assert_eq!(answer.code, response::SYSTEM_ERROR);
     assert!(remark(&answer).contains("too low to finish"));
     consumer.channel.close("the test says so");
     eventually("the consumer is forgotten", async || {
@@ -83,7 +90,7 @@ async fn a_consumer_that_does_not_answer_is_given_up() {
     };
     let start = Instant::now();
     let answer = ask().await;
-    assert_eq!(answer.code, 207);
+    assert_eq!(answer.code, response::CONSUME_MSG_TIMEOUT);
     assert!(remark(&answer).starts_with("consumer <G> <c1> Timeout: "));
     assert!(start.elapsed() >= Duration::from_secs(9));
     let leave = async {
@@ -92,7 +99,7 @@ async fn a_consumer_that_does_not_answer_is_given_up() {
         consumer.channel.close("the test says so");
     };
     let (answer, ()) = tokio::join!(ask(), leave);
-    assert_eq!(answer.code, 1);
+    assert_eq!(answer.code, response::SYSTEM_ERROR);
     let gone = "invoke consumer <G> <c1> Exception: ";
     assert!(remark(&answer).starts_with(gone), "{}", remark(&answer));
 }
@@ -113,7 +120,7 @@ async fn a_consumer_is_given_a_stored_message() {
         broker.client.ask(code, &ext).await
     };
     let answer = consume("c1", &sent.msg_id).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     assert_eq!(text(&answer), r#"{"consumeResult":"CR_SUCCESS"}"#);
     let asked = consumer.asked(request::CONSUME_MESSAGE_DIRECTLY).await;
     let bytes = asked.body.to_bytes();
@@ -128,16 +135,20 @@ async fn a_consumer_is_given_a_stored_message() {
         assert_eq!(asked.ext.get(name), Some(value), "{name}");
     }
     let answer = consume("c2", &sent.msg_id).await;
-    assert_eq!(answer.code, 1);
+    assert_eq!(answer.code, response::SYSTEM_ERROR);
     assert!(remark(&answer).ends_with("<c2> not online"));
-    assert_eq!(consume("c1", "nonsense").await.code, 1);
+    assert_eq!(consume("c1", "nonsense").await.code, response::SYSTEM_ERROR);
     let nowhere = format!("{}00000000000FFFFF", &sent.msg_id[..16]);
     let answer = consume("c1", &nowhere).await;
-    assert_eq!(answer.code, 1);
+    assert_eq!(answer.code, response::SYSTEM_ERROR);
     assert!(remark(&answer).starts_with("can not find message"));
     let ext = [("consumerGroup", "G"), ("clientId", "c1")];
     let code = request::CONSUME_MESSAGE_DIRECTLY;
-    assert_eq!(broker.client.ask(code, &ext).await.code, 1, "no id");
+    assert_eq!(
+        broker.client.ask(code, &ext).await.code,
+        response::SYSTEM_ERROR,
+        "no id"
+    );
 }
 
 async fn status(client: &Client, ext: &[(&str, &str)]) -> RemotingCommand {
@@ -151,15 +162,21 @@ async fn consumers_tell_their_offsets() {
     let ext = [("topic", "T"), ("group", "G")];
     let answer = status(&broker.client, &ext).await;
     let nobody = "No Any Consumer online in the consumer group: [G]";
-    assert_eq!((answer.code, remark(&answer)), (1, nobody));
-    assert_eq!(status(&broker.client, &ext[..1]).await.code, 1);
+    assert_eq!(
+        (answer.code, remark(&answer)),
+        (response::SYSTEM_ERROR, nobody)
+    );
+    assert_eq!(
+        status(&broker.client, &ext[..1]).await.code,
+        response::SYSTEM_ERROR
+    );
 
     let mut first = Answering::start(&broker.addr(), "c1", NEW, known).await;
     let mut second = Answering::start(&broker.addr(), "c2", NEW, silent).await;
     let told = async |client: &str| {
         let ext = [("topic", "T"), ("group", "G"), ("clientAddr", client)];
         let answer = status(&broker.client, &ext).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
         let body: GetConsumerStatusBody = json::from_slice(&answer.body.to_bytes()).unwrap();
         body.consumer_table
     };
@@ -175,7 +192,7 @@ async fn consumers_tell_their_offsets() {
 
     second.beat("c2", 27).await;
     let answer = status(&broker.client, &ext).await;
-    assert_eq!(answer.code, 1);
+    assert_eq!(answer.code, response::SYSTEM_ERROR);
     assert!(remark(&answer).starts_with("the client does not support this feature. version=V"));
 }
 

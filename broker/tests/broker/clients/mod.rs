@@ -7,7 +7,7 @@ mod subscriptions;
 use std::time::Duration;
 
 use raftmq_remoting::body::{ConsumerConnection, GetConsumerListByGroupResponseBody};
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::{RemotingCommand, json};
 
 use crate::harness::{Client, Pull, TIMEOUT, TestBroker, eventually, remark, text};
@@ -33,7 +33,7 @@ fn heartbeat(client: &str, topics: &[&str], fingerprint: i32, without_sub: bool)
 
 async fn beat(client: &Client, body: String) -> RemotingCommand {
     let answer = client.ask_with(request::HEART_BEAT, &[], body).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     assert_eq!(answer.ext.get("IS_SUPPORT_HEART_BEAT_V2"), Some("true"));
     answer
 }
@@ -46,10 +46,10 @@ async fn ids(broker: &TestBroker) -> Option<Vec<String>> {
             &[("consumerGroup", "G")],
         )
         .await;
-    if answer.code != 0 {
+    if answer.code != response::SUCCESS {
         assert_eq!(
             (answer.code, remark(&answer)),
-            (1, "no consumer for this group, G")
+            (response::SYSTEM_ERROR, "no consumer for this group, G")
         );
         return None;
     }
@@ -110,7 +110,10 @@ async fn members_are_listed_and_told_of_changes() {
         ("producerGroup", "PG"),
         ("consumerGroup", "G"),
     ];
-    assert_eq!(first.ask(request::UNREGISTER_CLIENT, &leave).await.code, 0);
+    assert_eq!(
+        first.ask(request::UNREGISTER_CLIENT, &leave).await.code,
+        response::SUCCESS
+    );
     assert_eq!(ids(&broker).await, None);
 }
 
@@ -140,11 +143,11 @@ async fn fingerprints_ask_for_full_heartbeats() {
     // The subscriptions survive heartbeats that leave them out.
     broker.send("T", "x").await;
     let pull = Pull::of("T")
-        .with("consumerGroup", "G")
+        .group("G")
         .with("sysFlag", "0")
         .with("subVersion", "5");
     let answer = broker.client.invoke(pull.command()).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -155,14 +158,14 @@ async fn pulls_use_the_subscription_of_the_heartbeat() {
     beat(&broker.client, heartbeat("c1", &["T"], 0, false)).await;
     let pull = async |topic: &str, version: &str| {
         let pull = Pull::of(topic)
-            .with("consumerGroup", "G")
+            .group("G")
             .with("sysFlag", "0")
             .with("subVersion", version);
         broker.client.invoke(pull.command()).await.code
     };
-    assert_eq!(pull("T", "5").await, 0);
-    assert_eq!(pull("T", "9").await, 25);
-    assert_eq!(pull("U", "5").await, 24);
+    assert_eq!(pull("T", "5").await, response::SUCCESS);
+    assert_eq!(pull("T", "9").await, response::SUBSCRIPTION_NOT_LATEST);
+    assert_eq!(pull("U", "5").await, response::SUBSCRIPTION_NOT_EXIST);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -175,7 +178,7 @@ async fn a_heartbeat_makes_the_retry_topic() {
             .ask(request::GET_TOPIC_CONFIG, &[("topic", "%RETRY%G")])
             .await
             .code
-            == 0
+            == response::SUCCESS
     })
     .await;
 }
@@ -192,7 +195,10 @@ async fn connections_are_shown() {
         .await;
     assert_eq!(
         (answer.code, remark(&answer)),
-        (206, "the consumer group[G] not online")
+        (
+            response::CONSUMER_NOT_ONLINE,
+            "the consumer group[G] not online"
+        )
     );
     let answer = broker
         .client
@@ -203,7 +209,7 @@ async fn connections_are_shown() {
         .await;
     assert_eq!(
         (answer.code, remark(&answer)),
-        (1, "the producer group[PG] not exist")
+        (response::SYSTEM_ERROR, "the producer group[PG] not exist")
     );
     beat(&broker.client, heartbeat("c1", &["T"], 0, false)).await;
     let answer = broker
@@ -242,7 +248,7 @@ async fn bad_heartbeats_are_refused() {
                 .ask_with(request::HEART_BEAT, &[], bad)
                 .await
                 .code,
-            1,
+            response::SYSTEM_ERROR,
             "{bad:?}"
         );
     }
@@ -252,7 +258,7 @@ async fn bad_heartbeats_are_refused() {
             .ask(request::GET_CONSUMER_LIST_BY_GROUP, &[])
             .await
             .code,
-        1
+        response::SYSTEM_ERROR
     );
     let illegal =
         heartbeat("c1", &["T"], 0, false).replace(r#""groupName":"G""#, r#""groupName":"a b""#);
@@ -264,7 +270,7 @@ async fn bad_heartbeats_are_refused() {
             &[("consumerGroup", "a b")],
         )
         .await;
-    assert_eq!(answer.code, 1, "not a group");
+    assert_eq!(answer.code, response::SYSTEM_ERROR, "not a group");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -300,7 +306,7 @@ async fn filters_are_checked_before_use() {
             .ask_with(request::CHECK_CLIENT_CONFIG, &[], "")
             .await
             .code,
-        0
+        response::SUCCESS
     );
 }
 
@@ -312,22 +318,35 @@ async fn a_filter_by_class_is_refused_by_name() {
         .replace(r#""classFilterMode":false"#, r#""classFilterMode":true"#)
         .replace(r#""subString":"*""#, r#""subString":"org.example.Mine""#);
     beat(&broker.client, by_class).await;
-    let own = Pull::of("T").with("consumerGroup", "G");
+    let own = Pull::of("T").group("G");
     let beaten = own.with("sysFlag", "2").with("subVersion", "5").command();
     let answer = broker.client.invoke(beaten).await;
     let why = "filter by class is not supported";
-    assert_eq!(answer.code, 27, "{}", remark(&answer));
+    assert_eq!(
+        answer.code,
+        response::FILTER_DATA_NOT_EXIST,
+        "{}",
+        remark(&answer)
+    );
     assert!(remark(&answer).ends_with(why), "{}", remark(&answer));
     let flagged = Pull::of("T").with("sysFlag", "12").command();
     let answer = broker.client.invoke(flagged).await;
-    assert_eq!(answer.code, 23, "{}", remark(&answer));
+    assert_eq!(
+        answer.code,
+        response::SUBSCRIPTION_PARSE_FAILED,
+        "{}",
+        remark(&answer)
+    );
     assert!(remark(&answer).ends_with(why), "{}", remark(&answer));
     let check = r#"{"clientId":"c","group":"G","subscriptionData":{"classFilterMode":true,"topic":"T","subString":"x"}}"#;
     let answer = broker
         .client
         .ask_with(request::CHECK_CLIENT_CONFIG, &[], check)
         .await;
-    assert_eq!((answer.code, remark(&answer)), (23, why));
+    assert_eq!(
+        (answer.code, remark(&answer)),
+        (response::SUBSCRIPTION_PARSE_FAILED, why)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -344,7 +363,7 @@ async fn names_that_would_be_kept_have_a_limit() {
         ];
         for body in bodies {
             let answer = broker.client.ask_with(request::HEART_BEAT, &[], body).await;
-            assert_eq!(answer.code, 1);
+            assert_eq!(answer.code, response::SYSTEM_ERROR);
             assert!(
                 remark(&answer).contains("bytes or has control characters"),
                 "{}",
@@ -357,7 +376,7 @@ async fn names_that_would_be_kept_have_a_limit() {
             .client
             .ask_with(request::LOCK_BATCH_MQ, &[], lock)
             .await;
-        assert_eq!(answer.code, 1, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SYSTEM_ERROR, "{}", remark(&answer));
     }
     beat(
         &broker.client,
@@ -383,11 +402,14 @@ async fn the_long_names_and_filters_of_real_clients_are_accepted() {
     assert!(text(&locked).contains("queueId"), "{}", remark(&locked));
 
     let tagged = crate::harness::Send::to("T").properties(&[("TAGS", "shop4999")]);
-    assert_eq!(broker.client.invoke(tagged.command()).await.code, 0);
+    assert_eq!(
+        broker.client.invoke(tagged.command()).await.code,
+        response::SUCCESS
+    );
     let tags: Vec<String> = (0..5_000).map(|n| format!("shop{n}")).collect();
     let pull = Pull::of("T").with("subscription", &tags.join("||"));
     let pulled = broker.client.invoke(pull.offset(1).command()).await;
-    assert_eq!(pulled.code, 0, "{}", remark(&pulled));
+    assert_eq!(pulled.code, response::SUCCESS, "{}", remark(&pulled));
 }
 
 /// 0.5 MB that took 3 GB: each of 10 000 groups had a copy of a client id of 300 KB.
@@ -399,18 +421,18 @@ async fn many_groups_of_one_client_share_its_id_and_all_clients_have_a_bound() {
         each.collect::<Vec<_>>().join(",")
     };
     let id = "x".repeat(255);
-    let mut code = 0;
+    let mut code = response::SUCCESS;
     for n in 0..20 {
         let body = format!(r#"{{"clientID":"{id}","producerDataSet":[{}]}}"#, groups(n));
         assert!(body.len() < 400_000);
         let answer = broker.client.ask_with(request::HEART_BEAT, &[], body).await;
         code = answer.code;
-        if code != 0 {
-            assert_eq!(code, 2, "{}", remark(&answer));
+        if code != response::SUCCESS {
+            assert_eq!(code, response::SYSTEM_BUSY, "{}", remark(&answer));
             break;
         }
     }
-    assert_eq!(code, 2, "there is a bound");
+    assert_eq!(code, response::SYSTEM_BUSY, "there is a bound");
     // With the connection goes what it said.
     broker.client.close();
     let other = broker.another_client();
@@ -418,7 +440,7 @@ async fn many_groups_of_one_client_share_its_id_and_all_clients_have_a_bound() {
         let answer = other
             .ask_with(request::HEART_BEAT, &[], heartbeat("c", &["T"], 0, false))
             .await;
-        answer.code == 0
+        answer.code == response::SUCCESS
     })
     .await;
 }

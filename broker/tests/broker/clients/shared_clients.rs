@@ -32,7 +32,7 @@ fn answers(cmd: &RemotingCommand) -> Option<RemotingCommand> {
         request::GET_CONSUMER_STATUS_FROM_CLIENT => status,
         _ => "",
     };
-    Some(RemotingCommand::response(0).with_body(body))
+    Some(RemotingCommand::response(response::SUCCESS).with_body(body))
 }
 
 /// A cluster with the topic T, its leader and its followers.
@@ -40,7 +40,7 @@ async fn start() -> (Cluster, [usize; 3]) {
     let cluster = Cluster::start_with(behind_one_address).await;
     let leader = cluster.wait_for_leader().await;
     let sent = cluster.client(leader).invoke(Send::to("T").command()).await;
-    assert_eq!(sent.code, 0, "{}", remark(&sent));
+    assert_eq!(sent.code, response::SUCCESS, "{}", remark(&sent));
     (cluster, [0, 1, 2].map(|n| (leader + n) % 3))
 }
 
@@ -73,7 +73,7 @@ fn changes_at(cluster: &Cluster, n: usize) -> usize {
 
 /// A push consumer's pull, which relies on the subscription of its heartbeat.
 fn pull() -> RemotingCommand {
-    let pull = Pull::of("T").with("consumerGroup", "G");
+    let pull = Pull::of("T").group("G");
     let pull = pull.with("sysFlag", "0").with("subVersion", "5");
     pull.without("subscription").command()
 }
@@ -125,7 +125,7 @@ async fn the_leader_serves_and_reaches_the_clients_of_a_follower() {
     let status = admin.ask(request::INVOKE_BROKER_TO_GET_CONSUMER_STATUS, &fields);
     assert!(text(&status.await).contains("\"c1\""));
     let replied = admin.invoke(reply_to("c1")).await;
-    assert_eq!(replied.code, 0, "{}", remark(&replied));
+    assert_eq!(replied.code, response::SUCCESS, "{}", remark(&replied));
     c1.asked(request::PUSH_REPLY_MESSAGE_TO_CLIENT).await;
     send_half(&admin, &half("T", "open")).await;
     c1.asked(request::CHECK_TRANSACTION_STATE).await;
@@ -134,13 +134,13 @@ async fn the_leader_serves_and_reaches_the_clients_of_a_follower() {
         let commit = commit
             .with_ext("queueId", queue)
             .with_ext("commitOffset", "0");
-        assert_eq!(admin.invoke(commit).await.code, 0);
+        assert_eq!(admin.invoke(commit).await.code, response::SUCCESS);
     }
     let reset = command(request::INVOKE_BROKER_TO_RESET_OFFSET, &fields);
     let reset = reset
         .with_ext("timestamp", "-1")
         .with_ext("isForce", "true");
-    assert_eq!(admin.invoke(reset).await.code, 0);
+    assert_eq!(admin.invoke(reset).await.code, response::SUCCESS);
     c1.asked(request::RESET_CONSUMER_CLIENT_OFFSET).await;
 
     // A client with a connection to each replica is listed once.
@@ -168,7 +168,7 @@ async fn the_leader_serves_and_reaches_the_clients_of_a_follower() {
     all_list(&cluster, &["c2"]).await;
     for connection in &c2 {
         let leave = command(request::UNREGISTER_CLIENT, &[("consumerGroup", "G")]);
-        assert_eq!(connection.invoke(leave).await.code, 0);
+        assert_eq!(connection.invoke(leave).await.code, response::SUCCESS);
     }
     all_list(&cluster, &[]).await;
     cluster.stop().await;
@@ -261,7 +261,7 @@ async fn lost_clients_of_one_machine_keep_their_places_until_they_confirm_or_lea
     let mut c4 = cluster.client(other);
     let asks = Send::to("T").properties(&[("REPLY_TO_CLIENT", "c4")]);
     eventually("the leader knows the connection", || async {
-        assert_eq!(c4.invoke(asks.command()).await.code, 0);
+        assert_eq!(c4.invoke(asks.command()).await.code, response::SUCCESS);
         cluster
             .service(leader)
             .door()
@@ -278,7 +278,10 @@ async fn lost_clients_of_one_machine_keep_their_places_until_they_confirm_or_lea
     assert_eq!(changes_at(&cluster, leader), 4, "nobody has joined or left");
     let leave = [("consumerGroup", "G"), ("clientID", "c2")];
     let c2 = cluster.client(other);
-    assert_eq!(c2.ask(request::UNREGISTER_CLIENT, &leave).await.code, 0);
+    assert_eq!(
+        c2.ask(request::UNREGISTER_CLIENT, &leave).await.code,
+        response::SUCCESS
+    );
     pushed(&mut unnamed, NOTICE).await;
     all_list(&cluster, &["c1", "c3", "c4"]).await;
 
@@ -302,7 +305,10 @@ async fn neither_a_client_nor_another_user_takes_the_place_of_a_replica_or_of_a_
     let addr = cluster.service(leader).addr().to_string();
     let admin = root(&addr).await;
     user(&admin, "eve").await;
-    assert_eq!(allow(&admin, "eve", "Topic:*", r#"["Pub"]"#).await.code, 0);
+    assert_eq!(
+        allow(&admin, "eve", "Topic:*", r#"["Pub"]"#).await.code,
+        response::SUCCESS
+    );
     let as_replica = command(request::SHARE_CLIENTS, &[("__RAFTMQ_HOP", "1")]);
     assert_eq!(admin.invoke(as_replica).await.code, response::NO_PERMISSION);
 
@@ -310,7 +316,7 @@ async fn neither_a_client_nor_another_user_takes_the_place_of_a_replica_or_of_a_
     let body = r#"{"clientID":"c1","producerDataSet":[{"groupName":"PG"}]}"#;
     assert_eq!(
         client.ask_with(request::HEART_BEAT, &[], body).await.code,
-        0
+        response::SUCCESS
     );
     let clients = cluster.service(leader).door().clients.clone();
     eventually("it is shared", || async {
@@ -322,9 +328,12 @@ async fn neither_a_client_nor_another_user_takes_the_place_of_a_replica_or_of_a_
 
     let asks = Send::to("T").properties(&[("REPLY_TO_CLIENT", "c1")]);
     let eve = Client::as_user(&addr, "eve", "evepass");
-    assert_eq!(eve.invoke(asks.command()).await.code, 0);
+    assert_eq!(eve.invoke(asks.command()).await.code, response::SUCCESS);
     assert!(clients.producer("c1").is_none());
-    assert_eq!(eve.ask_with(request::HEART_BEAT, &[], body).await.code, 0);
+    assert_eq!(
+        eve.ask_with(request::HEART_BEAT, &[], body).await.code,
+        response::SUCCESS
+    );
     assert!(
         clients.producer("c1").is_none(),
         "the lost client keeps its claim"

@@ -1,6 +1,6 @@
 //! Whose subscription counts when the members of a group disagree, come and go.
 
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::message::java_hash;
 use serde_json::{Value, json};
 
@@ -23,14 +23,14 @@ async fn join(broker: &TestBroker, heartbeat: Value) -> Client {
     let client = broker.another_client();
     let response = client.ask_with(request::HEART_BEAT, &[], heartbeat.to_string());
     let response = response.await;
-    assert_eq!(response.code, 0, "{}", remark(&response));
+    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
     client
 }
 
 async fn leave(client: &Client, id: &str) {
     let fields = [("clientID", id), ("consumerGroup", "G")];
     let response = client.ask(request::UNREGISTER_CLIENT, &fields).await;
-    assert_eq!(response.code, 0);
+    assert_eq!(response.code, response::SUCCESS);
 }
 
 /// A broker whose topic `T` has a message with the tag `a` and one with `b`.
@@ -38,18 +38,21 @@ async fn start() -> TestBroker {
     let broker = TestBroker::start().await;
     for tag in ["a", "b"] {
         let send = Send::to("T").properties(&[("TAGS", tag)]).body(tag);
-        assert_eq!(broker.client.invoke(send.command()).await.code, 0);
+        assert_eq!(
+            broker.client.invoke(send.command()).await.code,
+            response::SUCCESS
+        );
     }
     broker
 }
 
 /// The messages that a push consumer gets. Its pulls rely on its heartbeats.
 async fn pulled(client: &Client, version: i64) -> Vec<String> {
-    let pull = Pull::of("T").with("consumerGroup", "G");
+    let pull = Pull::of("T").group("G");
     let pull = pull.with("sysFlag", "0").without("subscription");
     let pull = pull.with("subVersion", &version.to_string());
     let response = client.invoke(pull.command()).await;
-    assert_eq!(response.code, 0, "{}", remark(&response));
+    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
     records(&response).into_iter().map(|one| one.body).collect()
 }
 

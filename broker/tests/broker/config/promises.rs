@@ -45,7 +45,7 @@ async fn sends_get(client: &Client, code: i32) {
 async fn update(client: &Client, setting: &str) {
     let done = client.ask_with(request::UPDATE_BROKER_CONFIG, &[], setting);
     let done = done.await;
-    assert_eq!(done.code, 0, "{}", remark(&done));
+    assert_eq!(done.code, response::SUCCESS, "{}", remark(&done));
 }
 
 fn strict(config: &mut Config) {
@@ -63,7 +63,7 @@ fn strict_master(config: &mut Config) {
 async fn a_promoted_slave_keeps_the_flush_mode_and_the_copies_of_its_master() {
     let mut pair = Pair::start_with(strict_master).await;
     let master = pair.client(MASTER);
-    sends_get(&master, 0).await;
+    sends_get(&master, response::SUCCESS).await;
     runs_with(pair.service(SLAVE), "SYNC_FLUSH").await;
     let texts = ["flushDiskType", "SYNC_FLUSH on n0", "ASYNC_FLUSH on slave1"];
     finds(&master, Level::Warn, &texts).await;
@@ -80,7 +80,7 @@ async fn a_promoted_slave_keeps_the_flush_mode_and_the_copies_of_its_master() {
     finds(&successor, Level::Warn, &["-k inSyncReplicas -v 1"]).await;
 
     update(&successor, "inSyncReplicas=1").await;
-    sends_get(&successor, 0).await;
+    sends_get(&successor, response::SUCCESS).await;
     update(&successor, "flushDiskType=ASYNC_FLUSH").await;
     runs_with(pair.service(SLAVE), "ASYNC_FLUSH").await;
     pair.stop().await;
@@ -90,7 +90,7 @@ async fn a_promoted_slave_keeps_the_flush_mode_and_the_copies_of_its_master() {
 async fn a_recovered_set_keeps_the_flush_mode_and_the_copies() {
     let mut cluster = Cluster::start_with(strict).await;
     let leader = cluster.wait_for_leader().await;
-    sends_get(&cluster.client(leader), 0).await;
+    sends_get(&cluster.client(leader), response::SUCCESS).await;
     has_promised(cluster.service(leader), "inSyncReplicas").await;
     for n in [1, 2, 0] {
         cluster.stop_one((leader + n) % 3).await;
@@ -177,9 +177,9 @@ async fn a_slave_without_the_access_control_of_its_set_serves_no_client_by_itsel
     assert!(remark(&refused).contains("authenticationEnabled=true"));
     assert_ne!(
         stranger.ask(request::GET_ALL_TOPIC_CONFIG, &[]).await.code,
-        0
+        response::SUCCESS
     );
-    assert_ne!(ask_to_promote(&pair, SLAVE).await.code, 0);
+    assert_ne!(ask_to_promote(&pair, SLAVE).await.code, response::SUCCESS);
     let mut grpc = grpc_client::Client::new(&addr, "stranger").await;
     let route = raftmq_proto::rocketmq::QueryRouteRequest {
         topic: Some(grpc_client::named("T")),
@@ -244,10 +244,10 @@ async fn a_leader_without_the_access_control_of_its_set_serves_no_client() {
         holders.is_some_and(|holders| holders.contains(&own))
     })
     .await;
-    sends_get(&admin, 0).await;
+    sends_get(&admin, response::SUCCESS).await;
     cluster.stop_one(leader).await;
     cluster.start_as(leader, cluster.alone(leader)).await;
-    sends_get(&cluster.client(leader), 0).await;
+    sends_get(&cluster.client(leader), response::SUCCESS).await;
     cluster.stop().await;
 }
 
@@ -278,10 +278,10 @@ async fn access_control_is_switched_off_with_rolling_restarts() {
     // The set goes on while the last replica with access control restarts.
     let stranger = cluster.client(1);
     eventually("most files have no access control", || async {
-        stranger.invoke(Pull::of("T").command()).await.code == 0
+        stranger.invoke(Pull::of("T").command()).await.code == response::SUCCESS
     })
     .await;
     cluster.stop_one(0).await;
-    sends_get(&stranger, 0).await;
+    sends_get(&stranger, response::SUCCESS).await;
     cluster.stop().await;
 }

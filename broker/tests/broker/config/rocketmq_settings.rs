@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 
 use raftmq_broker::node::NodeSettings;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use tempfile::TempDir;
 
 use crate::free_port::free_port;
@@ -84,14 +84,14 @@ async fn a_send_to_a_light_queue_is_refused_with_enable_lmq() {
     let light = || Send::to("T").properties(&light).command();
     let mut broker = TestBroker::start_with(|config| config.light_queues = true).await;
     let answer = broker.client.invoke(light()).await;
-    assert_eq!(answer.code, 13);
+    assert_eq!(answer.code, response::MESSAGE_ILLEGAL);
     assert!(remark(&answer).contains("no light message queues"));
-    assert_eq!(broker.send("T", "usual").await.code, 0);
+    assert_eq!(broker.send("T", "usual").await.code, response::SUCCESS);
     assert_eq!(broker.bodies("T", 0, 1).await, ["usual"]);
     broker.stop().await;
 
     let mut broker = TestBroker::start().await;
-    assert_eq!(broker.client.invoke(light()).await.code, 0);
+    assert_eq!(broker.client.invoke(light()).await.code, response::SUCCESS);
     broker.stop().await;
 }
 
@@ -101,16 +101,24 @@ async fn a_published_address_is_taken_whole_and_lasts_until_the_next_start() {
     let mut broker = TestBroker::start().await;
     let own = broker.addr();
     for (body, code, registered) in [
-        ("brokerIP1=mq\nlistenPort=70000", 29, &*own),
-        ("brokerIP1=mq\nackQuorum=most", 29, &own),
+        (
+            "brokerIP1=mq\nlistenPort=70000",
+            response::INVALID_PARAMETER,
+            &*own,
+        ),
+        (
+            "brokerIP1=mq\nackQuorum=most",
+            response::INVALID_PARAMETER,
+            &own,
+        ),
         (
             "brokerIP1=mq\nlistenPort=32768\nbrokerPermission=6",
-            0,
+            response::SUCCESS,
             "mq:32768",
         ),
-        ("brokerIP1=::1", 0, "[::1]:32768"),
-        ("brokerIP1=\nlistenPort=", 0, &own),
-        ("listenPort=32769", 0, "127.0.0.1:32769"),
+        ("brokerIP1=::1", response::SUCCESS, "[::1]:32768"),
+        ("brokerIP1=\nlistenPort=", response::SUCCESS, &own),
+        ("listenPort=32769", response::SUCCESS, "127.0.0.1:32769"),
     ] {
         let answer = broker
             .client

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use raftmq_broker::config::AckQuorum;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use tempfile::TempDir;
 
@@ -19,7 +19,12 @@ async fn update(client: &Client, body: &str) -> RemotingCommand {
 
 async fn set(client: &Client, body: &str) {
     let answer = update(client, body).await;
-    assert_eq!(answer.code, 0, "{body}: {}", remark(&answer));
+    assert_eq!(
+        answer.code,
+        response::SUCCESS,
+        "{body}: {}",
+        remark(&answer)
+    );
     assert!(answer.body.to_bytes().is_empty());
 }
 
@@ -42,7 +47,12 @@ async fn a_changed_setting_is_in_force_at_once_and_after_a_restart() {
     );
     let large = Send::to("T").body(vec![b'x'; 2049]).command();
     let answer = broker.client.invoke(large.clone()).await;
-    assert_eq!(answer.code, 13, "{}", remark(&answer));
+    assert_eq!(
+        answer.code,
+        response::MESSAGE_ILLEGAL,
+        "{}",
+        remark(&answer)
+    );
 
     broker.restart().await;
     let config = broker.service().set().config();
@@ -55,7 +65,7 @@ async fn a_changed_setting_is_in_force_at_once_and_after_a_restart() {
     let after = shown(&broker.client).await;
     assert!(after.contains("brokerRole=SYNC_MASTER\n"), "{after}");
     assert!(after.contains("maxMessageSize=4194304\n"), "{after}");
-    assert_eq!(broker.client.invoke(large).await.code, 0);
+    assert_eq!(broker.client.invoke(large).await.code, response::SUCCESS);
     broker.stop().await;
 }
 
@@ -63,17 +73,20 @@ async fn a_changed_setting_is_in_force_at_once_and_after_a_restart() {
 async fn a_request_is_taken_whole_or_not_at_all() {
     let mut broker = TestBroker::start().await;
     let answer = update(&broker.client, "ackQuorum=all\nlistenPort=1").await;
-    assert_eq!(answer.code, 29);
+    assert_eq!(answer.code, response::INVALID_PARAMETER);
     assert!(remark(&answer).contains("listenPort needs a restart"));
     let answer = update(&broker.client, "ackQuorum=all\nackQourum=all").await;
     assert_eq!(
         (answer.code, remark(&answer)),
-        (29, "unknown setting ackQourum; did you mean ackQuorum?")
+        (
+            response::INVALID_PARAMETER,
+            "unknown setting ackQourum; did you mean ackQuorum?"
+        )
     );
     let answer = update(&broker.client, "ackQuorum=most").await;
     assert!(remark(&answer).contains("leader, majority or all"));
     let answer = update(&broker.client, "configBlackList=x").await;
-    assert_eq!(answer.code, 16);
+    assert_eq!(answer.code, response::NO_PERMISSION);
     assert!(shown(&broker.client).await.contains("ackQuorum=role\n"));
     set(&broker.client, "").await;
     set(&broker.client, "ackQuorum=all\nminInSyncReplicas=2").await;
@@ -154,14 +167,14 @@ async fn what_is_read_at_each_use_can_be_changed() {
     broker.send("T", "x").await;
     let code = async |command: RemotingCommand| broker.client.invoke(command).await.code;
     let half = Send::to("T").properties(&[("TRAN_MSG", "true"), ("PGROUP", "PG")]);
-    assert_eq!(code(half.command()).await, 0);
+    assert_eq!(code(half.command()).await, response::SUCCESS);
     let timer = Send::to("T").properties(&[("TIMER_DELAY_SEC", "100")]);
-    assert_eq!(code(timer.command()).await, 0);
+    assert_eq!(code(timer.command()).await, response::SUCCESS);
     let sql = Pull::of("T").with("expressionType", "SQL92");
     let sql = sql
         .with("subscription", "a is null")
         .with("subVersion", "1");
-    assert_eq!(code(sql.command()).await, 1);
+    assert_eq!(code(sql.command()).await, response::SYSTEM_ERROR);
 
     set(
         &broker.client,
@@ -173,20 +186,27 @@ async fn what_is_read_at_each_use_can_be_changed() {
     .await;
     let answer = broker.client.invoke(half.command()).await;
     let forbidden = "the broker[127.0.0.1] sending transaction message is forbidden";
-    assert_eq!((answer.code, remark(&answer)), (16, forbidden));
-    assert_eq!(code(Send::to("T").command()).await, 0, "others are taken");
-    assert_eq!(code(timer.command()).await, 13);
-    assert_eq!(code(sql.command()).await, 0);
+    assert_eq!(
+        (answer.code, remark(&answer)),
+        (response::NO_PERMISSION, forbidden)
+    );
+    assert_eq!(
+        code(Send::to("T").command()).await,
+        response::SUCCESS,
+        "others are taken"
+    );
+    assert_eq!(code(timer.command()).await, response::MESSAGE_ILLEGAL);
+    assert_eq!(code(sql.command()).await, response::SUCCESS);
 
     set(&broker.client, "timerWheelEnable=false\ntimerMaxDelaySec=").await;
-    assert_eq!(code(timer.command()).await, 1);
+    assert_eq!(code(timer.command()).await, response::SYSTEM_ERROR);
     set(
         &broker.client,
         "timerWheelEnable=\nrejectTransactionMessage=",
     )
     .await;
-    assert_eq!(code(timer.command()).await, 0);
-    assert_eq!(code(half.command()).await, 0);
+    assert_eq!(code(timer.command()).await, response::SUCCESS);
+    assert_eq!(code(half.command()).await, response::SUCCESS);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -195,9 +215,12 @@ async fn timers_of_arbitrary_times_can_be_allowed_later() {
     broker.send("T", "x").await;
     let timer = Send::to("T").properties(&[("TIMER_DELAY_MS", "300")]);
     let timer = timer.body("later").command();
-    assert_eq!(broker.client.invoke(timer.clone()).await.code, 1);
+    assert_eq!(
+        broker.client.invoke(timer.clone()).await.code,
+        response::SYSTEM_ERROR
+    );
     set(&broker.client, "timerWheelEnable=true").await;
-    assert_eq!(broker.client.invoke(timer).await.code, 0);
+    assert_eq!(broker.client.invoke(timer).await.code, response::SUCCESS);
     assert_eq!(broker.bodies("T", 1, 1).await, ["later"]);
     let state = broker.service().set().state().clone();
     eventually("the topic of timers is made", async || {
@@ -214,7 +237,10 @@ async fn what_is_beyond_a_quota_waits_or_is_refused() {
     for _ in 0..40 {
         broker.send("T", "x").await;
     }
-    assert_ne!(update(client, "quotas=Topic:T=many").await.code, 0);
+    assert_ne!(
+        update(client, "quotas=Topic:T=many").await.code,
+        response::SUCCESS
+    );
     set(client, "quotas=Topic:T=10/s;Group:*=16/s").await;
     let began = Instant::now();
     for _ in 0..17 {
@@ -225,8 +251,8 @@ async fn what_is_beyond_a_quota_waits_or_is_refused() {
     // Two seconds' worth at once; who comes next pays for it.
     let pull = || client.invoke(Pull::of("T").command());
     let began = Instant::now();
-    assert_eq!(pull().await.code, 0);
-    assert_eq!(pull().await.code, 0);
+    assert_eq!(pull().await.code, response::SUCCESS);
+    assert_eq!(pull().await.code, response::SUCCESS);
     let took = began.elapsed();
     assert!(took >= Duration::from_millis(800), "{took:?}");
 
@@ -234,15 +260,15 @@ async fn what_is_beyond_a_quota_waits_or_is_refused() {
     let mut refused = None;
     for _ in 0..4 {
         let answer = client.invoke(Send::to("T").command()).await;
-        refused = refused.or((answer.code != 0).then_some(answer));
+        refused = refused.or((answer.code != response::SUCCESS).then_some(answer));
     }
     let refused = refused.expect("a refusal");
-    assert_eq!(refused.code, 2, "{}", remark(&refused));
+    assert_eq!(refused.code, response::SYSTEM_BUSY, "{}", remark(&refused));
     assert!(remark(&refused).contains("the quota of Topic:T"));
 
     set(client, "quotas=Topic:T=0inFlight;Client:*=3connections").await;
     let refused = client.invoke(Send::to("T").command()).await;
-    assert_eq!(refused.code, 2, "{}", remark(&refused));
+    assert_eq!(refused.code, response::SYSTEM_BUSY, "{}", remark(&refused));
     assert!(remark(&refused).contains("the quota of Topic:T"));
     broker.send("other", "x").await;
     // Two are open already.

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use raftmq_broker::Config;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use serde_json::json;
 use tokio::net::{TcpSocket, TcpStream};
 
@@ -22,7 +22,10 @@ async fn start() -> (TestBroker, Client, SocketAddr) {
     let root = root(&broker.addr()).await;
     user(&root, "shop").await;
     for topic in ["orders", "payroll"] {
-        assert_eq!(root.invoke(Send::to(topic).command()).await.code, 0);
+        assert_eq!(
+            root.invoke(Send::to(topic).command()).await.code,
+            response::SUCCESS
+        );
     }
     let addr = console(broker.service());
     (broker, root, addr)
@@ -74,7 +77,7 @@ async fn a_producer_sees_its_topic_and_sends_to_it() {
         allow(&root, "shop", "Topic:orders", r#"["Pub"]"#)
             .await
             .code,
-        0
+        response::SUCCESS
     );
     eventually("the list has the topic", || async {
         let list = ask(addr, "GET /topics", shop, "").await;
@@ -97,7 +100,7 @@ async fn cached_lists_and_streams_are_not_shared_with_a_refused_address() {
         &[("subject", "User:shop")],
         policy,
     );
-    assert_eq!(allowed.await.code, 0);
+    assert_eq!(allowed.await.code, response::SUCCESS);
     let shop = &basic("shop");
     let _stream = live_stream(addr, shop).await;
     let from_elsewhere = async |request| {
@@ -125,11 +128,11 @@ async fn sessions_and_streams_end_with_the_login_or_the_permission() {
     let (_broker, root, addr) = start().await;
     assert_eq!(
         allow(&root, "shop", "Cluster:*", r#"["Get"]"#).await.code,
-        0
+        response::SUCCESS
     );
     let update = async |body: &str| {
         let updated = root.ask_with(request::AUTH_UPDATE_USER, &[("username", "shop")], body);
-        assert_eq!(updated.await.code, 0);
+        assert_eq!(updated.await.code, response::SUCCESS);
     };
     for (change, undo) in [
         (r#"{"password":"new"}"#, r#"{"password":"shoppass"}"#),
@@ -155,7 +158,7 @@ async fn sessions_and_streams_end_with_the_login_or_the_permission() {
 
     let stream = live_stream(addr, &basic("shop")).await;
     let deleted = root.ask(request::AUTH_DELETE_ACL, &[("subject", "User:shop")]);
-    assert_eq!(deleted.await.code, 0);
+    assert_eq!(deleted.await.code, response::SUCCESS);
     stream.finish().await;
 }
 

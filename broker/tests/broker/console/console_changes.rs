@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use raftmq_broker::Config;
 use raftmq_remoting::clock::machine_ms;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use serde_json::{Value, json};
 
@@ -37,7 +37,7 @@ async fn refused(addr: SocketAddr, who: &str, what: &str, body: &Value) -> (u16,
 
 /// A consumer that tells about itself and processes messages.
 fn tells(cmd: &RemotingCommand) -> Option<RemotingCommand> {
-    let answer = RemotingCommand::response(0);
+    let answer = RemotingCommand::response(response::SUCCESS);
     match cmd.code {
         request::GET_CONSUMER_RUNNING_INFO => Some(answer.with_body(
             r#"{"jstack":"main","properties":{"threads":"20"},
@@ -190,7 +190,10 @@ async fn a_delayed_message_is_recalled() {
     let mut broker = TestBroker::start_with(with_recalls).await;
     let at = (machine_ms() + 3_600_000).to_string();
     let later = Send::to("T").properties(&[("UNIQ_KEY", "m1"), ("TIMER_DELIVER_MS", &at)]);
-    assert_eq!(broker.client.invoke(later.command()).await.code, 0);
+    assert_eq!(
+        broker.client.invoke(later.command()).await.code,
+        response::SUCCESS
+    );
     broker.send("T", "now").await;
     let service = broker.service();
     let timers = async || get(service, "/pending/timers").await["items"].clone();
@@ -268,7 +271,7 @@ async fn dead_letter(broker: &TestBroker, body: &str) {
     ];
     eventually("the consumer gives it up", || async {
         let back = broker.client.ask(request::CONSUMER_SEND_MSG_BACK, &fields);
-        back.await.code == 0
+        back.await.code == response::SUCCESS
     })
     .await;
 }
@@ -381,7 +384,7 @@ async fn a_user_without_rights_changes_nothing() {
     let root = crate::access::root(&broker.addr()).await;
     crate::access::user(&root, "alice").await;
     let sent = root.invoke(Send::to("T").body("one").command()).await;
-    assert_eq!(sent.code, 0);
+    assert_eq!(sent.code, response::SUCCESS);
     let addr = console(broker.service());
     let found = ask(addr, "GET /messages?topic=T", ROOT, &Value::Null).await;
     let position = found.json["items"][0]["position"].as_str().unwrap();

@@ -1,6 +1,6 @@
 //! The console when a part of an answer is missing, or only clients know it.
 
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use serde_json::json;
 
@@ -14,10 +14,10 @@ async fn consumers_say_which_queues_they_have() {
         let body = r#"{"mqTable":{{"brokerName":"broker-a","queueId":2,"topic":"T"}:{"droped":false},
             {"brokerName":"broker-a","queueId":3,"topic":"T"}:{"droped":true}}}"#;
         let is_asked = cmd.code == request::GET_CONSUMER_RUNNING_INFO;
-        is_asked.then(|| RemotingCommand::response(0).with_body(body))
+        is_asked.then(|| RemotingCommand::response(response::SUCCESS).with_body(body))
     }
     fn refusing(_: &RemotingCommand) -> Option<RemotingCommand> {
-        Some(RemotingCommand::response(1))
+        Some(RemotingCommand::response(response::SYSTEM_ERROR))
     }
     let mut broker = TestBroker::start_with(with_console).await;
     let _first = Answering::start(&broker.addr(), "c1", NEW, with_queues).await;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raftmq_broker::{Config, Service};
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::tls::crypto;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -119,7 +119,7 @@ pub async fn commit(broker: &TestBroker, group: &str, topic: &str, offset: &str)
         ("commitOffset", offset),
     ];
     let done = broker.client.ask(request::UPDATE_CONSUMER_OFFSET, &fields);
-    assert_eq!(done.await.code, 0);
+    assert_eq!(done.await.code, response::SUCCESS);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -198,10 +198,13 @@ async fn messages_are_found_by_time_id_and_key() {
         ];
         // The producer's clock is years ahead. The life of its messages still begins with their birth.
         let sent = Send::to("Orders")
-            .with("g", "4000000000000")
+            .born(4_000_000_000_000)
             .body(format!("body {n}"))
             .properties(&properties);
-        assert_eq!(broker.client.invoke(sent.command()).await.code, 0);
+        assert_eq!(
+            broker.client.invoke(sent.command()).await.code,
+            response::SUCCESS
+        );
     }
     let service = broker.service();
     let starts = |found: &Value| -> Vec<String> {
@@ -437,7 +440,7 @@ async fn without_a_leader_nothing_is_shown_as_zero() {
     let sent = client
         .invoke(Send::to("Orders").body("one").command())
         .await;
-    assert_eq!(sent.code, 0);
+    assert_eq!(sent.code, response::SUCCESS);
     let follower = (leader + 1) % 3;
     eventually("any replica answers for the set", || async {
         let topics = get(cluster.service(follower), "/topics?q=Orders").await;
@@ -503,7 +506,7 @@ async fn users_log_in_and_may_do_what_their_policies_say() {
         crate::access::allow(&root, "alice", "Topic:Orders", r#"["Get"]"#)
             .await
             .code,
-        0
+        response::SUCCESS
     );
     let addr = console(broker.service());
     let nobody = ask(addr, "GET /topics", "", &Value::Null).await;
@@ -584,7 +587,7 @@ async fn dead_letters_go_back_to_their_group_alone() {
     ];
     eventually("the consumer gives it up", || async {
         let back = broker.client.ask(request::CONSUMER_SEND_MSG_BACK, &fields);
-        back.await.code == 0
+        back.await.code == response::SUCCESS
     })
     .await;
     let service = broker.service();

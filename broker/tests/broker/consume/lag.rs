@@ -3,7 +3,7 @@
 use raftmq_broker::Config;
 use raftmq_broker::config::MetricsExporter;
 use raftmq_remoting::body::{ConsumeStats, ConsumeStatsList, KVTable};
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::json;
 use serde::de::DeserializeOwned;
 
@@ -20,7 +20,7 @@ fn with_all_views(config: &mut Config) {
 
 async fn fetch<T: DeserializeOwned>(broker: &TestBroker, code: i32, fields: &[(&str, &str)]) -> T {
     let response = broker.client.ask(code, fields).await;
-    assert_eq!(response.code, 0, "{}", remark(&response));
+    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
     json::from_slice(&response.body.to_bytes()).unwrap()
 }
 
@@ -77,7 +77,7 @@ async fn a_slow_message_and_its_retry_count_once() {
 
     let code = request::CHANGE_MESSAGE_INVISIBLETIME;
     let change = popped[0].request(code, &[("invisibleTime", "1")]);
-    assert_eq!(broker.client.invoke(change).await.code, 0);
+    assert_eq!(broker.client.invoke(change).await.code, response::SUCCESS);
     broker.bodies("%RETRY%G_T", 0, 1).await;
     let expected = [("%RETRY%G_T".to_owned(), 1, 0), ("T".to_owned(), 1, 0)];
     assert_eq!(rows(&broker, &[]).await, expected);
@@ -88,8 +88,8 @@ async fn a_slow_message_and_its_retry_count_once() {
 async fn messages_in_a_queue_that_consumers_no_longer_see_are_lag() {
     let broker = TestBroker::start_with(with_all_views).await;
     grpc_client::group(&broker.client).await;
-    let send = Send::to("T").with("e", "3").command();
-    assert_eq!(broker.client.invoke(send).await.code, 0);
+    let send = Send::to("T").queue(3).command();
+    assert_eq!(broker.client.invoke(send).await.code, response::SUCCESS);
     for queue in ["0", "3"] {
         let fields = [
             ("consumerGroup", "G"),
@@ -98,11 +98,11 @@ async fn messages_in_a_queue_that_consumers_no_longer_see_are_lag() {
             ("commitOffset", "0"),
         ];
         let commit = broker.client.ask(request::UPDATE_CONSUMER_OFFSET, &fields);
-        assert_eq!(commit.await.code, 0);
+        assert_eq!(commit.await.code, response::SUCCESS);
     }
     let fields = creation("T", &[("readQueueNums", "2"), ("writeQueueNums", "4")]);
     let update = broker.client.ask(request::UPDATE_AND_CREATE_TOPIC, &fields);
-    assert_eq!(update.await.code, 0);
+    assert_eq!(update.await.code, response::SUCCESS);
     assert_eq!(rows(&broker, &[]).await, [("T".to_owned(), 1, 0)]);
     assert_lag_everywhere(&broker, 1).await;
 
@@ -146,7 +146,7 @@ async fn the_runtime_info_counts_the_messages_of_each_delay_level() {
         ("TIMER_DELAY_SEC", "600"),
     ] {
         let send = Send::to("T").properties(&[delay]).command();
-        assert_eq!(broker.client.invoke(send).await.code, 0);
+        assert_eq!(broker.client.invoke(send).await.code, response::SUCCESS);
     }
     broker.bodies("T", 0, 1).await;
     let info: KVTable = fetch(&broker, request::GET_BROKER_RUNTIME_INFO, &[]).await;

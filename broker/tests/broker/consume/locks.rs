@@ -1,5 +1,5 @@
 use raftmq_remoting::body::LockBatchResponseBody;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::json;
 
 use crate::harness::{TestBroker, remark};
@@ -24,7 +24,7 @@ async fn a_queue_has_one_owner() {
             .client
             .ask_with(request::LOCK_BATCH_MQ, &[], body(client, queues))
             .await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
         let body: LockBatchResponseBody = json::from_slice(&answer.body.to_bytes()).unwrap();
         body.lock_ok_mq_set
             .iter()
@@ -40,7 +40,7 @@ async fn a_queue_has_one_owner() {
             .ask_with(request::UNLOCK_BATCH_MQ, &[], body("c1", &[0]))
             .await
             .code,
-        0
+        response::SUCCESS
     );
     assert_eq!(lock("c2", &[0, 1]).await, [0]);
 }
@@ -55,7 +55,7 @@ async fn bad_lock_requests_are_refused() {
                 .ask_with(request::LOCK_BATCH_MQ, &[], bad)
                 .await
                 .code,
-            1,
+            response::SYSTEM_ERROR,
             "{bad:?}"
         );
     }
@@ -65,7 +65,7 @@ async fn bad_lock_requests_are_refused() {
             .ask_with(request::UNLOCK_BATCH_MQ, &[], "zz")
             .await
             .code,
-        1
+        response::SYSTEM_ERROR
     );
 }
 
@@ -75,15 +75,18 @@ async fn what_an_orderly_group_gives_up_is_a_dead_letter() {
     let broker = TestBroker::start().await;
     broker.send("T", "x").await;
     let back = crate::harness::Send::to("%RETRY%G")
-        .with("j", "1")
+        .reconsume_times(1)
         .properties(&[("DELAY", "4")]);
-    assert_eq!(broker.client.invoke(back.command()).await.code, 0);
+    assert_eq!(
+        broker.client.invoke(back.command()).await.code,
+        response::SUCCESS
+    );
     let answer = broker
         .client
         .ask_with(request::LOCK_BATCH_MQ, &[], body("c1", &[0]));
-    assert_eq!(answer.await.code, 0);
+    assert_eq!(answer.await.code, response::SUCCESS);
     let answer = broker.client.invoke(back.body("given up").command()).await;
-    assert_eq!(answer.code, 0);
+    assert_eq!(answer.code, response::SUCCESS);
     assert_eq!(broker.bodies("%DLQ%G", 0, 1).await, ["given up"]);
 }
 
@@ -95,7 +98,7 @@ async fn a_stranger_takes_no_lock_away() {
     let ask = async |code: i32, client: &str, queues: &[i32]| {
         let answer = broker.client.ask_with(code, &[], body(client, queues));
         let answer = answer.await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
         answer
     };
     let lock = async |client: &str, queues: &[i32]| {

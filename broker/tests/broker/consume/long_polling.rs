@@ -1,5 +1,6 @@
 use std::time::{Duration, Instant};
 
+use raftmq_remoting::codes::response;
 use raftmq_remoting::header::PullMessageResponseHeader;
 
 use crate::harness::{
@@ -33,7 +34,7 @@ async fn a_message_wakes_a_held_pull() {
         broker.send("T", "next").await;
         let sent = Instant::now();
         let (answer, at) = pull.await.unwrap();
-        assert_eq!(answer.code, 0);
+        assert_eq!(answer.code, response::SUCCESS);
         assert_eq!(records(&answer)[0].body, "next");
         at.saturating_duration_since(sent)
     })
@@ -51,7 +52,7 @@ async fn a_held_pull_times_out_with_not_found() {
             .invoke(Pull::of("T").offset(1).held(700).command())
             .await;
         let took = start.elapsed();
-        assert_eq!(answer.code, 19);
+        assert_eq!(answer.code, response::PULL_NOT_FOUND);
         assert_eq!(
             header::<PullMessageResponseHeader>(&answer).next_begin_offset,
             1
@@ -66,14 +67,10 @@ async fn a_held_pull_times_out_with_not_found() {
 async fn an_empty_queue_is_waited_for() {
     let broker = TestBroker::start().await;
     broker.send("T", "elsewhere").await;
-    let pull = held(
-        &broker,
-        Pull::of("T").with("queueId", "2").held(LONG_HOLD_MS),
-    )
-    .await;
+    let pull = held(&broker, Pull::of("T").queue(2).held(LONG_HOLD_MS)).await;
     broker
         .client
-        .invoke(Send::to("T").with("e", "2").body("here").command())
+        .invoke(Send::to("T").queue(2).body("here").command())
         .await;
     let (answer, _) = pull.await.unwrap();
     assert_eq!(records(&answer)[0].body, "here");
@@ -128,7 +125,11 @@ async fn unwanted_messages_move_a_held_pull_on() {
         .invoke(Send::to("T").properties(&[("TAGS", "No")]).command())
         .await;
     let (answer, _) = pull.await.unwrap();
-    assert_eq!(answer.code, 20, "looked at again every 5 s");
+    assert_eq!(
+        answer.code,
+        response::PULL_RETRY_IMMEDIATELY,
+        "looked at again every 5 s"
+    );
     assert_eq!(
         header::<PullMessageResponseHeader>(&answer).next_begin_offset,
         2
@@ -147,5 +148,5 @@ async fn without_long_polling_the_wait_is_short() {
         .client
         .invoke(Pull::of("T").offset(1).held(LONG_HOLD_MS).command())
         .await;
-    assert_eq!(answer.code, 19);
+    assert_eq!(answer.code, response::PULL_NOT_FOUND);
 }

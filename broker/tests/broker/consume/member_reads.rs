@@ -50,7 +50,10 @@ async fn with_short_master() -> (Pair, Client) {
     let master = pair.client(MASTER);
     grpc_client::group(&master).await;
     let tagged = Send::to("T").properties(&[("TAGS", "first")]);
-    assert_eq!(master.invoke(tagged.command()).await.code, 0);
+    assert_eq!(
+        master.invoke(tagged.command()).await.code,
+        response::SUCCESS
+    );
     fill(&master).await;
     applied(&pair, SLAVE, "T", COUNT + 1).await;
     assert!(shorten(&pair, MASTER, 3).await > 2);
@@ -61,14 +64,21 @@ async fn with_short_master() -> (Pair, Client) {
 async fn consume(client: &Client, tags: &str, end: i64) -> Vec<i64> {
     let (mut offsets, mut next) = (Vec::new(), 0);
     for _ in 0..200 {
-        let pull = Pull::of("T").with("consumerGroup", "G").offset(next);
+        let pull = Pull::of("T").group("G").offset(next);
         let pull = pull.with("subscription", tags).with("maxMsgNums", "5");
         let pull = pull
             .with("sysFlag", "7")
             .with("suspendTimeoutMillis", "100");
         let pull = pull.with("commitOffset", &next.to_string());
         let response = client.invoke(pull.command()).await;
-        assert!(matches!(response.code, 0 | 20), "{}", remark(&response));
+        assert!(
+            matches!(
+                response.code,
+                response::SUCCESS | response::PULL_RETRY_IMMEDIATELY
+            ),
+            "{}",
+            remark(&response)
+        );
         offsets.extend(records(&response).iter().map(|one| one.queue_offset));
         next = next_offset(&response);
         if next == end {
@@ -176,7 +186,7 @@ async fn only_permitted_users_get_them() {
     let root = root(&addr).await;
     user(&root, "bob").await;
     let other_topic = allow(&root, "bob", "Topic:Other", r#"["Sub"]"#).await;
-    assert_eq!(other_topic.code, 0);
+    assert_eq!(other_topic.code, response::SUCCESS);
     fill(&root).await;
     applied(&pair, SLAVE, "T", COUNT).await;
     shorten(&pair, MASTER, 2).await;

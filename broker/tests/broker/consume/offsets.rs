@@ -1,4 +1,4 @@
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 
 use crate::harness::{Send, TestBroker, command, eventually, remark};
 
@@ -31,28 +31,31 @@ async fn a_new_group_is_told_where_it_may_begin() {
     let answer = query(&key("New", "T", "0")).await;
     assert_eq!(
         (answer.code, answer.ext.get("offset")),
-        (0, Some("0")),
+        (response::SUCCESS, Some("0")),
         "the queue's first message is in memory"
     );
     let mut strict = key("New", "T", "0");
     strict.push(("setZeroIfNotFound", "false"));
-    assert_eq!(query(&strict).await.code, 22);
+    assert_eq!(query(&strict).await.code, response::QUERY_NOT_FOUND);
     assert_eq!(
         query(&key("New", "T", "3")).await.code,
-        22,
+        response::QUERY_NOT_FOUND,
         "an empty queue"
     );
     assert_eq!(
         query(&key("New", "T", "77")).await.code,
-        22,
+        response::QUERY_NOT_FOUND,
         "no such queue"
     );
     assert_eq!(
         query(&key("New", "Nope", "0")).await.code,
-        22,
+        response::QUERY_NOT_FOUND,
         "no such topic"
     );
-    assert_eq!(query(&[("consumerGroup", "New")]).await.code, 1);
+    assert_eq!(
+        query(&[("consumerGroup", "New")]).await.code,
+        response::SYSTEM_ERROR
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -67,7 +70,7 @@ async fn a_commit_somebody_waits_for_is_read_at_once() {
             .await
     };
     for offset in ["1", "3", "2"] {
-        assert_eq!(commit("0", offset).await.code, 0);
+        assert_eq!(commit("0", offset).await.code, response::SUCCESS);
         let answer = broker
             .client
             .ask(request::QUERY_CONSUMER_OFFSET, &key("G", "T", "0"))
@@ -97,7 +100,10 @@ async fn oneway_commits_arrive_in_order() {
     .await;
     // A waited-for commit comes after the oneway before it.
     broker.client.oneway(commit("1")).await;
-    assert_eq!(broker.client.invoke(commit("2")).await.code, 0);
+    assert_eq!(
+        broker.client.invoke(commit("2")).await.code,
+        response::SUCCESS
+    );
     tokio::time::sleep(std::time::Duration::from_millis(300)).await;
     let answer = broker
         .client
@@ -117,7 +123,10 @@ async fn bad_commits_are_refused_with_rocketmqs_codes() {
         .await;
     assert_eq!(
         (answer.code, remark(&answer)),
-        (26, "Group Nobody not exist!")
+        (
+            response::SUBSCRIPTION_GROUP_NOT_EXIST,
+            "Group Nobody not exist!"
+        )
     );
     let mut ext = key("G", "Nope", "0");
     ext.push(("commitOffset", "1"));
@@ -127,7 +136,7 @@ async fn bad_commits_are_refused_with_rocketmqs_codes() {
         .await;
     assert_eq!(
         (answer.code, remark(&answer)),
-        (17, "Topic Nope not exist!")
+        (response::TOPIC_NOT_EXIST, "Topic Nope not exist!")
     );
     let answer = broker
         .client
@@ -135,7 +144,7 @@ async fn bad_commits_are_refused_with_rocketmqs_codes() {
         .await;
     assert_eq!(
         (answer.code, remark(&answer)),
-        (29, "Offset is null, topic is T")
+        (response::INVALID_PARAMETER, "Offset is null, topic is T")
     );
     let mut ext = key("G", "T", "-1");
     ext.push(("commitOffset", "1"));
@@ -145,7 +154,7 @@ async fn bad_commits_are_refused_with_rocketmqs_codes() {
             .ask(request::UPDATE_CONSUMER_OFFSET, &ext)
             .await
             .code,
-        29
+        response::INVALID_PARAMETER
     );
 }
 
@@ -157,7 +166,7 @@ async fn bounds_of_queues() {
             .client
             .ask(code, &[("topic", topic), ("queueId", queue)])
             .await;
-        assert_eq!(answer.code, 0);
+        assert_eq!(answer.code, response::SUCCESS);
         answer.ext.get("offset").unwrap().parse::<i64>().unwrap()
     };
     assert_eq!(offset(request::GET_MAX_OFFSET, "T", "0").await, 3);
@@ -187,7 +196,7 @@ async fn offsets_by_time() {
     broker.send("T", "a").await;
     tokio::time::sleep(std::time::Duration::from_millis(30)).await;
     let answer = broker.client.invoke(Send::to("T").command()).await;
-    assert_eq!(answer.code, 0);
+    assert_eq!(answer.code, response::SUCCESS);
     let bytes = broker.pull("T", 1).await.body.to_bytes();
     let second = raftmq_remoting::message::StoredRecord::parse(&bytes)
         .unwrap()
@@ -204,7 +213,7 @@ async fn offsets_by_time() {
             .client
             .ask(request::SEARCH_OFFSET_BY_TIMESTAMP, &ext)
             .await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
         answer.ext.get("offset").unwrap().parse::<i64>().unwrap()
     };
     assert_eq!(search("T", 0, "lower").await, 0);
@@ -219,6 +228,6 @@ async fn offsets_by_time() {
             .ask(request::SEARCH_OFFSET_BY_TIMESTAMP, &mistyped)
             .await
             .code,
-        1
+        response::SYSTEM_ERROR
     );
 }

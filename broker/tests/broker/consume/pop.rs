@@ -157,9 +157,9 @@ async fn waiting_pop(broker: &TestBroker, own: &[(&str, &str)]) -> JoinHandle<Re
 async fn send(client: &Client, bodies: impl IntoIterator<Item = &str>) {
     for (n, body) in bodies.into_iter().enumerate() {
         let queue = (n % 4).to_string();
-        let send = Send::to("T").with("e", &queue).body(body);
+        let send = Send::to("T").queue(queue).body(body);
         let answer = client.invoke(send.command()).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     }
 }
 
@@ -362,7 +362,10 @@ async fn waiting_pops_leave_room_for_messages() {
     );
     for _ in 0..10 {
         let large = Send::to("OTHER").body(vec![b'x'; 100_000]);
-        assert_eq!(broker.client.invoke(large.command()).await.code, 0);
+        assert_eq!(
+            broker.client.invoke(large.command()).await.code,
+            response::SUCCESS
+        );
     }
     clients.iter().for_each(Client::close);
     eventually("their places are free", async || {
@@ -407,7 +410,7 @@ async fn order_of_priorities(settings: fn(&mut raftmq_broker::config::Config)) -
         let properties = [("_SYS_MSG_PRIORITY_", priority), other];
         let send = Send::to("T").properties(&properties).body(priority);
         let answer = client.invoke(send.command()).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     };
     for priority in ["2", "9"] {
         send(priority, ("TAGS", "a")).await;

@@ -91,8 +91,8 @@ async fn grpc_calls_count_before_their_pop_is_committed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn ordered_pops_and_the_first_pop_of_a_group_wait_for_their_commit() {
     let mut set = HeldSet::start(early, 2).await;
-    let other = Send::to("U").with("e", "0").command();
-    assert_eq!(set.client.invoke(other).await.code, 0);
+    let other = Send::to("U").queue(0).command();
+    assert_eq!(set.client.invoke(other).await.code, response::SUCCESS);
     set.hold_commits().await;
     let ordered = set.ask(pop_one(&[("order", "true")]));
     let first = set.ask(pop_one(&[("topic", "U")]));
@@ -142,8 +142,11 @@ async fn a_sparse_filter_delivers_each_message_once() {
         0 => item(n.to_string().as_bytes(), b"TAGS\x01wanted\x02"),
         _ => item(b"other", b""),
     };
-    let send = batch("T", (1..2000).flat_map(message).collect()).with("e", "0");
-    assert_eq!(set.client.invoke(send.command()).await.code, 0);
+    let send = batch("T", (1..2000).flat_map(message).collect()).queue(0);
+    assert_eq!(
+        set.client.invoke(send.command()).await.code,
+        response::SUCCESS
+    );
     let is_done = async || set.applied() == (Some(2000), 2) && account.len() <= 2;
     eventually("the group has passed all messages", is_done).await;
     assert_eq!(account.len(), 2, "two consumers have got nothing");

@@ -29,9 +29,9 @@ impl HeldSet {
         let leader = cluster.wait_for_leader().await;
         let client = cluster.client(leader);
         for n in 0..messages {
-            let send = Send::to("T").with("e", "0").body(n.to_string());
+            let send = Send::to("T").queue(0).body(n.to_string());
             let answer = client.invoke(send.command()).await;
-            assert_eq!(answer.code, 0, "{}", remark(&answer));
+            assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
             if n == 0 {
                 // This pop gives the group its first offset in every queue.
                 got(&client.invoke(pop(&[])).await)[0].ack(&client).await;

@@ -1,6 +1,6 @@
 use std::time::{Duration, Instant};
 
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::PullMessageResponseHeader;
 
 use crate::harness::{Pull, Send, TestBroker, fast_at_least_once, header, records, remark};
@@ -26,33 +26,69 @@ async fn every_status_has_its_code() {
         broker.send("T", body).await;
     }
     let of = |offset: i64| Pull::of("T").offset(offset);
-    assert_eq!(status(&broker, of(0)).await, (0, "FOUND".into(), 3, (0, 3)));
-    assert_eq!(status(&broker, of(2)).await, (0, "FOUND".into(), 3, (0, 3)));
+    assert_eq!(
+        status(&broker, of(0)).await,
+        (response::SUCCESS, "FOUND".into(), 3, (0, 3))
+    );
+    assert_eq!(
+        status(&broker, of(2)).await,
+        (response::SUCCESS, "FOUND".into(), 3, (0, 3))
+    );
     assert_eq!(
         status(&broker, of(3)).await,
-        (19, "OFFSET_OVERFLOW_ONE".into(), 3, (0, 3))
+        (
+            response::PULL_NOT_FOUND,
+            "OFFSET_OVERFLOW_ONE".into(),
+            3,
+            (0, 3)
+        )
     );
     assert_eq!(
         status(&broker, of(1000)).await,
-        (21, "OFFSET_OVERFLOW_BADLY".into(), 3, (0, 3))
+        (
+            response::PULL_OFFSET_MOVED,
+            "OFFSET_OVERFLOW_BADLY".into(),
+            3,
+            (0, 3)
+        )
     );
     assert_eq!(
         status(&broker, of(-5)).await,
-        (21, "OFFSET_TOO_SMALL".into(), 0, (0, 3))
+        (
+            response::PULL_OFFSET_MOVED,
+            "OFFSET_TOO_SMALL".into(),
+            0,
+            (0, 3)
+        )
     );
-    let empty = |offset: i64| of(offset).with("queueId", "3");
+    let empty = |offset: i64| of(offset).queue(3);
     assert_eq!(
         status(&broker, empty(0)).await,
-        (19, "NO_MESSAGE_IN_QUEUE".into(), 0, (0, 0))
+        (
+            response::PULL_NOT_FOUND,
+            "NO_MESSAGE_IN_QUEUE".into(),
+            0,
+            (0, 0)
+        )
     );
     assert_eq!(
         status(&broker, empty(5)).await,
-        (21, "NO_MESSAGE_IN_QUEUE".into(), 0, (0, 0))
+        (
+            response::PULL_OFFSET_MOVED,
+            "NO_MESSAGE_IN_QUEUE".into(),
+            0,
+            (0, 0)
+        )
     );
     let other = of(1).with("subscription", "TagX");
     assert_eq!(
         status(&broker, other).await,
-        (20, "NO_MATCHED_MESSAGE".into(), 3, (0, 3))
+        (
+            response::PULL_RETRY_IMMEDIATELY,
+            "NO_MATCHED_MESSAGE".into(),
+            3,
+            (0, 3)
+        )
     );
     let lite = of(0).code(request::LITE_PULL_MESSAGE);
     assert_eq!(status(&broker, lite).await.0, 0);
@@ -62,67 +98,18 @@ async fn every_status_has_its_code() {
 async fn bad_pulls_are_refused_with_rocketmqs_codes() {
     let broker = TestBroker::start().await;
     broker.send("T", "a").await;
+    #[rustfmt::skip]
     let cases: Vec<(&str, Pull, i32, &str)> = vec![
-        (
-            "group missing",
-            Pull::of("T").without("consumerGroup"),
-            1,
-            "consumerGroup",
-        ),
-        (
-            "offset mistyped",
-            Pull::of("T").with("queueOffset", "x"),
-            1,
-            "queueOffset",
-        ),
-        (
-            "no such topic",
-            Pull::of("Nope"),
-            17,
-            "topic[Nope] not exist",
-        ),
-        (
-            "queue too high",
-            Pull::of("T").with("queueId", "50"),
-            29,
-            "queueId[50] is illegal",
-        ),
-        (
-            "queue negative",
-            Pull::of("T").with("queueId", "-1"),
-            29,
-            "queueId[-1] is illegal",
-        ),
-        (
-            "illegal group",
-            Pull::of("T").with("consumerGroup", "a b"),
-            26,
-            "subscription group [a b] does not exist",
-        ),
-        (
-            "nobody online",
-            Pull::of("T").with("sysFlag", "0"),
-            24,
-            "group info not exist",
-        ),
-        (
-            "bad subscription",
-            Pull::of("T").with("subscription", "||"),
-            23,
-            "parse the consumer's subscription failed",
-        ),
-        (
-            "sql",
-            Pull::of("T").with("expressionType", "SQL92"),
-            1,
-            "filter message by SQL92",
-        ),
-        (
-            "unknown filter",
-            Pull::of("T").with("expressionType", "FOO"),
-            1,
-            "filter message by FOO",
-        ),
+        ("group missing", Pull::of("T").without("consumerGroup"), response::SYSTEM_ERROR, "consumerGroup"),
+        ("offset mistyped", Pull::of("T").with("queueOffset", "x"), response::SYSTEM_ERROR, "queueOffset"),
+        ("no such topic", Pull::of("Nope"), response::TOPIC_NOT_EXIST, "topic[Nope] not exist"),
+        ("queue too high", Pull::of("T").queue(50), response::INVALID_PARAMETER, "queueId[50] is illegal"),
+        ("queue negative", Pull::of("T").queue(-1), response::INVALID_PARAMETER, "queueId[-1] is illegal"),
+        ("illegal group", Pull::of("T").group("a b"), response::SUBSCRIPTION_GROUP_NOT_EXIST, "subscription group [a b] does not exist"),
+        ("nobody online", Pull::of("T").with("sysFlag", "0"), response::SUBSCRIPTION_NOT_EXIST, "group info not exist"),
+        ("bad subscription", Pull::of("T").with("subscription", "||"), response::SUBSCRIPTION_PARSE_FAILED, "parse the consumer's subscription failed"),
+        ("sql", Pull::of("T").with("expressionType", "SQL92"), response::SYSTEM_ERROR, "filter message by SQL92"),
+        ("unknown filter", Pull::of("T").with("expressionType", "FOO"), response::SYSTEM_ERROR, "filter message by FOO"),
     ];
     for (name, pull, code, part) in cases {
         let answer = broker.client.invoke(pull.command()).await;
@@ -229,9 +216,12 @@ async fn a_pull_commits_the_offset_it_carries() {
         let pull = Pull::of("T")
             .offset(1)
             .with("sysFlag", "5")
-            .with("consumerGroup", &group)
+            .group(&group)
             .with("commitOffset", "1");
-        assert_eq!(broker.client.invoke(pull.command()).await.code, 0);
+        assert_eq!(
+            broker.client.invoke(pull.command()).await.code,
+            response::SUCCESS
+        );
         let query = [
             ("consumerGroup", group.as_str()),
             ("topic", "T"),
@@ -266,7 +256,10 @@ async fn consumption_can_be_switched_off() {
     let answer = broker.pull("T", 0).await;
     assert_eq!(
         (answer.code, remark(&answer)),
-        (16, "subscription group no permission, CG")
+        (
+            response::NO_PERMISSION,
+            "subscription group no permission, CG"
+        )
     );
 }
 
@@ -277,7 +270,7 @@ async fn who_is_far_behind_reads_from_a_follower() {
     let client = cluster.client(leader);
     for body in ["a", "b", "c"] {
         let send = Send::to("T").body(body).command();
-        assert_eq!(client.invoke(send).await.code, 0);
+        assert_eq!(client.invoke(send).await.code, response::SUCCESS);
     }
     let pull = async |n: usize, offset: i64| {
         let pull = Pull::of("T").offset(offset).command();

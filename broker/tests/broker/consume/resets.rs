@@ -1,7 +1,7 @@
 //! Resets of consumer offsets.
 
 use raftmq_remoting::body::{MessageQueue, ResetOffsetBody};
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::{LanguageCode, RemotingCommand};
 use raftmq_remoting::header::PullMessageResponseHeader;
 use raftmq_remoting::json;
@@ -25,7 +25,7 @@ fn reset<'a>(time: &'a str, more: &[(&'a str, &'a str)]) -> RemotingCommand {
 }
 
 fn table(answer: &RemotingCommand) -> Vec<(i32, i64)> {
-    assert_eq!(answer.code, 0, "{}", remark(answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(answer));
     let body: ResetOffsetBody = json::from_slice(&answer.body.to_bytes()).unwrap();
     let of = |(queue, offset): (&MessageQueue, &i64)| {
         assert_eq!(
@@ -56,7 +56,10 @@ fn commit(offset: &str) -> RemotingCommand {
 async fn filled(client: &Client, broker: &TestBroker) {
     let group = r#"{"groupName":"G"}"#;
     let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-    assert_eq!(client.ask_with(code, &[], group).await.code, 0);
+    assert_eq!(
+        client.ask_with(code, &[], group).await.code,
+        response::SUCCESS
+    );
     for body in ["a", "b", "c", "d"] {
         broker.send("T", body).await;
     }
@@ -93,8 +96,8 @@ async fn a_consumer_goes_on_at_the_new_offset() {
     let broker = TestBroker::start().await;
     filled(&broker.client, &broker).await;
     let client = &broker.client;
-    assert_eq!(client.invoke(commit("4")).await.code, 0);
-    let pull = Pull::of("T").with("consumerGroup", "G").offset(4);
+    assert_eq!(client.invoke(commit("4")).await.code, response::SUCCESS);
+    let pull = Pull::of("T").group("G").offset(4);
     let waiting = {
         let client = broker.another_client();
         let pull = pull.held(LONG_HOLD_MS).command();
@@ -111,23 +114,29 @@ async fn a_consumer_goes_on_at_the_new_offset() {
             remark(answer).to_owned(),
         )
     };
-    let to_one = (21, 1, "OFFSET_RESET".to_owned());
+    let to_one = (response::PULL_OFFSET_MOVED, 1, "OFFSET_RESET".to_owned());
     assert_eq!(moved(&waiting.await.unwrap()), to_one, "at once");
 
     // Told once; what is committed from now on is the consumer's own.
-    let pull = || Pull::of("T").with("consumerGroup", "G").offset(1);
-    assert_eq!(client.invoke(pull().command()).await.code, 0);
-    assert_eq!(client.invoke(commit("2")).await.code, 0);
+    let pull = || Pull::of("T").group("G").offset(1);
+    assert_eq!(
+        client.invoke(pull().command()).await.code,
+        response::SUCCESS
+    );
+    assert_eq!(client.invoke(commit("2")).await.code, response::SUCCESS);
     assert_eq!(stored(client).await, Some("2".into()));
 
     // Until it has come, what it commits is older than the reset.
     assert_eq!(table(&client.invoke(one).await), [(0, 1)]);
     let answer = client.invoke(commit("4")).await;
-    let before = (0, "Offset has been previously reset");
+    let before = (response::SUCCESS, "Offset has been previously reset");
     assert_eq!((answer.code, remark(&answer)), before);
     client.oneway(commit("4")).await;
     let other_group = Pull::of("T").offset(4).command();
-    assert_eq!(client.invoke(other_group).await.code, 19);
+    assert_eq!(
+        client.invoke(other_group).await.code,
+        response::PULL_NOT_FOUND
+    );
     let rides_along = pull()
         .offset(4)
         .with("sysFlag", "5")
@@ -148,19 +157,43 @@ async fn bad_resets_are_refused() {
         (answer.code, remark(&answer).to_owned())
     };
     let topic = ask("0", &[("topic", "U")]).await;
-    assert_eq!(topic, (17, "Topic U does not exist".into()));
+    assert_eq!(
+        topic,
+        (response::TOPIC_NOT_EXIST, "Topic U does not exist".into())
+    );
     let group = ask("0", &[("group", "H")]).await;
-    assert_eq!(group, (26, "Group H does not exist".into()));
+    assert_eq!(
+        group,
+        (
+            response::SUBSCRIPTION_GROUP_NOT_EXIST,
+            "Group H does not exist".into()
+        )
+    );
     let beyond = ask("0", &[("queueId", "0"), ("offset", "6")]).await;
     let range = "Target offset 6 not in consume queue range [0-4]";
     assert_eq!(beyond, (1, range.into()));
-    assert_eq!(ask("0", &[("queueId", "0"), ("offset", "-2")]).await.0, 1);
-    assert_eq!(ask("0", &[("queueId", "4"), ("offset", "0")]).await.0, 1);
-    assert_eq!(ask("0", &[("queueId", "2147483647")]).await.0, 1);
-    assert_eq!(ask("soon", &[]).await.0, 1);
-    assert_eq!(ask("0", &[("queueId", "x")]).await.0, 1);
+    assert_eq!(
+        ask("0", &[("queueId", "0"), ("offset", "-2")]).await.0,
+        response::SYSTEM_ERROR
+    );
+    assert_eq!(
+        ask("0", &[("queueId", "4"), ("offset", "0")]).await.0,
+        response::SYSTEM_ERROR
+    );
+    assert_eq!(
+        ask("0", &[("queueId", "2147483647")]).await.0,
+        response::SYSTEM_ERROR
+    );
+    assert_eq!(ask("soon", &[]).await.0, response::SYSTEM_ERROR);
+    assert_eq!(
+        ask("0", &[("queueId", "x")]).await.0,
+        response::SYSTEM_ERROR
+    );
     let bare = command(request::INVOKE_BROKER_TO_RESET_OFFSET, &[("topic", "T")]);
-    assert_eq!(broker.client.invoke(bare).await.code, 1);
+    assert_eq!(
+        broker.client.invoke(bare).await.code,
+        response::SYSTEM_ERROR
+    );
     assert_eq!(
         stored(&broker.client).await,
         Some("0".into()),
@@ -174,10 +207,13 @@ async fn consumers_reset_themselves_when_so_configured() {
     filled(&broker.client, &broker).await;
     let client = &broker.client;
     let unknown = client.invoke(reset("0", &[("topic", "U")])).await;
-    assert_eq!(unknown.code, 17);
+    assert_eq!(unknown.code, response::TOPIC_NOT_EXIST);
     let answer = client.invoke(reset("0", &[])).await;
     let new = "THe consumer group <G> not exist";
-    assert_eq!((answer.code, remark(&answer)), (1, new));
+    assert_eq!(
+        (answer.code, remark(&answer)),
+        (response::SYSTEM_ERROR, new)
+    );
     for queue in ["0", "1", "2", "3"] {
         let offset = if queue == "0" { "2" } else { "0" };
         assert_eq!(
@@ -185,12 +221,15 @@ async fn consumers_reset_themselves_when_so_configured() {
                 .invoke(commit(offset).with_ext("queueId", queue))
                 .await
                 .code,
-            0
+            response::SUCCESS
         );
     }
     let answer = client.invoke(reset("-1", &[])).await;
     let offline = "Consumer not online, so can not reset offset, Group: G Topic: T Timestamp: -1";
-    assert_eq!((answer.code, remark(&answer)), (206, offline));
+    assert_eq!(
+        (answer.code, remark(&answer)),
+        (response::CONSUMER_NOT_ONLINE, offline)
+    );
 
     let mut consumer = Answering::start(&broker.addr(), "c1", NEW, silent).await;
     let answer = client.invoke(reset("-1", &[])).await;
@@ -225,7 +264,7 @@ async fn consumers_reset_themselves_when_so_configured() {
 
     consumer.beat("c1", 27).await;
     let answer = client.invoke(reset("0", &[])).await;
-    assert_eq!(answer.code, 1);
+    assert_eq!(answer.code, response::SYSTEM_ERROR);
     assert!(remark(&answer).starts_with("the client does not support this feature"));
 }
 
@@ -237,12 +276,15 @@ async fn a_reset_is_passed_on_and_outlives_the_master() {
     let client = cluster.client(follower);
     let group = r#"{"groupName":"G"}"#;
     let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-    assert_eq!(client.ask_with(code, &[], group).await.code, 0);
+    assert_eq!(
+        client.ask_with(code, &[], group).await.code,
+        response::SUCCESS
+    );
     for body in ["a", "b"] {
         let send = crate::harness::Send::to("T").body(body).command();
-        assert_eq!(client.invoke(send).await.code, 0);
+        assert_eq!(client.invoke(send).await.code, response::SUCCESS);
     }
-    assert_eq!(client.invoke(commit("2")).await.code, 0);
+    assert_eq!(client.invoke(commit("2")).await.code, response::SUCCESS);
     let one = [("queueId", "0"), ("offset", "1")];
     assert_eq!(table(&client.invoke(reset("0", &one)).await), [(0, 1)]);
     cluster.stop_one(leader).await;
@@ -258,12 +300,15 @@ async fn a_failover_does_not_let_old_commits_undo_a_reset() {
     let client = cluster.client(first);
     let group = r#"{"groupName":"G"}"#;
     let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-    assert_eq!(client.ask_with(code, &[], group).await.code, 0);
+    assert_eq!(
+        client.ask_with(code, &[], group).await.code,
+        response::SUCCESS
+    );
     for body in ["a", "b", "c"] {
         let send = crate::harness::Send::to("T").body(body).command();
-        assert_eq!(client.invoke(send).await.code, 0);
+        assert_eq!(client.invoke(send).await.code, response::SUCCESS);
     }
-    assert_eq!(client.invoke(commit("3")).await.code, 0);
+    assert_eq!(client.invoke(commit("3")).await.code, response::SUCCESS);
     let one = [("queueId", "0"), ("offset", "1")];
     assert_eq!(table(&client.invoke(reset("0", &one)).await), [(0, 1)]);
     cluster.stop_one(first).await;
@@ -271,11 +316,11 @@ async fn a_failover_does_not_let_old_commits_undo_a_reset() {
     let next = cluster.wait_for_leader().await;
     let client = cluster.client(next);
     let old = client.invoke(commit("3")).await;
-    let before = (0, "Offset has been previously reset");
+    let before = (response::SUCCESS, "Offset has been previously reset");
     assert_eq!((old.code, remark(&old)), before);
     client.oneway(commit("3")).await;
     let pull = |offset: i64| {
-        let pull = Pull::of("T").with("consumerGroup", "G").offset(offset);
+        let pull = Pull::of("T").group("G").offset(offset);
         pull.with("sysFlag", "5").with("commitOffset", "3")
     };
     // A consumer that was told to read elsewhere is sent to the new offset, too.
@@ -283,12 +328,16 @@ async fn a_failover_does_not_let_old_commits_undo_a_reset() {
     let answer = cluster.client(follower).invoke(pull(3).command()).await;
     let found: PullMessageResponseHeader = header(&answer);
     let moved = (answer.code, found.next_begin_offset, remark(&answer));
-    assert_eq!(moved, (21, 1, "OFFSET_RESET"));
+    assert_eq!(moved, (response::PULL_OFFSET_MOVED, 1, "OFFSET_RESET"));
     assert_eq!(stored(&client).await, Some("1".into()));
 
-    let own = Pull::of("T").with("consumerGroup", "G").offset(1);
-    assert_eq!(client.invoke(own.command()).await.code, 0, "told once");
-    assert_eq!(client.invoke(commit("2")).await.code, 0);
+    let own = Pull::of("T").group("G").offset(1);
+    assert_eq!(
+        client.invoke(own.command()).await.code,
+        response::SUCCESS,
+        "told once"
+    );
+    assert_eq!(client.invoke(commit("2")).await.code, response::SUCCESS);
     assert_eq!(stored(&client).await, Some("2".into()));
     let state = cluster.service(next).set().state().clone();
     assert_eq!(state.reset_count(), 0);
@@ -318,17 +367,21 @@ async fn a_reset_of_what_is_deleted_is_forgotten() {
         ("commitOffset", "2"),
     ];
     let pull = Pull::of("T").command();
-    assert_eq!(client.invoke(pull).await.code, 0, "makes the group");
+    assert_eq!(
+        client.invoke(pull).await.code,
+        response::SUCCESS,
+        "makes the group"
+    );
     let answer = client.ask(request::UPDATE_CONSUMER_OFFSET, &two).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     let answer = client.ask(request::CLONE_GROUP_OFFSET, &copied).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     assert_eq!(stored(client).await, Some("2".into()));
     assert_eq!(state.reset_count(), 0);
 
     assert_eq!(table(&client.invoke(reset("0", &one)).await), [(0, 1)]);
     let topic = [("topic", "T")];
     let answer = client.ask(request::DELETE_TOPIC_IN_BROKER, &topic).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     assert_eq!(state.reset_count(), 0);
 }

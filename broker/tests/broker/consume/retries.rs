@@ -1,4 +1,4 @@
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::SendMessageResponseHeader;
 use raftmq_remoting::message::parse_offset_msg_id;
 
@@ -33,7 +33,7 @@ async fn a_message_given_back_comes_again() {
         .client
         .ask(request::CONSUMER_SEND_MSG_BACK, &back)
         .await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     assert_eq!(broker.bodies("%RETRY%G", 0, 1).await, ["again"]);
     let m = records(&broker.pull("%RETRY%G", 0).await).remove(0);
     assert_eq!(m.reconsume_times, 1);
@@ -58,7 +58,7 @@ async fn a_message_given_back_comes_again() {
             .ask(request::CONSUMER_SEND_MSG_BACK, &back)
             .await
             .code,
-        0
+        response::SUCCESS
     );
     assert_eq!(broker.bodies("%RETRY%G", 1, 1).await, ["again"]);
     let m = records(&broker.pull("%RETRY%G", 1).await).remove(0);
@@ -84,7 +84,7 @@ async fn tried_too_often_means_dead() {
             .ask(request::CONSUMER_SEND_MSG_BACK, &at_once)
             .await
             .code,
-        0
+        response::SUCCESS
     );
     assert_eq!(broker.bodies("%DLQ%G", 0, 1).await, ["poison"]);
     let limit = [
@@ -99,7 +99,7 @@ async fn tried_too_often_means_dead() {
             .ask(request::CONSUMER_SEND_MSG_BACK, &limit)
             .await
             .code,
-        0
+        response::SUCCESS
     );
     assert_eq!(broker.bodies("%DLQ%G", 1, 1).await, ["poison"]);
     let m = records(&broker.pull("%DLQ%G", 0).await).remove(0);
@@ -117,7 +117,7 @@ async fn what_is_not_there_cannot_be_given_back() {
             .client
             .ask(request::CONSUMER_SEND_MSG_BACK, &back)
             .await;
-        assert_eq!(answer.code, 1, "{offset}");
+        assert_eq!(answer.code, response::SYSTEM_ERROR, "{offset}");
         assert_eq!(
             remark(&answer),
             format!("look message by offset failed, {offset}")
@@ -129,7 +129,7 @@ async fn what_is_not_there_cannot_be_given_back() {
             .ask(request::CONSUMER_SEND_MSG_BACK, &[("offset", "0")])
             .await
             .code,
-        1
+        response::SYSTEM_ERROR
     );
     let illegal = [
         ("offset", position.as_str()),
@@ -142,7 +142,7 @@ async fn what_is_not_there_cannot_be_given_back() {
             .ask(request::CONSUMER_SEND_MSG_BACK, &illegal)
             .await
             .code,
-        26
+        response::SUBSCRIPTION_GROUP_NOT_EXIST
     );
 }
 
@@ -166,7 +166,7 @@ async fn a_group_without_retry_queues_gives_nothing_back() {
             .ask(request::CONSUMER_SEND_MSG_BACK, &back)
             .await
             .code,
-        0
+        response::SUCCESS
     );
     assert_ne!(
         broker
@@ -174,29 +174,36 @@ async fn a_group_without_retry_queues_gives_nothing_back() {
             .ask(request::GET_TOPIC_CONFIG, &[("topic", "%RETRY%G")])
             .await
             .code,
-        0
+        response::SUCCESS
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn retries_sent_by_the_client_itself() {
     let broker = TestBroker::start_with(quick).await;
-    let retry = |times: &str| Send::to("%RETRY%G").with("j", times).with("l", "3");
+    let retry = |times: &str| {
+        Send::to("%RETRY%G")
+            .reconsume_times(times)
+            .max_reconsume_times(3)
+    };
     let answer = broker
         .client
         .invoke(retry("3").body("third").command())
         .await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     assert_eq!(broker.bodies("%RETRY%G", 0, 1).await, ["third"]);
     let beyond = retry("4").properties(&[("DELAY", "3")]).body("fourth");
-    assert_eq!(broker.client.invoke(beyond.command()).await.code, 0);
+    assert_eq!(
+        broker.client.invoke(beyond.command()).await.code,
+        response::SUCCESS
+    );
     assert_eq!(broker.bodies("%DLQ%G", 0, 1).await, ["fourth"]);
     // Before V3_4_9 the group's own limit counts.
     let mut old: raftmq_remoting::RemotingCommand = retry("4").body("old").command();
     old.version = 100;
     let channel = broker.client.channel().await;
     let answer = channel.invoke(old, crate::harness::TIMEOUT).await.unwrap();
-    assert_eq!(answer.code, 0);
+    assert_eq!(answer.code, response::SUCCESS);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -217,7 +224,10 @@ async fn messages_are_found_by_their_id() {
         .await;
     assert_eq!(
         (answer.code, remark(&answer)),
-        (1, "can not find message by the offset, 99999999")
+        (
+            response::SYSTEM_ERROR,
+            "can not find message by the offset, 99999999"
+        )
     );
     assert_eq!(
         broker
@@ -225,10 +235,10 @@ async fn messages_are_found_by_their_id() {
             .invoke(command(request::VIEW_MESSAGE_BY_ID, &[]))
             .await
             .code,
-        1
+        response::SYSTEM_ERROR
     );
     eventually("served throughout", || async {
-        broker.send("T", "y").await.code == 0
+        broker.send("T", "y").await.code == response::SUCCESS
     })
     .await;
 }
@@ -246,7 +256,7 @@ async fn a_dead_letter_can_be_given_back() {
         ];
         let code = request::CONSUMER_SEND_MSG_BACK;
         let answer = broker.client.ask(code, &fields).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     };
     back(&position, "G", "-1", "16").await;
     broker.bodies("%DLQ%G", 0, 1).await;
@@ -274,7 +284,7 @@ async fn a_retry_topic_follows_its_groups_number_of_queues() {
     let group = |queues: i32| format!(r#"{{"groupName":"G","retryQueueNums":{queues}}}"#);
     let put = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
     let answer = broker.client.ask_with(put, &[], group(1)).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     let give_back = async |n: usize| {
         let (position, _) = sent_position(&broker, &format!("m{n}")).await;
         let back = [
@@ -284,7 +294,7 @@ async fn a_retry_topic_follows_its_groups_number_of_queues() {
         ];
         let code = request::CONSUMER_SEND_MSG_BACK;
         let answer = broker.client.ask(code, &back).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     };
     give_back(0).await;
     let queues = || {
@@ -293,7 +303,7 @@ async fn a_retry_topic_follows_its_groups_number_of_queues() {
     };
     assert_eq!(queues(), Some((1, 1)));
     let answer = broker.client.ask_with(put, &[], group(4)).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     assert_eq!(queues(), Some((4, 4)));
     for n in 1..20 {
         give_back(n).await;
@@ -303,7 +313,7 @@ async fn a_retry_topic_follows_its_groups_number_of_queues() {
         || async {
             let mut found = 0;
             for queue in 0..4 {
-                let pull = crate::harness::Pull::of("%RETRY%G").with("queueId", &queue.to_string());
+                let pull = crate::harness::Pull::of("%RETRY%G").queue(queue);
                 found += records(&broker.client.invoke(pull.command()).await).len();
             }
             found == 20
@@ -312,6 +322,6 @@ async fn a_retry_topic_follows_its_groups_number_of_queues() {
     .await;
     // With fewer, the others are still read.
     let answer = broker.client.ask_with(put, &[], group(2)).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     assert_eq!(queues(), Some((2, 4)));
 }

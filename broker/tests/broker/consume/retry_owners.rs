@@ -1,6 +1,6 @@
 //! Groups whose retry topics have one name.
 
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 
 use crate::access::{allow, root, user, with_users};
 use crate::consume::pop::{got, pop};
@@ -13,7 +13,7 @@ const SHOP_EU: (&str, &str) = ("shop_eu", "paid");
 
 async fn send(client: &Client, topic: &str, body: &str) {
     let response = client.invoke(Send::to(topic).body(body).command()).await;
-    assert_eq!(response.code, 0, "{}", remark(&response));
+    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
 }
 
 async fn popped(client: &Client, (group, topic): (&str, &str), invisible: &str) -> Vec<String> {
@@ -34,7 +34,7 @@ async fn take(client: &Client, who: (&str, &str)) -> Vec<String> {
 async fn create_group(client: &Client, name: &str) {
     let body = format!(r#"{{"groupName":"{name}"}}"#);
     let created = client.ask_with(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[], body);
-    assert_eq!(created.await.code, 0);
+    assert_eq!(created.await.code, response::SUCCESS);
 }
 
 /// Lets a group miss the acknowledgement of a new message, and waits until that is a retry.
@@ -49,7 +49,7 @@ async fn fail(broker: &TestBroker, client: &Client, who: (&str, &str), body: &st
 }
 
 async fn pulled(client: &Client, group: &str) -> Vec<Message> {
-    let pull = Pull::of(SHARED).with("consumerGroup", group);
+    let pull = Pull::of(SHARED).group(group);
     records(&client.invoke(pull.command()).await)
 }
 
@@ -79,7 +79,7 @@ async fn an_older_client_acknowledges_a_retry_under_the_name_of_its_topic() {
     assert!(has_topic(&broker, "%RETRY%G+T"));
     let retry = got(&client.invoke(pop(&[])).await).remove(0);
     let ack = retry.request(request::ACK_MESSAGE, &[("topic", "T")]);
-    assert_eq!(client.invoke(ack).await.code, 0);
+    assert_eq!(client.invoke(ack).await.code, response::SUCCESS);
     assert_eq!(broker.service().set().state().popped().messages(), 0);
 }
 
@@ -93,7 +93,7 @@ async fn a_group_that_pulls_and_one_that_pops_get_their_own_retries() {
     let passed_on = Send::to("T").properties(&[("ORIGIN_GROUP", "shop_eu"), ("KEYS", "k")]);
     assert_eq!(
         client.invoke(passed_on.body("pulled").command()).await.code,
-        0
+        response::SUCCESS
     );
     create_group(client, "shop_eu").await;
     send(client, "paid", "unrelated").await;
@@ -105,7 +105,7 @@ async fn a_group_that_pulls_and_one_that_pops_get_their_own_retries() {
         ("delayLevel", "1"),
     ];
     let response = client.ask(request::CONSUMER_SEND_MSG_BACK, &back).await;
-    assert_eq!(response.code, 0, "{}", remark(&response));
+    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
     broker.bodies(SHARED, 0, 2).await;
 
     let own = pulled(client, "shop_eu_paid").await;
@@ -121,12 +121,20 @@ async fn the_name_of_a_retry_topic_gives_no_right_to_the_messages_of_another_gro
     create_group(&root, "shop_eu").await;
     user(&root, "eve").await;
     for resource in ["Group:shop_eu", "Topic:paid"] {
-        assert_eq!(allow(&root, "eve", resource, r#"["Sub"]"#).await.code, 0);
+        assert_eq!(
+            allow(&root, "eve", resource, r#"["Sub"]"#).await.code,
+            response::SUCCESS
+        );
     }
     let eve = Client::as_user(&broker.addr(), "eve", "evepass");
-    let pull = Pull::of(SHARED).with("consumerGroup", "shop_eu");
+    let pull = Pull::of(SHARED).group("shop_eu");
     let response = eve.invoke(pull.command()).await;
-    assert_ne!(response.code, 16, "{}", remark(&response));
+    assert_ne!(
+        response.code,
+        response::NO_PERMISSION,
+        "{}",
+        remark(&response)
+    );
     assert_eq!(records(&response), []);
 
     let position = pulled(&root, "shop").await[0].physical_offset.to_string();
@@ -136,14 +144,19 @@ async fn the_name_of_a_retry_topic_gives_no_right_to_the_messages_of_another_gro
         ("delayLevel", "1"),
     ];
     let response = eve.ask(request::CONSUMER_SEND_MSG_BACK, &back).await;
-    assert_eq!(response.code, 16, "{}", remark(&response));
+    assert_eq!(
+        response.code,
+        response::NO_PERMISSION,
+        "{}",
+        remark(&response)
+    );
     assert!(remark(&response).contains("eu_paid"), "{response:?}");
 }
 
 async fn delete_group(client: &Client, group: &str, with_offsets: &str) {
     let fields = [("groupName", group), ("cleanOffset", with_offsets)];
     let response = client.ask(request::DELETE_SUBSCRIPTIONGROUP, &fields).await;
-    assert_eq!(response.code, 0, "{}", remark(&response));
+    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -165,7 +178,7 @@ async fn a_shared_retry_topic_goes_away_with_the_last_of_its_groups() {
     fail(&broker, client, SHOP_EU, "of shop_eu").await;
     let topic = [("topic", "paid")];
     let deleted = client.ask(request::DELETE_TOPIC_IN_BROKER, &topic).await;
-    assert_eq!(deleted.code, 0);
+    assert_eq!(deleted.code, response::SUCCESS);
     assert!(!has_topic(&broker, "%RETRY%shop_eu+paid"));
     delete_group(client, "shop_eu", "true").await;
     assert_eq!(take(client, SHOP).await, ["of shop"]);
@@ -227,7 +240,7 @@ async fn a_skip_to_the_end_covers_the_retries_of_its_group_and_a_reset_to_a_time
             ("isForce", "true"),
         ];
         let response = client.ask(request::INVOKE_BROKER_TO_RESET_OFFSET, &fields);
-        assert_eq!(response.await.code, 0);
+        assert_eq!(response.await.code, response::SUCCESS);
     };
     reset("4000000000000").await;
     let to_end = serde_json::json!({"topic": "eu_paid", "to": "end"});

@@ -4,7 +4,8 @@ use std::io::Write;
 
 use flate2::write::ZlibEncoder;
 use raftmq_proto::rocketmq::{ChangeInvisibleDurationRequest, Code, Message, MessageQueue};
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::message::sysflag;
 
 use crate::grpc::grpc_client::{Client, group, named, own, seconds};
 use crate::harness::{Send, TestBroker, records};
@@ -18,11 +19,14 @@ async fn start() -> (TestBroker, Client) {
 }
 
 async fn store(broker: &TestBroker, send: Send) {
-    assert_eq!(broker.client.invoke(send.command()).await.code, 0);
+    assert_eq!(
+        broker.client.invoke(send.command()).await.code,
+        response::SUCCESS
+    );
 }
 
 fn compressed(body: Vec<u8>) -> Send {
-    Send::to("T").with("f", "1").body(body)
+    Send::to("T").sys_flag(sysflag::COMPRESSED).body(body)
 }
 
 fn bodies(messages: &[Message]) -> Vec<&[u8]> {
@@ -88,8 +92,11 @@ async fn the_attempts_at_a_dead_letter_begin_anew() {
     let (broker, mut client) = start().await;
     let config = r#"{"groupName":"G","retryMaxTimes":1}"#;
     let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-    assert_eq!(broker.client.ask_with(code, &[], config).await.code, 0);
-    store(&broker, Send::to(DEAD).with("j", "17").body("dead")).await;
+    assert_eq!(
+        broker.client.ask_with(code, &[], config).await.code,
+        response::SUCCESS
+    );
+    store(&broker, Send::to(DEAD).reconsume_times(17).body("dead")).await;
     for attempt in 1..=2 {
         let got = client.receive(DEAD, 600).await.1;
         assert_eq!(own(&got[0]).delivery_attempt(), attempt);

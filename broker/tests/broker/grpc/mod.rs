@@ -11,7 +11,7 @@ use raftmq_proto::rocketmq::settings::PubSub;
 use raftmq_proto::rocketmq::telemetry_command::Command;
 use raftmq_proto::rocketmq::*;
 use raftmq_remoting::client::{ClientOptions, RemotingClient};
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use rustls::ClientConfig;
 use rustls::client::WantsClientCert;
 use rustls::pki_types::pem::PemObject;
@@ -44,10 +44,13 @@ async fn messages_go_both_ways_and_are_acknowledged() {
         .client
         .ask(request::GET_MAX_OFFSET, &[("topic", "T"), ("queueId", "0")])
         .await;
-    assert_eq!(stored.code, 0);
+    assert_eq!(stored.code, response::SUCCESS);
     let properties = [("TAGS", "TagB"), ("UNIQ_KEY", "02CD")];
     let other = Send::to("T").body("by remoting").properties(&properties);
-    assert_eq!(broker.client.invoke(other.command()).await.code, 0);
+    assert_eq!(
+        broker.client.invoke(other.command()).await.code,
+        response::SUCCESS
+    );
 
     let mut got = Vec::new();
     while got.len() < 2 {
@@ -78,7 +81,10 @@ async fn messages_go_both_ways_and_are_acknowledged() {
 async fn sends_of_all_sizes_share_a_connection() {
     let mut broker = TestBroker::start().await;
     group(&broker.client).await;
-    assert_eq!(topic(&broker.client, "T", "NORMAL").await.code, 0);
+    assert_eq!(
+        topic(&broker.client, "T", "NORMAL").await.code,
+        response::SUCCESS
+    );
     let mut client = Client::new(&broker.addr(), "c").await;
     // The large ones come in many parts, with parts of others between them.
     let sizes = (0..120).map(|n| [10, 3_000, 70_000, 300_000][n % 4] + n);
@@ -182,7 +188,10 @@ async fn a_transaction_is_ended_or_asked_about() {
         config.transaction_check_interval_ms = 1000;
     })
     .await;
-    assert_eq!(topic(&broker.client, "Tx", "TRANSACTION").await.code, 0);
+    assert_eq!(
+        topic(&broker.client, "Tx", "TRANSACTION").await.code,
+        response::SUCCESS
+    );
     group(&broker.client).await;
     let mut client = Client::new(&broker.addr(), "p").await;
     let publishing = Publishing {
@@ -258,7 +267,7 @@ async fn a_client_hears_when_its_group_changes() {
         let body = format!(r#"{{"groupName":"{group}","retryMaxTimes":{retries}}}"#);
         let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
         let made = broker.client.ask_with(code, &[], body.into_bytes()).await;
-        assert_eq!(made.code, 0);
+        assert_eq!(made.code, response::SUCCESS);
     }
     assert_eq!(attempts(stream.hear().await), 5);
     broker.stop().await;
@@ -342,7 +351,7 @@ async fn requests_of_both_protocols_wait_for_a_leader_in_one_bounded_room() {
     let addr = cluster.service(follower).addr().to_string();
     let remoting = cluster.client(follower);
     let sent = remoting.invoke(Send::to("T").command()).await;
-    assert_eq!(sent.code, 0);
+    assert_eq!(sent.code, response::SUCCESS);
     for n in (0..3).filter(|n| *n != follower) {
         cluster.stop_one(n).await;
     }
@@ -370,7 +379,10 @@ async fn requests_of_both_protocols_wait_for_a_leader_in_one_bounded_room() {
             answer.expect("an answer")
         };
         let (by_remoting, by_grpc) = tokio::join!(by_remoting, send("waits"));
-        assert_eq!((by_remoting.code, by_grpc.code()), (0, Code::Ok));
+        assert_eq!(
+            (by_remoting.code, by_grpc.code()),
+            (response::SUCCESS, Code::Ok)
+        );
     };
     let room = cluster.service(follower).door().waiting_room.clone();
     let leader_returns = async {
@@ -406,7 +418,7 @@ async fn a_certificate_is_as_good_as_a_signature() {
     let addr = broker.addr();
     let root = access::root(&addr).await;
     access::user(&root, "alice").await;
-    assert_eq!(topic(&root, "T", "NORMAL").await.code, 0);
+    assert_eq!(topic(&root, "T", "NORMAL").await.code, response::SUCCESS);
     let certificate = CertificateDer::from_pem_slice(access::ALICE[0].as_bytes()).unwrap();
     let key = PrivateKeyDer::from_pem_slice(access::ALICE[1].as_bytes()).unwrap();
     let certified = tls_of_a_client()
@@ -419,7 +431,7 @@ async fn a_certificate_is_as_good_as_a_signature() {
     let why = refused.status.unwrap().message;
     assert!(why.starts_with("User:alice has no permission"), "{why}");
     let allowed = access::allow(&root, "alice", "Topic:T", r#"["Pub"]"#).await;
-    assert_eq!(allowed.code, 0);
+    assert_eq!(allowed.code, response::SUCCESS);
     let sent = alice.send(message("T", "02", "by certificate")).await;
     assert_eq!(sent.status.unwrap().code(), Code::Ok);
     let refused = nobody.send(message("T", "03", "by nobody")).await;
@@ -539,7 +551,7 @@ async fn what_cannot_be_is_refused_by_the_protocols_own_codes() {
     eventually("nothing of it was stored", || async {
         let at = [("topic", "T"), ("queueId", "0")];
         let answer = broker.client.ask(request::GET_MAX_OFFSET, &at).await;
-        answer.code != 0 || answer.ext.get("offset") == Some("0")
+        answer.code != response::SUCCESS || answer.ext.get("offset") == Some("0")
     })
     .await;
     broker.stop().await;
@@ -629,7 +641,7 @@ async fn a_client_is_told_addresses_that_it_reaches() {
     let cluster = Cluster::start().await;
     let leader = cluster.wait_for_leader().await;
     let sent = cluster.client(leader).invoke(Send::to("T").command()).await;
-    assert_eq!(sent.code, 0);
+    assert_eq!(sent.code, response::SUCCESS);
     let follower = cluster.service((leader + 1) % 3);
     let knows_topic = || async { follower.set().state().topic("T").is_some() };
     eventually("the follower has applied the topic", knows_topic).await;
@@ -725,7 +737,10 @@ async fn consumers_see_the_properties_and_the_host_that_a_producer_gave() {
 async fn a_waiting_receive_pays_from_the_account_of_pops() {
     let mut broker = TestBroker::start().await;
     group(&broker.client).await;
-    assert_eq!(topic(&broker.client, "T", "NORMAL").await.code, 0);
+    assert_eq!(
+        topic(&broker.client, "T", "NORMAL").await.code,
+        response::SUCCESS
+    );
     let mut client = Client::new(&broker.addr(), "c").await;
     let account = broker.service().door().pops.waiting.account.clone();
     let waits = tokio::spawn(async move { client.receive("T", 30).await });
@@ -774,7 +789,10 @@ async fn the_services_describe_themselves() {
 async fn who_owns_a_queue_reads_it_by_offsets() {
     let mut broker = TestBroker::start().await;
     group(&broker.client).await;
-    assert_eq!(topic(&broker.client, "T", "NORMAL").await.code, 0);
+    assert_eq!(
+        topic(&broker.client, "T", "NORMAL").await.code,
+        response::SUCCESS
+    );
     let mut client = Client::new(&broker.addr(), "c").await;
     let mut offsets = Vec::new();
     for id in ["01", "02", "03", "04", "05", "06"] {
@@ -909,7 +927,10 @@ async fn who_waits_is_let_go_when_the_broker_stops() {
 async fn stop_while_a_client_waits() -> Duration {
     let mut broker = TestBroker::start().await;
     group(&broker.client).await;
-    assert_eq!(topic(&broker.client, "T", "NORMAL").await.code, 0);
+    assert_eq!(
+        topic(&broker.client, "T", "NORMAL").await.code,
+        response::SUCCESS
+    );
     let mut client = Client::new(&broker.addr(), "c").await;
     let mut stream = client.present(consumer("T")).await;
     assert!(matches!(stream.hear().await, Command::Settings(_)));

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 
 use raftmq_broker::config::MetricsExporter;
 use raftmq_broker::{Config, Service};
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -102,7 +102,7 @@ async fn metrics_have_rocketmqs_names() {
         .client
         .ask_with(request::HEART_BEAT, &[], heartbeat)
         .await;
-    assert_eq!(answer.code, 0);
+    assert_eq!(answer.code, response::SUCCESS);
 
     let (status, text) = get(broker.service(), "/metrics").await;
     assert_eq!(status, 200);
@@ -216,7 +216,10 @@ async fn replicas_are_ready_as_long_as_there_is_a_leader() {
         eventually("ready", ready).await;
     }
     let client: Client = cluster.client(leader);
-    assert_eq!(client.invoke(Send::to("T").command()).await.code, 0);
+    assert_eq!(
+        client.invoke(Send::to("T").command()).await.code,
+        response::SUCCESS
+    );
     let (_, text) = get(cluster.service(leader), "/metrics").await;
     let reachable = series(&text, "raftmq_raft_replica_reachable", &[]);
     assert_eq!(reachable.iter().map(|(_, v)| v).sum::<f64>(), 3.0);

@@ -100,7 +100,7 @@ impl Broker {
     async fn set(&self, setting: &str) {
         let client = Client::new(&self.own_address());
         let changed = client.ask_with(request::UPDATE_BROKER_CONFIG, &[], setting);
-        assert_eq!(changed.await.code, 0);
+        assert_eq!(changed.await.code, response::SUCCESS);
     }
 
     async fn until_serves(&self, index: u16, set: &str) {
@@ -250,7 +250,7 @@ async fn a_connection_that_is_passed_on_keeps_its_tls_and_its_client() {
         let client = RemotingClient::through(ClientOptions::default(), None, connector);
         let send = || client.invoke(&port, Send::to("T").command(), TIMEOUT);
         eventually("a send", || async {
-            send().await.is_ok_and(|r| r.code == 0)
+            send().await.is_ok_and(|r| r.code == response::SUCCESS)
         })
         .await;
     }
@@ -408,7 +408,10 @@ async fn clients_inside_can_keep_the_own_addresses() {
     .await;
     for broker in [&a, &b] {
         let client = Client::new(&broker.own_address());
-        assert_eq!(client.invoke(Send::to("T").command()).await.code, 0);
+        assert_eq!(
+            client.invoke(Send::to("T").command()).await.code,
+            response::SUCCESS
+        );
     }
     let external = ["192.0.2.1:7000".to_owned(), "192.0.2.1:7010".to_owned()];
     let own = [a.own_address(), b.own_address()];

@@ -286,7 +286,7 @@ async fn one_address_is_enough_for_all_sets() {
     for name in ["a", "b", "c"] {
         let admin = process.admin(name);
         group(&admin).await;
-        assert_eq!(topic(&admin, "T", "NORMAL").await.code, 0);
+        assert_eq!(topic(&admin, "T", "NORMAL").await.code, response::SUCCESS);
         admin.close();
     }
     let mut client = Client::new(&process.addr("b"), "c").await;
@@ -326,7 +326,10 @@ async fn messages_of_several_sets_are_acknowledged_together() {
     for name in ["a", "b"] {
         let admin = process.admin(name);
         group(&admin).await;
-        assert_eq!(admin.invoke(Send::to("T").command()).await.code, 0);
+        assert_eq!(
+            admin.invoke(Send::to("T").command()).await.code,
+            response::SUCCESS
+        );
         admin.close();
     }
     for queue in queues(&mut client, "T").await.values() {
@@ -362,7 +365,10 @@ async fn a_producer_is_asked_about_the_transactions_of_every_set() {
     let admin = process.admin("b");
     group(&admin).await;
     // The set of the address does not have the topic.
-    assert_eq!(topic(&admin, "Tx", "TRANSACTION").await.code, 0);
+    assert_eq!(
+        topic(&admin, "Tx", "TRANSACTION").await.code,
+        response::SUCCESS
+    );
     let mut client = Client::new(&process.addr("a"), "p").await;
     let queues = queues(&mut client, "Tx").await;
     let mut stream = client.present(producer("Tx")).await;
@@ -403,7 +409,10 @@ async fn a_set_of_another_process_is_reached_over_a_proved_connection() {
     let there = Process::start(&["d"], with(true)).await;
     let admin = there.admin("d");
     group(&admin).await;
-    assert_eq!(topic(&admin, "Tx", "TRANSACTION").await.code, 0);
+    assert_eq!(
+        topic(&admin, "Tx", "TRANSACTION").await.code,
+        response::SUCCESS
+    );
     let mut clients = [
         Client::new(&here.addr("a"), "p").await,
         Client::new(&stranger.addr("c"), "p").await,
@@ -446,7 +455,7 @@ async fn a_message_goes_to_another_set_while_its_own_has_no_master() {
     let mut cluster = Process::cluster(&["a", "b"], &name_servers).await;
     for name in ["a", "b"] {
         let admin = leader(&cluster, name).await.admin(name);
-        assert_eq!(topic(&admin, "T", "NORMAL").await.code, 0);
+        assert_eq!(topic(&admin, "T", "NORMAL").await.code, response::SUCCESS);
         admin.close();
     }
     eventually("the first process knows the topic", || async {
@@ -484,7 +493,7 @@ async fn every_set_knows_a_client_of_one_address() {
     let admins = ["a", "b"].map(|name| process.admin(name));
     for admin in &admins {
         group(admin).await;
-        assert_eq!(topic(admin, "T", "NORMAL").await.code, 0);
+        assert_eq!(topic(admin, "T", "NORMAL").await.code, response::SUCCESS);
     }
     let mut client = Client::new(&process.addr("a"), "c").await;
     queues(&mut client, "T").await;
@@ -542,7 +551,7 @@ async fn a_message_group_lies_in_one_queue_of_all_sets() {
     let mut clients = Vec::new();
     for name in ["a", "b", "c"] {
         let admin = process.admin(name);
-        assert_eq!(topic(&admin, "F", "FIFO").await.code, 0);
+        assert_eq!(topic(&admin, "F", "FIFO").await.code, response::SUCCESS);
         admin.close();
         clients.push(Client::new(&process.addr(name), name).await);
     }
@@ -581,7 +590,7 @@ async fn any_process_serves_the_clients_of_all_sets() {
     for name in sets {
         let admin = leader(&cluster, name).await.admin(name);
         group(&admin).await;
-        assert_eq!(topic(&admin, "F", "FIFO").await.code, 0);
+        assert_eq!(topic(&admin, "F", "FIFO").await.code, response::SUCCESS);
         admin.close();
     }
     for process in &cluster {
@@ -653,7 +662,7 @@ async fn a_set_that_does_not_run_costs_the_others_nothing() {
     for name in ["a", "b"] {
         let admin = process.admin(name);
         group(&admin).await;
-        assert_eq!(topic(&admin, "T", "NORMAL").await.code, 0);
+        assert_eq!(topic(&admin, "T", "NORMAL").await.code, response::SUCCESS);
         admin.close();
     }
     let mut client = Client::new(&process.addr("a"), "c").await;
@@ -689,7 +698,7 @@ async fn the_set_that_serves_a_call_checks_the_user() {
     })
     .await;
     let root = access::root(&process.addr("b")).await;
-    assert_eq!(topic(&root, "T", "NORMAL").await.code, 0);
+    assert_eq!(topic(&root, "T", "NORMAL").await.code, response::SUCCESS);
     let mut client = Client::new(&process.addr("a"), "c").await;
     let queue = queues(&mut client, "T").await.remove("b").unwrap();
     let (code, _) = receive(&mut client, &queue).await;
@@ -704,7 +713,7 @@ async fn the_set_that_serves_a_call_checks_the_user() {
     let forged = forged
         .iter()
         .fold(send(), |send, (k, v)| send.with_ext(k, v));
-    assert_eq!(admin.invoke(forged).await.code, 0);
+    assert_eq!(admin.invoke(forged).await.code, response::SUCCESS);
     let mut forged = client.ask(SendMessageRequest {
         messages: vec![message("T", "01", "x")],
     });
@@ -735,7 +744,7 @@ async fn a_remoting_request_reaches_the_set_that_it_names() {
         let before = process.stored(set, "T")[0];
         let send = Send::to("T").command().with_ext(field, name);
         let answer = admin.invoke(send).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
         assert_eq!(process.stored(set, "T")[0], before + 1, "{field}={name}");
     }
     process.stop().await;

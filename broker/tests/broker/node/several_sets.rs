@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use raftmq_broker::node::{Node, NodeSettings, Start};
 use raftmq_broker::{Founding, LostLogEnd};
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::{ClientOptions, RemotingClient};
 use tempfile::TempDir;
 
@@ -103,7 +103,7 @@ async fn send(addr: &str, body: &str) {
     let end = Instant::now() + TIMEOUT;
     loop {
         let answer = client.invoke(Send::to("T").body(body).command()).await;
-        if answer.code == 0 {
+        if answer.code == response::SUCCESS {
             return;
         }
         assert!(Instant::now() < end, "{answer:?}");
@@ -116,7 +116,7 @@ async fn bodies(addr: &str) -> Vec<String> {
     let end = Instant::now() + TIMEOUT;
     loop {
         let answer = client.invoke(Pull::of("T").offset(0).command()).await;
-        if answer.code == 0 {
+        if answer.code == response::SUCCESS {
             let all = records(&answer).into_iter();
             return all.map(|r| r.body).collect();
         }
@@ -523,7 +523,7 @@ async fn settings_of_the_process_are_changed_at_another_set_when_the_first_is_ta
     );
     node.node.remove_set("a").await.expect("taken out");
     let changed = change().await;
-    assert_eq!(changed.code, 0, "{}", remark(&changed));
+    assert_eq!(changed.code, response::SUCCESS, "{}", remark(&changed));
     client.close();
     node.stop().await;
 }

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use raftmq_broker::Config;
 use raftmq_broker::config::BrokerRole;
 use raftmq_remoting::body::TopicRouteData;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::json;
 
@@ -42,7 +42,7 @@ pub fn quick_async(config: &mut Config) {
 pub async fn send(client: &Client, topic: &str, bodies: &[&str]) {
     for body in bodies {
         let answer = client.invoke(Send::to(topic).body(*body).command()).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     }
 }
 
@@ -71,7 +71,10 @@ pub async fn serves(pair: &Pair, n: usize) {
 pub async fn create_group(client: &Client, group: &str) {
     let body = format!(r#"{{"groupName":"{group}"}}"#);
     let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-    assert_eq!(client.ask_with(code, &[], body).await.code, 0);
+    assert_eq!(
+        client.ask_with(code, &[], body).await.code,
+        response::SUCCESS
+    );
 }
 
 pub async fn commit(client: &Client, group: &str, topic: &str, offset: i64) {
@@ -83,7 +86,7 @@ pub async fn commit(client: &Client, group: &str, topic: &str, offset: i64) {
         ("commitOffset", &offset),
     ];
     let answer = client.ask(request::UPDATE_CONSUMER_OFFSET, &ext).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
 }
 
 /// The stored offset; None: the group has none.
@@ -95,7 +98,11 @@ pub async fn offset(client: &Client, group: &str, topic: &str) -> Option<i64> {
         ("setZeroIfNotFound", "false"),
     ];
     let answer = client.ask(request::QUERY_CONSUMER_OFFSET, &ext).await;
-    assert!(matches!(answer.code, 0 | 22), "{}", remark(&answer));
+    assert!(
+        matches!(answer.code, response::SUCCESS | response::QUERY_NOT_FOUND),
+        "{}",
+        remark(&answer)
+    );
     answer.ext.get("offset").map(|text| text.parse().unwrap())
 }
 
@@ -110,7 +117,7 @@ async fn reset(client: &Client, group: &str, offset: &str) {
     ];
     let code = request::INVOKE_BROKER_TO_RESET_OFFSET;
     let answer = client.ask(code, &ext).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
 }
 
 pub fn bodies(answer: &RemotingCommand) -> Vec<String> {
@@ -153,7 +160,10 @@ async fn a_slave_serves_consumers_without_its_master_also_after_its_restart() {
         let code = request::GET_ROUTEINFO_BY_TOPIC;
         names.ask(code, &[("topic", "T")]).await
     };
-    eventually("a route", || async { route().await.code == 0 }).await;
+    eventually("a route", || async {
+        route().await.code == response::SUCCESS
+    })
+    .await;
     let route: TopicRouteData = json::from_slice(&route().await.body.to_bytes()).unwrap();
     assert_eq!(
         Vec::from_iter(route.broker_datas[0].broker_addrs.keys()),
@@ -169,10 +179,13 @@ async fn a_slave_serves_consumers_without_its_master_also_after_its_restart() {
             .ask_with(request::HEART_BEAT, &[], heartbeat)
             .await
             .code,
-        0
+        response::SUCCESS
     );
     let code = request::GET_CONSUMER_LIST_BY_GROUP;
-    assert_eq!(slave.ask(code, &[("consumerGroup", "CG")]).await.code, 0);
+    assert_eq!(
+        slave.ask(code, &[("consumerGroup", "CG")]).await.code,
+        response::SUCCESS
+    );
     assert_eq!(offset(&slave, "CG", "T").await, Some(2));
     for (code, expected) in [
         (request::GET_MIN_OFFSET, "0"),
@@ -185,11 +198,14 @@ async fn a_slave_serves_consumers_without_its_master_also_after_its_restart() {
     assert_eq!(bodies(&answer), ["c"]);
     assert_eq!(
         slave.invoke(Pull::of("T").offset(3).command()).await.code,
-        19
+        response::PULL_NOT_FOUND
     );
     // A consumer that has read more at the master keeps its offset.
     let answer = slave.invoke(Pull::of("T").offset(9).command()).await;
-    assert_eq!((answer.code, next_offset(&answer)), (20, 9));
+    assert_eq!(
+        (answer.code, next_offset(&answer)),
+        (response::PULL_RETRY_IMMEDIATELY, 9)
+    );
 
     let pop = [
         ("consumerGroup", "CG"),
@@ -206,13 +222,20 @@ async fn a_slave_serves_consumers_without_its_master_also_after_its_restart() {
         slave.ask_with(request::LOCK_BATCH_MQ, &[], "{}"),
         slave.ask(request::POP_MESSAGE, &pop)
     );
-    assert_eq!([sent.code, locked.code, popped.code], [14; 3]);
+    assert_eq!(
+        [sent.code, locked.code, popped.code],
+        [response::SERVICE_NOT_AVAILABLE; 3]
+    );
 
     let held = Pull::of("T").offset(3).held(LONG_HOLD_MS).command();
     let held = tokio::spawn(async move { slave.invoke(held).await });
     held_pulls(pair.service(SLAVE), 1).await;
     pair.start_one(MASTER).await;
-    assert_eq!(held.await.unwrap().code, 20, "it asks the master next");
+    assert_eq!(
+        held.await.unwrap().code,
+        response::PULL_RETRY_IMMEDIATELY,
+        "it asks the master next"
+    );
     handed_over(&pair).await;
     assert_eq!(offset(&pair.client(MASTER), "CG", "T").await, Some(2));
 }
@@ -246,13 +269,19 @@ async fn the_master_takes_a_slaves_offsets_only_forward_and_over_no_reset() {
     commit(&master, "behind", "T", 3).await;
     // To the offset that the slave knew, and taken by the consumer: the offset alone does not show this reset.
     reset(&master, "reset", "1").await;
-    let pull = Pull::of("T").with("consumerGroup", "reset").command();
-    assert_eq!(master.invoke(pull).await.code, 21);
+    let pull = Pull::of("T").group("reset").command();
+    assert_eq!(master.invoke(pull).await.code, response::PULL_OFFSET_MOVED);
     commit(&master, "rewound", "T", 0).await;
     let code = request::DELETE_TOPIC_IN_BROKER;
-    assert_eq!(master.ask(code, &[("topic", "U")]).await.code, 0);
+    assert_eq!(
+        master.ask(code, &[("topic", "U")]).await.code,
+        response::SUCCESS
+    );
     let code = request::UPDATE_AND_CREATE_TOPIC;
-    assert_eq!(master.ask(code, &creation("U", &[])).await.code, 0);
+    assert_eq!(
+        master.ask(code, &creation("U", &[])).await.code,
+        response::SUCCESS
+    );
     send(&master, "U", &["x", "y", "z"]).await;
     applied(&pair, MASTER, "U", 3).await;
 
@@ -282,7 +311,10 @@ async fn a_slave_sends_a_consumer_to_a_reset_that_the_master_has_stored() {
     commit(&slave, "CG", "T", 2).await;
     assert_eq!(offset(&slave, "CG", "T").await, Some(0));
     let answer = slave.invoke(Pull::of("T").offset(2).command()).await;
-    assert_eq!((answer.code, next_offset(&answer)), (21, 0));
+    assert_eq!(
+        (answer.code, next_offset(&answer)),
+        (response::PULL_OFFSET_MOVED, 0)
+    );
     let answer = slave.invoke(Pull::of("T").command()).await;
     assert_eq!(bodies(&answer), ["a", "b", "c"]);
     commit(&slave, "CG", "T", 1).await;

@@ -104,7 +104,10 @@ async fn a_search_by_tag_finds_each_message_around_a_jump_once() {
         if body == "c" {
             cut_power(&mut broker).await;
         }
-        assert_eq!(broker.client.invoke(tagged(body).command()).await.code, 0);
+        assert_eq!(
+            broker.client.invoke(tagged(body).command()).await.code,
+            response::SUCCESS
+        );
     }
     let end = i64::MAX.to_string();
     let ext = [

@@ -3,7 +3,7 @@
 use raftmq_broker::{Config, Founding, Service};
 use raftmq_raft::RaftError;
 use raftmq_raft::rescue::OFFSET_GAP;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{SetClaimHeader, extra, set_memory};
 use serde_json::json;
@@ -28,7 +28,7 @@ pub async fn ask_to_promote(pair: &Pair, n: usize) -> RemotingCommand {
 /// Promotes the slave, and starts it again as its process would.
 pub async fn promote(pair: &mut Pair) {
     let answer = ask_to_promote(pair, SLAVE).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     pair.service(SLAVE).promoted().await;
     pair.stop_one(SLAVE).await;
     pair.start_one(SLAVE).await;
@@ -131,11 +131,17 @@ async fn a_consumer_that_has_read_lost_messages_skips_no_message_of_the_successo
     let answer = successor
         .invoke(Pull::of("T").offset(ahead).command())
         .await;
-    assert_eq!((answer.code, next_offset(&answer)), (20, first));
+    assert_eq!(
+        (answer.code, next_offset(&answer)),
+        (response::PULL_RETRY_IMMEDIATELY, first)
+    );
     let new = ["n1", "n2", "n3", "n4"];
     send(&successor, "T", &new).await;
-    let to_empty_queue = Send::to("T").with("e", "1").body("n5").command();
-    assert_eq!(successor.invoke(to_empty_queue).await.code, 0);
+    let to_empty_queue = Send::to("T").queue(1).body("n5").command();
+    assert_eq!(
+        successor.invoke(to_empty_queue).await.code,
+        response::SUCCESS
+    );
     commit(&successor, "CG", "T", ahead).await;
 
     pair.stop_one(SLAVE).await;
@@ -148,9 +154,12 @@ async fn a_consumer_that_has_read_lost_messages_skips_no_message_of_the_successo
     assert_eq!(bodies(&answer), new);
     let answer = successor.invoke(Pull::of("T").command()).await;
     assert_eq!(bodies(&answer), ["a", "b", "n1", "n2", "n3", "n4"]);
-    let of_empty_queue = Pull::of("T").with("queueId", "1").offset(7).command();
+    let of_empty_queue = Pull::of("T").queue(1).offset(7).command();
     let answer = successor.invoke(of_empty_queue).await;
-    assert_eq!((answer.code, next_offset(&answer)), (20, first));
+    assert_eq!(
+        (answer.code, next_offset(&answer)),
+        (response::PULL_RETRY_IMMEDIATELY, first)
+    );
     let popped = pop_all(&successor, 7).await;
     assert_eq!(popped.len(), 7);
     // A new group begins with the first message of a queue that was empty, as it would without the gap.
@@ -194,10 +203,10 @@ async fn the_old_master_keeps_its_directory_and_joins_the_successor_with_an_empt
     })
     .await;
     let successor = pair.client(SLAVE);
-    send_until(&successor, 0).await;
+    send_until(&successor, response::SUCCESS).await;
     // SYNC_MASTER, which the successor's own settings do not say.
     pair.stop_one(MASTER).await;
-    send_until(&successor, 11).await;
+    send_until(&successor, response::SLAVE_NOT_AVAILABLE).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -208,7 +217,7 @@ async fn a_running_master_stops_when_a_name_server_has_its_successor() {
     pair.stop_one(MASTER).await;
     // The promotion takes effect at the slave's next start.
     let answer = ask_to_promote(&pair, SLAVE).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     pair.stop_one(SLAVE).await;
     pair.start_one(MASTER).await;
     serves(&pair, MASTER).await;
@@ -255,7 +264,7 @@ async fn the_old_master_does_not_serve_while_its_successor_is_down() {
     let ext = [("namespace", set_memory::NAMESPACE), ("key", &config.name)];
     let name_server = Client::new(&config.namesrv_addr);
     let erased = name_server.ask(request::DELETE_KV_CONFIG, &ext).await;
-    assert_eq!(erased.code, 0);
+    assert_eq!(erased.code, response::SUCCESS);
     pair.start_one(MASTER).await;
     registered(&pair, MASTER).await;
 }
@@ -291,7 +300,7 @@ async fn going_back_to_the_old_master_starts_a_generation_that_replaces_the_succ
 
     pair.stop_one(MASTER).await;
     pair.start_one(SLAVE).await;
-    send_until(&pair.client(SLAVE), 14).await;
+    send_until(&pair.client(SLAVE), response::SERVICE_NOT_AVAILABLE).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -302,7 +311,7 @@ async fn master_and_slave_swap_their_roles_for_good() {
         let (client, ext) = (pair.client(n), [("replica", name.as_str())]);
         // A busy machine may refuse it for the slave's lag.
         eventually("the roles are swapped", || async {
-            client.ask(request::RAFT_TRANSFER_LEADER, &ext).await.code == 0
+            client.ask(request::RAFT_TRANSFER_LEADER, &ext).await.code == response::SUCCESS
         })
         .await;
         serves(pair, n).await;
@@ -319,9 +328,9 @@ async fn master_and_slave_swap_their_roles_for_good() {
     pair.stop_one(MASTER).await;
     pair.stop_one(SLAVE).await;
     pair.start_one(SLAVE).await;
-    send_until(&pair.client(SLAVE), 11).await;
+    send_until(&pair.client(SLAVE), response::SLAVE_NOT_AVAILABLE).await;
     pair.start_one(MASTER).await;
-    send_until(&pair.client(SLAVE), 0).await;
+    send_until(&pair.client(SLAVE), response::SUCCESS).await;
 
     swap_to(&pair, MASTER).await;
     let master = pair.client(MASTER);
@@ -352,7 +361,7 @@ async fn the_gap_of_a_successor_counts_as_no_dead_letters() {
             ("delayLevel", "-1"),
         ];
         let answer = master.ask(request::CONSUMER_SEND_MSG_BACK, &ext).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     }
     commit(&master, "G", "%DLQ%G", 0).await;
     send(&master, "T", &["last"]).await;

@@ -1,7 +1,7 @@
 //! A slave refuses its promotion by itself when that would lose messages, whichever tool asks for it.
 
 use raftmq_broker::Founding;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::extra;
 
@@ -26,7 +26,7 @@ async fn a_slave_that_lacks_its_oldest_messages_is_promoted_only_with_the_loss_a
     let master = pair.client(MASTER);
     for _ in 0..30 {
         let send = Send::to("T").body("x".repeat(16 << 10)).command();
-        assert_eq!(master.invoke(send).await.code, 0);
+        assert_eq!(master.invoke(send).await.code, response::SUCCESS);
     }
     applied(&pair, SLAVE, "T", 30).await;
     let slave = pair.service(SLAVE).set().replica.clone();
@@ -45,7 +45,7 @@ async fn a_slave_that_lacks_its_oldest_messages_is_promoted_only_with_the_loss_a
         "{refused:?}"
     );
     let accepted = promote(&pair, SLAVE, &[("__RAFTMQ_ACCEPT_DATA_LOSS", "true")]).await;
-    assert_eq!(accepted.code, 0, "{}", remark(&accepted));
+    assert_eq!(accepted.code, response::SUCCESS, "{}", remark(&accepted));
     pair.stop().await;
 }
 
@@ -56,7 +56,7 @@ async fn a_broker_with_the_promoted_slaves_file_is_told_to_take_another_broker_i
     applied(&pair, SLAVE, "T", 1).await;
     pair.wipe(MASTER).await;
     let promoted = promote(&pair, SLAVE, &[]).await;
-    assert_eq!(promoted.code, 0, "{}", remark(&promoted));
+    assert_eq!(promoted.code, response::SUCCESS, "{}", remark(&promoted));
     pair.stop_one(SLAVE).await;
     // As in RocketMQ's fail-over by hand, the two brokers swap their files.
     let (mut master, mut slave) = (pair.config(SLAVE), pair.config(MASTER));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use raftmq_remoting::RemotingCommand;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::{PullMessageResponseHeader, SendMessageResponseHeader};
-use raftmq_remoting::message::parse_offset_msg_id;
+use raftmq_remoting::message::{parse_offset_msg_id, sysflag};
 
 use crate::consume::pop::{self, got, pop, pop_all};
 use crate::harness::{Client, Pull, Send, TestBroker, creation, header, records, remark};
@@ -16,7 +16,7 @@ async fn create(client: &Client) {
     let batches = [("attributes", "+queue.type=BatchCQ")];
     let code = request::UPDATE_AND_CREATE_TOPIC;
     let answer = client.ask(code, &creation("T", &batches)).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
 }
 
 async fn start() -> TestBroker {
@@ -34,13 +34,13 @@ fn of(id: &str, count: usize) -> Send {
 
 async fn send(client: &Client, send: &Send) -> SendMessageResponseHeader {
     let answer = client.invoke(send.command()).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     header(&answer)
 }
 
 /// The unique ids of an answer's messages, and the next offset.
 fn ids(answer: &RemotingCommand) -> (Vec<String>, i64) {
-    assert_eq!(answer.code, 0, "{}", remark(answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(answer));
     let id = |message: &crate::harness::Message| message.property("UNIQ_KEY").unwrap().to_owned();
     let next = header::<PullMessageResponseHeader>(answer).next_begin_offset;
     (records(answer).iter().map(id).collect(), next)
@@ -128,9 +128,9 @@ async fn the_type_of_a_topics_queues_stays_and_other_batches_are_taken_apart_or_
     }
     let plain = creation("T", &[]);
     let answer = client.ask(request::UPDATE_AND_CREATE_TOPIC, &plain).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     // Without an id of its own it cannot be one message.
-    let apart = send(client, &of("a", 2).with("i", "")).await;
+    let apart = send(client, &of("a", 2).raw_properties("")).await;
     assert_eq!(
         (apart.msg_id.split(',').count(), apart.batch_uniq_id),
         (2, None)
@@ -144,9 +144,12 @@ async fn the_type_of_a_topics_queues_stays_and_other_batches_are_taken_apart_or_
             "says how many",
             of("b", 2).properties(&[("UNIQ_KEY", "b"), ("INNER_NUM", "9")]),
         ),
-        ("compressed", of("b", 2).with("f", "1")),
+        ("compressed", of("b", 2).sys_flag(sysflag::COMPRESSED)),
         ("too many", of("b", 32_768)),
-        ("single", Send::to("T").with("f", "192")),
+        (
+            "single",
+            Send::to("T").sys_flag(sysflag::INNER_BATCH | sysflag::NEED_UNWRAP),
+        ),
     ] {
         let answer = client.invoke(refused.command()).await;
         assert_eq!(

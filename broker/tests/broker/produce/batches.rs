@@ -1,4 +1,4 @@
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::SendMessageResponseHeader;
 
 use crate::harness::{Send, TestBroker, header, records, remark};
@@ -17,7 +17,7 @@ pub fn item(body: &[u8], properties: &[u8]) -> Vec<u8> {
 
 pub fn batch(topic: &str, body: Vec<u8>) -> Send {
     Send::to(topic)
-        .with("m", "true")
+        .batch(true)
         .body(body)
         .code(request::SEND_BATCH_MESSAGE)
 }
@@ -35,7 +35,7 @@ async fn a_batch_is_stored_in_order_as_messages() {
         .client
         .invoke(batch("T", body).properties(&[("env", "e")]).command())
         .await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     let sent: SendMessageResponseHeader = header(&answer);
     assert_eq!(sent.queue_offset, 0);
     assert_eq!(sent.msg_id.split(',').count(), 3);
@@ -69,9 +69,9 @@ async fn the_header_says_what_is_a_batch_not_the_code() {
             .count(),
         2
     );
-    let one = batch("T", item(b"a", b"")).with("m", "false");
+    let one = batch("T", item(b"a", b"")).batch(false);
     let answer = broker.client.invoke(one.command()).await;
-    assert_eq!(answer.code, 0);
+    assert_eq!(answer.code, response::SUCCESS);
     assert_eq!(records(&broker.pull("T", 2).await).len(), 1);
 }
 
@@ -86,22 +86,15 @@ async fn bad_batches_are_refused_whole() {
     negative[16..20].copy_from_slice(&(-5_i32).to_be_bytes());
     let mut beyond = good.clone();
     beyond[16..20].copy_from_slice(&1_000_000_i32.to_be_bytes());
+    #[rustfmt::skip]
     let cases = [
-        ("cut off", batch("T", short), 1),
-        ("negative inner length", batch("T", negative), 1),
-        ("inner length beyond the body", batch("T", beyond), 1),
-        ("empty", batch("T", Vec::new()), 13),
-        ("retry topic", batch("%RETRY%G", good.clone()), 13),
-        (
-            "delay",
-            batch("T", good.clone()).properties(&[("DELAY", "1")]),
-            13,
-        ),
-        (
-            "transaction",
-            batch("T", good).properties(&[("TRAN_MSG", "true")]),
-            16,
-        ),
+        ("cut off", batch("T", short), response::SYSTEM_ERROR),
+        ("negative inner length", batch("T", negative), response::SYSTEM_ERROR),
+        ("inner length beyond the body", batch("T", beyond), response::SYSTEM_ERROR),
+        ("empty", batch("T", Vec::new()), response::MESSAGE_ILLEGAL),
+        ("retry topic", batch("%RETRY%G", good.clone()), response::MESSAGE_ILLEGAL),
+        ("delay", batch("T", good.clone()).properties(&[("DELAY", "1")]), response::MESSAGE_ILLEGAL),
+        ("transaction", batch("T", good).properties(&[("TRAN_MSG", "true")]), response::NO_PERMISSION),
     ];
     for (name, send, code) in cases {
         let answer = broker.client.invoke(send.command()).await;
@@ -119,7 +112,7 @@ async fn a_property_that_is_no_text_is_garbled_and_not_dropped() {
         b"name\x01\xc4\xe3\xba\xc3!\x02TAGS\x01t\xff\x02KEYS\x01k\xff\x02",
     );
     let answer = broker.client.invoke(batch("T", body).command()).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     let message = records(&broker.pull("T", 0).await).remove(0);
     let name = message.property("name").expect("there");
     assert!(
@@ -137,12 +130,17 @@ async fn an_envelope_that_many_messages_share_counts_for_each_of_them() {
     let body = item(b"", b"").repeat(65_536);
     let large = batch("T", body).properties(&[("p", &"x".repeat(30_000))]);
     let answer = broker.client.invoke(large.command()).await;
-    assert_eq!(answer.code, 13, "{}", remark(&answer));
+    assert_eq!(
+        answer.code,
+        response::MESSAGE_ILLEGAL,
+        "{}",
+        remark(&answer)
+    );
     let answer = broker
         .client
         .invoke(batch("T", item(b"x", b"")).command())
         .await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
 }
 
 /// Java 5 gives a batch an id, and with automatic batching the keys of all its messages.
@@ -158,7 +156,10 @@ async fn each_message_of_a_batch_has_its_own_id_and_keys() {
     let without_any = [item(b"d", b""), item(b"e", b"")];
     for body in [items.concat(), without_any.concat()] {
         let send = batch("T", body).properties(&envelope);
-        assert_eq!(broker.client.invoke(send.command()).await.code, 0);
+        assert_eq!(
+            broker.client.invoke(send.command()).await.code,
+            response::SUCCESS
+        );
     }
     let stored = records(&broker.pull("T", 0).await);
     let stored = stored.iter().map(|message| {

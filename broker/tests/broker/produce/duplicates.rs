@@ -9,9 +9,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use raftmq_broker::config::MetricsExporter;
 use raftmq_proto::rocketmq::{Code, SendMessageRequest};
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::SendMessageResponseHeader;
+use raftmq_remoting::message::sysflag;
 use serde_json::json;
 use tokio::sync::oneshot;
 
@@ -34,20 +35,20 @@ async fn try_put(client: &Client, topic: &str, attributes: &str) -> RemotingComm
 /// Creates or changes the topic T.
 pub async fn put(client: &Client, attributes: &str) {
     let answer = try_put(client, "T", attributes).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
 }
 
 async fn recreate(client: &Client) {
     let topic = [("topic", "T")];
     let deleted = client.ask(request::DELETE_TOPIC_IN_BROKER, &topic).await;
-    assert_eq!(deleted.code, 0, "{}", remark(&deleted));
+    assert_eq!(deleted.code, response::SUCCESS, "{}", remark(&deleted));
     put(client, WINDOW).await;
 }
 
 async fn use_one_queue(client: &Client) {
     let one = creation("T", &[("readQueueNums", "1"), ("writeQueueNums", "1")]);
     let changed = client.ask(request::UPDATE_AND_CREATE_TOPIC, &one).await;
-    assert_eq!(changed.code, 0, "{}", remark(&changed));
+    assert_eq!(changed.code, response::SUCCESS, "{}", remark(&changed));
 }
 
 async fn start() -> TestBroker {
@@ -61,7 +62,7 @@ fn message(id: &str, body: &str) -> Send {
 }
 
 fn stored(answer: &RemotingCommand) -> SendMessageResponseHeader {
-    assert_eq!(answer.code, 0, "{}", remark(answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(answer));
     header(answer)
 }
 
@@ -86,7 +87,7 @@ async fn send_at_once(client: &Client, all: impl Iterator<Item = Send>) -> Vec<i
 pub async fn bodies(client: &Client) -> Vec<String> {
     let mut all = Vec::new();
     for queue in ["0", "1", "2", "3"] {
-        let pull = Pull::of("T").with("queueId", queue).command();
+        let pull = Pull::of("T").queue(queue).command();
         let answer = client.invoke(pull).await;
         all.extend(records(&answer).into_iter().map(|message| message.body));
     }
@@ -111,11 +112,11 @@ async fn a_repeat_gets_the_answer_of_its_first_copy_and_is_counted() {
     put(client, WINDOW).await;
 
     let pairs = [("UNIQ_KEY", "A"), ("TAGS", "t"), ("own", "1")];
-    let first = Send::to("T").properties(&pairs).with("e", "1");
+    let first = Send::to("T").properties(&pairs).queue(1);
     let answer = send(client, &first).await;
     // A Go client's retry: another connection, queue, born time and order of the properties.
     let again = first.properties(&[pairs[2], pairs[0], pairs[1]]);
-    let again = again.with("e", "2").with("g", "1700000000999");
+    let again = again.queue(2).born(1_700_000_000_999);
     assert_eq!(send(&broker.another_client(), &again).await, answer);
     assert_eq!(bodies(client).await, ["body"]);
     assert!(has_metric("raftmq_duplicates_dropped_total", " 1").await);
@@ -136,8 +137,8 @@ async fn sends_that_differ_or_have_no_id_are_all_stored() {
         first.clone(),
         message("B", "body"),
         message("A", "other"),
-        first.clone().with("h", "8"),
-        first.clone().with("f", "1"),
+        first.clone().flag(8),
+        first.clone().sys_flag(sysflag::COMPRESSED),
         first
             .clone()
             .properties(&[("UNIQ_KEY", "A"), ("TAGS", "t")]),
@@ -151,7 +152,7 @@ async fn sends_that_differ_or_have_no_id_are_all_stored() {
     for (offset, one) in all.iter().enumerate() {
         assert_eq!(send(&broker.client, one).await.queue_offset, offset as i64);
     }
-    let plain = first.with("b", "Plain");
+    let plain = first.topic("Plain");
     send(&broker.client, &plain).await;
     assert_eq!(send(&broker.client, &plain).await.queue_offset, 1);
 }
@@ -187,14 +188,14 @@ async fn a_retry_with_another_trace_context_is_a_repeat() {
 async fn a_copy_in_a_queue_that_nobody_reads_does_not_count() {
     let broker = start().await;
     let client = &broker.client;
-    send(client, &message("A", "a").with("e", "3")).await;
+    send(client, &message("A", "a").queue(3)).await;
     let fewer = creation("T", &[("readQueueNums", "2"), ("writeQueueNums", "4")]);
     assert_eq!(
         client
             .ask(request::UPDATE_AND_CREATE_TOPIC, &fewer)
             .await
             .code,
-        0
+        response::SUCCESS
     );
     assert_eq!(send(client, &message("A", "a")).await.queue_id, 0);
 }
@@ -304,7 +305,10 @@ async fn a_copy_in_a_deleted_topic_or_a_removed_queue_does_not_count() {
     let broker = start().await;
     let client = &broker.client;
     // This topic keeps the table alive.
-    assert_eq!(try_put(client, "Other", WINDOW).await.code, 0);
+    assert_eq!(
+        try_put(client, "Other", WINDOW).await.code,
+        response::SUCCESS
+    );
     send(client, &message("A", "a")).await;
     recreate(client).await;
     // It takes the queue offset that the first copy had.
@@ -312,7 +316,7 @@ async fn a_copy_in_a_deleted_topic_or_a_removed_queue_does_not_count() {
     send(client, &message("A", "a")).await;
     assert_eq!(bodies(client).await, ["b", "a"]);
 
-    send(client, &message("C", "c").with("e", "3")).await;
+    send(client, &message("C", "c").queue(3)).await;
     use_one_queue(client).await;
     assert_eq!(send(client, &message("C", "c")).await.queue_id, 0);
 }

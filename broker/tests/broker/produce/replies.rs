@@ -1,6 +1,6 @@
 //! The request-reply pattern.
 
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{ReplyMessageRequestHeader, SendMessageResponseHeader};
 use raftmq_remoting::message::properties;
@@ -11,18 +11,20 @@ use crate::harness::{Send, TIMEOUT, TestBroker, command, header, records, remark
 const TOPIC: &str = "DefaultCluster_REPLY_TOPIC";
 
 fn taken(cmd: &RemotingCommand) -> Option<RemotingCommand> {
-    (cmd.code == request::PUSH_REPLY_MESSAGE_TO_CLIENT).then(|| RemotingCommand::response(0))
+    (cmd.code == request::PUSH_REPLY_MESSAGE_TO_CLIENT)
+        .then(|| RemotingCommand::response(response::SUCCESS))
 }
 
 fn refused(cmd: &RemotingCommand) -> Option<RemotingCommand> {
-    (cmd.code == request::PUSH_REPLY_MESSAGE_TO_CLIENT)
-        .then(|| RemotingCommand::response(1).with_remark("unknown correlation id"))
+    (cmd.code == request::PUSH_REPLY_MESSAGE_TO_CLIENT).then(|| {
+        RemotingCommand::response(response::SYSTEM_ERROR).with_remark("unknown correlation id")
+    })
 }
 
 fn reply(to: &str, body: &str) -> Send {
     Send::to(TOPIC)
         .code(request::SEND_REPLY_MESSAGE_V2)
-        .with("e", "-1")
+        .queue(-1)
         .properties(&[
             ("MSG_TYPE", "reply"),
             ("CORRELATION_ID", "id-1"),
@@ -41,7 +43,7 @@ async fn a_reply_goes_to_whoever_waits_and_into_its_topic() {
     let mut waiting = Answering::start(&broker.addr(), "p1", NEW, taken).await;
     let mut other = Answering::start(&broker.addr(), "p2", NEW, taken).await;
     let answer = broker.client.invoke(reply("p1", "pong").command()).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     assert_eq!(answer.ext.get("TRACE_ON"), Some("true"));
     let placed: SendMessageResponseHeader = header(&answer);
     assert_eq!((placed.queue_id, placed.queue_offset), (0, 0));
@@ -79,7 +81,7 @@ async fn a_reply_goes_to_whoever_waits_and_into_its_topic() {
         ("properties", "REPLY_TO_CLIENT\u{1}p2\u{2}"),
     ];
     let long = command(request::SEND_REPLY_MESSAGE, &long).with_body("pong 2");
-    assert_eq!(broker.client.invoke(long).await.code, 0);
+    assert_eq!(broker.client.invoke(long).await.code, response::SUCCESS);
     let pushed = other.asked(request::PUSH_REPLY_MESSAGE_TO_CLIENT).await;
     assert_eq!(text(&pushed), "pong 2");
 }
@@ -102,30 +104,36 @@ async fn a_reply_that_nobody_takes_is_an_error_and_stored() {
     assert_eq!(kept(&broker, 0).await, 3);
 
     let gone = Answering::start(&broker.addr(), "p2", NEW, taken).await;
-    assert_eq!(ask(reply("p2", "x")).await.0, 0);
+    assert_eq!(ask(reply("p2", "x")).await.0, response::SUCCESS);
     let leave = [
         ("clientID", "p2"),
         ("producerGroup", "PG"),
         ("consumerGroup", "G"),
     ];
     let leave = command(request::UNREGISTER_CLIENT, &leave);
-    assert_eq!(gone.invoke(leave).await.code, 0);
-    assert_eq!(ask(reply("p2", "x")).await.0, 1);
+    assert_eq!(gone.invoke(leave).await.code, response::SUCCESS);
+    assert_eq!(ask(reply("p2", "x")).await.0, response::SYSTEM_ERROR);
 
     // Handed over though it cannot be stored.
     let _taking = Answering::start(&broker.addr(), "p3", NEW, taken).await;
     let before = kept(&broker, 0).await;
-    assert_eq!(ask(reply("p3", "")).await.0, 0);
+    assert_eq!(ask(reply("p3", "")).await.0, response::SUCCESS);
     assert_eq!(kept(&broker, 0).await, before);
 
-    assert_eq!(ask(reply("p3", "x").with("e", "99")).await.0, 29);
     assert_eq!(
-        ask(reply("p3", "x").with("b", "RMQ_SYS_TRANS_HALF_TOPIC"))
+        ask(reply("p3", "x").queue(99)).await.0,
+        response::INVALID_PARAMETER
+    );
+    assert_eq!(
+        ask(reply("p3", "x").topic("RMQ_SYS_TRANS_HALF_TOPIC"))
             .await
             .0,
-        16
+        response::NO_PERMISSION
     );
-    assert_eq!(ask(reply("p3", "x").without("b")).await.0, 1);
+    assert_eq!(
+        ask(reply("p3", "x").without_topic()).await.0,
+        response::SYSTEM_ERROR
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -133,12 +141,12 @@ async fn replies_are_not_stored_when_so_configured() {
     let broker = TestBroker::start_with(|c| c.store_replies = false).await;
     let _waiting = Answering::start(&broker.addr(), "p1", NEW, taken).await;
     let answer = broker.client.invoke(reply("p1", "x").command()).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     let placed: SendMessageResponseHeader = header(&answer);
     assert_eq!((placed.msg_id.as_str(), placed.queue_offset), ("0", 0));
     assert_eq!(
         broker.client.invoke(reply("p9", "x").command()).await.code,
-        1
+        response::SYSTEM_ERROR
     );
     assert_eq!(kept(&broker, 0).await, 0);
 }
@@ -157,12 +165,12 @@ async fn a_client_that_does_not_take_a_reply_delays_nobody_else() {
     let _waiting = Answering::start(&broker.addr(), "p2", NEW, taken).await;
     assert_eq!(
         broker.client.invoke(reply("p2", "x").command()).await.code,
-        0
+        response::SUCCESS
     );
     assert!(!lost.is_finished());
     let answer = lost.await.unwrap();
     assert_eq!(
         (answer.code, remark(&answer)),
-        (1, "push reply message to p1fail.")
+        (response::SYSTEM_ERROR, "push reply message to p1fail.")
     );
 }

@@ -1,6 +1,6 @@
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::SendMessageResponseHeader;
-use raftmq_remoting::message::parse_offset_msg_id;
+use raftmq_remoting::message::{parse_offset_msg_id, sysflag};
 
 use crate::harness::{Send, TestBroker, command, creation, header, records, remark};
 
@@ -16,7 +16,7 @@ async fn a_send_is_answered_and_can_be_pulled() {
                 .command(),
         )
         .await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     assert_eq!(answer.ext.get("MSG_REGION"), Some("DefaultRegion"));
     assert_eq!(answer.ext.get("TRACE_ON"), Some("true"));
     let sent: SendMessageResponseHeader = header(&answer);
@@ -60,7 +60,7 @@ async fn the_long_header_form_is_understood() {
         .client
         .ask_with(request::SEND_MESSAGE, &long, "x")
         .await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     assert_eq!(header::<SendMessageResponseHeader>(&answer).queue_id, 3);
     let without_topic: Vec<_> = long
         .iter()
@@ -71,7 +71,7 @@ async fn the_long_header_form_is_understood() {
         .client
         .ask_with(request::SEND_MESSAGE, &without_topic, "x")
         .await;
-    assert_eq!(answer.code, 1);
+    assert_eq!(answer.code, response::SYSTEM_ERROR);
     assert!(remark(&answer).contains("topic"), "{}", remark(&answer));
 }
 
@@ -112,7 +112,7 @@ async fn any_queue_is_a_random_one() {
     for _ in 0..40 {
         let answer = broker
             .client
-            .invoke(Send::to("T").with("e", "-1").command())
+            .invoke(Send::to("T").queue(-1).command())
             .await;
         queues.insert(header::<SendMessageResponseHeader>(&answer).queue_id);
     }
@@ -127,96 +127,27 @@ async fn bad_sends_are_refused_with_rocketmqs_codes() {
     let broker = TestBroker::start().await;
     broker.send("T", "x").await;
     let long_property = "v".repeat(32_768);
+    #[rustfmt::skip]
     let cases: Vec<(&str, Send, i32, &str)> = vec![
-        ("topic missing", Send::to("T").without("b"), 1, "<b>"),
-        ("queue mistyped", Send::to("T").with("e", "abc"), 1, "<e>"),
-        ("illegal topic", Send::to("a b"), 29, "illegal characters"),
-        ("blank topic", Send::to(""), 29, "blank"),
-        (
-            "topic too long",
-            Send::to(&"t".repeat(128)),
-            29,
-            "longer than topic max length",
-        ),
-        ("empty body", Send::to("T").body(""), 13, "empty"),
-        (
-            "body too large",
-            Send::to("T").body(vec![b'x'; (4 << 20) + 1]),
-            13,
-            "the message is illegal",
-        ),
-        (
-            "properties too long",
-            Send::to("T").properties(&[("k", &long_property)]),
-            13,
-            "the message is illegal",
-        ),
-        (
-            "queue out of range",
-            Send::to("T").with("e", "100"),
-            29,
-            "request queueId[100] is illegal",
-        ),
-        (
-            "forbidden topic",
-            Send::to("SELF_TEST_TOPIC"),
-            16,
-            "Sending message to topic[SELF_TEST_TOPIC] is forbidden.",
-        ),
-        (
-            "schedule topic",
-            Send::to("SCHEDULE_TOPIC_XXXX"),
-            16,
-            "is forbidden",
-        ),
-        (
-            "no template",
-            Send::to("New").with("c", "NOPE"),
-            17,
-            "not exist, apply first please!",
-        ),
-        (
-            "template does not pass on",
-            Send::to("New").with("c", "T"),
-            17,
-            "not exist",
-        ),
-        (
-            "bad delay",
-            Send::to("T").properties(&[("DELAY", "abc")]),
-            1,
-            "DELAY",
-        ),
-        (
-            "a timer too far ahead",
-            Send::to("T").properties(&[("TIMER_DELAY_SEC", "259201")]),
-            13,
-            "timer message illegal",
-        ),
-        (
-            "a timer that says no time",
-            Send::to("T").properties(&[("TIMER_DELIVER_MS", "soon")]),
-            13,
-            "timer message illegal",
-        ),
-        (
-            "an inner batch",
-            Send::to("T").with("f", "128"),
-            13,
-            "the message is illegal",
-        ),
-        (
-            "messages of its own",
-            Send::to("T").properties(&[("INNER_NUM", "2")]),
-            13,
-            "the message is illegal",
-        ),
-        (
-            "prepared",
-            Send::to("T").with("f", "4"),
-            16,
-            "sending transaction message is forbidden",
-        ),
+        ("topic missing", Send::to("T").without_topic(), response::SYSTEM_ERROR, "<b>"),
+        ("queue mistyped", Send::to("T").queue("abc"), response::SYSTEM_ERROR, "<e>"),
+        ("illegal topic", Send::to("a b"), response::INVALID_PARAMETER, "illegal characters"),
+        ("blank topic", Send::to(""), response::INVALID_PARAMETER, "blank"),
+        ("topic too long", Send::to(&"t".repeat(128)), response::INVALID_PARAMETER, "longer than topic max length"),
+        ("empty body", Send::to("T").body(""), response::MESSAGE_ILLEGAL, "empty"),
+        ("body too large", Send::to("T").body(vec![b'x'; (4 << 20) + 1]), response::MESSAGE_ILLEGAL, "the message is illegal"),
+        ("properties too long", Send::to("T").properties(&[("k", &long_property)]), response::MESSAGE_ILLEGAL, "the message is illegal"),
+        ("queue out of range", Send::to("T").queue(100), response::INVALID_PARAMETER, "request queueId[100] is illegal"),
+        ("forbidden topic", Send::to("SELF_TEST_TOPIC"), response::NO_PERMISSION, "Sending message to topic[SELF_TEST_TOPIC] is forbidden."),
+        ("schedule topic", Send::to("SCHEDULE_TOPIC_XXXX"), response::NO_PERMISSION, "is forbidden"),
+        ("no template", Send::to("New").template("NOPE"), response::TOPIC_NOT_EXIST, "not exist, apply first please!"),
+        ("template does not pass on", Send::to("New").template("T"), response::TOPIC_NOT_EXIST, "not exist"),
+        ("bad delay", Send::to("T").properties(&[("DELAY", "abc")]), response::SYSTEM_ERROR, "DELAY"),
+        ("a timer too far ahead", Send::to("T").properties(&[("TIMER_DELAY_SEC", "259201")]), response::MESSAGE_ILLEGAL, "timer message illegal"),
+        ("a timer that says no time", Send::to("T").properties(&[("TIMER_DELIVER_MS", "soon")]), response::MESSAGE_ILLEGAL, "timer message illegal"),
+        ("an inner batch", Send::to("T").sys_flag(sysflag::INNER_BATCH), response::MESSAGE_ILLEGAL, "the message is illegal"),
+        ("messages of its own", Send::to("T").properties(&[("INNER_NUM", "2")]), response::MESSAGE_ILLEGAL, "the message is illegal"),
+        ("prepared", Send::to("T").sys_flag(sysflag::TRANSACTION_PREPARED), response::NO_PERMISSION, "sending transaction message is forbidden"),
     ];
     for (name, send, code, part) in cases {
         let answer = broker.client.invoke(send.command()).await;
@@ -235,9 +166,9 @@ async fn bad_sends_are_refused_with_rocketmqs_codes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_properties_are_dropped() {
     let broker = TestBroker::start().await;
-    let odd = Send::to("T").with("i", "abc\u{2}\u{1}v\u{2}k\u{1}v\u{2}");
+    let odd = Send::to("T").raw_properties("abc\u{2}\u{1}v\u{2}k\u{1}v\u{2}");
     let answer = broker.client.invoke(odd.command()).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     let m = records(&broker.pull("T", 0).await).remove(0);
     assert_eq!(m.property("k"), Some("v"));
     assert_eq!(m.property("abc"), None);
@@ -250,7 +181,7 @@ async fn the_largest_body_is_taken() {
         .client
         .invoke(Send::to("T").body(vec![b'x'; 4 << 20]).command())
         .await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     assert_eq!(records(&broker.pull("T", 0).await)[0].body.len(), 4 << 20);
 }
 
@@ -280,7 +211,10 @@ async fn unknown_requests_are_named() {
     let answer = broker.client.ask(9_999, &[]).await;
     assert_eq!(
         (answer.code, remark(&answer)),
-        (3, " request type 9999 not supported")
+        (
+            response::REQUEST_CODE_NOT_SUPPORTED,
+            " request type 9999 not supported"
+        )
     );
 }
 
@@ -288,11 +222,17 @@ async fn unknown_requests_are_named() {
 async fn the_second_port_serves_all_but_pulls() {
     let broker = TestBroker::start().await;
     let second = crate::harness::Client::new(&broker.service().second_addr().to_string());
-    assert_eq!(second.invoke(Send::to("T").command()).await.code, 0);
+    assert_eq!(
+        second.invoke(Send::to("T").command()).await.code,
+        response::SUCCESS
+    );
     let answer = second.invoke(crate::harness::Pull::of("T").command()).await;
     assert_eq!(
         (answer.code, remark(&answer)),
-        (3, " request type 11 not supported")
+        (
+            response::REQUEST_CODE_NOT_SUPPORTED,
+            " request type 11 not supported"
+        )
     );
 }
 
@@ -301,12 +241,20 @@ async fn a_read_only_broker_takes_what_is_sent_but_in_order() {
     let broker = TestBroker::start_with(|c| c.permission = 4).await;
     broker.send("T", "by a client with an older route").await;
     for (topic, changes, code) in [
-        ("read", [("perm", "4"), ("order", "false")], 0),
-        ("ordered", [("perm", "6"), ("order", "true")], 16),
+        (
+            "read",
+            [("perm", "4"), ("order", "false")],
+            response::SUCCESS,
+        ),
+        (
+            "ordered",
+            [("perm", "6"), ("order", "true")],
+            response::NO_PERMISSION,
+        ),
     ] {
         let create = request::UPDATE_AND_CREATE_TOPIC;
         let answer = broker.client.ask(create, &creation(topic, &changes)).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
         let answer = broker.client.invoke(Send::to(topic).command()).await;
         assert_eq!(answer.code, code, "{topic}: {}", remark(&answer));
     }
@@ -326,11 +274,14 @@ async fn too_many_sends_at_once_are_told_to_come_later() {
     for answer in answers {
         let answer = answer.await.unwrap();
         match answer.code {
-            0 => stored += 1,
+            response::SUCCESS => stored += 1,
             code => {
                 assert_eq!(
                     (code, remark(&answer)),
-                    (2, "[OVERLOAD]system busy, start flow control for a while")
+                    (
+                        response::SYSTEM_BUSY,
+                        "[OVERLOAD]system busy, start flow control for a while"
+                    )
                 );
                 refused += 1;
             }

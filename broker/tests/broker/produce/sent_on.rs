@@ -1,7 +1,8 @@
 //! What a delivered message says about its way, and what happens when an application sends it on with all its properties.
 
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::SendMessageResponseHeader;
+use raftmq_remoting::message::sysflag;
 
 use crate::consume::retries::quick;
 use crate::grpc::grpc_client::{self, own};
@@ -11,7 +12,7 @@ use crate::transactions::{end, half, send_half};
 
 async fn store(broker: &TestBroker, send: Send) -> SendMessageResponseHeader {
     let response = broker.client.invoke(send.command()).await;
-    assert_eq!(response.code, 0, "{}", remark(&response));
+    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
     header(&response)
 }
 
@@ -42,13 +43,13 @@ async fn give_back(broker: &TestBroker, group: &str, message: &Message, level: &
         ("maxReconsumeTimes", "2"),
     ];
     let response = (broker.client).ask(request::CONSUMER_SEND_MSG_BACK, &fields);
-    assert_eq!(response.await.code, 0);
+    assert_eq!(response.await.code, response::SUCCESS);
 }
 
 async fn committed(broker: &TestBroker) -> Message {
     let sent = send_half(&broker.client, &half("T", "paid")).await;
-    assert_eq!(end(&broker.client, sent, "8").await.code, 0);
-    let pull = Pull::of("T").with("queueId", "2").command();
+    assert_eq!(end(&broker.client, sent, "8").await.code, response::SUCCESS);
+    let pull = Pull::of("T").queue(2).command();
     records(&broker.client.invoke(pull).await).remove(0)
 }
 
@@ -58,15 +59,22 @@ async fn a_committed_message_that_is_sent_on_begins_no_transaction() {
     let message = committed(&broker).await;
     assert_eq!(message.property("TRAN_MSG"), Some("TRUE"));
     // Java's producer sets the flag of a half message, other programs leave that of the commit, or set none.
-    for (topic, group, flag) in [("A", "PG", "4"), ("B", "PG", "8"), ("C", "bridge", "0")] {
-        let send = copy_to(topic, &message, &[]).with("a", group);
-        let copy = at_once(&broker, topic, send.with("f", flag)).await;
+    for (topic, group, flag) in [
+        ("A", "PG", sysflag::TRANSACTION_PREPARED),
+        ("B", "PG", sysflag::TRANSACTION_COMMIT),
+        ("C", "bridge", 0),
+    ] {
+        let send = copy_to(topic, &message, &[]).producer_group(group);
+        let copy = at_once(&broker, topic, send.sys_flag(flag)).await;
         assert_eq!(copy.expect(topic).property("TRAN_MSG"), None);
     }
     // A transactional producer writes the property anew. A half message that was given up has that value, too.
     for (topic, group) in [("D", "PG"), ("E", "bridge")] {
-        let send = copy_to(topic, &message, &[("TRAN_MSG", "true")]).with("a", group);
-        assert_eq!(at_once(&broker, topic, send.with("f", "4")).await, None);
+        let send = copy_to(topic, &message, &[("TRAN_MSG", "true")]).producer_group(group);
+        assert_eq!(
+            at_once(&broker, topic, send.sys_flag(sysflag::TRANSACTION_PREPARED)).await,
+            None
+        );
     }
 }
 
@@ -165,7 +173,7 @@ async fn a_message_names_the_delay_level_that_was_used() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_has_all_its_retries_for_the_dead_letters_of_another() {
     let broker = TestBroker::start_with(quick).await;
-    store(&broker, Send::to("%DLQ%billing").with("j", "17")).await;
+    store(&broker, Send::to("%DLQ%billing").reconsume_times(17)).await;
     let mut message = delivered(&broker, "%DLQ%billing", 0).await;
     for offset in 0..2 {
         give_back(&broker, "repair", &message, "1").await;

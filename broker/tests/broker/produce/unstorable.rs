@@ -45,13 +45,13 @@ async fn the_longest_group_has_retries_and_dead_letters() {
     for length in [248, 249, 251, 255] {
         let group = "g".repeat(length);
         let (retry, dlq) = (format!("%RETRY%{group}"), format!("%DLQ%{group}"));
-        assert_eq!(give_back(&broker, &group, "1").await.0, 0);
+        assert_eq!(give_back(&broker, &group, "1").await.0, response::SUCCESS);
         assert_eq!(broker.bodies(&retry, 0, 1).await, ["again"]);
-        assert_eq!(give_back(&broker, &group, "-1").await.0, 0);
+        assert_eq!(give_back(&broker, &group, "-1").await.0, response::SUCCESS);
         assert_eq!(broker.bodies(&dlq, 0, 1).await, ["again"]);
         // As the message of a client that asks for it.
         let answer = broker.send(&retry, "sent").await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     }
     broker.restart().await;
     let retry = format!("%RETRY%{}", "g".repeat(255));
@@ -118,7 +118,7 @@ async fn a_half_message_is_taken_only_with_room_for_what_its_end_adds() {
     for length in (32_400..32_767).step_by(7) {
         let send = padded(length);
         let answer = broker.client.invoke(send.command()).await;
-        if answer.code != 0 {
+        if answer.code != response::SUCCESS {
             assert_eq!(
                 answer.code,
                 response::MESSAGE_ILLEGAL,
@@ -130,7 +130,12 @@ async fn a_half_message_is_taken_only_with_room_for_what_its_end_adds() {
         }
         let place = send_half(&broker.client, &send).await;
         let answer = end(&broker.client, place, "8").await;
-        assert_eq!(answer.code, 0, "{length}: {}", remark(&answer));
+        assert_eq!(
+            answer.code,
+            response::SUCCESS,
+            "{length}: {}",
+            remark(&answer)
+        );
         taken += 1;
     }
     assert!(taken > 5 && refused > 5, "{taken} {refused}");
@@ -148,7 +153,7 @@ async fn properties_beyond_a_record_are_refused_and_nobody_falls() {
         let expected = [0, response::MESSAGE_ILLEGAL];
         assert!(expected.contains(&answer.code), "{length}: {}", answer.code);
     }
-    assert_eq!(broker.send("T", "after").await.code, 0);
+    assert_eq!(broker.send("T", "after").await.code, response::SUCCESS);
     broker.stop().await;
 }
 
@@ -160,7 +165,7 @@ async fn an_offset_that_no_queue_has_spoils_no_other_commit() {
         let create = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
         let body = format!(r#"{{"groupName":"{group}"}}"#);
         let answer = broker.client.ask_with(create, &[], body).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     }
     let commit = |group: &'static str, queue: &'static str, offset: &'static str| {
         [

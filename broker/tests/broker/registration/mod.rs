@@ -5,7 +5,7 @@ mod second_sets;
 
 use raftmq_namesrv::{NameServer, NamesrvConfig};
 use raftmq_remoting::body::TopicRouteData;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::{RemotingCommand, json};
 use tempfile::TempDir;
 
@@ -24,7 +24,7 @@ pub async fn route(client: &Client, topic: &str) -> Option<TopicRouteData> {
     let answer: RemotingCommand = client
         .ask(request::GET_ROUTEINFO_BY_TOPIC, &[("topic", topic)])
         .await;
-    (answer.code == 0).then(|| json::from_slice(&answer.body.to_bytes()).unwrap())
+    (answer.code == response::SUCCESS).then(|| json::from_slice(&answer.body.to_bytes()).unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]

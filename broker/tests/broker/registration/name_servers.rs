@@ -5,7 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use raftmq_broker::{Config, Founding, Service};
 use raftmq_namesrv::NameServer;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -112,12 +112,15 @@ async fn they_move_while_the_broker_serves() {
     let answer = client
         .ask_with(request::UPDATE_BROKER_CONFIG, &[], move_to)
         .await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     is_registered(&new).await;
     // Clients that ask the old one have time to move, too.
     is_registered(&old).await;
     // A new topic is shown at once, though the old one does not hear of it.
-    assert_eq!(client.invoke(Send::to("New").command()).await.code, 0);
+    assert_eq!(
+        client.invoke(Send::to("New").command()).await.code,
+        response::SUCCESS
+    );
     let clients = Client::new(&at(&new));
     eventually("the new topic is routable", || async {
         route(&clients, "New").await.is_some()

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 
 use crate::harness::{LONG_HOLD_MS, Pull, Send, TIMEOUT, eventually, held_pulls, records, remark};
 use crate::replicas::Cluster;
@@ -18,16 +18,16 @@ async fn followers_pass_requests_on_and_outlive_their_master() {
     let answer = client
         .invoke(Send::to("T").body("via follower").command())
         .await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     assert_eq!(answer.ext.get("TRACE_ON"), Some("true"));
     // A pull, which finds it at the master.
     let answer = client.invoke(Pull::of("T").command()).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     assert_eq!(records(&answer)[0].body, "via follower");
     let answer = client
         .invoke(Pull::of("T").offset(1).held(500).command())
         .await;
-    assert_eq!(answer.code, 19, "held by the master");
+    assert_eq!(answer.code, response::PULL_NOT_FOUND, "held by the master");
     // Offsets and administration.
     let group = r#"{"groupName":"G"}"#;
     assert_eq!(
@@ -35,7 +35,7 @@ async fn followers_pass_requests_on_and_outlive_their_master() {
             .ask_with(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[], group)
             .await
             .code,
-        0
+        response::SUCCESS
     );
     let commit = [
         ("consumerGroup", "G"),
@@ -48,7 +48,7 @@ async fn followers_pass_requests_on_and_outlive_their_master() {
             .ask(request::UPDATE_CONSUMER_OFFSET, &commit)
             .await
             .code,
-        0
+        response::SUCCESS
     );
     let query = [("consumerGroup", "G"), ("topic", "T"), ("queueId", "0")];
     assert_eq!(
@@ -79,7 +79,12 @@ async fn followers_pass_requests_on_and_outlive_their_master() {
         .with_ext("__RAFTMQ_HOP", "1")
         .with_ext("__RAFTMQ_LEFT_MS", "500");
     let answer = client.invoke(marked).await;
-    assert_eq!(answer.code, 14, "{}", remark(&answer));
+    assert_eq!(
+        answer.code,
+        response::SERVICE_NOT_AVAILABLE,
+        "{}",
+        remark(&answer)
+    );
     assert!(answer.ext.get("__RAFTMQ_REFUSED").is_some());
 
     // The master goes; what was acknowledged stays, and sends go on.
@@ -88,11 +93,14 @@ async fn followers_pass_requests_on_and_outlive_their_master() {
     let end = Instant::now() + TIMEOUT;
     loop {
         let answer = client.invoke(Send::to("T").body("after").command()).await;
-        if answer.code == 0 {
+        if answer.code == response::SUCCESS {
             break;
         }
         assert!(
-            matches!(answer.code, 1 | 14),
+            matches!(
+                answer.code,
+                response::SYSTEM_ERROR | response::SERVICE_NOT_AVAILABLE
+            ),
             "{}: {}",
             answer.code,
             remark(&answer)
@@ -133,7 +141,10 @@ async fn a_held_pull_is_released_when_its_master_stops_leading() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.wait_for_leader().await;
     let client = cluster.client(leader);
-    assert_eq!(client.invoke(Send::to("T").command()).await.code, 0);
+    assert_eq!(
+        client.invoke(Send::to("T").command()).await.code,
+        response::SUCCESS
+    );
     let pull = tokio::spawn(async move {
         client
             .invoke(Pull::of("T").offset(1).held(LONG_HOLD_MS).command())
@@ -149,7 +160,10 @@ async fn a_held_pull_is_released_when_its_master_stops_leading() {
         .expect("released")
         .unwrap();
     assert!(
-        matches!(answer.code, 14 | 20),
+        matches!(
+            answer.code,
+            response::SERVICE_NOT_AVAILABLE | response::PULL_RETRY_IMMEDIATELY
+        ),
         "{}: {}",
         answer.code,
         remark(&answer)
@@ -167,20 +181,25 @@ async fn a_follower_refuses_no_pull_by_itself() {
     for n in 0..40 {
         let topic = format!("T{n}");
         let answer = at_leader.invoke(Send::to(&topic).command()).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
         let answer = at_follower.invoke(Pull::of(&topic).command()).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     }
     // What does not exist at all is the master's to say; without one nobody knows.
     let answer = at_follower.invoke(Pull::of("nowhere").command()).await;
-    assert_eq!(answer.code, 17, "{}", remark(&answer));
+    assert_eq!(
+        answer.code,
+        response::TOPIC_NOT_EXIST,
+        "{}",
+        remark(&answer)
+    );
     for n in (0..3).filter(|n| *n != follower) {
         cluster.stop_one(n).await;
     }
     // It may have been handed the leadership, and leads until its lease has run out.
     eventually("nobody knows", || async {
         let answer = at_follower.invoke(Pull::of("nowhere").command()).await;
-        answer.code == 14
+        answer.code == response::SERVICE_NOT_AVAILABLE
     })
     .await;
     cluster.stop().await;

@@ -62,7 +62,10 @@ async fn a_cut_off_leader_confirms_no_write_and_still_reports() {
     let leader = cluster.wait_for_leader().await;
     let addr = cluster.service(leader).addr().to_string();
     let client = cluster.client(leader);
-    assert_eq!(client.invoke(Send::to("T").command()).await.code, 0);
+    assert_eq!(
+        client.invoke(Send::to("T").command()).await.code,
+        response::SUCCESS
+    );
     let all = |code| vec![code; writes().len()];
     assert_eq!(
         codes(&client, &addr).await,
@@ -78,7 +81,11 @@ async fn a_cut_off_leader_confirms_no_write_and_still_reports() {
     eventually("the lease runs out", || async { !replica.is_serving() }).await;
     // An operator needs these most when the majority is gone.
     for code in [request::GET_TOPIC_CONFIG, request::RAFT_STATUS] {
-        assert_eq!(client.ask(code, &[("topic", "T")]).await.code, 0, "{code}");
+        assert_eq!(
+            client.ask(code, &[("topic", "T")]).await.code,
+            response::SUCCESS,
+            "{code}"
+        );
     }
     assert_eq!(
         codes(&client, &service.addr().to_string()).await,

@@ -79,7 +79,7 @@ async fn a_java_broker_of_the_same_name_is_asked_at_its_client_port_alone() {
     let registers = RemotingCommand::request_with(request::REGISTER_BROKER, &header);
     let client = RemotingClient::new(ClientOptions::default(), None);
     let registered = client.invoke(&names_addr, registers.with_body(body), TIMEOUT);
-    assert_eq!(registered.await.expect("an answer").code, 0);
+    assert_eq!(registered.await.expect("an answer").code, response::SUCCESS);
 
     let empty = Config {
         namesrv_addr: names_addr,

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use raftmq_broker::{Config, Founding, Service};
+use raftmq_remoting::codes::response;
 use tempfile::TempDir;
 
 use crate::free_port::free_port;
@@ -30,7 +31,7 @@ async fn eventually<F: Future<Output = bool>>(what: &str, mut is_so: impl FnMut(
 async fn send_delayed(client: &Client, topic: &str, level: &str, body: &str) {
     let delayed = Send::to(topic).properties(&[("DELAY", level)]).body(body);
     let answer = client.invoke(delayed.command()).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
 }
 
 async fn delivered(client: &Client, topic: &str) -> Vec<String> {

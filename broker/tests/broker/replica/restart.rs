@@ -1,5 +1,5 @@
 use raftmq_broker::{BrokerError, Config, Founding, LostLogEnd, Service, exit};
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use tempfile::TempDir;
 
 use crate::free_port::free_ports;
@@ -29,7 +29,7 @@ async fn messages_topics_and_offsets_survive_a_restart() {
             .ask(request::UPDATE_CONSUMER_OFFSET, &commit)
             .await
             .code,
-        0
+        response::SUCCESS
     );
     broker.restart().await;
     assert_eq!(records(&broker.pull("T", 0).await).len(), 3);

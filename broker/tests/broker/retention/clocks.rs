@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raftmq_broker::{Config, Founding, Service};
 use raftmq_raft::environment::Environment;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use tempfile::TempDir;
 
 use crate::harness::{Client, Pull, Send, config, eventually, records, remark};
@@ -93,7 +93,7 @@ fn short_levels(config: &mut Config) {
 async fn send(client: &Client, name: &str, value: &str, body: &str) {
     let send = Send::to("T").properties(&[(name, value)]).body(body);
     let answer = client.invoke(send.command()).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
 }
 
 async fn bodies(client: &Client) -> Vec<String> {
@@ -140,7 +140,7 @@ async fn a_broker_alone_believes_its_clock_later_and_counts_sleep() {
     eventually("it leads", || async { set.leads() }).await;
     let client = Client::new(&service.addr().to_string());
     eventually("a send is taken", || async {
-        client.invoke(Send::to("T").command()).await.code == 0
+        client.invoke(Send::to("T").command()).await.code == response::SUCCESS
     })
     .await;
     send(&client, "DELAY", "4", "two hours").await;

@@ -16,7 +16,7 @@ use raftmq_broker::Config;
 use raftmq_broker::config::delete_when::DeleteWhen;
 use raftmq_broker::set::BrokerSet;
 use raftmq_remoting::body::KVTable;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::PullMessageResponseHeader;
 use raftmq_remoting::json;
 
@@ -48,7 +48,7 @@ pub async fn fill(client: &Client, topic: &str, count: usize) {
     for n in 0..count {
         let body = format!("{n:05}{}", "x".repeat(8 << 10));
         let answer = client.invoke(Send::to(topic).body(body).command()).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
         tokio::time::sleep(Duration::from_millis(60)).await;
     }
 }
@@ -79,7 +79,7 @@ async fn number(client: &Client, code: i32, field: &str, more: &[(&str, &str)]) 
     let mut ext = vec![("topic", "T"), ("queueId", "0")];
     ext.extend_from_slice(more);
     let answer = client.ask(code, &ext).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     answer.ext.get(field).unwrap().parse().unwrap()
 }
 
@@ -89,8 +89,8 @@ async fn pull_all(client: &Client, mut offset: i64) -> Vec<usize> {
     loop {
         let answer = client.invoke(Pull::of("T").offset(offset).command()).await;
         match answer.code {
-            0 => {}
-            19 => return found,
+            response::SUCCESS => {}
+            response::PULL_NOT_FOUND => return found,
             code => panic!("{code}: {}", remark(&answer)),
         }
         for m in records(&answer) {
@@ -107,8 +107,10 @@ async fn keep_pulling(client: Client, go_on: Arc<AtomicBool>) -> usize {
     while go_on.load(Ordering::Relaxed) {
         let answer = client.invoke(Pull::of("T").offset(offset).command()).await;
         offset = match answer.code {
-            0 | 21 => header::<PullMessageResponseHeader>(&answer).next_begin_offset,
-            17 | 19 => 0,
+            response::SUCCESS | response::PULL_OFFSET_MOVED => {
+                header::<PullMessageResponseHeader>(&answer).next_begin_offset
+            }
+            response::TOPIC_NOT_EXIST | response::PULL_NOT_FOUND => 0,
             code => panic!("{code}: {}", remark(&answer)),
         };
         pulls += 1;
@@ -132,7 +134,10 @@ async fn expired_messages_go_on_every_replica_and_timers_stay() {
         .properties(&[("DELAY", "1"), ("KEYS", "k"), ("TAGS", "t")])
         .body("later");
     let asked = Instant::now();
-    assert_eq!(client.invoke(delayed.command()).await.code, 0);
+    assert_eq!(
+        client.invoke(delayed.command()).await.code,
+        response::SUCCESS
+    );
     let due_times = || -> Vec<i64> {
         let timers = cluster
             .service(leader)
@@ -156,7 +161,10 @@ async fn expired_messages_go_on_every_replica_and_timers_stay() {
     let through = cluster.client((leader + 1) % 3);
     eventually("the log of each replica begins later", || async {
         let answer = through.ask(request::DELETE_EXPIRED_COMMITLOG, &[]).await;
-        assert_eq!((answer.code, answer.body.is_empty()), (0, true));
+        assert_eq!(
+            (answer.code, answer.body.is_empty()),
+            (response::SUCCESS, true)
+        );
         cluster
             .running()
             .all(|(_, s)| s.set().replica.log_range().0 > 2 * SMALL as i64 && range(s.set()).0 > 0)
@@ -175,7 +183,10 @@ async fn expired_messages_go_on_every_replica_and_timers_stay() {
     // The offsets of expired messages are answered as moved. The other messages are there.
     let answer = client.invoke(Pull::of("T").command()).await;
     let head: PullMessageResponseHeader = header(&answer);
-    assert_eq!((answer.code, remark(&answer)), (21, "OFFSET_TOO_SMALL"));
+    assert_eq!(
+        (answer.code, remark(&answer)),
+        (response::PULL_OFFSET_MOVED, "OFFSET_TOO_SMALL")
+    );
     assert!(head.min_offset > 0 && head.next_begin_offset == head.min_offset);
     let min = number(&client, request::GET_MIN_OFFSET, "offset", &[]).await;
     assert!(min >= head.min_offset, "{min} {}", head.min_offset);
@@ -246,7 +257,10 @@ async fn a_replica_that_was_away_comes_back_to_a_shorter_log() {
     cluster.stop_one(away).await;
     let group = r#"{"groupName":"G"}"#;
     let put = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-    assert_eq!(client.ask_with(put, &[], group).await.code, 0);
+    assert_eq!(
+        client.ask_with(put, &[], group).await.code,
+        response::SUCCESS
+    );
     fill(&client, "T", 55).await;
     eventually("the log begins after what the replica has", || async {
         cluster
@@ -305,14 +319,17 @@ async fn a_restarted_replica_keeps_its_shorter_log() {
     fill(&broker.client, "T", 40).await;
     assert_eq!(range(broker.service().set()).0, 0, "nobody has asked yet");
     let ask = request::DELETE_EXPIRED_COMMITLOG;
-    assert_eq!(broker.client.ask(ask, &[]).await.code, 0);
+    assert_eq!(broker.client.ask(ask, &[]).await.code, response::SUCCESS);
     eventually("the queue begins later", || async {
         range(broker.service().set()).0 > 0
     })
     .await;
     let clean = request::CLEAN_EXPIRED_CONSUMEQUEUE;
     let answer = broker.client.ask(clean, &[]).await;
-    assert_eq!((answer.code, answer.body.is_empty()), (0, true));
+    assert_eq!(
+        (answer.code, answer.body.is_empty()),
+        (response::SUCCESS, true)
+    );
     let before = range(broker.service().set());
     broker.restart().await;
     settled(&[broker.service().set()]).await;
@@ -322,7 +339,7 @@ async fn a_restarted_replica_keeps_its_shorter_log() {
     assert_eq!(found, (after.0 as usize..40).collect::<Vec<_>>());
     let sent = broker.send("T", "next").await;
     assert_eq!(sent.ext.get("queueOffset"), Some("40"));
-    assert_eq!(broker.pull("T", 0).await.code, 21);
+    assert_eq!(broker.pull("T", 0).await.code, response::PULL_OFFSET_MOVED);
     broker.stop().await;
 }
 
@@ -341,11 +358,11 @@ async fn delayed_messages_that_are_lost_hold_neither_the_others_nor_the_log() {
     };
     for _ in 0..300 {
         let answer = broker.client.invoke(delayed("1", "damaged")).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     }
     fill(&broker.client, "T", 25).await;
     let answer = broker.client.invoke(delayed("2", "good")).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     // Before the first is due.
     broker.stop().await;
     let segments = broker.store_dir().join("commitlog").join("segments");
@@ -364,7 +381,7 @@ async fn delayed_messages_that_are_lost_hold_neither_the_others_nor_the_log() {
     fill(&broker.client, "T", 60).await;
     assert_eq!(broker.bodies("Later", 0, 1).await, ["good"]);
     let ask = request::DELETE_EXPIRED_COMMITLOG;
-    assert_eq!(broker.client.ask(ask, &[]).await.code, 0);
+    assert_eq!(broker.client.ask(ask, &[]).await.code, response::SUCCESS);
     eventually("the log begins behind them", || async {
         let broker = broker.service().set();
         broker.replica.log_range().0 as u64 >= 2 * SMALL

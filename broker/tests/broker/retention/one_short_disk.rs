@@ -106,7 +106,7 @@ pub async fn fill(client: &Client) {
     for _ in 0..COUNT {
         let send = Send::to("T").body("x".repeat(8 << 10));
         let answer = client.invoke(send.command()).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     }
 }
 
@@ -138,7 +138,9 @@ async fn first_pulled(client: &Client) -> i64 {
     let end = Instant::now() + Duration::from_secs(90);
     loop {
         match pull().await {
-            Some(answer) if answer.code == 0 => return records(&answer)[0].queue_offset,
+            Some(answer) if answer.code == response::SUCCESS => {
+                return records(&answer)[0].queue_offset;
+            }
             Some(answer) => assert_ne!(answer.code, response::PULL_OFFSET_MOVED),
             None => {}
         }
@@ -261,7 +263,7 @@ async fn consumers_wait_for_messages_that_a_silent_member_may_have() {
     let soon = [("invisibleTime", "1")];
     let soon = in_flight.request(request::CHANGE_MESSAGE_INVISIBLETIME, &soon);
     let answer = client.invoke(soon).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     // Some rounds in which its flight would end.
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert_eq!(set.state().offset("G", "T", 0), Some(1));
@@ -326,7 +328,10 @@ async fn the_leader_copies_pending_messages_for_a_follower_on_a_short_disk() {
     let (cluster, disks, leader) = three(unexpired).await;
     let client = cluster.client(leader);
     let delayed = Send::to("Later").properties(&[("DELAY", "18")]);
-    assert_eq!(client.invoke(delayed.command()).await.code, 0);
+    assert_eq!(
+        client.invoke(delayed.command()).await.code,
+        response::SUCCESS
+    );
     send_half(&client, &half("Later", "half")).await;
     fill(&client).await;
     let short = (leader + 1) % 3;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use raftmq_remoting::body::KVTable;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::json;
 
 use crate::harness::{Pull, Send, TIMEOUT, TestBroker, command, eventually, records, remark};
@@ -17,13 +17,16 @@ async fn a_full_disk_refuses_messages_and_recovers() {
     let broker = TestBroker::start().await;
     broker.send("T", "before").await;
     let delayed = Send::to("T").properties(&[("DELAY", "1")]).body("later");
-    assert_eq!(broker.client.invoke(delayed.command()).await.code, 0);
+    assert_eq!(
+        broker.client.invoke(delayed.command()).await.code,
+        response::SUCCESS
+    );
     // The next look at the disk, which has room, takes it back: tried until a send falls in between.
     let end = Instant::now() + TIMEOUT;
     loop {
         broker.service().set().replica.set_full(true);
         let answer = broker.client.invoke(Send::to("T").command()).await;
-        if answer.code == 14 {
+        if answer.code == response::SERVICE_NOT_AVAILABLE {
             assert!(
                 remark(&answer).contains("disk is full"),
                 "{}",
@@ -33,14 +36,18 @@ async fn a_full_disk_refuses_messages_and_recovers() {
         }
         assert!(Instant::now() < end, "not refused: {}", answer.code);
     }
-    assert_eq!(broker.pull("T", 0).await.code, 0, "reads go on");
+    assert_eq!(
+        broker.pull("T", 0).await.code,
+        response::SUCCESS,
+        "reads go on"
+    );
     eventually("messages are taken again", || async {
         broker
             .client
             .invoke(Send::to("T").body("after").command())
             .await
             .code
-            == 0
+            == response::SUCCESS
     })
     .await;
     eventually("the delayed message has come", || async {
@@ -55,17 +62,24 @@ async fn a_disk_above_the_warning_level_takes_no_messages_but_all_else() {
     // There is no disk of which less than a hundredth is used.
     let broker = TestBroker::start_with(|c| c.disk_warning = 1).await;
     eventually("messages are refused", || async {
-        broker.client.invoke(Send::to("T").command()).await.code == 14
+        broker.client.invoke(Send::to("T").command()).await.code == response::SERVICE_NOT_AVAILABLE
     })
     .await;
     let oneway = Send::to("T").command();
     broker.client.oneway(oneway).await;
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     let answer = broker.client.invoke(Send::to("T").command()).await;
-    assert_eq!(answer.code, 14, "still, after the next look");
+    assert_eq!(
+        answer.code,
+        response::SERVICE_NOT_AVAILABLE,
+        "still, after the next look"
+    );
     let group = r#"{"groupName":"G"}"#;
     let put = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-    assert_eq!(broker.client.ask_with(put, &[], group).await.code, 0);
+    assert_eq!(
+        broker.client.ask_with(put, &[], group).await.code,
+        response::SUCCESS
+    );
     let commit = [
         ("consumerGroup", "G"),
         ("topic", "T"),
@@ -76,7 +90,7 @@ async fn a_disk_above_the_warning_level_takes_no_messages_but_all_else() {
         .client
         .invoke(command(request::UPDATE_CONSUMER_OFFSET, &commit))
         .await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     let info = broker
         .client
         .ask(request::GET_BROKER_RUNTIME_INFO, &[])
@@ -100,7 +114,10 @@ async fn a_full_disk_is_emptied_though_delayed_messages_hold_it() {
     let delayed = Send::to("Later")
         .properties(&[("DELAY", "3")])
         .body("later");
-    assert_eq!(broker.client.invoke(delayed.command()).await.code, 0);
+    assert_eq!(
+        broker.client.invoke(delayed.command()).await.code,
+        response::SUCCESS
+    );
     fill(&broker.client, "T", 40).await;
     broker.stop().await;
     FULL.store(true, Ordering::Relaxed);
@@ -111,7 +128,11 @@ async fn a_full_disk_is_emptied_though_delayed_messages_hold_it() {
     })
     .await;
     let answer = broker.client.invoke(Send::to("T").command()).await;
-    assert_eq!(answer.code, 14, "messages are still refused");
+    assert_eq!(
+        answer.code,
+        response::SERVICE_NOT_AVAILABLE,
+        "messages are still refused"
+    );
     broker.stop().await;
     FULL.store(false, Ordering::Relaxed);
     broker.start_again().await;
@@ -152,7 +173,7 @@ async fn a_damaged_message_is_an_error_and_not_the_end() {
     for offset in 0..40 {
         let pull = Pull::of("T").offset(offset).with("maxMsgNums", "1");
         let answer = broker.client.invoke(pull.command()).await;
-        if answer.code == 1 {
+        if answer.code == response::SYSTEM_ERROR {
             assert!(
                 remark(&answer).contains("cannot read the queue"),
                 "{}",
@@ -161,9 +182,17 @@ async fn a_damaged_message_is_an_error_and_not_the_end() {
         }
         codes.push(answer.code);
     }
-    assert!(codes.contains(&1), "{codes:?}");
-    assert!(codes.iter().all(|c| matches!(c, 0 | 1)), "{codes:?}");
-    assert!(codes.iter().filter(|c| **c == 0).count() >= 30, "{codes:?}");
+    assert!(codes.contains(&response::SYSTEM_ERROR), "{codes:?}");
+    assert!(
+        codes
+            .iter()
+            .all(|c| matches!(*c, response::SUCCESS | response::SYSTEM_ERROR)),
+        "{codes:?}"
+    );
+    assert!(
+        codes.iter().filter(|c| **c == response::SUCCESS).count() >= 30,
+        "{codes:?}"
+    );
     let sent = broker.send("T", "next").await;
     assert_eq!(sent.ext.get("queueOffset"), Some("40"));
     assert_eq!(broker.bodies("T", 40, 1).await, ["next"]);

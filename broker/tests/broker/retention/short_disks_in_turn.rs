@@ -60,7 +60,7 @@ async fn consume_all(client: &Client) {
                 return false;
             };
             assert_ne!(answer.code, response::PULL_OFFSET_MOVED, "at {offset}");
-            answer.code == 0 && records(&answer)[0].queue_offset == offset
+            answer.code == response::SUCCESS && records(&answer)[0].queue_offset == offset
         })
         .await;
     }

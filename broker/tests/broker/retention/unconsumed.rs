@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use raftmq_broker::config::MetricsExporter;
 use raftmq_broker::set::BrokerSet;
 use raftmq_remoting::body::UnconsumedReport;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::json;
 
 use crate::consume::pop::{got, pop};
@@ -20,7 +20,7 @@ use crate::retention::{self, range, small};
 pub async fn report(client: &Client) -> UnconsumedReport {
     let ext = [("question", UnconsumedReport::QUESTION)];
     let response = client.ask_with(request::ADMIN_QUESTION, &ext, "{}").await;
-    assert_eq!(response.code, 0, "{}", remark(&response));
+    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
     json::from_slice(&response.body.to_bytes()).unwrap()
 }
 
@@ -63,7 +63,10 @@ async fn every_replica_knows_what_each_group_has_lost_to_expiry() {
     }
     commit(&client, "done", "Deleted", 0).await;
     let code = request::DELETE_TOPIC_IN_BROKER;
-    assert_eq!(client.ask(code, &[("topic", "Deleted")]).await.code, 0);
+    assert_eq!(
+        client.ask(code, &[("topic", "Deleted")]).await.code,
+        response::SUCCESS
+    );
     create_group(&client, "new").await;
     let ask = pop(&[("maxMsgNums", "3"), ("queueId", "0")]);
     let popped = got(&client.invoke(ask).await);
@@ -106,7 +109,10 @@ async fn every_replica_knows_what_each_group_has_lost_to_expiry() {
     assert!(line.ends_with(&format!(" {}", first - 2)), "{line}");
 
     let (client, code) = (cluster.client(next), request::DELETE_SUBSCRIPTIONGROUP);
-    assert_eq!(client.ask(code, &[("groupName", "slow")]).await.code, 0);
+    assert_eq!(
+        client.ask(code, &[("groupName", "slow")]).await.code,
+        response::SUCCESS
+    );
     assert_eq!(losses(&client).await, counts(&[("G", first - 1)]));
     cluster.stop().await;
 }

@@ -1,6 +1,7 @@
 use std::time::{Duration, Instant};
 
 use raftmq_remoting::clock::machine_ms;
+use raftmq_remoting::codes::response;
 
 use crate::harness::{Pull, Send, TIMEOUT, TestBroker, eventually, records, remark};
 use crate::replicas::Cluster;
@@ -13,10 +14,10 @@ async fn level_one_waits_a_second() {
     let start = Instant::now();
     let delayed =
         Send::to("T")
-            .with("e", "0")
+            .queue(0)
             .properties(&[("DELAY", "1"), ("TAGS", "t"), ("KEYS", "k")]);
     let answer = broker.client.invoke(delayed.body("later").command()).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     assert_eq!(
         answer.ext.get("queueId"),
         Some("0"),
@@ -52,7 +53,10 @@ async fn no_level_is_no_delay() {
     let broker = TestBroker::start().await;
     for level in ["0", "-1"] {
         let send = Send::to("T").properties(&[("DELAY", level)]).body(level);
-        assert_eq!(broker.client.invoke(send.command()).await.code, 0);
+        assert_eq!(
+            broker.client.invoke(send.command()).await.code,
+            response::SUCCESS
+        );
     }
     assert_eq!(records(&broker.pull("T", 0).await).len(), 2);
 }
@@ -62,7 +66,10 @@ async fn a_delayed_message_survives_a_restart() {
     let mut broker = TestBroker::start().await;
     broker.send("T", "now").await;
     let delayed = Send::to("T").properties(&[("DELAY", "1")]).body("later");
-    assert_eq!(broker.client.invoke(delayed.command()).await.code, 0);
+    assert_eq!(
+        broker.client.invoke(delayed.command()).await.code,
+        response::SUCCESS
+    );
     broker.restart().await;
     assert_eq!(broker.bodies("T", 1, 1).await, ["later"]);
     tokio::time::sleep(Duration::from_millis(1_500)).await;
@@ -81,7 +88,10 @@ async fn many_delayed_messages_arrive_once_each() {
         let send = Send::to("T")
             .properties(&[("DELAY", "1")])
             .body(format!("d{n}"));
-        assert_eq!(broker.client.invoke(send.command()).await.code, 0);
+        assert_eq!(
+            broker.client.invoke(send.command()).await.code,
+            response::SUCCESS
+        );
     }
     let mut bodies = Vec::new();
     let end = Instant::now() + TIMEOUT;
@@ -113,7 +123,7 @@ async fn timers_of_arbitrary_times() {
         (at("TIMER_DELAY_MS", 700), "first"),
     ] {
         let answer = broker.client.invoke(send.body(body).command()).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     }
     let sent = machine_ms();
     let at_once = records(&broker.pull("T", 0).await);
@@ -152,14 +162,14 @@ async fn levels_of_ones_own_outlive_the_master() {
     let start = Instant::now();
     for (level, body) in [("0", "now"), ("1", "an hour"), ("2", "two seconds")] {
         let send = Send::to("T").properties(&[("DELAY", level)]).body(body);
-        assert_eq!(client.invoke(send.command()).await.code, 0);
+        assert_eq!(client.invoke(send.command()).await.code, response::SUCCESS);
     }
     cluster.stop_one(leader).await;
     let next = cluster.wait_for_leader().await;
     let client = cluster.client(next);
     // By its own levels, too.
     let send = Send::to("T").properties(&[("DELAY", "2")]).body("again");
-    assert_eq!(client.invoke(send.command()).await.code, 0);
+    assert_eq!(client.invoke(send.command()).await.code, response::SUCCESS);
     let bodies = async || {
         let answer = client.invoke(Pull::of("T").command()).await;
         let found = records(&answer).into_iter().map(|m| m.body);

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE;
 use raftmq_broker::Config;
 use raftmq_remoting::clock::machine_ms;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::SendMessageResponseHeader;
 
@@ -29,7 +29,7 @@ fn timer(id: &str, at_ms: i64) -> Send {
 }
 
 fn handle_of(answer: &RemotingCommand) -> String {
-    assert_eq!(answer.code, 0, "{}", remark(answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(answer));
     let sent: SendMessageResponseHeader = header(answer);
     sent.recall_handle.expect("a handle")
 }
@@ -57,11 +57,14 @@ async fn what_is_taken_back_is_never_delivered() {
     assert_eq!(text, format!("v1 T broker-a {} m4", at + 1));
     for handle in handles.iter().step_by(2) {
         let answer = recall(&broker.client, "T", handle).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
         assert_eq!(answer.ext.get("MSG_REGION"), Some("DefaultRegion"));
     }
     let again = recall(&broker.client, "T", &handles[4]).await;
-    assert_eq!((again.code, again.ext.get("msgId")), (0, Some("m4")));
+    assert_eq!(
+        (again.code, again.ext.get("msgId")),
+        (response::SUCCESS, Some("m4"))
+    );
     // The set keeps to it.
     broker.restart().await;
     let mut bodies = broker.bodies("T", 1, 10).await;
@@ -77,7 +80,10 @@ async fn what_is_taken_back_is_never_delivered() {
     let late = recall(&broker.client, "T", &handles[0]).await;
     assert_eq!(
         (late.code, remark(&late)),
-        (604, "recall failed, timestamp invalid")
+        (
+            response::ILLEGAL_OPERATION,
+            "recall failed, timestamp invalid"
+        )
     );
 }
 
@@ -90,71 +96,18 @@ async fn bad_recalls_are_refused_with_rocketmqs_codes() {
     let far = machine_ms() + 259_200_000 + 60_000;
     let handle = |text: String| URL_SAFE.encode(text);
     let good = handle(format!("v1 T broker-a {soon} id"));
+    #[rustfmt::skip]
     let cases = [
-        (
-            "no such topic",
-            "None",
-            good.clone(),
-            17,
-            "recall failed, the topic[None] not exist",
-        ),
-        ("empty", "T", String::new(), 604, "recall handle is invalid"),
-        (
-            "not base64",
-            "T",
-            "~~".to_owned(),
-            604,
-            "recall handle is invalid",
-        ),
-        (
-            "another version",
-            "T",
-            handle(format!("v2 T broker-a {soon} id")),
-            604,
-            "recall handle is invalid",
-        ),
-        (
-            "too short",
-            "T",
-            handle(format!("v1 T broker-a {soon}")),
-            604,
-            "recall handle is invalid",
-        ),
-        (
-            "another topic",
-            "U",
-            good.clone(),
-            604,
-            "recall failed, topic not match",
-        ),
-        (
-            "another broker",
-            "T",
-            handle(format!("v1 T other {soon} id")),
-            604,
-            "recall failed, broker service not available",
-        ),
-        (
-            "over",
-            "T",
-            handle("v1 T broker-a 1000 id".to_owned()),
-            604,
-            "recall failed, timestamp invalid",
-        ),
-        (
-            "no number",
-            "T",
-            handle("v1 T broker-a soon id".to_owned()),
-            604,
-            "recall failed, timestamp invalid",
-        ),
-        (
-            "too far",
-            "T",
-            handle(format!("v1 T broker-a {far} id")),
-            604,
-            "recall failed, timestamp invalid",
-        ),
+        ("no such topic", "None", good.clone(), response::TOPIC_NOT_EXIST, "recall failed, the topic[None] not exist"),
+        ("empty", "T", String::new(), response::ILLEGAL_OPERATION, "recall handle is invalid"),
+        ("not base64", "T", "~~".to_owned(), response::ILLEGAL_OPERATION, "recall handle is invalid"),
+        ("another version", "T", handle(format!("v2 T broker-a {soon} id")), response::ILLEGAL_OPERATION, "recall handle is invalid"),
+        ("too short", "T", handle(format!("v1 T broker-a {soon}")), response::ILLEGAL_OPERATION, "recall handle is invalid"),
+        ("another topic", "U", good.clone(), response::ILLEGAL_OPERATION, "recall failed, topic not match"),
+        ("another broker", "T", handle(format!("v1 T other {soon} id")), response::ILLEGAL_OPERATION, "recall failed, broker service not available"),
+        ("over", "T", handle("v1 T broker-a 1000 id".to_owned()), response::ILLEGAL_OPERATION, "recall failed, timestamp invalid"),
+        ("no number", "T", handle("v1 T broker-a soon id".to_owned()), response::ILLEGAL_OPERATION, "recall failed, timestamp invalid"),
+        ("too far", "T", handle(format!("v1 T broker-a {far} id")), response::ILLEGAL_OPERATION, "recall failed, timestamp invalid"),
     ];
     for (name, topic, handle, code, text) in cases {
         let answer = recall(&broker.client, topic, &handle).await;
@@ -162,12 +115,15 @@ async fn bad_recalls_are_refused_with_rocketmqs_codes() {
     }
     // The recall of an unknown message succeeds, as with RocketMQ.
     let answer = recall(&broker.client, "T", &good).await;
-    assert_eq!((answer.code, answer.ext.get("msgId")), (0, Some("id")));
+    assert_eq!(
+        (answer.code, answer.ext.get("msgId")),
+        (response::SUCCESS, Some("id"))
+    );
     let answer = broker
         .client
         .ask(request::RECALL_MESSAGE, &[("topic", "T")])
         .await;
-    assert_eq!(answer.code, 1);
+    assert_eq!(answer.code, response::SYSTEM_ERROR);
     assert!(
         remark(&answer).contains("recallHandle"),
         "{}",
@@ -190,13 +146,17 @@ async fn recalls_are_off_unless_they_are_wanted() {
     assert_eq!(
         (answer.code, remark(&answer)),
         (
-            16,
+            response::NO_PERMISSION,
             "recall failed, operation is forbidden: recallMessageEnable=false"
         )
     );
     assert_eq!(broker.bodies("T", 1, 1).await, ["id"]);
     let answer = recall(&broker.client, "None", "").await;
-    assert_eq!(answer.code, 16, "the first thing that is checked");
+    assert_eq!(
+        answer.code,
+        response::NO_PERMISSION,
+        "the first thing that is checked"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -205,7 +165,7 @@ async fn recalls_of_a_broker_that_may_not_be_written_to() {
     let handle = URL_SAFE.encode(format!("v1 SELF_TEST_TOPIC broker-a {at} id"));
     let allowed = TestBroker::start_with(|c| (c.recall, c.permission) = (true, 4)).await;
     let answer = recall(&allowed.client, "SELF_TEST_TOPIC", &handle).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     let forbidden = TestBroker::start_with(|c| {
         (c.recall, c.permission, c.recall_when_not_writable) = (true, 4, false);
     })
@@ -213,7 +173,10 @@ async fn recalls_of_a_broker_that_may_not_be_written_to() {
     let answer = recall(&forbidden.client, "SELF_TEST_TOPIC", &handle).await;
     assert_eq!(
         (answer.code, remark(&answer)),
-        (14, "recall failed, broker service not available")
+        (
+            response::SERVICE_NOT_AVAILABLE,
+            "recall failed, broker service not available"
+        )
     );
 }
 
@@ -229,7 +192,12 @@ async fn only_timers_have_handles() {
         ("a retry", Send::to("%RETRY%G").properties(&delay)),
     ] {
         let answer = broker.client.invoke(send.command()).await;
-        assert_eq!(answer.code, 0, "{name}: {}", remark(&answer));
+        assert_eq!(
+            answer.code,
+            response::SUCCESS,
+            "{name}: {}",
+            remark(&answer)
+        );
         let sent: SendMessageResponseHeader = header(&answer);
         assert_eq!(sent.recall_handle, None, "{name}");
     }
@@ -262,18 +230,23 @@ async fn a_message_takes_another_one_back() {
     let second = (at - 1) / 1000 * 1000;
     for (value, at) in [("T+a", second + 1), ("U+b", at), ("c", at)] {
         let answer = broker.client.invoke(delete(value, at)).await;
-        assert_eq!(answer.code, 0, "{value}: {}", remark(&answer));
+        assert_eq!(
+            answer.code,
+            response::SUCCESS,
+            "{value}: {}",
+            remark(&answer)
+        );
         assert!(answer.ext.get("msgId").is_some() && answer.ext.get("recallHandle").is_none());
     }
     for (what, at) in [("over", 1_000), ("too far", machine_ms() + 260_000_000)] {
         let answer = broker.client.invoke(delete("T+b", at)).await;
-        assert_eq!(answer.code, 13, "{what}");
+        assert_eq!(answer.code, response::MESSAGE_ILLEGAL, "{what}");
         assert!(remark(&answer).starts_with("timer message illegal"));
     }
     // Without a time it is a message like others.
     let plain = Send::to("T").properties(&[("TIMER_DEL_UNIQKEY", "T+b")]);
     let answer = broker.client.invoke(plain.body("plain").command()).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     let mut bodies = broker.bodies("T", 0, 4).await;
     bodies.sort();
     assert_eq!(bodies, ["b", "c", "now", "plain"]);
@@ -289,7 +262,10 @@ async fn all_copies_go() {
     let at = machine_ms() + LEAD_MS + 3_000;
     broker.client.invoke(timer("a", at - 3_000).command()).await;
     let handle = handle_of(&broker.client.invoke(timer("a", at).command()).await);
-    assert_eq!(recall(&broker.client, "T", &handle).await.code, 0);
+    assert_eq!(
+        recall(&broker.client, "T", &handle).await.code,
+        response::SUCCESS
+    );
     tokio::time::sleep(Duration::from_millis(LEAD_MS as u64 + 3_300)).await;
     assert_eq!(records(&broker.pull("T", 0).await).len(), 1);
 }
@@ -326,8 +302,8 @@ async fn recalls_and_deliveries_do_not_cross() {
     let mut kept = BTreeSet::new();
     for task in tasks {
         match task.await.unwrap() {
-            (id, 0) => gone.insert(id),
-            (id, 604 | 1) => kept.insert(id),
+            (id, response::SUCCESS) => gone.insert(id),
+            (id, response::ILLEGAL_OPERATION | response::SYSTEM_ERROR) => kept.insert(id),
             (id, code) => panic!("{id}: {code}"),
         };
     }
@@ -361,7 +337,7 @@ async fn a_new_master_keeps_to_what_was_taken_back() {
         let handle = handle_of(&client.invoke(send).await);
         if n % 2 == 0 {
             let answer = recall(&client, "T", &handle).await;
-            assert_eq!(answer.code, 0, "{}", remark(&answer));
+            assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
         }
     }
     cluster.stop_one(leader).await;

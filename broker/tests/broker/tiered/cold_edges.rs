@@ -36,12 +36,18 @@ async fn a_cold_transaction_is_resumed_by_those_who_may() {
     let root = root(&addr).await;
     for (name, topic) in [("alice", "Topic:T"), ("bob", "Topic:Other")] {
         user(&root, name).await;
-        assert_eq!(allow(&root, name, topic, r#"["Update"]"#).await.code, 0);
+        assert_eq!(
+            allow(&root, name, topic, r#"["Update"]"#).await.code,
+            response::SUCCESS
+        );
     }
     announce(&root).await;
     send_half(&root, &half("T", "never")).await;
     let given_up = || root.invoke(Pull::of("TRANS_CHECK_MAX_TIME_TOPIC").command());
-    eventually("it is given up", async || given_up().await.code == 0).await;
+    eventually("it is given up", async || {
+        given_up().await.code == response::SUCCESS
+    })
+    .await;
     let position = records(&given_up().await)[0].physical_offset;
     make_cold(&root, &[cold.set(0)]).await;
     for (name, topic, position, code) in [
@@ -68,7 +74,7 @@ async fn a_time_within_the_local_log_is_found_while_the_bucket_fails() {
     cold.make_cold().await;
     // The following segments are uploaded, and stay in the log.
     let update = client.ask_with(request::UPDATE_BROKER_CONFIG, &[], "fileReservedTime=1");
-    assert_eq!(update.await.code, 0);
+    assert_eq!(update.await.code, response::SUCCESS);
     tokio::time::sleep(Duration::from_millis(20)).await;
     let time = set.now_ms();
     send(client, 20..150, 1).await;

@@ -39,7 +39,7 @@ async fn view(client: &Client, position: &str) -> RemotingCommand {
 }
 
 fn numbers(answer: &RemotingCommand) -> Vec<i64> {
-    assert_eq!(answer.code, 0, "{}", remark(answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(answer));
     records(answer)
         .iter()
         .map(|one| number(&one.body))
@@ -93,8 +93,10 @@ async fn cold_messages_are_found_by_key_id_tag_position_and_offset() {
     );
 
     let addr = cold.service(0).addr().to_string();
-    let mut consumer =
-        Answering::start(&addr, "c", NEW, |_| Some(RemotingCommand::response(0))).await;
+    let mut consumer = Answering::start(&addr, "c", NEW, |_| {
+        Some(RemotingCommand::response(response::SUCCESS))
+    })
+    .await;
     let fields = [
         ("consumerGroup", "G"),
         ("clientId", "c"),
@@ -106,7 +108,7 @@ async fn cold_messages_are_found_by_key_id_tag_position_and_offset() {
             .ask(request::CONSUME_MESSAGE_DIRECTLY, &fields)
             .await
             .code,
-        0
+        response::SUCCESS
     );
     let asked = consumer
         .asked(request::CONSUME_MESSAGE_DIRECTLY)
@@ -158,7 +160,7 @@ async fn a_broken_bucket_does_not_pass_for_no_such_message() {
 
     cold.bucket.set_faults(Faults::default());
     eventually("it is taken", async || {
-        client.invoke(give_up(&old)).await.code == 0
+        client.invoke(give_up(&old)).await.code == response::SUCCESS
     })
     .await;
     assert_eq!(
@@ -189,7 +191,10 @@ async fn searches_that_wait_for_a_hanging_bucket_hold_no_thread() {
             channel.invoke_with(request, crate::harness::TIMEOUT, drop);
         }
     }
-    assert_eq!(client.ask(request::GET_ALL_TOPIC_CONFIG, &[]).await.code, 0);
+    assert_eq!(
+        client.ask(request::GET_ALL_TOPIC_CONFIG, &[]).await.code,
+        response::SUCCESS
+    );
     assert_eq!(numbers(&view(client, &new).await), [5]);
     eventually("no read runs", async || {
         cold.set(0).cold_reads.fill().0 == 0
@@ -254,12 +259,18 @@ async fn a_cold_message_decides_who_may_read_it() {
     for (name, topic) in [("alice", "Topic:T"), ("bob", "Topic:Other")] {
         user(&root, name).await;
         for resource in [topic, "Group:G"] {
-            assert_eq!(allow(&root, name, resource, r#"["Sub"]"#).await.code, 0);
+            assert_eq!(
+                allow(&root, name, resource, r#"["Sub"]"#).await.code,
+                response::SUCCESS
+            );
         }
     }
     let old = position(&send(&root, 0..1, 1).await[0]);
     make_cold(&root, &[cold.set(0)]).await;
-    for (name, code) in [("bob", response::NO_PERMISSION), ("alice", 0)] {
+    for (name, code) in [
+        ("bob", response::NO_PERMISSION),
+        ("alice", response::SUCCESS),
+    ] {
         let client = Client::as_user(&addr, name, &format!("{name}pass"));
         for answer in [
             view(&client, &old).await,

@@ -27,10 +27,10 @@ pub async fn send(client: &Client, numbers: Range<i64>, queues: i64) -> Vec<Stri
             ("KEYS", &keys),
             ("UNIQ_KEY", &id),
         ];
-        let send = Send::to("T").with("e", &(n % queues).to_string());
+        let send = Send::to("T").queue(n % queues);
         let send = send.properties(&properties).body(format!("{n:<1024}"));
         let answer = client.invoke(send.command()).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
         ids.push(answer.ext.get("msgId").unwrap().to_owned());
     }
     ids
@@ -87,7 +87,7 @@ async fn time_out(client: &Client, one: &Got) {
     let answer = client
         .invoke(one.request(code, &[("invisibleTime", "1")]))
         .await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
 }
 
 /// Waits until a cold read has failed once more.

@@ -33,7 +33,7 @@ async fn send(client: &Client, topic: &str, numbers: Range<i64>) {
         let answer = client
             .invoke(send.body(format!("{n:<2048}")).command())
             .await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     }
 }
 
@@ -43,7 +43,7 @@ async fn consume(client: &Client, pull: impl Fn() -> Pull, mut offset: i64) -> V
     loop {
         let answer = client.invoke(pull().offset(offset).command()).await;
         match answer.code {
-            0 | response::PULL_RETRY_IMMEDIATELY => {}
+            response::SUCCESS | response::PULL_RETRY_IMMEDIATELY => {}
             response::PULL_NOT_FOUND => return numbers,
             code => panic!("{code} at {offset}: {}", remark(&answer)),
         }
@@ -67,10 +67,13 @@ async fn found(client: &Client, pull: Pull) -> RemotingCommand {
     let end = Instant::now() + TIMEOUT;
     loop {
         let answer = client.invoke(pull.command()).await;
-        if answer.code == 0 {
+        if answer.code == response::SUCCESS {
             return answer;
         }
-        assert!(answer.code == 20 && Instant::now() < end, "{answer:?}");
+        assert!(
+            answer.code == response::PULL_RETRY_IMMEDIATELY && Instant::now() < end,
+            "{answer:?}"
+        );
     }
 }
 
@@ -81,7 +84,7 @@ async fn ask(client: &Client, code: i32, more: &[(&str, &str)]) -> RemotingComma
 
 async fn number(client: &Client, code: i32, more: &[(&str, &str)]) -> i64 {
     let answer = ask(client, code, more).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     let field = answer.ext.get("offset").or(answer.ext.get("timestamp"));
     field.unwrap().parse().unwrap()
 }
@@ -109,7 +112,10 @@ async fn store_time(client: &Client, offset: i64) -> i64 {
 async fn stays(client: &Client, offset: i64) {
     let answer = client.invoke(all().offset(offset).command()).await;
     let head: PullMessageResponseHeader = header(&answer);
-    assert_eq!((answer.code, head.next_begin_offset), (20, offset));
+    assert_eq!(
+        (answer.code, head.next_begin_offset),
+        (response::PULL_RETRY_IMMEDIATELY, offset)
+    );
     assert!(head.min_offset <= offset && answer.body.is_empty());
 }
 
@@ -188,7 +194,7 @@ async fn offsets_times_and_resets_reach_the_bucket() {
     let new = [("consumerGroup", "G")];
     let unknown = ask(&client, request::QUERY_CONSUMER_OFFSET, &new).await;
     assert_eq!(unknown.code, response::QUERY_NOT_FOUND);
-    assert_eq!(reset(&client, times[33]).await.code, 0);
+    assert_eq!(reset(&client, times[33]).await.code, response::SUCCESS);
     let offset = number(&client, request::QUERY_CONSUMER_OFFSET, &new).await;
     assert_eq!(offset, before(times[33]));
 
@@ -383,7 +389,7 @@ async fn a_topic_that_is_created_again_has_only_its_own_messages() {
         ask(&client, request::DELETE_TOPIC_IN_BROKER, &[])
             .await
             .code,
-        0
+        response::SUCCESS
     );
     send(&client, "T", 1000..1003).await;
     assert_eq!(consume(&client, all, 0).await, numbers(1000..1003));
@@ -398,11 +404,11 @@ async fn a_cold_batch_is_read_at_each_of_its_offsets() {
     let client = cold.client(0);
     let topic = creation("T", &[("attributes", "+queue.type=BatchCQ")]);
     let created = client.ask(request::UPDATE_AND_CREATE_TOPIC, &topic).await;
-    assert_eq!(created.code, 0);
+    assert_eq!(created.code, response::SUCCESS);
     for (id, count) in [("a", 3), ("b", 2)] {
         let send = batch("T", item(b"x", b"").repeat(count));
         let send = send.properties(&[("UNIQ_KEY", id), ("WAIT", "true")]);
-        assert_eq!(client.invoke(send.command()).await.code, 0);
+        assert_eq!(client.invoke(send.command()).await.code, response::SUCCESS);
     }
     cold.make_cold().await;
     for (offset, first, next) in [(0, 0, 3), (2, 0, 3), (3, 3, 5), (4, 3, 5)] {
@@ -442,7 +448,10 @@ async fn only_the_first_offset_of_the_set_says_that_a_message_has_expired() {
         commit(&cold, Command::ExpireMessages { as_of, queues }).await;
         let answer = client.invoke(all().offset(first - 1).command()).await;
         let head: PullMessageResponseHeader = header(&answer);
-        assert_eq!((answer.code, head.next_begin_offset), (21, first));
+        assert_eq!(
+            (answer.code, head.next_begin_offset),
+            (response::PULL_OFFSET_MOVED, first)
+        );
         assert_eq!(number(&client, request::GET_MIN_OFFSET, &[]).await, first);
         assert_eq!(search(&client, 0, "lower").await, first);
         let earliest = number(&client, request::GET_EARLIEST_MSG_STORETIME, &[]).await;

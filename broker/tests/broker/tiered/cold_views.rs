@@ -4,7 +4,7 @@ use raftmq_broker::config::MetricsExporter;
 use raftmq_broker::{Config, Service};
 use raftmq_bucket::Faults;
 use raftmq_remoting::body::{ConsumeStats, TopicStatsTable};
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::json::from_slice;
 use serde_json::{Value, json};
 
@@ -54,7 +54,7 @@ async fn commit(client: &Client, offset: &str) {
             .ask(request::UPDATE_CONSUMER_OFFSET, &fields)
             .await
             .code,
-        0
+        response::SUCCESS
     );
 }
 
@@ -197,7 +197,10 @@ async fn cold_dead_letters_are_resent_once() {
     let (client, service) = (&cold.client(0), cold.service(0));
     let dead_letters = async |numbers| {
         for id in send(client, numbers, 1).await {
-            assert_eq!(client.invoke(give_up(&position(&id))).await.code, 0);
+            assert_eq!(
+                client.invoke(give_up(&position(&id))).await.code,
+                response::SUCCESS
+            );
         }
     };
     dead_letters(0..60).await;

@@ -7,7 +7,7 @@ use raftmq_broker::set::Place;
 use raftmq_broker::{Config, Founding, LostLogEnd, Service};
 use raftmq_bucket::{Bucket, BucketUrl, S3Options, SimulatedBucket};
 use raftmq_raft::environment::Environment;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_tiered::attachment::{Attachment, Status};
 use raftmq_tiered::{TieredSet, TieredStore};
 use tempfile::TempDir;
@@ -157,7 +157,7 @@ async fn separate_directories_under_one_path_attach_nothing() {
     let client = Client::new(&machines.service(0).addr().to_string());
     assert_eq!(
         client.invoke(harness::Send::to("T").command()).await.code,
-        0
+        response::SUCCESS
     );
 
     machines.restart(1, mounts[0].clone()).await;
@@ -321,7 +321,7 @@ async fn a_lost_probe_is_replaced_and_an_emptied_bucket_has_to_be_abandoned() {
     let response = client
         .ask_with(request::UPDATE_BROKER_CONFIG, &[], way_out)
         .await;
-    assert_eq!(response.code, 0, "{:?}", response.remark);
+    assert_eq!(response.code, response::SUCCESS, "{:?}", response.remark);
     assert_ne!(attached(set).await.id, first.id);
 }
 

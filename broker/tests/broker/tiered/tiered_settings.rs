@@ -2,7 +2,7 @@
 
 use raftmq_broker::replica::prospect;
 use raftmq_broker::{Config, Founding, Service, exit};
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_store::Command;
 use raftmq_testbed::s3_mock::{S3Mock, SECRET_KEY};
 use tempfile::TempDir;
@@ -81,7 +81,7 @@ async fn a_file_with_the_plug_in_starts_whatever_its_path_is() {
         let client = Client::new(&service.addr().to_string());
         eventually("it serves without a store", || async {
             service.set().tiered.attachment_status().problem.is_some()
-                && client.invoke(harness::Send::to("T").command()).await.code == 0
+                && client.invoke(harness::Send::to("T").command()).await.code == response::SUCCESS
         })
         .await;
         assert!(!service.set().tiered.is_attached());
@@ -112,7 +112,7 @@ async fn a_broker_with_a_wrong_key_serves_and_attaches_when_the_file_is_fixed() 
     .await;
     assert_eq!(
         client.invoke(harness::Send::to("T").command()).await.code,
-        0
+        response::SUCCESS
     );
     mock.write_credentials("new-key").unwrap();
     eventually("the set is attached", || async { set.is_shared() }).await;
@@ -126,7 +126,7 @@ async fn a_broker_with_a_wrong_key_serves_and_attaches_when_the_file_is_fixed() 
             .ask_with(request::UPDATE_BROKER_CONFIG, &[], change)
             .await
             .code,
-        0
+        response::SUCCESS
     );
     assert_eq!(set.settings().default_retention().as_secs(), 361_800);
     service.stop().await.unwrap();

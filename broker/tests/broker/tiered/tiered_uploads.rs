@@ -19,7 +19,7 @@ use raftmq_broker::replica::Shared;
 use raftmq_broker::set::{BrokerSet, Place};
 use raftmq_broker::{Config, Founding, LostLogEnd, Service};
 use raftmq_bucket::{Bucket, BucketError, BucketUrl, Page, S3Options, Upload};
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::message::StoredRecord;
 use raftmq_store::commitlog::format::segment_name;
 use raftmq_tiered::TieredStore;
@@ -228,7 +228,7 @@ impl Machines {
         for number in numbers {
             let send = Send::to(topic).body(format!("{number:05}{}", "x".repeat(8 << 10)));
             let answer = client.invoke(send.command()).await;
-            assert_eq!(answer.code, 0, "{}", remark(&answer));
+            assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
         }
     }
 
@@ -313,7 +313,7 @@ async fn the_existing_log_is_uploaded_without_the_messages_of_deleted_topics() {
         let (client, ext) = (machines.client(0), [("topic", topic)]);
         assert_eq!(
             client.ask(request::DELETE_TOPIC_IN_BROKER, &ext).await.code,
-            0
+            response::SUCCESS
         );
     };
     // The first life of `T` ends some segments later, and the second one in its own segment.
@@ -325,7 +325,10 @@ async fn the_existing_log_is_uploaded_without_the_messages_of_deleted_topics() {
     machines.send(0, "T", 0..20).await;
     delete(&machines, "gone").await;
     let timer = Send::to("T").properties(&[("DELAY", "18")]).command();
-    assert_eq!(machines.client(0).invoke(timer).await.code, 0);
+    assert_eq!(
+        machines.client(0).invoke(timer).await.code,
+        response::SUCCESS
+    );
 
     machines.restart(0, true).await;
     machines.lead(0).await;
@@ -407,7 +410,7 @@ async fn segments_stay_beyond_their_time_and_a_full_disk_refuses_sends_while_the
             .invoke(Send::to("T").command())
             .await
             .code,
-        14
+        response::SERVICE_NOT_AVAILABLE
     );
     assert_eq!((set.state().trim_to(), set.replica.local_start()), (0, 0));
     assert!(set.tiered.upload_status().failures > 0);
@@ -519,7 +522,12 @@ async fn a_segment_with_very_many_keys_becomes_several_ranges() {
             let send = Send::to("T").properties(&[("KEYS", &keys)]);
             client.invoke(send.body(format!("{number:05}")).command())
         });
-        assert!(join_all(sends).await.iter().all(|answer| answer.code == 0));
+        assert!(
+            join_all(sends)
+                .await
+                .iter()
+                .all(|answer| answer.code == response::SUCCESS)
+        );
     }
     let state = machines.set(0).state();
     eventually("a segment is uploaded", || async {

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use raftmq_broker::Config;
 use raftmq_remoting::clock::machine_ms;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{CheckTransactionStateRequestHeader, SendMessageResponseHeader};
-use raftmq_remoting::message::{StoredRecord, offset_msg_id, parse_offset_msg_id};
+use raftmq_remoting::message::{StoredRecord, offset_msg_id, parse_offset_msg_id, sysflag};
 
 use crate::harness::{
     Client, Pull, Send, TIMEOUT, TestBroker, eventually, header, records, remark,
@@ -21,8 +21,8 @@ const ROLLBACK: &str = "12";
 
 pub fn half(topic: &str, body: &str) -> Send {
     Send::to(topic)
-        .with("e", "2")
-        .with("f", "4")
+        .queue(2)
+        .sys_flag(sysflag::TRANSACTION_PREPARED)
         .properties(&[
             ("TRAN_MSG", "true"),
             ("PGROUP", "PG"),
@@ -35,7 +35,7 @@ pub fn half(topic: &str, body: &str) -> Send {
 /// Queue offset and position of a half message that was sent.
 pub async fn send_half(client: &Client, send: &Send) -> (i64, i64) {
     let answer = client.invoke(send.command()).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     let sent: SendMessageResponseHeader = header(&answer);
     assert_eq!(sent.queue_id, 2, "the queue it is for");
     let position = parse_offset_msg_id(&sent.msg_id).unwrap().1;
@@ -70,18 +70,14 @@ async fn end_with(
 }
 
 async fn queue_2(client: &Client, topic: &str) -> Vec<crate::harness::Message> {
-    records(
-        &client
-            .invoke(Pull::of(topic).with("queueId", "2").command())
-            .await,
-    )
+    records(&client.invoke(Pull::of(topic).queue(2).command()).await)
 }
 
 pub async fn announce(client: &Client) {
     let body = r#"{"clientID":"c","producerDataSet":[{"groupName":"PG"}],"consumerDataSet":[],"heartbeatFingerprint":0}"#;
     assert_eq!(
         client.ask_with(request::HEART_BEAT, &[], body).await.code,
-        0
+        response::SUCCESS
     );
 }
 
@@ -107,11 +103,17 @@ async fn a_commit_delivers_once_and_a_rollback_nothing() {
     assert_eq!(second.0, first.0 + 1, "queue offsets of the half messages");
     assert!(queue_2(&broker.client, "T").await.is_empty());
     let unknown = end(&broker.client, first, "0").await;
-    assert_eq!(unknown.code, 0);
+    assert_eq!(unknown.code, response::SUCCESS);
     assert!(queue_2(&broker.client, "T").await.is_empty());
 
-    assert_eq!(end(&broker.client, first, COMMIT).await.code, 0);
-    assert_eq!(end(&broker.client, second, ROLLBACK).await.code, 0);
+    assert_eq!(
+        end(&broker.client, first, COMMIT).await.code,
+        response::SUCCESS
+    );
+    assert_eq!(
+        end(&broker.client, second, ROLLBACK).await.code,
+        response::SUCCESS
+    );
     let found = queue_2(&broker.client, "T").await;
     assert_eq!(found.len(), 1);
     let message = &found[0];
@@ -129,7 +131,10 @@ async fn a_commit_delivers_once_and_a_rollback_nothing() {
         let again = end(&broker.client, what, how).await;
         assert_eq!(
             (again.code, remark(&again)),
-            (1, "Find prepared transaction message failed")
+            (
+                response::SYSTEM_ERROR,
+                "Find prepared transaction message failed"
+            )
         );
     }
     assert_eq!(queue_2(&broker.client, "T").await.len(), 1);
@@ -152,7 +157,7 @@ async fn what_is_ended_while_it_is_checked_stays_ended() {
     }
     for what in &halves {
         let done = Instant::now() + TIMEOUT;
-        while end(&broker.client, *what, COMMIT).await.code != 0 {
+        while end(&broker.client, *what, COMMIT).await.code != response::SUCCESS {
             assert!(Instant::now() < done, "it is always being checked");
         }
     }
@@ -161,7 +166,10 @@ async fn what_is_ended_while_it_is_checked_stays_ended() {
         let again = end(&broker.client, *what, COMMIT).await;
         assert_eq!(
             (again.code, remark(&again)),
-            (1, "Find prepared transaction message failed")
+            (
+                response::SYSTEM_ERROR,
+                "Find prepared transaction message failed"
+            )
         );
     }
 }
@@ -186,7 +194,11 @@ async fn what_does_not_fit_the_half_message_is_refused() {
         ((offset, -5), "Find prepared transaction message failed"),
     ] {
         let answer = end(&broker.client, what, COMMIT).await;
-        assert_eq!((answer.code, remark(&answer)), (1, remarks), "{what:?}");
+        assert_eq!(
+            (answer.code, remark(&answer)),
+            (response::SYSTEM_ERROR, remarks),
+            "{what:?}"
+        );
     }
     let (at, table) = (position.to_string(), offset.to_string());
     let ext = [
@@ -199,13 +211,16 @@ async fn what_does_not_fit_the_half_message_is_refused() {
     let answer = broker.client.ask(request::END_TRANSACTION, &ext).await;
     assert_eq!(
         (answer.code, remark(&answer)),
-        (1, "The producer group wrong")
+        (response::SYSTEM_ERROR, "The producer group wrong")
     );
-    assert_eq!(end(&broker.client, (offset, position), "7").await.code, 1);
+    assert_eq!(
+        end(&broker.client, (offset, position), "7").await.code,
+        response::SYSTEM_ERROR
+    );
     assert!(queue_2(&broker.client, "T").await.is_empty());
     assert_eq!(
         end(&broker.client, (offset, position), COMMIT).await.code,
-        0
+        response::SUCCESS
     );
     assert_eq!(queue_2(&broker.client, "T").await.len(), 1);
 }
@@ -229,7 +244,7 @@ async fn a_producer_is_asked_and_its_answer_counts() {
     assert_eq!(record.property("UNIQ_KEY"), head.transaction_id.as_deref());
     // An end is refused while a check is being counted.
     eventually("it is committed", async || {
-        end(&broker.client, told, COMMIT).await.code == 0
+        end(&broker.client, told, COMMIT).await.code == response::SUCCESS
     })
     .await;
     assert_eq!(queue_2(&broker.client, "T").await.len(), 1);
@@ -265,8 +280,14 @@ async fn one_that_never_ends_is_given_up_after_some_checks() {
     assert_eq!(questions, ["1", "2", "3"]);
     let pull = Pull::of("TRANS_CHECK_MAX_TIME_TOPIC").command();
     assert_eq!(checks(&broker.client.invoke(pull).await), "3");
-    assert_eq!(end(&broker.client, sent, COMMIT).await.code, 1);
-    assert_eq!(end(&broker.client, kept, COMMIT).await.code, 0);
+    assert_eq!(
+        end(&broker.client, sent, COMMIT).await.code,
+        response::SYSTEM_ERROR
+    );
+    assert_eq!(
+        end(&broker.client, kept, COMMIT).await.code,
+        response::SUCCESS
+    );
     assert_eq!(queue_2(&broker.client, "T").await.len(), 1);
 }
 
@@ -276,10 +297,16 @@ async fn a_pending_transaction_survives_a_restart() {
     let sent = send_half(&broker.client, &half("T", "kept")).await;
     broker.restart().await;
     assert!(queue_2(&broker.client, "T").await.is_empty());
-    assert_eq!(end(&broker.client, sent, COMMIT).await.code, 0);
+    assert_eq!(
+        end(&broker.client, sent, COMMIT).await.code,
+        response::SUCCESS
+    );
     broker.restart().await;
     assert_eq!(queue_2(&broker.client, "T").await.len(), 1);
-    assert_eq!(end(&broker.client, sent, COMMIT).await.code, 1);
+    assert_eq!(
+        end(&broker.client, sent, COMMIT).await.code,
+        response::SYSTEM_ERROR
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -304,7 +331,7 @@ async fn the_next_master_goes_on_with_it() {
     let other = cluster.running().map(|(n, _)| n).find(|n| *n != next);
     let through = cluster.client(other.unwrap());
     eventually("it is committed", async || {
-        answer_check(&through, sent, COMMIT).await.code == 0
+        answer_check(&through, sent, COMMIT).await.code == response::SUCCESS
     })
     .await;
     let found = queue_2(&client, "T").await;
@@ -330,20 +357,23 @@ async fn a_half_message_outlives_the_log_it_was_written_to() {
         .client
         .ask(request::DELETE_EXPIRED_COMMITLOG, &[])
         .await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     let replica = &broker.service().set().replica;
     eventually("the log begins later", || async {
         replica.log_range().0 > old.1
     })
     .await;
-    assert_eq!(end(&broker.client, old, COMMIT).await.code, 1);
+    assert_eq!(
+        end(&broker.client, old, COMMIT).await.code,
+        response::SYSTEM_ERROR
+    );
     let pending = replica.state().transactions(0, 10).unwrap();
     assert_eq!(pending.len(), 1, "{pending:?}");
     assert!(pending[0].position >= replica.log_range().0);
     // Its producer knows the old place, and the id.
     let other = [("msgId", "0A0000010000000000000000000000AB")];
     let answer = end_with(&broker.client, old, COMMIT, &other).await;
-    assert_eq!(answer.code, 1, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SYSTEM_ERROR, "{}", remark(&answer));
     for transaction_id in ["", id] {
         let known = [("msgId", id), ("transactionId", transaction_id)];
         let answer = end_with(&broker.client, old, COMMIT, &known).await;
@@ -365,12 +395,18 @@ async fn a_repeated_end_does_not_end_a_later_transaction_with_the_same_id() {
     let id = "0A0000010000000000000000000000AA";
     let named = [("msgId", id), ("fromTransactionCheck", "true")];
     let first = send_half(client, &half_with("first", &[("UNIQ_KEY", id)])).await;
-    assert_eq!(end_with(client, first, ROLLBACK, &named).await.code, 0);
+    assert_eq!(
+        end_with(client, first, ROLLBACK, &named).await.code,
+        response::SUCCESS
+    );
     let second = send_half(client, &half_with("second", &[("UNIQ_KEY", id)])).await;
     // Before the second half message has moved, and after it has moved once and twice.
     for _ in 0..3 {
         for how in [ROLLBACK, COMMIT] {
-            assert_eq!(end_with(client, first, how, &named).await.code, 1);
+            assert_eq!(
+                end_with(client, first, how, &named).await.code,
+                response::SYSTEM_ERROR
+            );
         }
         let position = replica.state().transactions(0, 10).unwrap()[0].position;
         crate::retention::fill(client, "Other", 30).await;
@@ -380,7 +416,10 @@ async fn a_repeated_end_does_not_end_a_later_transaction_with_the_same_id() {
         })
         .await;
     }
-    assert_eq!(end_with(client, second, COMMIT, &named).await.code, 0);
+    assert_eq!(
+        end_with(client, second, COMMIT, &named).await.code,
+        response::SUCCESS
+    );
     let found = queue_2(client, "T").await;
     assert_eq!(Vec::from_iter(found.iter().map(|m| &m.body)), ["second"]);
 }
@@ -413,7 +452,7 @@ async fn a_half_message_with_a_delay_waits_from_its_commit_on() {
     let committed = Instant::now();
     for what in halves {
         let answer = end(&broker.client, what, COMMIT).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     }
     let bodies = async |client: &Client| {
         let found = queue_2(client, "T").await;
@@ -449,9 +488,9 @@ async fn a_half_message_with_a_bad_time_is_refused_when_it_is_sent() {
     broker.send("T", "before").await;
     let far = (machine_ms() + 10 * 86_400_000).to_string();
     for (property, value, code) in [
-        ("TIMER_DELIVER_MS", far.as_str(), 13),
-        ("TIMER_DELIVER_MS", "soon", 13),
-        ("DELAY", "x", 1),
+        ("TIMER_DELIVER_MS", far.as_str(), response::MESSAGE_ILLEGAL),
+        ("TIMER_DELIVER_MS", "soon", response::MESSAGE_ILLEGAL),
+        ("DELAY", "x", response::SYSTEM_ERROR),
     ] {
         let send = half_with("bad", &[(property, value)]);
         let answer = broker.client.invoke(send.command()).await;
@@ -475,7 +514,10 @@ async fn what_is_late_ends_by_a_check_alone() {
     let number = [("CHECK_IMMUNITY_TIME_IN_SECONDS", "x")];
     let no_number = send_half(&broker.client, &half_with("3", &number)).await;
     let without = send_half(&broker.client, &half_with("4", &[])).await;
-    assert_eq!(end(&broker.client, halves[0], COMMIT).await.code, 0);
+    assert_eq!(
+        end(&broker.client, halves[0], COMMIT).await.code,
+        response::SUCCESS
+    );
     tokio::time::sleep(Duration::from_millis(3_200)).await;
     for (what, how) in [
         (halves[1], COMMIT),
@@ -485,12 +527,20 @@ async fn what_is_late_ends_by_a_check_alone() {
         (no_number, COMMIT),
     ] {
         let answer = end(&broker.client, what, how).await;
-        assert_eq!(answer.code, 604, "{}", remark(&answer));
+        assert_eq!(
+            answer.code,
+            response::ILLEGAL_OPERATION,
+            "{}",
+            remark(&answer)
+        );
     }
-    assert_eq!(end(&broker.client, without, COMMIT).await.code, 0);
+    assert_eq!(
+        end(&broker.client, without, COMMIT).await.code,
+        response::SUCCESS
+    );
     for (what, how) in [(halves[1], COMMIT), (halves[2], ROLLBACK)] {
         let answer = answer_check(&broker.client, what, how).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     }
     let found = queue_2(&broker.client, "T").await;
     let bodies: Vec<_> = found.iter().map(|m| m.body.as_str()).collect();
@@ -528,7 +578,10 @@ async fn one_that_was_given_up_can_be_revived() {
         (plain.msg_id.as_str(), "a message of T is no half message"),
     ] {
         let (code, remark) = resume(bad).await;
-        assert!(code == 1 && remark.contains(why), "{remark}");
+        assert!(
+            code == response::SYSTEM_ERROR && remark.contains(why),
+            "{remark}"
+        );
     }
     assert_eq!(resume(&id).await, (0, String::new()));
     let again = resume(&id).await;
@@ -538,7 +591,7 @@ async fn one_that_was_given_up_can_be_revived() {
     let head: CheckTransactionStateRequestHeader = header(&question);
     let told = (head.tran_state_table_offset, head.commit_log_offset);
     let done = Instant::now() + TIMEOUT;
-    while answer_check(&broker.client, told, COMMIT).await.code != 0 {
+    while answer_check(&broker.client, told, COMMIT).await.code != response::SUCCESS {
         assert!(Instant::now() < done, "it is always being checked");
     }
     let found = queue_2(&broker.client, "T").await;

@@ -1,6 +1,6 @@
 //! A new leader gives up no transaction before its producer had time to find that leader.
 
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 
 use crate::harness::{Client, TIMEOUT, TestBroker, eventually};
 use crate::transactions::{announce, answer_check, half, impatient, send_half};
@@ -21,7 +21,7 @@ async fn checks_that_reach_no_producer_do_not_count() {
     let other = broker.another_client();
     let heartbeat = r#"{"clientID":"o","producerDataSet":[{"groupName":"Other"}]}"#;
     let response = other.ask_with(request::HEART_BEAT, &[], heartbeat).await;
-    assert_eq!(response.code, 0);
+    assert_eq!(response.code, response::SUCCESS);
     let of_other = [("TRAN_MSG", "true"), ("PGROUP", "Other")];
     send_half(&other, &half("T", "never").properties(&of_other)).await;
     let given_up = broker.bodies("TRANS_CHECK_MAX_TIME_TOPIC", 0, 1).await;
@@ -30,7 +30,7 @@ async fn checks_that_reach_no_producer_do_not_count() {
     let state = broker.service().set().state();
     assert_eq!(state.transaction(sent.1).unwrap().unwrap().checks, 0);
     eventually("it is committed", async || {
-        answer_check(&broker.client, sent, "8").await.code == 0
+        answer_check(&broker.client, sent, "8").await.code == response::SUCCESS
     })
     .await;
 }

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use raftmq_broker::Config;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::handler::{Handler, Request};
 use raftmq_remoting::header::{PopMessageResponseHeader, SendMessageResponseHeader};
-use raftmq_remoting::message::parse_offset_msg_id;
+use raftmq_remoting::message::{parse_offset_msg_id, sysflag};
 use raftmq_remoting::signature::Credentials;
 use raftmq_remoting::{ClientOptions, RemotingClient};
 use serde_json::json;
@@ -74,7 +74,9 @@ impl Handler for Echo {
             }
             _ => json!({"properties": {"threads": "20"}}),
         };
-        request.reply(RemotingCommand::response(0).with_body(body.to_string().into_bytes()));
+        request.reply(
+            RemotingCommand::response(response::SUCCESS).with_body(body.to_string().into_bytes()),
+        );
     }
 }
 
@@ -104,7 +106,7 @@ async fn consumer(addr: &str, group: &str, topic: &str) -> RemotingClient {
 
 #[track_caller]
 fn succeeds(response: RemotingCommand) -> RemotingCommand {
-    assert_eq!(response.code, 0, "{}", remark(&response));
+    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
     response
 }
 
@@ -164,7 +166,7 @@ impl Fixture {
         let false_retry = store(&root, Send::to("%RETRY%shop").properties(&claim)).await;
         let delayed = store(&root, secret("pay-delayed", &[("TIMER_DELAY_SEC", "3600")])).await;
         let half = secret("pay-half", &[("TRAN_MSG", "true"), ("PGROUP", "orders")]);
-        let half = store(&root, half.with("f", "4")).await;
+        let half = store(&root, half.sys_flag(sysflag::TRANSACTION_PREPARED)).await;
 
         let take = async |queue: &str, invisible_ms: &str| {
             let fields = [
@@ -173,11 +175,7 @@ impl Fixture {
                 ("queueId", queue),
                 ("invisibleTime", invisible_ms),
             ];
-            store(
-                &root,
-                secret(&format!("pay-q{queue}"), &[]).with("e", queue),
-            )
-            .await;
+            store(&root, secret(&format!("pay-q{queue}"), &[]).queue(queue)).await;
             header::<PopMessageResponseHeader>(&succeeds(root.invoke(pop(&fields)).await))
         };
         let pop_time = take("1", "3600000").await.pop_time;

@@ -504,7 +504,7 @@ async fn the_owner_of_a_topic_finds_its_messages_wherever_they_wait() {
     }
     let fields = [("topic", TOPIC), ("msgId", &fixture.half.offset_id)];
     let resumed = hr.ask(RESUME_CHECK_HALF_MESSAGE, &fields).await;
-    assert_eq!(resumed.code, 0, "{}", remark(&resumed));
+    assert_eq!(resumed.code, response::SUCCESS, "{}", remark(&resumed));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -514,7 +514,7 @@ async fn a_body_that_looks_like_a_record_is_no_message() {
     let view = |position: i64| command(VIEW_MESSAGE_BY_ID, &[("offset", &position.to_string())]);
     let real = store(&shop, Send::to("orders")).await;
     let real = shop.invoke(view(real.position)).await;
-    assert_eq!(real.code, 0, "{}", remark(&real));
+    assert_eq!(real.code, response::SUCCESS, "{}", remark(&real));
     let mut body = real.body.to_bytes().to_vec();
     // The fields of a record before its body.
     const HEAD: i64 = 88;
@@ -537,7 +537,7 @@ async fn a_body_that_looks_like_a_record_is_no_message() {
     }
     assert_eq!(
         root.invoke(view(expected + HEAD)).await.code,
-        0,
+        response::SUCCESS,
         "it looks like one"
     );
     assert_eq!(

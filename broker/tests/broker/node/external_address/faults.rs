@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use raftmq_remoting::body::{ExternalPort, KVTable};
+use raftmq_remoting::codes::response;
 use raftmq_remoting::json;
 use tokio::net::TcpSocket;
 use tokio::time::{sleep, timeout};
@@ -58,7 +59,11 @@ async fn a_request_that_names_another_set_is_refused() {
             let refused = send("Wrong", field, "a").await;
             assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{field}");
             for set in ["b", "c", ""] {
-                assert_eq!(send("T", field, set).await.code, 0, "{field}={set}");
+                assert_eq!(
+                    send("T", field, set).await.code,
+                    response::SUCCESS,
+                    "{field}={set}"
+                );
             }
         }
         let fields = [("topic", "TBW102"), ("bname", "a")];
@@ -67,7 +72,7 @@ async fn a_request_that_names_another_set_is_refused() {
                 .ask(request::GET_ROUTEINFO_BY_TOPIC, &fields)
                 .await
                 .code
-                == 0
+                == response::SUCCESS
         };
         eventually("a route", routed).await;
     }
@@ -131,7 +136,10 @@ impl Relay {
             (extra::EXTERNAL_PORT, &text),
         ];
         let client = Client::new(&address_of(&names));
-        assert_eq!(client.ask(request::REGISTER_BROKER, &fields).await.code, 0);
+        assert_eq!(
+            client.ask(request::REGISTER_BROKER, &fields).await.code,
+            response::SUCCESS
+        );
         let is_open = || async { TcpStream::connect(broker.port(1)).await.is_ok() };
         eventually("the port of m", is_open).await;
         Self {

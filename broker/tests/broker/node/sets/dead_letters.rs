@@ -2,7 +2,7 @@
 
 use raftmq_broker::Config;
 use raftmq_remoting::body::RegisterBrokerBody;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::RegisterBrokerRequestHeader;
 use serde_json::{Value, json};
@@ -39,7 +39,10 @@ async fn a_job_has_a_part_in_each_set_and_an_export_names_a_missing_one() {
     change(service, "PUT /topics/T", json!({})).await;
     for (process, set) in [(&here, "a"), (&elsewhere, "b")] {
         let dead = Send::to("%DLQ%G").body(format!("dead in {set}"));
-        assert_eq!(process.admin(set).invoke(dead.command()).await.code, 0);
+        assert_eq!(
+            process.admin(set).invoke(dead.command()).await.code,
+            response::SUCCESS
+        );
     }
     change(service, "POST /dead/G/resend", json!({"topic": "T"})).await;
     eventually("both parts are done", || async {
@@ -84,7 +87,7 @@ async fn a_job_has_a_part_in_each_set_and_an_export_names_a_missing_one() {
     };
     let register = register.with_body(body.encode());
     let registered = Client::new(&name_servers);
-    assert_eq!(registered.invoke(register).await.code, 0);
+    assert_eq!(registered.invoke(register).await.code, response::SUCCESS);
     elsewhere.stop().await;
     let lines = export().await;
     let again = json!({"topic": "T", "includeResent": true});

@@ -1,5 +1,7 @@
 //! Topics that come to a set by a send, while the members of the sets differ, or after a set is gone.
 
+use raftmq_remoting::codes::response;
+
 use super::spread_topics::{places, until_stored};
 use super::*;
 use crate::admin::new_queues::offset;
@@ -11,11 +13,17 @@ async fn a_group_gets_all_messages_of_a_set_where_a_send_creates_the_topic() {
     group(&a).await;
     group(&b).await;
     let mut client = Client::new(&process.addr("a"), "c").await;
-    assert_eq!(a.invoke(Send::to("T").command()).await.code, 0);
+    assert_eq!(
+        a.invoke(Send::to("T").command()).await.code,
+        response::SUCCESS
+    );
     let queue = queues(&mut client, "T").await.remove("a").unwrap();
     assert_eq!(receive(&mut client, &queue).await.1.len(), 1);
 
-    assert_eq!(b.invoke(Send::to("T").command()).await.code, 0);
+    assert_eq!(
+        b.invoke(Send::to("T").command()).await.code,
+        response::SUCCESS
+    );
     for queue in [0, 1] {
         assert_eq!(offset(&b, "G", queue).await, Some(0), "{queue}");
     }
@@ -59,7 +67,7 @@ async fn with_voters(layout: &'static [(&str, &[usize])], name_servers: &str) ->
     }
     for (name, voters) in layout {
         let admin = processes[voters[0]].admin(name);
-        assert_eq!(topic(&admin, "F", "FIFO").await.code, 0);
+        assert_eq!(topic(&admin, "F", "FIFO").await.code, response::SUCCESS);
     }
     processes
 }
@@ -105,7 +113,10 @@ async fn a_leader_without_a_replica_of_a_set_learns_it_from_a_partner() {
 async fn the_refusal_for_a_set_that_is_gone_names_a_fix_that_works() {
     let mut process = Process::start(&["a", "b", "c"], |_| {}).await;
     for name in ["a", "b", "c"] {
-        assert_eq!(topic(&process.admin(name), "F", "FIFO").await.code, 0);
+        assert_eq!(
+            topic(&process.admin(name), "F", "FIFO").await.code,
+            response::SUCCESS
+        );
     }
     until_stored(&process, r#"["a","b","c"]"#).await;
     process.stop_one("c").await;
@@ -127,7 +138,10 @@ async fn the_refusal_for_a_set_that_is_gone_names_a_fix_that_works() {
 
     for message_type in ["NORMAL", "FIFO"] {
         for name in ["a", "b"] {
-            assert_eq!(topic(&process.admin(name), "F", message_type).await.code, 0);
+            assert_eq!(
+                topic(&process.admin(name), "F", message_type).await.code,
+                response::SUCCESS
+            );
         }
     }
     assert_eq!(refusals().await, Vec::<String>::new());

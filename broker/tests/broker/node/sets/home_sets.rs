@@ -4,8 +4,10 @@ mod other_clusters;
 mod other_sets;
 
 use raftmq_remoting::clock::machine_ms;
+use raftmq_remoting::codes::response;
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::message::batch::{self, BatchItem};
+use raftmq_remoting::message::sysflag;
 use raftmq_remoting::signature::Key;
 
 use super::*;
@@ -19,7 +21,7 @@ async fn put(admin: &harness::Client, changes: &[(&str, &str)]) {
     let fields = [&[("readQueueNums", "2"), ("writeQueueNums", "2")], changes].concat();
     let fields = creation("T", &fields);
     let response = admin.ask(request::UPDATE_AND_CREATE_TOPIC, &fields).await;
-    assert_eq!(response.code, 0, "{}", remark(&response));
+    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
 }
 
 /// Waits until every replica of these sets in the process has stored exactly them as the topic's home sets.
@@ -55,7 +57,7 @@ fn with_id(id: &str) -> Send {
 
 /// The set that has stored a message which was sent to the set `asked`.
 fn set_in(response: &RemotingCommand, asked: &str) -> String {
-    assert_eq!(response.code, 0, "{}", remark(response));
+    assert_eq!(response.code, response::SUCCESS, "{}", remark(response));
     response.ext.get("homeSet").unwrap_or(asked).to_owned()
 }
 
@@ -110,7 +112,7 @@ async fn a_retry_at_another_set_is_stored_once() {
     };
     let body = batch::encode([&item]).unwrap().to_vec();
     for asked in SETS {
-        let send = with_id(&id_of(asked)).with("m", "true").body(body.clone());
+        let send = with_id(&id_of(asked)).batch(true).body(body.clone());
         let send = send.code(request::SEND_BATCH_MESSAGE);
         assert_eq!(set_of(&process, asked, &send).await, "c");
     }
@@ -125,7 +127,9 @@ async fn some_messages_and_topics_keep_their_set() {
     for send in [
         Send::to("T"),
         Send::to("T").properties(&[("UNIQ_KEY", &id), ("__SHARDINGKEY", "k")]),
-        Send::to("T").properties(&half).with("f", "4"),
+        Send::to("T")
+            .properties(&half)
+            .sys_flag(sysflag::TRANSACTION_PREPARED),
     ] {
         assert_eq!(set_of(&process, "a", &send).await, "a");
     }
@@ -164,7 +168,7 @@ async fn only_the_ids_of_a_set_that_takes_no_share_move() {
         &[WINDOW, ("readQueueNums", "1"), ("writeQueueNums", "1")],
     )
     .await;
-    let send = with_id(&id_of("c")).with("e", "1");
+    let send = with_id(&id_of("c")).queue(1);
     let response = process.admin("a").invoke(send.command()).await;
     assert_eq!(set_in(&response, "a"), "c");
     assert_eq!(response.ext.get("queueId"), Some("0"));
@@ -174,7 +178,7 @@ async fn only_the_ids_of_a_set_that_takes_no_share_move() {
     );
 
     let deleted = c.ask(request::DELETE_TOPIC_IN_BROKER, &[("topic", "T")]);
-    assert_eq!(deleted.await.code, 0);
+    assert_eq!(deleted.await.code, response::SUCCESS);
     assert!(!homes(&process, "a").await.contains('c'));
     assert_eq!(
         process.services["c"].set().state().kv("homeSets", "T"),
@@ -205,7 +209,10 @@ async fn a_delayed_message_is_recalled_in_its_home_set() {
         ("topic", "T"),
         ("recallHandle", handle),
     ];
-    assert_eq!(b.ask(request::RECALL_MESSAGE, &fields).await.code, 0);
+    assert_eq!(
+        b.ask(request::RECALL_MESSAGE, &fields).await.code,
+        response::SUCCESS
+    );
     assert_eq!(pending(), 0);
 
     // The older form of a recall is a message with an id of its own.
@@ -273,7 +280,7 @@ async fn the_home_set_checks_the_user() {
     }
     until_listed(&process, &SETS).await;
     let allow = |root| access::allow(root, "alice", "Topic:T", r#"["Pub"]"#);
-    assert_eq!(allow(&roots[0]).await.code, 0);
+    assert_eq!(allow(&roots[0]).await.code, response::SUCCESS);
     let alice = harness::Client::as_user(&process.addr("a"), "alice", "alicepass");
     let send = with_id(&id_of("b"));
     let refused = alice.invoke(send.command()).await;
@@ -283,7 +290,7 @@ async fn the_home_set_checks_the_user() {
         "{}",
         remark(&refused)
     );
-    assert_eq!(allow(&roots[1]).await.code, 0);
+    assert_eq!(allow(&roots[1]).await.code, response::SUCCESS);
     assert_eq!(set_in(&alice.invoke(send.command()).await, "a"), "b");
     process.stop().await;
 }
@@ -368,9 +375,7 @@ async fn every_replica_of_three_processes_reaches_the_home_set() {
     for (home, queue, offset) in places {
         let leader = leader(&cluster, home).await;
         assert_eq!(total(leader, home), 2, "{home}");
-        let pull = Pull::of("T")
-            .with("queueId", &queue)
-            .with("queueOffset", &offset);
+        let pull = Pull::of("T").queue(queue).with("queueOffset", &offset);
         let pulled = leader.admin(home).invoke(pull.command()).await;
         assert_eq!(harness::records(&pulled)[0].body, "body");
     }

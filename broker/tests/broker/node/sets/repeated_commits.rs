@@ -1,5 +1,7 @@
 //! A transaction whose half message was sent to two sets.
 
+use raftmq_remoting::codes::response;
+
 use super::{Process, leader};
 use crate::produce::duplicates::{bodies, put};
 use crate::registration::name_server;
@@ -17,8 +19,11 @@ async fn a_commit_finds_its_twin_in_another_set_of_the_process() {
     let twin = half("T", "once").properties(&pairs);
     let lost = send_half(&first, &twin).await;
     let retry = send_half(&second, &twin).await;
-    assert_eq!(end(&second, retry, "8").await.code, 0);
-    assert_eq!(answer_check(&first, lost, "8").await.code, 0);
+    assert_eq!(end(&second, retry, "8").await.code, response::SUCCESS);
+    assert_eq!(
+        answer_check(&first, lost, "8").await.code,
+        response::SUCCESS
+    );
     assert!(bodies(&first).await.is_empty());
     assert_eq!(bodies(&second).await, ["once"]);
 }
@@ -48,7 +53,10 @@ async fn twins_that_are_committed_at_the_same_moment_are_delivered_once() {
             send_half(&second, &twin).await,
         );
         let ends = tokio::join!(end(&first, one, "8"), end(&second, other, "8"));
-        assert_eq!((ends.0.code, ends.1.code), (0, 0));
+        assert_eq!(
+            (ends.0.code, ends.1.code),
+            (response::SUCCESS, response::SUCCESS)
+        );
     }
     let mut delivered = [bodies(&first).await, bodies(&second).await].concat();
     delivered.sort();
@@ -68,6 +76,9 @@ async fn a_commit_that_waits_for_its_twin_is_not_overtaken() {
     let one = send_half(&second, &of("1")).await;
     let other = send_half(&second, &of("2")).await;
     let ends = tokio::join!(biased; end(&second, one, "8"), end(&second, other, "8"));
-    assert_eq!((ends.0.code, ends.1.code), (0, 0));
+    assert_eq!(
+        (ends.0.code, ends.1.code),
+        (response::SUCCESS, response::SUCCESS)
+    );
     assert_eq!(bodies(&second).await, ["1", "2"]);
 }

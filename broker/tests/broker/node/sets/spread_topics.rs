@@ -1,6 +1,7 @@
 //! Topics on several sets: message groups stay where they are, and consumer groups miss nothing of a further set.
 
 use raftmq_remoting::body::TopicConfig;
+use raftmq_remoting::codes::response;
 use raftmq_store::Command;
 
 use super::*;
@@ -71,7 +72,10 @@ async fn a_learner_joins(has_secret: bool, is_old_topic: bool) {
     for name in SETS {
         match is_old_topic {
             true => create_without_sets(&process, name).await,
-            false => assert_eq!(topic(&process.admin(name), "F", "FIFO").await.code, 0),
+            false => assert_eq!(
+                topic(&process.admin(name), "F", "FIFO").await.code,
+                response::SUCCESS
+            ),
         }
     }
     let before = places(&process, &process.addr("a")).await;
@@ -108,13 +112,16 @@ async fn a_learner_moves_no_message_group_of_an_older_topic_or_without_a_secret(
 async fn only_the_groups_of_a_set_that_gives_up_the_topic_move() {
     let process = Process::start(&SETS, |_| {}).await;
     for name in SETS {
-        assert_eq!(topic(&process.admin(name), "F", "FIFO").await.code, 0);
+        assert_eq!(
+            topic(&process.admin(name), "F", "FIFO").await.code,
+            response::SUCCESS
+        );
     }
     let (a, c) = (process.addr("a"), process.admin("c"));
     let before = places(&process, &a).await;
     let read_only = creation("F", &[("perm", "4")]);
     let changed = c.ask(request::UPDATE_AND_CREATE_TOPIC, &read_only).await;
-    assert_eq!(changed.code, 0);
+    assert_eq!(changed.code, response::SUCCESS);
     let without_c = places(&process, &a).await;
     for (now, then) in without_c.iter().zip(&before) {
         assert!(*now < 4 && (now == then || *then >= 4), "{without_c:?}");
@@ -122,13 +129,13 @@ async fn only_the_groups_of_a_set_that_gives_up_the_topic_move() {
     until_stored(&process, r#"["a","b"]"#).await;
 
     let deleted = c.ask(request::DELETE_TOPIC_IN_BROKER, &[("topic", "F")]);
-    assert_eq!(deleted.await.code, 0);
+    assert_eq!(deleted.await.code, response::SUCCESS);
     assert_eq!(
         process.services["c"].set().state().kv("fifoSets", "F"),
         None
     );
     assert_eq!(places(&process, &process.addr("c")).await, without_c);
-    assert_eq!(topic(&c, "F", "FIFO").await.code, 0);
+    assert_eq!(topic(&c, "F", "FIFO").await.code, response::SUCCESS);
     assert_eq!(places(&process, &a).await, before);
     process.stop().await;
 }
@@ -140,19 +147,25 @@ async fn a_group_of_one_set_gets_all_messages_of_a_further_set() {
     let (a, b) = (process.admin("a"), process.admin("b"));
     group(&a).await;
     group(&b).await;
-    assert_eq!(topic(&a, "T", "NORMAL").await.code, 0);
+    assert_eq!(topic(&a, "T", "NORMAL").await.code, response::SUCCESS);
     let mut client = Client::new(&process.addr("a"), "c").await;
-    assert_eq!(a.invoke(Send::to("T").command()).await.code, 0);
+    assert_eq!(
+        a.invoke(Send::to("T").command()).await.code,
+        response::SUCCESS
+    );
     let queue = queues(&mut client, "T").await.remove("a").unwrap();
     assert_eq!(receive(&mut client, &queue).await.1.len(), 1);
 
-    assert_eq!(topic(&b, "T", "NORMAL").await.code, 0);
+    assert_eq!(topic(&b, "T", "NORMAL").await.code, response::SUCCESS);
     assert_eq!(
         [offset(&b, "G", 0).await, offset(&b, "G", 1).await],
         [Some(0); 2]
     );
     for _ in 0..3 {
-        assert_eq!(b.invoke(Send::to("T").command()).await.code, 0);
+        assert_eq!(
+            b.invoke(Send::to("T").command()).await.code,
+            response::SUCCESS
+        );
     }
     let queue = queues(&mut client, "T").await.remove("b").unwrap();
     assert_eq!(receive(&mut client, &queue).await.1.len(), 3);
@@ -173,7 +186,7 @@ async fn the_console_names_the_groups_of_sets_in_other_processes() {
     let a = there.admin("a");
     assert_eq!(
         a.ask(request::UPDATE_AND_CREATE_TOPIC, &fields).await.code,
-        0
+        response::SUCCESS
     );
     let here = Process::start(&["b"], change).await;
     let wanted = json!({"sets": ["b"], "writeQueues": 2});

@@ -1,5 +1,7 @@
 //! A consumer puts a message back into its topic. That is no repeat, however often it is equal.
 
+use raftmq_remoting::codes::response;
+
 use super::*;
 use crate::transactions::{end, half, send_half};
 
@@ -23,7 +25,7 @@ async fn a_delivered_message_is_stored_again_alone_and_in_a_batch() {
         &format!("{WINDOW},+queue.type=BatchCQ"),
     )
     .await;
-    assert_eq!(batches.code, 0, "{}", remark(&batches));
+    assert_eq!(batches.code, response::SUCCESS, "{}", remark(&batches));
     for name in OF_DELIVERY {
         let delivered = format!("UNIQ_KEY\u{1}second\u{2}{name}\u{1}0\u{2}");
         let items = [
@@ -49,12 +51,12 @@ async fn a_delivered_message_is_committed_again() {
         let again = half("T", name).properties(&[&own[..], &[(name, "0")]].concat());
         for _ in 0..2 {
             let sent = send_half(client, &again).await;
-            assert_eq!(end(client, sent, "8").await.code, 0);
+            assert_eq!(end(client, sent, "8").await.code, response::SUCCESS);
         }
     }
     let twice = Vec::from_iter(OF_DELIVERY.iter().flat_map(|name| [*name; 2]));
     assert_eq!(bodies(client).await, twice);
-    let pull = Pull::of("T").with("queueId", "2").command();
+    let pull = Pull::of("T").queue(2).command();
     let committed = records(&client.invoke(pull).await);
     let mut names = committed.iter().flat_map(|one| &one.properties);
     assert!(names.all(|(name, _)| !name.contains("RAFTMQ")));

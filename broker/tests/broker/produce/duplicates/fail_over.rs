@@ -20,7 +20,7 @@ use crate::retention;
 /// Sends until the message is acknowledged, as an application does.
 async fn insist(client: &Client, send: &Send) -> SendMessageResponseHeader {
     eventually("the send is acknowledged", || async {
-        client.invoke(send.command()).await.code == 0
+        client.invoke(send.command()).await.code == response::SUCCESS
     })
     .await;
     super::send(client, send).await
@@ -112,7 +112,12 @@ async fn a_repeat_of_an_uncommitted_message_is_not_acknowledged() {
     let client = cluster.client(leader);
     let answer = client.try_invoke(message("A", "a").command());
     let answer = tokio::time::timeout(std::time::Duration::from_secs(1), answer).await;
-    assert!(answer.ok().flatten().is_none_or(|answer| answer.code != 0));
+    assert!(
+        answer
+            .ok()
+            .flatten()
+            .is_none_or(|answer| answer.code != response::SUCCESS)
+    );
     first.abort();
 }
 
@@ -133,7 +138,7 @@ async fn a_repeat_is_no_success_while_the_slave_lacks_its_first_copy() {
     let mut pair = Pair::start_with(|config| config.ack_timeout_ms = 3_000).await;
     let client = pair.client(0);
     eventually("the topic is created", || async {
-        try_put(&client, "T", WINDOW).await.code == 0
+        try_put(&client, "T", WINDOW).await.code == response::SUCCESS
     })
     .await;
     pair.stop_one(1).await;
@@ -141,7 +146,7 @@ async fn a_repeat_is_no_success_while_the_slave_lacks_its_first_copy() {
     for _ in 0..2 {
         eventually("the master stores it", || async {
             let answer = client.invoke(message("A", "a").command()).await;
-            assert_ne!(answer.code, 0);
+            assert_ne!(answer.code, response::SUCCESS);
             lacking.contains(&answer.code)
                 && header::<SendMessageResponseHeader>(&answer).queue_offset == 0
         })
@@ -150,7 +155,7 @@ async fn a_repeat_is_no_success_while_the_slave_lacks_its_first_copy() {
     pair.start_one(1).await;
     pair.in_sync(2).await;
     eventually("the slave has it", || async {
-        client.invoke(message("A", "a").command()).await.code == 0
+        client.invoke(message("A", "a").command()).await.code == response::SUCCESS
     })
     .await;
     assert_eq!(bodies(&client).await, ["a"]);
@@ -166,7 +171,7 @@ async fn a_repeat_is_refused_while_too_few_replicas_are_in_sync() {
     put(&client, WINDOW).await;
     let first = message("A", "a");
     eventually("all replicas have it", || async {
-        client.invoke(first.command()).await.code == 0
+        client.invoke(first.command()).await.code == response::SUCCESS
     })
     .await;
     cluster.stop_one((leader + 1) % 3).await;
@@ -178,7 +183,7 @@ async fn a_repeat_is_refused_while_too_few_replicas_are_in_sync() {
     .await;
     let new = client.invoke(message("B", "b").command()).await;
     let repeat = client.invoke(first.command()).await;
-    assert_ne!(new.code, 0);
+    assert_ne!(new.code, response::SUCCESS);
     assert_eq!((repeat.code, repeat.remark), (new.code, new.remark));
     cluster.stop().await;
 }
@@ -209,19 +214,19 @@ async fn send_through_a_follower_of_a_paused_leader(is_killed: bool) {
     let addrs = Vec::from_iter(processes.iter_mut().map(ready));
     let clients = Vec::from_iter(addrs.iter().map(|addr| Client::new(addr)));
     eventually("the topic is created", || async {
-        try_put(&clients[0], "T", WINDOW).await.code == 0
+        try_put(&clients[0], "T", WINDOW).await.code == response::SUCCESS
     })
     .await;
     // Only the leader serves a request that is marked as forwarded.
     let marked = message("before", "before").with("__RAFTMQ_HOP", "1");
     let mut leader = 0;
-    while clients[leader].invoke(marked.command()).await.code != 0 {
+    while clients[leader].invoke(marked.command()).await.code != response::SUCCESS {
         leader = (leader + 1) % 3;
     }
     let (client, addr) = (&clients[(leader + 1) % 3], &addrs[(leader + 1) % 3]);
     eventually("the follower knows the topic", || async {
         let topic = [("topic", "T")];
-        client.ask(request::GET_TOPIC_CONFIG, &topic).await.code == 0
+        client.ask(request::GET_TOPIC_CONFIG, &topic).await.code == response::SUCCESS
     })
     .await;
     // These connect the follower to the leader.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 
 use super::{WINDOW, bodies, put, recreate, send, start, try_put};
 use crate::harness::{Client, Send, TestBroker, eventually};
@@ -27,7 +27,7 @@ fn half_with(body: &str, more: &[(&str, &str)]) -> Send {
 
 async fn run(client: &Client, half: &Send, how: &str) {
     let place = send_half(client, half).await;
-    assert_eq!(end(client, place, how).await.code, 0);
+    assert_eq!(end(client, place, how).await.code, response::SUCCESS);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -37,12 +37,15 @@ async fn a_delayed_message_is_a_repeat_until_it_is_recalled() {
     put(client, WINDOW).await;
     let timer = delayed("TIMER_DELAY_SEC", "3000");
     let first = send(client, &timer).await;
-    assert_eq!(send(client, &timer.clone().with("e", "1")).await, first);
+    assert_eq!(send(client, &timer.clone().queue(1)).await, first);
     assert_eq!(pending_timers(&broker), 1);
 
     let handle = first.recall_handle.as_deref().unwrap();
     let fields = [("topic", "T"), ("recallHandle", handle)];
-    assert_eq!(client.ask(request::RECALL_MESSAGE, &fields).await.code, 0);
+    assert_eq!(
+        client.ask(request::RECALL_MESSAGE, &fields).await.code,
+        response::SUCCESS
+    );
     assert_eq!(pending_timers(&broker), 0);
     assert_ne!(send(client, &timer).await.msg_id, first.msg_id);
     assert_eq!(pending_timers(&broker), 1);
@@ -60,7 +63,10 @@ async fn a_delayed_message_is_new_after_its_delivery() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_timer_of_a_deleted_topic_does_not_count_also_after_a_restart() {
     let mut broker = start().await;
-    assert_eq!(try_put(&broker.client, "Other", WINDOW).await.code, 0);
+    assert_eq!(
+        try_put(&broker.client, "Other", WINDOW).await.code,
+        response::SUCCESS
+    );
     let level = delayed("DELAY", "18");
     send(&broker.client, &level).await;
     recreate(&broker.client).await;
@@ -81,7 +87,10 @@ async fn twin_transactions_deliver_one_message() {
     // The answer to the first send was lost. The producer commits the second, and is asked about the first.
     let lost = send_half(client, &half_with("asked", &[])).await;
     run(client, &half_with("asked", &[]), COMMIT).await;
-    assert_eq!(answer_check(client, lost, COMMIT).await.code, 0);
+    assert_eq!(
+        answer_check(client, lost, COMMIT).await.code,
+        response::SUCCESS
+    );
     // The producer is asked about both at once.
     let one = send_half(client, &half_with("both", &[])).await;
     let other = send_half(client, &half_with("both", &[])).await;
@@ -89,7 +98,10 @@ async fn twin_transactions_deliver_one_message() {
         answer_check(client, one, COMMIT),
         answer_check(client, other, COMMIT)
     );
-    assert_eq!((ends.0.code, ends.1.code), (0, 0));
+    assert_eq!(
+        (ends.0.code, ends.1.code),
+        (response::SUCCESS, response::SUCCESS)
+    );
     for _ in 0..2 {
         run(client, &half_with("on purpose", &[]), COMMIT).await;
         run(client, &half_with("delayed", &[("DELAY", "18")]), COMMIT).await;
@@ -106,7 +118,10 @@ async fn a_commit_without_a_delivered_equal_twin_delivers() {
     let client = &broker.client;
     let commit_when_asked = async |half: Send| {
         let place = send_half(client, &half).await;
-        assert_eq!(answer_check(client, place, COMMIT).await.code, 0);
+        assert_eq!(
+            answer_check(client, place, COMMIT).await.code,
+            response::SUCCESS
+        );
     };
     run(client, &half_with("a", &[]), ROLLBACK).await;
     commit_when_asked(half_with("a", &[])).await;
@@ -138,6 +153,9 @@ async fn a_check_may_come_later_than_the_window() {
         set.now_ms() > ended_ms + seconds * 1_000
     })
     .await;
-    assert_eq!(answer_check(client, lost, COMMIT).await.code, 0);
+    assert_eq!(
+        answer_check(client, lost, COMMIT).await.code,
+        response::SUCCESS
+    );
     assert_eq!(bodies(client).await, ["a"]);
 }

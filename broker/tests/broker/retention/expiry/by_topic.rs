@@ -24,7 +24,10 @@ async fn a_quiet_set_hides_the_expired_messages_of_one_topic() {
     assert_eq!(in_flight.len(), 2);
     let due = (set.now_ms() + 5 * 3_600_000).to_string();
     let delayed = Send::to("T").properties(&[("TIMER_DELIVER_MS", &due)]);
-    assert_eq!(client.invoke(delayed.body("late").command()).await.code, 0);
+    assert_eq!(
+        client.invoke(delayed.body("late").command()).await.code,
+        response::SUCCESS
+    );
     fixture.pass_hours(2).await;
     assert_eq!(first_offset(&set, "T"), 0);
     send(&client, "T", "new").await;
@@ -107,7 +110,10 @@ async fn a_short_reserve_time_from_before_the_store_counts_when_it_is_set_again(
     put_topic(client, "T", &format!("+message.type=NORMAL,{short}")).await;
     let whole = serde_json::json!({ "topicConfigList": [*set.state().topic("T").unwrap()] });
     let (code, whole) = (request::UPDATE_AND_CREATE_TOPIC_LIST, whole.to_string());
-    assert_eq!(client.ask_with(code, &[], whole).await.code, 0);
+    assert_eq!(
+        client.ask_with(code, &[], whole).await.code,
+        response::SUCCESS
+    );
     rounds(set).await;
     assert_eq!(set.tiered.retention_rules().ignored_topics(), ["T"]);
     assert_eq!(broker.bodies("T", 0, 1).await, ["kept"]);
@@ -169,16 +175,16 @@ async fn more_queues_expire_than_a_round_or_a_command_holds() {
         &[("readQueueNums", &count), ("writeQueueNums", &count)],
     );
     let code = request::UPDATE_AND_CREATE_TOPIC;
-    assert_eq!(client.ask(code, &fields).await.code, 0);
+    assert_eq!(client.ask(code, &fields).await.code, response::SUCCESS);
     for id in 0..queues {
-        let send = Send::to(&topic).with("e", &id.to_string());
-        assert_eq!(client.invoke(send.command()).await.code, 0);
+        let send = Send::to(&topic).queue(id);
+        assert_eq!(client.invoke(send.command()).await.code, response::SUCCESS);
     }
     eventually("the set is attached", || async { set.tiered.is_attached() }).await;
     let short = [("attributes", "+reserve.time=0.00001")];
     assert_eq!(
         client.ask(code, &[&fields[..], &short].concat()).await.code,
-        0
+        response::SUCCESS
     );
     eventually(
         "all messages are hidden, and all objects dropped",

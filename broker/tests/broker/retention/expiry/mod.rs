@@ -150,7 +150,7 @@ async fn rounds(set: &BrokerSet) {
 
 async fn send(client: &Client, topic: &str, body: &str) {
     let answer = client.invoke(Send::to(topic).body(body).command()).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
 }
 
 async fn try_put_topic(client: &Client, topic: &str, attributes: &str) -> RemotingCommand {
@@ -161,7 +161,7 @@ async fn try_put_topic(client: &Client, topic: &str, attributes: &str) -> Remoti
 /// Returns the warning in the response.
 async fn put_topic(client: &Client, topic: &str, attributes: &str) -> String {
     let answer = try_put_topic(client, topic, attributes).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     remark(&answer).to_owned()
 }
 

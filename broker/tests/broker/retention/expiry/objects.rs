@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use raftmq_broker::set::BrokerSet;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_tiered::attachment::Attachment;
 use raftmq_tiered::names::{Area, SetFolder};
 
@@ -56,7 +56,7 @@ async fn an_object_follows_the_present_retention_of_its_last_topic() {
 
     // A topic of the same name does not keep the objects of the deleted one.
     let deleted = client.ask(request::DELETE_TOPIC_IN_BROKER, &[("topic", "Kept")]);
-    assert_eq!(deleted.await.code, 0);
+    assert_eq!(deleted.await.code, response::SUCCESS);
     send(&client, "Kept", "again").await;
     eventually("the objects are dropped", || async {
         listed(&set, &topics).is_disjoint(&objects)
@@ -168,7 +168,7 @@ async fn abandoned_objects_stay_until_their_messages_have_expired() {
     let id = Attachment::of(first.state()).unwrap().id;
     let abandon = format!("tieredStoreAbandon={id}");
     let response = client.ask_with(request::UPDATE_BROKER_CONFIG, &[], abandon);
-    assert_eq!(response.await.code, 0);
+    assert_eq!(response.await.code, response::SUCCESS);
     eventually("the set is attached anew", || async {
         Attachment::of(first.state()).is_some_and(|now| now.id != id) && first.tiered.is_shared()
     })

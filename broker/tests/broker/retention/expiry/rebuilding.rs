@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use raftmq_broker::Config;
 use raftmq_broker::set::BrokerSet;
+use raftmq_remoting::codes::response;
 
 use super::{Fixture, new_bucket, pull_all, with_store};
 use crate::harness::{Send, eventually};
@@ -83,7 +84,10 @@ async fn a_wiped_replica_begins_before_the_first_delayed_message() {
     let trim = vec![raftmq_store::Command::TrimTo { position }];
     first.replica.propose_commands(trim).await.unwrap();
     let delayed = Send::to("Later").properties(&[("TIMER_DELAY_SEC", "3600")]);
-    assert_eq!(client.invoke(delayed.command()).await.code, 0);
+    assert_eq!(
+        client.invoke(delayed.command()).await.code,
+        response::SUCCESS
+    );
     let timers = || first.state().timers().before(u64::MAX).unwrap();
     let pending = timers();
     fixture.fill(&["T"], 30).await;

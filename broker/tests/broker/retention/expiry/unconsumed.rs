@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use serde_json::json;
 
 use super::{Fixture, put_topic, send, wait_for_first_offset, with_short_log};
@@ -53,7 +53,7 @@ async fn expiry_is_announced_and_counted_until_a_group_is_abandoned() {
     let consumers = [0, 1, 2].map(|n| fixture.cluster.client(n));
     for consumer in &consumers {
         let response = consumer.ask_with(request::HEART_BEAT, &[], heartbeat.clone());
-        assert_eq!(response.await.code, 0);
+        assert_eq!(response.await.code, response::SUCCESS);
     }
     send(&fixture.client().await, "T", "last").await;
     fixture.pass_hours(7).await;

@@ -3,7 +3,7 @@
 use raftmq_broker::Config;
 use raftmq_broker::config::hours::Hours;
 use raftmq_remoting::body::{FreeBucket, KVTable, TieredStatus};
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_tiered::names::Area;
 
 use super::{Gate, Machines, STEPS};
@@ -37,7 +37,7 @@ impl Machines {
     async fn drop_objects_of_topic(&self) -> Vec<String> {
         let (client, topic) = (self.client(0), [("topic", "T")]);
         let deleted = client.ask(request::DELETE_TOPIC_IN_BROKER, &topic).await;
-        assert_eq!(deleted.code, 0);
+        assert_eq!(deleted.code, response::SUCCESS);
         let dropped = || self.set(0).state().dropped_objects();
         eventually("objects are dropped", || async { !dropped().is_empty() }).await;
         dropped().into_iter().map(|one| one.0).collect()
@@ -53,7 +53,7 @@ impl Machines {
 
     async fn free_bucket(&self, ext: &[(&str, &str)]) -> FreeBucket {
         let response = self.client(0).ask(request::FREE_BUCKET, ext).await;
-        assert_eq!(response.code, 0, "{}", remark(&response));
+        assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
         raftmq_remoting::json::from_slice(&response.body.to_bytes()).unwrap()
     }
 }

@@ -1,6 +1,6 @@
 //! A replica with a new disk relies on the bucket only where that is safe, and only until it has fetched the rest of the log.
 
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use tempfile::TempDir;
 
 use super::{Gate, Machines};
@@ -57,7 +57,7 @@ async fn a_new_replica_begins_before_the_longest_duplicate_window() {
     let fields = creation("T", &[("attributes", "+duplicate.window=3600")]);
     let client = machines.client(0);
     let response = client.ask(request::UPDATE_AND_CREATE_TOPIC, &fields);
-    assert_eq!(response.await.code, 0);
+    assert_eq!(response.await.code, response::SUCCESS);
     assert_eq!(replace_disk(&mut machines).await, 0);
 }
 

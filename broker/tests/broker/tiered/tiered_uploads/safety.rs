@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raftmq_broker::Config;
 use raftmq_broker::config::hours::Hours;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_store::commitlog::format::segment_name;
 use raftmq_tiered::attachment::Attachment;
 use raftmq_tiered::backup::restore::Backup;
@@ -21,7 +21,7 @@ impl Machines {
         let client = self.client(0);
         let response = client.ask_with(request::UPDATE_BROKER_CONFIG, &[], setting);
         let response = response.await;
-        assert_eq!(response.code, 0, "{}", remark(&response));
+        assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
     }
 
     pub(super) fn folder(&self) -> SetFolder {
@@ -263,7 +263,10 @@ async fn the_small_pieces_of_a_quiet_set_are_joined() {
     let (set, client) = (machines.set(0), machines.client(0));
     eventually("there are many pieces", || async {
         for _ in 0..10 {
-            assert_eq!(client.invoke(Send::to("T").command()).await.code, 0);
+            assert_eq!(
+                client.invoke(Send::to("T").command()).await.code,
+                response::SUCCESS
+            );
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         set.tiered.backup.status().uploaded_objects >= 140

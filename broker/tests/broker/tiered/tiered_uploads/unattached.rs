@@ -1,7 +1,7 @@
 //! A set that has a `tieredStoreUrl` and is not attached keeps its log for the retention of the bucket.
 
 use raftmq_broker::Config;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_tiered::attachment::Attachment;
 
 use super::{Gate, Machines};
@@ -48,7 +48,7 @@ async fn an_abandoned_bucket_leaves_the_longest_retention_in_force() {
     let put_topic = async |attributes| {
         let fields = creation("T", &[("attributes", attributes)]);
         let response = client.ask(request::UPDATE_AND_CREATE_TOPIC, &fields);
-        assert_eq!(response.await.code, 0);
+        assert_eq!(response.await.code, response::SUCCESS);
     };
     put_topic("+reserve.time=720").await;
     machines.set_gates(Gate::ReadOnly);

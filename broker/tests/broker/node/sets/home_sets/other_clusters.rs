@@ -1,6 +1,7 @@
 //! Sets of different clusters in one process keep their messages apart.
 
 use raftmq_broker::set::fifo_sets::FifoSets;
+use raftmq_remoting::codes::response;
 use raftmq_store::Command;
 
 use super::*;
@@ -31,7 +32,10 @@ async fn with_topics(change: impl Fn(&mut Config) + 'static) -> Process {
     let process = Process::start(&SETS, change).await;
     for name in SETS {
         put(&process.admin(name), &[WINDOW]).await;
-        assert_eq!(topic(&process.admin(name), "F", "FIFO").await.code, 0);
+        assert_eq!(
+            topic(&process.admin(name), "F", "FIFO").await.code,
+            response::SUCCESS
+        );
     }
     process
 }

@@ -1,6 +1,7 @@
 //! Sends that must not go to the set which their id chooses, or must reach it after an election.
 
 use raftmq_broker::set::fifo_sets::FifoSets;
+use raftmq_remoting::codes::response;
 
 use super::*;
 use crate::produce::batches::{batch, item};
@@ -33,7 +34,7 @@ async fn a_batch_with_a_sharding_key_keeps_its_set_and_queue() {
     let process = with_topic(|_| {}).await;
     let first = item(b"1", format!("UNIQ_KEY\u{1}{}\u{2}", id_of("b")).as_bytes());
     let second = item(b"2", b"UNIQ_KEY\x01X\x02__SHARDINGKEY\x01k\x02");
-    let send = batch("T", [first, second].concat()).with("e", "1");
+    let send = batch("T", [first, second].concat()).queue(1);
     assert_eq!(set_of(&process, "a", &send).await, "a");
     assert_eq!(process.stored("a", "T"), [0, 2]);
     process.stop().await;
@@ -107,14 +108,14 @@ async fn the_answer_to_a_check_waits_for_the_set_with_its_twin() {
     let pairs = [("TRAN_MSG", "true"), ("PGROUP", "PG"), ("UNIQ_KEY", "M")];
     let twin = half("T", "once").properties(&pairs);
     let (lost, retry) = (send_half(&a, &twin).await, send_half(&b, &twin).await);
-    assert_eq!(end(&b, retry, "8").await.code, 0);
+    assert_eq!(end(&b, retry, "8").await.code, response::SUCCESS);
     process.stop_one("b").await;
     // One of two answers is refused at once, because the other has claimed the transaction.
     let answers = [(); 2].map(|()| Box::pin(answer_check(&a, lost, "8")));
     let (refused, _, mut waiting) = futures_util::future::select_all(answers).await;
-    assert_ne!(refused.code, 0);
+    assert_ne!(refused.code, response::SUCCESS);
     process.start_one("b").await;
-    assert_eq!(waiting.remove(0).await.code, 0);
+    assert_eq!(waiting.remove(0).await.code, response::SUCCESS);
     assert!(crate::produce::duplicates::bodies(&a).await.is_empty());
     process.stop().await;
 }
