@@ -5,12 +5,15 @@
 
 raftmq_server::allocator!();
 #[allow(dead_code)]
+#[path = "../../raft/src/tests/free_port.rs"]
+mod free_port;
+#[allow(dead_code)]
 #[path = "broker/harness.rs"]
 mod harness;
 
 use std::time::{Duration, Instant};
 
-use harness::{Send, TestBroker, command};
+use harness::{ResponseExt, Send, TestBroker, command};
 use raftmq_broker::door::remoting::requests::REQUESTS;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
@@ -50,7 +53,7 @@ async fn go_on(broker: &TestBroker, until: impl Fn() -> bool) -> (Vec<Duration>,
     while !until() {
         let start = Instant::now();
         let answer = client.invoke(Send::to("T").command()).await;
-        assert_eq!(answer.code, 0, "{:?}", answer.remark);
+        answer.assert_ok();
         took.push(start.elapsed());
         most = most.max(resident());
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -70,7 +73,7 @@ async fn fill_the_tail(broker: &TestBroker) {
     for _ in 0..70 {
         let large = Send::to("T").body(vec![b'x'; 1 << 20]);
         let answer = broker.client.invoke(large.command()).await;
-        assert_eq!(answer.code, 0, "{:?}", answer.remark);
+        answer.assert_ok();
     }
 }
 
@@ -194,7 +197,7 @@ fn batch(envelope: usize) -> RemotingCommand {
         .collect();
     let one = [item, vec![0, 0]].concat();
     Send::to("T")
-        .with("m", "true")
+        .batch(true)
         .properties(&[("p", &"x".repeat(envelope))])
         .body(one.repeat(65_536))
         .code(request::SEND_BATCH_MESSAGE)
@@ -383,7 +386,7 @@ fn named(dir: &std::path::Path, part: &str) -> Option<std::path::PathBuf> {
 async fn come_and_go(broker: &TestBroker, n: usize) {
     let (topic, group) = (format!("soak-{n}"), format!("soak-group-{n}"));
     let client = broker.another_client();
-    let ok = |answer: RemotingCommand| assert_eq!(answer.code, 0, "{:?}", answer.remark);
+    let ok = |answer: RemotingCommand| answer.assert_ok();
     ok(client.invoke(Send::to(&topic).command()).await);
     let heartbeat = format!(
         r#"{{"clientID":"soak-{n}","producerDataSet":[{{"groupName":"{group}"}}],"consumerDataSet":[{{"groupName":"{group}",
@@ -396,7 +399,7 @@ async fn come_and_go(broker: &TestBroker, n: usize) {
     ok(client
         .ask_with(request::LOCK_BATCH_MQ, &[], locks.clone())
         .await);
-    let pull = harness::Pull::of(&topic).with("consumerGroup", &group);
+    let pull = harness::Pull::of(&topic).group(&group);
     ok(client.invoke(pull.command()).await);
     ok(client.ask_with(request::UNLOCK_BATCH_MQ, &[], locks).await);
     client.close();

@@ -1,4 +1,4 @@
-//! A real broker of one replica, driven through the remoting client. One file a behaviour.
+//! Tests of real brokers, grouped as the source is. `harness` starts the brokers.
 
 mod access;
 mod admin;
@@ -14,11 +14,12 @@ mod harness;
 mod http;
 mod node;
 mod pairs;
+#[path = "harness/process.rs"]
+mod process;
 mod produce;
 mod registration;
 mod released_paths;
 mod replica;
-mod replicas;
 mod retention;
 mod schedule;
 mod tiered;

@@ -1,8 +1,7 @@
 //! A setting that asks for protection is in force, or ends the start: in every file, and on every way of starting.
 
-use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use raftmq_remoting::codes::request;
 use raftmq_remoting::tls::ClientTls;
@@ -11,6 +10,7 @@ use tempfile::TempDir;
 
 use crate::free_port::free_ports_at;
 use crate::harness::TIMEOUT;
+use crate::process::{Process, mqbroker_command};
 
 /// The exit status for wrong settings.
 const REFUSED: i32 = 78;
@@ -31,9 +31,9 @@ impl Home {
 
     fn command(&self, line: &str, java: &str) -> Command {
         let mut words = line.split(' ');
-        let mut command = Command::new(env!("CARGO_BIN_EXE_mqbroker"));
+        let mut command = mqbroker_command();
         command.arg0(words.next().expect("a program")).args(words);
-        command.env_remove("NAMESRV_ADDR").env("JAVA_OPT", java);
+        command.env("JAVA_OPT", java);
         let dir = self.0.path();
         command.env("HOME", dir).env("ROCKETMQ_HOME", dir);
         command.current_dir(dir);
@@ -158,15 +158,6 @@ fn a_mistyped_or_contradicted_protection_is_refused() {
     }
 }
 
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn the_name_server_in_the_process_enforces_the_tls_of_the_broker() {
     let home = Home::with(&[("secret", "the secret of these three replicas")]);
@@ -181,11 +172,8 @@ async fn the_name_server_in_the_process_enforces_the_tls_of_the_broker() {
     assert_ends(home.run(&format!("{line} -p"), ""), 0, "tls.enable=true");
     // Machines with an older program register without TLS, unless their files have this setting.
     for (more, accepts_plain) in [("", true), ("tls.enable=true", false)] {
-        let mut command = home.command(&format!("{line} {more}"), "");
-        command.stdout(Stdio::null()).stderr(Stdio::piped());
-        let mut broker = Running(command.spawn().expect("it starts"));
-        let mut log = BufReader::new(broker.0.stderr.take().expect("its log")).lines();
-        assert!(log.any(|line| line.expect("text").contains("name server listens")));
+        let mut broker = Process::reading_log(&mut home.command(&format!("{line} {more}"), ""));
+        broker.until("name server listens");
 
         let addr = format!("127.0.0.1:{names}");
         let tls = ClientTls::new(None, None).expect("TLS").connector();

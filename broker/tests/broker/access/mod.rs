@@ -15,23 +15,16 @@ use raftmq_remoting::RemotingCommand;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::tls::ClientCertificates;
 
-use crate::access::peer_secret::with_secret;
-use crate::harness::{Client, Pull, Send, TIMEOUT, TestBroker, command, records, remark};
-use crate::replicas::Cluster;
+use crate::harness::{
+    Client, Cluster, Pull, ResponseExt, Send, TIMEOUT, TestBroker, command, eventually, records,
+    remark, with_secret, with_users,
+};
 use crate::transactions::{half, send_half};
-
-const ROOT: &str = r#"{"username":"root","password":"rootpass"}"#;
-
-pub fn with_users(config: &mut raftmq_broker::Config) {
-    config.authentication = true;
-    config.authorization = true;
-    config.init_user = ROOT.parse().expect("a user");
-}
 
 /// As the user of the settings, as soon as he is there.
 pub async fn root(addr: &str) -> Client {
     let root = Client::as_user(addr, "root", "rootpass");
-    crate::harness::eventually("the first user is there", || async {
+    eventually("the first user is there", async || {
         root.ask(request::AUTH_LIST_USER, &[]).await.code == response::SUCCESS
     })
     .await;
@@ -41,9 +34,8 @@ pub async fn root(addr: &str) -> Client {
 pub async fn user(root: &Client, name: &str) {
     let body = format!(r#"{{"password":"{name}pass","userType":"Normal"}}"#);
     let fields = [("username", name)];
-    let made = root.ask_with(request::AUTH_CREATE_USER, &fields, body);
-    let made = made.await;
-    assert_eq!(made.code, response::SUCCESS, "{}", remark(&made));
+    root.ask_with_ok(request::AUTH_CREATE_USER, &fields, body)
+        .await;
 }
 
 pub async fn allow(root: &Client, name: &str, resource: &str, actions: &str) -> RemotingCommand {
@@ -131,7 +123,10 @@ async fn no_request_is_served_without_a_user_and_his_right() {
         request::GET_BROKER_CONFIG,
         &[("__RAFTMQ_HOP", "1"), ("__RAFTMQ_USER", "root")],
     );
-    assert_eq!(nobody.invoke(forged).await.code, response::NO_PERMISSION);
+    nobody
+        .invoke(forged)
+        .await
+        .assert_code(response::NO_PERMISSION);
     broker.stop().await;
 }
 
@@ -143,24 +138,17 @@ async fn a_user_does_what_his_policies_allow_until_they_are_taken_back() {
     for name in ["alice", "bob"] {
         user(&root, name).await;
     }
-    assert_eq!(
-        allow(&root, "alice", "Topic:Orders*", r#"["Pub"]"#)
-            .await
-            .code,
-        response::SUCCESS
-    );
-    assert_eq!(
-        allow(&root, "bob", "Topic:Orders*", r#"["Sub"]"#)
-            .await
-            .code,
-        response::SUCCESS
-    );
+    allow(&root, "alice", "Topic:Orders*", r#"["Pub"]"#)
+        .await
+        .assert_ok();
+    allow(&root, "bob", "Topic:Orders*", r#"["Sub"]"#)
+        .await
+        .assert_ok();
     let (alice, bob) = (
         Client::as_user(&addr, "alice", "alicepass"),
         Client::as_user(&addr, "bob", "bobpass"),
     );
-    let sent = alice.invoke(Send::to("Orders1").command()).await;
-    assert_eq!(sent.code, response::SUCCESS, "{}", remark(&sent));
+    let sent = alice.invoke_ok(Send::to("Orders1")).await;
     for (client, ask) in [
         (&alice, Send::to("Other").command()),
         (&alice, Pull::of("Orders1").command()),
@@ -169,25 +157,18 @@ async fn a_user_does_what_his_policies_allow_until_they_are_taken_back() {
         (&bob, Pull::of("Orders1").command()),
     ] {
         let answer = client.invoke(ask).await;
-        assert_eq!(answer.code, response::NO_PERMISSION);
-        assert!(
-            remark(&answer).contains("no matched policies"),
-            "{}",
-            remark(&answer)
-        );
+        answer.assert_code(response::NO_PERMISSION);
+        answer.assert_remark_has("no matched policies");
     }
-    assert_eq!(
-        allow(&root, "bob", "Group:CG", r#"["Sub"]"#).await.code,
-        response::SUCCESS
-    );
-    let pulled = bob.invoke(Pull::of("Orders1").command()).await;
-    assert_eq!(pulled.code, response::SUCCESS, "{}", remark(&pulled));
+    allow(&root, "bob", "Group:CG", r#"["Sub"]"#)
+        .await
+        .assert_ok();
+    bob.invoke_ok(Pull::of("Orders1")).await;
     // A reply is stored, too.
     let reply = Send::to("Orders1").code(request::SEND_REPLY_MESSAGE_V2);
-    assert_eq!(
-        bob.invoke(reply.command()).await.code,
-        response::NO_PERMISSION
-    );
+    bob.invoke(&reply)
+        .await
+        .assert_code(response::NO_PERMISSION);
     // By its place alice finds no message that she may not read.
     let position =
         raftmq_remoting::message::parse_offset_msg_id(sent.ext.get("msgId").expect("an id"));
@@ -198,8 +179,11 @@ async fn a_user_does_what_his_policies_allow_until_they_are_taken_back() {
             &[("offset", &position), ("topic", "Orders1")],
         )
     };
-    assert_eq!(alice.invoke(ask()).await.code, response::NO_PERMISSION);
-    assert_eq!(bob.invoke(ask()).await.code, response::SUCCESS);
+    alice
+        .invoke(ask())
+        .await
+        .assert_code(response::NO_PERMISSION);
+    bob.invoke_ok(ask()).await;
 
     let explain = async |user: &str, action: &str| {
         let fields = [
@@ -220,24 +204,19 @@ async fn a_user_does_what_his_policies_allow_until_they_are_taken_back() {
     assert!(explain("mallory", "Sub").await.contains("not found"));
 
     let fields = [("username", "bob")];
-    let off = root.ask_with(
+    root.ask_with_ok(
         request::AUTH_UPDATE_USER,
         &fields,
         r#"{"userStatus":"disable"}"#,
-    );
-    assert_eq!(off.await.code, response::SUCCESS);
-    let pulled = bob.invoke(Pull::of("Orders1").command()).await;
-    assert!(
-        remark(&pulled).contains("is disabled"),
-        "{}",
-        remark(&pulled)
-    );
+    )
+    .await;
+    let pulled = bob.pull("Orders1", 0).await;
+    pulled.assert_remark_has("is disabled");
     // Everything is there after a restart.
     broker.restart().await;
     let addr = broker.addr();
     let alice = Client::as_user(&addr, "alice", "alicepass");
-    let sent = alice.invoke(Send::to("Orders1").command()).await;
-    assert_eq!(sent.code, response::SUCCESS, "{}", remark(&sent));
+    alice.invoke_ok(Send::to("Orders1")).await;
     broker.stop().await;
 }
 
@@ -269,15 +248,14 @@ async fn clients_are_told_nothing_that_is_not_for_them() {
     user(&root, "eve").await;
     for resource in ["Topic:Hers", "Group:G"] {
         let allowed = allow(&root, "eve", resource, r#"["Sub"]"#).await;
-        assert_eq!(allowed.code, response::SUCCESS, "{}", remark(&allowed));
+        allowed.assert_ok();
     }
-    let sent = root.invoke(Send::to("Salaries").body("much").command());
+    let sent = root.invoke(Send::to("Salaries").body("much"));
     let secret = sent.await.ext.get("msgId").expect("an id").to_owned();
     let mut eve = Client::as_user(&addr, "eve", "evepass");
     let heartbeat = r#"{"clientID":"e","producerDataSet":[{"groupName":"PG"}],
         "consumerDataSet":[{"groupName":"G","subscriptionDataSet":[{"topic":"Hers","subString":"*"}]}]}"#;
-    let heard = eve.ask_with(request::HEART_BEAT, &[], heartbeat).await;
-    assert_eq!(heard.code, response::SUCCESS, "{}", remark(&heard));
+    eve.ask_with_ok(request::HEART_BEAT, &[], heartbeat).await;
 
     // An administrator's signature would do for his other requests.
     let code = request::GET_CONSUMER_RUNNING_INFO;
@@ -301,8 +279,8 @@ async fn clients_are_told_nothing_that_is_not_for_them() {
         ("msgId", secret.as_str()),
     ];
     let refused = eve.ask(code, &fields).await;
-    assert_eq!(refused.code, response::NO_PERMISSION);
-    assert!(remark(&refused).contains("Topic:Salaries"));
+    refused.assert_code(response::NO_PERMISSION);
+    refused.assert_remark_has("Topic:Salaries");
 
     // Anybody can say that he is one of a group's producers.
     let code = request::CHECK_TRANSACTION_STATE;
@@ -313,7 +291,7 @@ async fn clients_are_told_nothing_that_is_not_for_them() {
             .is_none()
     );
     let allowed = allow(&root, "eve", "Topic:Salaries", r#"["Pub"]"#).await;
-    assert_eq!(allowed.code, response::SUCCESS, "{}", remark(&allowed));
+    allowed.assert_ok();
     assert!(asked(&mut eve, code, TIMEOUT).await.is_some());
 }
 
@@ -328,17 +306,15 @@ async fn users_are_changed_as_rocketmqs_tools_do_it() {
     let fields = [("username", "alice")];
     let other = root.ask_with(request::AUTH_CREATE_USER, &fields, r#"{"password":"x"}"#);
     assert_eq!(remark(&other.await), "The user is existed");
-    assert_eq!(
-        allow(&root, "alice", "Cluster:*", r#"["Update","Get"]"#)
-            .await
-            .code,
-        response::SUCCESS
-    );
+    allow(&root, "alice", "Cluster:*", r#"["Update","Get"]"#)
+        .await
+        .assert_ok();
     let alice = Client::as_user(&addr, "alice", "alicepass");
     // She makes users, but none that may do more than she.
     let new = [("username", "carol")];
-    let made = alice.ask_with(request::AUTH_CREATE_USER, &new, r#"{"password":"x"}"#);
-    assert_eq!(made.await.code, response::SUCCESS);
+    alice
+        .ask_with_ok(request::AUTH_CREATE_USER, &new, r#"{"password":"x"}"#)
+        .await;
     for (code, name, body) in [
         (
             request::AUTH_CREATE_USER,
@@ -382,14 +358,11 @@ async fn users_are_changed_as_rocketmqs_tools_do_it() {
     );
     let fields = [("subject", "User:alice"), ("resource", "Cluster:*")];
     for _ in 0..2 {
-        assert_eq!(
-            root.ask(request::AUTH_DELETE_ACL, &fields).await.code,
-            response::SUCCESS
-        );
+        root.ask_ok(request::AUTH_DELETE_ACL, &fields).await;
     }
     assert_eq!(text(root.ask(request::AUTH_LIST_ACL, &[]).await), "");
     let answer = alice.ask(request::AUTH_LIST_USER, &[]).await;
-    assert_eq!(answer.code, response::NO_PERMISSION);
+    answer.assert_code(response::NO_PERMISSION);
     broker.stop().await;
 }
 
@@ -407,28 +380,24 @@ fn with_users_and_secrets(config: &mut raftmq_broker::Config) {
 async fn every_replica_knows_the_users_and_believes_the_others() {
     let cluster = Cluster::start_with(with_users_and_secrets).await;
     let leader = cluster.wait_for_leader().await;
-    let addr = |n: usize| cluster.service(n).addr().to_string();
+    let addr = |n: usize| cluster.addr(n);
     let root = root(&addr(leader)).await;
     user(&root, "alice").await;
-    assert_eq!(
-        allow(&root, "alice", "Topic:T", r#"["Pub"]"#).await.code,
-        response::SUCCESS
-    );
+    allow(&root, "alice", "Topic:T", r#"["Pub"]"#)
+        .await
+        .assert_ok();
     for n in 0..3 {
         let alice = Client::as_user(&addr(n), "alice", "alicepass");
-        crate::harness::eventually("the replica knows her", || async {
-            alice.invoke(Send::to("T").command()).await.code == response::SUCCESS
-        })
-        .await;
+        alice.until_code(Send::to("T"), response::SUCCESS).await;
         for ask in [Send::to("U").command(), Pull::of("T").command()] {
             assert_eq!(alice.invoke(ask).await.code, response::NO_PERMISSION, "{n}");
         }
         let liar = Client::as_user(&addr(n), "alice", "wrong");
-        let answer = liar.invoke(Send::to("T").command()).await;
-        assert_eq!(answer.code, response::NO_PERMISSION);
+        let answer = liar.invoke(Send::to("T")).await;
+        answer.assert_code(response::NO_PERMISSION);
     }
     // Nothing that is stored has a password in it.
-    let dir = cluster.service(leader).set().config().store_dir.clone();
+    let dir = cluster.set(leader).config().store_dir.clone();
     assert!(!contains(std::path::Path::new(&dir), b"alicepass"));
     cluster.stop().await;
 }
@@ -457,26 +426,13 @@ async fn what_is_on_the_lists_needs_nothing() {
     let addr = broker.addr();
     let root = root(&addr).await;
     user(&root, "alice").await;
-    assert_eq!(
-        broker
-            .client
-            .ask(request::GET_BROKER_CONFIG, &[])
-            .await
-            .code,
-        response::SUCCESS
-    );
-    let answer = broker
-        .client
-        .ask(request::GET_BROKER_RUNTIME_INFO, &[])
-        .await;
+    broker.ask_ok(request::GET_BROKER_CONFIG, &[]).await;
+    let answer = broker.ask(request::GET_BROKER_RUNTIME_INFO, &[]).await;
     assert_eq!(remark(&answer), "username cannot be null.");
     let alice = Client::as_user(&addr, "alice", "alicepass");
-    assert_eq!(
-        alice.invoke(Send::to("T").command()).await.code,
-        response::SUCCESS
-    );
-    let answer = broker.client.invoke(Send::to("T").command()).await;
-    assert_eq!(answer.code, response::NO_PERMISSION);
+    alice.invoke_ok(Send::to("T")).await;
+    let answer = broker.invoke(Send::to("T")).await;
+    answer.assert_code(response::NO_PERMISSION);
     // Settings tell no password.
     let config = root
         .ask(request::GET_BROKER_CONFIG, &[])
@@ -530,14 +486,19 @@ async fn a_certificate_is_as_good_as_a_signature() {
     let alice = Client::certified(&addr, &files[0], &files[1]);
     let send = || Send::to("T").command();
     // Nobody knows her yet.
-    assert_eq!(alice.invoke(send()).await.code, response::NO_PERMISSION);
+    alice
+        .invoke(send())
+        .await
+        .assert_code(response::NO_PERMISSION);
     user(&root, "alice").await;
-    assert_eq!(alice.invoke(send()).await.code, response::NO_PERMISSION);
-    assert_eq!(
-        allow(&root, "alice", "Topic:T", r#"["Pub"]"#).await.code,
-        response::SUCCESS
-    );
-    assert_eq!(alice.invoke(send()).await.code, response::SUCCESS);
+    alice
+        .invoke(send())
+        .await
+        .assert_code(response::NO_PERMISSION);
+    allow(&root, "alice", "Topic:T", r#"["Pub"]"#)
+        .await
+        .assert_ok();
+    alice.invoke_ok(send()).await;
     // A signed request acts as the user in its signature.
     let other = send()
         .with_ext("AccessKey", "root")
@@ -560,15 +521,14 @@ async fn the_audit_can_be_read_as_a_topic() {
     let root = root(&addr).await;
     user(&root, "eve").await;
     let eve = Client::as_user(&addr, "eve", "evepass");
-    assert_eq!(
-        eve.invoke(Send::to("Orders").command()).await.code,
-        response::NO_PERMISSION
-    );
+    eve.invoke(Send::to("Orders"))
+        .await
+        .assert_code(response::NO_PERMISSION);
     let topic = "RMQ_SYS_AUDIT_TOPIC";
-    crate::harness::eventually("both are recorded", || async {
+    eventually("both are recorded", async || {
         let mut lines = String::new();
         for offset in 0..5 {
-            let answer = root.invoke(Pull::of(topic).offset(offset).command()).await;
+            let answer = root.pull(topic, offset).await;
             records(&answer)
                 .iter()
                 .for_each(|r| lines.push_str(&r.body));
@@ -580,7 +540,7 @@ async fn the_audit_can_be_read_as_a_topic() {
         has(["AUTH_CREATE_USER", "allowed", "root"]) && has(["Orders", "refused", "eve"])
     })
     .await;
-    let forged = root.invoke(Send::to(topic).command()).await;
+    let forged = root.invoke(Send::to(topic)).await;
     assert_ne!(forged.code, response::SUCCESS);
     broker.stop().await;
 }
@@ -593,27 +553,24 @@ async fn a_replica_that_asks_nobody_yet_lets_nobody_past_one_that_does() {
     })
     .await;
     let leader = cluster.wait_for_leader().await;
-    root(&cluster.service(leader).addr().to_string()).await;
+    root(&cluster.addr(leader)).await;
     let behind = (leader + 1) % 3;
     cluster.stop_one(behind).await;
     let mut asks_nobody = cluster.plain(behind);
     with_secret(&mut asks_nobody);
     cluster.start_as(behind, asks_nobody).await;
-    let addr = cluster.service(behind).addr().to_string();
+    let addr = cluster.addr(behind);
     let known = Client::as_user(&addr, "root", "rootpass");
-    crate::harness::eventually("it passes requests on", || async {
-        known.invoke(Send::to("T").command()).await.code == response::SUCCESS
-    })
-    .await;
+    known.until_code(Send::to("T"), response::SUCCESS).await;
     let unknown = [
         Client::new(&addr),
         Client::as_user(&addr, "root", "wrong"),
         Client::as_user(&addr, "nobody", "rootpass"),
     ];
     for client in unknown {
-        let answer = client.invoke(Send::to("T").command()).await;
+        let answer = client.invoke(Send::to("T")).await;
         // On a slow machine it may have been elected, and then it is the one that has to ask.
-        let leads = cluster.service(behind).set().replica.is_serving();
+        let leads = cluster.set(behind).replica.is_serving();
         assert!(leads || answer.code == response::NO_PERMISSION);
     }
     cluster.stop().await;

@@ -3,17 +3,9 @@
 use std::net::SocketAddr;
 
 use raftmq_broker::{BrokerError, Config, Founding, Service};
-use raftmq_remoting::codes::response;
 use raftmq_remoting::message::StoredRecord;
 
-use crate::harness::{Pull, Send, config};
-use crate::replicas::Cluster;
-
-pub fn with_secret(config: &mut Config) {
-    let file = format!("{}.secret", config.store_dir);
-    std::fs::write(&file, "the secret of these three replicas\n").expect("written");
-    config.peer_secret_file = file;
-}
+use crate::harness::{Cluster, Send, config, with_secret};
 
 /// A client address as another replica would tell it.
 const FORGED: &str = "10.9.8.7:6543";
@@ -28,10 +20,7 @@ fn forged(topic: &str) -> raftmq_remoting::RemotingCommand {
 
 async fn born_hosts(cluster: &Cluster, topic: &str) -> Vec<SocketAddr> {
     let leader = cluster.wait_for_leader().await;
-    let answer = cluster
-        .client(leader)
-        .invoke(Pull::of(topic).command())
-        .await;
+    let answer = cluster.client(leader).pull(topic, 0).await;
     let bytes = answer.body.to_bytes();
     StoredRecord::all(&bytes)
         .map(|record| record.expect("a record").born_host())
@@ -43,11 +32,9 @@ async fn requests_are_passed_on_over_proved_connections_alone() {
     let cluster = Cluster::start_with(with_secret).await;
     let leader = cluster.wait_for_leader().await;
     for n in 0..3 {
-        let answer = cluster.client(n).invoke(Send::to("T").command()).await;
-        assert_eq!(answer.code, response::SUCCESS, "{:?}", answer.remark);
+        cluster.client(n).invoke_ok(Send::to("T")).await;
     }
-    let answer = cluster.client(leader).invoke(forged("T")).await;
-    assert_eq!(answer.code, response::SUCCESS, "{:?}", answer.remark);
+    cluster.client(leader).invoke_ok(forged("T")).await;
     let hosts = born_hosts(&cluster, "T").await;
     assert_eq!(hosts.len(), 4);
     assert!(
@@ -62,8 +49,7 @@ async fn requests_are_passed_on_over_proved_connections_alone() {
 async fn without_a_secret_whoever_says_so_is_a_replica() {
     let cluster = Cluster::start().await;
     let leader = cluster.wait_for_leader().await;
-    let answer = cluster.client(leader).invoke(forged("T")).await;
-    assert_eq!(answer.code, response::SUCCESS, "{:?}", answer.remark);
+    cluster.client(leader).invoke_ok(forged("T")).await;
     let hosts = born_hosts(&cluster, "T").await;
     assert_eq!(hosts, [FORGED.parse().expect("an address")]);
     cluster.stop().await;

@@ -7,9 +7,8 @@ use raftmq_raft::PeerSecret;
 use raftmq_raft::rescue::Source;
 use raftmq_remoting::codes::response;
 
-use crate::access::{root, with_users};
-use crate::harness::{Send, eventually};
-use crate::replicas::Cluster;
+use crate::access::root;
+use crate::harness::{Cluster, Send, eventually, with_users};
 
 const COMMENT: &str = "# secret of the replicas, keep it safe";
 const SECRET: &str = "the secret of these three replicas";
@@ -42,14 +41,14 @@ async fn restart(cluster: &mut Cluster, files: impl Fn(usize) -> (String, String
 }
 
 async fn sends_through(cluster: &Cluster, n: usize) {
-    let root = root(&cluster.service(n).addr().to_string()).await;
-    let is_sent = || async { root.invoke(Send::to("T").command()).await.code == response::SUCCESS };
+    let root = root(&cluster.addr(n)).await;
+    let is_sent = || async { root.invoke(Send::to("T")).await.code == response::SUCCESS };
     eventually("a send is acknowledged", is_sent).await;
 }
 
 /// Waits until finalizing gives a result with this text.
 async fn finalize(cluster: &Cluster, expected: &str) {
-    eventually(expected, || async {
+    eventually(expected, async || {
         let leader = cluster.service(cluster.wait_for_leader().await);
         let result = leader.set().replica.finalize_upgrade().await;
         format!("{result:?}").contains(expected)
@@ -109,7 +108,7 @@ async fn an_empty_replica_does_not_show_its_comment() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_set_depends_on_its_comment_until_the_members_share_another_line() {
     let mut cluster = Cluster::start_with(|config| with_files(config, COMMENT, COMMENT)).await;
-    let warnings = cluster.service(0).set().config().comments_as_secrets();
+    let warnings = cluster.set(0).config().comments_as_secrets();
     assert_eq!(warnings.len(), 2, "{warnings:?}");
     sends_through(&cluster, 0).await;
     finalize(&cluster, "has no other line").await;
@@ -129,10 +128,10 @@ async fn a_set_depends_on_its_comment_until_the_members_share_another_line() {
     restart(&mut cluster, |_| (commented(SECRET), commented(SECRET))).await;
     assert_eq!(accepting(&cluster, COMMENT).await, 3);
 
-    let password = |n: usize| cluster.service(n).set().state().kv("users", "root");
+    let password = |n: usize| cluster.set(n).state().kv("users", "root");
     let before = password(0);
     finalize(&cluster, "Ok(())").await;
-    eventually("the comment is refused, and encrypts nothing", || async {
+    eventually("the comment is refused, and encrypts nothing", async || {
         accepting(&cluster, COMMENT).await == 0 && (0..3).all(|n| password(n) != before)
     })
     .await;

@@ -7,33 +7,19 @@ use raftmq_remoting::body::{
 };
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
-use raftmq_remoting::json;
 use serde::de::DeserializeOwned;
 
 use crate::clients::answering::{Answering, NEW, silent};
-use crate::harness::{TestBroker, eventually, remark};
-use crate::replicas::Cluster;
+use crate::harness::{Cluster, ResponseExt, TestBroker, eventually, remark};
 
 fn body<T: DeserializeOwned>(answer: &RemotingCommand) -> T {
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(answer));
-    json::from_slice(&answer.body.to_bytes()).unwrap()
+    answer.assert_ok();
+    answer.json()
 }
 
 async fn commit(broker: &TestBroker, group: &str, topic: &str, offset: &str) {
-    let config = format!(r#"{{"groupName":"{group}"}}"#);
-    let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-    assert_eq!(
-        broker.client.ask_with(code, &[], config).await.code,
-        response::SUCCESS
-    );
-    let ext = [
-        ("consumerGroup", group),
-        ("topic", topic),
-        ("queueId", "0"),
-        ("commitOffset", offset),
-    ];
-    let code = request::UPDATE_CONSUMER_OFFSET;
-    assert_eq!(broker.client.ask(code, &ext).await.code, response::SUCCESS);
+    broker.create_group(group).await;
+    broker.commit(group, topic, offset).await;
 }
 
 /// Four messages in T, three in U; G has consumed 3 and 1, H 2 of T.
@@ -55,7 +41,7 @@ async fn topics_and_subscriptions_of_a_group() {
     let broker = filled().await;
     let topics = async |group: &str| {
         let code = request::QUERY_TOPICS_BY_CONSUMER;
-        let answer = broker.client.ask(code, &[("group", group)]).await;
+        let answer = broker.ask(code, &[("group", group)]).await;
         let list: TopicList = body(&answer);
         assert_eq!(list.broker_addr, Some(broker.addr()));
         Vec::from_iter(list.topic_list)
@@ -64,10 +50,7 @@ async fn topics_and_subscriptions_of_a_group() {
     assert!(topics("nobody").await.is_empty());
     let subscription = async |topic: &str| {
         let code = request::QUERY_SUBSCRIPTION_BY_CONSUMER;
-        let answer = broker
-            .client
-            .ask(code, &[("group", "G"), ("topic", topic)])
-            .await;
+        let answer = broker.ask(code, &[("group", "G"), ("topic", topic)]).await;
         let found: QuerySubscriptionResponseBody = body(&answer);
         assert_eq!((found.group.as_str(), found.topic.as_str()), ("G", topic));
         found.subscription_data.map(|s| s.sub_string)
@@ -80,10 +63,10 @@ async fn topics_and_subscriptions_of_a_group() {
         request::QUERY_TOPICS_BY_CONSUMER,
         request::QUERY_SUBSCRIPTION_BY_CONSUMER,
     ] {
-        assert_eq!(
-            broker.client.ask(code, &[]).await.code,
-            response::SYSTEM_ERROR
-        );
+        broker
+            .ask(code, &[])
+            .await
+            .assert_code(response::SYSTEM_ERROR);
     }
 }
 
@@ -91,7 +74,7 @@ async fn topics_and_subscriptions_of_a_group() {
 async fn producers_are_listed() {
     let broker = TestBroker::start().await;
     let all = async || {
-        let answer = broker.client.ask(request::GET_ALL_PRODUCER_INFO, &[]).await;
+        let answer = broker.ask(request::GET_ALL_PRODUCER_INFO, &[]).await;
         body::<ProducerTableInfo>(&answer).data
     };
     assert!(all().await.is_empty());
@@ -111,7 +94,7 @@ async fn times_between_which_a_group_consumes() {
     let broker = filled().await;
     let ask = async |ext: &[(&str, &str)]| {
         let code = request::QUERY_CONSUME_TIME_SPAN;
-        broker.client.ask(code, ext).await
+        broker.ask(code, ext).await
     };
     let spans = async |group: &str| {
         let answer = ask(&[("topic", "T"), ("group", group)]).await;
@@ -133,11 +116,10 @@ async fn times_between_which_a_group_consumes() {
     commit(&broker, "G", "T", "4").await;
     assert_eq!(spans("G").await[0].delay_time, 0, "it has everything");
     let answer = ask(&[("topic", "V"), ("group", "G")]).await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (response::TOPIC_NOT_EXIST, "topic[V] not exist")
-    );
-    assert_eq!(ask(&[("topic", "T")]).await.code, response::SYSTEM_ERROR);
+    answer.assert_is(response::TOPIC_NOT_EXIST, "topic[V] not exist");
+    ask(&[("topic", "T")])
+        .await
+        .assert_code(response::SYSTEM_ERROR);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -145,12 +127,12 @@ async fn offsets_are_cloned() {
     let broker = filled().await;
     let clone = async |ext: &[(&str, &str)]| {
         let code = request::CLONE_GROUP_OFFSET;
-        broker.client.ask(code, ext).await.code
+        broker.ask(code, ext).await.code
     };
     let offset = async |group: &str, topic: &str| {
         let ext = [("consumerGroup", group), ("topic", topic), ("queueId", "0")];
         let code = request::QUERY_CONSUMER_OFFSET;
-        let answer = broker.client.ask(code, &ext).await;
+        let answer = broker.ask(code, &ext).await;
         answer.ext.get("offset").map(str::to_owned)
     };
     let one = [("srcGroup", "G"), ("destGroup", "One"), ("topic", "T")];
@@ -188,7 +170,7 @@ async fn statistics_of_all_groups() {
     let broker = filled().await;
     let stats = async |order: &str| {
         let code = request::GET_BROKER_CONSUME_STATS;
-        let answer = broker.client.ask(code, &[("isOrder", order)]).await;
+        let answer = broker.ask(code, &[("isOrder", order)]).await;
         let list: ConsumeStatsList = body(&answer);
         assert_eq!(list.broker_addr, broker.addr());
         list
@@ -208,7 +190,7 @@ async fn statistics_of_all_groups() {
     assert_eq!(stats("true").await.total_diff, 0, "no topic is ordered");
     // Without a word about the order it is all of them, as with RocketMQ.
     let code = request::GET_BROKER_CONSUME_STATS;
-    assert_eq!(broker.client.ask(code, &[]).await.code, response::SUCCESS);
+    broker.ask_ok(code, &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -223,7 +205,7 @@ async fn queues_are_looked_into() {
         ];
         ext.retain(|(k, _)| more.iter().all(|(m, _)| m != k));
         ext.extend(more);
-        broker.client.ask(request::QUERY_CONSUME_QUEUE, &ext).await
+        broker.ask(request::QUERY_CONSUME_QUEUE, &ext).await
     };
     let found: QueryConsumeQueueResponseBody = body(&ask(&[]).await);
     assert_eq!((found.min_queue_index, found.max_queue_index), (0, 4));
@@ -244,29 +226,19 @@ async fn queues_are_looked_into() {
             .is_empty()
     );
     let answer = ask(&[("queueId", "7")]).await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (response::SYSTEM_ERROR, "7@T is not exist!")
-    );
+    answer.assert_is(response::SYSTEM_ERROR, "7@T is not exist!");
     let none: QueryConsumeQueueResponseBody = body(&ask(&[("count", "-1")]).await);
     assert!(none.queue_data.is_empty());
-    assert_eq!(
-        broker
-            .client
-            .ask(request::QUERY_CONSUME_QUEUE, &[])
-            .await
-            .code,
-        response::SYSTEM_ERROR
-    );
+    broker
+        .ask(request::QUERY_CONSUME_QUEUE, &[])
+        .await
+        .assert_code(response::SYSTEM_ERROR);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offsets_of_all_groups_and_their_correction() {
     let broker = filled().await;
-    let answer = broker
-        .client
-        .ask(request::GET_ALL_CONSUMER_OFFSET, &[])
-        .await;
+    let answer = broker.ask(request::GET_ALL_CONSUMER_OFFSET, &[]).await;
     let all: ConsumerOffsets = body(&answer);
     assert_eq!(
         (all.offset_table["T@G"][&0], all.offset_table["T@H"][&0]),
@@ -277,7 +249,7 @@ async fn offsets_of_all_groups_and_their_correction() {
         ext.retain(|(k, _)| more.iter().all(|(m, _)| m != k));
         ext.extend(more);
         let code = request::QUERY_CORRECTION_OFFSET;
-        let answer = broker.client.ask(code, &ext).await;
+        let answer = broker.ask(code, &ext).await;
         body::<QueryCorrectionOffsetBody>(&answer).correction_offsets
     };
     assert_eq!(correct(&[]).await[&0], 2);
@@ -285,33 +257,21 @@ async fn offsets_of_all_groups_and_their_correction() {
     let less = [("filterGroups", "H"), ("compareGroup", "H")];
     assert_eq!(correct(&less).await[&0], i64::MAX);
     assert!(correct(&[("topic", "V")]).await.is_empty());
-    let after: ConsumerOffsets = body(
-        &broker
-            .client
-            .ask(request::GET_ALL_CONSUMER_OFFSET, &[])
-            .await,
-    );
+    let after: ConsumerOffsets = body(&broker.ask(request::GET_ALL_CONSUMER_OFFSET, &[]).await);
     assert_eq!(after, all, "asking changes nothing");
     let code = request::QUERY_CORRECTION_OFFSET;
-    assert_eq!(
-        broker.client.ask(code, &[("topic", "T")]).await.code,
-        response::SYSTEM_ERROR
-    );
-    assert_eq!(
-        broker
-            .client
-            .ask(request::CLEAN_UNUSED_TOPIC, &[])
-            .await
-            .code,
-        response::SUCCESS
-    );
+    broker
+        .ask(code, &[("topic", "T")])
+        .await
+        .assert_code(response::SYSTEM_ERROR);
+    broker.ask_ok(request::CLEAN_UNUSED_TOPIC, &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_set_is_shown_as_master_and_slaves() {
     let cluster = Cluster::start().await;
     let leader = cluster.wait_for_leader().await;
-    let addr = |n: usize| cluster.service(n).addr().to_string();
+    let addr = |n: usize| cluster.addr(n);
     let ask = async |n: usize| {
         let code = request::GET_BROKER_HA_STATUS;
         body::<HaRuntimeInfo>(&cluster.client(n).ask(code, &[]).await)

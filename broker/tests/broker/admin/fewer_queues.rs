@@ -1,16 +1,12 @@
 //! Messages that wait for a queue while their topic gives that queue up.
 
-use raftmq_remoting::codes::{request, response};
-
-use crate::consume::pop::{got, pop, pop_all};
-use crate::harness::{Pull, Send, TestBroker, creation, eventually, records, remark};
+use crate::harness::{Pull, ResponseExt, Send, TestBroker, eventually, got, pop, pop_all, records};
 use crate::transactions::{end, half, send_half};
 
 async fn set_queues(broker: &TestBroker, topic: &str, read: &str, write: &str) {
-    let fields = creation(topic, &[("readQueueNums", read), ("writeQueueNums", write)]);
-    let response = broker.client.ask(request::UPDATE_AND_CREATE_TOPIC, &fields);
-    let response = response.await;
-    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
+    broker
+        .put_topic(topic, &[("readQueueNums", read), ("writeQueueNums", write)])
+        .await;
 }
 
 /// The messages in the first two queues of `T`.
@@ -18,7 +14,7 @@ async fn readable(broker: &TestBroker) -> usize {
     let mut count = 0;
     for queue in ["0", "1"] {
         let pull = Pull::of("T").queue(queue).command();
-        count += records(&broker.client.invoke(pull).await).len();
+        count += records(&broker.invoke(pull).await).len();
     }
     count
 }
@@ -32,10 +28,7 @@ async fn delayed_messages_arrive_in_the_queues_that_are_left() {
         for queue in ["0", "1", "2", "3"] {
             for delay in [("DELAY", "1"), ("TIMER_DELAY_SEC", "1")] {
                 let send = Send::to("T").queue(queue).properties(&[delay]);
-                assert_eq!(
-                    broker.client.invoke(send.command()).await.code,
-                    response::SUCCESS
-                );
+                broker.invoke_ok(&send).await;
             }
         }
         let all_arrived = async || readable(&broker).await == 8 * (round + 1);
@@ -49,7 +42,7 @@ async fn a_transaction_is_committed_to_a_queue_that_is_left() {
     set_queues(&broker, "T", "4", "4").await;
     let open = send_half(&broker.client, &half("T", "paid")).await;
     set_queues(&broker, "T", "2", "2").await;
-    assert_eq!(end(&broker.client, open, "8").await.code, response::SUCCESS);
+    end(&broker.client, open, "8").await.assert_ok();
     assert_eq!(readable(&broker).await, 1);
 }
 
@@ -59,11 +52,8 @@ async fn a_popped_message_comes_back_to_a_retry_queue_that_is_read() {
     set_queues(&broker, "T", "4", "4").await;
     set_queues(&broker, "%RETRY%G_T", "2", "4").await;
     let send = Send::to("T").queue(3).body("again");
-    assert_eq!(
-        broker.client.invoke(send.command()).await.code,
-        response::SUCCESS
-    );
-    let first = broker.client.invoke(pop(&[("invisibleTime", "1")])).await;
+    broker.invoke_ok(&send).await;
+    let first = broker.invoke(pop(&[("invisibleTime", "1")])).await;
     assert_eq!(got(&first).len(), 1);
     assert_eq!(pop_all(&broker.client, 1).await[0].message.body, "again");
 }
@@ -74,7 +64,7 @@ async fn a_retry_topic_that_grows_keeps_its_read_queues() {
     set_queues(&broker, "T", "2", "2").await;
     set_queues(&broker, "%RETRY%G_T", "4", "1").await;
     broker.send("T", "again").await;
-    let first = broker.client.invoke(pop(&[("invisibleTime", "1")])).await;
+    let first = broker.invoke(pop(&[("invisibleTime", "1")])).await;
     assert_eq!(got(&first).len(), 1);
     pop_all(&broker.client, 1).await;
     let retries = broker.service().set().state().topic("%RETRY%G_T").unwrap();

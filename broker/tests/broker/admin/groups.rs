@@ -1,15 +1,13 @@
 use raftmq_remoting::body::{SubscriptionGroupConfig, SubscriptionGroupWrapper};
 use raftmq_remoting::codes::{request, response};
-use raftmq_remoting::json;
 
-use crate::harness::{Pull, TestBroker, eventually, remark};
+use crate::harness::{Pull, ResponseExt, TestBroker, eventually, remark, send_back};
 
 async fn groups(broker: &TestBroker) -> SubscriptionGroupWrapper {
-    let answer = broker
-        .client
+    broker
         .ask(request::GET_ALL_SUBSCRIPTIONGROUP_CONFIG, &[])
-        .await;
-    json::from_slice(&answer.body.to_bytes()).unwrap()
+        .await
+        .json()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -23,37 +21,24 @@ async fn groups_are_created_changed_listed_and_deleted() {
         "made at the start"
     );
     let put = r#"{"groupName":"G","retryMaxTimes":3,"retryQueueNums":2}"#;
-    let answer = broker
-        .client
-        .ask_with(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[], put)
+    broker
+        .ask_with_ok(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[], put)
         .await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     let answer = broker
-        .client
         .ask(request::GET_SUBSCRIPTIONGROUP_CONFIG, &[("group", "G")])
         .await;
-    let config: SubscriptionGroupConfig = json::from_slice(&answer.body.to_bytes()).unwrap();
+    let config: SubscriptionGroupConfig = answer.json();
     assert_eq!((config.retry_max_times, config.retry_queue_nums), (3, 2));
     let list = r#"{"groupConfigList":[{"groupName":"G1"},{"groupName":"G2"}]}"#;
-    assert_eq!(
-        broker
-            .client
-            .ask_with(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST, &[], list)
-            .await
-            .code,
-        response::SUCCESS
-    );
+    broker
+        .ask_with_ok(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST, &[], list)
+        .await;
     let table = groups(&broker).await.subscription_group_table;
     assert!(table.contains_key("G1") && table.contains_key("G2"));
     let delete = [("groupName", "G1"), ("cleanOffset", "true")];
-    assert_eq!(
-        broker
-            .client
-            .ask(request::DELETE_SUBSCRIPTIONGROUP, &delete)
-            .await
-            .code,
-        response::SUCCESS
-    );
+    broker
+        .ask_ok(request::DELETE_SUBSCRIPTIONGROUP, &delete)
+        .await;
     assert!(
         !groups(&broker)
             .await
@@ -62,33 +47,24 @@ async fn groups_are_created_changed_listed_and_deleted() {
     );
     assert_eq!(
         broker
-            .client
             .ask(request::DELETE_SUBSCRIPTIONGROUP, &delete)
             .await
             .code,
         response::SUCCESS,
         "gone is gone"
     );
-    assert_eq!(
-        broker
-            .client
-            .ask(request::DELETE_SUBSCRIPTIONGROUP, &[])
-            .await
-            .code,
-        response::SYSTEM_ERROR
-    );
+    broker
+        .ask(request::DELETE_SUBSCRIPTIONGROUP, &[])
+        .await
+        .assert_code(response::SYSTEM_ERROR);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_is_created_when_it_is_used() {
     let broker = TestBroker::start().await;
     broker.send("T", "x").await;
-    let answer = broker
-        .client
-        .invoke(Pull::of("T").group("Fresh").command())
-        .await;
-    assert_eq!(answer.code, response::SUCCESS);
-    eventually("the group exists", || async {
+    broker.invoke_ok(Pull::of("T").group("Fresh")).await;
+    eventually("the group exists", async || {
         groups(&broker)
             .await
             .subscription_group_table
@@ -102,31 +78,17 @@ async fn without_auto_creation_a_group_must_exist() {
     let broker = TestBroker::start_with(|c| c.auto_create_group = false).await;
     broker.send("T", "x").await;
     let answer = broker.pull("T", 0).await;
-    assert_eq!(
-        answer.code,
-        response::SUBSCRIPTION_GROUP_NOT_EXIST,
-        "{}",
-        remark(&answer)
-    );
+    answer.assert_code(response::SUBSCRIPTION_GROUP_NOT_EXIST);
     let answer = broker
-        .client
         .ask(request::GET_SUBSCRIPTIONGROUP_CONFIG, &[("group", "Nope")])
         .await;
-    assert_eq!(answer.code, response::SUBSCRIPTION_GROUP_NOT_EXIST);
-    let back = [("offset", "0"), ("group", "Nope"), ("delayLevel", "0")];
-    assert_eq!(
-        broker
-            .client
-            .ask(request::CONSUMER_SEND_MSG_BACK, &back)
-            .await
-            .code,
-        response::SUBSCRIPTION_GROUP_NOT_EXIST
-    );
+    answer.assert_code(response::SUBSCRIPTION_GROUP_NOT_EXIST);
+    broker
+        .invoke(send_back(0, "Nope", "0"))
+        .await
+        .assert_code(response::SUBSCRIPTION_GROUP_NOT_EXIST);
     let pull = Pull::of("T").group("TOOLS_CONSUMER");
-    assert_eq!(
-        broker.client.invoke(pull.command()).await.code,
-        response::SUCCESS
-    );
+    broker.invoke_ok(&pull).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -149,7 +111,6 @@ async fn bad_groups_are_refused() {
         ),
     ] {
         let answer = broker
-            .client
             .ask_with(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[], body)
             .await;
         assert_eq!(answer.code, code, "{body}: {}", remark(&answer));

@@ -9,19 +9,16 @@ mod topics;
 
 use std::time::Duration;
 
-use raftmq_remoting::body::{
-    BrokerStatsData, ConsumeStats, KVTable, MessageQueue, TopicStatsTable,
-};
+use raftmq_remoting::body::{BrokerStatsData, ConsumeStats, MessageQueue, TopicStatsTable};
 use raftmq_remoting::codes::{request, response};
-use raftmq_remoting::json;
 
-use crate::harness::{Send, TestBroker, eventually, remark, text};
+use crate::harness::{ResponseExt, Send, TestBroker, eventually, remark, text};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn settings_and_runtime_are_shown() {
     let broker = TestBroker::start().await;
     broker.send("T", "x").await;
-    let answer = broker.client.ask(request::GET_BROKER_CONFIG, &[]).await;
+    let answer = broker.ask(request::GET_BROKER_CONFIG, &[]).await;
     assert!(text(&answer).contains("brokerName=broker-a\n"));
     assert!(
         answer
@@ -29,11 +26,7 @@ async fn settings_and_runtime_are_shown() {
             .get("version")
             .is_some_and(|v| v.contains("stateVersion"))
     );
-    let answer = broker
-        .client
-        .ask(request::GET_BROKER_RUNTIME_INFO, &[])
-        .await;
-    let table: KVTable = json::from_slice(&answer.body.to_bytes()).unwrap();
+    let table = broker.runtime_info().await;
     for key in [
         "putTps",
         "getTransferredTps",
@@ -67,55 +60,30 @@ async fn topic_and_consume_stats() {
         broker.send("T", body).await;
     }
     let answer = broker
-        .client
         .ask(request::GET_TOPIC_STATS_INFO, &[("topic", "T")])
         .await;
-    let stats: TopicStatsTable = json::from_slice(&answer.body.to_bytes()).unwrap();
+    let stats: TopicStatsTable = answer.json();
     assert_eq!(stats.offset_table.len(), 4);
     let first = &stats.offset_table[&MessageQueue::new("T", "broker-a", 0)];
     assert_eq!((first.min_offset, first.max_offset), (0, 3));
     assert!(first.last_update_timestamp > 0);
     let answer = broker
-        .client
         .ask(request::GET_TOPIC_STATS_INFO, &[("topic", "Nope")])
         .await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (response::TOPIC_NOT_EXIST, "topic[Nope] not exist")
-    );
-
-    let group = r#"{"groupName":"G"}"#;
-    broker
-        .client
-        .ask_with(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[], group)
-        .await;
-    let commit = [
-        ("consumerGroup", "G"),
-        ("topic", "T"),
-        ("queueId", "0"),
-        ("commitOffset", "2"),
-    ];
-    assert_eq!(
-        broker
-            .client
-            .ask(request::UPDATE_CONSUMER_OFFSET, &commit)
-            .await
-            .code,
-        response::SUCCESS
-    );
+    answer.assert_is(response::TOPIC_NOT_EXIST, "topic[Nope] not exist");
+    broker.create_group("G").await;
+    broker.commit("G", "T", 2).await;
     for ext in [
         vec![("consumerGroup", "G")],
         vec![("consumerGroup", "G"), ("topicList", "T;Nope")],
     ] {
-        let answer = broker.client.ask(request::GET_CONSUME_STATS, &ext).await;
-        let stats: ConsumeStats = json::from_slice(&answer.body.to_bytes()).unwrap();
+        let stats: ConsumeStats = broker.ask(request::GET_CONSUME_STATS, &ext).await.json();
         let first = &stats.offset_table[&MessageQueue::new("T", "broker-a", 0)];
         assert_eq!((first.broker_offset, first.consumer_offset), (3, 2));
         assert!(first.last_timestamp > 0);
         assert_eq!(stats.offset_table.len(), 4);
     }
     let answer = broker
-        .client
         .ask(request::GET_CONSUME_STATS, &[("consumerGroup", "Nobody")])
         .await;
     assert_eq!(
@@ -123,74 +91,59 @@ async fn topic_and_consume_stats() {
         (response::SUCCESS, r#"{"consumeTps":0.0,"offsetTable":{}}"#)
     );
     let answer = broker
-        .client
         .ask(request::QUERY_TOPIC_CONSUME_BY_WHO, &[("topic", "T")])
         .await;
     assert_eq!(text(&answer), r#"{"groupList":["G"]}"#);
     let view = |key| [("statsName", "TOPIC_PUT_NUMS"), ("statsKey", key)];
     let answer = broker
-        .client
         .ask(request::VIEW_BROKER_STATS_DATA, &view("T"))
         .await;
-    let data: BrokerStatsData = json::from_slice(&answer.body.to_bytes()).unwrap();
+    let data: BrokerStatsData = answer.json();
     assert!((0..=3).contains(&data.stats_minute.sum), "{data:?}");
     let answer = broker
-        .client
         .ask(request::VIEW_BROKER_STATS_DATA, &view("Nope"))
         .await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (
-            response::SYSTEM_ERROR,
-            "The stats <TOPIC_PUT_NUMS> <Nope> not exist"
-        )
+    answer.assert_is(
+        response::SYSTEM_ERROR,
+        "The stats <TOPIC_PUT_NUMS> <Nope> not exist",
     );
-}
-
-async fn runtime(broker: &TestBroker) -> KVTable {
-    let code = request::GET_BROKER_RUNTIME_INFO;
-    let answer = broker.client.ask(code, &[]).await;
-    json::from_slice(&answer.body.to_bytes()).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_runtime_information_counts_timers_and_room_for_sends() {
     let broker = TestBroker::start_with(|config| config.send_capacity = 777).await;
     broker.send("T", "x").await;
-    let before = runtime(&broker).await.table;
+    let before = broker.runtime_info().await.table;
     assert_eq!(before["sendThreadPoolQueueCapacity"], "777");
     assert_ne!(before["pullThreadPoolQueueCapacity"], "0");
     assert_eq!(before["timerCongestNum"], "0");
     let wait = |property, value| {
         let send = Send::to("T").properties(&[(property, value)]);
-        broker.client.invoke(send.command())
+        broker.invoke(send)
     };
     for _ in 0..3 {
-        assert_eq!(
-            wait("TIMER_DELAY_SEC", "1000").await.code,
-            response::SUCCESS
-        );
+        wait("TIMER_DELAY_SEC", "1000").await.assert_ok();
     }
-    assert_eq!(wait("DELAY", "18").await.code, response::SUCCESS);
-    assert_eq!(wait("DELAY", "1").await.code, response::SUCCESS);
+    wait("DELAY", "18").await.assert_ok();
+    wait("DELAY", "1").await.assert_ok();
     broker.bodies("T", 1, 1).await;
     eventually("four of five wait", async || {
-        let now = runtime(&broker).await.table;
+        let now = broker.runtime_info().await.table;
         now["timerCongestNum"] == "4"
     })
     .await;
-    assert_eq!(runtime(&broker).await.table["timerReadBehind"], "0");
+    assert_eq!(broker.runtime_info().await.table["timerReadBehind"], "0");
     // Rates are of the last seconds.
     eventually("timers come in", async || {
-        assert_eq!(wait("DELAY", "18").await.code, response::SUCCESS);
-        let now = runtime(&broker).await.table;
+        wait("DELAY", "18").await.assert_ok();
+        let now = broker.runtime_info().await.table;
         now["timerEnqueueTps"].parse::<f64>().unwrap() > 0.0
     })
     .await;
     eventually("timers go out", async || {
-        assert_eq!(wait("TIMER_DELAY_MS", "20").await.code, response::SUCCESS);
+        wait("TIMER_DELAY_MS", "20").await.assert_ok();
         tokio::time::sleep(Duration::from_millis(100)).await;
-        let now = runtime(&broker).await.table;
+        let now = broker.runtime_info().await.table;
         now["timerDequeueTps"].parse::<f64>().unwrap() > 0.0
     })
     .await;
@@ -231,7 +184,7 @@ async fn requests_without_fields_get_rocketmqs_codes() {
     broker.send("T", "x").await;
     let mut others = Vec::new();
     for (code, expected) in EMPTY {
-        let answer = broker.client.ask(*code, &[]).await;
+        let answer = broker.ask(*code, &[]).await;
         if answer.code != *expected {
             others.push((*code, answer.code, *expected, remark(&answer).to_owned()));
         }

@@ -3,9 +3,8 @@
 use raftmq_remoting::codes::{request, response};
 use serde_json::json;
 
-use crate::console::{change, commit, with_console};
-use crate::grpc::grpc_client::group;
-use crate::harness::{Client, TestBroker, creation};
+use crate::console::change;
+use crate::harness::{Client, TestBroker, creation, with_console};
 
 /// The stored offset of a group in a queue of T.
 pub async fn offset(client: &Client, group: &str, queue: i32) -> Option<i64> {
@@ -21,7 +20,7 @@ pub async fn offset(client: &Client, group: &str, queue: i32) -> Option<i64> {
 
 async fn put(broker: &TestBroker, fields: &[(&str, &str)]) -> i32 {
     let fields = creation("T", fields);
-    let put = broker.client.ask(request::UPDATE_AND_CREATE_TOPIC, &fields);
+    let put = broker.ask(request::UPDATE_AND_CREATE_TOPIC, &fields);
     put.await.code
 }
 
@@ -29,9 +28,9 @@ async fn put(broker: &TestBroker, fields: &[(&str, &str)]) -> i32 {
 async fn added_queues_start_at_zero_for_the_groups_of_the_topic() {
     let broker = TestBroker::start_with(with_console).await;
     let client = &broker.client;
-    group(client).await;
+    client.create_group("G").await;
     assert_eq!(put(&broker, &[]).await, response::SUCCESS);
-    commit(&broker, "G", "T", "7").await;
+    broker.commit("G", "T", "7").await;
     let more = json!({"readQueues": 6, "writeQueues": 6});
     change(broker.service(), "PUT /topics/T", more).await;
     for (queue, expected) in [

@@ -4,8 +4,7 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::QueryMessageResponseHeader;
 
-use crate::harness::{Client, Message, Send, TestBroker, header, records, remark};
-use crate::replicas::Cluster;
+use crate::harness::{Client, Cluster, ResponseExt, Send, TestBroker, header, records};
 
 async fn ask(
     client: &Client,
@@ -33,11 +32,8 @@ async fn by_key(client: &Client, key: &str) -> RemotingCommand {
 }
 
 fn bodies(answer: &RemotingCommand) -> Vec<String> {
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(answer));
-    records(answer)
-        .into_iter()
-        .map(|m: Message| m.body)
-        .collect()
+    answer.assert_ok();
+    answer.bodies()
 }
 
 async fn send(client: &Client, n: usize) {
@@ -45,8 +41,7 @@ async fn send(client: &Client, n: usize) {
     let send = Send::to("T")
         .properties(&[("UNIQ_KEY", id.as_str()), ("KEYS", keys.as_str())])
         .body(format!("body{n}"));
-    let answer = client.invoke(send.command()).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    client.invoke_ok(&send).await;
 }
 
 async fn finds_three(client: &Client) {
@@ -102,17 +97,14 @@ async fn messages_are_found_by_key_and_unique_id() {
         by_key(client, "").await,
         by_key(client, "UID").await,
     ] {
-        assert_eq!(
-            (answer.code, remark(&answer)),
-            (
-                response::QUERY_NOT_FOUND,
-                "can not find message, maybe time range not correct"
-            )
+        answer.assert_is(
+            response::QUERY_NOT_FOUND,
+            "can not find message, maybe time range not correct",
         );
         assert!(answer.body.is_empty());
     }
     let answer = client.ask(request::QUERY_MESSAGE, &[("topic", "T")]).await;
-    assert_eq!(answer.code, response::SYSTEM_ERROR, "{}", remark(&answer));
+    answer.assert_code(response::SYSTEM_ERROR);
 
     broker.restart().await;
     finds_three(&broker.client).await;
@@ -164,8 +156,7 @@ async fn white_space_that_is_no_blank_belongs_to_a_key() {
     let keys = ["{\"id\":1,\n\"x\":2}", "a\tb", "c\r\u{c}d"];
     let all = keys.join(" ");
     let send = Send::to("T").properties(&[("UNIQ_KEY", "U1"), ("KEYS", &all)]);
-    let answer = broker.client.invoke(send.body("found").command()).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    broker.invoke_ok(send.body("found")).await;
     for key in keys {
         assert_eq!(
             bodies(&by_key(&broker.client, key).await),
@@ -190,8 +181,7 @@ async fn messages_are_found_by_their_tag() {
     for (n, tag) in ["Aa", "BB", "Aa", "C", "Aa"].iter().enumerate() {
         let queue = (n % 2).to_string();
         let send = Send::to("T").queue(queue).properties(&[("TAGS", tag)]);
-        let answer = client.invoke(send.body(format!("{n}")).command()).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        client.invoke_ok(send.body(format!("{n}"))).await;
     }
     let between = async |tag: &str, max: &str, from: i64, to: i64| {
         let (from, to) = (from.to_string(), to.to_string());
@@ -206,10 +196,9 @@ async fn messages_are_found_by_their_tag() {
         client.ask(request::QUERY_MESSAGE, &ext).await
     };
     let by_tag = async |tag: &str, max: &str, from: i64| between(tag, max, from, i64::MAX).await;
-    assert_eq!(
-        between("Aa", "32", 0, 1).await.code,
-        response::QUERY_NOT_FOUND
-    );
+    between("Aa", "32", 0, 1)
+        .await
+        .assert_code(response::QUERY_NOT_FOUND);
     assert_eq!(bodies(&by_tag("Aa", "32", 0).await), ["0", "2", "4"]);
     assert_eq!(
         bodies(&by_tag("Aa", "2", 0).await),
@@ -217,9 +206,10 @@ async fn messages_are_found_by_their_tag() {
         "the newest"
     );
     assert_eq!(bodies(&by_tag("BB", "32", 0).await), ["1"]);
-    assert_eq!(
-        by_tag("Aa", "32", i64::MAX).await.code,
-        response::QUERY_NOT_FOUND
-    );
-    assert_eq!(by_tag("D", "32", 0).await.code, response::QUERY_NOT_FOUND);
+    by_tag("Aa", "32", i64::MAX)
+        .await
+        .assert_code(response::QUERY_NOT_FOUND);
+    by_tag("D", "32", 0)
+        .await
+        .assert_code(response::QUERY_NOT_FOUND);
 }

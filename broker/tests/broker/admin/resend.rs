@@ -2,26 +2,20 @@
 
 use raftmq_broker::Service;
 use raftmq_proto::rocketmq::{Code, ForwardMessageToDeadLetterQueueRequest, Message};
-use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::codes::request;
 use serde_json::{Value, json};
 
-use crate::access::{allow, root, user, with_users};
-use crate::console::{ask, change, console, get, with_console};
-use crate::consume::pop::{got, pop};
+use crate::access::{allow, root, user};
+use crate::console::{ask, change, console, get};
 use crate::grpc::grpc_client::{self, message, named, own};
-use crate::harness::{Client, Pull, Send, TestBroker, eventually, records, remark};
-use crate::replicas::{Cluster, transfer};
+use crate::harness::{
+    Client, Cluster, ResponseExt, Send, TestBroker, eventually, got, pop, records, send_back,
+    transfer, with_console, with_users,
+};
 
 async fn group(client: &Client, config: Value) {
     let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-    let made = client.ask_with(code, &[], config.to_string()).await;
-    assert_eq!(made.code, response::SUCCESS, "{}", remark(&made));
-}
-
-/// The bodies in queue 0 of a topic.
-async fn bodies(client: &Client, topic: &str) -> Vec<String> {
-    let pulled = client.invoke(Pull::of(topic).command()).await;
-    records(&pulled).into_iter().map(|one| one.body).collect()
+    client.ask_with_ok(code, &[], config.to_string()).await;
 }
 
 /// The group G pulls so many messages of the topic T, with the bodies 0, 1, …, and gives them up.
@@ -30,15 +24,13 @@ async fn pulled_dead_letters(client: &Client, count: usize) {
     for n in 0..count {
         let key = if n % 2 == 0 { "even" } else { "odd" };
         let send = Send::to("T").body(n.to_string());
-        let sent = client.invoke(send.properties(&[("KEYS", key)]).command());
-        assert_eq!(sent.await.code, response::SUCCESS);
+        client.invoke_ok(send.properties(&[("KEYS", key)])).await;
     }
-    let pulled = records(&client.invoke(Pull::of("T").command()).await);
+    let pulled = records(&client.pull("T", 0).await);
     for one in &pulled[pulled.len() - count..] {
-        let position = one.physical_offset.to_string();
-        let fields = [("offset", &*position), ("group", "G"), ("delayLevel", "-1")];
-        let back = client.ask(request::CONSUMER_SEND_MSG_BACK, &fields).await;
-        assert_eq!(back.code, response::SUCCESS, "{}", remark(&back));
+        client
+            .invoke_ok(send_back(one.physical_offset, "G", "-1"))
+            .await;
     }
 }
 
@@ -67,28 +59,20 @@ async fn popped_dead_letter(client: &mut grpc_client::Client, id: &str) {
 
 /// Waits until the job of G has this state, and returns it.
 async fn job(service: &Service, state: &str) -> Value {
-    let found = std::sync::Mutex::new(Value::Null);
-    eventually(state, || async {
+    eventually(state, async || {
         let job = get(service, "/dead/G/resend").await["job"].take();
-        let is_reached = job["state"] == state;
-        *found.lock().unwrap() = job;
-        is_reached
+        (job["state"] == state).then_some(job)
     })
-    .await;
-    found.into_inner().unwrap()
+    .await
 }
 
 /// Waits until the list has so many dead letters of G, and returns them, the newest first.
 async fn listed(service: &Service, count: usize) -> Vec<Value> {
-    let found = std::sync::Mutex::new(Vec::new());
-    eventually("the dead letters are listed", || async {
+    eventually("the dead letters are listed", async || {
         let list = get(service, "/dead/G").await;
-        let mut found = found.lock().unwrap();
-        *found = list["items"].as_array().unwrap().clone();
-        found.len() == count
+        Some(list["items"].as_array().unwrap().clone()).filter(|all| all.len() == count)
     })
-    .await;
-    found.into_inner().unwrap()
+    .await
 }
 
 fn place(row: &Value) -> Value {
@@ -152,7 +136,7 @@ async fn the_first_dead_letter_of_a_group_does_not_wait_for_its_invisible_time()
         .await
         .unwrap();
     let client = tokio::sync::Mutex::new(client);
-    eventually("it is a dead letter", || async {
+    eventually("it is a dead letter", async || {
         let mut client = client.lock().await;
         let (_, got) = client.receive_from(named("G"), named("T"), 3600).await;
         assert!(got.is_empty());
@@ -171,8 +155,7 @@ async fn a_dead_letter_reaches_a_group_that_pulls_in_order() {
     let body = json!({"messages": [place(&listed(service, 1).await[0])]});
     let queue = json!({"topic": "T", "brokerName": "broker-a", "queueId": 0});
     let lock = json!({"consumerGroup": "G", "clientId": "c", "mqSet": [queue]}).to_string();
-    let locked = broker.client.ask_with(request::LOCK_BATCH_MQ, &[], lock);
-    assert_eq!(locked.await.code, response::SUCCESS);
+    broker.ask_with_ok(request::LOCK_BATCH_MQ, &[], lock).await;
     change(service, "POST /messages/resend", body).await;
     let pulled = records(&broker.pull("%RETRY%G", 0).await);
     assert_eq!((pulled.len(), stored(service, "%DLQ%G")), (1, 1));
@@ -186,8 +169,9 @@ async fn a_dead_letter_reaches_a_group_that_pops_over_remoting() {
     let client = &broker.client;
     pulled_dead_letters(client, 1).await;
     let mode = r#"{"topic":"T","consumerGroup":"G","mode":"POP","popShareQueueNum":0}"#;
-    let set = client.ask_with(request::SET_MESSAGE_REQUEST_MODE, &[], mode);
-    assert_eq!(set.await.code, response::SUCCESS);
+    client
+        .ask_with_ok(request::SET_MESSAGE_REQUEST_MODE, &[], mode)
+        .await;
     let in_order = || client.invoke(pop(&[("order", "true")]));
     got(&in_order().await)[0].ack(client).await;
     change(broker.service(), "POST /dead/G/resend", json!({})).await;
@@ -235,10 +219,10 @@ async fn a_job_resends_each_dead_letter_once_and_the_oldest_first() {
     assert_eq!(preview["alreadyResent"], "2");
     change(service, "POST /dead/G/resend", json!({})).await;
     assert_eq!(job(service, "done").await["sent"], "3");
-    let resent = bodies(&broker.client, "%RETRY%G").await;
+    let resent = broker.stored_bodies("%RETRY%G").await;
     assert_eq!(resent, ["1", "3", "0", "2", "4"]);
     assert_eq!(stored(service, "T"), 5);
-    eventually("the count has them", || async {
+    eventually("the count has them", async || {
         get(service, "/dead").await["items"][0]["resent"] == "5"
     })
     .await;
@@ -257,14 +241,14 @@ async fn a_job_resends_each_dead_letter_once_and_the_oldest_first() {
     }
 
     let by_key = json!({"key": "odd", "includeResent": true, "topic": "T"});
-    eventually("the keys are indexed", || async {
+    eventually("the keys are indexed", async || {
         let preview = change(service, "POST /dead/G/resend?preview=true", by_key.clone());
         preview.await["messages"] == "2"
     })
     .await;
     change(service, "POST /dead/G/resend", by_key).await;
     job(service, "done").await;
-    assert_eq!(bodies(&broker.client, "T").await[5..], ["1", "3"]);
+    assert_eq!(broker.stored_bodies("T").await[5..], ["1", "3"]);
     broker.stop().await;
 }
 
@@ -275,9 +259,7 @@ async fn marks_do_not_outlive_the_dead_letter_topic() {
     let service = broker.service();
     change(service, "POST /dead/G/resend", json!({})).await;
     job(service, "done").await;
-    let fields = [("topic", "%DLQ%G")];
-    let deleted = broker.client.ask(request::DELETE_TOPIC_IN_BROKER, &fields);
-    assert_eq!(deleted.await.code, response::SUCCESS);
+    broker.delete_topic("%DLQ%G").await;
     pulled_dead_letters(&broker.client, 2).await;
     let rows = listed(service, 2).await;
     assert!(rows.iter().all(|row| row["resent"] == false), "{rows:?}");
@@ -293,13 +275,10 @@ async fn a_job_goes_on_under_the_next_leader() {
     pulled_dead_letters(&cluster.client(leader), COUNT).await;
     let (old, new) = (cluster.service(leader), cluster.service(next));
     change(new, "POST /dead/G/resend", json!({"perSecond": 1})).await;
-    eventually("the job has begun", || async {
-        stored(old, "%RETRY%G") > 0
-    })
-    .await;
+    eventually("the job has begun", async || stored(old, "%RETRY%G") > 0).await;
     transfer(old, &format!("n{next}")).await;
     assert_eq!(job(new, "done").await["sent"], COUNT.to_string());
-    let resent = bodies(&cluster.client(next), "%RETRY%G").await;
+    let resent = cluster.client(next).stored_bodies("%RETRY%G").await;
     assert_eq!(resent, ["0", "1", "2", "3", "4"]);
     cluster.stop().await;
 }
@@ -317,10 +296,7 @@ async fn a_job_survives_a_restart_and_can_be_cancelled() {
     broker.restart().await;
     let service = broker.service();
     let before = stored(service, "%RETRY%G");
-    eventually("it goes on", || async {
-        stored(service, "%RETRY%G") > before
-    })
-    .await;
+    eventually("it goes on", async || stored(service, "%RETRY%G") > before).await;
     let second = ask(console(service), "POST /dead/G/resend", "", &slowly).await;
     assert_eq!(second.status, 409, "{}", second.json);
 
@@ -348,10 +324,7 @@ async fn a_job_needs_the_permissions_to_read_and_to_send() {
     let addr = console(broker.service());
     let status = async |what: &str, body: Value| ask(addr, what, alice, &body).await.status;
     let grant = async |resource: &str, actions: &str| {
-        assert_eq!(
-            allow(&root, "alice", resource, actions).await.code,
-            response::SUCCESS
-        );
+        allow(&root, "alice", resource, actions).await.assert_ok();
     };
     let (start, to_topic) = ("POST /dead/G/resend", json!({"topic": "T"}));
 
@@ -364,7 +337,7 @@ async fn a_job_needs_the_permissions_to_read_and_to_send() {
     grant("Group:G", r#"["Get", "Sub"]"#).await;
     assert_eq!(status(start, to_topic.clone()).await, 403);
     // The position of a message that she may not read.
-    let pulled = records(&root.invoke(Pull::of("T").command()).await);
+    let pulled = records(&root.pull("T", 0).await);
     let other = json!({"set": "broker-a", "position": pulled[0].physical_offset.to_string()});
     assert_eq!(status(start, json!({"messages": [other]})).await, 404);
     grant("Topic:T", r#"["Pub"]"#).await;

@@ -1,16 +1,14 @@
 use raftmq_remoting::body::{TopicConfig, TopicConfigSerializeWrapper};
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::SendMessageResponseHeader;
-use raftmq_remoting::json;
 
-use crate::harness::{Send, TestBroker, creation, header, records, remark, text};
+use crate::harness::{ResponseExt, Send, TestBroker, creation, header, records, remark, text};
 
 async fn config_of(broker: &TestBroker, topic: &str) -> Option<TopicConfig> {
     let answer = broker
-        .client
         .ask(request::GET_TOPIC_CONFIG, &[("topic", topic)])
         .await;
-    (answer.code == response::SUCCESS).then(|| json::from_slice(&answer.body.to_bytes()).unwrap())
+    (answer.code == response::SUCCESS).then(|| answer.json())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -22,20 +20,15 @@ async fn a_send_creates_its_topic_from_the_template() {
         (four.read_queue_nums, four.write_queue_nums, four.perm),
         (4, 4, 6)
     );
-    broker
-        .client
-        .invoke(Send::to("Many").default_queues(100).command())
-        .await;
+    broker.invoke(Send::to("Many").default_queues(100)).await;
     assert_eq!(
         config_of(&broker, "Many").await.unwrap().write_queue_nums,
         8,
         "as many as the template has"
     );
-    let answer = broker
-        .client
-        .invoke(Send::to("%RETRY%NewGroup").template("NOPE").command())
+    broker
+        .invoke_ok(Send::to("%RETRY%NewGroup").template("NOPE"))
         .await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     assert_eq!(
         config_of(&broker, "%RETRY%NewGroup")
             .await
@@ -52,14 +45,12 @@ async fn concurrent_first_sends_create_one_topic() {
     for n in 0..40 {
         let client = broker.another_client();
         let send = Send::to("Rush").queue(0).body(format!("m{n}"));
-        tasks.push(tokio::spawn(
-            async move { client.invoke(send.command()).await },
-        ));
+        tasks.push(tokio::spawn(async move { client.invoke(&send).await }));
     }
     let mut offsets = Vec::new();
     for task in tasks {
         let answer = task.await.unwrap();
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        answer.assert_ok();
         offsets.push(header::<SendMessageResponseHeader>(&answer).queue_offset);
     }
     offsets.sort_unstable();
@@ -69,26 +60,13 @@ async fn concurrent_first_sends_create_one_topic() {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_auto_creation_a_topic_must_exist() {
     let broker = TestBroker::start_with(|c| c.auto_create_topic = false).await;
-    let answer = broker.client.invoke(Send::to("New").command()).await;
-    assert_eq!(
-        answer.code,
-        response::TOPIC_NOT_EXIST,
-        "{}",
-        remark(&answer)
-    );
+    let answer = broker.invoke(Send::to("New")).await;
+    answer.assert_code(response::TOPIC_NOT_EXIST);
     assert!(
         config_of(&broker, "TBW102").await.is_none(),
         "no client may see the template"
     );
-    let create = creation("New", &[]);
-    assert_eq!(
-        broker
-            .client
-            .ask(request::UPDATE_AND_CREATE_TOPIC, &create)
-            .await
-            .code,
-        response::SUCCESS
-    );
+    broker.put_topic("New", &[]).await;
     broker.send("New", "x").await;
 }
 
@@ -97,39 +75,34 @@ async fn topics_are_created_changed_listed_and_deleted() {
     let broker = TestBroker::start().await;
     let put = async |changes: &[(&str, &str)]| {
         broker
-            .client
             .ask(request::UPDATE_AND_CREATE_TOPIC, &creation("T", changes))
             .await
     };
-    assert_eq!(
-        put(&[("attributes", "+message.type=FIFO")]).await.code,
-        response::SUCCESS
-    );
+    put(&[("attributes", "+message.type=FIFO")])
+        .await
+        .assert_ok();
     assert_eq!(
         config_of(&broker, "T").await.unwrap().attributes["message.type"],
         "FIFO"
     );
-    assert_eq!(
-        put(&[
-            ("readQueueNums", "2"),
-            ("writeQueueNums", "2"),
-            ("perm", "4")
-        ])
-        .await
-        .code,
-        response::SUCCESS
-    );
+    put(&[
+        ("readQueueNums", "2"),
+        ("writeQueueNums", "2"),
+        ("perm", "4"),
+    ])
+    .await
+    .assert_ok();
     let changed = config_of(&broker, "T").await.unwrap();
     assert_eq!((changed.read_queue_nums, changed.perm), (2, 4));
     assert_eq!(changed.attributes["message.type"], "FIFO", "kept");
     assert_eq!(
-        broker.client.invoke(Send::to("T").command()).await.code,
+        broker.invoke(Send::to("T")).await.code,
         response::SUCCESS,
         "taken until clients have read the new route"
     );
 
-    let all = broker.client.ask(request::GET_ALL_TOPIC_CONFIG, &[]).await;
-    let table: TopicConfigSerializeWrapper = json::from_slice(&all.body.to_bytes()).unwrap();
+    let all = broker.ask(request::GET_ALL_TOPIC_CONFIG, &[]).await;
+    let table: TopicConfigSerializeWrapper = all.json();
     assert!(table.topic_config_table.contains_key("T"));
     assert!(table.topic_config_table.contains_key("SCHEDULE_TOPIC_XXXX"));
     assert_eq!(
@@ -139,18 +112,10 @@ async fn topics_are_created_changed_listed_and_deleted() {
     assert!(table.data_version.state_version > 0, "the term");
     assert!(all.ext.get("totalTopicNum").is_none(), "not in pages");
 
-    assert_eq!(
-        broker
-            .client
-            .ask(request::DELETE_TOPIC_IN_BROKER, &[("topic", "T")])
-            .await
-            .code,
-        response::SUCCESS
-    );
+    broker.delete_topic("T").await;
     assert!(config_of(&broker, "T").await.is_none());
     assert_eq!(
         broker
-            .client
             .ask(request::DELETE_TOPIC_IN_BROKER, &[("topic", "T")])
             .await
             .code,
@@ -165,7 +130,6 @@ async fn a_topic_made_again_starts_at_zero() {
     broker.send("T", "old").await;
     broker.send("T", "old").await;
     broker
-        .client
         .ask(request::DELETE_TOPIC_IN_BROKER, &[("topic", "T")])
         .await;
     let answer = broker.send("T", "new").await;
@@ -196,7 +160,6 @@ async fn bad_topics_are_refused() {
     ];
     for (topic, changes, code, part) in cases {
         let answer = broker
-            .client
             .ask(request::UPDATE_AND_CREATE_TOPIC, &creation(topic, changes))
             .await;
         assert_eq!(
@@ -212,28 +175,19 @@ async fn bad_topics_are_refused() {
         );
     }
     let answer = broker
-        .client
         .ask(request::DELETE_TOPIC_IN_BROKER, &[("topic", "TBW102")])
         .await;
-    assert_eq!(answer.code, response::INVALID_PARAMETER);
-    assert_eq!(
-        broker
-            .client
-            .ask(request::DELETE_TOPIC_IN_BROKER, &[])
-            .await
-            .code,
-        response::INVALID_PARAMETER
-    );
+    answer.assert_code(response::INVALID_PARAMETER);
+    broker
+        .ask(request::DELETE_TOPIC_IN_BROKER, &[])
+        .await
+        .assert_code(response::INVALID_PARAMETER);
     let answer = broker
-        .client
         .ask(request::GET_TOPIC_CONFIG, &[("topic", "Nope")])
         .await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (
-            response::TOPIC_NOT_EXIST,
-            "No topic in this broker. topic: Nope"
-        )
+    answer.assert_is(
+        response::TOPIC_NOT_EXIST,
+        "No topic in this broker. topic: Nope",
     );
 }
 
@@ -248,22 +202,24 @@ async fn lists_of_topics_are_all_or_none() {
     };
     let put = async |body: String| {
         broker
-            .client
             .ask_with(request::UPDATE_AND_CREATE_TOPIC_LIST, &[], body)
             .await
     };
-    assert_eq!(put(list("TBW102")).await.code, response::INVALID_PARAMETER);
+    put(list("TBW102"))
+        .await
+        .assert_code(response::INVALID_PARAMETER);
     assert!(config_of(&broker, "L1").await.is_none());
-    assert_eq!(put(list("L2")).await.code, response::SUCCESS);
+    put(list("L2")).await.assert_ok();
     assert!(config_of(&broker, "L1").await.is_some() && config_of(&broker, "L2").await.is_some());
-    assert_eq!(put("nonsense".into()).await.code, response::SYSTEM_ERROR);
+    put("nonsense".into())
+        .await
+        .assert_code(response::SYSTEM_ERROR);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn system_topics_are_listed() {
     let broker = TestBroker::start().await;
     let answer = broker
-        .client
         .ask(request::GET_SYSTEM_TOPIC_LIST_FROM_BROKER, &[])
         .await;
     for topic in [
@@ -284,10 +240,7 @@ async fn lists_of_topics_and_groups_are_deleted() {
         broker.send(topic, "x").await;
         let group = format!(r#"{{"groupName":"G{topic}"}}"#);
         let create = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-        assert_eq!(
-            client.ask_with(create, &[], group).await.code,
-            response::SUCCESS
-        );
+        client.ask_with_ok(create, &[], group).await;
     }
     let state = broker.service().set().state();
     let left = || {

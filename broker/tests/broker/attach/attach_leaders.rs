@@ -1,7 +1,7 @@
 //! A set of three processes that follows a RocketMQ broker while its leaders are killed.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raftmq_remoting::body::{AttachState, AttachStatus};
 use raftmq_remoting::codes::{request, response};
@@ -11,18 +11,14 @@ use raftmq_remoting::random::splitmix64;
 use tempfile::TempDir;
 
 use crate::attach::java_master::JavaMaster;
-use crate::free_port::free_port;
-use crate::harness::{Client, Pull, command};
-use crate::node::several_sets::{Process, address, file};
-
-/// Longest wait. Elections and restarts take their time on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::harness::{Client, Pull, command, eventually, peers};
+use crate::process::{Process, address, file};
 
 /// Most bytes in the body of a message.
 const MAX_BODY: u64 = 2_000;
 
 /// A replica of the set.
-struct Replica {
+struct Member {
     process: Process,
     client: Client,
 }
@@ -30,16 +26,15 @@ struct Replica {
 struct FollowingSet {
     dir: TempDir,
     settings: String,
-    replicas: Vec<Option<Replica>>,
+    replicas: Vec<Option<Member>>,
 }
 
 impl FollowingSet {
     fn start(master: &JavaMaster) -> Self {
-        let peers = [0, 1, 2].map(|n| format!("n{n}-127.0.0.1:{}", free_port()));
         // Short election timeouts: the test kills several leaders, and copes with any further election.
         let settings = format!(
             "electionTimeoutMinMs=750\nelectionTimeoutMaxMs=1500\nlistenPort=0\nraftPeers={}\nimportFrom={}",
-            peers.join(";"),
+            peers(3),
             master.addr()
         );
         let mut set = Self {
@@ -60,22 +55,22 @@ impl FollowingSet {
         Process::start(&["-c", &conf])
     }
 
-    fn ready(mut process: Process) -> Replica {
+    fn ready(mut process: Process) -> Member {
         let said = process.until("boot success");
         let client = Client::new(&address(&said, "broker-a"));
-        Replica { process, client }
+        Member { process, client }
     }
 
     /// Kills the leader and starts it again as soon as `meanwhile` has happened.
     async fn kill_leader(&mut self, meanwhile: impl FnOnce()) {
-        let leader = until("the set has a leader", async || {
+        let leader = eventually("the set has a leader", async || {
             self.status().await.map(|status| status.answered_by)
         });
         let leader = leader.await;
         let n: usize = leader.trim_start_matches('n').parse().expect("a number");
         drop(self.replicas[n].take().map(|replica| replica.process));
         meanwhile();
-        until("another one leads", async || {
+        eventually("another one leads", async || {
             self.status()
                 .await
                 .filter(|status| status.answered_by != leader)
@@ -106,7 +101,7 @@ impl FollowingSet {
     /// Waits until the log is copied up to a message that ends near this position.
     async fn has_copied(&self, position: usize) -> AttachStatus {
         let near = position as i64 - MAX_BODY as i64 - 500;
-        until("the log is copied", async || {
+        eventually("the log is copied", async || {
             self.status().await.filter(|status| status.position > near)
         })
         .await
@@ -125,17 +120,6 @@ impl FollowingSet {
             }
             all.extend(found.into_iter().map(|(_, record)| record));
         }
-    }
-}
-
-async fn until<T>(why: &str, look: impl AsyncFn() -> Option<T>) -> T {
-    let end = Instant::now() + PATIENCE;
-    loop {
-        if let Some(found) = look().await {
-            return found;
-        }
-        assert!(Instant::now() < end, "not in time: {why}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
@@ -192,7 +176,7 @@ async fn the_next_leader_goes_on_copying_where_the_killed_one_was() {
     }
     assert_eq!(theirs.values().map(Vec::len).sum::<usize>(), 1_400);
     for (topic, theirs) in theirs {
-        let ours = until("all messages are there", async || {
+        let ours = eventually("all messages are there", async || {
             set.messages(&topic, theirs.len()).await
         });
         let ours = ours.await;

@@ -8,7 +8,7 @@ use raftmq_remoting::codes::{request, response};
 
 use crate::attach::Follower;
 use crate::attach::java_master::JavaMaster;
-use crate::harness::{Send, eventually, remark};
+use crate::harness::{Send, eventually};
 
 const CUT: [(&str, &str); 1] = [("action", "cutHard")];
 
@@ -28,9 +28,8 @@ async fn a_hard_cut_takes_every_message_that_the_running_broker_accepts() {
         }
         accepted
     });
-    eventually("the sender runs", || async { master.log().len() > before }).await;
-    let cut = follower.client.ask(request::ATTACH, &CUT).await;
-    assert_eq!(cut.code, response::SUCCESS, "{}", remark(&cut));
+    eventually("the sender runs", async || master.log().len() > before).await;
+    follower.client.ask_ok(request::ATTACH, &CUT).await;
     let accepted = sends.await.unwrap();
     assert!(accepted > 1, "the broker took messages until the cut");
     let set = follower.service.set();
@@ -42,8 +41,7 @@ async fn a_hard_cut_takes_every_message_that_the_running_broker_accepts() {
         "the group pops as before"
     );
     assert_eq!(follower.status().await.state, AttachState::TookOver);
-    let sent = follower.client.invoke(Send::to("T").command()).await;
-    assert_eq!(sent.code, response::SUCCESS, "{}", remark(&sent));
+    follower.client.invoke_ok(Send::to("T")).await;
     assert!(master.accept("T", &[], "late").is_none());
 }
 
@@ -57,10 +55,10 @@ async fn a_broker_accepts_messages_again_after_a_hard_cut_that_failed() {
     master.store("T", &[], "not copied");
     let cut = follower.client.ask(request::ATTACH, &CUT).await;
     assert_ne!(cut.code, response::SUCCESS, "the last message is missing");
-    eventually("the broker accepts messages", || async {
+    eventually("the broker accepts messages", async || {
         master.accept("T", &[], "more").is_some()
     })
     .await;
-    let sent = follower.client.invoke(Send::to("T").command()).await;
+    let sent = follower.client.invoke(Send::to("T")).await;
     assert_ne!(sent.code, response::SUCCESS, "only one of both may store");
 }

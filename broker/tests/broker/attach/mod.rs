@@ -4,53 +4,39 @@ mod attach_leaders;
 mod hard_cut;
 pub mod java_master;
 
-use raftmq_broker::{Config, Founding, Service};
 use raftmq_remoting::body::{AttachPlan, AttachState, AttachStatus};
 use raftmq_remoting::codes::{request, response};
-use raftmq_remoting::json;
 use raftmq_remoting::message::offset_msg_id;
-use tempfile::TempDir;
 
 use crate::attach::java_master::{JavaMaster, STORE_PORT};
-use crate::harness::{Client, Pull, Send, config, end, eventually, records, remark};
-use crate::registration::{name_server, route};
+use crate::harness::{
+    Change, Client, Names, Replica, ResponseExt, Send, eventually, records, remark,
+};
 
 pub struct Follower {
-    pub service: Service,
+    pub service: Replica,
     pub client: Client,
-    _dir: TempDir,
-}
-
-impl Drop for Follower {
-    fn drop(&mut self) {
-        end(&self.service);
-    }
 }
 
 impl Follower {
-    pub async fn start(master: &JavaMaster, change: impl FnOnce(&mut Config)) -> Self {
-        let dir = TempDir::new().unwrap();
-        let mut config = config(&dir);
-        config.import_from = master.addr();
-        change(&mut config);
-        let service = Service::start(config, Founding::Bootstrap).await.unwrap();
-        let client = Client::new(&service.addr().to_string());
-        Self {
-            service,
-            client,
-            _dir: dir,
-        }
+    pub async fn start(master: &JavaMaster, change: impl Change) -> Self {
+        let master = master.addr();
+        let service = Replica::bootstrap(move |config| {
+            config.import_from.clone_from(&master);
+            change(config);
+        })
+        .await;
+        let client = service.client();
+        Self { service, client }
     }
 
     pub async fn status(&self) -> AttachStatus {
-        let answer = self.client.ask(request::ATTACH_STATUS, &[]).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
-        json::from_slice(&answer.body.to_bytes()).unwrap()
+        self.client.ask_ok(request::ATTACH_STATUS, &[]).await.json()
     }
 
     /// Waits until everything is copied, progress included.
     pub async fn is_level(&self) {
-        eventually("everything is copied", || async {
+        eventually("everything is copied", async || {
             let status = self.status().await;
             status.state == AttachState::Level && status.behind_bytes == 0
         })
@@ -58,7 +44,7 @@ impl Follower {
     }
 
     async fn bodies(&self, topic: &str, from: i64) -> Vec<(i64, String)> {
-        let answer = self.client.invoke(Pull::of(topic).offset(from).command());
+        let answer = self.client.pull(topic, from);
         let found = records(&answer.await).into_iter();
         found.map(|m| (m.queue_offset, m.body)).collect()
     }
@@ -83,21 +69,21 @@ async fn a_set_copies_a_broker_and_takes_over_when_that_has_stopped() {
     let delayed = [("REAL_TOPIC", "T"), ("REAL_QID", "0"), ("DELAY", "1")];
     master.store("SCHEDULE_TOPIC_XXXX", &delayed, "late");
     master.consumed("T", 2);
-    let (name_dir, addr) = (TempDir::new().unwrap(), master.addr());
-    let names = name_server(&name_dir).await;
-    let name_server = format!("127.0.0.1:{}", names.local_addr().port());
-    let follower = Follower::start(&master, |c| c.namesrv_addr = name_server.clone()).await;
+    let addr = master.addr();
+    let names = Names::start().await;
+    let (name_server, own) = (names.addr(), names.addr());
+    let follower = Follower::start(&master, move |c| c.namesrv_addr = own.clone()).await;
     follower.is_level().await;
 
     assert_eq!(
         follower.bodies("T", 0).await,
         copies(&[(0, "a"), (1, "b"), (2, "c")])
     );
-    eventually("the group's offset is copied", || async {
+    eventually("the group's offset is copied", async || {
         follower.offset("T").await == Some(2)
     })
     .await;
-    let sent = follower.client.invoke(Send::to("T").command()).await;
+    let sent = follower.client.invoke(Send::to("T")).await;
     assert_ne!(
         sent.code,
         response::SUCCESS,
@@ -105,34 +91,30 @@ async fn a_set_copies_a_broker_and_takes_over_when_that_has_stopped() {
     );
     let asker = Client::new(&name_server);
     assert!(
-        route(&asker, "T").await.is_none(),
+        asker.route("T").await.is_none(),
         "nobody finds it before the cut"
     );
 
     let take_over = [("action", "takeOver")];
     let early = follower.client.ask(request::ATTACH, &take_over).await;
-    assert!(remark(&early).contains("still runs"), "{}", remark(&early));
+    early.assert_remark_has("still runs");
     master.store("T", &[], "d");
-    eventually("the last message is copied", || async {
+    eventually("the last message is copied", async || {
         follower.bodies("T", 3).await == copies(&[(3, "d")])
     })
     .await;
     drop(master);
-    eventually("it takes over", || async {
+    eventually("it takes over", async || {
         let answer = follower.client.ask(request::ATTACH, &take_over).await;
         answer.code == response::SUCCESS
     })
     .await;
     assert_eq!(follower.status().await.source, addr);
-    eventually("it is the master", || async {
-        route(&asker, "T").await.is_some()
+    eventually("it is the master", async || {
+        asker.route("T").await.is_some()
     })
     .await;
-    let sent = follower
-        .client
-        .invoke(Send::to("T").body("new").command())
-        .await;
-    assert_eq!(sent.code, response::SUCCESS, "{}", remark(&sent));
+    follower.client.send("T", "new").await;
     // A consumer got this message from the other broker, with its position there.
     let back = [
         ("offset", "0"),
@@ -141,13 +123,13 @@ async fn a_set_copies_a_broker_and_takes_over_when_that_has_stopped() {
         ("originMsgId", "a"),
         ("originTopic", "T"),
     ];
-    eventually("a message of the other broker is given back", || async {
+    eventually("a message of the other broker is given back", async || {
         let given = follower.client.ask(request::CONSUMER_SEND_MSG_BACK, &back);
         given.await.code == response::SUCCESS
     })
     .await;
     // The delayed message comes at once, because it is due. It may come before the new one.
-    eventually("the delayed message is delivered", || async {
+    eventually("the delayed message is delivered", async || {
         follower.bodies("T", 3).await.len() == 3
     })
     .await;
@@ -198,7 +180,7 @@ async fn a_message_is_found_by_the_id_that_the_other_broker_gave() {
     assert_eq!(elsewhere, None, "the id of a third broker");
 
     drop(master);
-    eventually("it takes over", || async {
+    eventually("it takes over", async || {
         let take_over = [("action", "takeOver")];
         let answer = follower.client.ask(request::ATTACH, &take_over).await;
         answer.code == response::SUCCESS
@@ -216,7 +198,7 @@ async fn a_message_is_found_by_the_id_that_the_other_broker_gave() {
         ("originMsgId", id.as_str()),
         ("originTopic", "T"),
     ];
-    eventually("it is given back", || async {
+    eventually("it is given back", async || {
         let given = follower.client.ask(request::CONSUMER_SEND_MSG_BACK, &back);
         given.await.code == response::SUCCESS
     })
@@ -234,7 +216,7 @@ async fn what_a_broker_lost_in_a_power_cut_is_taken_back() {
     master.consumed("T", 3);
     let follower = Follower::start(&master, |_| {}).await;
     follower.is_level().await;
-    eventually("the group's offset is copied", || async {
+    eventually("the group's offset is copied", async || {
         follower.offset("T").await == Some(3)
     })
     .await;
@@ -249,7 +231,7 @@ async fn what_a_broker_lost_in_a_power_cut_is_taken_back() {
     master.restart_port();
     master.hold(None);
     let wanted = copies(&[(0, "kept"), (1, "other"), (2, "further"), (3, "more")]);
-    eventually("the other messages are there instead", || async {
+    eventually("the other messages are there instead", async || {
         follower.bodies("T", 0).await == wanted
     })
     .await;
@@ -266,7 +248,7 @@ async fn a_topic_that_was_made_anew_begins_again() {
     follower.is_level().await;
     master.delete_topic("T");
     master.store("T", &[], "new");
-    eventually("only the new message is there", || async {
+    eventually("only the new message is there", async || {
         follower.bodies("T", 0).await == copies(&[(0, "new")])
     })
     .await;
@@ -278,11 +260,7 @@ async fn the_plan_tells_how_fast_the_log_comes() {
     let broker = crate::harness::TestBroker::start().await;
     let addr = master.addr();
     let ask = [("action", "plan"), ("source", addr.as_str())];
-    let plan = async || -> AttachPlan {
-        let answer = broker.client.ask(request::ATTACH, &ask).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
-        json::from_slice(&answer.body.to_bytes()).unwrap()
-    };
+    let plan = async || -> AttachPlan { broker.ask_ok(request::ATTACH, &ask).await.json() };
     master.store("T", &[], "small");
     assert_eq!(plan().await.bytes_per_second, 0, "nothing to measure");
     for _ in 0..3 {
@@ -300,12 +278,8 @@ async fn a_set_with_messages_of_its_own_follows_nobody() {
     broker.send("T", "mine").await;
     let addr = master.addr();
     let follow = [("action", "follow"), ("source", addr.as_str())];
-    let answer = broker.client.ask(request::ATTACH, &follow).await;
-    assert!(
-        remark(&answer).contains("messages of its own"),
-        "{}",
-        remark(&answer)
-    );
+    let answer = broker.ask(request::ATTACH, &follow).await;
+    answer.assert_remark_has("messages of its own");
     broker.send("T", "mine, too").await;
 }
 
@@ -319,13 +293,13 @@ async fn a_set_that_knows_of_missing_messages_takes_over_only_when_the_loss_is_a
     master.hold(Some(copied));
     master.store("T", &[], "not copied");
     let missing = master.log().len() - copied;
-    eventually("the set knows of the message", || async {
+    eventually("the set knows of the message", async || {
         follower.status().await.behind_bytes == missing as i64
     })
     .await;
     drop(master);
 
-    eventually("it names the missing bytes", || async {
+    eventually("it names the missing bytes", async || {
         let take_over = [("action", "takeOver")];
         let answer = follower.client.ask(request::ATTACH, &take_over).await;
         assert_ne!(answer.code, response::SUCCESS);
@@ -333,6 +307,5 @@ async fn a_set_that_knows_of_missing_messages_takes_over_only_when_the_loss_is_a
     })
     .await;
     let accepted = [("action", "takeOver"), ("acceptDataLoss", "true")];
-    let answer = follower.client.ask(request::ATTACH, &accepted).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    follower.client.ask_ok(request::ATTACH, &accepted).await;
 }

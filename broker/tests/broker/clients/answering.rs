@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::handler::{Handler, Request};
 use raftmq_remoting::{Channel, ClientOptions, RemotingClient};
 use tokio::sync::mpsc;
 
-use crate::harness::{TIMEOUT, command};
+use crate::harness::{ResponseExt, TIMEOUT, command};
 
 /// None: the client stays silent.
 type Answer = fn(&RemotingCommand) -> Option<RemotingCommand>;
@@ -62,12 +62,16 @@ impl Answering {
         );
         let mut beat = command(request::HEART_BEAT, &[]).with_body(body.into_bytes());
         beat.version = version;
-        assert_eq!(self.invoke(beat).await.code, response::SUCCESS);
+        self.invoke(beat).await.assert_ok();
     }
 
-    pub async fn invoke(&self, command: RemotingCommand) -> RemotingCommand {
-        let answer = self.channel.invoke(command, TIMEOUT).await;
+    pub async fn invoke(&self, command: impl Into<RemotingCommand>) -> RemotingCommand {
+        let answer = self.channel.invoke(command.into(), TIMEOUT).await;
         answer.expect("an answer")
+    }
+
+    pub async fn invoke_ok(&self, command: impl Into<RemotingCommand>) {
+        self.invoke(command).await.assert_ok();
     }
 
     /// The next request with this code; others are skipped.

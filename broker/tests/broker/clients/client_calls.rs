@@ -6,11 +6,12 @@ use raftmq_remoting::body::{GetConsumerStatusBody, MessageQueue};
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::SendMessageResponseHeader;
-use raftmq_remoting::{json, message::StoredRecord};
+use raftmq_remoting::message::StoredRecord;
 
 use crate::clients::answering::{Answering, NEW, silent};
-use crate::harness::{Client, TIMEOUT, TestBroker, command, eventually, header, remark, text};
-use crate::replicas::Cluster;
+use crate::harness::{
+    Client, Cluster, ResponseExt, TIMEOUT, TestBroker, command, eventually, header, remark, text,
+};
 
 fn known(cmd: &RemotingCommand) -> Option<RemotingCommand> {
     let answer = RemotingCommand::response(response::SUCCESS);
@@ -43,10 +44,10 @@ async fn a_consumer_tells_about_itself() {
     let mut consumer = Answering::start(&broker.addr(), "c1", NEW, known).await;
     let ask = async |ext: &[(&str, &str)]| {
         let code = request::GET_CONSUMER_RUNNING_INFO;
-        broker.client.ask(code, ext).await
+        broker.ask(code, ext).await
     };
     let answer = ask(&asks("c1")).await;
-    assert_eq!((answer.code, remark(&answer)), (response::SUCCESS, "told"));
+    answer.assert_is(response::SUCCESS, "told");
     assert_eq!(text(&answer), r#"{"jstack":"main"}"#);
     let asked = consumer.asked(request::GET_CONSUMER_RUNNING_INFO).await;
     assert_eq!(asked.ext.get("jstackEnable"), Some("true"));
@@ -54,10 +55,7 @@ async fn a_consumer_tells_about_itself() {
 
     let answer = ask(&asks("c2")).await;
     let not_online = "The Consumer <G> <c2> not online";
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (response::SYSTEM_ERROR, not_online)
-    );
+    answer.assert_is(response::SYSTEM_ERROR, not_online);
     for missing in [&asks("c1")[..1], &asks("c1")[1..], &[]] {
         assert_eq!(
             ask(missing).await.code,
@@ -68,8 +66,8 @@ async fn a_consumer_tells_about_itself() {
 
     consumer.beat("c1", 61).await;
     let answer = ask(&asks("c1")).await;
-    assert_eq!(answer.code, response::SYSTEM_ERROR);
-    assert!(remark(&answer).contains("too low to finish"));
+    answer.assert_code(response::SYSTEM_ERROR);
+    answer.assert_remark_has("too low to finish");
     consumer.channel.close("the test says so");
     eventually("the consumer is forgotten", async || {
         remark(&ask(&asks("c1")).await).ends_with("<c1> not online")
@@ -90,7 +88,7 @@ async fn a_consumer_that_does_not_answer_is_given_up() {
     };
     let start = Instant::now();
     let answer = ask().await;
-    assert_eq!(answer.code, response::CONSUME_MSG_TIMEOUT);
+    answer.assert_code(response::CONSUME_MSG_TIMEOUT);
     assert!(remark(&answer).starts_with("consumer <G> <c1> Timeout: "));
     assert!(start.elapsed() >= Duration::from_secs(9));
     let leave = async {
@@ -99,7 +97,7 @@ async fn a_consumer_that_does_not_answer_is_given_up() {
         consumer.channel.close("the test says so");
     };
     let (answer, ()) = tokio::join!(ask(), leave);
-    assert_eq!(answer.code, response::SYSTEM_ERROR);
+    answer.assert_code(response::SYSTEM_ERROR);
     let gone = "invoke consumer <G> <c1> Exception: ";
     assert!(remark(&answer).starts_with(gone), "{}", remark(&answer));
 }
@@ -117,10 +115,10 @@ async fn a_consumer_is_given_a_stored_message() {
             ("topic", "T"),
         ];
         let code = request::CONSUME_MESSAGE_DIRECTLY;
-        broker.client.ask(code, &ext).await
+        broker.ask(code, &ext).await
     };
     let answer = consume("c1", &sent.msg_id).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    answer.assert_ok();
     assert_eq!(text(&answer), r#"{"consumeResult":"CR_SUCCESS"}"#);
     let asked = consumer.asked(request::CONSUME_MESSAGE_DIRECTLY).await;
     let bytes = asked.body.to_bytes();
@@ -135,17 +133,19 @@ async fn a_consumer_is_given_a_stored_message() {
         assert_eq!(asked.ext.get(name), Some(value), "{name}");
     }
     let answer = consume("c2", &sent.msg_id).await;
-    assert_eq!(answer.code, response::SYSTEM_ERROR);
+    answer.assert_code(response::SYSTEM_ERROR);
     assert!(remark(&answer).ends_with("<c2> not online"));
-    assert_eq!(consume("c1", "nonsense").await.code, response::SYSTEM_ERROR);
+    consume("c1", "nonsense")
+        .await
+        .assert_code(response::SYSTEM_ERROR);
     let nowhere = format!("{}00000000000FFFFF", &sent.msg_id[..16]);
     let answer = consume("c1", &nowhere).await;
-    assert_eq!(answer.code, response::SYSTEM_ERROR);
+    answer.assert_code(response::SYSTEM_ERROR);
     assert!(remark(&answer).starts_with("can not find message"));
     let ext = [("consumerGroup", "G"), ("clientId", "c1")];
     let code = request::CONSUME_MESSAGE_DIRECTLY;
     assert_eq!(
-        broker.client.ask(code, &ext).await.code,
+        broker.ask(code, &ext).await.code,
         response::SYSTEM_ERROR,
         "no id"
     );
@@ -162,22 +162,18 @@ async fn consumers_tell_their_offsets() {
     let ext = [("topic", "T"), ("group", "G")];
     let answer = status(&broker.client, &ext).await;
     let nobody = "No Any Consumer online in the consumer group: [G]";
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (response::SYSTEM_ERROR, nobody)
-    );
-    assert_eq!(
-        status(&broker.client, &ext[..1]).await.code,
-        response::SYSTEM_ERROR
-    );
+    answer.assert_is(response::SYSTEM_ERROR, nobody);
+    status(&broker.client, &ext[..1])
+        .await
+        .assert_code(response::SYSTEM_ERROR);
 
     let mut first = Answering::start(&broker.addr(), "c1", NEW, known).await;
     let mut second = Answering::start(&broker.addr(), "c2", NEW, silent).await;
     let told = async |client: &str| {
         let ext = [("topic", "T"), ("group", "G"), ("clientAddr", client)];
         let answer = status(&broker.client, &ext).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
-        let body: GetConsumerStatusBody = json::from_slice(&answer.body.to_bytes()).unwrap();
+        answer.assert_ok();
+        let body: GetConsumerStatusBody = answer.json();
         body.consumer_table
     };
     let all = told("").await;
@@ -192,7 +188,7 @@ async fn consumers_tell_their_offsets() {
 
     second.beat("c2", 27).await;
     let answer = status(&broker.client, &ext).await;
-    assert_eq!(answer.code, response::SYSTEM_ERROR);
+    answer.assert_code(response::SYSTEM_ERROR);
     assert!(remark(&answer).starts_with("the client does not support this feature. version=V"));
 }
 
@@ -201,7 +197,7 @@ async fn a_replica_that_does_not_know_a_client_asks_the_master() {
     let cluster = Cluster::start().await;
     let leader = cluster.wait_for_leader().await;
     let follower = (leader + 1) % 3;
-    let addr = |n: usize| cluster.service(n).addr().to_string();
+    let addr = |n: usize| cluster.addr(n);
     let _consumer = Answering::start(&addr(leader), "c1", NEW, known).await;
     let at_follower = Answering::start(&addr(follower), "c2", NEW, known).await;
     let client = cluster.client(follower);

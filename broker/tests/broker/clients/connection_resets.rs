@@ -1,13 +1,13 @@
 //! How the connections of clients end: with a reset when the process dies, and in order otherwise.
 
 use std::io::ErrorKind;
-use std::process::Stdio;
 
 use raftmq_remoting::codes::request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::harness::{TIMEOUT, TestBroker};
+use crate::process::{Process, address};
 
 fn frame(header: &str) -> Vec<u8> {
     let length = u32::try_from(header.len()).expect("short");
@@ -40,20 +40,10 @@ async fn end_of(mut tcp: TcpStream) -> Result<(), ErrorKind> {
     read.expect("it ends").map(drop).map_err(|e| e.kind())
 }
 
-struct Process(std::process::Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_are_reset_when_the_process_is_killed() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_mqbroker"));
-    command.env_remove("NAMESRV_ADDR").args([
+    let mut process = Process::start(&[
         "--bootstrap",
         "listenPort=0",
         "bindAddress=127.0.0.1",
@@ -61,15 +51,7 @@ async fn connections_are_reset_when_the_process_is_killed() {
         "mappedFileSizeCommitLog=33554432",
         &format!("storePathRootDir={}", dir.path().join("store").display()),
     ]);
-    let command = command.stdout(Stdio::piped()).stderr(Stdio::null());
-    let mut process = Process(command.spawn().expect("it starts"));
-    let mut out = std::io::BufReader::new(process.0.stdout.take().expect("stdout"));
-    let mut boot_line = String::new();
-    std::io::BufRead::read_line(&mut out, &mut boot_line).expect("a line");
-    let addr = boot_line
-        .split([' ', ']'])
-        .find(|word| word.starts_with("127.0.0.1:"));
-    let connections = served_connections(addr.expect("its address")).await;
+    let connections = served_connections(&address(&[process.line()], "broker-a")).await;
     drop(process);
     for tcp in connections {
         assert_eq!(end_of(tcp).await, Err(ErrorKind::ConnectionReset));

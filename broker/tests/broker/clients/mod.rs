@@ -6,11 +6,13 @@ mod subscriptions;
 
 use std::time::Duration;
 
+use raftmq_remoting::RemotingCommand;
 use raftmq_remoting::body::{ConsumerConnection, GetConsumerListByGroupResponseBody};
 use raftmq_remoting::codes::{request, response};
-use raftmq_remoting::{RemotingCommand, json};
 
-use crate::harness::{Client, Pull, TIMEOUT, TestBroker, eventually, remark, text};
+use crate::harness::{
+    Client, Pull, ResponseExt, Send, TIMEOUT, TestBroker, eventually, remark, text,
+};
 
 fn heartbeat(client: &str, topics: &[&str], fingerprint: i32, without_sub: bool) -> String {
     let subscriptions: Vec<String> = topics
@@ -32,29 +34,23 @@ fn heartbeat(client: &str, topics: &[&str], fingerprint: i32, without_sub: bool)
 }
 
 async fn beat(client: &Client, body: String) -> RemotingCommand {
-    let answer = client.ask_with(request::HEART_BEAT, &[], body).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    let answer = client.ask_with_ok(request::HEART_BEAT, &[], body).await;
     assert_eq!(answer.ext.get("IS_SUPPORT_HEART_BEAT_V2"), Some("true"));
     answer
 }
 
 async fn ids(broker: &TestBroker) -> Option<Vec<String>> {
     let answer = broker
-        .client
         .ask(
             request::GET_CONSUMER_LIST_BY_GROUP,
             &[("consumerGroup", "G")],
         )
         .await;
     if answer.code != response::SUCCESS {
-        assert_eq!(
-            (answer.code, remark(&answer)),
-            (response::SYSTEM_ERROR, "no consumer for this group, G")
-        );
+        answer.assert_is(response::SYSTEM_ERROR, "no consumer for this group, G");
         return None;
     }
-    let body: GetConsumerListByGroupResponseBody =
-        json::from_slice(&answer.body.to_bytes()).unwrap();
+    let body: GetConsumerListByGroupResponseBody = answer.json();
     Some(body.consumer_id_list)
 }
 
@@ -110,10 +106,7 @@ async fn members_are_listed_and_told_of_changes() {
         ("producerGroup", "PG"),
         ("consumerGroup", "G"),
     ];
-    assert_eq!(
-        first.ask(request::UNREGISTER_CLIENT, &leave).await.code,
-        response::SUCCESS
-    );
+    first.ask_ok(request::UNREGISTER_CLIENT, &leave).await;
     assert_eq!(ids(&broker).await, None);
 }
 
@@ -146,8 +139,7 @@ async fn fingerprints_ask_for_full_heartbeats() {
         .group("G")
         .with("sysFlag", "0")
         .with("subVersion", "5");
-    let answer = broker.client.invoke(pull.command()).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    broker.invoke_ok(&pull).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -161,7 +153,7 @@ async fn pulls_use_the_subscription_of_the_heartbeat() {
             .group("G")
             .with("sysFlag", "0")
             .with("subVersion", version);
-        broker.client.invoke(pull.command()).await.code
+        broker.invoke(&pull).await.code
     };
     assert_eq!(pull("T", "5").await, response::SUCCESS);
     assert_eq!(pull("T", "9").await, response::SUBSCRIPTION_NOT_LATEST);
@@ -172,9 +164,8 @@ async fn pulls_use_the_subscription_of_the_heartbeat() {
 async fn a_heartbeat_makes_the_retry_topic() {
     let broker = TestBroker::start().await;
     beat(&broker.client, heartbeat("c1", &["T"], 0, false)).await;
-    eventually("the retry topic exists", || async {
+    eventually("the retry topic exists", async || {
         broker
-            .client
             .ask(request::GET_TOPIC_CONFIG, &[("topic", "%RETRY%G")])
             .await
             .code
@@ -187,44 +178,34 @@ async fn a_heartbeat_makes_the_retry_topic() {
 async fn connections_are_shown() {
     let broker = TestBroker::start().await;
     let answer = broker
-        .client
         .ask(
             request::GET_CONSUMER_CONNECTION_LIST,
             &[("consumerGroup", "G")],
         )
         .await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (
-            response::CONSUMER_NOT_ONLINE,
-            "the consumer group[G] not online"
-        )
+    answer.assert_is(
+        response::CONSUMER_NOT_ONLINE,
+        "the consumer group[G] not online",
     );
     let answer = broker
-        .client
         .ask(
             request::GET_PRODUCER_CONNECTION_LIST,
             &[("producerGroup", "PG")],
         )
         .await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (response::SYSTEM_ERROR, "the producer group[PG] not exist")
-    );
+    answer.assert_is(response::SYSTEM_ERROR, "the producer group[PG] not exist");
     beat(&broker.client, heartbeat("c1", &["T"], 0, false)).await;
     let answer = broker
-        .client
         .ask(
             request::GET_CONSUMER_CONNECTION_LIST,
             &[("consumerGroup", "G")],
         )
         .await;
-    let shown: ConsumerConnection = json::from_slice(&answer.body.to_bytes()).unwrap();
+    let shown: ConsumerConnection = answer.json();
     assert_eq!(shown.connection_set[0].client_id, "c1");
     assert_eq!(shown.subscription_table["T"].sub_version, 5);
     assert!(text(&answer).contains("CONSUME_FROM_FIRST_OFFSET"));
     let answer = broker
-        .client
         .ask(
             request::GET_PRODUCER_CONNECTION_LIST,
             &[("producerGroup", "PG")],
@@ -232,7 +213,6 @@ async fn connections_are_shown() {
         .await;
     assert!(text(&answer).contains(r#""clientId":"c1""#));
     let answer = broker
-        .client
         .ask(request::QUERY_TOPIC_CONSUME_BY_WHO, &[("topic", "T")])
         .await;
     assert_eq!(text(&answer), r#"{"groupList":["G"]}"#);
@@ -243,28 +223,19 @@ async fn bad_heartbeats_are_refused() {
     let broker = TestBroker::start().await;
     for bad in ["", "{{{", "[1]"] {
         assert_eq!(
-            broker
-                .client
-                .ask_with(request::HEART_BEAT, &[], bad)
-                .await
-                .code,
+            broker.ask_with(request::HEART_BEAT, &[], bad).await.code,
             response::SYSTEM_ERROR,
             "{bad:?}"
         );
     }
-    assert_eq!(
-        broker
-            .client
-            .ask(request::GET_CONSUMER_LIST_BY_GROUP, &[])
-            .await
-            .code,
-        response::SYSTEM_ERROR
-    );
+    broker
+        .ask(request::GET_CONSUMER_LIST_BY_GROUP, &[])
+        .await
+        .assert_code(response::SYSTEM_ERROR);
     let illegal =
         heartbeat("c1", &["T"], 0, false).replace(r#""groupName":"G""#, r#""groupName":"a b""#);
     beat(&broker.client, illegal).await;
     let answer = broker
-        .client
         .ask(
             request::GET_CONSUMER_LIST_BY_GROUP,
             &[("consumerGroup", "a b")],
@@ -279,7 +250,7 @@ async fn silent_clients_are_forgotten() {
     let client = broker.another_client();
     beat(&client, heartbeat("c1", &["T"], 0, false)).await;
     tokio::time::sleep(Duration::from_secs(11)).await;
-    eventually("the client is forgotten", || async {
+    eventually("the client is forgotten", async || {
         ids(&broker).await.is_none()
     })
     .await;
@@ -293,21 +264,15 @@ async fn filters_are_checked_before_use() {
             r#"{{"clientId":"c1","group":"G","subscriptionData":{{"topic":"T","subString":"x","expressionType":"{kind}"}}}}"#
         );
         broker
-            .client
             .ask_with(request::CHECK_CLIENT_CONFIG, &[], body)
             .await
             .code
     };
     assert_eq!(check("TAG").await, 0);
     assert_eq!(check("SQL92").await, 1);
-    assert_eq!(
-        broker
-            .client
-            .ask_with(request::CHECK_CLIENT_CONFIG, &[], "")
-            .await
-            .code,
-        response::SUCCESS
-    );
+    broker
+        .ask_with_ok(request::CHECK_CLIENT_CONFIG, &[], "")
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -320,33 +285,19 @@ async fn a_filter_by_class_is_refused_by_name() {
     beat(&broker.client, by_class).await;
     let own = Pull::of("T").group("G");
     let beaten = own.with("sysFlag", "2").with("subVersion", "5").command();
-    let answer = broker.client.invoke(beaten).await;
+    let answer = broker.invoke(beaten).await;
     let why = "filter by class is not supported";
-    assert_eq!(
-        answer.code,
-        response::FILTER_DATA_NOT_EXIST,
-        "{}",
-        remark(&answer)
-    );
+    answer.assert_code(response::FILTER_DATA_NOT_EXIST);
     assert!(remark(&answer).ends_with(why), "{}", remark(&answer));
     let flagged = Pull::of("T").with("sysFlag", "12").command();
-    let answer = broker.client.invoke(flagged).await;
-    assert_eq!(
-        answer.code,
-        response::SUBSCRIPTION_PARSE_FAILED,
-        "{}",
-        remark(&answer)
-    );
+    let answer = broker.invoke(flagged).await;
+    answer.assert_code(response::SUBSCRIPTION_PARSE_FAILED);
     assert!(remark(&answer).ends_with(why), "{}", remark(&answer));
     let check = r#"{"clientId":"c","group":"G","subscriptionData":{"classFilterMode":true,"topic":"T","subString":"x"}}"#;
     let answer = broker
-        .client
         .ask_with(request::CHECK_CLIENT_CONFIG, &[], check)
         .await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (response::SUBSCRIPTION_PARSE_FAILED, why)
-    );
+    answer.assert_is(response::SUBSCRIPTION_PARSE_FAILED, why);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -362,21 +313,14 @@ async fn names_that_would_be_kept_have_a_limit() {
             format!(r#"{{"clientID":"c","consumerDataSet":[{{"groupName":"{name}"}}]}}"#),
         ];
         for body in bodies {
-            let answer = broker.client.ask_with(request::HEART_BEAT, &[], body).await;
-            assert_eq!(answer.code, response::SYSTEM_ERROR);
-            assert!(
-                remark(&answer).contains("bytes or has control characters"),
-                "{}",
-                remark(&answer)
-            );
+            let answer = broker.ask_with(request::HEART_BEAT, &[], body).await;
+            answer.assert_code(response::SYSTEM_ERROR);
+            answer.assert_remark_has("bytes or has control characters");
         }
         let lock =
             format!(r#"{{"clientId":"{name}","consumerGroup":"G","mqSet":[{{"topic":"T"}}]}}"#);
-        let answer = broker
-            .client
-            .ask_with(request::LOCK_BATCH_MQ, &[], lock)
-            .await;
-        assert_eq!(answer.code, response::SYSTEM_ERROR, "{}", remark(&answer));
+        let answer = broker.ask_with(request::LOCK_BATCH_MQ, &[], lock).await;
+        answer.assert_code(response::SYSTEM_ERROR);
     }
     beat(
         &broker.client,
@@ -397,19 +341,14 @@ async fn the_long_names_and_filters_of_real_clients_are_accepted() {
     broker.send("T", "untagged").await;
     let queue = r#"{"topic":"T","brokerName":"broker-a","queueId":0}"#;
     let lock = format!(r#"{{"clientId":"{id}","consumerGroup":"G","mqSet":[{queue}]}}"#);
-    let locked = broker.client.ask_with(request::LOCK_BATCH_MQ, &[], lock);
-    let locked = locked.await;
+    let locked = broker.ask_with(request::LOCK_BATCH_MQ, &[], lock).await;
     assert!(text(&locked).contains("queueId"), "{}", remark(&locked));
 
-    let tagged = crate::harness::Send::to("T").properties(&[("TAGS", "shop4999")]);
-    assert_eq!(
-        broker.client.invoke(tagged.command()).await.code,
-        response::SUCCESS
-    );
+    let tagged = Send::to("T").properties(&[("TAGS", "shop4999")]);
+    broker.invoke_ok(&tagged).await;
     let tags: Vec<String> = (0..5_000).map(|n| format!("shop{n}")).collect();
     let pull = Pull::of("T").with("subscription", &tags.join("||"));
-    let pulled = broker.client.invoke(pull.offset(1).command()).await;
-    assert_eq!(pulled.code, response::SUCCESS, "{}", remark(&pulled));
+    broker.invoke_ok(pull.offset(1)).await;
 }
 
 /// 0.5 MB that took 3 GB: each of 10 000 groups had a copy of a client id of 300 KB.
@@ -425,7 +364,7 @@ async fn many_groups_of_one_client_share_its_id_and_all_clients_have_a_bound() {
     for n in 0..20 {
         let body = format!(r#"{{"clientID":"{id}","producerDataSet":[{}]}}"#, groups(n));
         assert!(body.len() < 400_000);
-        let answer = broker.client.ask_with(request::HEART_BEAT, &[], body).await;
+        let answer = broker.ask_with(request::HEART_BEAT, &[], body).await;
         code = answer.code;
         if code != response::SUCCESS {
             assert_eq!(code, response::SYSTEM_BUSY, "{}", remark(&answer));
@@ -436,7 +375,7 @@ async fn many_groups_of_one_client_share_its_id_and_all_clients_have_a_bound() {
     // With the connection goes what it said.
     broker.client.close();
     let other = broker.another_client();
-    eventually("there is room again", || async {
+    eventually("there is room again", async || {
         let answer = other
             .ask_with(request::HEART_BEAT, &[], heartbeat("c", &["T"], 0, false))
             .await;

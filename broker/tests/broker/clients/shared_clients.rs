@@ -8,11 +8,12 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::json;
 
-use crate::access::peer_secret::with_secret;
-use crate::access::{allow, root, user, with_users};
+use crate::access::{allow, root, user};
 use crate::clients::answering::{Answering, NEW};
-use crate::harness::{Client, Pull, Send, TIMEOUT, command, eventually, remark, text};
-use crate::replicas::{Cluster, transfer};
+use crate::harness::{
+    Client, Cluster, Pull, ResponseExt, Send, command, eventually, remark, text, transfer,
+    with_secret, with_users,
+};
 use crate::transactions::{half, send_half};
 
 const NOTICE: i32 = request::NOTIFY_CONSUMER_IDS_CHANGED;
@@ -39,13 +40,12 @@ fn answers(cmd: &RemotingCommand) -> Option<RemotingCommand> {
 async fn start() -> (Cluster, [usize; 3]) {
     let cluster = Cluster::start_with(behind_one_address).await;
     let leader = cluster.wait_for_leader().await;
-    let sent = cluster.client(leader).invoke(Send::to("T").command()).await;
-    assert_eq!(sent.code, response::SUCCESS, "{}", remark(&sent));
+    cluster.client(leader).invoke_ok(Send::to("T")).await;
     (cluster, [0, 1, 2].map(|n| (leader + n) % 3))
 }
 
 async fn connect(cluster: &Cluster, n: usize, id: &str) -> Answering {
-    Answering::start(&cluster.service(n).addr().to_string(), id, NEW, answers).await
+    Answering::start(&cluster.addr(n), id, NEW, answers).await
 }
 
 fn ids_at(cluster: &Cluster, n: usize) -> Vec<String> {
@@ -53,14 +53,14 @@ fn ids_at(cluster: &Cluster, n: usize) -> Vec<String> {
 }
 
 async fn all_list(cluster: &Cluster, ids: &[&str]) {
-    eventually(&format!("every replica lists {ids:?}"), || async {
+    eventually(&format!("every replica lists {ids:?}"), async || {
         cluster.running().all(|(n, _)| ids_at(cluster, n) == ids)
     })
     .await;
 }
 
 async fn all_have_lost(cluster: &Cluster) {
-    eventually("every replica has lost clients", || async {
+    eventually("every replica has lost clients", async || {
         cluster.running().all(|(_, s)| s.door().clients.has_lost())
     })
     .await;
@@ -87,16 +87,6 @@ fn is_served(answer: &RemotingCommand) -> bool {
     .contains(&answer.code)
 }
 
-async fn pushed(client: &mut Client, code: i32) -> RemotingCommand {
-    loop {
-        let next = tokio::time::timeout(TIMEOUT, client.pushes.recv()).await;
-        let command = next.expect("asked in time").expect("a connection");
-        if command.code == code {
-            return command;
-        }
-    }
-}
-
 fn reply_to(id: &str) -> RemotingCommand {
     let reply = Send::to("DefaultCluster_REPLY_TOPIC").code(request::SEND_REPLY_MESSAGE_V2);
     reply.properties(&[("REPLY_TO_CLIENT", id)]).command()
@@ -110,8 +100,8 @@ async fn the_leader_serves_and_reaches_the_clients_of_a_follower() {
     let admin = cluster.client(leader);
     let answer = c1.invoke(pull()).await;
     assert!(is_served(&answer), "{}", remark(&answer));
-    eventually("the leader makes the retry topic", || async {
-        let state = cluster.service(leader).set().state();
+    eventually("the leader makes the retry topic", async || {
+        let state = cluster.set(leader).state();
         state.topic("%RETRY%G").is_some()
     })
     .await;
@@ -124,8 +114,7 @@ async fn the_leader_serves_and_reaches_the_clients_of_a_follower() {
     let fields = [("group", "G"), ("topic", "T")];
     let status = admin.ask(request::INVOKE_BROKER_TO_GET_CONSUMER_STATUS, &fields);
     assert!(text(&status.await).contains("\"c1\""));
-    let replied = admin.invoke(reply_to("c1")).await;
-    assert_eq!(replied.code, response::SUCCESS, "{}", remark(&replied));
+    admin.invoke_ok(reply_to("c1")).await;
     c1.asked(request::PUSH_REPLY_MESSAGE_TO_CLIENT).await;
     send_half(&admin, &half("T", "open")).await;
     c1.asked(request::CHECK_TRANSACTION_STATE).await;
@@ -134,13 +123,13 @@ async fn the_leader_serves_and_reaches_the_clients_of_a_follower() {
         let commit = commit
             .with_ext("queueId", queue)
             .with_ext("commitOffset", "0");
-        assert_eq!(admin.invoke(commit).await.code, response::SUCCESS);
+        admin.invoke_ok(commit).await;
     }
     let reset = command(request::INVOKE_BROKER_TO_RESET_OFFSET, &fields);
     let reset = reset
         .with_ext("timestamp", "-1")
         .with_ext("isForce", "true");
-    assert_eq!(admin.invoke(reset).await.code, response::SUCCESS);
+    admin.invoke_ok(reset).await;
     c1.asked(request::RESET_CONSUMER_CLIENT_OFFSET).await;
 
     // A client with a connection to each replica is listed once.
@@ -153,7 +142,7 @@ async fn the_leader_serves_and_reaches_the_clients_of_a_follower() {
     let listed = admin
         .ask(request::GET_CONSUMER_CONNECTION_LIST, &group)
         .await;
-    let listed: ConsumerConnection = json::from_slice(&listed.body.to_bytes()).unwrap();
+    let listed: ConsumerConnection = listed.json();
     let addrs: Vec<_> = listed
         .connection_set
         .into_iter()
@@ -168,7 +157,7 @@ async fn the_leader_serves_and_reaches_the_clients_of_a_follower() {
     all_list(&cluster, &["c2"]).await;
     for connection in &c2 {
         let leave = command(request::UNREGISTER_CLIENT, &[("consumerGroup", "G")]);
-        assert_eq!(connection.invoke(leave).await.code, response::SUCCESS);
+        connection.invoke_ok(leave).await;
     }
     all_list(&cluster, &[]).await;
     cluster.stop().await;
@@ -189,25 +178,25 @@ async fn a_client_outlives_the_leader_that_had_its_connection() {
     all_have_lost(&cluster).await;
     all_list(&cluster, &["c1"]).await;
     let mut back = cluster.client(holder);
-    eventually("its pull is served", || async {
+    eventually("its pull is served", async || {
         let answer = back.invoke(pull()).await;
         assert_ne!(answer.code, response::SUBSCRIPTION_NOT_EXIST);
         is_served(&answer)
     })
     .await;
     send_half(&back, &half("T", "open")).await;
-    pushed(&mut back, request::CHECK_TRANSACTION_STATE).await;
+    back.pushed(request::CHECK_TRANSACTION_STATE).await;
     let admin = cluster.client(next);
     let who = [("consumerGroup", "G"), ("clientId", "c1")];
     admin
         .oneway(command(request::GET_CONSUMER_RUNNING_INFO, &who))
         .await;
-    pushed(&mut back, request::GET_CONSUMER_RUNNING_INFO).await;
+    back.pushed(request::GET_CONSUMER_RUNNING_INFO).await;
     assert_eq!([next, other].map(|n| changes_at(&cluster, n)), [1, 1]);
 
     // It ends, and is not waited for.
     back.close();
-    eventually("the leader drops it", || async {
+    eventually("the leader drops it", async || {
         ids_at(&cluster, next).is_empty()
     })
     .await;
@@ -234,7 +223,7 @@ async fn lost_clients_of_one_machine_keep_their_places_until_they_confirm_or_lea
     for n in [leader, other] {
         let clients = &cluster.service(n).door().clients;
         let is_lost = |id: &&str| clients.producer(id).is_none();
-        eventually("all are lost", || async {
+        eventually("all are lost", async || {
             ["c1", "c2", "c3", "c4"].iter().all(is_lost)
         })
         .await;
@@ -248,7 +237,7 @@ async fn lost_clients_of_one_machine_keep_their_places_until_they_confirm_or_lea
         !unnamed.pushes.is_empty()
     })
     .await;
-    pushed(&mut unnamed, NOTICE).await;
+    unnamed.pushed(NOTICE).await;
     let list = unnamed.ask(
         request::GET_CONSUMER_LIST_BY_GROUP,
         &[("consumerGroup", "G")],
@@ -260,8 +249,8 @@ async fn lost_clients_of_one_machine_keep_their_places_until_they_confirm_or_lea
     // A request names its client, and the reply finds it.
     let mut c4 = cluster.client(other);
     let asks = Send::to("T").properties(&[("REPLY_TO_CLIENT", "c4")]);
-    eventually("the leader knows the connection", || async {
-        assert_eq!(c4.invoke(asks.command()).await.code, response::SUCCESS);
+    eventually("the leader knows the connection", async || {
+        c4.invoke_ok(&asks).await;
         cluster
             .service(leader)
             .door()
@@ -272,17 +261,14 @@ async fn lost_clients_of_one_machine_keep_their_places_until_they_confirm_or_lea
     .await;
     let replier = cluster.client(leader);
     replier.oneway(reply_to("c4")).await;
-    pushed(&mut c4, request::PUSH_REPLY_MESSAGE_TO_CLIENT).await;
+    c4.pushed(request::PUSH_REPLY_MESSAGE_TO_CLIENT).await;
 
     let _c1 = connect(&cluster, leader, "c1").await;
     assert_eq!(changes_at(&cluster, leader), 4, "nobody has joined or left");
     let leave = [("consumerGroup", "G"), ("clientID", "c2")];
     let c2 = cluster.client(other);
-    assert_eq!(
-        c2.ask(request::UNREGISTER_CLIENT, &leave).await.code,
-        response::SUCCESS
-    );
-    pushed(&mut unnamed, NOTICE).await;
+    c2.ask_ok(request::UNREGISTER_CLIENT, &leave).await;
+    unnamed.pushed(NOTICE).await;
     all_list(&cluster, &["c1", "c3", "c4"]).await;
 
     let clients = &cluster.service(leader).door().clients;
@@ -302,38 +288,31 @@ async fn neither_a_client_nor_another_user_takes_the_place_of_a_replica_or_of_a_
     .await;
     let leader = cluster.wait_for_leader().await;
     let holder = (leader + 1) % 3;
-    let addr = cluster.service(leader).addr().to_string();
+    let addr = cluster.addr(leader);
     let admin = root(&addr).await;
     user(&admin, "eve").await;
-    assert_eq!(
-        allow(&admin, "eve", "Topic:*", r#"["Pub"]"#).await.code,
-        response::SUCCESS
-    );
+    allow(&admin, "eve", "Topic:*", r#"["Pub"]"#)
+        .await
+        .assert_ok();
     let as_replica = command(request::SHARE_CLIENTS, &[("__RAFTMQ_HOP", "1")]);
-    assert_eq!(admin.invoke(as_replica).await.code, response::NO_PERMISSION);
+    admin
+        .invoke(as_replica)
+        .await
+        .assert_code(response::NO_PERMISSION);
 
-    let client = root(&cluster.service(holder).addr().to_string()).await;
+    let client = root(&cluster.addr(holder)).await;
     let body = r#"{"clientID":"c1","producerDataSet":[{"groupName":"PG"}]}"#;
-    assert_eq!(
-        client.ask_with(request::HEART_BEAT, &[], body).await.code,
-        response::SUCCESS
-    );
+    client.ask_with_ok(request::HEART_BEAT, &[], body).await;
     let clients = cluster.service(leader).door().clients.clone();
-    eventually("it is shared", || async {
-        clients.producer("c1").is_some()
-    })
-    .await;
+    eventually("it is shared", async || clients.producer("c1").is_some()).await;
     cluster.stop_one(holder).await;
-    eventually("it is lost", || async { clients.has_lost() }).await;
+    eventually("it is lost", async || clients.has_lost()).await;
 
     let asks = Send::to("T").properties(&[("REPLY_TO_CLIENT", "c1")]);
     let eve = Client::as_user(&addr, "eve", "evepass");
-    assert_eq!(eve.invoke(asks.command()).await.code, response::SUCCESS);
+    eve.invoke_ok(&asks).await;
     assert!(clients.producer("c1").is_none());
-    assert_eq!(
-        eve.ask_with(request::HEART_BEAT, &[], body).await.code,
-        response::SUCCESS
-    );
+    eve.ask_with_ok(request::HEART_BEAT, &[], body).await;
     assert!(
         clients.producer("c1").is_none(),
         "the lost client keeps its claim"
@@ -344,18 +323,13 @@ async fn neither_a_client_nor_another_user_takes_the_place_of_a_replica_or_of_a_
 #[tokio::test(flavor = "multi_thread")]
 async fn an_update_that_cannot_be_read_is_refused() {
     let broker = crate::harness::TestBroker::start().await;
-    let unmarked = broker.client.ask(request::SHARE_CLIENTS, &[]).await;
-    assert_eq!(unmarked.code, response::NO_PERMISSION);
+    let unmarked = broker.ask(request::SHARE_CLIENTS, &[]).await;
+    unmarked.assert_code(response::NO_PERMISSION);
     let marked = [("__RAFTMQ_HOP", "1")];
     let answer = broker
-        .client
         .ask_with(request::SHARE_CLIENTS, &marked, "{\"cut\":7}\n[")
         .await;
-    assert!(
-        remark(&answer).contains("cannot be read"),
-        "{}",
-        remark(&answer)
-    );
+    answer.assert_remark_has("cannot be read");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,10 +1,10 @@
 //! Whose subscription counts when the members of a group disagree, come and go.
 
-use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::codes::request;
 use raftmq_remoting::message::java_hash;
 use serde_json::{Value, json};
 
-use crate::harness::{Client, Pull, Send, TestBroker, records, remark, text};
+use crate::harness::{Client, Pull, ResponseExt, Send, TestBroker, text};
 
 /// Go's client counts versions in ns, Java's in ms.
 const GO: i64 = 1_700_000_000_000_000_000;
@@ -21,16 +21,15 @@ fn heartbeat(id: &str, tags: &[&str], version: i64) -> Value {
 
 async fn join(broker: &TestBroker, heartbeat: Value) -> Client {
     let client = broker.another_client();
-    let response = client.ask_with(request::HEART_BEAT, &[], heartbeat.to_string());
-    let response = response.await;
-    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
+    client
+        .ask_with_ok(request::HEART_BEAT, &[], heartbeat.to_string())
+        .await;
     client
 }
 
 async fn leave(client: &Client, id: &str) {
     let fields = [("clientID", id), ("consumerGroup", "G")];
-    let response = client.ask(request::UNREGISTER_CLIENT, &fields).await;
-    assert_eq!(response.code, response::SUCCESS);
+    client.ask_ok(request::UNREGISTER_CLIENT, &fields).await;
 }
 
 /// A broker whose topic `T` has a message with the tag `a` and one with `b`.
@@ -38,10 +37,7 @@ async fn start() -> TestBroker {
     let broker = TestBroker::start().await;
     for tag in ["a", "b"] {
         let send = Send::to("T").properties(&[("TAGS", tag)]).body(tag);
-        assert_eq!(
-            broker.client.invoke(send.command()).await.code,
-            response::SUCCESS
-        );
+        broker.invoke_ok(&send).await;
     }
     broker
 }
@@ -51,9 +47,7 @@ async fn pulled(client: &Client, version: i64) -> Vec<String> {
     let pull = Pull::of("T").group("G");
     let pull = pull.with("sysFlag", "0").without("subscription");
     let pull = pull.with("subVersion", &version.to_string());
-    let response = client.invoke(pull.command()).await;
-    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
-    records(&response).into_iter().map(|one| one.body).collect()
+    client.invoke_ok(&pull).await.bodies()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,44 +8,31 @@ use raftmq_client::admin::health::Level;
 use raftmq_proto::rocketmq::Code;
 use raftmq_remoting::codes::{request, response};
 
-use crate::access::peer_secret::with_secret;
-use crate::access::{root, with_users};
+use crate::access::root;
 use crate::admin::findings::{finds, is_healthy};
 use crate::grpc::grpc_client;
-use crate::harness::{Client, Pull, Send, eventually, records, remark, text};
-use crate::pairs::Pair;
+use crate::harness::{
+    Client, Cluster, Pair, Pull, ResponseExt, Send, eventually, records, text, transfer,
+    with_secret, with_users,
+};
 use crate::pairs::lone_slave::{MASTER, SLAVE, alone, applied, quick, send};
 use crate::pairs::successors::{ask_to_promote, promote};
-use crate::replicas::{Cluster, transfer};
 
 /// Waits until the file `abort` has this flush mode. It tells the next start what a power cut may have cost.
 async fn runs_with(service: &Service, mode: &str) {
     let path = Path::new(&service.set().config().store_dir).join("abort");
     let line = format!("flushDiskType={mode}\n");
-    eventually(&format!("the replica runs with {mode}"), || async {
+    eventually(&format!("the replica runs with {mode}"), async || {
         std::fs::read_to_string(&path).is_ok_and(|noted| noted.ends_with(&line))
     })
     .await;
 }
 
 async fn has_promised(service: &Service, key: &str) {
-    eventually("the promise is in the log", || async {
+    eventually("the promise is in the log", async || {
         service.set().replica.promised().contains_key(key)
     })
     .await;
-}
-
-async fn sends_get(client: &Client, code: i32) {
-    eventually(&format!("a send gets the code {code}"), || async {
-        client.invoke(Send::to("T").command()).await.code == code
-    })
-    .await;
-}
-
-async fn update(client: &Client, setting: &str) {
-    let done = client.ask_with(request::UPDATE_BROKER_CONFIG, &[], setting);
-    let done = done.await;
-    assert_eq!(done.code, response::SUCCESS, "{}", remark(&done));
 }
 
 fn strict(config: &mut Config) {
@@ -63,7 +50,7 @@ fn strict_master(config: &mut Config) {
 async fn a_promoted_slave_keeps_the_flush_mode_and_the_copies_of_its_master() {
     let mut pair = Pair::start_with(strict_master).await;
     let master = pair.client(MASTER);
-    sends_get(&master, response::SUCCESS).await;
+    master.until_code(Send::to("T"), response::SUCCESS).await;
     runs_with(pair.service(SLAVE), "SYNC_FLUSH").await;
     let texts = ["flushDiskType", "SYNC_FLUSH on n0", "ASYNC_FLUSH on slave1"];
     finds(&master, Level::Warn, &texts).await;
@@ -72,16 +59,16 @@ async fn a_promoted_slave_keeps_the_flush_mode_and_the_copies_of_its_master() {
     promote(&mut pair).await;
 
     let successor = pair.client(SLAVE);
-    let first = successor.invoke(Send::to("T").command()).await;
-    assert_eq!(first.code, response::SLAVE_NOT_AVAILABLE);
+    let first = successor.invoke(Send::to("T")).await;
+    first.assert_code(response::SLAVE_NOT_AVAILABLE);
     runs_with(pair.service(SLAVE), "SYNC_FLUSH").await;
     let shown = text(&successor.ask(request::GET_BROKER_CONFIG, &[]).await);
     assert!(shown.contains("flushDiskType=SYNC_FLUSH"), "{shown}");
     finds(&successor, Level::Warn, &["-k inSyncReplicas -v 1"]).await;
 
-    update(&successor, "inSyncReplicas=1").await;
-    sends_get(&successor, response::SUCCESS).await;
-    update(&successor, "flushDiskType=ASYNC_FLUSH").await;
+    successor.configure("inSyncReplicas=1").await;
+    successor.until_code(Send::to("T"), response::SUCCESS).await;
+    successor.configure("flushDiskType=ASYNC_FLUSH").await;
     runs_with(pair.service(SLAVE), "ASYNC_FLUSH").await;
     pair.stop().await;
 }
@@ -90,7 +77,10 @@ async fn a_promoted_slave_keeps_the_flush_mode_and_the_copies_of_its_master() {
 async fn a_recovered_set_keeps_the_flush_mode_and_the_copies() {
     let mut cluster = Cluster::start_with(strict).await;
     let leader = cluster.wait_for_leader().await;
-    sends_get(&cluster.client(leader), response::SUCCESS).await;
+    cluster
+        .client(leader)
+        .until_code(Send::to("T"), response::SUCCESS)
+        .await;
     has_promised(cluster.service(leader), "inSyncReplicas").await;
     for n in [1, 2, 0] {
         cluster.stop_one((leader + n) % 3).await;
@@ -102,8 +92,8 @@ async fn a_recovered_set_keeps_the_flush_mode_and_the_copies() {
     assert!(notes.contains("-k inSyncReplicas -v 1"), "{notes}");
     cluster.start_as(leader, config).await;
     cluster.wait_for_leader().await;
-    let first = cluster.client(leader).invoke(Send::to("T").command()).await;
-    assert_eq!(first.code, response::SLAVE_NOT_AVAILABLE);
+    let first = cluster.client(leader).invoke(Send::to("T")).await;
+    first.assert_code(response::SLAVE_NOT_AVAILABLE);
     runs_with(cluster.service(leader), "SYNC_FLUSH").await;
     cluster.stop().await;
 }
@@ -114,8 +104,8 @@ async fn restart(cluster: &mut Cluster, n: usize, change: fn(&mut Config)) {
     let mut config = cluster.plain(n);
     change(&mut config);
     cluster.start_as(n, config).await;
-    let replica = &cluster.service(n).set().replica;
-    eventually("it has caught up", || async { replica.has_caught_up() }).await;
+    let replica = &cluster.set(n).replica;
+    eventually("it has caught up", async || replica.has_caught_up()).await;
     cluster.wait_for_leader().await;
 }
 
@@ -158,23 +148,26 @@ fn users_at_master(config: &mut Config) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slave_without_the_access_control_of_its_set_serves_no_client_by_itself() {
     let mut pair = Pair::start_with(users_at_master).await;
-    let admin = root(&pair.service(MASTER).addr().to_string()).await;
+    let admin = root(&pair.addr(MASTER)).await;
     send(&admin, "T", &["secret"]).await;
     applied(&pair, SLAVE, "T", 1).await;
-    let addr = pair.service(SLAVE).addr().to_string();
+    let addr = pair.addr(SLAVE);
     let (stranger, user) = (
         Client::new(&addr),
         Client::as_user(&addr, "root", "rootpass"),
     );
     let pull = || Pull::of("T").command();
     assert_eq!(records(&user.invoke(pull()).await).len(), 1, "forwarded");
-    assert_eq!(stranger.invoke(pull()).await.code, response::NO_PERMISSION);
+    stranger
+        .invoke(pull())
+        .await
+        .assert_code(response::NO_PERMISSION);
 
     pair.stop_one(MASTER).await;
     alone(&pair).await;
     let refused = stranger.invoke(pull()).await;
-    assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE);
-    assert!(remark(&refused).contains("authenticationEnabled=true"));
+    refused.assert_code(response::SERVICE_NOT_AVAILABLE);
+    refused.assert_remark_has("authenticationEnabled=true");
     assert_ne!(
         stranger.ask(request::GET_ALL_TOPIC_CONFIG, &[]).await.code,
         response::SUCCESS
@@ -191,13 +184,9 @@ async fn a_slave_without_the_access_control_of_its_set_serves_no_client_by_itsel
 
     pair.start_as(MASTER, pair.config(MASTER), Founding::FromPeers)
         .await;
-    let admin = root(&pair.service(MASTER).addr().to_string()).await;
+    let admin = root(&pair.addr(MASTER)).await;
     finds(&admin, Level::Warn, &["slave1 of", "serves no client"]).await;
-    let swap = pair
-        .service(MASTER)
-        .set()
-        .replica
-        .transfer_leader(Some("slave1"));
+    let swap = pair.set(MASTER).replica.transfer_leader(Some("slave1"));
     let refused = swap.await.unwrap_err().to_string();
     assert!(refused.contains("access control"), "{refused}");
     pair.stop().await;
@@ -212,7 +201,7 @@ fn closed(config: &mut Config) {
 async fn a_leader_without_the_access_control_of_its_set_serves_no_client() {
     let mut cluster = Cluster::start_with(closed).await;
     let leader = cluster.wait_for_leader().await;
-    let admin = root(&cluster.service(leader).addr().to_string()).await;
+    let admin = root(&cluster.addr(leader)).await;
     send(&admin, "T", &["secret"]).await;
     has_promised(cluster.service(leader), "authorizationEnabled").await;
     for n in [1, 2, 0] {
@@ -225,9 +214,9 @@ async fn a_leader_without_the_access_control_of_its_set_serves_no_client() {
     cluster.wait_for_leader().await;
     for command in [Pull::of("T").command(), Send::to("T").command()] {
         let refused = cluster.client(leader).invoke(command).await;
-        assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE);
+        refused.assert_code(response::SERVICE_NOT_AVAILABLE);
     }
-    let addr = cluster.service(leader).addr().to_string();
+    let addr = cluster.addr(leader);
     let mut grpc = grpc_client::Client::new(&addr, "stranger").await;
     assert_eq!(grpc.receive("T", 30).await.0, Code::InternalServerError);
 
@@ -236,18 +225,21 @@ async fn a_leader_without_the_access_control_of_its_set_serves_no_client() {
     let mut config = cluster.alone(leader);
     with_users(&mut config);
     cluster.start_as(leader, config).await;
-    let admin = root(&cluster.service(leader).addr().to_string()).await;
-    let set = cluster.service(leader).set();
+    let admin = root(&cluster.addr(leader)).await;
+    let set = cluster.set(leader);
     let own = format!("[{}]", set.replica.role().me.node_id);
-    eventually("the log has the file of this replica", || async {
+    eventually("the log has the file of this replica", async || {
         let holders = set.state().kv("raftmq.set", "authorizationEnabled");
         holders.is_some_and(|holders| holders.contains(&own))
     })
     .await;
-    sends_get(&admin, response::SUCCESS).await;
+    admin.until_code(Send::to("T"), response::SUCCESS).await;
     cluster.stop_one(leader).await;
     cluster.start_as(leader, cluster.alone(leader)).await;
-    sends_get(&cluster.client(leader), response::SUCCESS).await;
+    cluster
+        .client(leader)
+        .until_code(Send::to("T"), response::SUCCESS)
+        .await;
     cluster.stop().await;
 }
 
@@ -259,29 +251,29 @@ async fn access_control_is_switched_off_with_rolling_restarts() {
     }
     let mut cluster = Cluster::start_with(closed).await;
     lead(&cluster, 0).await;
-    let admin = root(&cluster.service(0).addr().to_string()).await;
+    let admin = root(&cluster.addr(0)).await;
     send(&admin, "T", &["secret"]).await;
-    let state = cluster.service(0).set().state().clone();
+    let state = cluster.set(0).state().clone();
     let has_all = |(key, value): &(String, String)| {
         key == "authenticationEnabled" && value.contains("[1,2,3]")
     };
-    eventually("the log has the files of all replicas", || async {
+    eventually("the log has the files of all replicas", async || {
         state.kvs("raftmq.set").iter().any(has_all)
     })
     .await;
     drop(state);
 
     restart(&mut cluster, 1, open).await;
-    let pulled = cluster.client(1).invoke(Pull::of("T").command()).await;
-    assert_eq!(pulled.code, response::NO_PERMISSION);
+    let pulled = cluster.client(1).pull("T", 0).await;
+    pulled.assert_code(response::NO_PERMISSION);
     restart(&mut cluster, 2, open).await;
     // The set goes on while the last replica with access control restarts.
     let stranger = cluster.client(1);
-    eventually("most files have no access control", || async {
-        stranger.invoke(Pull::of("T").command()).await.code == response::SUCCESS
+    eventually("most files have no access control", async || {
+        stranger.pull("T", 0).await.code == response::SUCCESS
     })
     .await;
     cluster.stop_one(0).await;
-    sends_get(&stranger, response::SUCCESS).await;
+    stranger.until_code(Send::to("T"), response::SUCCESS).await;
     cluster.stop().await;
 }

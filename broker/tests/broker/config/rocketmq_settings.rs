@@ -7,7 +7,7 @@ use raftmq_remoting::codes::{request, response};
 use tempfile::TempDir;
 
 use crate::free_port::free_port;
-use crate::harness::{Send, TestBroker, remark};
+use crate::harness::{ResponseExt, Send, TestBroker};
 
 fn read(dir: &TempDir, text: &str) -> Result<NodeSettings, String> {
     let file = dir.path().join("broker.conf");
@@ -83,15 +83,15 @@ async fn a_send_to_a_light_queue_is_refused_with_enable_lmq() {
     let light = [("INNER_MULTI_DISPATCH", "%LMQ%lamp%7%")];
     let light = || Send::to("T").properties(&light).command();
     let mut broker = TestBroker::start_with(|config| config.light_queues = true).await;
-    let answer = broker.client.invoke(light()).await;
-    assert_eq!(answer.code, response::MESSAGE_ILLEGAL);
-    assert!(remark(&answer).contains("no light message queues"));
-    assert_eq!(broker.send("T", "usual").await.code, response::SUCCESS);
+    let answer = broker.invoke(light()).await;
+    answer.assert_code(response::MESSAGE_ILLEGAL);
+    answer.assert_remark_has("no light message queues");
+    broker.send("T", "usual").await.assert_ok();
     assert_eq!(broker.bodies("T", 0, 1).await, ["usual"]);
     broker.stop().await;
 
     let mut broker = TestBroker::start().await;
-    assert_eq!(broker.client.invoke(light()).await.code, response::SUCCESS);
+    broker.invoke_ok(light()).await;
     broker.stop().await;
 }
 
@@ -120,9 +120,7 @@ async fn a_published_address_is_taken_whole_and_lasts_until_the_next_start() {
         ("brokerIP1=\nlistenPort=", response::SUCCESS, &own),
         ("listenPort=32769", response::SUCCESS, "127.0.0.1:32769"),
     ] {
-        let answer = broker
-            .client
-            .ask_with(request::UPDATE_BROKER_CONFIG, &[], body);
+        let answer = broker.ask_with(request::UPDATE_BROKER_CONFIG, &[], body);
         assert_eq!(answer.await.code, code, "{body}");
         assert_eq!(
             registered_addr(broker.service().set()),

@@ -5,11 +5,10 @@ use std::time::{Duration, Instant};
 use raftmq_broker::config::AckQuorum;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
-use tempfile::TempDir;
 
-use crate::harness::{Client, Pull, Send, TestBroker, eventually, remark, text};
-use crate::registration::{name_server, route};
-use crate::replicas::Cluster;
+use crate::harness::{
+    Client, Cluster, Names, Pull, ResponseExt, Send, TestBroker, eventually, remark, text,
+};
 
 async fn update(client: &Client, body: &str) -> RemotingCommand {
     client
@@ -46,13 +45,8 @@ async fn a_changed_setting_is_in_force_at_once_and_after_a_restart() {
             .contains("brokerRole=ASYNC_MASTER\n")
     );
     let large = Send::to("T").body(vec![b'x'; 2049]).command();
-    let answer = broker.client.invoke(large.clone()).await;
-    assert_eq!(
-        answer.code,
-        response::MESSAGE_ILLEGAL,
-        "{}",
-        remark(&answer)
-    );
+    let answer = broker.invoke(large.clone()).await;
+    answer.assert_code(response::MESSAGE_ILLEGAL);
 
     broker.restart().await;
     let config = broker.service().set().config();
@@ -65,7 +59,7 @@ async fn a_changed_setting_is_in_force_at_once_and_after_a_restart() {
     let after = shown(&broker.client).await;
     assert!(after.contains("brokerRole=SYNC_MASTER\n"), "{after}");
     assert!(after.contains("maxMessageSize=4194304\n"), "{after}");
-    assert_eq!(broker.client.invoke(large).await.code, response::SUCCESS);
+    broker.invoke_ok(large).await;
     broker.stop().await;
 }
 
@@ -73,20 +67,17 @@ async fn a_changed_setting_is_in_force_at_once_and_after_a_restart() {
 async fn a_request_is_taken_whole_or_not_at_all() {
     let mut broker = TestBroker::start().await;
     let answer = update(&broker.client, "ackQuorum=all\nlistenPort=1").await;
-    assert_eq!(answer.code, response::INVALID_PARAMETER);
-    assert!(remark(&answer).contains("listenPort needs a restart"));
+    answer.assert_code(response::INVALID_PARAMETER);
+    answer.assert_remark_has("listenPort needs a restart");
     let answer = update(&broker.client, "ackQuorum=all\nackQourum=all").await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (
-            response::INVALID_PARAMETER,
-            "unknown setting ackQourum; did you mean ackQuorum?"
-        )
+    answer.assert_is(
+        response::INVALID_PARAMETER,
+        "unknown setting ackQourum; did you mean ackQuorum?",
     );
     let answer = update(&broker.client, "ackQuorum=most").await;
-    assert!(remark(&answer).contains("leader, majority or all"));
+    answer.assert_remark_has("leader, majority or all");
     let answer = update(&broker.client, "configBlackList=x").await;
-    assert_eq!(answer.code, response::NO_PERMISSION);
+    answer.assert_code(response::NO_PERMISSION);
     assert!(shown(&broker.client).await.contains("ackQuorum=role\n"));
     set(&broker.client, "").await;
     set(&broker.client, "ackQuorum=all\nminInSyncReplicas=2").await;
@@ -105,7 +96,7 @@ async fn settings_belong_to_the_set_and_survive_a_failover() {
         "brokerRole=ASYNC_MASTER\ninSyncReplicas=2",
     )
     .await;
-    let level = |n: usize| cluster.service(n).set().config().ack();
+    let level = |n: usize| cluster.set(n).config().ack();
     assert_eq!(level(leader), AckQuorum::Leader, "in force when answered");
     eventually("every replica has it", async || {
         (0..3).all(|n| level(n) == AckQuorum::Leader)
@@ -115,18 +106,12 @@ async fn settings_belong_to_the_set_and_survive_a_failover() {
     cluster.stop_one(leader).await;
     let next = cluster.wait_for_leader().await;
     assert_ne!(next, leader);
-    assert_eq!(
-        cluster.service(next).set().config().ack(),
-        AckQuorum::Leader
-    );
+    assert_eq!(cluster.set(next).config().ack(), AckQuorum::Leader);
     set(&cluster.client(next), "brokerRole=").await;
-    assert_eq!(
-        cluster.service(next).set().config().ack(),
-        AckQuorum::Majority
-    );
+    assert_eq!(cluster.set(next).config().ack(), AckQuorum::Majority);
     // One that was away learns of it.
     cluster.start_one(leader).await;
-    let returned = cluster.service(leader).set();
+    let returned = cluster.set(leader);
     eventually("the returned replica has it", async || {
         returned.config().ack() == AckQuorum::Majority && returned.config().in_sync == 2
     })
@@ -136,18 +121,12 @@ async fn settings_belong_to_the_set_and_survive_a_failover() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_permission_is_shown_by_the_name_servers() {
-    let dir = TempDir::new().unwrap();
-    let name_server = name_server(&dir).await;
-    static PORT: std::sync::OnceLock<u16> = std::sync::OnceLock::new();
-    let port = name_server.local_addr().port();
-    PORT.get_or_init(|| port);
-    let mut broker = TestBroker::start_with(|c| {
-        c.namesrv_addr = format!("127.0.0.1:{}", PORT.get().unwrap());
-    })
-    .await;
+    let name_server = Names::start().await;
+    let (addr, routes) = (name_server.addr(), name_server.client());
+    let mut broker = TestBroker::start_with(move |c| c.namesrv_addr = addr.clone()).await;
     broker.send("T", "x").await;
-    let routes = Client::new(&format!("127.0.0.1:{port}"));
-    let perm = async || Some(route(&routes, "T").await?.queue_datas.first()?.perm);
+
+    let perm = async || Some(routes.route("T").await?.queue_datas.first()?.perm);
     eventually("the route is there", async || perm().await == Some(6)).await;
     set(&broker.client, "brokerPermission=4").await;
     assert_eq!(perm().await, Some(4), "shown when answered");
@@ -165,7 +144,7 @@ async fn a_permission_is_shown_by_the_name_servers() {
 async fn what_is_read_at_each_use_can_be_changed() {
     let broker = TestBroker::start().await;
     broker.send("T", "x").await;
-    let code = async |command: RemotingCommand| broker.client.invoke(command).await.code;
+    let code = async |command: RemotingCommand| broker.invoke(command).await.code;
     let half = Send::to("T").properties(&[("TRAN_MSG", "true"), ("PGROUP", "PG")]);
     assert_eq!(code(half.command()).await, response::SUCCESS);
     let timer = Send::to("T").properties(&[("TIMER_DELAY_SEC", "100")]);
@@ -184,12 +163,9 @@ async fn what_is_read_at_each_use_can_be_changed() {
          enableMixedMessageType=true\nsendThreadPoolQueueCapacity=1000",
     )
     .await;
-    let answer = broker.client.invoke(half.command()).await;
+    let answer = broker.invoke(&half).await;
     let forbidden = "the broker[127.0.0.1] sending transaction message is forbidden";
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (response::NO_PERMISSION, forbidden)
-    );
+    answer.assert_is(response::NO_PERMISSION, forbidden);
     assert_eq!(
         code(Send::to("T").command()).await,
         response::SUCCESS,
@@ -215,12 +191,12 @@ async fn timers_of_arbitrary_times_can_be_allowed_later() {
     broker.send("T", "x").await;
     let timer = Send::to("T").properties(&[("TIMER_DELAY_MS", "300")]);
     let timer = timer.body("later").command();
-    assert_eq!(
-        broker.client.invoke(timer.clone()).await.code,
-        response::SYSTEM_ERROR
-    );
+    broker
+        .invoke(timer.clone())
+        .await
+        .assert_code(response::SYSTEM_ERROR);
     set(&broker.client, "timerWheelEnable=true").await;
-    assert_eq!(broker.client.invoke(timer).await.code, response::SUCCESS);
+    broker.invoke_ok(timer).await;
     assert_eq!(broker.bodies("T", 1, 1).await, ["later"]);
     let state = broker.service().set().state().clone();
     eventually("the topic of timers is made", async || {
@@ -249,27 +225,27 @@ async fn what_is_beyond_a_quota_waits_or_is_refused() {
     let took = began.elapsed();
     assert!(took >= Duration::from_millis(500), "{took:?}");
     // Two seconds' worth at once; who comes next pays for it.
-    let pull = || client.invoke(Pull::of("T").command());
+    let pull = || client.pull("T", 0);
     let began = Instant::now();
-    assert_eq!(pull().await.code, response::SUCCESS);
-    assert_eq!(pull().await.code, response::SUCCESS);
+    pull().await.assert_ok();
+    pull().await.assert_ok();
     let took = began.elapsed();
     assert!(took >= Duration::from_millis(800), "{took:?}");
 
     set(client, "quotas=Topic:T=1/s,refuse").await;
     let mut refused = None;
     for _ in 0..4 {
-        let answer = client.invoke(Send::to("T").command()).await;
+        let answer = client.invoke(Send::to("T")).await;
         refused = refused.or((answer.code != response::SUCCESS).then_some(answer));
     }
     let refused = refused.expect("a refusal");
-    assert_eq!(refused.code, response::SYSTEM_BUSY, "{}", remark(&refused));
-    assert!(remark(&refused).contains("the quota of Topic:T"));
+    refused.assert_code(response::SYSTEM_BUSY);
+    refused.assert_remark_has("the quota of Topic:T");
 
     set(client, "quotas=Topic:T=0inFlight;Client:*=3connections").await;
-    let refused = client.invoke(Send::to("T").command()).await;
-    assert_eq!(refused.code, response::SYSTEM_BUSY, "{}", remark(&refused));
-    assert!(remark(&refused).contains("the quota of Topic:T"));
+    let refused = client.invoke(Send::to("T")).await;
+    refused.assert_code(response::SYSTEM_BUSY);
+    refused.assert_remark_has("the quota of Topic:T");
     broker.send("other", "x").await;
     // Two are open already.
     let (third, fourth) = (broker.another_client(), broker.another_client());

@@ -3,14 +3,14 @@
 use std::net::SocketAddr;
 
 use raftmq_broker::Config;
-use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::codes::request;
 use serde_json::json;
 use tokio::net::{TcpSocket, TcpStream};
 
-use crate::access::{allow, root, user, with_users};
+use crate::access::{allow, root, user};
 use crate::console::raw_http::{Http, basic};
-use crate::console::{change, console, get, with_console};
-use crate::harness::{Client, Send, TestBroker, eventually};
+use crate::console::{change, console, get};
+use crate::harness::{Client, ResponseExt, Send, TestBroker, eventually, with_console, with_users};
 
 /// A broker with the topics `orders` and `payroll`, the user `shop` without policies, a client of `root`, and the console.
 async fn start() -> (TestBroker, Client, SocketAddr) {
@@ -22,10 +22,7 @@ async fn start() -> (TestBroker, Client, SocketAddr) {
     let root = root(&broker.addr()).await;
     user(&root, "shop").await;
     for topic in ["orders", "payroll"] {
-        assert_eq!(
-            root.invoke(Send::to(topic).command()).await.code,
-            response::SUCCESS
-        );
+        root.invoke_ok(Send::to(topic)).await;
     }
     let addr = console(broker.service());
     (broker, root, addr)
@@ -68,18 +65,15 @@ async fn a_producer_sees_its_topic_and_sends_to_it() {
     let (_broker, root, addr) = start().await;
     let shop = &basic("shop");
     for list in ["GET /topics", "GET /groups", "GET /dead"] {
-        eventually(list, || async {
+        eventually(list, async || {
             ask(addr, list, shop, "").await.status() == 403
         })
         .await;
     }
-    assert_eq!(
-        allow(&root, "shop", "Topic:orders", r#"["Pub"]"#)
-            .await
-            .code,
-        response::SUCCESS
-    );
-    eventually("the list has the topic", || async {
+    allow(&root, "shop", "Topic:orders", r#"["Pub"]"#)
+        .await
+        .assert_ok();
+    eventually("the list has the topic", async || {
         let list = ask(addr, "GET /topics", shop, "").await;
         assert!(!list.text.contains("payroll"));
         list.text.contains(r#""name":"orders""#)
@@ -95,12 +89,12 @@ async fn cached_lists_and_streams_are_not_shared_with_a_refused_address() {
     let (_broker, root, addr) = start().await;
     let entry = json!({"resource": "*", "actions": ["Get"], "sourceIps": ["127.0.0.1"], "decision": "Allow"});
     let policy = json!({"policies": [{"entries": [entry]}]}).to_string();
-    let allowed = root.ask_with(
+    root.ask_with_ok(
         request::AUTH_CREATE_ACL,
         &[("subject", "User:shop")],
         policy,
-    );
-    assert_eq!(allowed.await.code, response::SUCCESS);
+    )
+    .await;
     let shop = &basic("shop");
     let _stream = live_stream(addr, shop).await;
     let from_elsewhere = async |request| {
@@ -114,7 +108,7 @@ async fn cached_lists_and_streams_are_not_shared_with_a_refused_address() {
     };
     eventually(
         "one address sees the list, the other is refused",
-        || async {
+        async || {
             let list = ask(addr, "GET /topics", shop, "").await;
             list.text.contains("payroll") && from_elsewhere("GET /topics").await == 403
         },
@@ -126,13 +120,12 @@ async fn cached_lists_and_streams_are_not_shared_with_a_refused_address() {
 #[tokio::test(flavor = "multi_thread")]
 async fn sessions_and_streams_end_with_the_login_or_the_permission() {
     let (_broker, root, addr) = start().await;
-    assert_eq!(
-        allow(&root, "shop", "Cluster:*", r#"["Get"]"#).await.code,
-        response::SUCCESS
-    );
+    allow(&root, "shop", "Cluster:*", r#"["Get"]"#)
+        .await
+        .assert_ok();
     let update = async |body: &str| {
-        let updated = root.ask_with(request::AUTH_UPDATE_USER, &[("username", "shop")], body);
-        assert_eq!(updated.await.code, response::SUCCESS);
+        root.ask_with_ok(request::AUTH_UPDATE_USER, &[("username", "shop")], body)
+            .await;
     };
     for (change, undo) in [
         (r#"{"password":"new"}"#, r#"{"password":"shoppass"}"#),
@@ -157,8 +150,8 @@ async fn sessions_and_streams_end_with_the_login_or_the_permission() {
     stream.finish().await;
 
     let stream = live_stream(addr, &basic("shop")).await;
-    let deleted = root.ask(request::AUTH_DELETE_ACL, &[("subject", "User:shop")]);
-    assert_eq!(deleted.await.code, response::SUCCESS);
+    root.ask_ok(request::AUTH_DELETE_ACL, &[("subject", "User:shop")])
+        .await;
     stream.finish().await;
 }
 
@@ -201,7 +194,7 @@ async fn strangers_do_not_lock_a_user_out() {
         assert_eq!(large.status(), 413, "{request}");
     }
     // Behind a proxy the stranger has the user's address.
-    eventually("guessing has to wait", || async {
+    eventually("guessing has to wait", async || {
         log_in(addr, "shop", "guess").await.status() == 429
     })
     .await;
@@ -216,7 +209,7 @@ async fn the_limit_on_logins_does_not_reveal_which_users_exist() {
         assert_eq!(log_in(addr, &invented, "guess").await.status(), 401);
     }
     assert_eq!(log_in(addr, "shop", "guess").await.status(), 401);
-    eventually("an unknown name has to wait, too", || async {
+    eventually("an unknown name has to wait, too", async || {
         log_in(addr, "nobody", "guess").await.status() == 429
     })
     .await;

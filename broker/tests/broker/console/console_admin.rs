@@ -3,11 +3,10 @@
 use raftmq_remoting::codes::request;
 use serde_json::{Value, json};
 
-use crate::access::with_users;
 use crate::clients::answering::{Answering, NEW};
-use crate::console::{ask, change, commit, console, with_console};
+use crate::console::{ask, change, console};
 use crate::free_port::free_port;
-use crate::harness::{TestBroker, eventually};
+use crate::harness::{TestBroker, eventually, with_console, with_users};
 
 /// `alice:alicepass`.
 const ALICE: &str = "Authorization: Basic YWxpY2U6YWxpY2VwYXNz\r\n";
@@ -81,11 +80,11 @@ async fn consumers_that_reset_themselves_go_to_the_start_and_not_to_the_end() {
     for body in ["one", "two", "three"] {
         broker.send("T", body).await;
     }
-    eventually("they are applied", || async {
+    eventually("they are applied", async || {
         service.set().queue_range("T", 0).1 == 3
     })
     .await;
-    commit(&broker, "G", "T", "2").await;
+    broker.commit("G", "T", "2").await;
     let mut consumer = Answering::start(&broker.addr(), "c1", NEW, |_| None).await;
     let start = json!({"topic": "T", "to": "start"});
     change(service, "POST /groups/G/reset", start).await;

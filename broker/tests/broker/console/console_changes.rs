@@ -8,12 +8,12 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use serde_json::{Value, json};
 
-use crate::access::with_users;
 use crate::clients::answering::{Answering, NEW};
-use crate::console::{ask, change, console, get, with_console};
+use crate::console::{ask, change, console, get};
 use crate::free_port::free_port;
-use crate::harness::{Pull, Send, TestBroker, eventually, records};
-use crate::replicas::Cluster;
+use crate::harness::{
+    Cluster, Replica, Send, TestBroker, eventually, records, with_console, with_users,
+};
 
 /// `root:rootpass` and `alice:alicepass`.
 const ROOT: &str = "Authorization: Basic cm9vdDpyb290cGFzcw==\r\n";
@@ -67,16 +67,16 @@ async fn leaders_and_members_of_a_set_are_changed() {
     let preview = "POST /sets/broker-a/transfer?preview=true";
     let preview = change(cluster.service(next), preview, to_next.clone()).await;
     assert_eq!(preview["changes"][0]["to"], to_next["to"], "{preview}");
-    assert!(cluster.service(leader).set().leads(), "only a preview");
+    assert!(cluster.set(leader).leads(), "only a preview");
     // On a busy machine the target may answer late, and then the transfer is refused.
-    eventually("the transfer is accepted", || async {
+    eventually("the transfer is accepted", async || {
         let answer = ask(addr, "POST /sets/broker-a/transfer", nobody, &to_next).await;
         assert!(matches!(answer.status, 200 | 409), "{}", answer.json);
         answer.status == 200
     })
     .await;
-    eventually("the other replica leads", || async {
-        cluster.service(next).set().leads()
+    eventually("the other replica leads", async || {
+        cluster.set(next).leads()
     })
     .await;
     for (body, status) in [(json!({"to": "n9"}), 404), (json!({"to": 5}), 400)] {
@@ -86,16 +86,13 @@ async fn leaders_and_members_of_a_set_are_changed() {
 
     // The machine of the new leader is emptied, and then serves again.
     let drain = format!("POST /replicas/broker-a/n{next}/drain");
-    eventually("another replica is in sync", || async {
+    eventually("another replica is in sync", async || {
         let preview = format!("{drain}?preview=true");
         ask(addr, &preview, nobody, &json!({})).await.status == 200
     })
     .await;
     let done = change(cluster.service(next), &drain, json!({})).await;
-    eventually("it hands over", || async {
-        !cluster.service(next).set().leads()
-    })
-    .await;
+    eventually("it hands over", async || !cluster.set(next).leads()).await;
     let drained = async |wanted: bool| {
         let set = get(cluster.service(next), "/sets/broker-a").await;
         let replicas = set["replicas"].as_array().unwrap().iter();
@@ -115,7 +112,7 @@ async fn leaders_and_members_of_a_set_are_changed() {
     let preview = change(cluster.service(next), &preview, json!({})).await;
     assert_eq!(preview["warnings"][0]["code"], "noReserve", "{preview}");
     assert_eq!(voters(&cluster, next).await, 3);
-    eventually("the lost one is removed", || async {
+    eventually("the lost one is removed", async || {
         let _ = ask(addr, &remove, nobody, &json!({})).await;
         voters(&cluster, next).await == 2
     })
@@ -124,23 +121,20 @@ async fn leaders_and_members_of_a_set_are_changed() {
     let add = "POST /sets/broker-a/replicas";
     assert_eq!(refused(addr, nobody, add, &unknown).await.0, 409);
     let peers = [leader, next].map(|n| {
-        let role = cluster.service(n).set().replica.role();
+        let role = cluster.set(n).replica.role();
         format!("n{n}-{}", role.me.peer_addr)
     });
-    let dir = tempfile::TempDir::new().unwrap();
-    let mut config = crate::harness::config(&dir);
-    config.raft_peers = format!("{};n7-127.0.0.1:{}", peers.join(";"), free_port());
-    config.raft_self_id = "n7".to_owned();
-    let founding = raftmq_broker::Founding::FromPeers;
-    let new = raftmq_broker::Service::start(config, founding)
-        .await
-        .unwrap();
-    eventually("the new one votes", || async {
+    let peers = format!("{};n7-127.0.0.1:{}", peers.join(";"), free_port());
+    let mut new = Replica::join(move |config| {
+        (config.raft_peers, config.raft_self_id) = (peers.clone(), "n7".to_owned());
+    })
+    .await;
+    eventually("the new one votes", async || {
         let added = ask(addr, add, nobody, &json!({"name": "n7"})).await;
         added.status == 200 && voters(&cluster, next).await == 3
     })
     .await;
-    new.stop().await.unwrap();
+    new.stop().await;
     cluster.stop().await;
 }
 
@@ -190,10 +184,7 @@ async fn a_delayed_message_is_recalled() {
     let mut broker = TestBroker::start_with(with_recalls).await;
     let at = (machine_ms() + 3_600_000).to_string();
     let later = Send::to("T").properties(&[("UNIQ_KEY", "m1"), ("TIMER_DELIVER_MS", &at)]);
-    assert_eq!(
-        broker.client.invoke(later.command()).await.code,
-        response::SUCCESS
-    );
+    broker.invoke_ok(&later).await;
     broker.send("T", "now").await;
     let service = broker.service();
     let timers = async || get(service, "/pending/timers").await["items"].clone();
@@ -262,15 +253,15 @@ async fn a_consumer_tells_about_itself_and_gets_a_message() {
 /// A dead letter of the group `billing` with this body.
 async fn dead_letter(broker: &TestBroker, body: &str) {
     broker.send("Orders", body).await;
-    let pulled = broker.client.invoke(Pull::of("Orders").command()).await;
+    let pulled = broker.pull("Orders", 0).await;
     let position = records(&pulled)[0].physical_offset.to_string();
     let fields = [
         ("offset", position.as_str()),
         ("group", "billing"),
         ("delayLevel", "-1"),
     ];
-    eventually("the consumer gives it up", || async {
-        let back = broker.client.ask(request::CONSUMER_SEND_MSG_BACK, &fields);
+    eventually("the consumer gives it up", async || {
+        let back = broker.ask(request::CONSUMER_SEND_MSG_BACK, &fields);
         back.await.code == response::SUCCESS
     })
     .await;
@@ -282,7 +273,7 @@ async fn dead_letters_are_exported_as_lines() {
     let service = broker.service();
     change(service, "PUT /groups/billing", json!({"maxRetries": 0})).await;
     dead_letter(&broker, "bad").await;
-    eventually("the file has the message", || async {
+    eventually("the file has the message", async || {
         let file = get(service, "/dead/billing/export").await;
         file["body"]["content"] == "YmFk" && file["topic"] == "%DLQ%billing"
     })
@@ -383,8 +374,7 @@ async fn a_user_without_rights_changes_nothing() {
     let mut broker = TestBroker::start_with(with_everything).await;
     let root = crate::access::root(&broker.addr()).await;
     crate::access::user(&root, "alice").await;
-    let sent = root.invoke(Send::to("T").body("one").command()).await;
-    assert_eq!(sent.code, response::SUCCESS);
+    root.send("T", "one").await;
     let addr = console(broker.service());
     let found = ask(addr, "GET /messages?topic=T", ROOT, &Value::Null).await;
     let position = found.json["items"][0]["position"].as_str().unwrap();
@@ -439,7 +429,7 @@ async fn a_change_is_not_confirmed_without_a_leader() {
         cluster.stop_one(follower).await;
     }
     let alone = cluster.service(leader);
-    eventually("the lease runs out", || async {
+    eventually("the lease runs out", async || {
         !alone.set().replica.is_serving()
     })
     .await;

@@ -5,8 +5,8 @@ use raftmq_remoting::command::RemotingCommand;
 use serde_json::json;
 
 use crate::clients::answering::{Answering, NEW};
-use crate::console::{get, with_console};
-use crate::harness::{TestBroker, eventually};
+use crate::console::get;
+use crate::harness::{TestBroker, eventually, with_console};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn consumers_say_which_queues_they_have() {
@@ -23,10 +23,13 @@ async fn consumers_say_which_queues_they_have() {
     let _first = Answering::start(&broker.addr(), "c1", NEW, with_queues).await;
     let _second = Answering::start(&broker.addr(), "c2", NEW, refusing).await;
     let queues = json!([{"topic": "T", "set": "broker-a", "queue": 2, "clientId": "c1"}]);
-    eventually("the first has a queue, the second does not say", || async {
-        let found = get(broker.service(), "/groups/G/assignment").await;
-        found["queues"] == queues && found["unanswered"] == json!(["c2"])
-    })
+    eventually(
+        "the first has a queue, the second does not say",
+        async || {
+            let found = get(broker.service(), "/groups/G/assignment").await;
+            found["queues"] == queues && found["unanswered"] == json!(["c2"])
+        },
+    )
     .await;
     broker.stop().await;
 }

@@ -20,14 +20,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::access::with_users;
-use crate::free_port::free_port;
-use crate::harness::{Pull, Send, TestBroker, eventually};
-use crate::replicas::Cluster;
-
-pub fn with_console(config: &mut Config) {
-    config.console_port = free_port();
-}
+use crate::harness::{
+    Cluster, ResponseExt, Send, TestBroker, eventually, with_console, with_users,
+};
 
 fn with_console_and_users(config: &mut Config) {
     with_users(config);
@@ -111,17 +106,6 @@ fn is_unknown(value: &Value) -> bool {
     value["unknown"].as_str().is_some_and(|why| !why.is_empty())
 }
 
-pub async fn commit(broker: &TestBroker, group: &str, topic: &str, offset: &str) {
-    let fields = [
-        ("consumerGroup", group),
-        ("topic", topic),
-        ("queueId", "0"),
-        ("commitOffset", offset),
-    ];
-    let done = broker.client.ask(request::UPDATE_CONSUMER_OFFSET, &fields);
-    assert_eq!(done.await.code, response::SUCCESS);
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn the_console_shows_what_a_broker_has() {
     let mut broker = TestBroker::start_with(with_console).await;
@@ -130,7 +114,7 @@ async fn the_console_shows_what_a_broker_has() {
     }
     let service = broker.service();
     change(service, "PUT /groups/billing", json!({})).await;
-    commit(&broker, "billing", "Orders", "1").await;
+    broker.commit("billing", "Orders", "1").await;
 
     let me = get(service, "/me").await;
     assert_eq!(
@@ -201,10 +185,7 @@ async fn messages_are_found_by_time_id_and_key() {
             .born(4_000_000_000_000)
             .body(format!("body {n}"))
             .properties(&properties);
-        assert_eq!(
-            broker.client.invoke(sent.command()).await.code,
-            response::SUCCESS
-        );
+        broker.invoke_ok(&sent).await;
     }
     let service = broker.service();
     let starts = |found: &Value| -> Vec<String> {
@@ -229,7 +210,7 @@ async fn messages_are_found_by_time_id_and_key() {
     );
     let newest = get(service, "/messages?topic=Orders&newest=true&tag=odd").await;
     assert_eq!(starts(&newest), ["body 3", "body 1"]);
-    eventually("the index has the keys", || async {
+    eventually("the index has the keys", async || {
         let found = get(service, "/messages?topic=Orders&key=same").await;
         starts(&found).len() == 5
     })
@@ -331,7 +312,7 @@ async fn a_reset_of_offsets_can_be_taken_back() {
     }
     let created = json!({"maxRetries": 3});
     change(broker.service(), "PUT /groups/billing", created).await;
-    commit(&broker, "billing", "Orders", "3").await;
+    broker.commit("billing", "Orders", "3").await;
     let service = broker.service();
     let offset = || service.set().state().offset("billing", "Orders", 0);
     let back = json!({"topic": "Orders", "to": "start"});
@@ -437,12 +418,9 @@ async fn without_a_leader_nothing_is_shown_as_zero() {
     let mut cluster = Cluster::start_with(with_console).await;
     let leader = cluster.wait_for_leader().await;
     let client = cluster.client(leader);
-    let sent = client
-        .invoke(Send::to("Orders").body("one").command())
-        .await;
-    assert_eq!(sent.code, response::SUCCESS);
+    client.send("Orders", "one").await;
     let follower = (leader + 1) % 3;
-    eventually("any replica answers for the set", || async {
+    eventually("any replica answers for the set", async || {
         let topics = get(cluster.service(follower), "/topics?q=Orders").await;
         let row = &topics["items"][0];
         row["messages"] == "1" && row["inPerSecond"].is_number()
@@ -458,7 +436,7 @@ async fn without_a_leader_nothing_is_shown_as_zero() {
     cluster.stop_one(leader).await;
     cluster.stop_one((leader + 2) % 3).await;
     let service = cluster.service(follower);
-    eventually("the set has no leader", || async {
+    eventually("the set has no leader", async || {
         get(service, "/sets").await["items"][0]["leader"].is_null()
     })
     .await;
@@ -475,13 +453,13 @@ async fn without_a_leader_nothing_is_shown_as_zero() {
             }
         }
     }
-    eventually("the last numbers are gone", || async {
+    eventually("the last numbers are gone", async || {
         let overview = get(service, "/overview").await;
         overview["level"] == "bad" && is_unknown(&overview["inPerSecond"])
     })
     .await;
     // What this replica knows by itself is still shown.
-    eventually("the topic is there, without its rate", || async {
+    eventually("the topic is there, without its rate", async || {
         let topics = get(service, "/topics?q=Orders").await;
         let row = &topics["items"][0];
         row["messages"] == "1" && is_unknown(&row["inPerSecond"])
@@ -502,12 +480,9 @@ async fn users_log_in_and_may_do_what_their_policies_say() {
     let mut broker = TestBroker::start_with(with_console_and_users).await;
     let root = crate::access::root(&broker.addr()).await;
     crate::access::user(&root, "alice").await;
-    assert_eq!(
-        crate::access::allow(&root, "alice", "Topic:Orders", r#"["Get"]"#)
-            .await
-            .code,
-        response::SUCCESS
-    );
+    crate::access::allow(&root, "alice", "Topic:Orders", r#"["Get"]"#)
+        .await
+        .assert_ok();
     let addr = console(broker.service());
     let nobody = ask(addr, "GET /topics", "", &Value::Null).await;
     assert_eq!((nobody.status, nobody.code()), (401, "notLoggedIn"));
@@ -576,7 +551,7 @@ async fn dead_letters_go_back_to_their_group_alone() {
         json!({"maxRetries": 0}),
     )
     .await;
-    let pulled = broker.client.invoke(Pull::of("Orders").command()).await;
+    let pulled = broker.pull("Orders", 0).await;
     let position = crate::harness::records(&pulled)[0]
         .physical_offset
         .to_string();
@@ -585,13 +560,13 @@ async fn dead_letters_go_back_to_their_group_alone() {
         ("group", "billing"),
         ("delayLevel", "-1"),
     ];
-    eventually("the consumer gives it up", || async {
-        let back = broker.client.ask(request::CONSUMER_SEND_MSG_BACK, &fields);
+    eventually("the consumer gives it up", async || {
+        let back = broker.ask(request::CONSUMER_SEND_MSG_BACK, &fields);
         back.await.code == response::SUCCESS
     })
     .await;
     let service = broker.service();
-    eventually("it is in the list", || async {
+    eventually("it is in the list", async || {
         let dead = get(service, "/dead").await;
         dead["items"][0]["group"] == "billing" && dead["items"][0]["messages"] == "1"
     })

@@ -4,7 +4,7 @@ use raftmq_proto::rocketmq::{
     ChangeInvisibleDurationRequest, Code, ForwardMessageToDeadLetterQueueRequest,
 };
 
-use crate::grpc::grpc_client::{self, Client, message, named, own, seconds};
+use crate::grpc::grpc_client::{Client, message, named, own, seconds};
 use crate::harness::TestBroker;
 
 /// A client renews the invisible time while it gives up on the message. Both requests claim it.
@@ -12,7 +12,7 @@ use crate::harness::TestBroker;
 async fn a_dead_letter_is_stored_while_its_invisible_time_is_changed() {
     const ROUNDS: i64 = 40;
     let mut broker = TestBroker::start().await;
-    grpc_client::group(&broker.client).await;
+    broker.create_group("G").await;
     let mut client = Client::new(&broker.addr(), "c").await;
     for round in 0..ROUNDS {
         let id = format!("{round:02}");

@@ -1,27 +1,24 @@
 //! A group's lag is the same wherever it is shown, and so are the figures of delayed messages.
 
 use raftmq_broker::Config;
-use raftmq_broker::config::MetricsExporter;
 use raftmq_remoting::body::{ConsumeStats, ConsumeStatsList, KVTable};
-use raftmq_remoting::codes::{request, response};
-use raftmq_remoting::json;
+use raftmq_remoting::codes::request;
 use serde::de::DeserializeOwned;
 
-use crate::console::{self, with_console};
-use crate::consume::pop::pop_all;
+use crate::console;
 use crate::grpc::grpc_client;
-use crate::harness::{Send, TestBroker, command, creation, eventually, remark};
+use crate::harness::{
+    ResponseExt, Send, TestBroker, command, eventually, pop_all, with_console, with_metrics,
+};
 use crate::http;
 
 fn with_all_views(config: &mut Config) {
     with_console(config);
-    (config.metrics_exporter, config.http_port) = (MetricsExporter::Prom, 0);
+    with_metrics(config);
 }
 
 async fn fetch<T: DeserializeOwned>(broker: &TestBroker, code: i32, fields: &[(&str, &str)]) -> T {
-    let response = broker.client.ask(code, fields).await;
-    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
-    json::from_slice(&response.body.to_bytes()).unwrap()
+    broker.ask_ok(code, fields).await.json()
 }
 
 /// Topic, lag and messages in flight of each queue with a lag.
@@ -58,7 +55,7 @@ async fn assert_lag_everywhere(broker: &TestBroker, lag: i64) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_message_and_its_retry_count_once() {
     let broker = TestBroker::start_with(with_all_views).await;
-    grpc_client::group(&broker.client).await;
+    broker.create_group("G").await;
     for n in 0..30 {
         broker.send("T", &n.to_string()).await;
     }
@@ -77,7 +74,7 @@ async fn a_slow_message_and_its_retry_count_once() {
 
     let code = request::CHANGE_MESSAGE_INVISIBLETIME;
     let change = popped[0].request(code, &[("invisibleTime", "1")]);
-    assert_eq!(broker.client.invoke(change).await.code, response::SUCCESS);
+    broker.invoke_ok(change).await;
     broker.bodies("%RETRY%G_T", 0, 1).await;
     let expected = [("%RETRY%G_T".to_owned(), 1, 0), ("T".to_owned(), 1, 0)];
     assert_eq!(rows(&broker, &[]).await, expected);
@@ -87,9 +84,9 @@ async fn a_slow_message_and_its_retry_count_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_in_a_queue_that_consumers_no_longer_see_are_lag() {
     let broker = TestBroker::start_with(with_all_views).await;
-    grpc_client::group(&broker.client).await;
+    broker.create_group("G").await;
     let send = Send::to("T").queue(3).command();
-    assert_eq!(broker.client.invoke(send).await.code, response::SUCCESS);
+    broker.invoke_ok(send).await;
     for queue in ["0", "3"] {
         let fields = [
             ("consumerGroup", "G"),
@@ -97,12 +94,13 @@ async fn messages_in_a_queue_that_consumers_no_longer_see_are_lag() {
             ("queueId", queue),
             ("commitOffset", "0"),
         ];
-        let commit = broker.client.ask(request::UPDATE_CONSUMER_OFFSET, &fields);
-        assert_eq!(commit.await.code, response::SUCCESS);
+        broker
+            .ask_ok(request::UPDATE_CONSUMER_OFFSET, &fields)
+            .await;
     }
-    let fields = creation("T", &[("readQueueNums", "2"), ("writeQueueNums", "4")]);
-    let update = broker.client.ask(request::UPDATE_AND_CREATE_TOPIC, &fields);
-    assert_eq!(update.await.code, response::SUCCESS);
+    broker
+        .put_topic("T", &[("readQueueNums", "2"), ("writeQueueNums", "4")])
+        .await;
     assert_eq!(rows(&broker, &[]).await, [("T".to_owned(), 1, 0)]);
     assert_lag_everywhere(&broker, 1).await;
 
@@ -118,7 +116,7 @@ async fn messages_in_a_queue_that_consumers_no_longer_see_are_lag() {
 #[tokio::test(flavor = "multi_thread")]
 async fn statistics_show_a_commit_that_came_one_way_before() {
     let broker = TestBroker::start().await;
-    grpc_client::group(&broker.client).await;
+    broker.create_group("G").await;
     for _ in 0..20 {
         broker.send("T", "a").await;
     }
@@ -131,7 +129,7 @@ async fn statistics_show_a_commit_that_came_one_way_before() {
             ("commitOffset", &text),
         ];
         let commit = command(request::UPDATE_CONSUMER_OFFSET, &fields);
-        broker.client.oneway(commit).await;
+        broker.oneway(commit).await;
         assert_eq!(rows(&broker, &[]).await, [("T".to_owned(), 20 - offset, 0)]);
     }
 }
@@ -146,7 +144,7 @@ async fn the_runtime_info_counts_the_messages_of_each_delay_level() {
         ("TIMER_DELAY_SEC", "600"),
     ] {
         let send = Send::to("T").properties(&[delay]).command();
-        assert_eq!(broker.client.invoke(send).await.code, response::SUCCESS);
+        broker.invoke_ok(send).await;
     }
     broker.bodies("T", 0, 1).await;
     let info: KVTable = fetch(&broker, request::GET_BROKER_RUNTIME_INFO, &[]).await;

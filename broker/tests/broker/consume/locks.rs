@@ -1,8 +1,7 @@
 use raftmq_remoting::body::LockBatchResponseBody;
 use raftmq_remoting::codes::{request, response};
-use raftmq_remoting::json;
 
-use crate::harness::{TestBroker, remark};
+use crate::harness::{ResponseExt, Send, TestBroker};
 
 fn body(client: &str, queues: &[i32]) -> String {
     let set: Vec<String> = queues
@@ -21,11 +20,9 @@ async fn a_queue_has_one_owner() {
     broker.send("T", "x").await;
     let lock = async |client: &str, queues: &[i32]| {
         let answer = broker
-            .client
-            .ask_with(request::LOCK_BATCH_MQ, &[], body(client, queues))
+            .ask_with_ok(request::LOCK_BATCH_MQ, &[], body(client, queues))
             .await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
-        let body: LockBatchResponseBody = json::from_slice(&answer.body.to_bytes()).unwrap();
+        let body: LockBatchResponseBody = answer.json();
         body.lock_ok_mq_set
             .iter()
             .map(|q| q.queue_id)
@@ -34,14 +31,9 @@ async fn a_queue_has_one_owner() {
     assert_eq!(lock("c1", &[0, 1]).await, [0, 1]);
     assert_eq!(lock("c2", &[0, 1, 2]).await, [2]);
     assert_eq!(lock("c1", &[0]).await, [0]);
-    assert_eq!(
-        broker
-            .client
-            .ask_with(request::UNLOCK_BATCH_MQ, &[], body("c1", &[0]))
-            .await
-            .code,
-        response::SUCCESS
-    );
+    broker
+        .ask_with_ok(request::UNLOCK_BATCH_MQ, &[], body("c1", &[0]))
+        .await;
     assert_eq!(lock("c2", &[0, 1]).await, [0]);
 }
 
@@ -50,23 +42,15 @@ async fn bad_lock_requests_are_refused() {
     let broker = TestBroker::start().await;
     for bad in ["", "zz", "{}"] {
         assert_eq!(
-            broker
-                .client
-                .ask_with(request::LOCK_BATCH_MQ, &[], bad)
-                .await
-                .code,
+            broker.ask_with(request::LOCK_BATCH_MQ, &[], bad).await.code,
             response::SYSTEM_ERROR,
             "{bad:?}"
         );
     }
-    assert_eq!(
-        broker
-            .client
-            .ask_with(request::UNLOCK_BATCH_MQ, &[], "zz")
-            .await
-            .code,
-        response::SYSTEM_ERROR
-    );
+    broker
+        .ask_with(request::UNLOCK_BATCH_MQ, &[], "zz")
+        .await
+        .assert_code(response::SYSTEM_ERROR);
 }
 
 /// An orderly consumer gives up a message that it tried often enough: there is nothing to wait for.
@@ -74,19 +58,14 @@ async fn bad_lock_requests_are_refused() {
 async fn what_an_orderly_group_gives_up_is_a_dead_letter() {
     let broker = TestBroker::start().await;
     broker.send("T", "x").await;
-    let back = crate::harness::Send::to("%RETRY%G")
+    let back = Send::to("%RETRY%G")
         .reconsume_times(1)
         .properties(&[("DELAY", "4")]);
-    assert_eq!(
-        broker.client.invoke(back.command()).await.code,
-        response::SUCCESS
-    );
-    let answer = broker
-        .client
-        .ask_with(request::LOCK_BATCH_MQ, &[], body("c1", &[0]));
-    assert_eq!(answer.await.code, response::SUCCESS);
-    let answer = broker.client.invoke(back.body("given up").command()).await;
-    assert_eq!(answer.code, response::SUCCESS);
+    broker.invoke_ok(&back).await;
+    broker
+        .ask_with_ok(request::LOCK_BATCH_MQ, &[], body("c1", &[0]))
+        .await;
+    broker.invoke_ok(back.body("given up")).await;
     assert_eq!(broker.bodies("%DLQ%G", 0, 1).await, ["given up"]);
 }
 
@@ -96,14 +75,10 @@ async fn a_stranger_takes_no_lock_away() {
     let broker = TestBroker::start().await;
     broker.send("T", "x").await;
     let ask = async |code: i32, client: &str, queues: &[i32]| {
-        let answer = broker.client.ask_with(code, &[], body(client, queues));
-        let answer = answer.await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
-        answer
+        broker.ask_with_ok(code, &[], body(client, queues)).await
     };
     let lock = async |client: &str, queues: &[i32]| {
-        let answer = ask(request::LOCK_BATCH_MQ, client, queues).await;
-        let body: LockBatchResponseBody = json::from_slice(&answer.body.to_bytes()).unwrap();
+        let body: LockBatchResponseBody = ask(request::LOCK_BATCH_MQ, client, queues).await.json();
         let locked = body.lock_ok_mq_set.iter().map(|q| q.queue_id);
         locked.collect::<Vec<_>>()
     };
@@ -113,10 +88,7 @@ async fn a_stranger_takes_no_lock_away() {
     assert_eq!(lock("owner", &[0, 1]).await, [0, 1]);
     // Of another group's locks it knows nothing.
     let other = body("stranger", &[0]).replace(r#""G""#, r#""H""#);
-    let answer = broker
-        .client
-        .ask_with(request::LOCK_BATCH_MQ, &[], other)
-        .await;
-    let locked: LockBatchResponseBody = json::from_slice(&answer.body.to_bytes()).unwrap();
+    let answer = broker.ask_with(request::LOCK_BATCH_MQ, &[], other).await;
+    let locked: LockBatchResponseBody = answer.json();
     assert_eq!(locked.lock_ok_mq_set.len(), 1);
 }

@@ -4,7 +4,8 @@ use raftmq_remoting::codes::response;
 use raftmq_remoting::header::PullMessageResponseHeader;
 
 use crate::harness::{
-    LONG_HOLD_MS, Pull, Send, TestBroker, fast_at_least_once, header, held_pulls, records,
+    LONG_HOLD_MS, Pull, ResponseExt, Send, TestBroker, fast_at_least_once, header, held_pulls,
+    records,
 };
 
 async fn held(
@@ -14,7 +15,7 @@ async fn held(
     held_pulls(broker.service(), 0).await;
     let client = broker.another_client();
     let task = tokio::spawn(async move {
-        let answer = client.invoke(pull.command()).await;
+        let answer = client.invoke(&pull).await;
         (answer, Instant::now())
     });
     held_pulls(broker.service(), 1).await;
@@ -34,7 +35,7 @@ async fn a_message_wakes_a_held_pull() {
         broker.send("T", "next").await;
         let sent = Instant::now();
         let (answer, at) = pull.await.unwrap();
-        assert_eq!(answer.code, response::SUCCESS);
+        answer.assert_ok();
         assert_eq!(records(&answer)[0].body, "next");
         at.saturating_duration_since(sent)
     })
@@ -47,12 +48,9 @@ async fn a_held_pull_times_out_with_not_found() {
     broker.send("T", "first").await;
     fast_at_least_once(Duration::from_millis(2_500), async || {
         let start = Instant::now();
-        let answer = broker
-            .client
-            .invoke(Pull::of("T").offset(1).held(700).command())
-            .await;
+        let answer = broker.invoke(Pull::of("T").offset(1).held(700)).await;
         let took = start.elapsed();
-        assert_eq!(answer.code, response::PULL_NOT_FOUND);
+        answer.assert_code(response::PULL_NOT_FOUND);
         assert_eq!(
             header::<PullMessageResponseHeader>(&answer).next_begin_offset,
             1
@@ -68,10 +66,7 @@ async fn an_empty_queue_is_waited_for() {
     let broker = TestBroker::start().await;
     broker.send("T", "elsewhere").await;
     let pull = held(&broker, Pull::of("T").queue(2).held(LONG_HOLD_MS)).await;
-    broker
-        .client
-        .invoke(Send::to("T").queue(2).body("here").command())
-        .await;
+    broker.invoke(Send::to("T").queue(2).body("here")).await;
     let (answer, _) = pull.await.unwrap();
     assert_eq!(records(&answer)[0].body, "here");
 }
@@ -89,19 +84,12 @@ async fn only_a_wanted_tag_wakes() {
     )
     .await;
     broker
-        .client
-        .invoke(Send::to("T").properties(&[("TAGS", "No")]).command())
+        .invoke(Send::to("T").properties(&[("TAGS", "No")]))
         .await;
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert!(!pull.is_finished());
     broker
-        .client
-        .invoke(
-            Send::to("T")
-                .properties(&[("TAGS", "Yes")])
-                .body("wanted")
-                .command(),
-        )
+        .invoke(Send::to("T").properties(&[("TAGS", "Yes")]).body("wanted"))
         .await;
     let (answer, _) = pull.await.unwrap();
     let messages = records(&answer);
@@ -121,8 +109,7 @@ async fn unwanted_messages_move_a_held_pull_on() {
     )
     .await;
     broker
-        .client
-        .invoke(Send::to("T").properties(&[("TAGS", "No")]).command())
+        .invoke(Send::to("T").properties(&[("TAGS", "No")]))
         .await;
     let (answer, _) = pull.await.unwrap();
     assert_eq!(
@@ -145,8 +132,7 @@ async fn without_long_polling_the_wait_is_short() {
     .await;
     broker.send("T", "first").await;
     let answer = broker
-        .client
-        .invoke(Pull::of("T").offset(1).held(LONG_HOLD_MS).command())
+        .invoke(Pull::of("T").offset(1).held(LONG_HOLD_MS))
         .await;
-    assert_eq!(answer.code, response::PULL_NOT_FOUND);
+    answer.assert_code(response::PULL_NOT_FOUND);
 }

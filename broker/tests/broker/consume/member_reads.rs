@@ -1,43 +1,41 @@
 //! The master of a pair lacks its oldest messages, and consumers get them from the slave's log.
 
-use raftmq_broker::{Config, Founding, Service};
+use raftmq_broker::Config;
 use raftmq_proto::rocketmq::{Code, MessageQueue};
 use raftmq_remoting::codes::{request, response};
 
-use crate::access::peer_secret::with_secret;
-use crate::access::{allow, root, user, with_users};
-use crate::consume::pop::{got, pop};
+use crate::access::{allow, root, user};
 use crate::grpc::grpc_client;
-use crate::harness::{Client, Pull, Send, eventually, records, remark};
-use crate::pairs::Pair;
+use crate::harness::{
+    Client, Disk, Pair, Pull, ResponseExt, Send, TIGHT, eventually, got, pop, records, remark,
+    send_back, with_secret, with_users,
+};
 use crate::pairs::lone_slave::{MASTER, SLAVE, applied, next_offset, offset};
-use crate::retention::one_short_disk::{COUNT, Disk, TIGHT, fill, unexpired};
+use crate::retention::one_short_disk::{COUNT, fill, unexpired};
 use crate::retention::range;
 
 /// A pair whose disks have no room to fetch anything back.
 async fn tight_pair(change: fn(&mut Config)) -> Pair {
     let mut pair = Pair::without_brokers(change).await;
-    for (n, founding) in [(SLAVE, Founding::FromPeers), (MASTER, Founding::Bootstrap)] {
+    for replica in &mut pair.services {
         let disk = Disk::new();
         disk.set_used(TIGHT);
-        let started = Service::start_on(disk.machine(), pair.config(n), founding).await;
-        pair.services[n] = Some(started.unwrap());
+        replica.environment = Some(disk.machine());
     }
-    pair.in_sync(2).await;
-    pair
+    pair.started().await
 }
 
 /// Deletes the oldest segments of one replica, and returns the first offset of `T` that it still has.
 async fn shorten(pair: &Pair, n: usize, segments: usize) -> i64 {
-    let set = pair.service(n).set();
+    let set = pair.set(n);
     let points = || set.replica.boundaries();
-    eventually("the log can begin later", || async {
+    eventually("the log can begin later", async || {
         points().len() > segments
     })
     .await;
     let position = points()[segments - 1].position;
     set.replica.trim_alone(position);
-    eventually("the queue begins later", || async {
+    eventually("the queue begins later", async || {
         let entries = set.replica.read_queue("T", 0, 0, 1).unwrap_or_default();
         (entries.first()).is_some_and(|first| first.physical_offset as u64 >= position)
     })
@@ -48,12 +46,9 @@ async fn shorten(pair: &Pair, n: usize, segments: usize) -> i64 {
 async fn with_short_master() -> (Pair, Client) {
     let pair = tight_pair(unexpired).await;
     let master = pair.client(MASTER);
-    grpc_client::group(&master).await;
+    master.create_group("G").await;
     let tagged = Send::to("T").properties(&[("TAGS", "first")]);
-    assert_eq!(
-        master.invoke(tagged.command()).await.code,
-        response::SUCCESS
-    );
+    master.invoke_ok(&tagged).await;
     fill(&master).await;
     applied(&pair, SLAVE, "T", COUNT + 1).await;
     assert!(shorten(&pair, MASTER, 3).await > 2);
@@ -70,7 +65,7 @@ async fn consume(client: &Client, tags: &str, end: i64) -> Vec<i64> {
             .with("sysFlag", "7")
             .with("suspendTimeoutMillis", "100");
         let pull = pull.with("commitOffset", &next.to_string());
-        let response = client.invoke(pull.command()).await;
+        let response = client.invoke(&pull).await;
         assert!(
             matches!(
                 response.code,
@@ -93,24 +88,24 @@ async fn pulls_get_the_messages_that_only_the_slave_has() {
     let (pair, master) = with_short_master().await;
     let all = Vec::from_iter(0..=COUNT);
     assert_eq!(consume(&master, "*", COUNT + 1).await, all);
-    eventually("the master has the group's offset", || async {
+    eventually("the master has the group's offset", async || {
         offset(&master, "G", "T").await > Some(COUNT - 5)
     })
     .await;
     assert_eq!(consume(&pair.client(SLAVE), "*", COUNT + 1).await, all);
     assert_eq!(consume(&master, "first", COUNT + 1).await, [0]);
 
-    let oldest = records(&master.invoke(Pull::of("T").command()).await).remove(0);
-    let position = oldest.physical_offset.to_string();
-    let failed = [("group", "G"), ("offset", &position), ("delayLevel", "0")];
-    let sent_back = master.ask(request::CONSUMER_SEND_MSG_BACK, &failed).await;
+    let oldest = records(&master.pull("T", 0).await).remove(0);
+    let sent_back = master
+        .invoke(send_back(oldest.physical_offset, "G", "0"))
+        .await;
     assert_eq!(
         sent_back.code,
         response::SYSTEM_BUSY,
         "its consumer must keep it"
     );
 
-    let addr = pair.service(MASTER).addr().to_string();
+    let addr = pair.addr(MASTER);
     let mut grpc = grpc_client::Client::new(&addr, "c").await;
     let queue = MessageQueue {
         topic: Some(grpc_client::named("T")),
@@ -119,10 +114,7 @@ async fn pulls_get_the_messages_that_only_the_slave_has() {
     let (code, messages, next) = grpc.pull(Some(queue), 1).await;
     assert_eq!((code, next), (Code::Ok, 1 + messages.len() as i64));
     assert_eq!(grpc_client::own(&messages[0]).queue_offset, Some(1));
-    assert!(
-        range(pair.service(MASTER).set()).0 > 2,
-        "nothing is fetched"
-    );
+    assert!(range(pair.set(MASTER)).0 > 2, "nothing is fetched");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -158,7 +150,7 @@ async fn pops_get_them_and_get_them_again_until_they_are_acknowledged() {
 async fn a_group_begins_at_the_oldest_message_that_any_member_has() {
     let (mut pair, master) = with_short_master().await;
     let first = shorten(&pair, SLAVE, 1).await;
-    assert!((1..range(pair.service(MASTER).set()).0).contains(&first));
+    assert!((1..range(pair.set(MASTER)).0).contains(&first));
     let rest = Vec::from_iter(first..=COUNT);
     assert_eq!(consume(&master, "*", COUNT + 1).await, rest);
     let queue = [("topic", "T"), ("queueId", "0")];
@@ -166,8 +158,8 @@ async fn a_group_begins_at_the_oldest_message_that_any_member_has() {
     assert_eq!(min.ext.get("offset"), Some(&*first.to_string()));
 
     pair.stop_one(SLAVE).await;
-    eventually("a consumer waits for the slave", || async {
-        let response = master.invoke(Pull::of("T").offset(first).command()).await;
+    eventually("a consumer waits for the slave", async || {
+        let response = master.pull("T", first).await;
         assert_ne!(response.code, response::PULL_OFFSET_MOVED);
         (response.code, next_offset(&response)) == (response::PULL_RETRY_IMMEDIATELY, first)
     })
@@ -182,20 +174,20 @@ async fn only_permitted_users_get_them() {
         with_secret(config);
     })
     .await;
-    let addr = pair.service(MASTER).addr().to_string();
+    let addr = pair.addr(MASTER);
     let root = root(&addr).await;
     user(&root, "bob").await;
     let other_topic = allow(&root, "bob", "Topic:Other", r#"["Sub"]"#).await;
-    assert_eq!(other_topic.code, response::SUCCESS);
+    other_topic.assert_ok();
     fill(&root).await;
     applied(&pair, SLAVE, "T", COUNT).await;
     shorten(&pair, MASTER, 2).await;
     assert_eq!(consume(&root, "*", COUNT).await, Vec::from_iter(0..COUNT));
     for n in [MASTER, SLAVE] {
-        let addr = pair.service(n).addr().to_string();
+        let addr = pair.addr(n);
         for client in [Client::new(&addr), Client::as_user(&addr, "bob", "bobpass")] {
-            let refused = client.invoke(Pull::of("T").command()).await;
-            assert_eq!(refused.code, response::NO_PERMISSION);
+            let refused = client.pull("T", 0).await;
+            refused.assert_code(response::NO_PERMISSION);
         }
     }
 }

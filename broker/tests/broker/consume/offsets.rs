@@ -1,6 +1,6 @@
 use raftmq_remoting::codes::{request, response};
 
-use crate::harness::{Send, TestBroker, command, eventually, remark};
+use crate::harness::{ResponseExt, Send, TestBroker, command, eventually};
 
 fn key<'a>(group: &'a str, topic: &'a str, queue: &'a str) -> Vec<(&'a str, &'a str)> {
     vec![
@@ -12,11 +12,7 @@ fn key<'a>(group: &'a str, topic: &'a str, queue: &'a str) -> Vec<(&'a str, &'a 
 
 async fn broker_with_group() -> TestBroker {
     let broker = TestBroker::start().await;
-    let group = r#"{"groupName":"G"}"#;
-    broker
-        .client
-        .ask_with(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[], group)
-        .await;
+    broker.create_group("G").await;
     for body in ["a", "b", "c"] {
         broker.send("T", body).await;
     }
@@ -26,8 +22,7 @@ async fn broker_with_group() -> TestBroker {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_group_is_told_where_it_may_begin() {
     let broker = broker_with_group().await;
-    let query =
-        async |ext: &[(&str, &str)]| broker.client.ask(request::QUERY_CONSUMER_OFFSET, ext).await;
+    let query = async |ext: &[(&str, &str)]| broker.ask(request::QUERY_CONSUMER_OFFSET, ext).await;
     let answer = query(&key("New", "T", "0")).await;
     assert_eq!(
         (answer.code, answer.ext.get("offset")),
@@ -36,7 +31,7 @@ async fn a_new_group_is_told_where_it_may_begin() {
     );
     let mut strict = key("New", "T", "0");
     strict.push(("setZeroIfNotFound", "false"));
-    assert_eq!(query(&strict).await.code, response::QUERY_NOT_FOUND);
+    query(&strict).await.assert_code(response::QUERY_NOT_FOUND);
     assert_eq!(
         query(&key("New", "T", "3")).await.code,
         response::QUERY_NOT_FOUND,
@@ -52,10 +47,9 @@ async fn a_new_group_is_told_where_it_may_begin() {
         response::QUERY_NOT_FOUND,
         "no such topic"
     );
-    assert_eq!(
-        query(&[("consumerGroup", "New")]).await.code,
-        response::SYSTEM_ERROR
-    );
+    query(&[("consumerGroup", "New")])
+        .await
+        .assert_code(response::SYSTEM_ERROR);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -64,15 +58,11 @@ async fn a_commit_somebody_waits_for_is_read_at_once() {
     let commit = async |queue: &str, offset: &str| {
         let mut ext = key("G", "T", queue);
         ext.push(("commitOffset", offset));
-        broker
-            .client
-            .ask(request::UPDATE_CONSUMER_OFFSET, &ext)
-            .await
+        broker.ask(request::UPDATE_CONSUMER_OFFSET, &ext).await
     };
     for offset in ["1", "3", "2"] {
-        assert_eq!(commit("0", offset).await.code, response::SUCCESS);
+        commit("0", offset).await.assert_ok();
         let answer = broker
-            .client
             .ask(request::QUERY_CONSUMER_OFFSET, &key("G", "T", "0"))
             .await;
         assert_eq!(answer.ext.get("offset"), Some(offset));
@@ -88,25 +78,20 @@ async fn oneway_commits_arrive_in_order() {
         command(request::UPDATE_CONSUMER_OFFSET, &ext)
     };
     for offset in ["1", "2", "3"] {
-        broker.client.oneway(commit(offset)).await;
+        broker.oneway(commit(offset)).await;
     }
-    eventually("the last commit is applied", || async {
+    eventually("the last commit is applied", async || {
         let answer = broker
-            .client
             .ask(request::QUERY_CONSUMER_OFFSET, &key("G", "T", "0"))
             .await;
         answer.ext.get("offset") == Some("3")
     })
     .await;
     // A waited-for commit comes after the oneway before it.
-    broker.client.oneway(commit("1")).await;
-    assert_eq!(
-        broker.client.invoke(commit("2")).await.code,
-        response::SUCCESS
-    );
+    broker.oneway(commit("1")).await;
+    broker.invoke_ok(commit("2")).await;
     tokio::time::sleep(std::time::Duration::from_millis(300)).await;
     let answer = broker
-        .client
         .ask(request::QUERY_CONSUMER_OFFSET, &key("G", "T", "0"))
         .await;
     assert_eq!(answer.ext.get("offset"), Some("2"));
@@ -117,45 +102,25 @@ async fn bad_commits_are_refused_with_rocketmqs_codes() {
     let broker = broker_with_group().await;
     let mut ext = key("Nobody", "T", "0");
     ext.push(("commitOffset", "1"));
-    let answer = broker
-        .client
-        .ask(request::UPDATE_CONSUMER_OFFSET, &ext)
-        .await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (
-            response::SUBSCRIPTION_GROUP_NOT_EXIST,
-            "Group Nobody not exist!"
-        )
+    let answer = broker.ask(request::UPDATE_CONSUMER_OFFSET, &ext).await;
+    answer.assert_is(
+        response::SUBSCRIPTION_GROUP_NOT_EXIST,
+        "Group Nobody not exist!",
     );
     let mut ext = key("G", "Nope", "0");
     ext.push(("commitOffset", "1"));
+    let answer = broker.ask(request::UPDATE_CONSUMER_OFFSET, &ext).await;
+    answer.assert_is(response::TOPIC_NOT_EXIST, "Topic Nope not exist!");
     let answer = broker
-        .client
-        .ask(request::UPDATE_CONSUMER_OFFSET, &ext)
-        .await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (response::TOPIC_NOT_EXIST, "Topic Nope not exist!")
-    );
-    let answer = broker
-        .client
         .ask(request::UPDATE_CONSUMER_OFFSET, &key("G", "T", "0"))
         .await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (response::INVALID_PARAMETER, "Offset is null, topic is T")
-    );
+    answer.assert_is(response::INVALID_PARAMETER, "Offset is null, topic is T");
     let mut ext = key("G", "T", "-1");
     ext.push(("commitOffset", "1"));
-    assert_eq!(
-        broker
-            .client
-            .ask(request::UPDATE_CONSUMER_OFFSET, &ext)
-            .await
-            .code,
-        response::INVALID_PARAMETER
-    );
+    broker
+        .ask(request::UPDATE_CONSUMER_OFFSET, &ext)
+        .await
+        .assert_code(response::INVALID_PARAMETER);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -163,10 +128,8 @@ async fn bounds_of_queues() {
     let broker = broker_with_group().await;
     let offset = async |code, topic: &str, queue: &str| {
         let answer = broker
-            .client
-            .ask(code, &[("topic", topic), ("queueId", queue)])
+            .ask_ok(code, &[("topic", topic), ("queueId", queue)])
             .await;
-        assert_eq!(answer.code, response::SUCCESS);
         answer.ext.get("offset").unwrap().parse::<i64>().unwrap()
     };
     assert_eq!(offset(request::GET_MAX_OFFSET, "T", "0").await, 3);
@@ -177,7 +140,6 @@ async fn bounds_of_queues() {
     }
     let earliest = async |topic: &str, queue: &str| {
         let answer = broker
-            .client
             .ask(
                 request::GET_EARLIEST_MSG_STORETIME,
                 &[("topic", topic), ("queueId", queue)],
@@ -195,8 +157,7 @@ async fn offsets_by_time() {
     let broker = TestBroker::start().await;
     broker.send("T", "a").await;
     tokio::time::sleep(std::time::Duration::from_millis(30)).await;
-    let answer = broker.client.invoke(Send::to("T").command()).await;
-    assert_eq!(answer.code, response::SUCCESS);
+    broker.invoke_ok(Send::to("T")).await;
     let bytes = broker.pull("T", 1).await.body.to_bytes();
     let second = raftmq_remoting::message::StoredRecord::parse(&bytes)
         .unwrap()
@@ -210,10 +171,8 @@ async fn offsets_by_time() {
             ("boundaryType", boundary),
         ];
         let answer = broker
-            .client
-            .ask(request::SEARCH_OFFSET_BY_TIMESTAMP, &ext)
+            .ask_ok(request::SEARCH_OFFSET_BY_TIMESTAMP, &ext)
             .await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
         answer.ext.get("offset").unwrap().parse::<i64>().unwrap()
     };
     assert_eq!(search("T", 0, "lower").await, 0);
@@ -222,12 +181,8 @@ async fn offsets_by_time() {
     assert_eq!(search("T", second + 1_000_000, "lower").await, 2);
     assert_eq!(search("Nope", 0, "lower").await, 0);
     let mistyped = [("topic", "T"), ("queueId", "0"), ("timestamp", "x")];
-    assert_eq!(
-        broker
-            .client
-            .ask(request::SEARCH_OFFSET_BY_TIMESTAMP, &mistyped)
-            .await
-            .code,
-        response::SYSTEM_ERROR
-    );
+    broker
+        .ask(request::SEARCH_OFFSET_BY_TIMESTAMP, &mistyped)
+        .await
+        .assert_code(response::SYSTEM_ERROR);
 }

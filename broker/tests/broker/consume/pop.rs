@@ -13,133 +13,15 @@ use tokio::task::JoinHandle;
 
 use crate::grpc::grpc_client;
 use crate::harness::{
-    Client, LONG_HOLD_MS, Message, Send, TIMEOUT, TestBroker, command, creation, eventually,
-    fast_at_least_once, header, records, remark, text,
+    Client, Cluster, Got, LONG_HOLD_MS, ResponseExt, Send, TestBroker, command, eventually,
+    fast_at_least_once, got, header, pop, pop_all, remark, small, text,
 };
-use crate::replicas::Cluster;
 use crate::retention;
-
-/// A pop of whatever queue of topic T has something, with some fields of its own.
-pub fn pop(own: &[(&str, &str)]) -> RemotingCommand {
-    let born = machine_ms().to_string();
-    let fields = BTreeMap::from([
-        ("consumerGroup", "G"),
-        ("topic", "T"),
-        ("queueId", "-1"),
-        ("maxMsgNums", "32"),
-        // Longer than any wait, so that no message comes again unless the test asks for that.
-        ("invisibleTime", "600000"),
-        ("pollTime", "0"),
-        ("bornTime", born.as_str()),
-        ("initMode", "0"),
-        ("expType", "TAG"),
-        ("exp", "*"),
-        ("order", "false"),
-    ]);
-    let mut fields = fields;
-    fields.extend(own.iter().copied());
-    let fields: Vec<(&str, &str)> = fields.into_iter().collect();
-    command(request::POP_MESSAGE, &fields)
-}
-
-/// A message with what its consumer needs to acknowledge it.
-#[derive(Debug)]
-pub struct Got {
-    pub message: Message,
-    pub topic: String,
-    handle: String,
-    offset: String,
-}
-
-impl Got {
-    fn fields(&self, own: &[(&str, &str)]) -> Vec<(String, String)> {
-        let queue = self.message.queue_id.to_string();
-        let fields = [
-            ("consumerGroup", "G"),
-            ("topic", &self.topic),
-            ("queueId", &queue),
-            ("extraInfo", &self.handle),
-            ("offset", &self.offset),
-        ];
-        let all = fields.iter().chain(own);
-        all.map(|(k, v)| ((*k).to_owned(), (*v).to_owned()))
-            .collect()
-    }
-
-    pub fn request(&self, code: i32, own: &[(&str, &str)]) -> RemotingCommand {
-        let fields = self.fields(own);
-        let fields: Vec<_> = fields
-            .iter()
-            .map(|(k, v)| (k.as_str(), v.as_str()))
-            .collect();
-        command(code, &fields)
-    }
-
-    pub async fn ack(&self, client: &Client) {
-        let answer = client.invoke(self.request(request::ACK_MESSAGE, &[])).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
-    }
-}
-
-pub fn got(answer: &RemotingCommand) -> Vec<Got> {
-    if answer.code == response::POLLING_TIMEOUT {
-        return Vec::new();
-    }
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(answer));
-    let info: PopMessageResponseHeader = header(answer);
-    let starts = info.start_offset_info.unwrap_or_default();
-    let starts: BTreeMap<String, String> = starts
-        .split(';')
-        .filter_map(|entry| {
-            let (queue, start) = entry.rsplit_once(' ')?;
-            Some((queue.to_owned(), start.to_owned()))
-        })
-        .collect();
-    let of = |message: Message| {
-        let queue = message.queue_id;
-        let handle = match message.property("POP_CK") {
-            Some(handle) => handle.to_owned(),
-            None => format!(
-                "{} {} {} {} 0 broker-a {queue} {}",
-                starts[&format!("0 {queue}")],
-                info.pop_time,
-                info.invisible_time,
-                info.revive_qid,
-                message.queue_offset
-            ),
-        };
-        let words: Vec<&str> = handle.split(' ').collect();
-        let topic = match words[4] {
-            "0" => message.topic.clone(),
-            "1" => format!("%RETRY%G_{}", message.topic),
-            _ => format!("%RETRY%G+{}", message.topic),
-        };
-        let offset = words[7].to_owned();
-        Got {
-            message,
-            topic,
-            handle,
-            offset,
-        }
-    };
-    records(answer).into_iter().map(of).collect()
-}
 
 fn bodies(all: &[Got]) -> Vec<&str> {
     let mut bodies: Vec<&str> = all.iter().map(|one| one.message.body.as_str()).collect();
     bodies.sort_unstable();
     bodies
-}
-
-/// Pops until there are so many.
-pub async fn pop_all(client: &Client, count: usize) -> Vec<Got> {
-    let end = Instant::now() + TIMEOUT;
-    let mut all = Vec::new();
-    while all.len() < count {
-        assert!(Instant::now() < end, "{} of {count}", all.len());
-        all.extend(got(&client.invoke(pop(&[("pollTime", "500")])).await));
-    }
-    all
 }
 
 /// Starts a pop that does not expire during a test, and returns when the broker holds it.
@@ -158,8 +40,7 @@ async fn send(client: &Client, bodies: impl IntoIterator<Item = &str>) {
     for (n, body) in bodies.into_iter().enumerate() {
         let queue = (n % 4).to_string();
         let send = Send::to("T").queue(queue).body(body);
-        let answer = client.invoke(send.command()).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        client.invoke_ok(&send).await;
     }
 }
 
@@ -203,10 +84,10 @@ async fn a_pop_waits_for_a_message() {
         sent.elapsed()
     })
     .await;
-    let answer = broker.client.invoke(pop(&[("pollTime", "300")])).await;
-    assert_eq!(answer.code, response::POLLING_TIMEOUT);
+    let answer = broker.invoke(pop(&[("pollTime", "300")])).await;
+    answer.assert_code(response::POLLING_TIMEOUT);
     let late = (machine_ms() - 10_000).to_string();
-    let answer = broker.client.invoke(pop(&[("bornTime", &late)])).await;
+    let answer = broker.invoke(pop(&[("bornTime", &late)])).await;
     assert_eq!(answer.code, response::POLLING_TIMEOUT, "given up already");
 }
 
@@ -240,7 +121,7 @@ async fn a_message_is_given_another_time() {
         request::CHANGE_MESSAGE_INVISIBLETIME,
         &[("invisibleTime", "3000")],
     );
-    assert_eq!(client.invoke(sooner).await.code, response::SUCCESS);
+    client.invoke_ok(sooner).await;
     all[1].ack(client).await;
     tokio::time::sleep(Duration::from_millis(3_200)).await;
     assert!(got(&client.invoke(pop(&[])).await).is_empty());
@@ -362,10 +243,7 @@ async fn waiting_pops_leave_room_for_messages() {
     );
     for _ in 0..10 {
         let large = Send::to("OTHER").body(vec![b'x'; 100_000]);
-        assert_eq!(
-            broker.client.invoke(large.command()).await.code,
-            response::SUCCESS
-        );
+        broker.invoke_ok(&large).await;
     }
     clients.iter().for_each(Client::close);
     eventually("their places are free", async || {
@@ -403,14 +281,13 @@ async fn pops_that_have_no_room_to_wait_are_told_so() {
 async fn order_of_priorities(settings: fn(&mut raftmq_broker::config::Config)) -> Vec<String> {
     let broker = TestBroker::start_with(settings).await;
     let client = &broker.client;
-    let topic = creation("T", &[("attributes", "+message.type=PRIORITY")]);
-    let made = client.ask(request::UPDATE_AND_CREATE_TOPIC, &topic).await;
-    assert_eq!(made.code, response::SUCCESS, "{}", remark(&made));
+    client
+        .put_topic("T", &[("attributes", "+message.type=PRIORITY")])
+        .await;
     let send = async |priority: &str, other: (&str, &str)| {
         let properties = [("_SYS_MSG_PRIORITY_", priority), other];
         let send = Send::to("T").properties(&properties).body(priority);
-        let answer = client.invoke(send.command()).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        client.invoke_ok(&send).await;
     };
     for priority in ["2", "9"] {
         send(priority, ("TAGS", "a")).await;
@@ -429,7 +306,7 @@ async fn order_of_priorities(settings: fn(&mut raftmq_broker::config::Config)) -
     eventually("2 has come back", async || popped.messages() == 1).await;
     let sooner = [("invisibleTime", "1")];
     let sooner = urgent[0].request(request::CHANGE_MESSAGE_INVISIBLETIME, &sooner);
-    assert_eq!(client.invoke(sooner).await.code, response::SUCCESS);
+    client.invoke_ok(sooner).await;
     eventually("9 has come back", async || popped.messages() == 0).await;
     for priority in ["0", "1"] {
         send(priority, ("TAGS", "a")).await;
@@ -511,16 +388,15 @@ async fn a_leader_without_its_lease_confirms_nothing_that_it_does_not_know() {
         ),
     ];
     for asked in &without_effect {
-        let answer = client.invoke(asked.clone()).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        client.invoke_ok(asked.clone()).await;
     }
 
     let leader = cluster.wait_for_leader().await;
     for follower in (0..3).filter(|n| *n != leader) {
         cluster.stop_one(follower).await;
     }
-    let (client, set) = (cluster.client(leader), cluster.service(leader).set());
-    eventually("the lease runs out", || async { !set.replica.is_serving() }).await;
+    let (client, set) = (cluster.client(leader), cluster.set(leader));
+    eventually("the lease runs out", async || !set.replica.is_serving()).await;
     // Each waits for a leader in vain.
     let answers = futures_util::future::join_all(without_effect.map(|asked| client.invoke(asked)));
     let codes: Vec<i32> = answers.await.iter().map(|answer| answer.code).collect();
@@ -531,11 +407,12 @@ async fn a_leader_without_its_lease_confirms_nothing_that_it_does_not_know() {
 /// Over both protocols.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_set_is_consumed_when_one_of_its_founders_stops_at_once() {
-    let mut cluster = Cluster::start_unfinished().await;
+    let mut cluster = Cluster::new(3, |_| {});
+    cluster.start_all().await;
     let leader = cluster.wait_for_leader().await;
     cluster.stop_one((leader + 1) % 3).await;
     let client = cluster.client((leader + 2) % 3);
-    grpc_client::group(&client).await;
+    client.create_group("G").await;
     send(&client, ["a", "b"]).await;
     let popped = pop_all(&client, 2).await;
     assert_eq!(bodies(&popped), ["a", "b"]);
@@ -543,7 +420,7 @@ async fn a_new_set_is_consumed_when_one_of_its_founders_stops_at_once() {
         one.ack(&client).await;
     }
     send(&client, ["c"]).await;
-    let addr = cluster.service(leader).addr().to_string();
+    let addr = cluster.addr(leader);
     let (code, got) = grpc_client::Client::new(&addr, "c")
         .await
         .receive("T", 30)
@@ -591,7 +468,7 @@ async fn filters_resets_and_administration() {
     let client = &broker.client;
     for (body, tag) in [("a", "x"), ("b", "y"), ("c", "x")] {
         let send = Send::to("T").properties(&[("TAGS", tag)]).body(body);
-        client.invoke(send.command()).await;
+        client.invoke(&send).await;
     }
     let answer = client.ask(
         request::NOTIFICATION,
@@ -619,8 +496,9 @@ async fn filters_resets_and_administration() {
         ("timestamp", "0"),
         ("isForce", "true"),
     ];
-    let answer = client.ask(request::INVOKE_BROKER_TO_RESET_OFFSET, &reset);
-    assert_eq!(answer.await.code, response::SUCCESS);
+    client
+        .ask_ok(request::INVOKE_BROKER_TO_RESET_OFFSET, &reset)
+        .await;
     assert_eq!(bodies(&pop_all(client, 3).await), ["a", "b", "c"]);
     for (own, code) in [
         (("maxMsgNums", "33"), response::INVALID_PARAMETER),
@@ -647,8 +525,9 @@ async fn filters_resets_and_administration() {
         assert_eq!(answer.code, code, "{own:?}: {}", remark(&answer));
     }
     let mode = r#"{"topic":"T","consumerGroup":"G","mode":"POP","popShareQueueNum":0}"#;
-    let answer = client.ask_with(request::SET_MESSAGE_REQUEST_MODE, &[], mode);
-    assert_eq!(answer.await.code, response::SUCCESS);
+    client
+        .ask_with_ok(request::SET_MESSAGE_REQUEST_MODE, &[], mode)
+        .await;
     let asked = r#"{"topic":"T","consumerGroup":"G","clientId":"c","strategyName":"AVG","messageModel":"CLUSTERING"}"#;
     let answer = client.ask_with(request::QUERY_ASSIGNMENT, &[], asked);
     let answer = text(&answer.await);
@@ -685,12 +564,12 @@ async fn what_nobody_acknowledged_comes_again_when_a_group_no_longer_consumes_in
     let answer = client
         .invoke(pop(&[("order", "true"), ("attemptId", &long)]))
         .await;
-    assert_eq!(answer.code, response::INVALID_PARAMETER);
+    answer.assert_code(response::INVALID_PARAMETER);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_in_order_goes_on_when_what_it_waits_for_has_expired() {
-    let broker = TestBroker::start_with(retention::small).await;
+    let broker = TestBroker::start_with(small).await;
     let set = broker.service().set().clone();
     let client = &broker.client;
     broker.send("T", "a").await;

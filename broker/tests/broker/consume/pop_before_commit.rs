@@ -6,10 +6,9 @@ use raftmq_proto::rocketmq::{
 };
 use raftmq_remoting::codes::{request, response};
 
-use crate::consume::pop::{got, pop_all};
 use crate::consume::pop_overlap::{HeldSet, bodies, long_lease, pop_one};
 use crate::grpc::grpc_client::{self, named, own, seconds};
-use crate::harness::{Send, eventually};
+use crate::harness::{ResponseExt, Send, eventually, got, pop_all};
 use crate::produce::batches::{batch, item};
 
 fn early(config: &mut Config) {
@@ -28,12 +27,12 @@ async fn an_acknowledgement_and_a_new_time_count_before_their_pop_is_committed()
     let soon = [("invisibleTime", "1")];
     let change = set.ask(second[0].request(request::CHANGE_MESSAGE_INVISIBLETIME, &soon));
     let nothing = set.client.invoke(pop_one(&[("pollTime", "300")])).await;
-    assert_eq!(nothing.code, response::POLLING_TIMEOUT);
+    nothing.assert_code(response::POLLING_TIMEOUT);
     assert!(!ack.is_finished() && !change.is_finished());
     assert_eq!(set.applied(), (Some(1), 0));
     set.release_commits().await;
-    assert_eq!(ack.await.unwrap().code, response::SUCCESS);
-    assert_eq!(change.await.unwrap().code, response::SUCCESS);
+    ack.await.unwrap().assert_ok();
+    change.await.unwrap().assert_ok();
     let back = pop_all(&set.client, 1).await;
     assert_eq!(bodies(&back), ["2"]);
     back[0].ack(&set.client).await;
@@ -92,7 +91,7 @@ async fn grpc_calls_count_before_their_pop_is_committed() {
 async fn ordered_pops_and_the_first_pop_of_a_group_wait_for_their_commit() {
     let mut set = HeldSet::start(early, 2).await;
     let other = Send::to("U").queue(0).command();
-    assert_eq!(set.client.invoke(other).await.code, response::SUCCESS);
+    set.client.invoke_ok(other).await;
     set.hold_commits().await;
     let ordered = set.ask(pop_one(&[("order", "true")]));
     let first = set.ask(pop_one(&[("topic", "U")]));
@@ -143,10 +142,7 @@ async fn a_sparse_filter_delivers_each_message_once() {
         _ => item(b"other", b""),
     };
     let send = batch("T", (1..2000).flat_map(message).collect()).queue(0);
-    assert_eq!(
-        set.client.invoke(send.command()).await.code,
-        response::SUCCESS
-    );
+    set.client.invoke_ok(&send).await;
     let is_done = async || set.applied() == (Some(2000), 2) && account.len() <= 2;
     eventually("the group has passed all messages", is_done).await;
     assert_eq!(account.len(), 2, "two consumers have got nothing");

@@ -6,9 +6,7 @@ use raftmq_remoting::RemotingCommand;
 use raftmq_remoting::codes::{request, response};
 use tokio::task::JoinHandle;
 
-use crate::consume::pop::{Got, got, pop};
-use crate::harness::{Client, Send, eventually, remark};
-use crate::replicas::Cluster;
+use crate::harness::{Client, Cluster, Got, Send, eventually, got, pop};
 
 /// A leader with messages "0", "1", … in one queue. Group G has popped and acknowledged "0".
 pub struct HeldSet {
@@ -30,8 +28,7 @@ impl HeldSet {
         let client = cluster.client(leader);
         for n in 0..messages {
             let send = Send::to("T").queue(0).body(n.to_string());
-            let answer = client.invoke(send.command()).await;
-            assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+            client.invoke_ok(&send).await;
             if n == 0 {
                 // This pop gives the group its first offset in every queue.
                 got(&client.invoke(pop(&[])).await)[0].ack(&client).await;

@@ -3,12 +3,14 @@ use std::time::{Duration, Instant};
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::PullMessageResponseHeader;
 
-use crate::harness::{Pull, Send, TestBroker, fast_at_least_once, header, records, remark};
-use crate::replicas::Cluster;
+use crate::harness::{
+    Cluster, Pull, ResponseExt, Send, TestBroker, eventually, fast_at_least_once, header, records,
+    remark,
+};
 
 /// Code, status name, next offset, bounds.
 async fn status(broker: &TestBroker, pull: Pull) -> (i32, String, i64, (i64, i64)) {
-    let answer = broker.client.invoke(pull.command()).await;
+    let answer = broker.invoke(&pull).await;
     let h: PullMessageResponseHeader = header(&answer);
     assert_eq!(h.suggest_which_broker_id, 0);
     (
@@ -112,7 +114,7 @@ async fn bad_pulls_are_refused_with_rocketmqs_codes() {
         ("unknown filter", Pull::of("T").with("expressionType", "FOO"), response::SYSTEM_ERROR, "filter message by FOO"),
     ];
     for (name, pull, code, part) in cases {
-        let answer = broker.client.invoke(pull.command()).await;
+        let answer = broker.invoke(&pull).await;
         assert_eq!(answer.code, code, "{name}: {}", remark(&answer));
         assert!(
             remark(&answer).contains(part),
@@ -127,30 +129,16 @@ async fn tags_are_filtered_by_their_hash() {
     let broker = TestBroker::start().await;
     for (tag, body) in [("A", "1"), ("B", "2"), ("A", "3"), ("C", "4")] {
         broker
-            .client
-            .invoke(
-                Send::to("T")
-                    .properties(&[("TAGS", tag)])
-                    .body(body)
-                    .command(),
-            )
+            .invoke(Send::to("T").properties(&[("TAGS", tag)]).body(body))
             .await;
     }
     broker.send("T", "untagged").await;
     let pull = |tags: &str| Pull::of("T").with("subscription", tags).command();
-    let bodies = |answer| {
-        records(&answer)
-            .into_iter()
-            .map(|m| m.body)
-            .collect::<Vec<_>>()
-    };
-    assert_eq!(bodies(broker.client.invoke(pull("A")).await), ["1", "3"]);
-    assert_eq!(
-        bodies(broker.client.invoke(pull("B || C")).await),
-        ["2", "4"]
-    );
-    assert_eq!(bodies(broker.client.invoke(pull("*")).await).len(), 5);
-    let answer = broker.client.invoke(pull("A")).await;
+    let bodies = async |tags| broker.invoke(pull(tags)).await.bodies();
+    assert_eq!(bodies("A").await, ["1", "3"]);
+    assert_eq!(bodies("B || C").await, ["2", "4"]);
+    assert_eq!(bodies("*").await.len(), 5);
+    let answer = broker.invoke(pull("A")).await;
     assert_eq!(
         header::<PullMessageResponseHeader>(&answer).next_begin_offset,
         5,
@@ -166,37 +154,22 @@ async fn answers_are_bounded_by_count_and_bytes() {
     }
     let count = |answer| records(&answer).len();
     assert_eq!(
-        count(
-            broker
-                .client
-                .invoke(Pull::of("T").with("maxMsgNums", "100").command())
-                .await
-        ),
+        count(broker.invoke(Pull::of("T").with("maxMsgNums", "100")).await),
         32
     );
     assert_eq!(
-        count(
-            broker
-                .client
-                .invoke(Pull::of("T").with("maxMsgNums", "5").command())
-                .await
-        ),
+        count(broker.invoke(Pull::of("T").with("maxMsgNums", "5")).await),
         5
     );
     assert_eq!(
-        count(
-            broker
-                .client
-                .invoke(Pull::of("T").with("maxMsgNums", "0").command())
-                .await
-        ),
+        count(broker.invoke(Pull::of("T").with("maxMsgNums", "0")).await),
         1
     );
     let big = "x".repeat(200 << 10);
     for _ in 0..3 {
         broker.send("Big", &big).await;
     }
-    let answer = broker.client.invoke(Pull::of("Big").command()).await;
+    let answer = broker.pull("Big", 0).await;
     assert_eq!(records(&answer).len(), 1, "256 KiB, but always one");
     assert_eq!(
         header::<PullMessageResponseHeader>(&answer).next_begin_offset,
@@ -218,10 +191,7 @@ async fn a_pull_commits_the_offset_it_carries() {
             .with("sysFlag", "5")
             .group(&group)
             .with("commitOffset", "1");
-        assert_eq!(
-            broker.client.invoke(pull.command()).await.code,
-            response::SUCCESS
-        );
+        broker.invoke_ok(&pull).await;
         let query = [
             ("consumerGroup", group.as_str()),
             ("topic", "T"),
@@ -229,9 +199,8 @@ async fn a_pull_commits_the_offset_it_carries() {
             ("setZeroIfNotFound", "false"),
         ];
         let start = Instant::now();
-        crate::harness::eventually("the offset is committed", || async {
+        eventually("the offset is committed", async || {
             broker
-                .client
                 .ask(request::QUERY_CONSUMER_OFFSET, &query)
                 .await
                 .ext
@@ -250,16 +219,12 @@ async fn consumption_can_be_switched_off() {
     broker.send("T", "a").await;
     let group = r#"{"groupName":"CG","consumeEnable":false}"#;
     broker
-        .client
         .ask_with(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[], group)
         .await;
     let answer = broker.pull("T", 0).await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (
-            response::NO_PERMISSION,
-            "subscription group no permission, CG"
-        )
+    answer.assert_is(
+        response::NO_PERMISSION,
+        "subscription group no permission, CG",
     );
 }
 
@@ -270,7 +235,7 @@ async fn who_is_far_behind_reads_from_a_follower() {
     let client = cluster.client(leader);
     for body in ["a", "b", "c"] {
         let send = Send::to("T").body(body).command();
-        assert_eq!(client.invoke(send).await.code, response::SUCCESS);
+        client.invoke_ok(send).await;
     }
     let pull = async |n: usize, offset: i64| {
         let pull = Pull::of("T").offset(offset).command();
@@ -284,7 +249,7 @@ async fn who_is_far_behind_reads_from_a_follower() {
     for (_, service) in cluster.running() {
         service.door().pulls.replicas.set_memory_bytes(-1);
     }
-    let id = |n: usize| cluster.service(n).set().replica.role().me.broker_id as i64;
+    let id = |n: usize| cluster.set(n).replica.role().me.broker_id as i64;
     let followers: Vec<usize> = (0..3).filter(|n| *n != leader).collect();
     let (told, _) = pull(leader, 0).await;
     assert!(
@@ -292,8 +257,8 @@ async fn who_is_far_behind_reads_from_a_follower() {
         "{told}"
     );
     for follower in followers {
-        let state = cluster.service(follower).set();
-        crate::harness::eventually("the follower has them", async || {
+        let state = cluster.set(follower);
+        eventually("the follower has them", async || {
             state.replica.queue_range("T", 0) == Some((0, 3))
         })
         .await;

@@ -4,13 +4,12 @@ use raftmq_remoting::body::{MessageQueue, ResetOffsetBody};
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::{LanguageCode, RemotingCommand};
 use raftmq_remoting::header::PullMessageResponseHeader;
-use raftmq_remoting::json;
 
 use crate::clients::answering::{Answering, NEW, silent};
 use crate::harness::{
-    Client, LONG_HOLD_MS, Pull, TestBroker, command, header, held_pulls, remark, text,
+    Client, Cluster, LONG_HOLD_MS, Pull, ResponseExt, Send, TIMEOUT, TestBroker, command, header,
+    held_pulls, offset_commit, remark, text,
 };
-use crate::replicas::Cluster;
 
 fn reset<'a>(time: &'a str, more: &[(&'a str, &'a str)]) -> RemotingCommand {
     let mut ext = vec![
@@ -25,8 +24,8 @@ fn reset<'a>(time: &'a str, more: &[(&'a str, &'a str)]) -> RemotingCommand {
 }
 
 fn table(answer: &RemotingCommand) -> Vec<(i32, i64)> {
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(answer));
-    let body: ResetOffsetBody = json::from_slice(&answer.body.to_bytes()).unwrap();
+    answer.assert_ok();
+    let body: ResetOffsetBody = answer.json();
     let of = |(queue, offset): (&MessageQueue, &i64)| {
         assert_eq!(
             (queue.topic.as_str(), queue.broker_name.as_str()),
@@ -43,23 +42,8 @@ async fn stored(client: &Client) -> Option<String> {
     answer.ext.get("offset").map(str::to_owned)
 }
 
-fn commit(offset: &str) -> RemotingCommand {
-    let ext = [
-        ("consumerGroup", "G"),
-        ("topic", "T"),
-        ("queueId", "0"),
-        ("commitOffset", offset),
-    ];
-    command(request::UPDATE_CONSUMER_OFFSET, &ext)
-}
-
 async fn filled(client: &Client, broker: &TestBroker) {
-    let group = r#"{"groupName":"G"}"#;
-    let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-    assert_eq!(
-        client.ask_with(code, &[], group).await.code,
-        response::SUCCESS
-    );
+    client.create_group("G").await;
     for body in ["a", "b", "c", "d"] {
         broker.send("T", body).await;
     }
@@ -70,7 +54,7 @@ async fn offsets_are_reset_while_nobody_consumes() {
     let mut broker = TestBroker::start().await;
     filled(&broker.client, &broker).await;
     let ask = async |time: &str, more: &[(&str, &str)]| {
-        let answer = broker.client.invoke(reset(time, more)).await;
+        let answer = broker.invoke(reset(time, more)).await;
         (table(&answer), stored(&broker.client).await)
     };
     let end = vec![(0, 4), (1, 0), (2, 0), (3, 0)];
@@ -96,7 +80,7 @@ async fn a_consumer_goes_on_at_the_new_offset() {
     let broker = TestBroker::start().await;
     filled(&broker.client, &broker).await;
     let client = &broker.client;
-    assert_eq!(client.invoke(commit("4")).await.code, response::SUCCESS);
+    client.invoke_ok(offset_commit("G", "T", "4")).await;
     let pull = Pull::of("T").group("G").offset(4);
     let waiting = {
         let client = broker.another_client();
@@ -119,32 +103,29 @@ async fn a_consumer_goes_on_at_the_new_offset() {
 
     // Told once; what is committed from now on is the consumer's own.
     let pull = || Pull::of("T").group("G").offset(1);
-    assert_eq!(
-        client.invoke(pull().command()).await.code,
-        response::SUCCESS
-    );
-    assert_eq!(client.invoke(commit("2")).await.code, response::SUCCESS);
+    client.invoke_ok(pull()).await;
+    client.invoke_ok(offset_commit("G", "T", "2")).await;
     assert_eq!(stored(client).await, Some("2".into()));
 
     // Until it has come, what it commits is older than the reset.
     assert_eq!(table(&client.invoke(one).await), [(0, 1)]);
-    let answer = client.invoke(commit("4")).await;
+    let answer = client.invoke(offset_commit("G", "T", "4")).await;
     let before = (response::SUCCESS, "Offset has been previously reset");
     assert_eq!((answer.code, remark(&answer)), before);
-    client.oneway(commit("4")).await;
+    client.oneway(offset_commit("G", "T", "4")).await;
     let other_group = Pull::of("T").offset(4).command();
-    assert_eq!(
-        client.invoke(other_group).await.code,
-        response::PULL_NOT_FOUND
-    );
+    client
+        .invoke(other_group)
+        .await
+        .assert_code(response::PULL_NOT_FOUND);
     let rides_along = pull()
         .offset(4)
         .with("sysFlag", "5")
         .with("commitOffset", "4");
-    assert_eq!(moved(&client.invoke(rides_along.command()).await), to_one);
+    assert_eq!(moved(&client.invoke(&rides_along).await), to_one);
     tokio::time::sleep(std::time::Duration::from_millis(300)).await;
     assert_eq!(stored(client).await, Some("1".into()));
-    client.oneway(commit("3")).await;
+    client.oneway(offset_commit("G", "T", "3")).await;
     assert_eq!(stored(client).await, Some("3".into()));
 }
 
@@ -153,7 +134,7 @@ async fn bad_resets_are_refused() {
     let broker = TestBroker::start().await;
     filled(&broker.client, &broker).await;
     let ask = async |time: &str, more: &[(&str, &str)]| {
-        let answer = broker.client.invoke(reset(time, more)).await;
+        let answer = broker.invoke(reset(time, more)).await;
         (answer.code, remark(&answer).to_owned())
     };
     let topic = ask("0", &[("topic", "U")]).await;
@@ -190,10 +171,10 @@ async fn bad_resets_are_refused() {
         response::SYSTEM_ERROR
     );
     let bare = command(request::INVOKE_BROKER_TO_RESET_OFFSET, &[("topic", "T")]);
-    assert_eq!(
-        broker.client.invoke(bare).await.code,
-        response::SYSTEM_ERROR
-    );
+    broker
+        .invoke(bare)
+        .await
+        .assert_code(response::SYSTEM_ERROR);
     assert_eq!(
         stored(&broker.client).await,
         Some("0".into()),
@@ -207,29 +188,19 @@ async fn consumers_reset_themselves_when_so_configured() {
     filled(&broker.client, &broker).await;
     let client = &broker.client;
     let unknown = client.invoke(reset("0", &[("topic", "U")])).await;
-    assert_eq!(unknown.code, response::TOPIC_NOT_EXIST);
+    unknown.assert_code(response::TOPIC_NOT_EXIST);
     let answer = client.invoke(reset("0", &[])).await;
     let new = "THe consumer group <G> not exist";
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (response::SYSTEM_ERROR, new)
-    );
+    answer.assert_is(response::SYSTEM_ERROR, new);
     for queue in ["0", "1", "2", "3"] {
         let offset = if queue == "0" { "2" } else { "0" };
-        assert_eq!(
-            client
-                .invoke(commit(offset).with_ext("queueId", queue))
-                .await
-                .code,
-            response::SUCCESS
-        );
+        client
+            .invoke_ok(offset_commit("G", "T", offset).with_ext("queueId", queue))
+            .await;
     }
     let answer = client.invoke(reset("-1", &[])).await;
     let offline = "Consumer not online, so can not reset offset, Group: G Topic: T Timestamp: -1";
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (response::CONSUMER_NOT_ONLINE, offline)
-    );
+    answer.assert_is(response::CONSUMER_NOT_ONLINE, offline);
 
     let mut consumer = Answering::start(&broker.addr(), "c1", NEW, silent).await;
     let answer = client.invoke(reset("-1", &[])).await;
@@ -252,10 +223,7 @@ async fn consumers_reset_themselves_when_so_configured() {
     for_c.language = LanguageCode::Cpp;
     let other = broker.another_client();
     let channel = other.channel().await;
-    let answer = channel
-        .invoke(for_c, crate::harness::TIMEOUT)
-        .await
-        .unwrap();
+    let answer = channel.invoke(for_c, TIMEOUT).await.unwrap();
     assert_eq!(table(&answer)[0], (0, 0));
     let told = consumer.asked(request::RESET_CONSUMER_CLIENT_OFFSET).await;
     assert!(
@@ -264,7 +232,7 @@ async fn consumers_reset_themselves_when_so_configured() {
 
     consumer.beat("c1", 27).await;
     let answer = client.invoke(reset("0", &[])).await;
-    assert_eq!(answer.code, response::SYSTEM_ERROR);
+    answer.assert_code(response::SYSTEM_ERROR);
     assert!(remark(&answer).starts_with("the client does not support this feature"));
 }
 
@@ -274,17 +242,12 @@ async fn a_reset_is_passed_on_and_outlives_the_master() {
     let leader = cluster.wait_for_leader().await;
     let (follower, third) = ((leader + 1) % 3, (leader + 2) % 3);
     let client = cluster.client(follower);
-    let group = r#"{"groupName":"G"}"#;
-    let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-    assert_eq!(
-        client.ask_with(code, &[], group).await.code,
-        response::SUCCESS
-    );
+    client.create_group("G").await;
     for body in ["a", "b"] {
-        let send = crate::harness::Send::to("T").body(body).command();
-        assert_eq!(client.invoke(send).await.code, response::SUCCESS);
+        let send = Send::to("T").body(body).command();
+        client.invoke_ok(send).await;
     }
-    assert_eq!(client.invoke(commit("2")).await.code, response::SUCCESS);
+    client.invoke_ok(offset_commit("G", "T", "2")).await;
     let one = [("queueId", "0"), ("offset", "1")];
     assert_eq!(table(&client.invoke(reset("0", &one)).await), [(0, 1)]);
     cluster.stop_one(leader).await;
@@ -298,34 +261,29 @@ async fn a_failover_does_not_let_old_commits_undo_a_reset() {
     let mut cluster = Cluster::start_with(|config| config.slave_read = true).await;
     let first = cluster.wait_for_leader().await;
     let client = cluster.client(first);
-    let group = r#"{"groupName":"G"}"#;
-    let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-    assert_eq!(
-        client.ask_with(code, &[], group).await.code,
-        response::SUCCESS
-    );
+    client.create_group("G").await;
     for body in ["a", "b", "c"] {
-        let send = crate::harness::Send::to("T").body(body).command();
-        assert_eq!(client.invoke(send).await.code, response::SUCCESS);
+        let send = Send::to("T").body(body).command();
+        client.invoke_ok(send).await;
     }
-    assert_eq!(client.invoke(commit("3")).await.code, response::SUCCESS);
+    client.invoke_ok(offset_commit("G", "T", "3")).await;
     let one = [("queueId", "0"), ("offset", "1")];
     assert_eq!(table(&client.invoke(reset("0", &one)).await), [(0, 1)]);
     cluster.stop_one(first).await;
 
     let next = cluster.wait_for_leader().await;
     let client = cluster.client(next);
-    let old = client.invoke(commit("3")).await;
+    let old = client.invoke(offset_commit("G", "T", "3")).await;
     let before = (response::SUCCESS, "Offset has been previously reset");
     assert_eq!((old.code, remark(&old)), before);
-    client.oneway(commit("3")).await;
+    client.oneway(offset_commit("G", "T", "3")).await;
     let pull = |offset: i64| {
         let pull = Pull::of("T").group("G").offset(offset);
         pull.with("sysFlag", "5").with("commitOffset", "3")
     };
     // A consumer that was told to read elsewhere is sent to the new offset, too.
     let follower = (0..3).find(|n| *n != first && *n != next).unwrap();
-    let answer = cluster.client(follower).invoke(pull(3).command()).await;
+    let answer = cluster.client(follower).invoke(pull(3)).await;
     let found: PullMessageResponseHeader = header(&answer);
     let moved = (answer.code, found.next_begin_offset, remark(&answer));
     assert_eq!(moved, (response::PULL_OFFSET_MOVED, 1, "OFFSET_RESET"));
@@ -333,13 +291,13 @@ async fn a_failover_does_not_let_old_commits_undo_a_reset() {
 
     let own = Pull::of("T").group("G").offset(1);
     assert_eq!(
-        client.invoke(own.command()).await.code,
+        client.invoke(&own).await.code,
         response::SUCCESS,
         "told once"
     );
-    assert_eq!(client.invoke(commit("2")).await.code, response::SUCCESS);
+    client.invoke_ok(offset_commit("G", "T", "2")).await;
     assert_eq!(stored(&client).await, Some("2".into()));
-    let state = cluster.service(next).set().state().clone();
+    let state = cluster.set(next).state().clone();
     assert_eq!(state.reset_count(), 0);
     cluster.stop().await;
 }
@@ -360,28 +318,18 @@ async fn a_reset_of_what_is_deleted_is_forgotten() {
         ("topic", "T"),
         ("offline", "true"),
     ];
-    let two = [
-        ("consumerGroup", "CG"),
-        ("topic", "T"),
-        ("queueId", "0"),
-        ("commitOffset", "2"),
-    ];
     let pull = Pull::of("T").command();
     assert_eq!(
         client.invoke(pull).await.code,
         response::SUCCESS,
         "makes the group"
     );
-    let answer = client.ask(request::UPDATE_CONSUMER_OFFSET, &two).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
-    let answer = client.ask(request::CLONE_GROUP_OFFSET, &copied).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    client.commit("CG", "T", 2).await;
+    client.ask_ok(request::CLONE_GROUP_OFFSET, &copied).await;
     assert_eq!(stored(client).await, Some("2".into()));
     assert_eq!(state.reset_count(), 0);
 
     assert_eq!(table(&client.invoke(reset("0", &one)).await), [(0, 1)]);
-    let topic = [("topic", "T")];
-    let answer = client.ask(request::DELETE_TOPIC_IN_BROKER, &topic).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    client.delete_topic("T").await;
     assert_eq!(state.reset_count(), 0);
 }

@@ -2,16 +2,12 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::SendMessageResponseHeader;
 use raftmq_remoting::message::parse_offset_msg_id;
 
-use crate::harness::{Send, TestBroker, command, eventually, header, records, remark};
+use crate::harness::{
+    ResponseExt, Send, TIMEOUT, TestBroker, command, eventually, header, records, remark, send_back,
+};
 
 pub fn quick(config: &mut raftmq_broker::Config) {
-    let (quick, _) = raftmq_broker::Config::from_map(
-        [("messageDelayLevel".to_owned(), "1s 1s 1s 1s 1s".to_owned())]
-            .into_iter()
-            .collect(),
-    )
-    .unwrap();
-    config.delay_levels = quick.delay_levels;
+    config.delay_levels = "1s 1s 1s 1s 1s".parse().unwrap();
 }
 
 async fn sent_position(broker: &TestBroker, body: &str) -> (String, String) {
@@ -29,11 +25,7 @@ async fn a_message_given_back_comes_again() {
         ("delayLevel", "0"),
         ("originTopic", "T"),
     ];
-    let answer = broker
-        .client
-        .ask(request::CONSUMER_SEND_MSG_BACK, &back)
-        .await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    broker.ask_ok(request::CONSUMER_SEND_MSG_BACK, &back).await;
     assert_eq!(broker.bodies("%RETRY%G", 0, 1).await, ["again"]);
     let m = records(&broker.pull("%RETRY%G", 0).await).remove(0);
     assert_eq!(m.reconsume_times, 1);
@@ -46,20 +38,9 @@ async fn a_message_given_back_comes_again() {
     );
 
     // The retry is given back in turn: it stays the same message.
-    let position = m.physical_offset.to_string();
-    let back = [
-        ("offset", position.as_str()),
-        ("group", "G"),
-        ("delayLevel", "1"),
-    ];
-    assert_eq!(
-        broker
-            .client
-            .ask(request::CONSUMER_SEND_MSG_BACK, &back)
-            .await
-            .code,
-        response::SUCCESS
-    );
+    broker
+        .invoke_ok(send_back(m.physical_offset, "G", "1"))
+        .await;
     assert_eq!(broker.bodies("%RETRY%G", 1, 1).await, ["again"]);
     let m = records(&broker.pull("%RETRY%G", 1).await).remove(0);
     assert_eq!(
@@ -73,19 +54,7 @@ async fn a_message_given_back_comes_again() {
 async fn tried_too_often_means_dead() {
     let broker = TestBroker::start_with(quick).await;
     let (position, _) = sent_position(&broker, "poison").await;
-    let at_once = [
-        ("offset", position.as_str()),
-        ("group", "G"),
-        ("delayLevel", "-1"),
-    ];
-    assert_eq!(
-        broker
-            .client
-            .ask(request::CONSUMER_SEND_MSG_BACK, &at_once)
-            .await
-            .code,
-        response::SUCCESS
-    );
+    broker.invoke_ok(send_back(&position, "G", "-1")).await;
     assert_eq!(broker.bodies("%DLQ%G", 0, 1).await, ["poison"]);
     let limit = [
         ("offset", position.as_str()),
@@ -93,14 +62,7 @@ async fn tried_too_often_means_dead() {
         ("delayLevel", "0"),
         ("maxReconsumeTimes", "0"),
     ];
-    assert_eq!(
-        broker
-            .client
-            .ask(request::CONSUMER_SEND_MSG_BACK, &limit)
-            .await
-            .code,
-        response::SUCCESS
-    );
+    broker.ask_ok(request::CONSUMER_SEND_MSG_BACK, &limit).await;
     assert_eq!(broker.bodies("%DLQ%G", 1, 1).await, ["poison"]);
     let m = records(&broker.pull("%DLQ%G", 0).await).remove(0);
     assert_eq!(m.property("RETRY_TOPIC"), Some("T"));
@@ -112,38 +74,21 @@ async fn what_is_not_there_cannot_be_given_back() {
     let (position, _) = sent_position(&broker, "x").await;
     let inside = (position.parse::<i64>().unwrap() + 17).to_string();
     for offset in ["999999999", inside.as_str(), "-1"] {
-        let back = [("offset", offset), ("group", "G"), ("delayLevel", "0")];
-        let answer = broker
-            .client
-            .ask(request::CONSUMER_SEND_MSG_BACK, &back)
-            .await;
+        let answer = broker.invoke(send_back(offset, "G", "0")).await;
         assert_eq!(answer.code, response::SYSTEM_ERROR, "{offset}");
         assert_eq!(
             remark(&answer),
             format!("look message by offset failed, {offset}")
         );
     }
-    assert_eq!(
-        broker
-            .client
-            .ask(request::CONSUMER_SEND_MSG_BACK, &[("offset", "0")])
-            .await
-            .code,
-        response::SYSTEM_ERROR
-    );
-    let illegal = [
-        ("offset", position.as_str()),
-        ("group", "a b"),
-        ("delayLevel", "0"),
-    ];
-    assert_eq!(
-        broker
-            .client
-            .ask(request::CONSUMER_SEND_MSG_BACK, &illegal)
-            .await
-            .code,
-        response::SUBSCRIPTION_GROUP_NOT_EXIST
-    );
+    broker
+        .ask(request::CONSUMER_SEND_MSG_BACK, &[("offset", "0")])
+        .await
+        .assert_code(response::SYSTEM_ERROR);
+    broker
+        .invoke(send_back(&position, "a b", "0"))
+        .await
+        .assert_code(response::SUBSCRIPTION_GROUP_NOT_EXIST);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -152,25 +97,11 @@ async fn a_group_without_retry_queues_gives_nothing_back() {
     let (position, _) = sent_position(&broker, "x").await;
     let group = r#"{"groupName":"G","retryQueueNums":0}"#;
     broker
-        .client
         .ask_with(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[], group)
         .await;
-    let back = [
-        ("offset", position.as_str()),
-        ("group", "G"),
-        ("delayLevel", "0"),
-    ];
-    assert_eq!(
-        broker
-            .client
-            .ask(request::CONSUMER_SEND_MSG_BACK, &back)
-            .await
-            .code,
-        response::SUCCESS
-    );
+    broker.invoke_ok(send_back(&position, "G", "0")).await;
     assert_ne!(
         broker
-            .client
             .ask(request::GET_TOPIC_CONFIG, &[("topic", "%RETRY%G")])
             .await
             .code,
@@ -186,24 +117,17 @@ async fn retries_sent_by_the_client_itself() {
             .reconsume_times(times)
             .max_reconsume_times(3)
     };
-    let answer = broker
-        .client
-        .invoke(retry("3").body("third").command())
-        .await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    broker.invoke_ok(retry("3").body("third")).await;
     assert_eq!(broker.bodies("%RETRY%G", 0, 1).await, ["third"]);
     let beyond = retry("4").properties(&[("DELAY", "3")]).body("fourth");
-    assert_eq!(
-        broker.client.invoke(beyond.command()).await.code,
-        response::SUCCESS
-    );
+    broker.invoke_ok(&beyond).await;
     assert_eq!(broker.bodies("%DLQ%G", 0, 1).await, ["fourth"]);
     // Before V3_4_9 the group's own limit counts.
     let mut old: raftmq_remoting::RemotingCommand = retry("4").body("old").command();
     old.version = 100;
     let channel = broker.client.channel().await;
-    let answer = channel.invoke(old, crate::harness::TIMEOUT).await.unwrap();
-    assert_eq!(answer.code, response::SUCCESS);
+    let answer = channel.invoke(old, TIMEOUT).await.unwrap();
+    answer.assert_ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -211,7 +135,6 @@ async fn messages_are_found_by_their_id() {
     let broker = TestBroker::start().await;
     let (position, _) = sent_position(&broker, "found").await;
     let answer = broker
-        .client
         .ask(
             request::VIEW_MESSAGE_BY_ID,
             &[("topic", "T"), ("offset", &position)],
@@ -219,25 +142,17 @@ async fn messages_are_found_by_their_id() {
         .await;
     assert_eq!(records(&answer)[0].body, "found");
     let answer = broker
-        .client
         .ask(request::VIEW_MESSAGE_BY_ID, &[("offset", "99999999")])
         .await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (
-            response::SYSTEM_ERROR,
-            "can not find message by the offset, 99999999"
-        )
+    answer.assert_is(
+        response::SYSTEM_ERROR,
+        "can not find message by the offset, 99999999",
     );
-    assert_eq!(
-        broker
-            .client
-            .invoke(command(request::VIEW_MESSAGE_BY_ID, &[]))
-            .await
-            .code,
-        response::SYSTEM_ERROR
-    );
-    eventually("served throughout", || async {
+    broker
+        .invoke(command(request::VIEW_MESSAGE_BY_ID, &[]))
+        .await
+        .assert_code(response::SYSTEM_ERROR);
+    eventually("served throughout", async || {
         broker.send("T", "y").await.code == response::SUCCESS
     })
     .await;
@@ -255,8 +170,7 @@ async fn a_dead_letter_can_be_given_back() {
             ("maxReconsumeTimes", most),
         ];
         let code = request::CONSUMER_SEND_MSG_BACK;
-        let answer = broker.client.ask(code, &fields).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        broker.ask_ok(code, &fields).await;
     };
     back(&position, "G", "-1", "16").await;
     broker.bodies("%DLQ%G", 0, 1).await;
@@ -283,18 +197,10 @@ async fn a_retry_topic_follows_its_groups_number_of_queues() {
     let broker = TestBroker::start_with(quick).await;
     let group = |queues: i32| format!(r#"{{"groupName":"G","retryQueueNums":{queues}}}"#);
     let put = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-    let answer = broker.client.ask_with(put, &[], group(1)).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    broker.ask_with_ok(put, &[], group(1)).await;
     let give_back = async |n: usize| {
         let (position, _) = sent_position(&broker, &format!("m{n}")).await;
-        let back = [
-            ("offset", position.as_str()),
-            ("group", "G"),
-            ("delayLevel", "0"),
-        ];
-        let code = request::CONSUMER_SEND_MSG_BACK;
-        let answer = broker.client.ask(code, &back).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        broker.invoke_ok(send_back(&position, "G", "0")).await;
     };
     give_back(0).await;
     let queues = || {
@@ -302,26 +208,24 @@ async fn a_retry_topic_follows_its_groups_number_of_queues() {
         topic.map(|t| (t.write_queue_nums, t.read_queue_nums))
     };
     assert_eq!(queues(), Some((1, 1)));
-    let answer = broker.client.ask_with(put, &[], group(4)).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    broker.ask_with_ok(put, &[], group(4)).await;
     assert_eq!(queues(), Some((4, 4)));
     for n in 1..20 {
         give_back(n).await;
     }
     eventually(
         "all come again, from queues that the route shows",
-        || async {
+        async || {
             let mut found = 0;
             for queue in 0..4 {
                 let pull = crate::harness::Pull::of("%RETRY%G").queue(queue);
-                found += records(&broker.client.invoke(pull.command()).await).len();
+                found += records(&broker.invoke(&pull).await).len();
             }
             found == 20
         },
     )
     .await;
     // With fewer, the others are still read.
-    let answer = broker.client.ask_with(put, &[], group(2)).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    broker.ask_with_ok(put, &[], group(2)).await;
     assert_eq!(queues(), Some((2, 4)));
 }

@@ -2,19 +2,16 @@
 
 use raftmq_remoting::codes::{request, response};
 
-use crate::access::{allow, root, user, with_users};
-use crate::consume::pop::{got, pop};
-use crate::harness::{Client, Message, Pull, Send, TestBroker, eventually, records, remark};
+use crate::access::{allow, root, user};
+use crate::harness::{
+    Client, Message, Pull, ResponseExt, Send, TestBroker, eventually, got, pop, records, remark,
+    send_back, with_console, with_users,
+};
 
 /// That of the group `shop` for `eu_paid`, of `shop_eu` for `paid`, and of the group `shop_eu_paid`.
 const SHARED: &str = "%RETRY%shop_eu_paid";
 const SHOP: (&str, &str) = ("shop", "eu_paid");
 const SHOP_EU: (&str, &str) = ("shop_eu", "paid");
-
-async fn send(client: &Client, topic: &str, body: &str) {
-    let response = client.invoke(Send::to(topic).body(body).command()).await;
-    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
-}
 
 async fn popped(client: &Client, (group, topic): (&str, &str), invisible: &str) -> Vec<String> {
     let fields = [
@@ -31,16 +28,10 @@ async fn take(client: &Client, who: (&str, &str)) -> Vec<String> {
     popped(client, who, "600000").await
 }
 
-async fn create_group(client: &Client, name: &str) {
-    let body = format!(r#"{{"groupName":"{name}"}}"#);
-    let created = client.ask_with(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[], body);
-    assert_eq!(created.await.code, response::SUCCESS);
-}
-
 /// Lets a group miss the acknowledgement of a new message, and waits until that is a retry.
 async fn fail(broker: &TestBroker, client: &Client, who: (&str, &str), body: &str) {
-    create_group(client, who.0).await;
-    send(client, who.1, body).await;
+    client.create_group(who.0).await;
+    client.send(who.1, body).await;
     let state = broker.service().set().state();
     let in_flight = state.popped().messages();
     assert_eq!(popped(client, who, "1").await, [body]);
@@ -50,7 +41,7 @@ async fn fail(broker: &TestBroker, client: &Client, who: (&str, &str), body: &st
 
 async fn pulled(client: &Client, group: &str) -> Vec<Message> {
     let pull = Pull::of(SHARED).group(group);
-    records(&client.invoke(pull.command()).await)
+    records(&client.invoke(&pull).await)
 }
 
 fn has_topic(broker: &TestBroker, topic: &str) -> bool {
@@ -74,12 +65,12 @@ async fn a_group_that_comes_later_does_not_get_the_waiting_retries_of_another() 
 async fn an_older_client_acknowledges_a_retry_under_the_name_of_its_topic() {
     let broker = TestBroker::start().await;
     let client = &broker.client;
-    create_group(client, "G_T").await;
+    client.create_group("G_T").await;
     fail(&broker, client, ("G", "T"), "again").await;
     assert!(has_topic(&broker, "%RETRY%G+T"));
     let retry = got(&client.invoke(pop(&[])).await).remove(0);
     let ack = retry.request(request::ACK_MESSAGE, &[("topic", "T")]);
-    assert_eq!(client.invoke(ack).await.code, response::SUCCESS);
+    client.invoke_ok(ack).await;
     assert_eq!(broker.service().set().state().popped().messages(), 0);
 }
 
@@ -88,24 +79,16 @@ async fn a_group_that_pulls_and_one_that_pops_get_their_own_retries() {
     let broker = TestBroker::start_with(|c| c.delay_levels = "1s".parse().unwrap()).await;
     let client = &broker.client;
     fail(&broker, client, SHOP, "popped").await;
-    create_group(client, "shop_eu_paid").await;
+    client.create_group("shop_eu_paid").await;
     // An application has passed the message on with its properties.
     let passed_on = Send::to("T").properties(&[("ORIGIN_GROUP", "shop_eu"), ("KEYS", "k")]);
-    assert_eq!(
-        client.invoke(passed_on.body("pulled").command()).await.code,
-        response::SUCCESS
-    );
-    create_group(client, "shop_eu").await;
-    send(client, "paid", "unrelated").await;
+    client.invoke_ok(passed_on.body("pulled")).await;
+    client.create_group("shop_eu").await;
+    client.send("paid", "unrelated").await;
     let position = records(&broker.pull("T", 0).await)[0].physical_offset;
-    let position = position.to_string();
-    let back = [
-        ("offset", position.as_str()),
-        ("group", "shop_eu_paid"),
-        ("delayLevel", "1"),
-    ];
-    let response = client.ask(request::CONSUMER_SEND_MSG_BACK, &back).await;
-    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
+    client
+        .invoke_ok(send_back(position, "shop_eu_paid", "1"))
+        .await;
     broker.bodies(SHARED, 0, 2).await;
 
     let own = pulled(client, "shop_eu_paid").await;
@@ -118,17 +101,16 @@ async fn the_name_of_a_retry_topic_gives_no_right_to_the_messages_of_another_gro
     let broker = TestBroker::start_with(with_users).await;
     let root = root(&broker.addr()).await;
     fail(&broker, &root, SHOP, "secret").await;
-    create_group(&root, "shop_eu").await;
+    root.create_group("shop_eu").await;
     user(&root, "eve").await;
     for resource in ["Group:shop_eu", "Topic:paid"] {
-        assert_eq!(
-            allow(&root, "eve", resource, r#"["Sub"]"#).await.code,
-            response::SUCCESS
-        );
+        allow(&root, "eve", resource, r#"["Sub"]"#)
+            .await
+            .assert_ok();
     }
     let eve = Client::as_user(&broker.addr(), "eve", "evepass");
     let pull = Pull::of(SHARED).group("shop_eu");
-    let response = eve.invoke(pull.command()).await;
+    let response = eve.invoke(&pull).await;
     assert_ne!(
         response.code,
         response::NO_PERMISSION,
@@ -138,25 +120,16 @@ async fn the_name_of_a_retry_topic_gives_no_right_to_the_messages_of_another_gro
     assert_eq!(records(&response), []);
 
     let position = pulled(&root, "shop").await[0].physical_offset.to_string();
-    let back = [
-        ("offset", position.as_str()),
-        ("group", "shop_eu"),
-        ("delayLevel", "1"),
-    ];
-    let response = eve.ask(request::CONSUMER_SEND_MSG_BACK, &back).await;
-    assert_eq!(
-        response.code,
-        response::NO_PERMISSION,
-        "{}",
-        remark(&response)
-    );
-    assert!(remark(&response).contains("eu_paid"), "{response:?}");
+    let response = eve.invoke(send_back(&position, "shop_eu", "1")).await;
+    response.assert_code(response::NO_PERMISSION);
+    response.assert_remark_has("eu_paid");
 }
 
 async fn delete_group(client: &Client, group: &str, with_offsets: &str) {
     let fields = [("groupName", group), ("cleanOffset", with_offsets)];
-    let response = client.ask(request::DELETE_SUBSCRIPTIONGROUP, &fields).await;
-    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
+    client
+        .ask_ok(request::DELETE_SUBSCRIPTIONGROUP, &fields)
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -176,9 +149,7 @@ async fn a_shared_retry_topic_goes_away_with_the_last_of_its_groups() {
     let client = &broker.client;
     fail(&broker, client, SHOP, "of shop").await;
     fail(&broker, client, SHOP_EU, "of shop_eu").await;
-    let topic = [("topic", "paid")];
-    let deleted = client.ask(request::DELETE_TOPIC_IN_BROKER, &topic).await;
-    assert_eq!(deleted.code, response::SUCCESS);
+    client.delete_topic("paid").await;
     assert!(!has_topic(&broker, "%RETRY%shop_eu+paid"));
     delete_group(client, "shop_eu", "true").await;
     assert_eq!(take(client, SHOP).await, ["of shop"]);
@@ -191,8 +162,8 @@ async fn nobody_gets_the_retries_that_a_deleted_group_has_left_in_a_shared_topic
     let broker = TestBroker::start().await;
     let client = &broker.client;
     fail(&broker, client, SHOP, "old").await;
-    create_group(client, "shop_eu").await;
-    send(client, "paid", "new").await;
+    client.create_group("shop_eu").await;
+    client.send("paid", "new").await;
     delete_group(client, "shop", "true").await;
     assert_eq!(take(client, SHOP_EU).await, ["new"]);
     // The new group of that name gets the message from the topic, and not a second time as a retry.
@@ -208,9 +179,9 @@ async fn the_retries_of_another_group_are_no_lag() {
     .await;
     let client = &broker.client;
     fail(&broker, client, SHOP, "of shop").await;
-    create_group(client, "shop_eu").await;
-    send(client, "paid", "consumed").await;
-    crate::console::commit(&broker, "shop_eu", "paid", "1").await;
+    client.create_group("shop_eu").await;
+    client.send("paid", "consumed").await;
+    broker.commit("shop_eu", "paid", "1").await;
     let (_, metrics) = crate::http::get(broker.service(), "/metrics").await;
     let lag = |group: &str| -> f64 {
         let label = format!(r#"consumer_group="{group}""#);
@@ -224,10 +195,10 @@ async fn the_retries_of_another_group_are_no_lag() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_skip_to_the_end_covers_the_retries_of_its_group_and_a_reset_to_a_time_does_not() {
-    let broker = TestBroker::start_with(crate::console::with_console).await;
+    let broker = TestBroker::start_with(with_console).await;
     let client = &broker.client;
     let state = broker.service().set().state();
-    send(client, "eu_paid", "in flight").await;
+    client.send("eu_paid", "in flight").await;
     for group in ["shop", "other"] {
         assert_eq!(take(client, (group, "eu_paid")).await, ["in flight"]);
     }
@@ -239,8 +210,9 @@ async fn a_skip_to_the_end_covers_the_retries_of_its_group_and_a_reset_to_a_time
             ("timestamp", timestamp),
             ("isForce", "true"),
         ];
-        let response = client.ask(request::INVOKE_BROKER_TO_RESET_OFFSET, &fields);
-        assert_eq!(response.await.code, response::SUCCESS);
+        client
+            .ask_ok(request::INVOKE_BROKER_TO_RESET_OFFSET, &fields)
+            .await;
     };
     reset("4000000000000").await;
     let to_end = serde_json::json!({"topic": "eu_paid", "to": "end"});
@@ -251,6 +223,6 @@ async fn a_skip_to_the_end_covers_the_retries_of_its_group_and_a_reset_to_a_time
     reset("-1").await;
     let in_flight = |group| state.popped().in_flight(group, "eu_paid", 0);
     assert_eq!((in_flight("shop"), in_flight("other")), (0, 1));
-    send(client, "eu_paid", "new").await;
+    client.send("eu_paid", "new").await;
     assert_eq!(take(client, SHOP).await, ["new"]);
 }

@@ -10,7 +10,7 @@ use raftmq_proto::rocketmq::settings::PubSub;
 use raftmq_proto::rocketmq::telemetry_command::Command;
 use raftmq_proto::rocketmq::*;
 use raftmq_remoting::RemotingCommand;
-use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::codes::request;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio_rustls::client::TlsStream;
@@ -257,12 +257,6 @@ pub fn consumer(topic: &str) -> Settings {
         ClientType::SimpleConsumer,
         PubSub::Subscription(subscription),
     )
-}
-
-pub async fn group(client: &crate::harness::Client) {
-    let body = br#"{"groupName":"G"}"#.to_vec();
-    let made = client.ask_with(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[], body);
-    assert_eq!(made.await.code, response::SUCCESS);
 }
 
 pub async fn topic(client: &crate::harness::Client, name: &str, kind: &str) -> RemotingCommand {

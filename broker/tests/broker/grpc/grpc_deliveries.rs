@@ -4,25 +4,18 @@ use std::io::Write;
 
 use flate2::write::ZlibEncoder;
 use raftmq_proto::rocketmq::{ChangeInvisibleDurationRequest, Code, Message, MessageQueue};
-use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::codes::request;
 use raftmq_remoting::message::sysflag;
 
-use crate::grpc::grpc_client::{Client, group, named, own, seconds};
+use crate::grpc::grpc_client::{Client, named, own, seconds};
 use crate::harness::{Send, TestBroker, records};
 use crate::produce::batches::{batch, item};
 
 async fn start() -> (TestBroker, Client) {
     let broker = TestBroker::start_with(|config| config.max_message_size = 65_536).await;
-    group(&broker.client).await;
+    broker.create_group("G").await;
     let client = Client::new(&broker.addr(), "c").await;
     (broker, client)
-}
-
-async fn store(broker: &TestBroker, send: Send) {
-    assert_eq!(
-        broker.client.invoke(send.command()).await.code,
-        response::SUCCESS
-    );
 }
 
 fn compressed(body: Vec<u8>) -> Send {
@@ -39,7 +32,9 @@ async fn the_size_limit_is_for_the_stored_body() {
     let body = br#"{"a":1},"#.repeat(25_000);
     let mut encoder = ZlibEncoder::new(Vec::new(), flate2::Compression::fast());
     encoder.write_all(&body).unwrap();
-    store(&broker, compressed(encoder.finish().unwrap())).await;
+    broker
+        .invoke_ok(compressed(encoder.finish().unwrap()))
+        .await;
     let (_, got) = client.receive("T", 600).await;
     assert!(bodies(&got) == [&body[..]]);
 }
@@ -48,7 +43,7 @@ async fn the_size_limit_is_for_the_stored_body() {
 async fn a_body_that_cannot_be_decompressed_does_not_pass_as_the_message() {
     let (broker, mut client) = start().await;
     broker.send("T", "before").await;
-    store(&broker, compressed(b"no zlib".to_vec())).await;
+    broker.invoke_ok(compressed(b"no zlib".to_vec())).await;
     broker.send("T", "after").await;
 
     let queue = MessageQueue {
@@ -76,11 +71,9 @@ async fn a_body_that_cannot_be_decompressed_does_not_pass_as_the_message() {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_message_has_an_id_of_its_own() {
     let (broker, mut client) = start().await;
-    store(
-        &broker,
-        batch("T", [item(b"1", b""), item(b"2", b"")].concat()),
-    )
-    .await;
+    broker
+        .invoke_ok(batch("T", [item(b"1", b""), item(b"2", b"")].concat()))
+        .await;
     let (_, got) = client.receive("T", 600).await;
     let [first, second] = [0, 1].map(|nth| &own(&got[nth]).message_id);
     assert!(!first.is_empty() && first != second, "{first} {second}");
@@ -92,11 +85,10 @@ async fn the_attempts_at_a_dead_letter_begin_anew() {
     let (broker, mut client) = start().await;
     let config = r#"{"groupName":"G","retryMaxTimes":1}"#;
     let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-    assert_eq!(
-        broker.client.ask_with(code, &[], config).await.code,
-        response::SUCCESS
-    );
-    store(&broker, Send::to(DEAD).reconsume_times(17).body("dead")).await;
+    broker.ask_with_ok(code, &[], config).await;
+    broker
+        .invoke_ok(Send::to(DEAD).reconsume_times(17).body("dead"))
+        .await;
     for attempt in 1..=2 {
         let got = client.receive(DEAD, 600).await.1;
         assert_eq!(own(&got[0]).delivery_attempt(), attempt);

@@ -24,33 +24,27 @@ use tonic::Request;
 use tonic::transport::Endpoint;
 
 use crate::access;
-use crate::grpc::grpc_client::{
-    Client, consumer, group, message, named, own, seconds, settings, topic,
+use crate::grpc::grpc_client::{Client, consumer, message, named, own, seconds, settings, topic};
+use crate::harness::{
+    Cluster, ResponseExt, Send, TestBroker, command, eventually, fast_at_least_once, text,
 };
-use crate::harness::{Send, TestBroker, command, eventually, fast_at_least_once, text};
-use crate::replicas::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_go_both_ways_and_are_acknowledged() {
     let mut broker = TestBroker::start().await;
-    group(&broker.client).await;
+    broker.create_group("G").await;
     let mut client = Client::new(&broker.addr(), "c").await;
     let sent = client.send(message("T", "01AB", "by gRPC")).await;
     assert_eq!(sent.status.unwrap().code(), Code::Ok);
     assert_eq!(sent.entries[0].message_id, "01AB");
 
     // The other protocol reads it, and writes one that is read here.
-    let stored = broker
-        .client
-        .ask(request::GET_MAX_OFFSET, &[("topic", "T"), ("queueId", "0")])
+    broker
+        .ask_ok(request::GET_MAX_OFFSET, &[("topic", "T"), ("queueId", "0")])
         .await;
-    assert_eq!(stored.code, response::SUCCESS);
     let properties = [("TAGS", "TagB"), ("UNIQ_KEY", "02CD")];
     let other = Send::to("T").body("by remoting").properties(&properties);
-    assert_eq!(
-        broker.client.invoke(other.command()).await.code,
-        response::SUCCESS
-    );
+    broker.invoke_ok(&other).await;
 
     let mut got = Vec::new();
     while got.len() < 2 {
@@ -80,11 +74,8 @@ async fn messages_go_both_ways_and_are_acknowledged() {
 #[tokio::test(flavor = "multi_thread")]
 async fn sends_of_all_sizes_share_a_connection() {
     let mut broker = TestBroker::start().await;
-    group(&broker.client).await;
-    assert_eq!(
-        topic(&broker.client, "T", "NORMAL").await.code,
-        response::SUCCESS
-    );
+    broker.create_group("G").await;
+    topic(&broker.client, "T", "NORMAL").await.assert_ok();
     let mut client = Client::new(&broker.addr(), "c").await;
     // The large ones come in many parts, with parts of others between them.
     let sizes = (0..120).map(|n| [10, 3_000, 70_000, 300_000][n % 4] + n);
@@ -122,7 +113,7 @@ async fn sends_of_all_sizes_share_a_connection() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_handle_stays_good_while_the_time_is_changed() {
     let mut broker = TestBroker::start().await;
-    group(&broker.client).await;
+    broker.create_group("G").await;
     let mut client = Client::new(&broker.addr(), "c").await;
     client.send(message("T", "01", "later")).await;
     let (_, got) = client.receive("T", 10).await;
@@ -188,11 +179,8 @@ async fn a_transaction_is_ended_or_asked_about() {
         config.transaction_check_interval_ms = 1000;
     })
     .await;
-    assert_eq!(
-        topic(&broker.client, "Tx", "TRANSACTION").await.code,
-        response::SUCCESS
-    );
-    group(&broker.client).await;
+    topic(&broker.client, "Tx", "TRANSACTION").await.assert_ok();
+    broker.create_group("G").await;
     let mut client = Client::new(&broker.addr(), "p").await;
     let publishing = Publishing {
         topics: vec![named("Tx")],
@@ -254,7 +242,7 @@ async fn a_transaction_is_ended_or_asked_about() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_hears_when_its_group_changes() {
     let mut broker = TestBroker::start().await;
-    group(&broker.client).await;
+    broker.create_group("G").await;
     let mut client = Client::new(&broker.addr(), "c").await;
     let mut stream = client.present(consumer("T")).await;
     let attempts = |command: Command| match command {
@@ -266,8 +254,7 @@ async fn a_client_hears_when_its_group_changes() {
     for (group, retries) in [("Other", 1), ("G", 4)] {
         let body = format!(r#"{{"groupName":"{group}","retryMaxTimes":{retries}}}"#);
         let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-        let made = broker.client.ask_with(code, &[], body.into_bytes()).await;
-        assert_eq!(made.code, response::SUCCESS);
+        broker.ask_with_ok(code, &[], body.into_bytes()).await;
     }
     assert_eq!(attempts(stream.hear().await), 5);
     broker.stop().await;
@@ -279,8 +266,8 @@ async fn any_replica_serves_a_client() {
     let leader = cluster.wait_for_leader().await;
     let (follower, _) = cluster.running().find(|(n, _)| *n != leader).unwrap();
     let admin = cluster.client(leader);
-    group(&admin).await;
-    let addr = cluster.service(follower).addr().to_string();
+    admin.create_group("G").await;
+    let addr = cluster.addr(follower);
     let mut client = Client::new(&addr, "c").await;
     let sent = client.send(message("T", "01", "through a follower")).await;
     assert_eq!(sent.status.unwrap().code(), Code::Ok);
@@ -323,8 +310,8 @@ async fn any_replica_serves_a_client() {
         (Code::Ok, &b"through a follower"[..])
     );
     assert_eq!(client.ack("T", &got[0]).await, Code::Ok);
-    let state = cluster.service(follower).set().state();
-    eventually("the follower has applied the topic", || async {
+    let state = cluster.set(follower).state();
+    eventually("the follower has applied the topic", async || {
         state.topic("T").is_some()
     })
     .await;
@@ -348,15 +335,14 @@ async fn requests_of_both_protocols_wait_for_a_leader_in_one_bounded_room() {
     })
     .await;
     let follower = (cluster.wait_for_leader().await + 1) % 3;
-    let addr = cluster.service(follower).addr().to_string();
+    let addr = cluster.addr(follower);
     let remoting = cluster.client(follower);
-    let sent = remoting.invoke(Send::to("T").command()).await;
-    assert_eq!(sent.code, response::SUCCESS);
+    remoting.invoke_ok(Send::to("T")).await;
     for n in (0..3).filter(|n| *n != follower) {
         cluster.stop_one(n).await;
     }
-    let set = cluster.service(follower).set().clone();
-    eventually("nobody leads", || async { !set.leads() }).await;
+    let set = cluster.set(follower).clone();
+    eventually("nobody leads", async || !set.leads()).await;
 
     let send = async |body: &'static str| {
         let mut client = Client::new(&addr, "c").await;
@@ -386,7 +372,7 @@ async fn requests_of_both_protocols_wait_for_a_leader_in_one_bounded_room() {
     };
     let room = cluster.service(follower).door().waiting_room.clone();
     let leader_returns = async {
-        eventually("both wait", || async { room.len() == 2 }).await;
+        eventually("both wait", async || room.len() == 2).await;
         cluster.start_one((follower + 1) % 3).await;
     };
     tokio::join!(sends, leader_returns);
@@ -418,7 +404,7 @@ async fn a_certificate_is_as_good_as_a_signature() {
     let addr = broker.addr();
     let root = access::root(&addr).await;
     access::user(&root, "alice").await;
-    assert_eq!(topic(&root, "T", "NORMAL").await.code, response::SUCCESS);
+    topic(&root, "T", "NORMAL").await.assert_ok();
     let certificate = CertificateDer::from_pem_slice(access::ALICE[0].as_bytes()).unwrap();
     let key = PrivateKeyDer::from_pem_slice(access::ALICE[1].as_bytes()).unwrap();
     let certified = tls_of_a_client()
@@ -431,7 +417,7 @@ async fn a_certificate_is_as_good_as_a_signature() {
     let why = refused.status.unwrap().message;
     assert!(why.starts_with("User:alice has no permission"), "{why}");
     let allowed = access::allow(&root, "alice", "Topic:T", r#"["Pub"]"#).await;
-    assert_eq!(allowed.code, response::SUCCESS);
+    allowed.assert_ok();
     let sent = alice.send(message("T", "02", "by certificate")).await;
     assert_eq!(sent.status.unwrap().code(), Code::Ok);
     let refused = nobody.send(message("T", "03", "by nobody")).await;
@@ -548,9 +534,9 @@ async fn what_cannot_be_is_refused_by_the_protocols_own_codes() {
     let unsaid = client.ask(HeartbeatRequest::default());
     let answer = client.stub.heartbeat(unsaid).await.unwrap().into_inner();
     assert_eq!(answer.status.unwrap().code(), Code::UnrecognizedClientType);
-    eventually("nothing of it was stored", || async {
+    eventually("nothing of it was stored", async || {
         let at = [("topic", "T"), ("queueId", "0")];
-        let answer = broker.client.ask(request::GET_MAX_OFFSET, &at).await;
+        let answer = broker.ask(request::GET_MAX_OFFSET, &at).await;
         answer.code != response::SUCCESS || answer.ext.get("offset") == Some("0")
     })
     .await;
@@ -589,7 +575,7 @@ async fn way_to(addr: String, mut is_held: watch::Receiver<bool>) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_that_were_given_up_in_a_pause_do_not_end_their_connection() {
     let mut broker = TestBroker::start().await;
-    group(&broker.client).await;
+    broker.create_group("G").await;
     broker.send("T", "x").await;
     let (hold, is_held) = watch::channel(false);
     let mut client = Client::new(&way_to(broker.addr(), is_held).await, "c").await;
@@ -640,8 +626,7 @@ async fn route_by(client: &mut Client, asked: &[(&str, i32)]) -> Vec<(String, i3
 async fn a_client_is_told_addresses_that_it_reaches() {
     let cluster = Cluster::start().await;
     let leader = cluster.wait_for_leader().await;
-    let sent = cluster.client(leader).invoke(Send::to("T").command()).await;
-    assert_eq!(sent.code, response::SUCCESS);
+    cluster.client(leader).invoke_ok(Send::to("T")).await;
     let follower = cluster.service((leader + 1) % 3);
     let knows_topic = || async { follower.set().state().topic("T").is_some() };
     eventually("the follower has applied the topic", knows_topic).await;
@@ -686,7 +671,7 @@ async fn a_client_of_a_lone_broker_keeps_the_port_it_came_by() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_change_of_time_costs_no_handle() {
     let mut broker = TestBroker::start().await;
-    group(&broker.client).await;
+    broker.create_group("G").await;
     let mut client = Client::new(&broker.addr(), "c").await;
     client.send(message("T", "01", "x")).await;
     let (_, got) = client.receive("T", 30).await;
@@ -713,7 +698,7 @@ async fn a_refused_change_of_time_costs_no_handle() {
 #[tokio::test(flavor = "multi_thread")]
 async fn consumers_see_the_properties_and_the_host_that_a_producer_gave() {
     let mut broker = TestBroker::start().await;
-    group(&broker.client).await;
+    broker.create_group("G").await;
     let mut client = Client::new(&broker.addr(), "c").await;
     let mut sent = message("T", "01", "x");
     sent.system_properties.as_mut().unwrap().born_host = "laptop-7".to_owned();
@@ -736,11 +721,8 @@ async fn consumers_see_the_properties_and_the_host_that_a_producer_gave() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiting_receive_pays_from_the_account_of_pops() {
     let mut broker = TestBroker::start().await;
-    group(&broker.client).await;
-    assert_eq!(
-        topic(&broker.client, "T", "NORMAL").await.code,
-        response::SUCCESS
-    );
+    broker.create_group("G").await;
+    topic(&broker.client, "T", "NORMAL").await.assert_ok();
     let mut client = Client::new(&broker.addr(), "c").await;
     let account = broker.service().door().pops.waiting.account.clone();
     let waits = tokio::spawn(async move { client.receive("T", 30).await });
@@ -788,11 +770,8 @@ async fn the_services_describe_themselves() {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_owns_a_queue_reads_it_by_offsets() {
     let mut broker = TestBroker::start().await;
-    group(&broker.client).await;
-    assert_eq!(
-        topic(&broker.client, "T", "NORMAL").await.code,
-        response::SUCCESS
-    );
+    broker.create_group("G").await;
+    topic(&broker.client, "T", "NORMAL").await.assert_ok();
     let mut client = Client::new(&broker.addr(), "c").await;
     let mut offsets = Vec::new();
     for id in ["01", "02", "03", "04", "05", "06"] {
@@ -877,7 +856,7 @@ async fn who_owns_a_queue_reads_it_by_offsets() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_namespace_says_nothing_and_comes_back() {
     let mut broker = TestBroker::start().await;
-    group(&broker.client).await;
+    broker.create_group("G").await;
     let of = |name: &str| Resource {
         resource_namespace: "shop".to_owned(),
         name: name.to_owned(),
@@ -908,7 +887,7 @@ async fn a_load_balancer_says_for_whom_it_speaks_when_it_is_trusted() {
     assert!(tcp.read_u32().await.unwrap() > 0);
     let asked = [("producerGroup", "P")];
     let code = request::GET_PRODUCER_CONNECTION_LIST;
-    let known = text(&broker.client.ask(code, &asked).await);
+    let known = text(&broker.ask(code, &asked).await);
     assert!(known.contains("10.9.8.7:4711"), "{known}");
     // A client without a proxy header keeps its own address, over gRPC as well.
     let mut client = Client::new(&broker.addr(), "c").await;
@@ -926,11 +905,8 @@ async fn who_waits_is_let_go_when_the_broker_stops() {
 /// Returns how long the stop took.
 async fn stop_while_a_client_waits() -> Duration {
     let mut broker = TestBroker::start().await;
-    group(&broker.client).await;
-    assert_eq!(
-        topic(&broker.client, "T", "NORMAL").await.code,
-        response::SUCCESS
-    );
+    broker.create_group("G").await;
+    topic(&broker.client, "T", "NORMAL").await.assert_ok();
     let mut client = Client::new(&broker.addr(), "c").await;
     let mut stream = client.present(consumer("T")).await;
     assert!(matches!(stream.hear().await, Command::Settings(_)));

@@ -4,7 +4,8 @@ use tempfile::TempDir;
 
 use crate::free_port::free_port;
 use crate::harness::eventually;
-use crate::node::several_sets::{Process, file, get};
+use crate::node::several_sets::get;
+use crate::process::{Process, file};
 
 const LENIENT: &str = "/readyz?leaderless=ok";
 

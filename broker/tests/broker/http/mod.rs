@@ -7,20 +7,13 @@ use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 
-use raftmq_broker::config::MetricsExporter;
 use raftmq_broker::{Config, Service};
-use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::codes::request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::free_port::free_port;
-use crate::harness::{Client, Send, TestBroker, eventually};
-use crate::replicas::Cluster;
-
-fn metrics(config: &mut Config) {
-    config.metrics_exporter = MetricsExporter::Prom;
-    config.http_port = 0;
-}
+use crate::harness::{Client, Cluster, Send, TestBroker, eventually, offset_commit, with_metrics};
 
 fn health(config: &mut Config) {
     config.health_check = true;
@@ -75,34 +68,19 @@ fn value(text: &str, name: &str, labels: &[&str]) -> f64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_have_rocketmqs_names() {
-    let mut broker = TestBroker::start_with(metrics).await;
+    let mut broker = TestBroker::start_with(with_metrics).await;
     for body in ["a", "bc", "def"] {
         broker.send("T", body).await;
     }
     assert_eq!(broker.bodies("T", 0, 3).await.len(), 3);
-    let group = r#"{"groupName":"CG"}"#;
-    broker
-        .client
-        .ask_with(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[], group)
-        .await;
-    let commit = [
-        ("consumerGroup", "CG"),
-        ("topic", "T"),
-        ("queueId", "0"),
-        ("commitOffset", "1"),
-    ];
-    broker
-        .client
-        .ask(request::UPDATE_CONSUMER_OFFSET, &commit)
-        .await;
+    broker.create_group("CG").await;
+    broker.invoke(offset_commit("CG", "T", 1)).await;
     let heartbeat = r#"{"clientID":"c1","producerDataSet":[{"groupName":"PG"}],"consumerDataSet":[{"groupName":"CG",
         "consumeType":"CONSUME_PASSIVELY","messageModel":"CLUSTERING","consumeFromWhere":"CONSUME_FROM_LAST_OFFSET",
         "subscriptionDataSet":[]}],"heartbeatFingerprint":0,"withoutSub":false}"#;
-    let answer = broker
-        .client
-        .ask_with(request::HEART_BEAT, &[], heartbeat)
+    broker
+        .ask_with_ok(request::HEART_BEAT, &[], heartbeat)
         .await;
-    assert_eq!(answer.code, response::SUCCESS);
 
     let (status, text) = get(broker.service(), "/metrics").await;
     assert_eq!(status, 200);
@@ -143,7 +121,6 @@ async fn metrics_have_rocketmqs_names() {
 
     // What is gone leaves nothing behind.
     broker
-        .client
         .ask(
             request::UNREGISTER_CLIENT,
             &[
@@ -209,17 +186,14 @@ async fn a_broker_about_to_stop_or_unregistered_is_not_ready() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_are_ready_as_long_as_there_is_a_leader() {
-    let mut cluster = Cluster::start_with(metrics).await;
+    let mut cluster = Cluster::start_with(with_metrics).await;
     let leader = cluster.wait_for_leader().await;
     for n in 0..3 {
         let ready = async || get(cluster.service(n), "/readyz").await.0 == 200;
         eventually("ready", ready).await;
     }
     let client: Client = cluster.client(leader);
-    assert_eq!(
-        client.invoke(Send::to("T").command()).await.code,
-        response::SUCCESS
-    );
+    client.invoke_ok(Send::to("T")).await;
     let (_, text) = get(cluster.service(leader), "/metrics").await;
     let reachable = series(&text, "raftmq_raft_replica_reachable", &[]);
     assert_eq!(reachable.iter().map(|(_, v)| v).sum::<f64>(), 3.0);

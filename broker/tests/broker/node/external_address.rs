@@ -10,9 +10,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use ppp::v2;
 use raftmq_broker::replica::Shared;
-use raftmq_broker::set::Place;
-use raftmq_broker::{Config, Founding, LostLogEnd, Service};
-use raftmq_namesrv::NameServer;
+use raftmq_broker::{Config, Founding};
 use raftmq_proto::rocketmq::{Address, AddressScheme, Endpoints, QueryRouteRequest};
 use raftmq_raft::environment::Environment;
 use raftmq_remoting::codes::{request, response};
@@ -27,63 +25,43 @@ use tokio::net::TcpStream;
 
 use crate::free_port::{free_port, free_ports, free_ports_at};
 use crate::grpc::grpc_client::{self, named};
-use crate::harness::{self, Client, Pull, Send, TIMEOUT, TestBroker, command, eventually, text};
-use crate::node::several_sets::{Process, file};
-use crate::registration::{name_server, route};
-use crate::replicas::Cluster;
+use crate::harness::{
+    Client, Cluster, Names, Pull, Replica, ResponseExt, Send, TIMEOUT, TestBroker, command,
+    eventually, text,
+};
+use crate::process::{Process, file};
 
 struct Broker {
-    service: Option<Service>,
+    replica: Replica,
     /// `externalListenPort`.
     first_port: u16,
     process: Shared,
-    _dir: TempDir,
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        self.service.iter().for_each(harness::end);
-    }
 }
 
 impl Broker {
-    async fn start(name: &str, names: &NameServer, change: impl FnOnce(&mut Config)) -> Self {
+    async fn start(name: &str, names: &Names, change: fn(&mut Config)) -> Self {
         Self::start_in(Shared::new(Environment::real()), name, names, change).await
     }
 
-    async fn start_in(
-        process: Shared,
-        name: &str,
-        names: &NameServer,
-        change: impl FnOnce(&mut Config),
-    ) -> Self {
-        let dir = TempDir::new().unwrap();
+    async fn start_in(process: Shared, name: &str, names: &Names, change: fn(&mut Config)) -> Self {
+        let (name, names) = (name.to_owned(), names.addr());
         let first_port = free_ports_at(&[0, 10, 20, 30]);
-        let mut config = Config {
-            name: name.to_owned(),
-            namesrv_addr: address_of(names),
-            external_address: "mq.example:7000".to_owned(),
-            external_listen_port: first_port,
-            segment_size: 4 << 20,
-            ..harness::config(&dir)
-        };
-        change(&mut config);
-        let (founding, place) = (Founding::Bootstrap, Place::default());
-        let service = Service::start_in(process.clone(), config, founding, LostLogEnd::Wait, place);
+        let replica = Replica::new(Founding::Bootstrap, move |config| {
+            (config.name, config.namesrv_addr) = (name.clone(), names.clone());
+            config.external_address = "mq.example:7000".to_owned();
+            (config.external_listen_port, config.segment_size) = (first_port, 4 << 20);
+            change(config);
+        });
+        let replica = replica.in_process(&process).started().await;
         Self {
-            service: Some(service.await.unwrap()),
-            process,
+            replica,
             first_port,
-            _dir: dir,
+            process,
         }
     }
 
-    fn service(&self) -> &Service {
-        self.service.as_ref().unwrap()
-    }
-
     fn own_address(&self) -> String {
-        self.service().addr().to_string()
+        self.replica.addr().to_string()
     }
 
     /// Where a load balancer sends the connections for an external port.
@@ -92,25 +70,20 @@ impl Broker {
     }
 
     async fn index(&self) -> u16 {
-        let external = &self.service().set().external;
-        eventually("a port", || async { external.index().is_some() }).await;
+        let external = &self.replica.set().external;
+        eventually("a port", async || external.index().is_some()).await;
         external.index().unwrap()
     }
 
     async fn set(&self, setting: &str) {
-        let client = Client::new(&self.own_address());
-        let changed = client.ask_with(request::UPDATE_BROKER_CONFIG, &[], setting);
-        assert_eq!(changed.await.code, response::SUCCESS);
+        let client = self.replica.client();
+        client.configure(setting).await;
     }
 
     async fn until_serves(&self, index: u16, set: &str) {
         let serves = || async { set_at(&self.port(index)).await.as_deref() == Some(set) };
         eventually("the port leads to its set", serves).await;
     }
-}
-
-fn address_of(names: &NameServer) -> String {
-    format!("127.0.0.1:{}", names.local_addr().port())
 }
 
 /// The set that serves a request without a broker name.
@@ -125,7 +98,7 @@ async fn set_at(addr: &str) -> Option<String> {
 
 /// Waits until the route of the template topic has these addresses, as `set id address`.
 async fn until_route(addr: &str, expected: &[&str]) {
-    eventually(&format!("{addr} gives {expected:?}"), || async {
+    eventually(&format!("{addr} gives {expected:?}"), async || {
         let client = Client::new(addr);
         if !client.reaches().await {
             return false;
@@ -152,19 +125,20 @@ fn has_addresses(body: Option<bytes::Bytes>, expected: &[&str]) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_the_setting_a_broker_gives_the_ordinary_route() {
     let broker = TestBroker::start().await;
-    let found = route(&broker.client, "TBW102").await.unwrap();
+    let found = broker.route("TBW102").await.unwrap();
     assert_eq!(
         found.broker_datas[0].broker_addrs,
         [(0, broker.addr())].into()
     );
-    let ask = |fields| broker.client.ask(request::GET_ROUTEINFO_BY_TOPIC, fields);
-    assert_eq!(
-        ask(&[("topic", "Missing")]).await.code,
-        response::TOPIC_NOT_EXIST
-    );
+    let ask = |fields| broker.ask(request::GET_ROUTEINFO_BY_TOPIC, fields);
+    ask(&[("topic", "Missing")])
+        .await
+        .assert_code(response::TOPIC_NOT_EXIST);
     // A broker in `namesrvAddr` must not make brokers ask in a circle.
     let of_broker = ask(&[("topic", "TBW102"), (extra::OWN_ADDRESSES, "broker")]);
-    assert_eq!(of_broker.await.code, response::REQUEST_CODE_NOT_SUPPORTED);
+    of_broker
+        .await
+        .assert_code(response::REQUEST_CODE_NOT_SUPPORTED);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -188,8 +162,7 @@ async fn the_port_of_the_proxy_gives_routes_and_may_be_taken() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sets_that_are_founded_at_once_get_different_ports_at_every_process() {
-    let dir = TempDir::new().unwrap();
-    let names = name_server(&dir).await;
+    let names = Names::start().await;
     let sets = ["a", "b", "c", "d"];
     let brokers = join_all(sets.map(|set| Broker::start(set, &names, |_| {}))).await;
     let indexes = join_all(brokers.iter().map(Broker::index)).await;
@@ -203,17 +176,13 @@ async fn sets_that_are_founded_at_once_get_different_ports_at_every_process() {
     let expected = expected.map(|(set, index)| format!("{set} 0 mq.example:{}", 7000 + 10 * index));
     let expected: Vec<String> = expected.collect();
     let expected: Vec<&str> = expected.iter().map(String::as_str).collect();
-    for addr in [
-        address_of(&names),
-        brokers[1].port(0),
-        brokers[2].own_address(),
-    ] {
+    for addr in [names.addr(), brokers[1].port(0), brokers[2].own_address()] {
         until_route(&addr, &expected).await;
     }
 }
 
 /// Sets `a` and `b`, with the ports 0 and 1.
-async fn two_sets(names: &NameServer, change: fn(&mut Config)) -> (Broker, Broker) {
+async fn two_sets(names: &Names, change: fn(&mut Config)) -> (Broker, Broker) {
     let a = Broker::start("a", names, change).await;
     assert_eq!(a.index().await, 0);
     let b = Broker::start("b", names, change).await;
@@ -238,8 +207,7 @@ fn through_balancer() -> Connector {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_connection_that_is_passed_on_keeps_its_tls_and_its_client() {
-    let dir = TempDir::new().unwrap();
-    let names = name_server(&dir).await;
+    let names = Names::start().await;
     let trusting = |config: &mut Config| config.trusted_proxies = "127.0.0.1".parse().unwrap();
     let (a, b) = two_sets(&names, trusting).await;
     let port = a.port(1);
@@ -249,30 +217,25 @@ async fn a_connection_that_is_passed_on_keeps_its_tls_and_its_client() {
     ] {
         let client = RemotingClient::through(ClientOptions::default(), None, connector);
         let send = || client.invoke(&port, Send::to("T").command(), TIMEOUT);
-        eventually("a send", || async {
+        eventually("a send", async || {
             send().await.is_ok_and(|r| r.code == response::SUCCESS)
         })
         .await;
     }
-    assert!(a.service().set().state().topic("T").is_none());
-    let pulled = Client::new(&b.own_address())
-        .invoke(Pull::of("T").command())
-        .await;
+    assert!(a.replica.set().state().topic("T").is_none());
+    let pulled = b.replica.client().pull("T", 0).await;
     let bytes = pulled.body.to_bytes();
     let first = StoredRecord::all(&bytes).next().unwrap().unwrap();
     assert_eq!(
         first.born_host(),
         "192.0.2.7:4711".parse::<SocketAddr>().unwrap()
     );
-    assert_eq!(first.store_host(), b.service().addr());
+    assert_eq!(first.store_host(), b.replica.addr());
 }
 
 /// Connects as a broker that passes a connection on, for `index name`. None: it is refused.
 async fn offer(broker: &Broker, wanted: &str) -> Option<TcpStream> {
-    let (version, own) = (
-        v2::Version::Two | v2::Command::Proxy,
-        broker.service().addr(),
-    );
+    let (version, own) = (v2::Version::Two | v2::Command::Proxy, broker.replica.addr());
     let header = v2::Builder::with_addresses(version, v2::Protocol::Stream, (own, own));
     let header = header.write_tlv(0xE7, wanted.as_bytes()).unwrap();
     let mut tcp = TcpStream::connect(own).await.unwrap();
@@ -282,8 +245,7 @@ async fn offer(broker: &Broker, wanted: &str) -> Option<TcpStream> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_takes_only_the_connections_for_its_set_and_port() {
-    let dir = TempDir::new().unwrap();
-    let names = name_server(&dir).await;
+    let names = Names::start().await;
     let a = Broker::start("a", &names, |_| {}).await;
     assert_eq!(a.index().await, 0);
     for (wanted, is_accepted) in [("0 a", true), ("0 b", false), ("1 a", false), ("", false)] {
@@ -293,10 +255,9 @@ async fn a_replica_takes_only_the_connections_for_its_set_and_port() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_consumer_outlives_the_broker_that_passes_its_connection_on() {
-    let dir = TempDir::new().unwrap();
-    let names = name_server(&dir).await;
+    let names = Names::start().await;
     let (a, b) = two_sets(&names, |_| {}).await;
-    let clients = &b.service().door().clients;
+    let clients = &b.replica.door().clients;
     let join_and_reset = async |mut tcp: TcpStream| {
         let body = r#"{"clientID":"c","consumerDataSet":[{"groupName":"G","consumeType":"CONSUME_PASSIVELY","messageModel":"CLUSTERING"}]}"#;
         let heartbeat = command(request::HEART_BEAT, &[]).with_body(body.as_bytes().to_vec());
@@ -304,40 +265,39 @@ async fn a_consumer_outlives_the_broker_that_passes_its_connection_on() {
         raftmq_remoting::frame::encode(&heartbeat, &mut frame).unwrap();
         tcp.write_all(&frame).await.unwrap();
         tcp.read_u8().await.unwrap();
-        eventually("it joins", || async { clients.client_ids("G") == ["c"] }).await;
+        eventually("it joins", async || clients.client_ids("G") == ["c"]).await;
         tcp.set_zero_linger().unwrap();
     };
     // The consumer itself dies.
     join_and_reset(TcpStream::connect(a.port(1)).await.unwrap()).await;
-    eventually("it leaves", || async { clients.client_ids("G").is_empty() }).await;
+    eventually("it leaves", async || clients.client_ids("G").is_empty()).await;
 
     join_and_reset(offer(&b, "1 b").await.unwrap()).await;
-    eventually("it is expected back", || async { clients.has_lost() }).await;
+    eventually("it is expected back", async || clients.has_lost()).await;
     assert_eq!(clients.client_ids("G"), ["c"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_port_of_a_set_that_is_down_gives_routes_and_stays_its_own() {
-    let dir = TempDir::new().unwrap();
-    let names = name_server(&dir).await;
+    let names = Names::start().await;
     let (mut a, b) = two_sets(&names, |_| {}).await;
-    let stored = || b.service().set().state().kv("externalAddress", "port");
+    let stored = || b.replica.set().state().kv("externalAddress", "port");
     let remembers = || async { stored().is_some_and(|text| text.contains(r#""a":0"#)) };
     eventually("b has stored the port of a", remembers).await;
-    a.service.take().unwrap().stop().await.unwrap();
+    a.replica.stop().await;
     let client = Client::new(&b.port(0));
-    eventually("a route without a", || async {
-        let found = route(&client, "TBW102").await;
+    eventually("a route without a", async || {
+        let found = client.route("TBW102").await;
         found.is_some_and(|route| route.broker_datas.len() == 1)
     })
     .await;
     let channel = client.channel().await;
-    let sent = client.invoke(Send::to("T").command()).await;
-    assert_eq!(sent.code, response::SERVICE_NOT_AVAILABLE);
+    let sent = client.invoke(Send::to("T")).await;
+    sent.assert_code(response::SERVICE_NOT_AVAILABLE);
     tokio::time::timeout(TIMEOUT, channel.closed())
         .await
         .unwrap();
-    assert!(b.service().set().state().topic("T").is_none());
+    assert!(b.replica.set().state().topic("T").is_none());
 
     let c = Broker::start_in(b.process.clone(), "c", &names, |_| {}).await;
     assert_eq!(c.index().await, 2);
@@ -345,8 +305,7 @@ async fn the_port_of_a_set_that_is_down_gives_routes_and_stays_its_own() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_port_of_two_sets_serves_neither() {
-    let dir = TempDir::new().unwrap();
-    let names = name_server(&dir).await;
+    let names = Names::start().await;
     let (a, b) = two_sets(&names, |_| {}).await;
     let of_b = Client::new(&b.port(1));
     assert!(of_b.reaches().await);
@@ -359,12 +318,9 @@ async fn a_port_of_two_sets_serves_neither() {
         format!("a 0 {}", a.own_address()),
         format!("b 0 {}", b.own_address()),
     ];
-    until_route(&address_of(&names), &[&own[0], &own[1]]).await;
+    until_route(&names.addr(), &[&own[0], &own[1]]).await;
     for broker in [&a, &b] {
-        eventually("no set", || async {
-            set_at(&broker.port(0)).await.is_none()
-        })
-        .await;
+        eventually("no set", async || set_at(&broker.port(0)).await.is_none()).await;
     }
     b.set("externalPortIndex=3").await;
     b.until_serves(0, "a").await;
@@ -399,19 +355,15 @@ async fn grpc_route(addr: &str, endpoint: &str) -> BTreeMap<String, String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_inside_can_keep_the_own_addresses() {
-    let dir = TempDir::new().unwrap();
-    let names = name_server(&dir).await;
+    let names = Names::start().await;
     // An address that is not looked up, and never connected to.
     let (a, b) = two_sets(&names, |config| {
         config.external_address = "192.0.2.1:7000".to_owned()
     })
     .await;
     for broker in [&a, &b] {
-        let client = Client::new(&broker.own_address());
-        assert_eq!(
-            client.invoke(Send::to("T").command()).await.code,
-            response::SUCCESS
-        );
+        let client = broker.replica.client();
+        client.invoke_ok(Send::to("T")).await;
     }
     let external = ["192.0.2.1:7000".to_owned(), "192.0.2.1:7010".to_owned()];
     let own = [a.own_address(), b.own_address()];
@@ -425,7 +377,7 @@ async fn clients_inside_can_keep_the_own_addresses() {
         broker.set("namesrvRoutesUseExternalAddress=false").await;
     }
     let inside = [format!("a 0 {}", own[0]), format!("b 0 {}", own[1])];
-    until_route(&address_of(&names), &[&inside[0], &inside[1]]).await;
+    until_route(&names.addr(), &[&inside[0], &inside[1]]).await;
     until_grpc(&own[0], &own[0], &own).await;
     until_route(&b.port(0), &["a 0 192.0.2.1:7000", "b 0 192.0.2.1:7010"]).await;
     until_grpc(&b.port(0), &external[0], &external).await;
@@ -440,13 +392,9 @@ async fn a_replica_without_a_leader_sends_its_clients_back_to_the_load_balancer(
     })
     .await;
     let follower = (cluster.wait_for_leader().await + 1) % 3;
-    let port = cluster
-        .service(follower)
-        .set()
-        .config()
-        .external_listen_port;
+    let port = cluster.set(follower).config().external_listen_port;
     let addr = format!("127.0.0.1:{port}");
-    eventually("the follower serves", || async {
+    eventually("the follower serves", async || {
         set_at(&addr).await.is_some()
     })
     .await;
@@ -455,9 +403,9 @@ async fn a_replica_without_a_leader_sends_its_clients_back_to_the_load_balancer(
     }
     let (outside, inside) = (Client::new(&addr), cluster.client(follower));
     let channels = (outside.channel().await, inside.channel().await);
-    eventually("the connection ends", || async {
-        inside.invoke(Send::to("T").command()).await;
-        outside.try_invoke(Send::to("T").command()).await;
+    eventually("the connection ends", async || {
+        inside.invoke(Send::to("T")).await;
+        outside.try_invoke(Send::to("T")).await;
         channels.0.is_closed()
     })
     .await;

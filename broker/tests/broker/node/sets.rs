@@ -9,191 +9,24 @@ mod spread_topics;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use raftmq_broker::replica::Shared;
-use raftmq_broker::set::Place;
-use raftmq_broker::{Config, Founding, LostLogEnd, Service};
+use raftmq_broker::{Config, Founding};
 use raftmq_proto::rocketmq::settings::PubSub;
 use raftmq_proto::rocketmq::telemetry_command::Command;
 use raftmq_proto::rocketmq::*;
-use raftmq_raft::environment::Environment;
 use raftmq_remoting::codes::{request, response};
 use serde_json::json;
-use tempfile::TempDir;
 
 use crate::access;
-use crate::access::peer_secret::with_secret;
 use crate::console;
 use crate::free_port::free_port;
-use crate::grpc::grpc_client::{
-    Client, Presented, consumer, group, message, named, own, settings, topic,
+use crate::grpc::grpc_client::{Client, Presented, consumer, message, named, own, settings, topic};
+use crate::harness::{
+    self, Host, Names, PATIENCE, ResponseExt, Send, eventually, leading_host, text, with_secret,
+    with_users,
 };
-use crate::harness::{self, Send, config, eventually, remark, text};
-use crate::registration::name_server;
-
-/// Longest wait for messages that were received before a change of the leader.
-const PATIENCE: Duration = Duration::from_secs(90);
 
 /// A load balancer's address. Clients of it know no other.
 const BALANCER: (&str, i32) = ("192.0.2.1", 443);
-
-/// A process with a replica of each of several sets.
-struct Process {
-    shared: Shared,
-    dir: TempDir,
-    change: Box<dyn Fn(&mut Config)>,
-    services: BTreeMap<&'static str, Service>,
-}
-
-impl Process {
-    /// With sets of one replica.
-    async fn start(names: &[&'static str], change: impl Fn(&mut Config) + 'static) -> Self {
-        let mut process = Self::new(names, change);
-        for name in names {
-            process.start_one(name).await;
-        }
-        process
-    }
-
-    /// Three processes, each with a replica of each set. All sets use the same peer ports.
-    async fn cluster(names: &[&'static str], name_servers: &str) -> Vec<Self> {
-        Self::cluster_with(names, name_servers, |_| {}).await
-    }
-
-    async fn cluster_with(
-        names: &[&'static str],
-        name_servers: &str,
-        change: fn(&mut Config),
-    ) -> Vec<Self> {
-        let peers = [(); 3].map(|()| free_port());
-        let peers = [0, 1, 2].map(|n| format!("n{n}-127.0.0.1:{}", peers[n]));
-        let mut cluster = Vec::new();
-        for n in 0..3 {
-            let (peers, name_servers) = (peers.join(";"), name_servers.to_owned());
-            let mut process = Self::new(names, move |config| {
-                with_secret(config);
-                config.namesrv_addr = name_servers.clone();
-                config.raft_peers = peers.clone();
-                config.raft_self_id = format!("n{n}");
-                change(config);
-            });
-            for name in names {
-                process.open(name, Founding::FromPeers).await;
-            }
-            cluster.push(process);
-        }
-        for name in names {
-            leader(&cluster, name).await;
-            for process in &cluster {
-                process.until_ready(name).await;
-            }
-        }
-        cluster
-    }
-
-    fn new(names: &[&'static str], change: impl Fn(&mut Config) + 'static) -> Self {
-        let process = Self {
-            shared: Shared::new(Environment::real()),
-            dir: TempDir::new().unwrap(),
-            change: Box::new(change),
-            services: BTreeMap::new(),
-        };
-        for name in names {
-            process.shared.grpc.expect(name);
-            process.shared.remoting.expect(name);
-        }
-        process
-    }
-
-    async fn start_one(&mut self, name: &'static str) {
-        self.open(name, Founding::Bootstrap).await;
-        eventually("the set has a master", || async { self.leads(name) }).await;
-        self.until_ready(name).await;
-    }
-
-    /// Waits until its replica has applied the founding, and is registered if there are name servers.
-    async fn until_ready(&self, name: &str) {
-        let service = &self.services[name];
-        let set = service.set();
-        let is_registered = || !set.config().has_name_servers() || !set.registrations.is_empty();
-        eventually("the replica is ready", || async {
-            harness::is_founded(service) && is_registered()
-        })
-        .await;
-    }
-
-    /// Whether its replica leads the set.
-    fn leads(&self, name: &str) -> bool {
-        let set = self.services[name].set();
-        set.replica.is_serving() && set.state().group("CID_RMQ_SYS_TRANS").is_some()
-    }
-
-    async fn open(&mut self, name: &'static str, founding: Founding) {
-        let mut config = Config {
-            name: name.to_owned(),
-            store_dir: self.dir.path().join(name).to_string_lossy().into_owned(),
-            ..config(&self.dir)
-        };
-        (self.change)(&mut config);
-        let service = Service::start_in(
-            self.shared.clone(),
-            config,
-            founding,
-            LostLogEnd::Wait,
-            Place::default(),
-        );
-        let service = service.await.expect("the set starts");
-        self.services.insert(name, service);
-    }
-
-    async fn stop_one(&mut self, name: &str) {
-        let service = self.services.remove(name).expect("running");
-        service.stop().await.expect("a clean stop");
-    }
-
-    fn addr(&self, name: &str) -> String {
-        self.services[name].addr().to_string()
-    }
-
-    fn admin(&self, name: &str) -> harness::Client {
-        harness::Client::new(&self.addr(name))
-    }
-
-    /// Messages of a topic in each queue of a set.
-    fn stored(&self, name: &str, topic: &str) -> Vec<i64> {
-        let set = self.services[name].set();
-        (0..2).map(|id| set.queue_range(topic, id).1).collect()
-    }
-
-    /// Messages of a set that are received and not acknowledged.
-    fn in_flight(&self, name: &str) -> u64 {
-        let (mut all, set) = (0, self.services[name].set());
-        let popped = set.state().popped();
-        popped.each(|_, _, _, messages| all += messages as u64);
-        all
-    }
-
-    async fn stop(mut self) {
-        while let Some((_, service)) = self.services.pop_first() {
-            service.stop().await.expect("a clean stop");
-        }
-    }
-}
-
-/// The process that leads a set.
-async fn leader<'a>(cluster: &'a [Process], name: &str) -> &'a Process {
-    let leader = || {
-        let mut running = cluster.iter().filter(|p| p.services.contains_key(name));
-        running.find(|process| process.leads(name))
-    };
-    eventually("the set has a master", || async { leader().is_some() }).await;
-    leader().expect("it led a moment ago")
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.services.values().for_each(harness::end);
-    }
-}
 
 fn balancer() -> Endpoints {
     let (host, port) = BALANCER;
@@ -282,11 +115,11 @@ async fn receive(client: &mut Client, queue: &MessageQueue) -> (Code, Vec<Messag
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_address_is_enough_for_all_sets() {
-    let process = Process::start(&["a", "b", "c"], |_| {}).await;
+    let process = Host::start(&["a", "b", "c"], |_| {}).await;
     for name in ["a", "b", "c"] {
         let admin = process.admin(name);
-        group(&admin).await;
-        assert_eq!(topic(&admin, "T", "NORMAL").await.code, response::SUCCESS);
+        admin.create_group("G").await;
+        topic(&admin, "T", "NORMAL").await.assert_ok();
         admin.close();
     }
     let mut client = Client::new(&process.addr("b"), "c").await;
@@ -320,16 +153,13 @@ async fn one_address_is_enough_for_all_sets() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_of_several_sets_are_acknowledged_together() {
-    let process = Process::start(&["a", "b"], |_| {}).await;
+    let process = Host::start(&["a", "b"], |_| {}).await;
     let mut client = Client::new(&process.addr("a"), "c").await;
     let mut entries = Vec::new();
     for name in ["a", "b"] {
         let admin = process.admin(name);
-        group(&admin).await;
-        assert_eq!(
-            admin.invoke(Send::to("T").command()).await.code,
-            response::SUCCESS
-        );
+        admin.create_group("G").await;
+        admin.invoke_ok(Send::to("T")).await;
         admin.close();
     }
     for queue in queues(&mut client, "T").await.values() {
@@ -361,14 +191,11 @@ async fn messages_of_several_sets_are_acknowledged_together() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_producer_is_asked_about_the_transactions_of_every_set() {
-    let process = Process::start(&["a", "b"], with_quick_checks).await;
+    let process = Host::start(&["a", "b"], with_quick_checks).await;
     let admin = process.admin("b");
-    group(&admin).await;
+    admin.create_group("G").await;
     // The set of the address does not have the topic.
-    assert_eq!(
-        topic(&admin, "Tx", "TRANSACTION").await.code,
-        response::SUCCESS
-    );
+    topic(&admin, "Tx", "TRANSACTION").await.assert_ok();
     let mut client = Client::new(&process.addr("a"), "p").await;
     let queues = queues(&mut client, "Tx").await;
     let mut stream = client.present(producer("Tx")).await;
@@ -391,9 +218,8 @@ async fn a_producer_is_asked_about_the_transactions_of_every_set() {
 /// As in a cluster of more than three machines: no process holds all sets.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_set_of_another_process_is_reached_over_a_proved_connection() {
-    let dir = TempDir::new().unwrap();
-    let server = name_server(&dir).await;
-    let name_servers = format!("127.0.0.1:{}", server.local_addr().port());
+    let server = Names::start().await;
+    let name_servers = server.addr();
     let with = |has_secret: bool| {
         let name_servers = name_servers.clone();
         move |config: &mut Config| {
@@ -404,15 +230,12 @@ async fn a_set_of_another_process_is_reached_over_a_proved_connection() {
             }
         }
     };
-    let here = Process::start(&["a", "b"], with(true)).await;
-    let stranger = Process::start(&["c"], with(false)).await;
-    let there = Process::start(&["d"], with(true)).await;
+    let here = Host::start(&["a", "b"], with(true)).await;
+    let stranger = Host::start(&["c"], with(false)).await;
+    let there = Host::start(&["d"], with(true)).await;
     let admin = there.admin("d");
-    group(&admin).await;
-    assert_eq!(
-        topic(&admin, "Tx", "TRANSACTION").await.code,
-        response::SUCCESS
-    );
+    admin.create_group("G").await;
+    topic(&admin, "Tx", "TRANSACTION").await.assert_ok();
     let mut clients = [
         Client::new(&here.addr("a"), "p").await,
         Client::new(&stranger.addr("c"), "p").await,
@@ -449,16 +272,15 @@ async fn a_set_of_another_process_is_reached_over_a_proved_connection() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_goes_to_another_set_while_its_own_has_no_master() {
-    let dir = TempDir::new().unwrap();
-    let server = name_server(&dir).await;
-    let name_servers = format!("127.0.0.1:{}", server.local_addr().port());
-    let mut cluster = Process::cluster(&["a", "b"], &name_servers).await;
+    let server = Names::start().await;
+    let name_servers = server.addr();
+    let mut cluster = Host::cluster(&["a", "b"], &name_servers, |_| {}).await;
     for name in ["a", "b"] {
-        let admin = leader(&cluster, name).await.admin(name);
-        assert_eq!(topic(&admin, "T", "NORMAL").await.code, response::SUCCESS);
+        let admin = leading_host(&cluster, name).await.admin(name);
+        topic(&admin, "T", "NORMAL").await.assert_ok();
         admin.close();
     }
-    eventually("the first process knows the topic", || async {
+    eventually("the first process knows the topic", async || {
         let mut services = cluster[0].services.values();
         services.all(|service| service.set().state().topic("T").is_some())
     })
@@ -479,7 +301,11 @@ async fn a_message_goes_to_another_set_while_its_own_has_no_master() {
         refused += 1;
         assert!(refused < 10, "the set without a master keeps its messages");
     }
-    let stored: i64 = leader(&cluster, "b").await.stored("b", "T").iter().sum();
+    let stored: i64 = leading_host(&cluster, "b")
+        .await
+        .stored("b", "T")
+        .iter()
+        .sum();
     assert_eq!(stored, 1);
     for process in cluster {
         process.stop().await;
@@ -489,11 +315,11 @@ async fn a_message_goes_to_another_set_while_its_own_has_no_master() {
 /// A consumer has one stream, and is a member of its group in every set as long as it sends heartbeats.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_set_knows_a_client_of_one_address() {
-    let process = Process::start(&["a", "b"], |_| {}).await;
+    let process = Host::start(&["a", "b"], |_| {}).await;
     let admins = ["a", "b"].map(|name| process.admin(name));
     for admin in &admins {
-        group(admin).await;
-        assert_eq!(topic(admin, "T", "NORMAL").await.code, response::SUCCESS);
+        admin.create_group("G").await;
+        topic(admin, "T", "NORMAL").await.assert_ok();
     }
     let mut client = Client::new(&process.addr("a"), "c").await;
     queues(&mut client, "T").await;
@@ -505,7 +331,7 @@ async fn every_set_knows_a_client_of_one_address() {
         text(&admin.ask(code, &fields).await)
     };
     for admin in &admins {
-        eventually("the set knows the client", || async {
+        eventually("the set knows the client", async || {
             members(admin).await.contains("\"clientId\":\"c\"")
         })
         .await;
@@ -536,7 +362,7 @@ async fn every_set_knows_a_client_of_one_address() {
     assert!(text(&told).contains("nothing"), "{}", text(&told));
     drop(stream);
     for admin in &admins {
-        eventually("the set forgets the client", || async {
+        eventually("the set forgets the client", async || {
             !members(admin).await.contains("\"clientId\":\"c\"")
         })
         .await;
@@ -547,11 +373,11 @@ async fn every_set_knows_a_client_of_one_address() {
 /// RocketMQ's libraries choose the broker of a group by different hashes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_group_lies_in_one_queue_of_all_sets() {
-    let process = Process::start(&["a", "b", "c"], |_| {}).await;
+    let process = Host::start(&["a", "b", "c"], |_| {}).await;
     let mut clients = Vec::new();
     for name in ["a", "b", "c"] {
         let admin = process.admin(name);
-        assert_eq!(topic(&admin, "F", "FIFO").await.code, response::SUCCESS);
+        topic(&admin, "F", "FIFO").await.assert_ok();
         admin.close();
         clients.push(Client::new(&process.addr(name), name).await);
     }
@@ -582,19 +408,18 @@ async fn a_message_group_lies_in_one_queue_of_all_sets() {
 /// Also in a cluster, where the address and the master of the set may be in any process.
 #[tokio::test(flavor = "multi_thread")]
 async fn any_process_serves_the_clients_of_all_sets() {
-    let dir = TempDir::new().unwrap();
-    let server = name_server(&dir).await;
-    let name_servers = format!("127.0.0.1:{}", server.local_addr().port());
+    let server = Names::start().await;
+    let name_servers = server.addr();
     let sets = ["a", "b"];
-    let mut cluster = Process::cluster(&sets, &name_servers).await;
+    let mut cluster = Host::cluster(&sets, &name_servers, |_| {}).await;
     for name in sets {
-        let admin = leader(&cluster, name).await.admin(name);
-        group(&admin).await;
-        assert_eq!(topic(&admin, "F", "FIFO").await.code, response::SUCCESS);
+        let admin = leading_host(&cluster, name).await.admin(name);
+        admin.create_group("G").await;
+        topic(&admin, "F", "FIFO").await.assert_ok();
         admin.close();
     }
     for process in &cluster {
-        eventually("its replicas know the topic", || async {
+        eventually("its replicas know the topic", async || {
             let mut services = process.services.values();
             services.all(|service| service.set().state().topic("F").is_some())
         })
@@ -619,7 +444,7 @@ async fn any_process_serves_the_clients_of_all_sets() {
     cluster[0].stop_one("b").await;
     let mut queues_of_groups = BTreeMap::new();
     for (set, queue) in queues {
-        let leader = leader(&cluster, &set).await;
+        let leader = leading_host(&cluster, &set).await;
         let mut left: i64 = leader.stored(&set, "F").iter().sum();
         assert!(left > 0, "no group lies in {set}");
         let end = Instant::now() + PATIENCE;
@@ -644,7 +469,7 @@ async fn any_process_serves_the_clients_of_all_sets() {
     }
     assert_eq!(queues_of_groups.len(), groups);
     for n in 0..groups {
-        eventually("another process serves the group", || async {
+        eventually("another process serves the group", async || {
             let sent = Client::new(&cluster[0].addr("a"), "c").await;
             let sent = { sent }.send(of_group(n)).await;
             sent.status.unwrap().code() == Code::Ok
@@ -658,11 +483,11 @@ async fn any_process_serves_the_clients_of_all_sets() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_set_that_does_not_run_costs_the_others_nothing() {
-    let mut process = Process::start(&["a", "b"], |_| {}).await;
+    let mut process = Host::start(&["a", "b"], |_| {}).await;
     for name in ["a", "b"] {
         let admin = process.admin(name);
-        group(&admin).await;
-        assert_eq!(topic(&admin, "T", "NORMAL").await.code, response::SUCCESS);
+        admin.create_group("G").await;
+        topic(&admin, "T", "NORMAL").await.assert_ok();
         admin.close();
     }
     let mut client = Client::new(&process.addr("a"), "c").await;
@@ -690,15 +515,15 @@ async fn a_set_that_does_not_run_costs_the_others_nothing() {
 /// A user's rights in one set are no rights in another.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_set_that_serves_a_call_checks_the_user() {
-    let process = Process::start(&["a", "b"], |config| {
+    let process = Host::start(&["a", "b"], |config| {
         // Only the second set asks for users.
         if config.name == "b" {
-            access::with_users(config);
+            with_users(config);
         }
     })
     .await;
     let root = access::root(&process.addr("b")).await;
-    assert_eq!(topic(&root, "T", "NORMAL").await.code, response::SUCCESS);
+    topic(&root, "T", "NORMAL").await.assert_ok();
     let mut client = Client::new(&process.addr("a"), "c").await;
     let queue = queues(&mut client, "T").await.remove("b").unwrap();
     let (code, _) = receive(&mut client, &queue).await;
@@ -707,13 +532,13 @@ async fn the_set_that_serves_a_call_checks_the_user() {
     let admin = process.admin("a");
     let send = || Send::to("T").command().with_ext("bname", "b");
     let answer = admin.invoke(send()).await;
-    assert_eq!(answer.code, response::NO_PERMISSION, "{}", remark(&answer));
+    answer.assert_code(response::NO_PERMISSION);
     // The first set believes everybody who says that he is a replica. That counts for nothing in the second one.
     let forged = [("__RAFTMQ_HOP", "1"), ("__RAFTMQ_USER", "root")];
     let forged = forged
         .iter()
         .fold(send(), |send, (k, v)| send.with_ext(k, v));
-    assert_eq!(admin.invoke(forged).await.code, response::SUCCESS);
+    admin.invoke_ok(forged).await;
     let mut forged = client.ask(SendMessageRequest {
         messages: vec![message("T", "01", "x")],
     });
@@ -731,7 +556,7 @@ async fn the_set_that_serves_a_call_checks_the_user() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_remoting_request_reaches_the_set_that_it_names() {
-    let process = Process::start(&["a", "b"], |_| {}).await;
+    let process = Host::start(&["a", "b"], |_| {}).await;
     let admin = process.admin("a");
     for (field, name, set) in [
         ("bname", "b", "b"),
@@ -743,8 +568,7 @@ async fn a_remoting_request_reaches_the_set_that_it_names() {
     ] {
         let before = process.stored(set, "T")[0];
         let send = Send::to("T").command().with_ext(field, name);
-        let answer = admin.invoke(send).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        admin.invoke_ok(send).await;
         assert_eq!(process.stored(set, "T")[0], before + 1, "{field}={name}");
     }
     process.stop().await;
@@ -753,18 +577,17 @@ async fn a_remoting_request_reaches_the_set_that_it_names() {
 /// The sets `a` and `b` are in one process, `c` is in another one.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_console_shows_the_sets_of_all_processes() {
-    let dir = TempDir::new().unwrap();
-    let names = name_server(&dir).await;
-    let name_servers = format!("127.0.0.1:{}", names.local_addr().port());
+    let names = Names::start().await;
+    let name_servers = names.addr();
     let port = free_port();
     let change = move |config: &mut Config| {
-        access::with_users(config);
+        with_users(config);
         with_secret(config);
         config.namesrv_addr.clone_from(&name_servers);
         config.console_port = port;
     };
-    let here = Process::start(&["a", "b"], change.clone()).await;
-    let elsewhere = Process::start(&["c"], move |config| {
+    let here = Host::start(&["a", "b"], change.clone()).await;
+    let elsewhere = Host::start(&["c"], move |config| {
         change(config);
         config.console_port = 0;
     })
@@ -777,7 +600,7 @@ async fn one_console_shows_the_sets_of_all_processes() {
         assert_eq!(answer.status, 200, "{what}: {}", answer.json);
         answer.json
     };
-    eventually("the console knows all sets", || async {
+    eventually("the console knows all sets", async || {
         let sets = ask("GET /sets").await;
         let leaders = sets["items"].as_array().unwrap().iter();
         leaders.filter(|set| set["leader"].is_string()).count() == 3
@@ -798,7 +621,7 @@ async fn one_console_shows_the_sets_of_all_processes() {
     assert_eq!(topic["sets"], json!(["a", "b", "c"]), "{topic}");
 
     elsewhere.stop().await;
-    eventually("a sum without one of its parts is not known", || async {
+    eventually("a sum without one of its parts is not known", async || {
         let topics = ask("GET /topics?q=Orders").await;
         topics["missing"][0]["set"] == "c" && topics["items"][0]["messages"]["unknown"].is_string()
     })

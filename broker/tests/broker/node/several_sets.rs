@@ -1,12 +1,11 @@
 //! `mqbroker` with several sets in one process.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Lines, Read, Write};
+use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use raftmq_broker::node::{Node, NodeSettings, Start};
@@ -16,113 +15,17 @@ use raftmq_remoting::{ClientOptions, RemotingClient};
 use tempfile::TempDir;
 
 use crate::free_port::{free_port, free_ports, free_ports_at};
-use crate::harness::{Client, Pull, Send, TIMEOUT, eventually, records, remark};
-
-/// `mqbroker` in a process of its own, which is killed at the end.
-pub struct Process {
-    process: Child,
-    lines: Lines<BufReader<ChildStdout>>,
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have ended.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-impl Process {
-    pub fn start(arguments: &[&str]) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_mqbroker"));
-        command.env_remove("NAMESRV_ADDR").args(arguments);
-        command.stdout(Stdio::piped()).stderr(Stdio::null());
-        let mut process = command.spawn().expect("it starts");
-        let lines = BufReader::new(process.stdout.take().expect("stdout")).lines();
-        Self { process, lines }
-    }
-
-    /// The lines up to one with this text.
-    pub fn until(&mut self, text: &str) -> Vec<String> {
-        let mut said = Vec::new();
-        while !said.last().is_some_and(|line: &String| line.contains(text)) {
-            let line = self.lines.next();
-            said.push(
-                line.unwrap_or_else(|| panic!("no {text:?} in {said:?}"))
-                    .expect("text"),
-            );
-        }
-        said
-    }
-
-    /// Freezes it, with its connections open.
-    pub fn pause(&self) {
-        let pid = rustix::process::Pid::from_child(&self.process);
-        rustix::process::kill_process(pid, rustix::process::Signal::STOP).expect("paused");
-    }
-
-    fn stop(mut self) -> Option<i32> {
-        let pid = rustix::process::Pid::from_child(&self.process);
-        rustix::process::kill_process(pid, rustix::process::Signal::TERM).expect("told to stop");
-        self.process.wait().expect("its end").code()
-    }
-}
-
-/// Settings of every process here.
-const COMMON: &[&str] = &[
-    "bindAddress=127.0.0.1",
-    "grpcServerPort=0",
-    "consolePort=0",
-    "mappedFileSizeCommitLog=4194304",
-    "drainTimeout=0",
-    // A send that times out on a busy machine is repeated, and then stored twice.
-    "ackTimeoutMs=20000",
-    // As in `harness::config`.
-    "electionTimeoutMinMs=3000",
-    "electionTimeoutMaxMs=4000",
-];
-
-/// A settings file with these lines.
-pub fn file(dir: &TempDir, name: &str, text: &str) -> String {
-    let path = dir.path().join(name);
-    let common = format!("{}\nbrokerIP1=127.0.0.1\n{text}\n", COMMON.join("\n"));
-    fs::write(&path, common.replace("DIR", &dir.path().to_string_lossy())).expect("written");
-    path.to_string_lossy().into_owned()
-}
-
-/// The address of each set in its line.
-pub fn address(said: &[String], set: &str) -> String {
-    let begins = format!("The broker[{set}, ");
-    let line = said.iter().find_map(|line| line.strip_prefix(&begins));
-    let line = line.unwrap_or_else(|| panic!("no line of {set} in {said:?}"));
-    line.split(']').next().expect("an address").to_owned()
-}
+use crate::harness::{Client, ResponseExt, Send, TIMEOUT, eventually};
+use crate::process::{COMMON, Process, address, file};
 
 async fn send(addr: &str, body: &str) {
-    let client = Client::new(addr);
-    let end = Instant::now() + TIMEOUT;
-    loop {
-        let answer = client.invoke(Send::to("T").body(body).command()).await;
-        if answer.code == response::SUCCESS {
-            return;
-        }
-        assert!(Instant::now() < end, "{answer:?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    Client::new(addr)
+        .until_code(Send::to("T").body(body), response::SUCCESS)
+        .await;
 }
 
 async fn bodies(addr: &str) -> Vec<String> {
-    let client = Client::new(addr);
-    let end = Instant::now() + TIMEOUT;
-    loop {
-        let answer = client.invoke(Pull::of("T").offset(0).command()).await;
-        if answer.code == response::SUCCESS {
-            let all = records(&answer).into_iter();
-            return all.map(|r| r.body).collect();
-        }
-        assert!(Instant::now() < end, "{answer:?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    Client::new(addr).bodies("T", 0, 0).await
 }
 
 /// Status and body of an answer of the port for metrics and health checks.
@@ -323,8 +226,7 @@ async fn a_damaged_set_does_not_stop_the_others() {
     // Without any set that runs, the process ends and says why.
     assert_eq!(node.stop(), Some(0));
     damage(&dir.path().join("data/sets/b"));
-    let mut node = Process::start(&["-c", &conf]);
-    let code = node.process.wait().expect("its end").code();
+    let code = Process::start(&["-c", &conf]).wait();
     assert!(code.is_some_and(|code| code != 0), "{code:?}");
 }
 
@@ -516,14 +418,9 @@ async fn settings_of_the_process_are_changed_at_another_set_when_the_first_is_ta
     let client = Client::new(&node.address("b"));
     let change = || client.ask_with(request::UPDATE_BROKER_CONFIG, &[], "logLevel=warn");
     let refused = change().await;
-    assert!(
-        remark(&refused).contains("at the set a"),
-        "{}",
-        remark(&refused)
-    );
+    refused.assert_remark_has("at the set a");
     node.node.remove_set("a").await.expect("taken out");
-    let changed = change().await;
-    assert_eq!(changed.code, response::SUCCESS, "{}", remark(&changed));
+    change().await.assert_ok();
     client.close();
     node.stop().await;
 }

@@ -1,47 +1,29 @@
 //! `mqbroker` as a process: RocketMQ's command lines, and what is said before it serves.
 
-use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
-use raftmq_namesrv::NameServer;
 use tempfile::TempDir;
 
 use crate::free_port::free_port;
-use crate::registration::name_server;
-
-struct Broker {
-    process: Child,
-    dir: TempDir,
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        // It may have ended.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
+use crate::harness::{Names, Replica, eventually};
+use crate::process::{Process, mqbroker_command};
 
 fn mqbroker(dir: &TempDir) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_mqbroker"));
+    let mut command = mqbroker_command();
     let file = dir.path().join("broker.conf");
     let text = format!(
         "listenPort=0\nbindAddress=127.0.0.1\nbrokerIP1=127.0.0.1\nstorePathRootDir={}\n",
         dir.path().join("store").display()
     );
     std::fs::write(&file, text).expect("written");
-    command.env_remove("NAMESRV_ADDR").arg("-c").arg(file);
+    command.arg("-c").arg(file);
     command
 }
 
-fn start(arguments: &[&str]) -> (Broker, impl FnMut() -> String + use<>) {
+fn start(arguments: &[&str]) -> (TempDir, Process) {
     let dir = TempDir::new().expect("a directory");
-    let mut command = mqbroker(&dir);
-    command.args(arguments).stdout(Stdio::piped());
-    let mut process = command.stderr(Stdio::null()).spawn().expect("it starts");
-    let mut lines = BufReader::new(process.stdout.take().expect("stdout")).lines();
-    let next = move || lines.next().expect("a line").expect("text");
-    (Broker { process, dir }, next)
+    let process = Process::reading_output(mqbroker(&dir).args(arguments));
+    (dir, process)
 }
 
 #[test]
@@ -74,52 +56,44 @@ fn rocketmqs_command_lines_are_taken() {
 
 #[test]
 fn boot_success_is_said_when_it_serves() {
-    let (mut broker, mut line) = start(&["--bootstrap"]);
-    let said = line();
+    let (dir, mut broker) = start(&["--bootstrap"]);
+    let said = broker.line();
     assert!(
         said.starts_with("The broker[broker-a, 127.0.0.1:"),
         "{said}"
     );
     assert!(said.contains("boot success. serializeType=JSON"), "{said}");
-    assert!(broker.process.try_wait().expect("its state").is_none());
-    assert!(broker.dir.path().join("store/identity").exists());
+    assert!(broker.is_running());
+    assert!(dir.path().join("store/identity").exists());
 }
 
 #[test]
 fn replicas_can_be_started_one_after_the_other() {
     let (own, silent) = (free_port(), free_port());
     let peers = format!("raftPeers=n0-127.0.0.1:{own};n1-127.0.0.1:{silent}");
-    let (_broker, mut line) = start(&[&peers, "raftSelfId=n0"]);
-    let waits = line();
+    let (_dir, mut broker) = start(&[&peers, "raftSelfId=n0"]);
+    let waits = broker.line();
     assert!(waits.contains("waits for the other replicas"), "{waits}");
-    let said = line();
+    let said = broker.line();
     assert!(said.contains("boot success"), "{said}");
-}
-
-/// As a set that exists under another name.
-async fn register(server: &NameServer, dir: &TempDir) -> raftmq_broker::Service {
-    let config = raftmq_broker::Config {
-        name: "broker-x".to_owned(),
-        namesrv_addr: format!("127.0.0.1:{}", server.local_addr().port()),
-        ..crate::harness::config(dir)
-    };
-    let birth = raftmq_broker::Founding::Bootstrap;
-    let started = raftmq_broker::Service::start(config, birth).await;
-    let service = started.expect("the broker starts");
-    let is_registered = || async { !service.set().registrations.is_empty() };
-    crate::harness::eventually("it is registered", is_registered).await;
-    service
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_it_waits_for_is_said_at_once() {
-    let dirs = [TempDir::new().expect("one"), TempDir::new().expect("two")];
-    let server = name_server(&dirs[0]).await;
-    let other = register(&server, &dirs[1]).await;
-    let at = format!("127.0.0.1:{}", server.local_addr().port());
+    let server = Names::start().await;
+    let (at, names) = (server.addr(), server.addr());
+    // A set that exists under another name.
+    let mut other = Replica::bootstrap(move |config| {
+        (config.name, config.namesrv_addr) = ("broker-x".to_owned(), names.clone());
+    })
+    .await;
+    eventually("it is registered", async || {
+        !other.set().registrations.is_empty()
+    })
+    .await;
     let said = tokio::task::spawn_blocking(move || {
-        let (_broker, mut line) = start(&["-n", &at, "raftSelfId=n1"]);
-        [line(), line()]
+        let (_dir, mut broker) = start(&["-n", &at, "raftSelfId=n1"]);
+        [broker.line(), broker.line()]
     });
     let [waits, others] = said.await.expect("two lines");
     assert!(
@@ -130,7 +104,7 @@ async fn what_it_waits_for_is_said_at_once() {
         others.contains("broker-x: is brokerName right?"),
         "{others}"
     );
-    other.stop().await.expect("stopped");
+    other.stop().await;
 }
 
 #[test]

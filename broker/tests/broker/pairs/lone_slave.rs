@@ -12,9 +12,8 @@ use raftmq_remoting::json;
 
 use crate::free_port::free_ports;
 use crate::harness::{
-    Client, LONG_HOLD_MS, Pull, Send, creation, eventually, held_pulls, records, remark,
+    Client, LONG_HOLD_MS, Pair, Pull, ResponseExt, Send, eventually, held_pulls, remark,
 };
-use crate::pairs::Pair;
 
 pub const MASTER: usize = 0;
 pub const SLAVE: usize = 1;
@@ -41,52 +40,30 @@ pub fn quick_async(config: &mut Config) {
 
 pub async fn send(client: &Client, topic: &str, bodies: &[&str]) {
     for body in bodies {
-        let answer = client.invoke(Send::to(topic).body(*body).command()).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        client.send(topic, body).await;
     }
 }
 
 /// Waits until a replica has applied so many messages of queue 0.
 pub async fn applied(pair: &Pair, n: usize, topic: &str, end: i64) {
-    let set = pair.service(n).set();
-    eventually("the messages are applied", || async {
+    let set = pair.set(n);
+    eventually("the messages are applied", async || {
         set.queue_range(topic, 0).1 == end
     })
     .await;
 }
 
 pub async fn alone(pair: &Pair) {
-    let replica = &pair.service(SLAVE).set().replica;
-    eventually("the slave misses its master", || async {
+    let replica = &pair.set(SLAVE).replica;
+    eventually("the slave misses its master", async || {
         replica.is_slave_without_master()
     })
     .await;
 }
 
 pub async fn serves(pair: &Pair, n: usize) {
-    let replica = &pair.service(n).set().replica;
-    eventually("it is the master", || async { replica.is_serving() }).await;
-}
-
-pub async fn create_group(client: &Client, group: &str) {
-    let body = format!(r#"{{"groupName":"{group}"}}"#);
-    let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-    assert_eq!(
-        client.ask_with(code, &[], body).await.code,
-        response::SUCCESS
-    );
-}
-
-pub async fn commit(client: &Client, group: &str, topic: &str, offset: i64) {
-    let offset = offset.to_string();
-    let ext = [
-        ("consumerGroup", group),
-        ("topic", topic),
-        ("queueId", "0"),
-        ("commitOffset", &offset),
-    ];
-    let answer = client.ask(request::UPDATE_CONSUMER_OFFSET, &ext).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    let replica = &pair.set(n).replica;
+    eventually("it is the master", async || replica.is_serving()).await;
 }
 
 /// The stored offset; None: the group has none.
@@ -116,12 +93,7 @@ async fn reset(client: &Client, group: &str, offset: &str) {
         ("isForce", "true"),
     ];
     let code = request::INVOKE_BROKER_TO_RESET_OFFSET;
-    let answer = client.ask(code, &ext).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
-}
-
-pub fn bodies(answer: &RemotingCommand) -> Vec<String> {
-    records(answer).into_iter().map(|one| one.body).collect()
+    client.ask_ok(code, &ext).await;
 }
 
 pub fn next_offset(answer: &RemotingCommand) -> i64 {
@@ -130,7 +102,7 @@ pub fn next_offset(answer: &RemotingCommand) -> i64 {
 
 pub async fn handed_over(pair: &Pair) {
     let offsets = &pair.service(SLAVE).door().offsets.of_slave;
-    eventually("a master has the slave's offsets", || async {
+    eventually("a master has the slave's offsets", async || {
         offsets.all().is_empty()
     })
     .await;
@@ -140,30 +112,27 @@ pub async fn handed_over(pair: &Pair) {
 async fn a_slave_serves_consumers_without_its_master_also_after_its_restart() {
     let mut pair = Pair::start_with(quick).await;
     let master = pair.client(MASTER);
-    create_group(&master, "CG").await;
+    master.create_group("CG").await;
     send(&master, "T", &["a", "b"]).await;
-    commit(&master, "CG", "T", 1).await;
+    master.commit("CG", "T", 1).await;
     send(&master, "T", &["c"]).await;
     applied(&pair, SLAVE, "T", 3).await;
     pair.stop_one(MASTER).await;
     alone(&pair).await;
     let slave = pair.client(SLAVE);
     assert_eq!(offset(&slave, "CG", "T").await, Some(1));
-    commit(&slave, "CG", "T", 2).await;
+    slave.commit("CG", "T", 2).await;
 
     // The name server forgets the set, and learns its topics from the slave.
     pair.stop_one(SLAVE).await;
     pair.start_one(SLAVE).await;
     alone(&pair).await;
-    let names = Client::new(&pair.names_addr);
+    let names = pair.names.client();
     let route = async || {
         let code = request::GET_ROUTEINFO_BY_TOPIC;
         names.ask(code, &[("topic", "T")]).await
     };
-    eventually("a route", || async {
-        route().await.code == response::SUCCESS
-    })
-    .await;
+    eventually("a route", async || route().await.code == response::SUCCESS).await;
     let route: TopicRouteData = json::from_slice(&route().await.body.to_bytes()).unwrap();
     assert_eq!(
         Vec::from_iter(route.broker_datas[0].broker_addrs.keys()),
@@ -174,18 +143,9 @@ async fn a_slave_serves_consumers_without_its_master_also_after_its_restart() {
     let slave = pair.client(SLAVE);
     let heartbeat = r#"{"clientID":"one","consumerDataSet":[{"groupName":"CG","consumeType":"CONSUME_PASSIVELY",
         "messageModel":"CLUSTERING","consumeFromWhere":"CONSUME_FROM_LAST_OFFSET","subscriptionDataSet":[]}]}"#;
-    assert_eq!(
-        slave
-            .ask_with(request::HEART_BEAT, &[], heartbeat)
-            .await
-            .code,
-        response::SUCCESS
-    );
+    slave.ask_with_ok(request::HEART_BEAT, &[], heartbeat).await;
     let code = request::GET_CONSUMER_LIST_BY_GROUP;
-    assert_eq!(
-        slave.ask(code, &[("consumerGroup", "CG")]).await.code,
-        response::SUCCESS
-    );
+    slave.ask_ok(code, &[("consumerGroup", "CG")]).await;
     assert_eq!(offset(&slave, "CG", "T").await, Some(2));
     for (code, expected) in [
         (request::GET_MIN_OFFSET, "0"),
@@ -194,14 +154,14 @@ async fn a_slave_serves_consumers_without_its_master_also_after_its_restart() {
         let answer = slave.ask(code, &[("topic", "T"), ("queueId", "0")]).await;
         assert_eq!(answer.ext.get("offset"), Some(expected));
     }
-    let answer = slave.invoke(Pull::of("T").offset(2).command()).await;
-    assert_eq!(bodies(&answer), ["c"]);
-    assert_eq!(
-        slave.invoke(Pull::of("T").offset(3).command()).await.code,
-        response::PULL_NOT_FOUND
-    );
+    let answer = slave.pull("T", 2).await;
+    assert_eq!(answer.bodies(), ["c"]);
+    slave
+        .pull("T", 3)
+        .await
+        .assert_code(response::PULL_NOT_FOUND);
     // A consumer that has read more at the master keeps its offset.
-    let answer = slave.invoke(Pull::of("T").offset(9).command()).await;
+    let answer = slave.pull("T", 9).await;
     assert_eq!(
         (answer.code, next_offset(&answer)),
         (response::PULL_RETRY_IMMEDIATELY, 9)
@@ -218,7 +178,7 @@ async fn a_slave_serves_consumers_without_its_master_also_after_its_restart() {
         ("initMode", "0"),
     ];
     let (sent, locked, popped) = tokio::join!(
-        slave.invoke(Send::to("T").command()),
+        slave.invoke(Send::to("T")),
         slave.ask_with(request::LOCK_BATCH_MQ, &[], "{}"),
         slave.ask(request::POP_MESSAGE, &pop)
     );
@@ -247,8 +207,8 @@ async fn the_master_takes_a_slaves_offsets_only_forward_and_over_no_reset() {
     send(&master, "T", &["a", "b", "c", "d"]).await;
     let groups = ["forward", "behind", "beyond", "reset", "rewound"];
     for group in groups {
-        create_group(&master, group).await;
-        commit(&master, group, "T", 1).await;
+        master.create_group(group).await;
+        master.commit(group, "T", 1).await;
     }
     send(&master, "U", &["a", "b"]).await;
     applied(&pair, SLAVE, "U", 2).await;
@@ -256,32 +216,27 @@ async fn the_master_takes_a_slaves_offsets_only_forward_and_over_no_reset() {
     alone(&pair).await;
     let slave = pair.client(SLAVE);
     for (group, offset) in groups.into_iter().zip([3, 2, 99, 3, 3]) {
-        commit(&slave, group, "T", offset).await;
+        slave.commit(group, "T", offset).await;
     }
-    commit(&slave, "new", "T", 2).await;
-    commit(&slave, "forward", "U", 2).await;
+    slave.commit("new", "T", 2).await;
+    slave.commit("forward", "U", 2).await;
     pair.stop_one(SLAVE).await;
 
     pair.start_one(MASTER).await;
     serves(&pair, MASTER).await;
     let master = pair.client(MASTER);
     send(&master, "T", &["e", "f"]).await;
-    commit(&master, "behind", "T", 3).await;
+    master.commit("behind", "T", 3).await;
     // To the offset that the slave knew, and taken by the consumer: the offset alone does not show this reset.
     reset(&master, "reset", "1").await;
     let pull = Pull::of("T").group("reset").command();
-    assert_eq!(master.invoke(pull).await.code, response::PULL_OFFSET_MOVED);
-    commit(&master, "rewound", "T", 0).await;
-    let code = request::DELETE_TOPIC_IN_BROKER;
-    assert_eq!(
-        master.ask(code, &[("topic", "U")]).await.code,
-        response::SUCCESS
-    );
-    let code = request::UPDATE_AND_CREATE_TOPIC;
-    assert_eq!(
-        master.ask(code, &creation("U", &[])).await.code,
-        response::SUCCESS
-    );
+    master
+        .invoke(pull)
+        .await
+        .assert_code(response::PULL_OFFSET_MOVED);
+    master.commit("rewound", "T", 0).await;
+    master.delete_topic("U").await;
+    master.put_topic("U", &[]).await;
     send(&master, "U", &["x", "y", "z"]).await;
     applied(&pair, MASTER, "U", 3).await;
 
@@ -298,9 +253,9 @@ async fn the_master_takes_a_slaves_offsets_only_forward_and_over_no_reset() {
 async fn a_slave_sends_a_consumer_to_a_reset_that_the_master_has_stored() {
     let mut pair = Pair::start_with(quick).await;
     let master = pair.client(MASTER);
-    create_group(&master, "CG").await;
+    master.create_group("CG").await;
     send(&master, "T", &["a", "b"]).await;
-    commit(&master, "CG", "T", 2).await;
+    master.commit("CG", "T", 2).await;
     reset(&master, "CG", "0").await;
     send(&master, "T", &["c"]).await;
     applied(&pair, SLAVE, "T", 3).await;
@@ -308,15 +263,15 @@ async fn a_slave_sends_a_consumer_to_a_reset_that_the_master_has_stored() {
     alone(&pair).await;
 
     let slave = pair.client(SLAVE);
-    commit(&slave, "CG", "T", 2).await;
+    slave.commit("CG", "T", 2).await;
     assert_eq!(offset(&slave, "CG", "T").await, Some(0));
-    let answer = slave.invoke(Pull::of("T").offset(2).command()).await;
+    let answer = slave.pull("T", 2).await;
     assert_eq!(
         (answer.code, next_offset(&answer)),
         (response::PULL_OFFSET_MOVED, 0)
     );
-    let answer = slave.invoke(Pull::of("T").command()).await;
-    assert_eq!(bodies(&answer), ["a", "b", "c"]);
-    commit(&slave, "CG", "T", 1).await;
+    let answer = slave.pull("T", 0).await;
+    assert_eq!(answer.bodies(), ["a", "b", "c"]);
+    slave.commit("CG", "T", 1).await;
     assert_eq!(offset(&slave, "CG", "T").await, Some(1));
 }

@@ -5,8 +5,8 @@ use raftmq_remoting::body::{ConsumeStats, OffsetWrapper, TopicStatsTable};
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::json;
 
-use crate::harness::{Client, Pull, Send, TestBroker};
-use crate::pairs::lone_slave::{bodies, commit, create_group, next_offset, send};
+use crate::harness::{Client, Pull, ResponseExt, Send, TestBroker};
+use crate::pairs::lone_slave::{next_offset, send};
 
 /// Restarts the broker as if its machine had lost power.
 pub async fn cut_power(broker: &mut TestBroker) {
@@ -20,8 +20,7 @@ pub async fn cut_power(broker: &mut TestBroker) {
 /// The group's progress in each queue of `T`.
 async fn progress(client: &Client, group: &str) -> Vec<OffsetWrapper> {
     let ext = [("consumerGroup", group), ("topic", "T")];
-    let answer = client.ask(request::GET_CONSUME_STATS, &ext).await;
-    let stats: ConsumeStats = json::from_slice(&answer.body.to_bytes()).unwrap();
+    let stats: ConsumeStats = client.ask(request::GET_CONSUME_STATS, &ext).await.json();
     stats.offset_table.values().cloned().collect()
 }
 
@@ -43,14 +42,14 @@ async fn a_jump_is_no_lag_and_stored_offsets_stay_within_their_queues() {
     let mut broker = TestBroker::start().await;
     send(&broker.client, "T", &["a", "b", "c", "d"]).await;
     for (group, offset) in [("behind", 1), ("idle", 4)] {
-        create_group(&broker.client, group).await;
-        commit(&broker.client, group, "T", offset).await;
+        broker.create_group(group).await;
+        broker.commit(group, "T", offset).await;
     }
     cut_power(&mut broker).await;
     let client = &broker.client;
 
     // Java's lite pull consumer commits its old offset again and again.
-    commit(client, "idle", "T", 4).await;
+    client.commit("idle", "T", 4).await;
     assert_eq!(lag(client, "idle").await, 0);
     assert_eq!(lag(client, "behind").await, 3);
     let behind = &progress(client, "behind").await[0];
@@ -85,14 +84,14 @@ async fn an_offset_of_a_later_generation_skips_no_message() {
     let broker = TestBroker::start().await;
     let client = &broker.client;
     send(client, "T", &["a", "b", "c"]).await;
-    create_group(client, "CG").await;
+    client.create_group("CG").await;
     for expected in [&["a", "b", "c"][..], &["b", "c"]] {
-        commit(client, "CG", "T", foreign).await;
-        let answer = client.invoke(Pull::of("T").offset(foreign).command()).await;
-        assert_eq!(answer.code, response::PULL_OFFSET_MOVED);
+        client.commit("CG", "T", foreign).await;
+        let answer = client.pull("T", foreign).await;
+        answer.assert_code(response::PULL_OFFSET_MOVED);
         let pull = Pull::of("T").offset(next_offset(&answer));
-        assert_eq!(bodies(&client.invoke(pull.command()).await), expected);
-        commit(client, "CG", "T", 1).await;
+        assert_eq!(client.invoke(&pull).await.bodies(), expected);
+        client.commit("CG", "T", 1).await;
     }
 }
 
@@ -104,10 +103,7 @@ async fn a_search_by_tag_finds_each_message_around_a_jump_once() {
         if body == "c" {
             cut_power(&mut broker).await;
         }
-        assert_eq!(
-            broker.client.invoke(tagged(body).command()).await.code,
-            response::SUCCESS
-        );
+        broker.invoke_ok(tagged(body)).await;
     }
     let end = i64::MAX.to_string();
     let ext = [
@@ -118,7 +114,7 @@ async fn a_search_by_tag_finds_each_message_around_a_jump_once() {
         ("beginTimestamp", "0"),
         ("endTimestamp", &end),
     ];
-    let mut found = bodies(&broker.client.ask(request::QUERY_MESSAGE, &ext).await);
+    let mut found = broker.ask(request::QUERY_MESSAGE, &ext).await.bodies();
     found.sort();
     assert_eq!(found, ["a", "b", "c", "d"]);
 }

@@ -6,31 +6,21 @@ use raftmq_broker::{Config, Founding, Service};
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::tls::{ClientCertificates, TlsMode};
 
-use crate::access::peer_secret::with_secret;
-use crate::access::with_users;
-use crate::harness::{Client, Send, eventually};
-use crate::pairs::Pair;
-use crate::registration::route;
+use crate::harness::{Pair, Send, eventually, with_secret, with_users};
 
 async fn send(pair: &Pair) -> i32 {
-    pair.client(0).invoke(Send::to("T").command()).await.code
+    pair.client(0).invoke(Send::to("T")).await.code
 }
 
 /// On a busy machine the slave may be left out for a while.
 async fn send_ok(pair: &Pair) {
-    eventually("SEND_OK", || async {
-        send(pair).await == response::SUCCESS
-    })
-    .await;
+    eventually("SEND_OK", async || send(pair).await == response::SUCCESS).await;
 }
 
 async fn is_registered(pair: &Pair, n: usize) {
-    let (names, addr) = (
-        Client::new(&pair.names_addr),
-        pair.service(n).addr().to_string(),
-    );
-    eventually("it is registered with its brokerId", || async {
-        let brokers = route(&names, "T").await.map(|route| route.broker_datas);
+    let (names, addr) = (pair.names.client(), pair.addr(n));
+    eventually("it is registered with its brokerId", async || {
+        let brokers = names.route("T").await.map(|route| route.broker_datas);
         let mut brokers = brokers.into_iter().flatten();
         brokers.any(|set| set.broker_addrs.get(&(n as i64)) == Some(&addr))
     })
@@ -38,8 +28,8 @@ async fn is_registered(pair: &Pair, n: usize) {
 }
 
 async fn waits(pair: &Pair, n: usize, for_what: &str) {
-    eventually(for_what, || async {
-        let why = pair.service(n).set().replica.why_waiting();
+    eventually(for_what, async || {
+        let why = pair.set(n).replica.why_waiting();
         why.is_some_and(|why| why.contains(for_what))
     })
     .await;
@@ -49,19 +39,19 @@ async fn waits(pair: &Pair, n: usize, for_what: &str) {
 async fn a_sync_master_waits_for_its_slave_and_a_wiped_slave_takes_its_old_place() {
     let mut pair = Pair::start().await;
     send_ok(&pair).await;
-    let end = |pair: &Pair, n| pair.service(n).set().replica.log().end();
+    let end = |pair: &Pair, n| pair.set(n).replica.log().end();
     let before = end(&pair, 0);
     send_ok(&pair).await;
     assert!(end(&pair, 1) > before);
     is_registered(&pair, 1).await;
 
-    pair.wipe(1).await;
+    pair.services[1].wipe().await;
     assert_eq!(send(&pair).await, response::SLAVE_NOT_AVAILABLE);
     pair.start_one(1).await;
     pair.in_sync(2).await;
     send_ok(&pair).await;
     is_registered(&pair, 1).await;
-    let role = pair.service(0).set().replica.role();
+    let role = pair.set(0).replica.role();
     let names: Vec<&str> = role.members.iter().map(|m| m.name.as_str()).collect();
     assert_eq!((names, role.voters.len()), (vec!["n0", "slave1"], 1));
 
@@ -76,7 +66,7 @@ async fn an_async_master_does_not_wait_and_a_wiped_one_names_the_promotion() {
     let mut pair = Pair::start_with(|config| config.role = BrokerRole::AsyncMaster).await;
     pair.stop_one(1).await;
     assert_eq!(send(&pair).await, response::SUCCESS);
-    pair.wipe(0).await;
+    pair.services[0].wipe().await;
     // It has other ports now.
     pair.start_one(1).await;
     pair.start_as(0, pair.config(0), Founding::FromPeers).await;
@@ -108,14 +98,13 @@ async fn two_slaves_become_voters_unless_raft_replicas_is_one() {
     is_registered(&pair, 2).await;
     pair.stop_one(2).await;
     send_ok(&pair).await;
-    let voters = |pair: &Pair| pair.service(0).set().replica.role().voters.len();
+    let voters = |pair: &Pair| pair.set(0).replica.role().voters.len();
     assert_eq!(voters(&pair), 1);
 
     pair.start_one(2).await;
     let master = pair.client(0);
-    let change = master.ask_with(request::UPDATE_BROKER_CONFIG, &[], "raftReplicas=0");
-    assert_eq!(change.await.code, response::SUCCESS);
-    eventually("all vote", || async { voters(&pair) == 3 }).await;
+    master.configure("raftReplicas=0").await;
+    eventually("all vote", async || voters(&pair) == 3).await;
     send_ok(&pair).await;
     pair.stop().await;
 }

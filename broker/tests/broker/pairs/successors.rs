@@ -9,17 +9,18 @@ use raftmq_remoting::header::{SetClaimHeader, extra, set_memory};
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::console::{change, with_console};
-use crate::consume::pop::pop_all;
-use crate::harness::{Client, Pull, Send, TIMEOUT, eventually, records, remark};
-use crate::pairs::Pair;
+use crate::console::change;
+use crate::harness::{
+    Client, Pair, Pull, ResponseExt, Send, TIMEOUT, eventually, pop_all, records, send_back,
+    with_console,
+};
 use crate::pairs::lone_slave::{
-    MASTER, SLAVE, alone, applied, bodies, commit, create_group, handed_over, next_offset, offset,
-    quick, quick_async, send, serves,
+    MASTER, SLAVE, alone, applied, handed_over, next_offset, offset, quick, quick_async, send,
+    serves,
 };
 
 pub async fn ask_to_promote(pair: &Pair, n: usize) -> RemotingCommand {
-    let id = pair.service(n).set().replica.cluster_id().unwrap();
+    let id = pair.set(n).replica.cluster_id().unwrap();
     let ext = [(extra::SUCCESSOR_OF, id.as_str())];
     let client = pair.client(n);
     client.ask(request::RAFT_TRANSFER_LEADER, &ext).await
@@ -27,8 +28,7 @@ pub async fn ask_to_promote(pair: &Pair, n: usize) -> RemotingCommand {
 
 /// Promotes the slave, and starts it again as its process would.
 pub async fn promote(pair: &mut Pair) {
-    let answer = ask_to_promote(pair, SLAVE).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    ask_to_promote(pair, SLAVE).await.assert_ok();
     pair.service(SLAVE).promoted().await;
     pair.stop_one(SLAVE).await;
     pair.start_one(SLAVE).await;
@@ -37,7 +37,7 @@ pub async fn promote(pair: &mut Pair) {
 
 /// The end of queue 0 of `T`.
 fn end(pair: &Pair, n: usize) -> i64 {
-    pair.service(n).set().queue_range("T", 0).1
+    pair.set(n).queue_range("T", 0).1
 }
 
 /// A pair whose slave has been promoted without the last message, and has registered. Both are stopped.
@@ -69,8 +69,8 @@ async fn member_group(pair: &Pair) -> RemotingCommand {
 }
 
 async fn registered(pair: &Pair, n: usize) {
-    let id = pair.service(n).set().replica.cluster_id().unwrap();
-    eventually("the master is registered", || async {
+    let id = pair.set(n).replica.cluster_id().unwrap();
+    eventually("the master is registered", async || {
         let master = member_group(pair).await.header::<SetClaimHeader>();
         master.is_ok_and(|master| master.set_id == id)
     })
@@ -79,10 +79,7 @@ async fn registered(pair: &Pair, n: usize) {
 
 /// Sends until the response has this code: the master notices a change of its slave a moment later.
 async fn send_until(client: &Client, code: i32) {
-    eventually("the send has its code", || async {
-        client.invoke(Send::to("other").command()).await.code == code
-    })
-    .await;
+    client.until_code(Send::to("other"), code).await;
 }
 
 /// Why the old master does not start. If the successor answers late, it starts and ends a moment later.
@@ -102,20 +99,20 @@ async fn a_consumer_that_has_read_lost_messages_skips_no_message_of_the_successo
     let master = pair.client(MASTER);
     send(&master, "T", &["a", "b"]).await;
     for (group, offset) in [("CG", 1), ("idle", 2), ("at-slave", 0)] {
-        create_group(&master, group).await;
-        commit(&master, group, "T", offset).await;
+        master.create_group(group).await;
+        master.commit(group, "T", offset).await;
     }
     send(&master, "other", &["last"]).await;
     applied(&pair, SLAVE, "other", 1).await;
     pair.stop_one(SLAVE).await;
     send(&master, "T", &["lost 1", "lost 2", "lost 3"]).await;
     applied(&pair, MASTER, "T", 5).await;
-    let ahead = next_offset(&master.invoke(Pull::of("T").command()).await);
+    let ahead = next_offset(&master.pull("T", 0).await);
     assert_eq!(ahead, 5);
     pair.stop_one(MASTER).await;
     pair.start_one(SLAVE).await;
     alone(&pair).await;
-    commit(&pair.client(SLAVE), "at-slave", "T", ahead).await;
+    pair.client(SLAVE).commit("at-slave", "T", ahead).await;
     promote(&mut pair).await;
 
     let (successor, first) = (pair.client(SLAVE), end(&pair, SLAVE));
@@ -128,9 +125,7 @@ async fn a_consumer_that_has_read_lost_messages_skips_no_message_of_the_successo
             "{group}"
         );
     }
-    let answer = successor
-        .invoke(Pull::of("T").offset(ahead).command())
-        .await;
+    let answer = successor.pull("T", ahead).await;
     assert_eq!(
         (answer.code, next_offset(&answer)),
         (response::PULL_RETRY_IMMEDIATELY, first)
@@ -138,22 +133,17 @@ async fn a_consumer_that_has_read_lost_messages_skips_no_message_of_the_successo
     let new = ["n1", "n2", "n3", "n4"];
     send(&successor, "T", &new).await;
     let to_empty_queue = Send::to("T").queue(1).body("n5").command();
-    assert_eq!(
-        successor.invoke(to_empty_queue).await.code,
-        response::SUCCESS
-    );
-    commit(&successor, "CG", "T", ahead).await;
+    successor.invoke_ok(to_empty_queue).await;
+    successor.commit("CG", "T", ahead).await;
 
     pair.stop_one(SLAVE).await;
     pair.start_one(SLAVE).await;
     serves(&pair, SLAVE).await;
     let successor = pair.client(SLAVE);
-    let answer = successor
-        .invoke(Pull::of("T").offset(ahead).command())
-        .await;
-    assert_eq!(bodies(&answer), new);
-    let answer = successor.invoke(Pull::of("T").command()).await;
-    assert_eq!(bodies(&answer), ["a", "b", "n1", "n2", "n3", "n4"]);
+    let answer = successor.pull("T", ahead).await;
+    assert_eq!(answer.bodies(), new);
+    let answer = successor.pull("T", 0).await;
+    assert_eq!(answer.bodies(), ["a", "b", "n1", "n2", "n3", "n4"]);
     let of_empty_queue = Pull::of("T").queue(1).offset(7).command();
     let answer = successor.invoke(of_empty_queue).await;
     assert_eq!(
@@ -173,9 +163,9 @@ async fn the_old_master_keeps_its_directory_and_joins_the_successor_with_an_empt
     let mut pair = Pair::start_with(quick).await;
     send(&pair.client(MASTER), "T", &["a"]).await;
     let answer = ask_to_promote(&pair, SLAVE).await;
-    assert!(remark(&answer).contains("the master answers"), "{answer:?}");
+    answer.assert_remark_has("the master answers");
     let answer = ask_to_promote(&pair, MASTER).await;
-    assert!(remark(&answer).contains("not the slave"), "{answer:?}");
+    answer.assert_remark_has("not the slave");
     pair.stop_one(MASTER).await;
     promote(&mut pair).await;
 
@@ -193,13 +183,13 @@ async fn the_old_master_keeps_its_directory_and_joins_the_successor_with_an_empt
 
     pair.start_one(SLAVE).await;
     serves(&pair, SLAVE).await;
-    pair.wipe(MASTER).await;
+    pair.services[MASTER].wipe().await;
     pair.start_as(MASTER, pair.config(MASTER), Founding::FromPeers)
         .await;
     applied(&pair, MASTER, "T", end(&pair, SLAVE)).await;
     // The entry that makes it a member follows the messages.
-    eventually("it is the slave", || async {
-        pair.service(MASTER).set().replica.role().is_slave()
+    eventually("it is the slave", async || {
+        pair.set(MASTER).replica.role().is_slave()
     })
     .await;
     let successor = pair.client(SLAVE);
@@ -216,8 +206,7 @@ async fn a_running_master_stops_when_a_name_server_has_its_successor() {
     applied(&pair, SLAVE, "T", 1).await;
     pair.stop_one(MASTER).await;
     // The promotion takes effect at the slave's next start.
-    let answer = ask_to_promote(&pair, SLAVE).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    ask_to_promote(&pair, SLAVE).await.assert_ok();
     pair.stop_one(SLAVE).await;
     pair.start_one(MASTER).await;
     serves(&pair, MASTER).await;
@@ -231,7 +220,7 @@ async fn a_running_master_stops_when_a_name_server_has_its_successor() {
         panic!("a restart would not help");
     };
     assert!(why.contains("registered at the name server"), "{why}");
-    assert!(!pair.service(MASTER).set().replica.is_serving());
+    assert!(!pair.set(MASTER).replica.is_serving());
 
     // Each start asks again, and the registration changes nothing in the directory.
     pair.stop_one(MASTER).await;
@@ -263,8 +252,7 @@ async fn the_old_master_does_not_serve_while_its_successor_is_down() {
 
     let ext = [("namespace", set_memory::NAMESPACE), ("key", &config.name)];
     let name_server = Client::new(&config.namesrv_addr);
-    let erased = name_server.ask(request::DELETE_KV_CONFIG, &ext).await;
-    assert_eq!(erased.code, response::SUCCESS);
+    name_server.ask_ok(request::DELETE_KV_CONFIG, &ext).await;
     pair.start_one(MASTER).await;
     registered(&pair, MASTER).await;
 }
@@ -290,11 +278,11 @@ async fn going_back_to_the_old_master_starts_a_generation_that_replaces_the_succ
     let master = pair.client(MASTER);
     send(&master, "T", &["n1", "n2"]).await;
     // The consumer has never seen what only the old master had.
-    let moved = master.invoke(Pull::of("T").offset(ahead).command()).await;
+    let moved = master.pull("T", ahead).await;
     // An ASYNC_MASTER acknowledges before it applies.
-    eventually("the consumer gets every message", || async {
+    eventually("the consumer gets every message", async || {
         let pull = Pull::of("T").offset(next_offset(&moved));
-        bodies(&master.invoke(pull.command()).await) == ["a", "only at the master", "n1", "n2"]
+        master.invoke(&pull).await.bodies() == ["a", "only at the master", "n1", "n2"]
     })
     .await;
 
@@ -307,19 +295,16 @@ async fn going_back_to_the_old_master_starts_a_generation_that_replaces_the_succ
 async fn master_and_slave_swap_their_roles_for_good() {
     let mut pair = Pair::start_with(quick).await;
     let swap_to = async |pair: &Pair, n: usize| {
-        let name = pair.service(n).set().replica.role().me.name.clone();
+        let name = pair.set(n).replica.role().me.name.clone();
         let (client, ext) = (pair.client(n), [("replica", name.as_str())]);
         // A busy machine may refuse it for the slave's lag.
-        eventually("the roles are swapped", || async {
+        eventually("the roles are swapped", async || {
             client.ask(request::RAFT_TRANSFER_LEADER, &ext).await.code == response::SUCCESS
         })
         .await;
         serves(pair, n).await;
         let other = &pair.service(1 - n).set().replica;
-        eventually("the other is the slave", || async {
-            other.role().is_slave()
-        })
-        .await;
+        eventually("the other is the slave", async || other.role().is_slave()).await;
     };
     send(&pair.client(MASTER), "T", &["a"]).await;
     swap_to(&pair, SLAVE).await;
@@ -335,9 +320,9 @@ async fn master_and_slave_swap_their_roles_for_good() {
     swap_to(&pair, MASTER).await;
     let master = pair.client(MASTER);
     send(&master, "T", &["c"]).await;
-    let answer = master.invoke(Pull::of("T").command()).await;
+    let answer = master.pull("T", 0).await;
     assert_eq!(
-        (bodies(&answer).concat(), next_offset(&answer)),
+        (answer.bodies().concat(), next_offset(&answer)),
         ("abc".to_owned(), 3)
     );
 }
@@ -351,19 +336,12 @@ async fn the_gap_of_a_successor_counts_as_no_dead_letters() {
     .await;
     let master = pair.client(MASTER);
     send(&master, "T", &["bad"]).await;
-    let position = records(&master.invoke(Pull::of("T").command()).await)[0].physical_offset;
+    let position = records(&master.pull("T", 0).await)[0].physical_offset;
     for group in ["G", "unread"] {
-        create_group(&master, group).await;
-        let position = position.to_string();
-        let ext = [
-            ("offset", &*position),
-            ("group", group),
-            ("delayLevel", "-1"),
-        ];
-        let answer = master.ask(request::CONSUMER_SEND_MSG_BACK, &ext).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        master.create_group(group).await;
+        master.invoke_ok(send_back(position, group, "-1")).await;
     }
-    commit(&master, "G", "%DLQ%G", 0).await;
+    master.commit("G", "%DLQ%G", 0).await;
     send(&master, "T", &["last"]).await;
     applied(&pair, SLAVE, "T", 2).await;
     pair.stop_one(MASTER).await;

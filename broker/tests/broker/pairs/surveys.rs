@@ -1,16 +1,15 @@
 //! A slave refuses its promotion by itself when that would lose messages, whichever tool asks for it.
 
 use raftmq_broker::Founding;
-use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::extra;
 
-use crate::harness::{Send, eventually, remark};
-use crate::pairs::Pair;
+use crate::harness::{Pair, ResponseExt, Send, eventually};
 use crate::pairs::lone_slave::{MASTER, SLAVE, applied, quick_async, send, serves};
 
 async fn promote(pair: &Pair, n: usize, more: &[(&str, &str)]) -> RemotingCommand {
-    let id = pair.service(n).set().replica.cluster_id().unwrap();
+    let id = pair.set(n).replica.cluster_id().unwrap();
     let ext = [&[(extra::SUCCESSOR_OF, id.as_str())], more].concat();
     let client = pair.client(n);
     client.ask(request::RAFT_TRANSFER_LEADER, &ext).await
@@ -26,26 +25,20 @@ async fn a_slave_that_lacks_its_oldest_messages_is_promoted_only_with_the_loss_a
     let master = pair.client(MASTER);
     for _ in 0..30 {
         let send = Send::to("T").body("x".repeat(16 << 10)).command();
-        assert_eq!(master.invoke(send).await.code, response::SUCCESS);
+        master.invoke_ok(send).await;
     }
     applied(&pair, SLAVE, "T", 30).await;
-    let slave = pair.service(SLAVE).set().replica.clone();
-    eventually("it has snapshots", || async {
-        slave.boundaries().len() > 4
-    })
-    .await;
+    let slave = pair.set(SLAVE).replica.clone();
+    eventually("it has snapshots", async || slave.boundaries().len() > 4).await;
     pair.stop_one(MASTER).await;
     slave.trim_alone(slave.boundaries()[2].position);
-    eventually("its log begins later", || async { slave.log_range().0 > 0 }).await;
+    eventually("its log begins later", async || slave.log_range().0 > 0).await;
     drop(slave);
 
     let refused = promote(&pair, SLAVE, &[]).await;
-    assert!(
-        remark(&refused).contains("lacks the beginning"),
-        "{refused:?}"
-    );
+    refused.assert_remark_has("lacks the beginning");
     let accepted = promote(&pair, SLAVE, &[("__RAFTMQ_ACCEPT_DATA_LOSS", "true")]).await;
-    assert_eq!(accepted.code, response::SUCCESS, "{}", remark(&accepted));
+    accepted.assert_ok();
     pair.stop().await;
 }
 
@@ -54,9 +47,8 @@ async fn a_broker_with_the_promoted_slaves_file_is_told_to_take_another_broker_i
     let mut pair = Pair::start_with(quick_async).await;
     send(&pair.client(MASTER), "T", &["a"]).await;
     applied(&pair, SLAVE, "T", 1).await;
-    pair.wipe(MASTER).await;
-    let promoted = promote(&pair, SLAVE, &[]).await;
-    assert_eq!(promoted.code, response::SUCCESS, "{}", remark(&promoted));
+    pair.services[MASTER].wipe().await;
+    promote(&pair, SLAVE, &[]).await.assert_ok();
     pair.stop_one(SLAVE).await;
     // As in RocketMQ's fail-over by hand, the two brokers swap their files.
     let (mut master, mut slave) = (pair.config(SLAVE), pair.config(MASTER));
@@ -65,7 +57,7 @@ async fn a_broker_with_the_promoted_slaves_file_is_told_to_take_another_broker_i
     pair.start_as(SLAVE, master, Founding::FromPeers).await;
     serves(&pair, SLAVE).await;
     pair.start_as(MASTER, slave, Founding::FromPeers).await;
-    let why = || pair.service(MASTER).set().replica.why_waiting();
+    let why = || pair.set(MASTER).replica.why_waiting();
     let is_refused = || async { why().is_some_and(|why| why.contains("is alive")) };
     eventually("it is refused", is_refused).await;
     let why = why().unwrap();

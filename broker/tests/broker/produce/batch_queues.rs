@@ -7,21 +7,17 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::{PullMessageResponseHeader, SendMessageResponseHeader};
 use raftmq_remoting::message::{parse_offset_msg_id, sysflag};
 
-use crate::consume::pop::{self, got, pop, pop_all};
-use crate::harness::{Client, Pull, Send, TestBroker, creation, header, records, remark};
+use crate::harness::{
+    Client, Got, Pull, ResponseExt, Send, TestBroker, creation, got, header, pop, pop_all, records,
+    remark, send_back,
+};
 use crate::produce::batches::{batch, item};
-
-/// Creates topic T with batches.
-async fn create(client: &Client) {
-    let batches = [("attributes", "+queue.type=BatchCQ")];
-    let code = request::UPDATE_AND_CREATE_TOPIC;
-    let answer = client.ask(code, &creation("T", &batches)).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
-}
 
 async fn start() -> TestBroker {
     let broker = TestBroker::start().await;
-    create(&broker.client).await;
+    broker
+        .put_topic("T", &[("attributes", "+queue.type=BatchCQ")])
+        .await;
     broker
 }
 
@@ -32,15 +28,9 @@ fn of(id: &str, count: usize) -> Send {
     batch("T", body).properties(&[("UNIQ_KEY", id), ("WAIT", "true")])
 }
 
-async fn send(client: &Client, send: &Send) -> SendMessageResponseHeader {
-    let answer = client.invoke(send.command()).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
-    header(&answer)
-}
-
 /// The unique ids of an answer's messages, and the next offset.
 fn ids(answer: &RemotingCommand) -> (Vec<String>, i64) {
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(answer));
+    answer.assert_ok();
     let id = |message: &crate::harness::Message| message.property("UNIQ_KEY").unwrap().to_owned();
     let next = header::<PullMessageResponseHeader>(answer).next_begin_offset;
     (records(answer).iter().map(id).collect(), next)
@@ -48,10 +38,10 @@ fn ids(answer: &RemotingCommand) -> (Vec<String>, i64) {
 
 /// Batches of 3 and 2 with a message between them.
 async fn fill(client: &Client) -> SendMessageResponseHeader {
-    let first = send(client, &of("a", 3)).await;
+    let first = client.store(&of("a", 3)).await;
     let single = Send::to("T").properties(&[("UNIQ_KEY", "single")]);
-    assert_eq!(send(client, &single).await.queue_offset, 3);
-    assert_eq!(send(client, &of("b", 2)).await.queue_offset, 4);
+    assert_eq!(client.store(&single).await.queue_offset, 3);
+    assert_eq!(client.store(&of("b", 2)).await.queue_offset, 4);
     first
 }
 
@@ -93,7 +83,7 @@ async fn a_batch_has_one_id_and_is_read_at_each_of_its_offsets() {
             ("6", "a single b", 6),
         ] {
             let pull = Pull::of("T").offset(1).with("maxMsgNums", count);
-            let (ids, end) = ids(&client.invoke(pull.command()).await);
+            let (ids, end) = ids(&client.invoke(&pull).await);
             assert_eq!((ids.join(" ").as_str(), end), (found, next), "{count}");
         }
         let messages = records(&broker.pull("T", 0).await);
@@ -123,14 +113,12 @@ async fn the_type_of_a_topics_queues_stays_and_other_batches_are_taken_apart_or_
     for change in ["+queue.type=SimpleCQ", "+queue.type=BatchCQ", "-queue.type"] {
         let ext = creation("T", &[("attributes", change)]);
         let answer = client.ask(request::UPDATE_AND_CREATE_TOPIC, &ext).await;
-        assert_eq!(answer.code, response::SYSTEM_ERROR);
-        assert!(remark(&answer).contains("unchangeable"), "{answer:?}");
+        answer.assert_code(response::SYSTEM_ERROR);
+        answer.assert_remark_has("unchangeable");
     }
-    let plain = creation("T", &[]);
-    let answer = client.ask(request::UPDATE_AND_CREATE_TOPIC, &plain).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    client.put_topic("T", &[]).await;
     // Without an id of its own it cannot be one message.
-    let apart = send(client, &of("a", 2).raw_properties("")).await;
+    let apart = client.store(&of("a", 2).raw_properties("")).await;
     assert_eq!(
         (apart.msg_id.split(',').count(), apart.batch_uniq_id),
         (2, None)
@@ -151,7 +139,7 @@ async fn the_type_of_a_topics_queues_stays_and_other_batches_are_taken_apart_or_
             Send::to("T").sys_flag(sysflag::INNER_BATCH | sysflag::NEED_UNWRAP),
         ),
     ] {
-        let answer = client.invoke(refused.command()).await;
+        let answer = client.invoke(&refused).await;
         assert_eq!(
             answer.code,
             response::MESSAGE_ILLEGAL,
@@ -159,7 +147,7 @@ async fn the_type_of_a_topics_queues_stays_and_other_batches_are_taken_apart_or_
             remark(&answer)
         );
     }
-    assert_eq!(send(client, &of("c", 32_767)).await.queue_offset, 2);
+    assert_eq!(client.store(&of("c", 32_767)).await.queue_offset, 2);
     assert_eq!(ids(&broker.pull("T", 20_000).await).1, 32_769);
 }
 
@@ -169,16 +157,10 @@ async fn one_message_of_a_batch_cannot_be_given_back() {
     let client = &broker.client;
     let sent = fill(client).await;
     let (_, position) = parse_offset_msg_id(&sent.msg_id).expect("an offset id");
-    let position = position.to_string();
-    let back = [
-        ("offset", position.as_str()),
-        ("group", "G"),
-        ("delayLevel", "1"),
-    ];
-    let answer = client.ask(request::CONSUMER_SEND_MSG_BACK, &back).await;
+    let answer = client.invoke(send_back(position, "G", "1")).await;
     // Java's client then sends the message itself to the retry topic.
-    assert_eq!(answer.code, response::SYSTEM_ERROR);
-    assert!(remark(&answer).contains("batch"), "{}", remark(&answer));
+    answer.assert_code(response::SYSTEM_ERROR);
+    answer.assert_remark_has("batch");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -186,7 +168,7 @@ async fn a_popped_batch_is_acknowledged_as_one_and_comes_again_as_one() {
     let broker = start().await;
     let client = &broker.client;
     fill(client).await;
-    let id = |one: &pop::Got| one.message.property("UNIQ_KEY").unwrap().to_owned();
+    let id = |one: &Got| one.message.property("UNIQ_KEY").unwrap().to_owned();
     let short = ("invisibleTime", "4000");
     let first = got(&client.invoke(pop(&[short, ("maxMsgNums", "2")])).await);
     assert_eq!(first.iter().map(id).collect::<Vec<_>>(), ["a"]);

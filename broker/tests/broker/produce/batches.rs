@@ -1,7 +1,7 @@
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::SendMessageResponseHeader;
 
-use crate::harness::{Send, TestBroker, header, records, remark};
+use crate::harness::{ResponseExt, Send, TestBroker, header, records, remark};
 
 pub fn item(body: &[u8], properties: &[u8]) -> Vec<u8> {
     let total = (4 * 5 + body.len() + 2 + properties.len()) as i32;
@@ -32,10 +32,8 @@ async fn a_batch_is_stored_in_order_as_messages() {
     ]
     .concat();
     let answer = broker
-        .client
-        .invoke(batch("T", body).properties(&[("env", "e")]).command())
+        .invoke_ok(batch("T", body).properties(&[("env", "e")]))
         .await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     let sent: SendMessageResponseHeader = header(&answer);
     assert_eq!(sent.queue_offset, 0);
     assert_eq!(sent.msg_id.split(',').count(), 3);
@@ -59,8 +57,7 @@ async fn the_header_says_what_is_a_batch_not_the_code() {
     let broker = TestBroker::start().await;
     let two = [item(b"a", b""), item(b"b", b"")].concat();
     let answer = broker
-        .client
-        .invoke(batch("T", two).code(request::SEND_MESSAGE_V2).command())
+        .invoke(batch("T", two).code(request::SEND_MESSAGE_V2))
         .await;
     assert_eq!(
         header::<SendMessageResponseHeader>(&answer)
@@ -70,8 +67,7 @@ async fn the_header_says_what_is_a_batch_not_the_code() {
         2
     );
     let one = batch("T", item(b"a", b"")).batch(false);
-    let answer = broker.client.invoke(one.command()).await;
-    assert_eq!(answer.code, response::SUCCESS);
+    broker.invoke_ok(&one).await;
     assert_eq!(records(&broker.pull("T", 2).await).len(), 1);
 }
 
@@ -97,7 +93,7 @@ async fn bad_batches_are_refused_whole() {
         ("transaction", batch("T", good).properties(&[("TRAN_MSG", "true")]), response::NO_PERMISSION),
     ];
     for (name, send, code) in cases {
-        let answer = broker.client.invoke(send.command()).await;
+        let answer = broker.invoke(&send).await;
         assert_eq!(answer.code, code, "{name}: {}", remark(&answer));
     }
     assert_eq!(records(&broker.pull("T", 0).await).len(), 1);
@@ -111,8 +107,7 @@ async fn a_property_that_is_no_text_is_garbled_and_not_dropped() {
         b"x",
         b"name\x01\xc4\xe3\xba\xc3!\x02TAGS\x01t\xff\x02KEYS\x01k\xff\x02",
     );
-    let answer = broker.client.invoke(batch("T", body).command()).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    broker.invoke_ok(batch("T", body)).await;
     let message = records(&broker.pull("T", 0).await).remove(0);
     let name = message.property("name").expect("there");
     assert!(
@@ -129,18 +124,9 @@ async fn an_envelope_that_many_messages_share_counts_for_each_of_them() {
     let broker = TestBroker::start().await;
     let body = item(b"", b"").repeat(65_536);
     let large = batch("T", body).properties(&[("p", &"x".repeat(30_000))]);
-    let answer = broker.client.invoke(large.command()).await;
-    assert_eq!(
-        answer.code,
-        response::MESSAGE_ILLEGAL,
-        "{}",
-        remark(&answer)
-    );
-    let answer = broker
-        .client
-        .invoke(batch("T", item(b"x", b"")).command())
-        .await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    let answer = broker.invoke(&large).await;
+    answer.assert_code(response::MESSAGE_ILLEGAL);
+    broker.invoke_ok(batch("T", item(b"x", b""))).await;
 }
 
 /// Java 5 gives a batch an id, and with automatic batching the keys of all its messages.
@@ -156,10 +142,7 @@ async fn each_message_of_a_batch_has_its_own_id_and_keys() {
     let without_any = [item(b"d", b""), item(b"e", b"")];
     for body in [items.concat(), without_any.concat()] {
         let send = batch("T", body).properties(&envelope);
-        assert_eq!(
-            broker.client.invoke(send.command()).await.code,
-            response::SUCCESS
-        );
+        broker.invoke_ok(&send).await;
     }
     let stored = records(&broker.pull("T", 0).await);
     let stored = stored.iter().map(|message| {

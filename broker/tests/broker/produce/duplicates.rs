@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use raftmq_broker::config::MetricsExporter;
 use raftmq_proto::rocketmq::{Code, SendMessageRequest};
-use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::SendMessageResponseHeader;
 use raftmq_remoting::message::sysflag;
@@ -19,7 +19,8 @@ use tokio::sync::oneshot;
 use crate::console;
 use crate::grpc::grpc_client;
 use crate::harness::{
-    Client, Pull, Send, TIMEOUT, TestBroker, creation, eventually, header, records, remark,
+    Client, Pull, ResponseExt, Send, TIMEOUT, TestBroker, creation, eventually, header, records,
+    remark, small, with_console,
 };
 use crate::produce::batches::{batch, item};
 use crate::retention;
@@ -34,21 +35,12 @@ async fn try_put(client: &Client, topic: &str, attributes: &str) -> RemotingComm
 
 /// Creates or changes the topic T.
 pub async fn put(client: &Client, attributes: &str) {
-    let answer = try_put(client, "T", attributes).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    try_put(client, "T", attributes).await.assert_ok();
 }
 
 async fn recreate(client: &Client) {
-    let topic = [("topic", "T")];
-    let deleted = client.ask(request::DELETE_TOPIC_IN_BROKER, &topic).await;
-    assert_eq!(deleted.code, response::SUCCESS, "{}", remark(&deleted));
+    client.delete_topic("T").await;
     put(client, WINDOW).await;
-}
-
-async fn use_one_queue(client: &Client) {
-    let one = creation("T", &[("readQueueNums", "1"), ("writeQueueNums", "1")]);
-    let changed = client.ask(request::UPDATE_AND_CREATE_TOPIC, &one).await;
-    assert_eq!(changed.code, response::SUCCESS, "{}", remark(&changed));
 }
 
 async fn start() -> TestBroker {
@@ -62,12 +54,8 @@ fn message(id: &str, body: &str) -> Send {
 }
 
 fn stored(answer: &RemotingCommand) -> SendMessageResponseHeader {
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(answer));
+    answer.assert_ok();
     header(answer)
-}
-
-async fn send(client: &Client, send: &Send) -> SendMessageResponseHeader {
-    stored(&client.invoke(send.command()).await)
 }
 
 /// Sends all in this order on one connection, without waiting for answers in between.
@@ -113,17 +101,17 @@ async fn a_repeat_gets_the_answer_of_its_first_copy_and_is_counted() {
 
     let pairs = [("UNIQ_KEY", "A"), ("TAGS", "t"), ("own", "1")];
     let first = Send::to("T").properties(&pairs).queue(1);
-    let answer = send(client, &first).await;
+    let answer = client.store(&first).await;
     // A Go client's retry: another connection, queue, born time and order of the properties.
     let again = first.properties(&[pairs[2], pairs[0], pairs[1]]);
     let again = again.queue(2).born(1_700_000_000_999);
-    assert_eq!(send(&broker.another_client(), &again).await, answer);
+    assert_eq!(broker.another_client().store(&again).await, answer);
     assert_eq!(bodies(client).await, ["body"]);
     assert!(has_metric("raftmq_duplicates_dropped_total", " 1").await);
     assert!(has_metric("raftmq_duplicate_window_held_seconds", " 600").await);
 
     put(client, "-duplicate.window").await;
-    send(client, &again).await;
+    client.store(&again).await;
     assert_eq!(bodies(client).await.len(), 2);
     assert!(has_metric("raftmq_duplicate_table_bytes", " 0").await);
 }
@@ -150,18 +138,18 @@ async fn sends_that_differ_or_have_no_id_are_all_stored() {
         Send::to("T"),
     ];
     for (offset, one) in all.iter().enumerate() {
-        assert_eq!(send(&broker.client, one).await.queue_offset, offset as i64);
+        assert_eq!(broker.store(one).await.queue_offset, offset as i64);
     }
     let plain = first.topic("Plain");
-    send(&broker.client, &plain).await;
-    assert_eq!(send(&broker.client, &plain).await.queue_offset, 1);
+    broker.store(&plain).await;
+    assert_eq!(broker.store(&plain).await.queue_offset, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_with_another_trace_context_is_a_repeat() {
     let broker = start().await;
     let with = |name, value| Send::to("T").properties(&[("UNIQ_KEY", "A"), (name, value)]);
-    let first = send(&broker.client, &with("traceparent", "1")).await;
+    let first = broker.store(&with("traceparent", "1")).await;
     for name in [
         "traceparent",
         "tracestate",
@@ -172,32 +160,20 @@ async fn a_retry_with_another_trace_context_is_a_repeat() {
         "sw8",
         "sw8-x",
     ] {
-        assert_eq!(
-            send(&broker.client, &with(name, "2")).await,
-            first,
-            "{name}"
-        );
+        assert_eq!(broker.store(&with(name, "2")).await, first, "{name}");
     }
-    assert_eq!(
-        send(&broker.client, &with("b3x", "2")).await.queue_offset,
-        1
-    );
+    assert_eq!(broker.store(&with("b3x", "2")).await.queue_offset, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_in_a_queue_that_nobody_reads_does_not_count() {
     let broker = start().await;
     let client = &broker.client;
-    send(client, &message("A", "a").queue(3)).await;
-    let fewer = creation("T", &[("readQueueNums", "2"), ("writeQueueNums", "4")]);
-    assert_eq!(
-        client
-            .ask(request::UPDATE_AND_CREATE_TOPIC, &fewer)
-            .await
-            .code,
-        response::SUCCESS
-    );
-    assert_eq!(send(client, &message("A", "a")).await.queue_id, 0);
+    client.store(&message("A", "a").queue(3)).await;
+    client
+        .put_topic("T", &[("readQueueNums", "2"), ("writeQueueNums", "4")])
+        .await;
+    assert_eq!(client.store(&message("A", "a")).await.queue_id, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -242,17 +218,17 @@ async fn a_batch_is_compared_as_a_whole() {
         batch("T", ids.iter().flat_map(one).collect())
     };
     // Java 4.9 has ids only inside. Java 5 gives the batch another one whenever the application sends it.
-    let first = send(client, &of(&["a", "b"])).await;
-    assert_eq!(send(client, &of(&["a", "b"])).await, first);
+    let first = client.store(&of(&["a", "b"])).await;
+    assert_eq!(client.store(&of(&["a", "b"])).await, first);
     let with_id = |id| of(&["c", "d"]).properties(&[("UNIQ_KEY", id)]);
-    let second = send(client, &with_id("X")).await;
-    let repeated = send(client, &with_id("Y")).await;
+    let second = client.store(&with_id("X")).await;
+    let repeated = client.store(&with_id("Y")).await;
     assert_eq!(repeated.msg_id, second.msg_id);
     assert_eq!(repeated.queue_offset, second.queue_offset);
-    send(client, &of(&["a", "e"])).await;
+    client.store(&of(&["a", "e"])).await;
     let without_ids = batch("T", item(b"go", b""));
     for _ in 0..2 {
-        send(client, &without_ids).await;
+        client.store(&without_ids).await;
     }
     let expected = ["a", "b", "c", "d", "a", "e", "go", "go"];
     assert_eq!(bodies(client).await, expected);
@@ -263,18 +239,20 @@ async fn a_batch_that_is_stored_as_one_message_is_stored_once() {
     let broker = TestBroker::start().await;
     let client = &broker.client;
     put(client, &format!("{WINDOW},+queue.type=BatchCQ")).await;
-    send(client, &message("before", "x")).await;
+    client.store(&message("before", "x")).await;
     let inner = batch("T", [item(b"a", b""), item(b"b", b"")].concat());
     let inner = inner.properties(&[("UNIQ_KEY", "X")]);
-    let first = send(client, &inner).await;
-    assert_eq!(send(client, &inner).await, first);
+    let first = client.store(&inner).await;
+    assert_eq!(client.store(&inner).await, first);
     assert_eq!(broker.service().set().queue_range("T", 0), (0, 3));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_grpc_request_is_checked_message_by_message() {
     let broker = start().await;
-    use_one_queue(&broker.client).await;
+    broker
+        .put_topic("T", &[("readQueueNums", "1"), ("writeQueueNums", "1")])
+        .await;
     let mut client = grpc_client::Client::new(&broker.addr(), "c").await;
     let mut offsets = async |ids: &[&str]| {
         let one = |id: &&str| grpc_client::message("T", id, "body");
@@ -293,10 +271,10 @@ async fn a_grpc_request_is_checked_message_by_message() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_send_after_the_window_is_stored() {
     let broker = start().await;
-    send(&broker.client, &message("A", "body")).await;
+    broker.store(&message("A", "body")).await;
     put(&broker.client, "+duplicate.window=1").await;
     tokio::time::sleep(Duration::from_millis(1_100)).await;
-    let again = send(&broker.client, &message("A", "body")).await;
+    let again = broker.store(&message("A", "body")).await;
     assert_eq!(again.queue_offset, 1);
 }
 
@@ -305,35 +283,34 @@ async fn a_copy_in_a_deleted_topic_or_a_removed_queue_does_not_count() {
     let broker = start().await;
     let client = &broker.client;
     // This topic keeps the table alive.
-    assert_eq!(
-        try_put(client, "Other", WINDOW).await.code,
-        response::SUCCESS
-    );
-    send(client, &message("A", "a")).await;
+    try_put(client, "Other", WINDOW).await.assert_ok();
+    client.store(&message("A", "a")).await;
     recreate(client).await;
     // It takes the queue offset that the first copy had.
-    send(client, &message("B", "b")).await;
-    send(client, &message("A", "a")).await;
+    client.store(&message("B", "b")).await;
+    client.store(&message("A", "a")).await;
     assert_eq!(bodies(client).await, ["b", "a"]);
 
-    send(client, &message("C", "c").queue(3)).await;
-    use_one_queue(client).await;
-    assert_eq!(send(client, &message("C", "c")).await.queue_id, 0);
+    client.store(&message("C", "c").queue(3)).await;
+    client
+        .put_topic("T", &[("readQueueNums", "1"), ("writeQueueNums", "1")])
+        .await;
+    assert_eq!(client.store(&message("C", "c")).await.queue_id, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_expired_copy_does_not_count() {
-    let broker = TestBroker::start_with(retention::small).await;
+    let broker = TestBroker::start_with(small).await;
     let client = &broker.client;
     put(client, WINDOW).await;
-    send(client, &message("A", "a")).await;
+    client.store(&message("A", "a")).await;
     retention::fill(client, "Other", 30).await;
-    eventually("the first copy is deleted", || async {
+    eventually("the first copy is deleted", async || {
         client.ask(request::DELETE_EXPIRED_COMMITLOG, &[]).await;
         broker.service().set().queue_range("T", 0).0 == 1
     })
     .await;
-    assert_eq!(send(client, &message("A", "a")).await.queue_offset, 1);
+    assert_eq!(client.store(&message("A", "a")).await.queue_offset, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -363,13 +340,13 @@ async fn bad_values_and_the_brokers_own_topics_are_refused() {
         ("SCHEDULE_TOPIC_XXXX", "system topic"),
     ] {
         let answer = try_put(&broker.client, topic, WINDOW).await;
-        assert!(remark(&answer).contains(why), "{answer:?}");
+        answer.assert_remark_has(why);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_console_sets_the_window_and_can_undo_that() {
-    let broker = TestBroker::start_with(console::with_console).await;
+    let broker = TestBroker::start_with(with_console).await;
     let service = broker.service();
     let topic = || service.set().state().topic("T").unwrap();
     console::change(service, "PUT /topics/T", json!({"duplicateWindow": 0})).await;

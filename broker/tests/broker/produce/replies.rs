@@ -6,7 +6,9 @@ use raftmq_remoting::header::{ReplyMessageRequestHeader, SendMessageResponseHead
 use raftmq_remoting::message::properties;
 
 use crate::clients::answering::{Answering, NEW, silent};
-use crate::harness::{Send, TIMEOUT, TestBroker, command, header, records, remark, text};
+use crate::harness::{
+    ResponseExt, Send, TIMEOUT, TestBroker, command, header, records, remark, text,
+};
 
 const TOPIC: &str = "DefaultCluster_REPLY_TOPIC";
 
@@ -42,8 +44,7 @@ async fn a_reply_goes_to_whoever_waits_and_into_its_topic() {
     let broker = TestBroker::start().await;
     let mut waiting = Answering::start(&broker.addr(), "p1", NEW, taken).await;
     let mut other = Answering::start(&broker.addr(), "p2", NEW, taken).await;
-    let answer = broker.client.invoke(reply("p1", "pong").command()).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    let answer = broker.invoke_ok(reply("p1", "pong")).await;
     assert_eq!(answer.ext.get("TRACE_ON"), Some("true"));
     let placed: SendMessageResponseHeader = header(&answer);
     assert_eq!((placed.queue_id, placed.queue_offset), (0, 0));
@@ -81,7 +82,7 @@ async fn a_reply_goes_to_whoever_waits_and_into_its_topic() {
         ("properties", "REPLY_TO_CLIENT\u{1}p2\u{2}"),
     ];
     let long = command(request::SEND_REPLY_MESSAGE, &long).with_body("pong 2");
-    assert_eq!(broker.client.invoke(long).await.code, response::SUCCESS);
+    broker.invoke_ok(long).await;
     let pushed = other.asked(request::PUSH_REPLY_MESSAGE_TO_CLIENT).await;
     assert_eq!(text(&pushed), "pong 2");
 }
@@ -91,7 +92,7 @@ async fn a_reply_that_nobody_takes_is_an_error_and_stored() {
     let broker = TestBroker::start().await;
     let _refusing = Answering::start(&broker.addr(), "p1", NEW, refused).await;
     let ask = async |send: Send| {
-        let answer = broker.client.invoke(send.command()).await;
+        let answer = broker.invoke(&send).await;
         (answer.code, remark(&answer).to_owned())
     };
     let to_nobody = reply("p1", "x").properties(&[("MSG_TYPE", "reply")]);
@@ -111,7 +112,7 @@ async fn a_reply_that_nobody_takes_is_an_error_and_stored() {
         ("consumerGroup", "G"),
     ];
     let leave = command(request::UNREGISTER_CLIENT, &leave);
-    assert_eq!(gone.invoke(leave).await.code, response::SUCCESS);
+    gone.invoke_ok(leave).await;
     assert_eq!(ask(reply("p2", "x")).await.0, response::SYSTEM_ERROR);
 
     // Handed over though it cannot be stored.
@@ -140,14 +141,13 @@ async fn a_reply_that_nobody_takes_is_an_error_and_stored() {
 async fn replies_are_not_stored_when_so_configured() {
     let broker = TestBroker::start_with(|c| c.store_replies = false).await;
     let _waiting = Answering::start(&broker.addr(), "p1", NEW, taken).await;
-    let answer = broker.client.invoke(reply("p1", "x").command()).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    let answer = broker.invoke_ok(reply("p1", "x")).await;
     let placed: SendMessageResponseHeader = header(&answer);
     assert_eq!((placed.msg_id.as_str(), placed.queue_offset), ("0", 0));
-    assert_eq!(
-        broker.client.invoke(reply("p9", "x").command()).await.code,
-        response::SYSTEM_ERROR
-    );
+    broker
+        .invoke(reply("p9", "x"))
+        .await
+        .assert_code(response::SYSTEM_ERROR);
     assert_eq!(kept(&broker, 0).await, 0);
 }
 
@@ -163,14 +163,8 @@ async fn a_client_that_does_not_take_a_reply_delays_nobody_else() {
         answer.unwrap()
     });
     let _waiting = Answering::start(&broker.addr(), "p2", NEW, taken).await;
-    assert_eq!(
-        broker.client.invoke(reply("p2", "x").command()).await.code,
-        response::SUCCESS
-    );
+    broker.invoke_ok(reply("p2", "x")).await;
     assert!(!lost.is_finished());
     let answer = lost.await.unwrap();
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (response::SYSTEM_ERROR, "push reply message to p1fail.")
-    );
+    answer.assert_is(response::SYSTEM_ERROR, "push reply message to p1fail.");
 }

@@ -2,21 +2,14 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::SendMessageResponseHeader;
 use raftmq_remoting::message::{parse_offset_msg_id, sysflag};
 
-use crate::harness::{Send, TestBroker, command, creation, header, records, remark};
+use crate::harness::{ResponseExt, Send, TestBroker, command, header, records, remark};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_send_is_answered_and_can_be_pulled() {
     let broker = TestBroker::start().await;
     let answer = broker
-        .client
-        .invoke(
-            Send::to("T")
-                .properties(&[("KEYS", "k")])
-                .body("hello")
-                .command(),
-        )
+        .invoke_ok(Send::to("T").properties(&[("KEYS", "k")]).body("hello"))
         .await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     assert_eq!(answer.ext.get("MSG_REGION"), Some("DefaultRegion"));
     assert_eq!(answer.ext.get("TRACE_ON"), Some("true"));
     let sent: SendMessageResponseHeader = header(&answer);
@@ -56,11 +49,7 @@ async fn the_long_header_form_is_understood() {
         ("bornTimestamp", "5"),
         ("flag", "0"),
     ];
-    let answer = broker
-        .client
-        .ask_with(request::SEND_MESSAGE, &long, "x")
-        .await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    let answer = broker.ask_with_ok(request::SEND_MESSAGE, &long, "x").await;
     assert_eq!(header::<SendMessageResponseHeader>(&answer).queue_id, 3);
     let without_topic: Vec<_> = long
         .iter()
@@ -68,11 +57,10 @@ async fn the_long_header_form_is_understood() {
         .filter(|(k, _)| *k != "topic")
         .collect();
     let answer = broker
-        .client
         .ask_with(request::SEND_MESSAGE, &without_topic, "x")
         .await;
-    assert_eq!(answer.code, response::SYSTEM_ERROR);
-    assert!(remark(&answer).contains("topic"), "{}", remark(&answer));
+    answer.assert_code(response::SYSTEM_ERROR);
+    answer.assert_remark_has("topic");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -85,10 +73,7 @@ async fn properties_of_the_broker_are_its_own() {
         ("WAIT", "false"),
         ("a", "b"),
     ];
-    let answer = broker
-        .client
-        .invoke(Send::to("T").properties(&mine).command())
-        .await;
+    let answer = broker.invoke(Send::to("T").properties(&mine)).await;
     assert_eq!(
         header::<SendMessageResponseHeader>(&answer)
             .transaction_id
@@ -110,10 +95,7 @@ async fn any_queue_is_a_random_one() {
     let broker = TestBroker::start().await;
     let mut queues = std::collections::BTreeSet::new();
     for _ in 0..40 {
-        let answer = broker
-            .client
-            .invoke(Send::to("T").queue(-1).command())
-            .await;
+        let answer = broker.invoke(Send::to("T").queue(-1)).await;
         queues.insert(header::<SendMessageResponseHeader>(&answer).queue_id);
     }
     assert!(
@@ -150,7 +132,7 @@ async fn bad_sends_are_refused_with_rocketmqs_codes() {
         ("prepared", Send::to("T").sys_flag(sysflag::TRANSACTION_PREPARED), response::NO_PERMISSION, "sending transaction message is forbidden"),
     ];
     for (name, send, code, part) in cases {
-        let answer = broker.client.invoke(send.command()).await;
+        let answer = broker.invoke(&send).await;
         assert_eq!(answer.code, code, "{name}: {}", remark(&answer));
         assert!(
             remark(&answer).contains(part),
@@ -167,8 +149,7 @@ async fn bad_sends_are_refused_with_rocketmqs_codes() {
 async fn malformed_properties_are_dropped() {
     let broker = TestBroker::start().await;
     let odd = Send::to("T").raw_properties("abc\u{2}\u{1}v\u{2}k\u{1}v\u{2}");
-    let answer = broker.client.invoke(odd.command()).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    broker.invoke_ok(&odd).await;
     let m = records(&broker.pull("T", 0).await).remove(0);
     assert_eq!(m.property("k"), Some("v"));
     assert_eq!(m.property("abc"), None);
@@ -177,11 +158,9 @@ async fn malformed_properties_are_dropped() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_largest_body_is_taken() {
     let broker = TestBroker::start().await;
-    let answer = broker
-        .client
-        .invoke(Send::to("T").body(vec![b'x'; 4 << 20]).command())
+    broker
+        .invoke_ok(Send::to("T").body(vec![b'x'; 4 << 20]))
         .await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
     assert_eq!(records(&broker.pull("T", 0).await)[0].body.len(), 4 << 20);
 }
 
@@ -189,10 +168,10 @@ async fn the_largest_body_is_taken() {
 async fn a_oneway_send_is_stored_and_never_answered() {
     let broker = TestBroker::start().await;
     let mut client = broker.another_client();
-    client.oneway(Send::to("T").body("quiet").command()).await;
+    client.oneway(Send::to("T").body("quiet")).await;
     assert_eq!(broker.bodies("T", 0, 1).await, ["quiet"]);
     // A refused one is not answered either.
-    client.oneway(Send::to("a b").command()).await;
+    client.oneway(Send::to("a b")).await;
     client.oneway(command(9_999, &[])).await;
     let answer = client
         .ask(request::GET_MAX_OFFSET, &[("topic", "T"), ("queueId", "0")])
@@ -208,13 +187,10 @@ async fn a_oneway_send_is_stored_and_never_answered() {
 #[tokio::test(flavor = "multi_thread")]
 async fn unknown_requests_are_named() {
     let broker = TestBroker::start().await;
-    let answer = broker.client.ask(9_999, &[]).await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (
-            response::REQUEST_CODE_NOT_SUPPORTED,
-            " request type 9999 not supported"
-        )
+    let answer = broker.ask(9_999, &[]).await;
+    answer.assert_is(
+        response::REQUEST_CODE_NOT_SUPPORTED,
+        " request type 9999 not supported",
     );
 }
 
@@ -222,17 +198,11 @@ async fn unknown_requests_are_named() {
 async fn the_second_port_serves_all_but_pulls() {
     let broker = TestBroker::start().await;
     let second = crate::harness::Client::new(&broker.service().second_addr().to_string());
-    assert_eq!(
-        second.invoke(Send::to("T").command()).await.code,
-        response::SUCCESS
-    );
-    let answer = second.invoke(crate::harness::Pull::of("T").command()).await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (
-            response::REQUEST_CODE_NOT_SUPPORTED,
-            " request type 11 not supported"
-        )
+    second.invoke_ok(Send::to("T")).await;
+    let answer = second.invoke(crate::harness::Pull::of("T")).await;
+    answer.assert_is(
+        response::REQUEST_CODE_NOT_SUPPORTED,
+        " request type 11 not supported",
     );
 }
 
@@ -252,10 +222,8 @@ async fn a_read_only_broker_takes_what_is_sent_but_in_order() {
             response::NO_PERMISSION,
         ),
     ] {
-        let create = request::UPDATE_AND_CREATE_TOPIC;
-        let answer = broker.client.ask(create, &creation(topic, &changes)).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
-        let answer = broker.client.invoke(Send::to(topic).command()).await;
+        broker.put_topic(topic, &changes).await;
+        let answer = broker.invoke(Send::to(topic)).await;
         assert_eq!(answer.code, code, "{topic}: {}", remark(&answer));
     }
 }
@@ -266,7 +234,7 @@ async fn too_many_sends_at_once_are_told_to_come_later() {
     broker.send("T", "first").await;
     let answers = (0..256).map(|_| {
         let client = broker.another_client();
-        tokio::spawn(async move { client.invoke(Send::to("T").command()).await })
+        tokio::spawn(async move { client.invoke(Send::to("T")).await })
     });
     let answers: Vec<_> = answers.collect();
     let mut stored = 1;
@@ -292,7 +260,7 @@ async fn too_many_sends_at_once_are_told_to_come_later() {
         "{stored} stored, {refused} refused"
     );
     let end = [("topic", "T"), ("queueId", "0")];
-    let answer = broker.client.ask(request::GET_MAX_OFFSET, &end).await;
+    let answer = broker.ask(request::GET_MAX_OFFSET, &end).await;
     let offset = answer.ext.get("offset").map(str::to_owned);
     assert_eq!(offset, Some(stored.to_string()), "refused is not stored");
     broker.send("T", "last").await;

@@ -1,20 +1,13 @@
 //! What a delivered message says about its way, and what happens when an application sends it on with all its properties.
 
-use raftmq_remoting::codes::{request, response};
-use raftmq_remoting::header::SendMessageResponseHeader;
+use raftmq_remoting::codes::request;
 use raftmq_remoting::message::sysflag;
 
 use crate::consume::retries::quick;
 use crate::grpc::grpc_client::{self, own};
-use crate::harness::{Message, Pull, Send, TestBroker, header, records, remark};
+use crate::harness::{Message, Pull, ResponseExt, Send, TestBroker, records};
 use crate::produce::batches::{batch, item};
 use crate::transactions::{end, half, send_half};
-
-async fn store(broker: &TestBroker, send: Send) -> SendMessageResponseHeader {
-    let response = broker.client.invoke(send.command()).await;
-    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
-    header(&response)
-}
 
 /// Waits for the message at an offset of queue 0.
 async fn delivered(broker: &TestBroker, topic: &str, offset: i64) -> Message {
@@ -30,7 +23,7 @@ fn copy_to(topic: &str, message: &Message, changed: &[(&str, &str)]) -> Send {
 
 /// Sends a message to a new topic, and returns it if it is there at once.
 async fn at_once(broker: &TestBroker, topic: &str, send: Send) -> Option<Message> {
-    store(broker, send).await;
+    broker.store(send).await;
     records(&broker.pull(topic, 0).await).pop()
 }
 
@@ -42,15 +35,16 @@ async fn give_back(broker: &TestBroker, group: &str, message: &Message, level: &
         ("delayLevel", level),
         ("maxReconsumeTimes", "2"),
     ];
-    let response = (broker.client).ask(request::CONSUMER_SEND_MSG_BACK, &fields);
-    assert_eq!(response.await.code, response::SUCCESS);
+    broker
+        .ask_ok(request::CONSUMER_SEND_MSG_BACK, &fields)
+        .await;
 }
 
 async fn committed(broker: &TestBroker) -> Message {
     let sent = send_half(&broker.client, &half("T", "paid")).await;
-    assert_eq!(end(&broker.client, sent, "8").await.code, response::SUCCESS);
+    end(&broker.client, sent, "8").await.assert_ok();
     let pull = Pull::of("T").queue(2).command();
-    records(&broker.client.invoke(pull).await).remove(0)
+    records(&broker.invoke(pull).await).remove(0)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -83,7 +77,7 @@ async fn over_grpc_a_committed_message_has_its_type_and_can_be_sent_on() {
     use raftmq_proto::rocketmq::{Code, MessageType};
     let broker = TestBroker::start().await;
     committed(&broker).await;
-    grpc_client::group(&broker.client).await;
+    broker.create_group("G").await;
     let mut grpc = grpc_client::Client::new(&broker.addr(), "c").await;
     let mut message = grpc.receive("T", 600).await.1.remove(0);
     assert_eq!(own(&message).message_type(), MessageType::Transaction);
@@ -99,11 +93,9 @@ async fn over_grpc_a_committed_message_has_its_type_and_can_be_sent_on() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_delay_that_has_passed_does_not_begin_again() {
     let broker = TestBroker::start_with(quick).await;
-    store(
-        &broker,
-        Send::to("T").properties(&[("TIMER_DELAY_SEC", "1")]),
-    )
-    .await;
+    broker
+        .store(Send::to("T").properties(&[("TIMER_DELAY_SEC", "1")]))
+        .await;
     let mut message = delivered(&broker, "T", 0).await;
     let due = message.property("TIMER_OUT_MS").unwrap().to_owned();
 
@@ -135,7 +127,7 @@ async fn a_delay_that_has_passed_does_not_begin_again() {
 async fn a_new_delay_on_a_delivered_timer_counts() {
     let broker = TestBroker::start_with(quick).await;
     let second = [("TIMER_DELAY_SEC", "1")];
-    store(&broker, Send::to("T").properties(&second)).await;
+    broker.store(Send::to("T").properties(&second)).await;
     let message = delivered(&broker, "T", 0).await;
     let forwarded = at_once(&broker, "A", copy_to("A", &message, &[])).await;
     give_back(&broker, "G", &message, "0").await;
@@ -152,7 +144,7 @@ async fn a_new_delay_on_a_delivered_timer_counts() {
     ] {
         // The delay level of a retry would count before a timer.
         let copy = copy_to(topic, received, &[delay, ("DELAY", "0")]);
-        let sent = store(&broker, copy).await;
+        let sent = broker.store(copy).await;
         assert!(sent.recall_handle.is_some(), "{topic} {delay:?}");
     }
 }
@@ -160,7 +152,9 @@ async fn a_new_delay_on_a_delivered_timer_counts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_names_the_delay_level_that_was_used() {
     let broker = TestBroker::start_with(quick).await;
-    store(&broker, Send::to("T").properties(&[("DELAY", "99")])).await;
+    broker
+        .store(Send::to("T").properties(&[("DELAY", "99")]))
+        .await;
     let mut message = delivered(&broker, "T", 0).await;
     assert_eq!(message.property("DELAY"), Some("5"));
     for (offset, level) in [(0, "3"), (1, "4")] {
@@ -173,7 +167,9 @@ async fn a_message_names_the_delay_level_that_was_used() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_has_all_its_retries_for_the_dead_letters_of_another() {
     let broker = TestBroker::start_with(quick).await;
-    store(&broker, Send::to("%DLQ%billing").reconsume_times(17)).await;
+    broker
+        .store(Send::to("%DLQ%billing").reconsume_times(17))
+        .await;
     let mut message = delivered(&broker, "%DLQ%billing", 0).await;
     for offset in 0..2 {
         give_back(&broker, "repair", &message, "1").await;
@@ -190,7 +186,7 @@ async fn a_batch_may_go_to_a_dead_letter_topic_and_its_response_has_its_id() {
     let broker = TestBroker::start().await;
     let items = [item(b"one", b""), item(b"two", b"")].concat();
     let send = batch("%DLQ%G", items).properties(&[("UNIQ_KEY", "B")]);
-    let sent = store(&broker, send).await;
+    let sent = broker.store(send).await;
     assert_eq!(sent.transaction_id.as_deref(), Some("B"));
     assert_eq!(broker.bodies("%DLQ%G", 0, 2).await, ["one", "two"]);
 }

@@ -4,13 +4,13 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::message::parse_offset_msg_id;
 use raftmq_store::{Command, version};
 
-use crate::harness::{Send, TestBroker, command, eventually, header, records, remark};
+use crate::harness::{
+    ResponseExt, Send, TestBroker, command, eventually, header, offset_commit, records, remark,
+};
 use crate::transactions::{end, half, send_half};
 
 fn quick(config: &mut raftmq_broker::Config) {
-    let settings = [("messageDelayLevel".to_owned(), "1s 1s 1s".to_owned())];
-    let (quick, _) = raftmq_broker::Config::from_map(settings.into()).expect("levels");
-    config.delay_levels = quick.delay_levels;
+    config.delay_levels = "1s 1s 1s".parse().unwrap();
 }
 
 /// Gives the first message of T back for a group, after which it is retried or, with a negative level, dead.
@@ -26,7 +26,7 @@ async fn give_back(broker: &TestBroker, group: &str, level: &str) -> (i32, Strin
         ("originTopic", "T"),
     ];
     let code = request::CONSUMER_SEND_MSG_BACK;
-    let answer = broker.client.ask(code, &back).await;
+    let answer = broker.ask(code, &back).await;
     (answer.code, remark(&answer).to_owned())
 }
 
@@ -50,8 +50,7 @@ async fn the_longest_group_has_retries_and_dead_letters() {
         assert_eq!(give_back(&broker, &group, "-1").await.0, response::SUCCESS);
         assert_eq!(broker.bodies(&dlq, 0, 1).await, ["again"]);
         // As the message of a client that asks for it.
-        let answer = broker.send(&retry, "sent").await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        broker.send(&retry, "sent").await.assert_ok();
     }
     broker.restart().await;
     let retry = format!("%RETRY%{}", "g".repeat(255));
@@ -63,19 +62,10 @@ async fn the_longest_group_has_retries_and_dead_letters() {
 async fn nobody_makes_a_name_that_no_key_can_hold() {
     let mut broker = TestBroker::start().await;
     broker.send("T", "a").await;
-    let commit = [
-        ("consumerGroup", "G"),
-        ("topic", "T"),
-        ("queueId", "0"),
-        ("commitOffset", "1"),
-    ];
-    broker
-        .client
-        .ask(request::UPDATE_CONSUMER_OFFSET, &commit)
-        .await;
+    broker.invoke(offset_commit("G", "T", 1)).await;
     for name in ["a\0b", "\0", "", "a b", "a\tb", &"g".repeat(256)] {
         let clone = [("srcGroup", "G"), ("destGroup", name), ("topic", "T")];
-        let answer = broker.client.ask(request::CLONE_GROUP_OFFSET, &clone).await;
+        let answer = broker.ask(request::CLONE_GROUP_OFFSET, &clone).await;
         assert_eq!(answer.code, response::SYSTEM_ERROR, "{name:?}");
     }
     // Straight to the log, as a request that forgets to look would.
@@ -117,14 +107,9 @@ async fn a_half_message_is_taken_only_with_room_for_what_its_end_adds() {
     let (mut taken, mut refused) = (0, 0);
     for length in (32_400..32_767).step_by(7) {
         let send = padded(length);
-        let answer = broker.client.invoke(send.command()).await;
+        let answer = broker.invoke(&send).await;
         if answer.code != response::SUCCESS {
-            assert_eq!(
-                answer.code,
-                response::MESSAGE_ILLEGAL,
-                "{}",
-                remark(&answer)
-            );
+            answer.assert_code(response::MESSAGE_ILLEGAL);
             refused += 1;
             continue;
         }
@@ -149,11 +134,11 @@ async fn properties_beyond_a_record_are_refused_and_nobody_falls() {
     for length in [32_600, 32_700, 32_760, 32_768, 40_000, 70_000] {
         let pad = "p".repeat(length);
         let send = Send::to("T").properties(&[("PAD", &pad)]).body("b");
-        let answer = broker.client.invoke(send.command()).await;
+        let answer = broker.invoke(&send).await;
         let expected = [0, response::MESSAGE_ILLEGAL];
         assert!(expected.contains(&answer.code), "{length}: {}", answer.code);
     }
-    assert_eq!(broker.send("T", "after").await.code, response::SUCCESS);
+    broker.send("T", "after").await.assert_ok();
     broker.stop().await;
 }
 
@@ -162,10 +147,7 @@ async fn an_offset_that_no_queue_has_spoils_no_other_commit() {
     let mut broker = TestBroker::start().await;
     broker.send("T", "a").await;
     for group in ["GOOD", "BAD"] {
-        let create = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-        let body = format!(r#"{{"groupName":"{group}"}}"#);
-        let answer = broker.client.ask_with(create, &[], body).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        broker.create_group(group).await;
     }
     let commit = |group: &'static str, queue: &'static str, offset: &'static str| {
         [
@@ -178,24 +160,16 @@ async fn an_offset_that_no_queue_has_spoils_no_other_commit() {
     let update = request::UPDATE_CONSUMER_OFFSET;
     let odd = [("70000", "1"), ("0", "9223372036854775807")];
     for (queue, offset) in odd {
-        let answer = broker
-            .client
-            .ask(update, &commit("BAD", queue, offset))
-            .await;
-        assert_eq!(
-            answer.code,
-            response::INVALID_PARAMETER,
-            "{}",
-            remark(&answer)
-        );
+        let answer = broker.ask(update, &commit("BAD", queue, offset)).await;
+        answer.assert_code(response::INVALID_PARAMETER);
     }
     // They wait together with the others, oneway.
     for (queue, offset) in odd {
         let bad = command(update, &commit("BAD", queue, offset));
-        broker.client.oneway(bad).await;
+        broker.oneway(bad).await;
     }
     let good = command(update, &commit("GOOD", "0", "1"));
-    broker.client.oneway(good).await;
+    broker.oneway(good).await;
     let set = broker.service().set().clone();
     eventually("the good one", async || {
         set.state().offset("GOOD", "T", 0) == Some(1)

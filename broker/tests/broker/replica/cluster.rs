@@ -4,8 +4,10 @@ use std::time::Instant;
 
 use raftmq_remoting::codes::{request, response};
 
-use crate::harness::{LONG_HOLD_MS, Pull, Send, TIMEOUT, eventually, held_pulls, records, remark};
-use crate::replicas::Cluster;
+use crate::harness::{
+    Cluster, LONG_HOLD_MS, Pull, ResponseExt, Send, TIMEOUT, eventually, held_pulls, records,
+    remark,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_pass_requests_on_and_outlive_their_master() {
@@ -15,41 +17,16 @@ async fn followers_pass_requests_on_and_outlive_their_master() {
     let client = cluster.client(follower);
 
     // A send, with its topic's creation.
-    let answer = client
-        .invoke(Send::to("T").body("via follower").command())
-        .await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    let answer = client.send("T", "via follower").await;
     assert_eq!(answer.ext.get("TRACE_ON"), Some("true"));
     // A pull, which finds it at the master.
-    let answer = client.invoke(Pull::of("T").command()).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    let answer = client.invoke_ok(Pull::of("T")).await;
     assert_eq!(records(&answer)[0].body, "via follower");
-    let answer = client
-        .invoke(Pull::of("T").offset(1).held(500).command())
-        .await;
+    let answer = client.invoke(Pull::of("T").offset(1).held(500)).await;
     assert_eq!(answer.code, response::PULL_NOT_FOUND, "held by the master");
     // Offsets and administration.
-    let group = r#"{"groupName":"G"}"#;
-    assert_eq!(
-        client
-            .ask_with(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[], group)
-            .await
-            .code,
-        response::SUCCESS
-    );
-    let commit = [
-        ("consumerGroup", "G"),
-        ("topic", "T"),
-        ("queueId", "0"),
-        ("commitOffset", "1"),
-    ];
-    assert_eq!(
-        client
-            .ask(request::UPDATE_CONSUMER_OFFSET, &commit)
-            .await
-            .code,
-        response::SUCCESS
-    );
+    client.create_group("G").await;
+    client.commit("G", "T", 1).await;
     let query = [("consumerGroup", "G"), ("topic", "T"), ("queueId", "0")];
     assert_eq!(
         client
@@ -64,10 +41,7 @@ async fn followers_pass_requests_on_and_outlive_their_master() {
     for n in 0..50 {
         let client = cluster.client(follower);
         tasks.push(tokio::spawn(async move {
-            client
-                .invoke(Send::to("T").body(format!("{n}")).command())
-                .await
-                .code
+            client.invoke(Send::to("T").body(format!("{n}"))).await.code
         }));
     }
     for task in tasks {
@@ -79,20 +53,14 @@ async fn followers_pass_requests_on_and_outlive_their_master() {
         .with_ext("__RAFTMQ_HOP", "1")
         .with_ext("__RAFTMQ_LEFT_MS", "500");
     let answer = client.invoke(marked).await;
-    assert_eq!(
-        answer.code,
-        response::SERVICE_NOT_AVAILABLE,
-        "{}",
-        remark(&answer)
-    );
+    answer.assert_code(response::SERVICE_NOT_AVAILABLE);
     assert!(answer.ext.get("__RAFTMQ_REFUSED").is_some());
 
     // The master goes; what was acknowledged stays, and sends go on.
-    let gone = cluster.services[leader].take().unwrap();
-    gone.stop().await.unwrap();
+    cluster.stop_one(leader).await;
     let end = Instant::now() + TIMEOUT;
     loop {
-        let answer = client.invoke(Send::to("T").body("after").command()).await;
+        let answer = client.invoke(Send::to("T").body("after")).await;
         if answer.code == response::SUCCESS {
             break;
         }
@@ -115,7 +83,7 @@ async fn followers_pass_requests_on_and_outlive_their_master() {
     let mut offset = 0;
     let mut bodies = Vec::new();
     while bodies.len() < 52 && Instant::now() < end {
-        let answer = client.invoke(Pull::of("T").offset(offset).command()).await;
+        let answer = client.pull("T", offset).await;
         bodies.extend(records(&answer).into_iter().map(|m| m.body));
         offset = bodies.len() as i64;
     }
@@ -141,19 +109,16 @@ async fn a_held_pull_is_released_when_its_master_stops_leading() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.wait_for_leader().await;
     let client = cluster.client(leader);
-    assert_eq!(
-        client.invoke(Send::to("T").command()).await.code,
-        response::SUCCESS
-    );
+    client.invoke_ok(Send::to("T")).await;
     let pull = tokio::spawn(async move {
         client
-            .invoke(Pull::of("T").offset(1).held(LONG_HOLD_MS).command())
+            .invoke(Pull::of("T").offset(1).held(LONG_HOLD_MS))
             .await
     });
     held_pulls(cluster.service(leader), 1).await;
     // Alone, it cannot keep its lease.
     for n in (0..3).filter(|n| *n != leader) {
-        cluster.services[n].take().unwrap().stop().await.unwrap();
+        cluster.stop_one(n).await;
     }
     let answer = tokio::time::timeout(TIMEOUT, pull)
         .await
@@ -180,25 +145,18 @@ async fn a_follower_refuses_no_pull_by_itself() {
     let (at_leader, at_follower) = (cluster.client(leader), cluster.client(follower));
     for n in 0..40 {
         let topic = format!("T{n}");
-        let answer = at_leader.invoke(Send::to(&topic).command()).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
-        let answer = at_follower.invoke(Pull::of(&topic).command()).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        at_leader.invoke_ok(Send::to(&topic)).await;
+        at_follower.invoke_ok(Pull::of(&topic)).await;
     }
     // What does not exist at all is the master's to say; without one nobody knows.
-    let answer = at_follower.invoke(Pull::of("nowhere").command()).await;
-    assert_eq!(
-        answer.code,
-        response::TOPIC_NOT_EXIST,
-        "{}",
-        remark(&answer)
-    );
+    let answer = at_follower.pull("nowhere", 0).await;
+    answer.assert_code(response::TOPIC_NOT_EXIST);
     for n in (0..3).filter(|n| *n != follower) {
         cluster.stop_one(n).await;
     }
     // It may have been handed the leadership, and leads until its lease has run out.
-    eventually("nobody knows", || async {
-        let answer = at_follower.invoke(Pull::of("nowhere").command()).await;
+    eventually("nobody knows", async || {
+        let answer = at_follower.pull("nowhere", 0).await;
         answer.code == response::SERVICE_NOT_AVAILABLE
     })
     .await;

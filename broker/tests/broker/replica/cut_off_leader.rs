@@ -6,8 +6,7 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 
 use crate::grpc::grpc_client::{self, named};
-use crate::harness::{Client, Send, command, eventually};
-use crate::replicas::Cluster;
+use crate::harness::{Client, Cluster, Send, command, eventually};
 
 /// Writes that store no entry.
 fn writes() -> Vec<RemotingCommand> {
@@ -60,12 +59,9 @@ async fn codes(client: &Client, addr: &str) -> (Vec<i32>, Code) {
 async fn a_cut_off_leader_confirms_no_write_and_still_reports() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.wait_for_leader().await;
-    let addr = cluster.service(leader).addr().to_string();
+    let addr = cluster.addr(leader);
     let client = cluster.client(leader);
-    assert_eq!(
-        client.invoke(Send::to("T").command()).await.code,
-        response::SUCCESS
-    );
+    client.invoke_ok(Send::to("T")).await;
     let all = |code| vec![code; writes().len()];
     assert_eq!(
         codes(&client, &addr).await,
@@ -78,7 +74,7 @@ async fn a_cut_off_leader_confirms_no_write_and_still_reports() {
     }
     let (client, service) = (cluster.client(leader), cluster.service(leader));
     let replica = &service.set().replica;
-    eventually("the lease runs out", || async { !replica.is_serving() }).await;
+    eventually("the lease runs out", async || !replica.is_serving()).await;
     // An operator needs these most when the majority is gone.
     for code in [request::GET_TOPIC_CONFIG, request::RAFT_STATUS] {
         assert_eq!(

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use raftmq_broker::Config;
 use raftmq_broker::set::find_set::BrokerClients;
-use raftmq_broker::{Config, Founding, Service};
 use raftmq_remoting::body::{RegisterBrokerBody, TopicConfigSerializeWrapper};
 use raftmq_remoting::client::{ClientOptions, RemotingClient};
 use raftmq_remoting::codes::{request, response};
@@ -15,12 +15,9 @@ use raftmq_remoting::header::RegisterBrokerRequestHeader;
 use raftmq_remoting::message::body_crc;
 use raftmq_remoting::server::{Server, ServerOptions};
 use raftmq_remoting::tls::TlsMode;
-use tempfile::TempDir;
 use tokio::net::TcpListener;
 
-use crate::access::with_users;
-use crate::harness::{TIMEOUT, TestBroker, config, eventually};
-use crate::registration::name_server;
+use crate::harness::{Names, Replica, ResponseExt, TIMEOUT, TestBroker, eventually, with_users};
 
 /// RocketMQ's broker, as far as it is asked here.
 #[derive(Default)]
@@ -53,9 +50,8 @@ async fn two_ports(handler: Arc<JavaBroker>) -> (Server, TcpListener) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_java_broker_of_the_same_name_is_asked_at_its_client_port_alone() {
-    let dir = TempDir::new().unwrap();
-    let names = name_server(&dir).await;
-    let names_addr = format!("127.0.0.1:{}", names.local_addr().port());
+    let names = Names::start().await;
+    let names_addr = names.addr();
     let java = Arc::new(JavaBroker::default());
     let (clients, slaves) = two_ports(java.clone()).await;
     let addr = clients.local_addr().to_string();
@@ -79,22 +75,14 @@ async fn a_java_broker_of_the_same_name_is_asked_at_its_client_port_alone() {
     let registers = RemotingCommand::request_with(request::REGISTER_BROKER, &header);
     let client = RemotingClient::new(ClientOptions::default(), None);
     let registered = client.invoke(&names_addr, registers.with_body(body), TIMEOUT);
-    assert_eq!(registered.await.expect("an answer").code, response::SUCCESS);
+    registered.await.expect("an answer").assert_ok();
 
-    let empty = Config {
-        namesrv_addr: names_addr,
-        ..config(&dir)
-    };
-    let empty = Service::start(empty, Founding::FromPeers).await;
-    let empty = empty.expect("it waits for its set");
+    let mut empty = Replica::join(move |c| c.namesrv_addr = names_addr.clone()).await;
     // The first answer is used by then, and the peers that it told of were called.
-    eventually("it asks", || async {
-        java.asked.load(Ordering::SeqCst) >= 3
-    })
-    .await;
+    eventually("it asks", async || java.asked.load(Ordering::SeqCst) >= 3).await;
     let came = tokio::time::timeout(Duration::from_secs(1), slaves.accept()).await;
     assert!(came.is_err(), "somebody came to the slaves' port");
-    empty.stop().await.unwrap();
+    empty.stop().await;
     clients.shutdown().await;
     names.shutdown().await;
 }

@@ -1,10 +1,9 @@
 use raftmq_broker::{BrokerError, Config, Founding, LostLogEnd, Service, exit};
-use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::codes::request;
 use tempfile::TempDir;
 
 use crate::free_port::free_ports;
-use crate::harness::{TestBroker, config, records};
-use crate::replicas::Cluster;
+use crate::harness::{Cluster, TestBroker, config, records};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_topics_and_offsets_survive_a_restart() {
@@ -12,32 +11,12 @@ async fn messages_topics_and_offsets_survive_a_restart() {
     for body in ["a", "b", "c"] {
         broker.send("T", body).await;
     }
-    let group = r#"{"groupName":"G"}"#;
-    broker
-        .client
-        .ask_with(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[], group)
-        .await;
-    let commit = [
-        ("consumerGroup", "G"),
-        ("topic", "T"),
-        ("queueId", "0"),
-        ("commitOffset", "2"),
-    ];
-    assert_eq!(
-        broker
-            .client
-            .ask(request::UPDATE_CONSUMER_OFFSET, &commit)
-            .await
-            .code,
-        response::SUCCESS
-    );
+    broker.create_group("G").await;
+    broker.commit("G", "T", 2).await;
     broker.restart().await;
     assert_eq!(records(&broker.pull("T", 0).await).len(), 3);
     let query = [("consumerGroup", "G"), ("topic", "T"), ("queueId", "0")];
-    let answer = broker
-        .client
-        .ask(request::QUERY_CONSUMER_OFFSET, &query)
-        .await;
+    let answer = broker.ask(request::QUERY_CONSUMER_OFFSET, &query).await;
     assert_eq!(answer.ext.get("offset"), Some("2"));
     let sent = broker.send("T", "d").await;
     assert_eq!(sent.ext.get("queueOffset"), Some("3"));

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use raftmq_broker::Founding;
 use raftmq_broker::replica::default_name::host_name;
-use raftmq_broker::{Config, Founding, Service};
 use raftmq_namesrv::NameServer;
 use raftmq_raft::rescue::{Identity, JOIN_ONLY};
 use raftmq_remoting::codes::{request, response};
@@ -12,10 +12,8 @@ use raftmq_store::vfs::RealFs;
 use tempfile::TempDir;
 
 use crate::free_port::free_port;
-use crate::harness::{Client, Send, config, eventually};
-use crate::node::several_sets::{Process, address, file};
-use crate::registration::name_server_restarts::name_server;
-use crate::registration::route;
+use crate::harness::{Client, Cluster, Names, Replica, ResponseExt, Send, TIMEOUT, eventually};
+use crate::process::{Process, address, file};
 
 fn local(port: u16) -> String {
     format!("127.0.0.1:{port}")
@@ -49,11 +47,9 @@ fn has_founded(dir: &TempDir) -> bool {
 }
 
 async fn until_it_takes_a_message(addr: &str) {
-    let client = Client::new(addr);
-    eventually("a send succeeds", async || {
-        client.invoke(Send::to("T").command()).await.code == response::SUCCESS
-    })
-    .await;
+    Client::new(addr)
+        .until_code(Send::to("T"), response::SUCCESS)
+        .await;
 }
 
 async fn until_memory_is(server: &NameServer, memory: &str) {
@@ -71,21 +67,18 @@ async fn until_memory_is(server: &NameServer, memory: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_line_of_the_guides_serves_when_every_name_server_has_responded() {
-    let (dirs, ports) = (
-        [(); 3].map(|()| TempDir::new().unwrap()),
-        [free_port(), free_port()],
-    );
-    let first = name_server(&dirs[1], ports[0]).await;
+    let (dir, ports) = (TempDir::new().unwrap(), [free_port(), free_port()]);
+    let first = Names::start_at(ports[0]).await;
     let settings = format!("namesrvAddr={};{}", local(ports[0]), local(ports[1]));
-    let mut broker = mqbroker(&dirs[0], &settings);
+    let mut broker = mqbroker(&dir, &settings);
     until(
         &mut broker,
         &format!("{} does not respond", local(ports[1])),
     );
-    let second = name_server(&dirs[2], ports[1]).await;
+    let second = Names::start_at(ports[1]).await;
     let said = until(&mut broker, "boot success");
     until_it_takes_a_message(&address(&said, &host_name())).await;
-    assert!(has_founded(&dirs[0]));
+    assert!(has_founded(&dir));
     first.shutdown().await;
     second.shutdown().await;
 }
@@ -104,7 +97,7 @@ async fn a_store_keeps_its_name_and_a_waiting_one_takes_another() {
 #[tokio::test(flavor = "multi_thread")]
 async fn dledgers_switch_and_the_marker_of_a_restore_forbid_founding() {
     let (dir, port) = (TempDir::new().unwrap(), free_port());
-    let server = name_server(&dir, port).await;
+    let server = Names::start_at(port).await;
     let settings = format!("namesrvAddr={}\n", local(port));
     let dledger = format!("{settings}enableDLegerCommitLog=true");
     until(&mut mqbroker(&dir, &dledger), "waits for the set broker-a");
@@ -115,18 +108,10 @@ async fn dledgers_switch_and_the_marker_of_a_restore_forbid_founding() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_set_of_several_is_joined_and_remembered_until_the_operator_erases_it() {
-    let (dirs, port) = ([(); 5].map(|()| TempDir::new().unwrap()), free_port());
-    let server = name_server(&dirs[0], port).await;
-    let first = Config {
-        namesrv_addr: local(port),
-        ..config(&dirs[1])
-    };
-    let first = Service::start(first, Founding::Bootstrap).await.unwrap();
-    let names = Client::new(&local(port));
-    eventually("registered", async || {
-        route(&names, "TBW102").await.is_some()
-    })
-    .await;
+    let (dirs, port) = ([(); 3].map(|()| TempDir::new().unwrap()), free_port());
+    let server = Names::start_at(port).await;
+    let mut first = Replica::bootstrap(move |c| c.namesrv_addr = local(port)).await;
+    server.until_routed("TBW102").await;
     until_memory_is(&server, set_memory::NONE).await;
 
     let settings = format!(
@@ -134,18 +119,16 @@ async fn a_set_of_several_is_joined_and_remembered_until_the_operator_erases_it(
         local(port),
         32 << 20
     );
-    let mut second = mqbroker(&dirs[2], &settings);
+    let mut second = mqbroker(&dirs[0], &settings);
     until(&mut second, "boot success");
-    let joined = identity(&dirs[2]).membership.map(|m| m.cluster_id);
+    let joined = identity(&dirs[0]).membership.map(|m| m.cluster_id);
     assert_eq!(joined, first.set().replica.cluster_id());
-    assert!(!has_founded(&dirs[2]));
+    assert!(!has_founded(&dirs[0]));
     until_memory_is(&server, set_memory::REPLICATED).await;
     drop(second);
-    first.stop().await.unwrap();
-    server.shutdown().await;
-
-    let server = name_server(&dirs[0], port).await;
-    let mut wiped = mqbroker(&dirs[3], &settings);
+    first.stop().await;
+    let server = Names::start_in(server.shutdown().await, port).await;
+    let mut wiped = mqbroker(&dirs[1], &settings);
     let command = format!(
         "mqadmin deleteKvConfig -n '{}' -s REPLICATED_SETS -k broker-a",
         local(port)
@@ -155,7 +138,7 @@ async fn a_set_of_several_is_joined_and_remembered_until_the_operator_erases_it(
     let erased = Client::new(&local(port))
         .ask(request::DELETE_KV_CONFIG, &erase)
         .await;
-    assert_eq!(erased.code, response::SUCCESS);
+    erased.assert_ok();
     let said = until(&mut wiped, "boot success");
     until_it_takes_a_message(&address(&said, "broker-a")).await;
 
@@ -163,46 +146,35 @@ async fn a_set_of_several_is_joined_and_remembered_until_the_operator_erases_it(
     drop(wiped);
     eventually("it has left", async || !server.routes().has_set("broker-a")).await;
     let settings = format!("{settings}\nbrokerName=broker-a");
-    until(&mut mqbroker(&dirs[4], &settings), "boot success");
-    assert!(has_founded(&dirs[4]));
+    until(&mut mqbroker(&dirs[2], &settings), "boot success");
+    assert!(has_founded(&dirs[2]));
     server.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_of_its_old_set_keeps_a_wiped_member_from_founding() {
-    let (dirs, ports) = (
-        [(); 3].map(|()| TempDir::new().unwrap()),
-        [free_port(), free_port()],
-    );
-    let mut members = Vec::new();
-    for (n, dir) in dirs[..2].iter().enumerate() {
-        let config = Config {
-            raft_peers: format!("n0-{};n1-{}", local(ports[0]), local(ports[1])),
-            raft_self_id: format!("n{n}"),
-            ..config(dir)
-        };
-        members.push(Service::start(config, Founding::FromPeers).await.unwrap());
-    }
+    let mut members = Cluster::new(2, |_| {});
+    members.start_all().await;
     eventually("a leader", async || {
-        members.iter().any(|m| m.set().replica.is_serving())
+        members.services().any(|m| m.set().replica.is_serving())
     })
     .await;
-    members.pop().unwrap().stop().await.unwrap();
+    members.stop_one(1).await;
+    let old_addr = members.plain(1).peers().unwrap()[1].addr.clone();
+    let peer_port = old_addr.rsplit_once(':').unwrap().1.parse().unwrap();
 
     // The name server starts when the call has come, so the test does not depend on how soon that is.
     let names = free_port();
-    let wiped = Config {
-        peer_port: ports[1],
-        namesrv_addr: local(names),
-        ..config(&dirs[2])
-    };
-    let wiped = Service::start(wiped, Founding::automatic()).await.unwrap();
+    let wiped = Replica::new(Founding::automatic(), move |config| {
+        (config.peer_port, config.namesrv_addr) = (peer_port, local(names));
+    });
+    let mut wiped = wiped.started().await;
     let replica = &wiped.set().replica;
     eventually("the set calls", async || {
-        replica.was_called_by_set_within(crate::harness::TIMEOUT)
+        replica.was_called_by_set_within(TIMEOUT)
     })
     .await;
-    let server = name_server(&dirs[2], names).await;
+    let server = Names::start_at(names).await;
     let (said, mut lines) = tokio::sync::mpsc::unbounded_channel();
     let reports_call = async {
         while !lines
@@ -215,9 +187,8 @@ async fn a_call_of_its_old_set_keeps_a_wiped_member_from_founding() {
         () = wiped.serves_or_joined(|line| drop(said.send(line.to_owned()))) => panic!("it has founded a set"),
         () = reports_call => {}
     }
-    for service in members.into_iter().chain([wiped]) {
-        service.stop().await.unwrap();
-    }
+    members.stop().await;
+    wiped.stop().await;
     server.shutdown().await;
 }
 
@@ -225,7 +196,7 @@ async fn a_call_of_its_old_set_keeps_a_wiped_member_from_founding() {
 async fn a_name_server_without_memory_is_asked_for_a_whole_period() {
     let dirs = [(); 2].map(|()| TempDir::new().unwrap());
     // With a port that the system chooses it has no file.
-    let server = crate::registration::name_server(&dirs[0]).await;
+    let server = Names::start().await;
     let settings = format!(
         "brokerName=b\nregisterNameServerPeriod=10000\nnamesrvAddr={}",
         local(server.local_addr().port())
@@ -240,7 +211,7 @@ async fn a_name_server_without_memory_is_asked_for_a_whole_period() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_master_without_a_secret_neither_founds_nor_joins_through_an_open_port() {
     let (dirs, port) = ([(); 2].map(|()| TempDir::new().unwrap()), free_port());
-    let server = name_server(&dirs[0], port).await;
+    let server = Names::start_at(port).await;
     let settings = format!("brokerName=broker-a\nnamesrvAddr={}", local(port));
     let mut first = mqbroker(&dirs[0], &settings);
     until(&mut first, "boot success");
@@ -256,7 +227,7 @@ async fn a_second_master_without_a_secret_neither_founds_nor_joins_through_an_op
 /// Starts all files of a folder in `conf/`, slaves first, and sends a message to each master.
 async fn start_folder(folder: &str, members: usize) {
     let (dir, port) = (TempDir::new().unwrap(), free_port());
-    let server = name_server(&dir, port).await;
+    let server = Names::start_at(port).await;
     let conf = Path::new(env!("CARGO_MANIFEST_DIR")).join("../conf");
     let files = std::fs::read_dir(conf.join(folder)).unwrap();
     let mut files: Vec<_> = files.map(|file| file.unwrap().path()).collect();

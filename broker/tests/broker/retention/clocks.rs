@@ -1,60 +1,26 @@
 //! Clocks that are wrong: no single one decides what is deleted, and one that is set back delays nothing.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use raftmq_broker::{Config, Founding, Service};
-use raftmq_raft::environment::Environment;
+use raftmq_broker::{Config, Founding};
 use raftmq_remoting::codes::{request, response};
-use tempfile::TempDir;
 
-use crate::harness::{Client, Pull, Send, config, eventually, records, remark};
-use crate::replicas::{Cluster, transfer};
-use crate::retention::{fill, range, small};
+use crate::harness::{
+    Client, Cluster, Machine, Replica, Send, any_hour, eventually, small, transfer,
+};
+use crate::retention::{fill, range};
 
 const SECOND: i64 = 1_000;
 const MINUTE: i64 = 60 * SECOND;
 const HOUR: i64 = 60 * MINUTE;
 const DAY: i64 = 24 * HOUR;
 
-/// A machine whose clock can be set, and which can be put to sleep.
-#[derive(Clone, Default)]
-pub struct Machine {
-    wrong_ms: Arc<AtomicI64>,
-    slept_ms: Arc<AtomicI64>,
-}
-
-impl Machine {
-    pub fn environment(&self) -> Environment {
-        let (real, machine) = (Environment::real(), self.clone());
-        let (clock, slept) = (real.machine_ms.clone(), self.slept_ms.clone());
-        Environment {
-            machine_ms: Arc::new(move || {
-                let slept = machine.slept_ms.load(Ordering::SeqCst);
-                clock() + slept + machine.wrong_ms.load(Ordering::SeqCst)
-            }),
-            slept: Arc::new(move || Duration::from_millis(slept.load(Ordering::SeqCst) as u64)),
-            ..real
-        }
-    }
-
-    /// Sets its clock: by how much it is wrong from now on, ms.
-    pub fn set_clock(&self, wrong_ms: i64) {
-        self.wrong_ms.store(wrong_ms, Ordering::SeqCst);
-    }
-
-    pub fn sleep(&self, ms: i64) {
-        self.slept_ms.fetch_add(ms, Ordering::SeqCst);
-    }
-}
-
 /// Messages older than three days are deleted, at any hour.
 fn deletes_at_any_hour(config: &mut Config) {
     small(config);
     config.file_reserved_hours = 72;
-    let hours: Vec<String> = (0..24).map(|hour| hour.to_string()).collect();
-    config.delete_when = hours.join(";").parse().unwrap();
+    config.delete_when = any_hour();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -77,7 +43,7 @@ async fn a_master_whose_clock_is_days_ahead_deletes_nothing_until_a_majority_agr
     }
     // They would have deleted it, had a majority said that it is old.
     machines[leader].set_clock(4 * DAY);
-    eventually("what has expired is deleted", || async {
+    eventually("what has expired is deleted", async || {
         cluster.running().all(|(_, s)| range(s.set()).0 > 0)
     })
     .await;
@@ -86,19 +52,12 @@ async fn a_master_whose_clock_is_days_ahead_deletes_nothing_until_a_majority_agr
 
 /// Three levels, the third of three seconds.
 fn short_levels(config: &mut Config) {
-    let levels = [("messageDelayLevel".to_owned(), "1s 1s 3s 2h".to_owned())];
-    config.delay_levels = Config::from_map(levels.into()).unwrap().0.delay_levels;
+    config.delay_levels = "1s 1s 3s 2h".parse().unwrap();
 }
 
 async fn send(client: &Client, name: &str, value: &str, body: &str) {
     let send = Send::to("T").properties(&[(name, value)]).body(body);
-    let answer = client.invoke(send.command()).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
-}
-
-async fn bodies(client: &Client) -> Vec<String> {
-    let answer = client.invoke(Pull::of("T").command()).await;
-    records(&answer).into_iter().map(|m| m.body).collect()
+    client.invoke_ok(&send).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -108,18 +67,18 @@ async fn clocks_that_are_set_back_by_an_hour_delay_no_delay() {
     let cluster = Cluster::start_on(environments, short_levels).await;
     let leader = cluster.wait_for_leader().await;
     let client = cluster.client(leader);
-    let set = cluster.service(leader).set();
+    let set = cluster.set(leader);
     let at = (set.now_ms() + 3 * SECOND).to_string();
     send(&client, "DELAY", "0", "now").await;
     send(&client, "DELAY", "3", "level").await;
     send(&client, "TIMER_DELAY_MS", "3000", "delay").await;
     send(&client, "TIMER_DELIVER_MS", &at, "at a time").await;
     machines.iter().for_each(|machine| machine.set_clock(-HOUR));
-    eventually("both delays have ended", || async {
-        bodies(&client).await.len() >= 3
+    eventually("both delays have ended", async || {
+        client.stored_bodies("T").await.len() >= 3
     })
     .await;
-    let mut found = bodies(&client).await;
+    let mut found = client.stored_bodies("T").await;
     found.sort();
     assert_eq!(
         found,
@@ -131,35 +90,30 @@ async fn clocks_that_are_set_back_by_an_hour_delay_no_delay() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_alone_believes_its_clock_later_and_counts_sleep() {
-    let (dir, machine) = (TempDir::new().unwrap(), Machine::default());
-    let mut config = config(&dir);
-    short_levels(&mut config);
-    let service = Service::start_on(machine.environment(), config, Founding::Bootstrap).await;
-    let service = service.expect("the broker starts");
+    let machine = Machine::default();
+    let service = Replica::new(Founding::Bootstrap, short_levels).on(machine.environment());
+    let mut service = service.started().await;
     let set = service.set();
-    eventually("it leads", || async { set.leads() }).await;
-    let client = Client::new(&service.addr().to_string());
-    eventually("a send is taken", || async {
-        client.invoke(Send::to("T").command()).await.code == response::SUCCESS
-    })
-    .await;
+    eventually("it leads", async || set.leads()).await;
+    let client = service.client();
+    client.until_code(Send::to("T"), response::SUCCESS).await;
     send(&client, "DELAY", "4", "two hours").await;
     // Soon after the start a clock that is set counts at once.
     machine.sleep(11 * MINUTE);
-    eventually("the clock passed the sleep", || async {
+    eventually("the clock passed the sleep", async || {
         (set.now_ms() - (machine.environment().machine_ms)()).abs() < MINUTE
     })
     .await;
     machine.set_clock(-4 * HOUR);
     send(&client, "DELAY", "3", "three seconds").await;
-    eventually("nothing waits for the clock", || async {
-        bodies(&client).await.len() == 2
+    eventually("nothing waits for the clock", async || {
+        client.stored_bodies("T").await.len() == 2
     })
     .await;
 
     let is_behind = || set.now_ms() < (machine.environment().machine_ms)() + HOUR;
     assert!(!is_behind());
-    eventually("the clock is believed", || async {
+    eventually("the clock is believed", async || {
         machine.sleep(MINUTE);
         tokio::time::sleep(Duration::from_millis(250)).await;
         is_behind()
@@ -169,13 +123,13 @@ async fn a_broker_alone_believes_its_clock_later_and_counts_sleep() {
     assert!((21 * MINUTE..HOUR).contains(&slept), "{slept}");
     machine.sleep(2 * HOUR - slept - 5 * MINUTE);
     tokio::time::sleep(Duration::from_secs(3)).await;
-    assert_eq!(bodies(&client).await.len(), 2, "not yet");
+    assert_eq!(client.stored_bodies("T").await.len(), 2, "not yet");
     machine.sleep(5 * MINUTE);
-    eventually("the delay ends", || async {
-        bodies(&client).await.len() == 3
+    eventually("the delay ends", async || {
+        client.stored_bodies("T").await.len() == 3
     })
     .await;
-    service.stop().await.unwrap();
+    service.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -190,14 +144,14 @@ async fn the_longest_retention_of_the_voters_counts_without_a_bucket_too() {
     config.file_reserved_hours = 1;
     cluster.start_as(follower, config).await;
     let leader = cluster.wait_for_leader().await;
-    let (client, set) = (cluster.client(leader), cluster.service(leader).set());
+    let (client, set) = (cluster.client(leader), cluster.set(leader));
     fill(&client, "T", 16).await;
     let later = set.replica.expiry_ms() + 7_200_000;
     machines.iter().for_each(|machine| machine.sleep(7_200_000));
     let has_passed = || async { set.replica.expiry_ms() >= later };
     eventually("the set agrees on the time", has_passed).await;
     fill(&client, "T", 24).await;
-    eventually("the old messages are deleted", || async {
+    eventually("the old messages are deleted", async || {
         client.ask(request::DELETE_EXPIRED_COMMITLOG, &[]).await;
         range(set).0 > 0
     })

@@ -11,44 +11,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use chrono::Timelike;
-use raftmq_broker::Config;
-use raftmq_broker::config::delete_when::DeleteWhen;
 use raftmq_broker::set::BrokerSet;
-use raftmq_remoting::body::KVTable;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::PullMessageResponseHeader;
-use raftmq_remoting::json;
 
 use crate::harness::{
-    Client, Pull, Send, TIMEOUT, TestBroker, eventually, header, records, remark,
+    Client, Cluster, ResponseExt, SMALL, Send, TIMEOUT, TestBroker, eventually, header, records,
+    remark, small,
 };
-use crate::replicas::Cluster;
-
-pub const SMALL: u64 = 65_536;
-
-/// Segments of 64 KiB, and everything has expired at once; it goes when somebody asks.
-pub fn small(config: &mut Config) {
-    config.segment_size = SMALL;
-    config.file_reserved_hours = 0;
-    config.delete_when = far_hour();
-    config.clean_interval_ms = 1_000;
-    config.disk_max_used = 95;
-    config.clean_forcibly = false;
-}
-
-/// `deleteWhen` half a day from now: nothing is deleted because of the time of a test.
-fn far_hour() -> DeleteWhen {
-    let hour = (chrono::Local::now().hour() + 12) % 24;
-    hour.to_string().parse().unwrap()
-}
 
 /// Messages of 8 KiB over some seconds, as the log is cut at most once a second.
 pub async fn fill(client: &Client, topic: &str, count: usize) {
     for n in 0..count {
         let body = format!("{n:05}{}", "x".repeat(8 << 10));
-        let answer = client.invoke(Send::to(topic).body(body).command()).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        client.send(topic, &body).await;
         tokio::time::sleep(Duration::from_millis(60)).await;
     }
 }
@@ -78,8 +54,7 @@ async fn settled(brokers: &[&Arc<BrokerSet>]) {
 async fn number(client: &Client, code: i32, field: &str, more: &[(&str, &str)]) -> i64 {
     let mut ext = vec![("topic", "T"), ("queueId", "0")];
     ext.extend_from_slice(more);
-    let answer = client.ask(code, &ext).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    let answer = client.ask_ok(code, &ext).await;
     answer.ext.get(field).unwrap().parse().unwrap()
 }
 
@@ -87,7 +62,7 @@ async fn number(client: &Client, code: i32, field: &str, more: &[(&str, &str)]) 
 async fn pull_all(client: &Client, mut offset: i64) -> Vec<usize> {
     let mut found = Vec::new();
     loop {
-        let answer = client.invoke(Pull::of("T").offset(offset).command()).await;
+        let answer = client.pull("T", offset).await;
         match answer.code {
             response::SUCCESS => {}
             response::PULL_NOT_FOUND => return found,
@@ -105,7 +80,7 @@ async fn pull_all(client: &Client, mut offset: i64) -> Vec<usize> {
 async fn keep_pulling(client: Client, go_on: Arc<AtomicBool>) -> usize {
     let (mut offset, mut pulls) = (0, 0);
     while go_on.load(Ordering::Relaxed) {
-        let answer = client.invoke(Pull::of("T").offset(offset).command()).await;
+        let answer = client.pull("T", offset).await;
         offset = match answer.code {
             response::SUCCESS | response::PULL_OFFSET_MOVED => {
                 header::<PullMessageResponseHeader>(&answer).next_begin_offset
@@ -124,8 +99,7 @@ async fn expired_messages_go_on_every_replica_and_timers_stay() {
     const COUNT: usize = 60;
     let cluster = Cluster::start_with(|c| {
         small(c);
-        let levels = [("messageDelayLevel".to_owned(), "30s".to_owned())];
-        c.delay_levels = Config::from_map(levels.into()).unwrap().0.delay_levels;
+        c.delay_levels = "30s".parse().unwrap();
     })
     .await;
     let leader = cluster.wait_for_leader().await;
@@ -134,17 +108,9 @@ async fn expired_messages_go_on_every_replica_and_timers_stay() {
         .properties(&[("DELAY", "1"), ("KEYS", "k"), ("TAGS", "t")])
         .body("later");
     let asked = Instant::now();
-    assert_eq!(
-        client.invoke(delayed.command()).await.code,
-        response::SUCCESS
-    );
+    client.invoke_ok(&delayed).await;
     let due_times = || -> Vec<i64> {
-        let timers = cluster
-            .service(leader)
-            .set()
-            .state()
-            .timers()
-            .before(u64::MAX >> 1);
+        let timers = cluster.set(leader).state().timers().before(u64::MAX >> 1);
         timers
             .unwrap()
             .iter()
@@ -159,7 +125,7 @@ async fn expired_messages_go_on_every_replica_and_timers_stay() {
 
     // The manual delete arrives at a follower and is the master's to do; another master would have to be asked again.
     let through = cluster.client((leader + 1) % 3);
-    eventually("the log of each replica begins later", || async {
+    eventually("the log of each replica begins later", async || {
         let answer = through.ask(request::DELETE_EXPIRED_COMMITLOG, &[]).await;
         assert_eq!(
             (answer.code, answer.body.is_empty()),
@@ -170,7 +136,7 @@ async fn expired_messages_go_on_every_replica_and_timers_stay() {
             .all(|(_, s)| s.set().replica.log_range().0 > 2 * SMALL as i64 && range(s.set()).0 > 0)
     })
     .await;
-    let (_, max) = range(cluster.service(leader).set());
+    let (_, max) = range(cluster.set(leader));
     assert_eq!(max, COUNT as i64);
     let brokers: Vec<_> = cluster.running().map(|(_, s)| s.set()).collect();
     settled(&brokers).await;
@@ -181,12 +147,9 @@ async fn expired_messages_go_on_every_replica_and_timers_stay() {
     );
 
     // The offsets of expired messages are answered as moved. The other messages are there.
-    let answer = client.invoke(Pull::of("T").command()).await;
+    let answer = client.pull("T", 0).await;
     let head: PullMessageResponseHeader = header(&answer);
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (response::PULL_OFFSET_MOVED, "OFFSET_TOO_SMALL")
-    );
+    answer.assert_is(response::PULL_OFFSET_MOVED, "OFFSET_TOO_SMALL");
     assert!(head.min_offset > 0 && head.next_begin_offset == head.min_offset);
     let min = number(&client, request::GET_MIN_OFFSET, "offset", &[]).await;
     assert!(min >= head.min_offset, "{min} {}", head.min_offset);
@@ -206,8 +169,7 @@ async fn expired_messages_go_on_every_replica_and_timers_stay() {
         let offset = number(&client, search, "offset", &[("timestamp", at)]).await;
         assert!(offset >= min, "{at}: {offset}");
     }
-    let info = client.ask(request::GET_BROKER_RUNTIME_INFO, &[]).await;
-    let table: KVTable = json::from_slice(&info.body.to_bytes()).unwrap();
+    let table = client.runtime_info().await;
     assert!(table.table["commitLogMinOffset"].parse::<u64>().unwrap() >= 2 * SMALL);
     assert!(
         table.table["earliestMessageTimeStamp"]
@@ -217,22 +179,15 @@ async fn expired_messages_go_on_every_replica_and_timers_stay() {
     );
 
     // The delayed message lay in what is gone. It comes once, at its time, as it was sent.
-    let end = Instant::now() + TIMEOUT;
-    let message = loop {
-        let answer = client.invoke(Pull::of("Later").command()).await;
-        if let Some(message) = records(&answer).pop() {
-            break message;
-        }
-        assert!(Instant::now() < end, "not delivered");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    };
+    let delivered = async || records(&client.pull("Later", 0).await).pop();
+    let message = eventually("it is delivered", delivered).await;
     let took = asked.elapsed();
     assert!(took > Duration::from_millis(29_900), "{took:?}");
     assert_eq!((message.body.as_str(), message.queue_offset), ("later", 0));
     assert_eq!(message.property("KEYS"), Some("k"));
     assert_eq!(message.property("TIMER_OUT_MS"), None);
     tokio::time::sleep(Duration::from_millis(1_500)).await;
-    let answer = client.invoke(Pull::of("Later").command()).await;
+    let answer = client.pull("Later", 0).await;
     assert_eq!(records(&answer).len(), 1, "delivered once");
 
     go_on.store(false, Ordering::Relaxed);
@@ -255,14 +210,9 @@ async fn a_replica_that_was_away_comes_back_to_a_shorter_log() {
     fill(&client, "T", 5).await;
     let away = (leader + 1) % 3;
     cluster.stop_one(away).await;
-    let group = r#"{"groupName":"G"}"#;
-    let put = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-    assert_eq!(
-        client.ask_with(put, &[], group).await.code,
-        response::SUCCESS
-    );
+    client.create_group("G").await;
     fill(&client, "T", 55).await;
-    eventually("the log begins after what the replica has", || async {
+    eventually("the log begins after what the replica has", async || {
         cluster
             .running()
             .all(|(_, s)| s.set().replica.log_range().0 > 2 * SMALL as i64 && range(s.set()).0 > 5)
@@ -270,12 +220,12 @@ async fn a_replica_that_was_away_comes_back_to_a_shorter_log() {
     .await;
 
     cluster.start_one(away).await;
-    eventually("it has caught up", || async {
-        let broker = cluster.service(away).set();
+    eventually("it has caught up", async || {
+        let broker = cluster.set(away);
         range(broker).1 == 60 && broker.state().group("G").is_some()
     })
     .await;
-    let (master, other) = (cluster.service(leader).set(), cluster.service(away).set());
+    let (master, other) = (cluster.set(leader), cluster.set(away));
     assert!(range(other).0 > 5, "{:?}", range(other));
     let from = range(other).0.max(range(master).0);
     let entries = |broker: &BrokerSet| broker.replica.read_queue("T", 0, from, 100).unwrap();
@@ -300,8 +250,8 @@ async fn a_replica_that_was_away_comes_back_to_a_shorter_log() {
     let client = cluster.client(next);
     fill(&client, "T", 1).await;
     // It may have deleted alone before the set did. The next round of retention settles that.
-    eventually("the set has deleted as much as its leader", || async {
-        !cluster.service(next).set().replica.lacks_messages()
+    eventually("the set has deleted as much as its leader", async || {
+        !cluster.set(next).replica.lacks_messages()
     })
     .await;
     let min = number(&client, request::GET_MIN_OFFSET, "offset", &[]).await;
@@ -319,13 +269,13 @@ async fn a_restarted_replica_keeps_its_shorter_log() {
     fill(&broker.client, "T", 40).await;
     assert_eq!(range(broker.service().set()).0, 0, "nobody has asked yet");
     let ask = request::DELETE_EXPIRED_COMMITLOG;
-    assert_eq!(broker.client.ask(ask, &[]).await.code, response::SUCCESS);
-    eventually("the queue begins later", || async {
+    broker.ask_ok(ask, &[]).await;
+    eventually("the queue begins later", async || {
         range(broker.service().set()).0 > 0
     })
     .await;
     let clean = request::CLEAN_EXPIRED_CONSUMEQUEUE;
-    let answer = broker.client.ask(clean, &[]).await;
+    let answer = broker.ask(clean, &[]).await;
     assert_eq!(
         (answer.code, answer.body.is_empty()),
         (response::SUCCESS, true)
@@ -339,7 +289,10 @@ async fn a_restarted_replica_keeps_its_shorter_log() {
     assert_eq!(found, (after.0 as usize..40).collect::<Vec<_>>());
     let sent = broker.send("T", "next").await;
     assert_eq!(sent.ext.get("queueOffset"), Some("40"));
-    assert_eq!(broker.pull("T", 0).await.code, response::PULL_OFFSET_MOVED);
+    broker
+        .pull("T", 0)
+        .await
+        .assert_code(response::PULL_OFFSET_MOVED);
     broker.stop().await;
 }
 
@@ -347,8 +300,7 @@ async fn a_restarted_replica_keeps_its_shorter_log() {
 async fn delayed_messages_that_are_lost_hold_neither_the_others_nor_the_log() {
     let mut broker = TestBroker::start_with(|c| {
         small(c);
-        let levels = [("messageDelayLevel".to_owned(), "20s 22s".to_owned())];
-        c.delay_levels = Config::from_map(levels.into()).unwrap().0.delay_levels;
+        c.delay_levels = "20s 22s".parse().unwrap();
     })
     .await;
     let delayed = |level, body| {
@@ -357,12 +309,10 @@ async fn delayed_messages_that_are_lost_hold_neither_the_others_nor_the_log() {
         delayed.command()
     };
     for _ in 0..300 {
-        let answer = broker.client.invoke(delayed("1", "damaged")).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        broker.invoke_ok(delayed("1", "damaged")).await;
     }
     fill(&broker.client, "T", 25).await;
-    let answer = broker.client.invoke(delayed("2", "good")).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    broker.invoke_ok(delayed("2", "good")).await;
     // Before the first is due.
     broker.stop().await;
     let segments = broker.store_dir().join("commitlog").join("segments");
@@ -381,8 +331,8 @@ async fn delayed_messages_that_are_lost_hold_neither_the_others_nor_the_log() {
     fill(&broker.client, "T", 60).await;
     assert_eq!(broker.bodies("Later", 0, 1).await, ["good"]);
     let ask = request::DELETE_EXPIRED_COMMITLOG;
-    assert_eq!(broker.client.ask(ask, &[]).await.code, response::SUCCESS);
-    eventually("the log begins behind them", || async {
+    broker.ask_ok(ask, &[]).await;
+    eventually("the log begins behind them", async || {
         let broker = broker.service().set();
         broker.replica.log_range().0 as u64 >= 2 * SMALL
     })

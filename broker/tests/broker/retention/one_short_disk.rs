@@ -1,90 +1,25 @@
 //! Disks that are short of space in a set of three: one of them deletes nothing that the others can keep.
 
-use std::io;
-use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raftmq_broker::replica::Shared;
-use raftmq_broker::set::{BrokerSet, Place};
-use raftmq_broker::{Config, Founding, LostLogEnd, Service};
+use raftmq_broker::set::BrokerSet;
+use raftmq_broker::{Config, Founding};
 use raftmq_proto::rocketmq::{Code, MessageQueue};
-use raftmq_raft::environment::Environment;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::PullMessageResponseHeader;
-use raftmq_store::vfs::{File, FileSystem, RealFs, Space};
-use tempfile::TempDir;
 
-use crate::consume::pop::{got, pop};
 use crate::grpc::grpc_client;
-use crate::harness::{Client, Pull, Send, config, header, records, remark};
-use crate::replicas::Cluster;
-use crate::retention::{SMALL, range, small};
+use crate::harness::{
+    Client, Cluster, Disk, Pull, Replica, ResponseExt, SHORT, SMALL, Send, TIGHT, eventually, got,
+    header, pop, pop_all, records, small,
+};
+use crate::retention::range;
 use crate::transactions::{half, send_half};
 
 /// Messages that [`fill`] sends: more than four segments.
 pub const COUNT: i64 = 32;
-pub const ROOM: u64 = 50;
-/// Not short of space, and without room for a fetch.
-pub const TIGHT: u64 = 82;
-pub const SHORT: u64 = 88;
-
-/// The real file system, of which other programs use as many percent as a test says.
-pub struct Disk(AtomicU64);
-
-impl Disk {
-    pub fn new() -> Arc<Self> {
-        Arc::new(Self(AtomicU64::new(ROOM)))
-    }
-
-    pub fn set_used(&self, percent: u64) {
-        self.0.store(percent, Ordering::SeqCst);
-    }
-
-    pub fn machine(self: &Arc<Self>) -> Environment {
-        let mut machine = Environment::real();
-        machine.storage.fs = self.clone();
-        machine
-    }
-}
-
-impl FileSystem for Disk {
-    fn open(&self, path: &Path, create: bool) -> io::Result<Arc<dyn File>> {
-        RealFs.open(path, create)
-    }
-    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        RealFs.list(dir)
-    }
-    fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        RealFs.create_dir_all(dir)
-    }
-    fn remove_file(&self, path: &Path) -> io::Result<()> {
-        RealFs.remove_file(path)
-    }
-    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        RealFs.remove_dir_all(path)
-    }
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        RealFs.rename(from, to)
-    }
-    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        RealFs.sync_dir(dir)
-    }
-    fn exists(&self, path: &Path) -> bool {
-        RealFs.exists(path)
-    }
-    fn sync_all(&self, dir: &Path) -> io::Result<()> {
-        RealFs.sync_all(dir)
-    }
-    fn space(&self, _: &Path) -> io::Result<Space> {
-        let percent = 1 << 30;
-        Ok(Space {
-            total: 100 * percent,
-            available: (100 - self.0.load(Ordering::SeqCst)) * percent,
-        })
-    }
-}
 
 /// Small segments; nothing expires, and a short disk deletes all the same.
 pub fn unexpired(config: &mut Config) {
@@ -94,19 +29,10 @@ pub fn unexpired(config: &mut Config) {
     (config.disk_clean_forcibly, config.disk_warning) = (85, 95);
 }
 
-pub async fn eventually<F: Future<Output = bool>>(what: &str, mut is_so: impl FnMut() -> F) {
-    let end = Instant::now() + Duration::from_secs(90);
-    while !is_so().await {
-        assert!(Instant::now() < end, "{what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-}
-
 pub async fn fill(client: &Client) {
     for _ in 0..COUNT {
         let send = Send::to("T").body("x".repeat(8 << 10));
-        let answer = client.invoke(send.command()).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        client.invoke_ok(&send).await;
     }
 }
 
@@ -125,8 +51,8 @@ pub async fn three(change: fn(&mut Config)) -> (Cluster, [Arc<Disk>; 3], usize) 
 /// Fills the disk of a replica, and waits until it has deleted the first messages of `T`.
 async fn shorten(cluster: &Cluster, disks: &[Arc<Disk>], n: usize) {
     disks[n].set_used(SHORT);
-    let set = cluster.service(n).set();
-    eventually("the short disk makes room", || async {
+    let set = cluster.set(n);
+    eventually("the short disk makes room", async || {
         start(set) >= 2 * SMALL && range(set).0 > 0
     })
     .await;
@@ -134,19 +60,12 @@ async fn shorten(cluster: &Cluster, disks: &[Arc<Disk>], n: usize) {
 
 /// The offset of the first message that a consumer gets from the beginning of `T`. It must not be moved on.
 async fn first_pulled(client: &Client) -> i64 {
-    let pull = || client.try_invoke(Pull::of("T").command());
-    let end = Instant::now() + Duration::from_secs(90);
-    loop {
-        match pull().await {
-            Some(answer) if answer.code == response::SUCCESS => {
-                return records(&answer)[0].queue_offset;
-            }
-            Some(answer) => assert_ne!(answer.code, response::PULL_OFFSET_MOVED),
-            None => {}
-        }
-        assert!(Instant::now() < end, "no message");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    eventually("a message comes", async || {
+        let answer = client.try_invoke(Pull::of("T")).await?;
+        assert_ne!(answer.code, response::PULL_OFFSET_MOVED);
+        (answer.code == response::SUCCESS).then(|| records(&answer)[0].queue_offset)
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -161,8 +80,8 @@ async fn a_leader_on_a_short_disk_hands_over_and_deletes_alone() {
     assert_eq!(first_pulled(&cluster.client(short)).await, 0);
 
     // An operator gives it the leadership again.
-    let set = cluster.service(short).set();
-    eventually("it takes the leadership", || async {
+    let set = cluster.set(short);
+    eventually("it takes the leadership", async || {
         let leader = cluster.service(cluster.wait_for_leader().await).set();
         let name = format!("n{short}");
         leader.replica.transfer_leader(Some(&name)).await.is_ok()
@@ -179,7 +98,7 @@ async fn the_set_deletes_when_a_majority_is_short() {
     fill(&cluster.client(leader)).await;
     disks[(leader + 1) % 3].set_used(SHORT);
     disks[(leader + 2) % 3].set_used(SHORT);
-    eventually("all three delete", || async {
+    eventually("all three delete", async || {
         cluster.running().all(|(_, s)| range(s.set()).0 > 0)
     })
     .await;
@@ -195,7 +114,7 @@ async fn a_preferred_replica_gets_no_leadership_while_it_lacks_messages() {
     .await;
     fill(&cluster.client(0)).await;
     shorten(&cluster, &disks, 0).await;
-    eventually("the leader says why it stays", || async {
+    eventually("the leader says why it stays", async || {
         let mut all = cluster
             .running()
             .map(|(_, s)| s.set().replica.next_hand_over());
@@ -210,7 +129,7 @@ async fn consumers_wait_for_messages_that_a_silent_member_may_have() {
     let (mut cluster, disks, whole) = three(unexpired).await;
     disks.iter().for_each(|disk| disk.set_used(TIGHT));
     let client = cluster.client(whole);
-    grpc_client::group(&client).await;
+    client.create_group("G").await;
     fill(&client).await;
     // The first message is in flight, and comes back while no replica that runs has it.
     let one = [("maxMsgNums", "1"), ("invisibleTime", "3600000")];
@@ -219,31 +138,26 @@ async fn consumers_wait_for_messages_that_a_silent_member_may_have() {
     let others = [(whole + 1) % 3, (whole + 2) % 3];
     cluster.stop_one(whole).await;
     for n in others {
-        let replica = &cluster.service(n).set().replica;
-        eventually("the log can begin later", || async {
+        let replica = &cluster.set(n).replica;
+        eventually("the log can begin later", async || {
             replica.boundaries().len() >= 2
         })
         .await;
         replica.trim_alone(replica.boundaries()[1].position);
     }
-    eventually("both begin later", || async {
+    eventually("both begin later", async || {
         cluster.running().all(|(_, s)| range(s.set()).0 > 1)
     })
     .await;
 
     let leader = cluster.wait_for_leader().await;
-    let (client, set) = (
-        cluster.client(leader),
-        cluster.service(leader).set().clone(),
-    );
-    let answer = client
-        .invoke(Pull::of("T").offset(1).held(50).command())
-        .await;
-    assert_eq!(answer.code, response::PULL_RETRY_IMMEDIATELY);
+    let (client, set) = (cluster.client(leader), cluster.set(leader).clone());
+    let answer = client.invoke(Pull::of("T").offset(1).held(50)).await;
+    answer.assert_code(response::PULL_RETRY_IMMEDIATELY);
     let told: PullMessageResponseHeader = header(&answer);
     assert_eq!(told.next_begin_offset, 1);
     assert!(got(&client.invoke(pop(&[])).await).is_empty());
-    let mut grpc = grpc_client::Client::new(&cluster.service(leader).addr().to_string(), "c").await;
+    let mut grpc = grpc_client::Client::new(&cluster.addr(leader), "c").await;
     let queue = MessageQueue {
         topic: Some(grpc_client::named("T")),
         ..Default::default()
@@ -252,7 +166,7 @@ async fn consumers_wait_for_messages_that_a_silent_member_may_have() {
     assert_eq!((code, next), (Code::MessageNotFound, 1));
     let queue = [("topic", "T"), ("queueId", "0")];
     let answer = client.ask(request::GET_MIN_OFFSET, &queue).await;
-    assert_eq!(answer.code, response::SERVICE_NOT_AVAILABLE);
+    answer.assert_code(response::SERVICE_NOT_AVAILABLE);
     // The console's reset asks this first.
     for to in [r#"{"time":0}"#, r#"{"time":1}"#, r#"{"offsets":{"0":1}}"#] {
         let question = crate::harness::command(request::ADMIN_QUESTION, &[("question", "reset")]);
@@ -262,19 +176,18 @@ async fn consumers_wait_for_messages_that_a_silent_member_may_have() {
     }
     let soon = [("invisibleTime", "1")];
     let soon = in_flight.request(request::CHANGE_MESSAGE_INVISIBLETIME, &soon);
-    let answer = client.invoke(soon).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    client.invoke_ok(soon).await;
     // Some rounds in which its flight would end.
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert_eq!(set.state().offset("G", "T", 0), Some(1));
 
     cluster.start_one(whole).await;
-    eventually("the one that has them leads", || async {
-        cluster.service(whole).set().replica.is_serving()
+    eventually("the one that has them leads", async || {
+        cluster.set(whole).replica.is_serving()
     })
     .await;
     assert_eq!(first_pulled(&client).await, 0);
-    let all = crate::consume::pop::pop_all(&client, COUNT as usize).await;
+    let all = pop_all(&client, COUNT as usize).await;
     assert_eq!(all.len(), COUNT as usize);
     cluster.stop().await;
 }
@@ -285,7 +198,7 @@ async fn consumers_are_moved_on_when_no_member_has_their_messages() {
     disks.iter().for_each(|disk| disk.set_used(TIGHT));
     let client = cluster.client(leader);
     fill(&client).await;
-    eventually("the logs can begin later", || async {
+    eventually("the logs can begin later", async || {
         let mut all = cluster.running();
         all.all(|(_, s)| s.set().replica.boundaries().len() >= 2)
     })
@@ -293,11 +206,11 @@ async fn consumers_are_moved_on_when_no_member_has_their_messages() {
     for (_, service) in cluster.running() {
         service.set().replica.trim_alone(2 * SMALL);
     }
-    eventually("the consumer is moved on", || async {
-        client.invoke(Pull::of("T").command()).await.code == response::PULL_OFFSET_MOVED
+    eventually("the consumer is moved on", async || {
+        client.pull("T", 0).await.code == response::PULL_OFFSET_MOVED
     })
     .await;
-    eventually("the next leader would know it, too", || async {
+    eventually("the next leader would know it, too", async || {
         let mut all = cluster.running();
         all.all(|(_, s)| s.set().state().trim_to() == 2 * SMALL)
     })
@@ -316,8 +229,8 @@ async fn expired_messages_do_not_wait_for_a_dead_member_when_a_disk_is_short() {
     let client = cluster.client(leader);
     fill(&client).await;
     disks[(leader + 2) % 3].set_used(SHORT);
-    eventually("the consumer is moved on", || async {
-        client.invoke(Pull::of("T").command()).await.code == response::PULL_OFFSET_MOVED
+    eventually("the consumer is moved on", async || {
+        client.pull("T", 0).await.code == response::PULL_OFFSET_MOVED
     })
     .await;
     cluster.stop().await;
@@ -328,18 +241,15 @@ async fn the_leader_copies_pending_messages_for_a_follower_on_a_short_disk() {
     let (cluster, disks, leader) = three(unexpired).await;
     let client = cluster.client(leader);
     let delayed = Send::to("Later").properties(&[("DELAY", "18")]);
-    assert_eq!(
-        client.invoke(delayed.command()).await.code,
-        response::SUCCESS
-    );
+    client.invoke_ok(&delayed).await;
     send_half(&client, &half("Later", "half")).await;
     fill(&client).await;
     let short = (leader + 1) % 3;
     shorten(&cluster, &disks, short).await;
-    let state = cluster.service(short).set().state();
+    let state = cluster.set(short).state();
     assert_eq!(state.timers().before(u64::MAX >> 1).unwrap().len(), 1);
     assert_eq!(state.transactions(0, 10).unwrap().len(), 1);
-    assert_eq!(start(cluster.service(leader).set()), 0);
+    assert_eq!(start(cluster.set(leader)), 0);
     cluster.stop().await;
 }
 
@@ -350,34 +260,32 @@ async fn sets_on_one_disk_delete_the_oldest_messages_of_all_first() {
     let mut sets = Vec::new();
     // The older messages are in the set that comes later by name.
     for name in ["old", "new"] {
-        let dir = TempDir::new().unwrap();
-        let mut config = config(&dir);
-        unexpired(&mut config);
-        config.name = name.to_owned();
-        let (founding, place) = (Founding::Bootstrap, Place::default());
-        let started = Service::start_in(shared.clone(), config, founding, LostLogEnd::Wait, place);
-        let service = started.await.unwrap();
+        let service = Replica::new(Founding::Bootstrap, move |config| {
+            unexpired(config);
+            config.name = name.to_owned();
+        });
+        let service = service.in_process(&shared).started().await;
         let set = service.set();
-        eventually("it serves", || async {
+        eventually("it serves", async || {
             set.leads() && set.state().group("CID_RMQ_SYS_TRANS").is_some()
         })
         .await;
-        fill(&Client::new(&service.addr().to_string())).await;
-        eventually("it has its boundaries", || async {
+        fill(&service.client()).await;
+        eventually("it has its boundaries", async || {
             set.replica.boundaries().len() >= 4
         })
         .await;
-        sets.push((service, dir));
+        sets.push(service);
     }
-    let (old, new) = (sets[0].0.set(), sets[1].0.set());
+    let (old, new) = (sets[0].set(), sets[1].set());
     disk.set_used(SHORT);
-    eventually("the younger messages are deleted, too", || async {
+    eventually("the younger messages are deleted, too", async || {
         new.state().trim_to() > 0
     })
     .await;
     // The last step of the one and the first of the other may fall into one round.
     assert!(old.state().trim_to() >= 3 * SMALL);
-    for (service, _dir) in sets {
-        service.stop().await.unwrap();
+    for mut service in sets {
+        service.stop().await;
     }
 }

@@ -2,55 +2,39 @@
 
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
-use raftmq_remoting::body::KVTable;
 use raftmq_remoting::codes::{request, response};
-use raftmq_remoting::json;
 
-use crate::harness::{Pull, Send, TIMEOUT, TestBroker, command, eventually, records, remark};
-use crate::retention::{SMALL, fill, range, small};
+use crate::harness::{
+    Pull, ResponseExt, SMALL, Send, TestBroker, command, eventually, records, small,
+};
+use crate::retention::{fill, range};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_refuses_messages_and_recovers() {
     let broker = TestBroker::start().await;
     broker.send("T", "before").await;
     let delayed = Send::to("T").properties(&[("DELAY", "1")]).body("later");
-    assert_eq!(
-        broker.client.invoke(delayed.command()).await.code,
-        response::SUCCESS
-    );
+    broker.invoke_ok(&delayed).await;
     // The next look at the disk, which has room, takes it back: tried until a send falls in between.
-    let end = Instant::now() + TIMEOUT;
-    loop {
+    let refused = eventually("a send is refused", async || {
         broker.service().set().replica.set_full(true);
-        let answer = broker.client.invoke(Send::to("T").command()).await;
-        if answer.code == response::SERVICE_NOT_AVAILABLE {
-            assert!(
-                remark(&answer).contains("disk is full"),
-                "{}",
-                remark(&answer)
-            );
-            break;
-        }
-        assert!(Instant::now() < end, "not refused: {}", answer.code);
-    }
+        let answer = broker.invoke(Send::to("T")).await;
+        (answer.code == response::SERVICE_NOT_AVAILABLE).then_some(answer)
+    });
+    refused.await.assert_remark_has("disk is full");
     assert_eq!(
         broker.pull("T", 0).await.code,
         response::SUCCESS,
         "reads go on"
     );
-    eventually("messages are taken again", || async {
-        broker
-            .client
-            .invoke(Send::to("T").body("after").command())
-            .await
-            .code
-            == response::SUCCESS
+    eventually("messages are taken again", async || {
+        broker.invoke(Send::to("T").body("after")).await.code == response::SUCCESS
     })
     .await;
-    eventually("the delayed message has come", || async {
+    eventually("the delayed message has come", async || {
         let all = records(&broker.pull("T", 0).await);
         all.iter().any(|m| m.body == "later")
     })
@@ -61,80 +45,60 @@ async fn a_full_disk_refuses_messages_and_recovers() {
 async fn a_disk_above_the_warning_level_takes_no_messages_but_all_else() {
     // There is no disk of which less than a hundredth is used.
     let broker = TestBroker::start_with(|c| c.disk_warning = 1).await;
-    eventually("messages are refused", || async {
-        broker.client.invoke(Send::to("T").command()).await.code == response::SERVICE_NOT_AVAILABLE
-    })
-    .await;
+    broker
+        .until_code(Send::to("T"), response::SERVICE_NOT_AVAILABLE)
+        .await;
     let oneway = Send::to("T").command();
-    broker.client.oneway(oneway).await;
+    broker.oneway(oneway).await;
     tokio::time::sleep(Duration::from_millis(1_500)).await;
-    let answer = broker.client.invoke(Send::to("T").command()).await;
+    let answer = broker.invoke(Send::to("T")).await;
     assert_eq!(
         answer.code,
         response::SERVICE_NOT_AVAILABLE,
         "still, after the next look"
     );
-    let group = r#"{"groupName":"G"}"#;
-    let put = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-    assert_eq!(
-        broker.client.ask_with(put, &[], group).await.code,
-        response::SUCCESS
-    );
+    broker.create_group("G").await;
     let commit = [
         ("consumerGroup", "G"),
         ("topic", "T"),
         ("queueId", "0"),
         ("commitOffset", "0"),
     ];
-    let answer = broker
-        .client
-        .invoke(command(request::UPDATE_CONSUMER_OFFSET, &commit))
+    broker
+        .invoke_ok(command(request::UPDATE_CONSUMER_OFFSET, &commit))
         .await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
-    let info = broker
-        .client
-        .ask(request::GET_BROKER_RUNTIME_INFO, &[])
-        .await;
-    let table: KVTable = json::from_slice(&info.body.to_bytes()).unwrap();
+    let table = broker.runtime_info().await;
     assert_eq!(table.table["diskFull"], "true");
     assert!(table.table["commitLogDiskRatio"].parse::<f64>().unwrap() >= 0.01);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_is_emptied_though_delayed_messages_hold_it() {
-    static FULL: AtomicBool = AtomicBool::new(false);
-    let mut broker = TestBroker::start_with(|c| {
-        small(c);
-        if FULL.load(Ordering::Relaxed) {
-            c.disk_warning = 1;
-            c.clean_forcibly = true;
-        }
-    })
-    .await;
+    let mut broker = TestBroker::start_with(small).await;
     let delayed = Send::to("Later")
         .properties(&[("DELAY", "3")])
         .body("later");
-    assert_eq!(
-        broker.client.invoke(delayed.command()).await.code,
-        response::SUCCESS
-    );
+    broker.invoke_ok(&delayed).await;
     fill(&broker.client, "T", 40).await;
     broker.stop().await;
-    FULL.store(true, Ordering::Relaxed);
+    broker.replica.change = Arc::new(|config| {
+        small(config);
+        (config.disk_warning, config.clean_forcibly) = (1, true);
+    });
     broker.start_again().await;
-    eventually("the log begins later", || async {
+    eventually("the log begins later", async || {
         let broker = broker.service().set();
         broker.replica.log_range().0 > SMALL as i64 && range(broker).0 > 0
     })
     .await;
-    let answer = broker.client.invoke(Send::to("T").command()).await;
+    let answer = broker.invoke(Send::to("T")).await;
     assert_eq!(
         answer.code,
         response::SERVICE_NOT_AVAILABLE,
         "messages are still refused"
     );
     broker.stop().await;
-    FULL.store(false, Ordering::Relaxed);
+    broker.replica.change = Arc::new(small);
     broker.start_again().await;
     let bodies = broker.bodies("Later", 0, 1).await;
     assert_eq!(bodies, ["later"]);
@@ -172,13 +136,9 @@ async fn a_damaged_message_is_an_error_and_not_the_end() {
     let mut codes = Vec::new();
     for offset in 0..40 {
         let pull = Pull::of("T").offset(offset).with("maxMsgNums", "1");
-        let answer = broker.client.invoke(pull.command()).await;
+        let answer = broker.invoke(&pull).await;
         if answer.code == response::SYSTEM_ERROR {
-            assert!(
-                remark(&answer).contains("cannot read the queue"),
-                "{}",
-                remark(&answer)
-            );
+            answer.assert_remark_has("cannot read the queue");
         }
         codes.push(answer.code);
     }

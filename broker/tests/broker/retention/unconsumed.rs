@@ -6,22 +6,21 @@ use std::collections::BTreeMap;
 use raftmq_broker::config::MetricsExporter;
 use raftmq_broker::set::BrokerSet;
 use raftmq_remoting::body::UnconsumedReport;
-use raftmq_remoting::codes::{request, response};
-use raftmq_remoting::json;
+use raftmq_remoting::codes::request;
 
-use crate::consume::pop::{got, pop};
-use crate::harness::{Client, TestBroker, eventually, remark};
+use crate::harness::{Client, ResponseExt, SHORT, TIGHT, TestBroker, eventually, got, pop, small};
 use crate::http;
-use crate::pairs::lone_slave::{commit, create_group, send};
+use crate::pairs::lone_slave::send;
 use crate::pairs::offset_jumps;
-use crate::retention::one_short_disk::{COUNT, SHORT, TIGHT, fill, three, unexpired};
-use crate::retention::{self, range, small};
+use crate::retention::one_short_disk::{COUNT, fill, three, unexpired};
+use crate::retention::{self, range};
 
 pub async fn report(client: &Client) -> UnconsumedReport {
     let ext = [("question", UnconsumedReport::QUESTION)];
-    let response = client.ask_with(request::ADMIN_QUESTION, &ext, "{}").await;
-    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
-    json::from_slice(&response.body.to_bytes()).unwrap()
+    client
+        .ask_with_ok(request::ADMIN_QUESTION, &ext, "{}")
+        .await
+        .json()
 }
 
 /// Returns the lost messages of `T` by group.
@@ -36,8 +35,8 @@ pub fn counts(all: &[(&str, i64)]) -> BTreeMap<String, i64> {
 }
 
 pub async fn group_at(client: &Client, group: &str, offset: i64) {
-    create_group(client, group).await;
-    commit(client, group, "T", offset).await;
+    client.create_group(group).await;
+    client.commit(group, "T", offset).await;
 }
 
 async fn wait_for_segments(set: &BrokerSet) {
@@ -52,22 +51,16 @@ async fn every_replica_knows_what_each_group_has_lost_to_expiry() {
         (config.metrics_exporter, config.http_port) = (MetricsExporter::Prom, 0);
     })
     .await;
-    let (client, set) = (
-        cluster.client(leader),
-        cluster.service(leader).set().clone(),
-    );
+    let (client, set) = (cluster.client(leader), cluster.set(leader).clone());
     send(&client, "Deleted", &["a"]).await;
     fill(&client).await;
     for (group, offset) in [("slow", 2), ("done", COUNT), ("G", 0)] {
         group_at(&client, group, offset).await;
     }
-    commit(&client, "done", "Deleted", 0).await;
-    let code = request::DELETE_TOPIC_IN_BROKER;
-    assert_eq!(
-        client.ask(code, &[("topic", "Deleted")]).await.code,
-        response::SUCCESS
-    );
-    create_group(&client, "new").await;
+    client.commit("done", "Deleted", 0).await;
+
+    client.delete_topic("Deleted").await;
+    client.create_group("new").await;
     let ask = pop(&[("maxMsgNums", "3"), ("queueId", "0")]);
     let popped = got(&client.invoke(ask).await);
     assert_eq!(popped.len(), 3);
@@ -83,17 +76,17 @@ async fn every_replica_knows_what_each_group_has_lost_to_expiry() {
     );
     assert_eq!(before.losses, []);
 
-    eventually("the segments are deleted", || async {
+    eventually("the segments are deleted", async || {
         client.ask(request::DELETE_EXPIRED_COMMITLOG, &[]).await;
         range(&set).0 > 3 && set.replica.boundaries().len() == 1
     })
     .await;
     let first = range(&set).0;
-    commit(&client, "new", "T", first).await;
+    client.commit("new", "T", first).await;
     let expected = counts(&[("slow", first - 2), ("G", first - 1)]);
     for n in 0..3 {
         let client = cluster.client(n);
-        eventually("it counts", || async { losses(&client).await == expected }).await;
+        eventually("it counts", async || losses(&client).await == expected).await;
     }
     assert_eq!(report(&client).await.risks, [], "the rest is not sealed");
 
@@ -109,10 +102,7 @@ async fn every_replica_knows_what_each_group_has_lost_to_expiry() {
     assert!(line.ends_with(&format!(" {}", first - 2)), "{line}");
 
     let (client, code) = (cluster.client(next), request::DELETE_SUBSCRIPTIONGROUP);
-    assert_eq!(
-        client.ask(code, &[("groupName", "slow")]).await.code,
-        response::SUCCESS
-    );
+    client.ask_ok(code, &[("groupName", "slow")]).await;
     assert_eq!(losses(&client).await, counts(&[("G", first - 1)]));
     cluster.stop().await;
 }
@@ -126,13 +116,13 @@ async fn what_counts_is_the_offset_at_the_deletion() {
         group_at(client, group, 0).await;
     }
     wait_for_segments(&set).await;
-    commit(client, "just_in_time", "T", COUNT).await;
+    client.commit("just_in_time", "T", COUNT).await;
     client.ask(request::DELETE_EXPIRED_COMMITLOG, &[]).await;
     // The queues follow the log a moment later.
     let is_deleted = || async { set.replica.local_start() > 0 };
     eventually("the segments are deleted", is_deleted).await;
-    commit(client, "too_late", "T", COUNT).await;
-    eventually("only one group has lost messages", || async {
+    client.commit("too_late", "T", COUNT).await;
+    eventually("only one group has lost messages", async || {
         losses(client).await == counts(&[("too_late", range(&set).0)])
     })
     .await;
@@ -143,10 +133,7 @@ async fn what_counts_is_the_offset_at_the_deletion() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_short_majority_loses_messages() {
     let (cluster, disks, leader) = three(unexpired).await;
-    let (client, set) = (
-        cluster.client(leader),
-        cluster.service(leader).set().clone(),
-    );
+    let (client, set) = (cluster.client(leader), cluster.set(leader).clone());
     fill(&client).await;
     group_at(&client, "slow", 2).await;
     group_at(&client, "nearly_done", COUNT - 1).await;
@@ -156,19 +143,19 @@ async fn only_a_short_majority_loses_messages() {
     let (one, other) = ((leader + 1) % 3, (leader + 2) % 3);
     let of_one = cluster.client(one);
     disks[one].set_used(TIGHT);
-    eventually("the tight disk is a risk for one group", || async {
+    eventually("the tight disk is a risk for one group", async || {
         let risks = report(&of_one).await.risks;
         matches!(&risks[..], [risk] if risk.group == "slow" && risk.is_disk_short)
     })
     .await;
     disks[one].set_used(SHORT);
-    let short = cluster.service(one).set();
+    let short = cluster.set(one);
     let is_emptied = || async { range(short).0 > 2 && short.replica.boundaries().len() == 1 };
     eventually("one replica deletes alone", is_emptied).await;
     assert_eq!(losses(&of_one).await, counts(&[]));
 
     disks[other].set_used(SHORT);
-    eventually("the set has deleted as much", || async {
+    eventually("the set has deleted as much", async || {
         let first = range(short).0;
         range(&set).0 == first && losses(&client).await == counts(&[("slow", first - 2)])
     })
@@ -187,7 +174,7 @@ async fn a_jump_of_offsets_is_no_loss() {
     let (client, set) = (&broker.client, broker.service().set().clone());
     let jumped_to = range(&set).1;
     retention::fill(client, "T", 20).await;
-    eventually("only messages count", || async {
+    eventually("only messages count", async || {
         client.ask(request::DELETE_EXPIRED_COMMITLOG, &[]).await;
         let after = range(&set).0 - jumped_to;
         after > 0 && losses(client).await == counts(&[("behind", after + 3), ("idle", after)])

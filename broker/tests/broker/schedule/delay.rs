@@ -1,10 +1,8 @@
 use std::time::{Duration, Instant};
 
 use raftmq_remoting::clock::machine_ms;
-use raftmq_remoting::codes::response;
 
-use crate::harness::{Pull, Send, TIMEOUT, TestBroker, eventually, records, remark};
-use crate::replicas::Cluster;
+use crate::harness::{Cluster, Send, TIMEOUT, TestBroker, eventually, records};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn level_one_waits_a_second() {
@@ -16,8 +14,7 @@ async fn level_one_waits_a_second() {
         Send::to("T")
             .queue(0)
             .properties(&[("DELAY", "1"), ("TAGS", "t"), ("KEYS", "k")]);
-    let answer = broker.client.invoke(delayed.body("later").command()).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    let answer = broker.invoke_ok(delayed.body("later")).await;
     assert_eq!(
         answer.ext.get("queueId"),
         Some("0"),
@@ -53,10 +50,7 @@ async fn no_level_is_no_delay() {
     let broker = TestBroker::start().await;
     for level in ["0", "-1"] {
         let send = Send::to("T").properties(&[("DELAY", level)]).body(level);
-        assert_eq!(
-            broker.client.invoke(send.command()).await.code,
-            response::SUCCESS
-        );
+        broker.invoke_ok(&send).await;
     }
     assert_eq!(records(&broker.pull("T", 0).await).len(), 2);
 }
@@ -66,10 +60,7 @@ async fn a_delayed_message_survives_a_restart() {
     let mut broker = TestBroker::start().await;
     broker.send("T", "now").await;
     let delayed = Send::to("T").properties(&[("DELAY", "1")]).body("later");
-    assert_eq!(
-        broker.client.invoke(delayed.command()).await.code,
-        response::SUCCESS
-    );
+    broker.invoke_ok(&delayed).await;
     broker.restart().await;
     assert_eq!(broker.bodies("T", 1, 1).await, ["later"]);
     tokio::time::sleep(Duration::from_millis(1_500)).await;
@@ -88,10 +79,7 @@ async fn many_delayed_messages_arrive_once_each() {
         let send = Send::to("T")
             .properties(&[("DELAY", "1")])
             .body(format!("d{n}"));
-        assert_eq!(
-            broker.client.invoke(send.command()).await.code,
-            response::SUCCESS
-        );
+        broker.invoke_ok(&send).await;
     }
     let mut bodies = Vec::new();
     let end = Instant::now() + TIMEOUT;
@@ -122,8 +110,7 @@ async fn timers_of_arbitrary_times() {
         (at("TIMER_DELIVER_MS", now - 5), "now"),
         (at("TIMER_DELAY_MS", 700), "first"),
     ] {
-        let answer = broker.client.invoke(send.body(body).command()).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        broker.invoke_ok(send.body(body)).await;
     }
     let sent = machine_ms();
     let at_once = records(&broker.pull("T", 0).await);
@@ -149,9 +136,7 @@ async fn timers_of_arbitrary_times() {
 }
 
 fn own_levels(config: &mut raftmq_broker::Config) {
-    let pairs = [("messageDelayLevel".to_owned(), "1h 2s 1h".to_owned())];
-    let (own, _) = raftmq_broker::Config::from_map(pairs.into_iter().collect()).unwrap();
-    config.delay_levels = own.delay_levels;
+    config.delay_levels = "1h 2s 1h".parse().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -162,16 +147,16 @@ async fn levels_of_ones_own_outlive_the_master() {
     let start = Instant::now();
     for (level, body) in [("0", "now"), ("1", "an hour"), ("2", "two seconds")] {
         let send = Send::to("T").properties(&[("DELAY", level)]).body(body);
-        assert_eq!(client.invoke(send.command()).await.code, response::SUCCESS);
+        client.invoke_ok(&send).await;
     }
     cluster.stop_one(leader).await;
     let next = cluster.wait_for_leader().await;
     let client = cluster.client(next);
     // By its own levels, too.
     let send = Send::to("T").properties(&[("DELAY", "2")]).body("again");
-    assert_eq!(client.invoke(send.command()).await.code, response::SUCCESS);
+    client.invoke_ok(&send).await;
     let bodies = async || {
-        let answer = client.invoke(Pull::of("T").command()).await;
+        let answer = client.pull("T", 0).await;
         let found = records(&answer).into_iter().map(|m| m.body);
         found.collect::<Vec<_>>()
     };

@@ -11,8 +11,9 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::SendMessageResponseHeader;
 
-use crate::harness::{Client, Pull, Send, TIMEOUT, TestBroker, header, records, remark};
-use crate::replicas::Cluster;
+use crate::harness::{
+    Client, Cluster, Pull, ResponseExt, Send, TIMEOUT, TestBroker, header, records, remark,
+};
 
 /// How far ahead a timer is due that a test wants to take back. The requests until then must fit into it on a busy machine.
 const LEAD_MS: i64 = 6_000;
@@ -29,7 +30,7 @@ fn timer(id: &str, at_ms: i64) -> Send {
 }
 
 fn handle_of(answer: &RemotingCommand) -> String {
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(answer));
+    answer.assert_ok();
     let sent: SendMessageResponseHeader = header(answer);
     sent.recall_handle.expect("a handle")
 }
@@ -51,13 +52,13 @@ async fn what_is_taken_back_is_never_delivered() {
     let mut handles = Vec::new();
     for n in 0..20 {
         let send = timer(&format!("m{n}"), at + n % 3);
-        handles.push(handle_of(&broker.client.invoke(send.command()).await));
+        handles.push(handle_of(&broker.invoke(&send).await));
     }
     let text = String::from_utf8(URL_SAFE.decode(&handles[4]).unwrap()).unwrap();
     assert_eq!(text, format!("v1 T broker-a {} m4", at + 1));
     for handle in handles.iter().step_by(2) {
         let answer = recall(&broker.client, "T", handle).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        answer.assert_ok();
         assert_eq!(answer.ext.get("MSG_REGION"), Some("DefaultRegion"));
     }
     let again = recall(&broker.client, "T", &handles[4]).await;
@@ -78,12 +79,9 @@ async fn what_is_taken_back_is_never_delivered() {
     assert!(want.iter().eq(&bodies), "{bodies:?}");
     // Their time is over.
     let late = recall(&broker.client, "T", &handles[0]).await;
-    assert_eq!(
-        (late.code, remark(&late)),
-        (
-            response::ILLEGAL_OPERATION,
-            "recall failed, timestamp invalid"
-        )
+    late.assert_is(
+        response::ILLEGAL_OPERATION,
+        "recall failed, timestamp invalid",
     );
 }
 
@@ -119,16 +117,9 @@ async fn bad_recalls_are_refused_with_rocketmqs_codes() {
         (answer.code, answer.ext.get("msgId")),
         (response::SUCCESS, Some("id"))
     );
-    let answer = broker
-        .client
-        .ask(request::RECALL_MESSAGE, &[("topic", "T")])
-        .await;
-    assert_eq!(answer.code, response::SYSTEM_ERROR);
-    assert!(
-        remark(&answer).contains("recallHandle"),
-        "{}",
-        remark(&answer)
-    );
+    let answer = broker.ask(request::RECALL_MESSAGE, &[("topic", "T")]).await;
+    answer.assert_code(response::SYSTEM_ERROR);
+    answer.assert_remark_has("recallHandle");
     assert_eq!(records(&broker.pull("T", 0).await).len(), 1);
 }
 
@@ -136,19 +127,11 @@ async fn bad_recalls_are_refused_with_rocketmqs_codes() {
 async fn recalls_are_off_unless_they_are_wanted() {
     let broker = TestBroker::start().await;
     broker.send("T", "x").await;
-    let handle = handle_of(
-        &broker
-            .client
-            .invoke(timer("id", machine_ms() + LEAD_MS).command())
-            .await,
-    );
+    let handle = handle_of(&broker.invoke(timer("id", machine_ms() + LEAD_MS)).await);
     let answer = recall(&broker.client, "T", &handle).await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (
-            response::NO_PERMISSION,
-            "recall failed, operation is forbidden: recallMessageEnable=false"
-        )
+    answer.assert_is(
+        response::NO_PERMISSION,
+        "recall failed, operation is forbidden: recallMessageEnable=false",
     );
     assert_eq!(broker.bodies("T", 1, 1).await, ["id"]);
     let answer = recall(&broker.client, "None", "").await;
@@ -165,18 +148,15 @@ async fn recalls_of_a_broker_that_may_not_be_written_to() {
     let handle = URL_SAFE.encode(format!("v1 SELF_TEST_TOPIC broker-a {at} id"));
     let allowed = TestBroker::start_with(|c| (c.recall, c.permission) = (true, 4)).await;
     let answer = recall(&allowed.client, "SELF_TEST_TOPIC", &handle).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    answer.assert_ok();
     let forbidden = TestBroker::start_with(|c| {
         (c.recall, c.permission, c.recall_when_not_writable) = (true, 4, false);
     })
     .await;
     let answer = recall(&forbidden.client, "SELF_TEST_TOPIC", &handle).await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (
-            response::SERVICE_NOT_AVAILABLE,
-            "recall failed, broker service not available"
-        )
+    answer.assert_is(
+        response::SERVICE_NOT_AVAILABLE,
+        "recall failed, broker service not available",
     );
 }
 
@@ -191,7 +171,7 @@ async fn only_timers_have_handles() {
         ("a level", Send::to("T").properties(&[("DELAY", "5")])),
         ("a retry", Send::to("%RETRY%G").properties(&delay)),
     ] {
-        let answer = broker.client.invoke(send.command()).await;
+        let answer = broker.invoke(&send).await;
         assert_eq!(
             answer.code,
             response::SUCCESS,
@@ -201,12 +181,7 @@ async fn only_timers_have_handles() {
         let sent: SendMessageResponseHeader = header(&answer);
         assert_eq!(sent.recall_handle, None, "{name}");
     }
-    handle_of(
-        &broker
-            .client
-            .invoke(Send::to("T").properties(&delay).command())
-            .await,
-    );
+    handle_of(&broker.invoke(Send::to("T").properties(&delay)).await);
 }
 
 /// The older way: a message for the same time that names the other one.
@@ -216,7 +191,7 @@ async fn a_message_takes_another_one_back() {
     broker.send("T", "now").await;
     let at = machine_ms() + LEAD_MS;
     for id in ["a", "b", "c"] {
-        handle_of(&broker.client.invoke(timer(id, at).command()).await);
+        handle_of(&broker.invoke(timer(id, at)).await);
     }
     let delete = |value: &str, at: i64| {
         let at = at.to_string();
@@ -229,7 +204,7 @@ async fn a_message_takes_another_one_back() {
     // Any time of the same second will do; another topic's, and what names none, is stored and does nothing.
     let second = (at - 1) / 1000 * 1000;
     for (value, at) in [("T+a", second + 1), ("U+b", at), ("c", at)] {
-        let answer = broker.client.invoke(delete(value, at)).await;
+        let answer = broker.invoke(delete(value, at)).await;
         assert_eq!(
             answer.code,
             response::SUCCESS,
@@ -239,14 +214,13 @@ async fn a_message_takes_another_one_back() {
         assert!(answer.ext.get("msgId").is_some() && answer.ext.get("recallHandle").is_none());
     }
     for (what, at) in [("over", 1_000), ("too far", machine_ms() + 260_000_000)] {
-        let answer = broker.client.invoke(delete("T+b", at)).await;
+        let answer = broker.invoke(delete("T+b", at)).await;
         assert_eq!(answer.code, response::MESSAGE_ILLEGAL, "{what}");
         assert!(remark(&answer).starts_with("timer message illegal"));
     }
     // Without a time it is a message like others.
     let plain = Send::to("T").properties(&[("TIMER_DEL_UNIQKEY", "T+b")]);
-    let answer = broker.client.invoke(plain.body("plain").command()).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    broker.invoke_ok(plain.body("plain")).await;
     let mut bodies = broker.bodies("T", 0, 4).await;
     bodies.sort();
     assert_eq!(bodies, ["b", "c", "now", "plain"]);
@@ -260,12 +234,9 @@ async fn all_copies_go() {
     let broker = TestBroker::start_with(recalls).await;
     broker.send("T", "now").await;
     let at = machine_ms() + LEAD_MS + 3_000;
-    broker.client.invoke(timer("a", at - 3_000).command()).await;
-    let handle = handle_of(&broker.client.invoke(timer("a", at).command()).await);
-    assert_eq!(
-        recall(&broker.client, "T", &handle).await.code,
-        response::SUCCESS
-    );
+    broker.invoke(timer("a", at - 3_000)).await;
+    let handle = handle_of(&broker.invoke(timer("a", at)).await);
+    recall(&broker.client, "T", &handle).await.assert_ok();
     tokio::time::sleep(Duration::from_millis(LEAD_MS as u64 + 3_300)).await;
     assert_eq!(records(&broker.pull("T", 0).await).len(), 1);
 }
@@ -278,7 +249,7 @@ async fn recalls_and_deliveries_do_not_cross() {
     let start = machine_ms() + LEAD_MS;
     let sends = (0..400).map(|n| {
         let send = timer(&format!("m{n}"), start + n * 2).command();
-        broker.client.invoke(send)
+        broker.invoke(send)
     });
     let answers = futures_util::future::join_all(sends).await;
     let mut tasks = Vec::new();
@@ -329,15 +300,14 @@ async fn a_new_master_keeps_to_what_was_taken_back() {
     let mut cluster = Cluster::start_with(recalls).await;
     let leader = cluster.wait_for_leader().await;
     let client = cluster.client((leader + 1) % 3);
-    client.invoke(Send::to("T").body("now").command()).await;
+    client.invoke(Send::to("T").body("now")).await;
     // Also after the election.
     let at = machine_ms() + 2 * LEAD_MS;
     for n in 0..20 {
         let send = timer(&format!("m{n:02}"), at + n).command();
         let handle = handle_of(&client.invoke(send).await);
         if n % 2 == 0 {
-            let answer = recall(&client, "T", &handle).await;
-            assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+            recall(&client, "T", &handle).await.assert_ok();
         }
     }
     cluster.stop_one(leader).await;
@@ -347,7 +317,7 @@ async fn a_new_master_keeps_to_what_was_taken_back() {
     while bodies.len() < 10 || machine_ms() < at + 1_500 {
         assert!(Instant::now() < end, "{bodies:?}");
         let pull = Pull::of("T").offset(1 + bodies.len() as i64);
-        let answer = client.invoke(pull.command()).await;
+        let answer = client.invoke(&pull).await;
         bodies.extend(records(&answer).into_iter().map(|m| m.body));
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

@@ -2,22 +2,15 @@
 
 use std::time::Duration;
 
-use raftmq_broker::Config;
-use raftmq_broker::config::MetricsExporter;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::message::{StoredRecord, offset_msg_id, parse_offset_msg_id};
 
-use crate::access::{allow, root, user, with_users};
-use crate::harness::{Client, Pull, eventually, records, remark};
-use crate::pairs::lone_slave;
+use crate::access::{allow, root, user};
+use crate::harness::{Client, ResponseExt, eventually, records, remark, with_metrics, with_users};
 use crate::produce::duplicates;
 use crate::tiered::cold::{ColdSet, make_cold};
 use crate::tiered::cold_pops::{broken, send};
 use crate::transactions::{announce, half, impatient, send_half};
-
-fn with_metrics(config: &mut Config) {
-    (config.metrics_exporter, config.http_port) = (MetricsExporter::Prom, 0);
-}
 
 async fn gauge(cold: &ColdSet, name: &str) -> f64 {
     let (_, text) = crate::http::get(cold.service(0), "/metrics").await;
@@ -32,18 +25,15 @@ async fn a_cold_transaction_is_resumed_by_those_who_may() {
         impatient(config);
     })
     .await;
-    let addr = cold.service(0).addr().to_string();
+    let addr = cold.addr(0);
     let root = root(&addr).await;
     for (name, topic) in [("alice", "Topic:T"), ("bob", "Topic:Other")] {
         user(&root, name).await;
-        assert_eq!(
-            allow(&root, name, topic, r#"["Update"]"#).await.code,
-            response::SUCCESS
-        );
+        allow(&root, name, topic, r#"["Update"]"#).await.assert_ok();
     }
     announce(&root).await;
     send_half(&root, &half("T", "never")).await;
-    let given_up = || root.invoke(Pull::of("TRANS_CHECK_MAX_TIME_TOPIC").command());
+    let given_up = || root.pull("TRANS_CHECK_MAX_TIME_TOPIC", 0);
     eventually("it is given up", async || {
         given_up().await.code == response::SUCCESS
     })
@@ -58,8 +48,9 @@ async fn a_cold_transaction_is_resumed_by_those_who_may() {
         let client = Client::as_user(&addr, name, &format!("{name}pass"));
         let id = offset_msg_id(cold.set(0).store_host, position);
         let fields = [("topic", topic), ("msgId", &id)];
-        let answer = client.ask(request::RESUME_CHECK_HALF_MESSAGE, &fields);
-        let answer = answer.await;
+        let answer = client
+            .ask(request::RESUME_CHECK_HALF_MESSAGE, &fields)
+            .await;
         assert_eq!(answer.code, code, "{name}: {}", remark(&answer));
     }
     let halves = cold.set(0).queue_range("RMQ_SYS_TRANS_HALF_TOPIC", 0);
@@ -73,8 +64,7 @@ async fn a_time_within_the_local_log_is_found_while_the_bucket_fails() {
     send(client, 0..20, 1).await;
     cold.make_cold().await;
     // The following segments are uploaded, and stay in the log.
-    let update = client.ask_with(request::UPDATE_BROKER_CONFIG, &[], "fileReservedTime=1");
-    assert_eq!(update.await.code, response::SUCCESS);
+    client.configure("fileReservedTime=1").await;
     tokio::time::sleep(Duration::from_millis(20)).await;
     let time = set.now_ms();
     send(client, 20..150, 1).await;
@@ -93,8 +83,9 @@ async fn a_time_within_the_local_log_is_found_while_the_bucket_fails() {
             ("timestamp", &time),
             ("boundaryType", boundary),
         ];
-        let answer = client.ask(request::SEARCH_OFFSET_BY_TIMESTAMP, &fields);
-        let answer = answer.await;
+        let answer = client
+            .ask(request::SEARCH_OFFSET_BY_TIMESTAMP, &fields)
+            .await;
         assert_eq!(answer.ext.get("offset"), Some(offset), "{answer:?}");
     }
 }
@@ -117,11 +108,11 @@ async fn a_cold_backlog_has_not_expired_and_shows_its_real_age() {
     let (client, set) = (&cold.client(0), cold.set(0));
     let ids = send(client, 0..3, 1).await;
     let position = parse_offset_msg_id(&ids[1]).unwrap().1;
-    let record = client.invoke(Pull::of("T").offset(1).command()).await;
+    let record = client.pull("T", 1).await;
     let record = record.body.to_bytes();
     let stored_ms = StoredRecord::parse(&record).unwrap().store_timestamp();
-    lone_slave::create_group(client, "Late").await;
-    lone_slave::commit(client, "Late", "T", 1).await;
+    client.create_group("Late").await;
+    client.commit("Late", "T", 1).await;
     // The newest cold message is younger by this time.
     tokio::time::sleep(Duration::from_secs(1)).await;
     cold.make_cold().await;

@@ -9,9 +9,11 @@ use raftmq_remoting::message::{StoredRecord, parse_offset_msg_id};
 use raftmq_remoting::{LanguageCode, RemotingCommand};
 use raftmq_store::QueueEnd;
 
-use crate::access::{allow, root, user, with_users};
+use crate::access::{allow, root, user};
 use crate::clients::answering::{Answering, NEW};
-use crate::harness::{Client, Pull, command, eventually, records, remark, text};
+use crate::harness::{
+    Client, ResponseExt, TIMEOUT, command, eventually, records, remark, send_back, text, with_users,
+};
 use crate::tiered::cold::{ColdSet, make_cold};
 use crate::tiered::cold_pops::{broken, hanging, number, send};
 
@@ -39,17 +41,11 @@ async fn view(client: &Client, position: &str) -> RemotingCommand {
 }
 
 fn numbers(answer: &RemotingCommand) -> Vec<i64> {
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(answer));
+    answer.assert_ok();
     records(answer)
         .iter()
         .map(|one| number(&one.body))
         .collect()
-}
-
-/// Sends a message back to the dead letter topic of G.
-pub fn give_up(position: &str) -> RemotingCommand {
-    let fields = [("offset", position), ("group", "G"), ("delayLevel", "-1")];
-    command(request::CONSUMER_SEND_MSG_BACK, &fields)
 }
 
 const BY_ID: &[(&str, &str)] = &[("_UNIQUE_KEY_QUERY", "true")];
@@ -70,10 +66,9 @@ async fn cold_messages_are_found_by_key_id_tag_position_and_offset() {
     assert_eq!(newest, [148, 149, 7, 150, 151, 152, 153, 154]);
     let tagged = numbers(&query(client, "ten", BY_TAG).await);
     assert_eq!(tagged, Vec::from_iter((0..=150).step_by(10)));
-    assert_eq!(
-        query(client, "none", &[]).await.code,
-        response::QUERY_NOT_FOUND
-    );
+    query(client, "none", &[])
+        .await
+        .assert_code(response::QUERY_NOT_FOUND);
 
     assert_eq!(numbers(&view(client, &position(&ids[5])).await), [5]);
     let inside = (parse_offset_msg_id(&ids[5]).unwrap().1 + 100).to_string();
@@ -92,7 +87,7 @@ async fn cold_messages_are_found_by_key_id_tag_position_and_offset() {
         "{entries}"
     );
 
-    let addr = cold.service(0).addr().to_string();
+    let addr = cold.addr(0);
     let mut consumer = Answering::start(&addr, "c", NEW, |_| {
         Some(RemotingCommand::response(response::SUCCESS))
     })
@@ -103,13 +98,9 @@ async fn cold_messages_are_found_by_key_id_tag_position_and_offset() {
         ("msgId", &ids[9]),
         ("topic", "T"),
     ];
-    assert_eq!(
-        client
-            .ask(request::CONSUME_MESSAGE_DIRECTLY, &fields)
-            .await
-            .code,
-        response::SUCCESS
-    );
+    client
+        .ask_ok(request::CONSUME_MESSAGE_DIRECTLY, &fields)
+        .await;
     let asked = consumer
         .asked(request::CONSUME_MESSAGE_DIRECTLY)
         .await
@@ -135,7 +126,7 @@ async fn a_broken_bucket_does_not_pass_for_no_such_message() {
             query(client, "ID1", BY_ID).await,
             query(client, "ten", BY_TAG).await,
             view(client, &old).await,
-            client.invoke(give_up(&old)).await,
+            client.invoke(send_back(&old, "G", "-1")).await,
         ];
         assert_eq!(
             refused.map(|answer| answer.code),
@@ -147,7 +138,7 @@ async fn a_broken_bucket_does_not_pass_for_no_such_message() {
     }
 
     // Older Go clients would take any response for a success.
-    let mut from_go = give_up(&old);
+    let mut from_go = send_back(&old, "G", "-1");
     from_go.language = LanguageCode::Go;
     let channel = client.channel().await;
     assert!(
@@ -160,13 +151,10 @@ async fn a_broken_bucket_does_not_pass_for_no_such_message() {
 
     cold.bucket.set_faults(Faults::default());
     eventually("it is taken", async || {
-        client.invoke(give_up(&old)).await.code == response::SUCCESS
+        client.invoke(send_back(&old, "G", "-1")).await.code == response::SUCCESS
     })
     .await;
-    assert_eq!(
-        numbers(&client.invoke(Pull::of("%DLQ%G").command()).await)[0],
-        1
-    );
+    assert_eq!(numbers(&client.pull("%DLQ%G", 0).await)[0], 1);
 }
 
 /// A set has 16 threads for reads of the disk, and runs two requests with large responses at a time.
@@ -188,13 +176,10 @@ async fn searches_that_wait_for_a_hanging_bucket_hold_no_thread() {
     for _ in 0..20 {
         let view = command(request::VIEW_MESSAGE_BY_ID, &[("offset", &old)]);
         for request in [view, command(request::QUERY_CONSUME_QUEUE, &entries)] {
-            channel.invoke_with(request, crate::harness::TIMEOUT, drop);
+            channel.invoke_with(request, TIMEOUT, drop);
         }
     }
-    assert_eq!(
-        client.ask(request::GET_ALL_TOPIC_CONFIG, &[]).await.code,
-        response::SUCCESS
-    );
+    client.ask_ok(request::GET_ALL_TOPIC_CONFIG, &[]).await;
     assert_eq!(numbers(&view(client, &new).await), [5]);
     eventually("no read runs", async || {
         cold.set(0).cold_reads.fill().0 == 0
@@ -229,10 +214,9 @@ async fn expired_messages_and_those_of_a_deleted_topic_stay_hidden() {
             Vec::from_iter(first..8)
         );
         let last_expired = position(&ids[first as usize - 1]);
-        assert_eq!(
-            view(client, &last_expired).await.code,
-            response::SYSTEM_ERROR
-        );
+        view(client, &last_expired)
+            .await
+            .assert_code(response::SYSTEM_ERROR);
     }
 
     cold.make_cold().await;
@@ -245,24 +229,20 @@ async fn expired_messages_and_those_of_a_deleted_topic_stay_hidden() {
         numbers(&query(client, "all", &[]).await),
         Vec::from_iter(20..30)
     );
-    assert_eq!(
-        view(client, &position(&ids[7])).await.code,
-        response::SYSTEM_ERROR
-    );
+    view(client, &position(&ids[7]))
+        .await
+        .assert_code(response::SYSTEM_ERROR);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cold_message_decides_who_may_read_it() {
     let cold = ColdSet::start_with(1, with_users).await;
-    let addr = cold.service(0).addr().to_string();
+    let addr = cold.addr(0);
     let root = root(&addr).await;
     for (name, topic) in [("alice", "Topic:T"), ("bob", "Topic:Other")] {
         user(&root, name).await;
         for resource in [topic, "Group:G"] {
-            assert_eq!(
-                allow(&root, name, resource, r#"["Sub"]"#).await.code,
-                response::SUCCESS
-            );
+            allow(&root, name, resource, r#"["Sub"]"#).await.assert_ok();
         }
     }
     let old = position(&send(&root, 0..1, 1).await[0]);
@@ -274,7 +254,7 @@ async fn a_cold_message_decides_who_may_read_it() {
         let client = Client::as_user(&addr, name, &format!("{name}pass"));
         for answer in [
             view(&client, &old).await,
-            client.invoke(give_up(&old)).await,
+            client.invoke(send_back(&old, "G", "-1")).await,
         ] {
             assert_eq!(answer.code, code, "{name}: {}", remark(&answer));
         }

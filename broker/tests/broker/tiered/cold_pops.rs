@@ -7,10 +7,10 @@ use raftmq_bucket::Faults;
 use raftmq_proto::rocketmq::{Code, ForwardMessageToDeadLetterQueueRequest};
 use raftmq_remoting::codes::{request, response};
 
-use crate::consume::pop::{Got, got, pop, pop_all};
 use crate::grpc::grpc_client::{self, message, named, own};
 use crate::harness::{
-    Client, Pull, Send, TIMEOUT, creation, eventually, fast_at_least_once, records, remark,
+    Client, Got, Pull, ResponseExt, Send, TIMEOUT, creation, eventually, fast_at_least_once, got,
+    pop, pop_all, records,
 };
 use crate::tiered::cold::ColdSet;
 
@@ -29,8 +29,7 @@ pub async fn send(client: &Client, numbers: Range<i64>, queues: i64) -> Vec<Stri
         ];
         let send = Send::to("T").queue(n % queues);
         let send = send.properties(&properties).body(format!("{n:<1024}"));
-        let answer = client.invoke(send.command()).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        let answer = client.invoke_ok(&send).await;
         ids.push(answer.ext.get("msgId").unwrap().to_owned());
     }
     ids
@@ -84,10 +83,9 @@ async fn consume(client: &Client, count: usize, own: &[(&str, &str)]) -> Vec<Got
 
 async fn time_out(client: &Client, one: &Got) {
     let code = request::CHANGE_MESSAGE_INVISIBLETIME;
-    let answer = client
-        .invoke(one.request(code, &[("invisibleTime", "1")]))
+    client
+        .invoke_ok(one.request(code, &[("invisibleTime", "1")]))
         .await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
 }
 
 /// Waits until a cold read has failed once more.
@@ -193,7 +191,7 @@ async fn a_broken_bucket_moves_no_offset_and_holds_up_no_local_queue() {
             [101 + 2 * n as i64]
         );
         let peeked = client.ask(request::PEEK_MESSAGE, &peek).await;
-        assert_eq!(peeked.code, response::SYSTEM_BUSY, "{}", remark(&peeked));
+        peeked.assert_code(response::SYSTEM_BUSY);
         assert_eq!(cold.set(0).state().offset("G", "T", 0), Some(0));
     }
     cold.bucket.set_faults(Faults::default());
@@ -257,7 +255,7 @@ async fn cold_messages_that_cannot_be_read_do_not_hold_up_the_revival_of_others(
     let send_and_pop = async |count| {
         let mut popped = Vec::new();
         for _ in 0..count {
-            client.invoke(Send::to("T").body("7").command()).await;
+            client.invoke(Send::to("T").body("7")).await;
             popped.extend(pop_all(client, 1).await);
         }
         popped
@@ -276,8 +274,8 @@ async fn cold_messages_that_cannot_be_read_do_not_hold_up_the_revival_of_others(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_grpc_consumer_receives_cold_messages_and_gives_one_up() {
     let cold = ColdSet::start(1).await;
-    let mut client = grpc_client::Client::new(&cold.service(0).addr().to_string(), "c").await;
-    grpc_client::group(&cold.client(0)).await;
+    let mut client = grpc_client::Client::new(&cold.addr(0), "c").await;
+    cold.client(0).create_group("G").await;
     let one_queue = creation("T", &[("readQueueNums", "1"), ("writeQueueNums", "1")]);
     (cold
         .client(0)

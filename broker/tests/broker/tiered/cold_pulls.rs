@@ -17,10 +17,9 @@ use raftmq_store::QueueEnd;
 
 use crate::grpc::grpc_client;
 use crate::harness::{
-    Client, LONG_HOLD_MS, Pull, Send, TIMEOUT, creation, eventually, header, held_pulls, records,
-    remark,
+    Client, LONG_HOLD_MS, Pair, Pull, ResponseExt, Send, TIMEOUT, eventually, header, held_pulls,
+    records, remark,
 };
-use crate::pairs::Pair;
 use crate::pairs::lone_slave::{self, MASTER, SLAVE};
 use crate::produce::batches::{batch, item};
 use crate::tiered::cold::{ColdSet, cools_quickly, make_cold};
@@ -30,10 +29,7 @@ async fn send(client: &Client, topic: &str, numbers: Range<i64>) {
     for n in numbers {
         let (number, tag) = (n.to_string(), if n % 10 == 0 { "ten" } else { "other" });
         let send = Send::to(topic).properties(&[("TAGS", tag), ("n", &number)]);
-        let answer = client
-            .invoke(send.body(format!("{n:<2048}")).command())
-            .await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        client.invoke_ok(send.body(format!("{n:<2048}"))).await;
     }
 }
 
@@ -41,7 +37,7 @@ async fn send(client: &Client, topic: &str, numbers: Range<i64>) {
 async fn consume(client: &Client, pull: impl Fn() -> Pull, mut offset: i64) -> Vec<i64> {
     let (mut numbers, end) = (Vec::new(), Instant::now() + TIMEOUT);
     loop {
-        let answer = client.invoke(pull().offset(offset).command()).await;
+        let answer = client.invoke(pull().offset(offset)).await;
         match answer.code {
             response::SUCCESS | response::PULL_RETRY_IMMEDIATELY => {}
             response::PULL_NOT_FOUND => return numbers,
@@ -66,7 +62,7 @@ fn numbers(range: Range<i64>) -> Vec<i64> {
 async fn found(client: &Client, pull: Pull) -> RemotingCommand {
     let end = Instant::now() + TIMEOUT;
     loop {
-        let answer = client.invoke(pull.command()).await;
+        let answer = client.invoke(&pull).await;
         if answer.code == response::SUCCESS {
             return answer;
         }
@@ -84,7 +80,7 @@ async fn ask(client: &Client, code: i32, more: &[(&str, &str)]) -> RemotingComma
 
 async fn number(client: &Client, code: i32, more: &[(&str, &str)]) -> i64 {
     let answer = ask(client, code, more).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    answer.assert_ok();
     let field = answer.ext.get("offset").or(answer.ext.get("timestamp"));
     field.unwrap().parse().unwrap()
 }
@@ -110,7 +106,7 @@ async fn store_time(client: &Client, offset: i64) -> i64 {
 
 /// Checks that a pull is told to ask for its offset again, and that no field of the response lies beyond it.
 async fn stays(client: &Client, offset: i64) {
-    let answer = client.invoke(all().offset(offset).command()).await;
+    let answer = client.invoke(all().offset(offset)).await;
     let head: PullMessageResponseHeader = header(&answer);
     assert_eq!(
         (answer.code, head.next_begin_offset),
@@ -159,7 +155,7 @@ async fn consumers_read_from_the_bucket_into_the_log_and_wait_at_its_end() {
 
     // A queue whose messages are all cold still wakes its consumers.
     cold.make_cold().await;
-    let held = client.invoke(all().offset(103).held(LONG_HOLD_MS).command());
+    let held = client.invoke(all().offset(103).held(LONG_HOLD_MS));
     let wake = async {
         held_pulls(cold.service(0), 1).await;
         send(&client, "T", 103..104).await;
@@ -171,7 +167,7 @@ async fn consumers_read_from_the_bucket_into_the_log_and_wait_at_its_end() {
 async fn offsets_times_and_resets_reach_the_bucket() {
     let cold = ColdSet::start(1).await;
     let client = cold.client(0);
-    grpc_client::group(&client).await;
+    client.create_group("G").await;
     send(&client, "T", 0..70).await;
     cold.make_cold().await;
     send(&client, "T", 70..72).await;
@@ -193,12 +189,12 @@ async fn offsets_times_and_resets_reach_the_bucket() {
     // A group that begins at the end must not be given the whole history.
     let new = [("consumerGroup", "G")];
     let unknown = ask(&client, request::QUERY_CONSUMER_OFFSET, &new).await;
-    assert_eq!(unknown.code, response::QUERY_NOT_FOUND);
-    assert_eq!(reset(&client, times[33]).await.code, response::SUCCESS);
+    unknown.assert_code(response::QUERY_NOT_FOUND);
+    reset(&client, times[33]).await.assert_ok();
     let offset = number(&client, request::QUERY_CONSUMER_OFFSET, &new).await;
     assert_eq!(offset, before(times[33]));
 
-    let mut grpc = grpc_client::Client::new(&cold.service(0).addr().to_string(), "c").await;
+    let mut grpc = grpc_client::Client::new(&cold.addr(0), "c").await;
     let queue = Some(MessageQueue {
         topic: Some(grpc_client::named("T")),
         ..MessageQueue::default()
@@ -237,8 +233,8 @@ async fn a_bucket_that_fails_lies_or_hangs_moves_no_offset_and_stops_no_hot_read
     let client = cold.client(0);
     send(&client, "T", 0..100).await;
     let time = store_time(&client, 50).await;
-    lone_slave::create_group(&client, "G").await;
-    lone_slave::commit(&client, "G", "T", 7).await;
+    client.create_group("G").await;
+    client.commit("G", "T", 7).await;
     cold.make_cold().await;
     // The restart empties the cache.
     cold.restart(0).await;
@@ -260,7 +256,7 @@ async fn a_bucket_that_fails_lies_or_hangs_moves_no_offset_and_stops_no_hot_read
             ask(&client, request::GET_EARLIEST_MSG_STORETIME, &[]).await,
             reset(&client, time).await,
         ] {
-            assert_eq!(answer.code, response::SYSTEM_BUSY, "{}", remark(&answer));
+            answer.assert_code(response::SYSTEM_BUSY);
         }
         assert_eq!(lone_slave::offset(&client, "G", "T").await, Some(7));
     }
@@ -332,14 +328,14 @@ async fn consumers_miss_nothing_while_the_trim_passes_them() {
 async fn followers_and_the_next_leader_read_the_bucket() {
     let mut cold = ColdSet::start_with(3, |config| config.slave_read = true).await;
     let client = cold.client(0);
-    lone_slave::create_group(&client, "CG").await;
+    client.create_group("CG").await;
     send(&client, "T", 0..70).await;
     cold.make_cold().await;
     assert_eq!(consume(&cold.client(1), all, 0).await, numbers(0..70));
     let follower = cold.set(1).tiered.store.as_ref().unwrap();
     assert!(follower.reads.status().requests > 0);
     cold.lead(2).await;
-    cold.stop(0).await;
+    cold.stop_one(0).await;
     send(&cold.client(2), "T", 70..72).await;
     assert_eq!(consume(&cold.client(2), all, 0).await, numbers(0..72));
 }
@@ -361,13 +357,13 @@ async fn the_slave_of_a_pair_reads_a_directory_without_its_master() {
         pair.start_as(n, config, founding).await;
     }
     pair.in_sync(2).await;
-    let sets = [MASTER, SLAVE].map(|n| pair.service(n).set());
-    eventually("the pair is attached", || async {
+    let sets = [MASTER, SLAVE].map(|n| pair.set(n));
+    eventually("the pair is attached", async || {
         sets.iter().all(|set| set.tiered.is_shared())
     })
     .await;
     let master = pair.client(MASTER);
-    lone_slave::create_group(&master, "CG").await;
+    master.create_group("CG").await;
     send(&master, "T", 0..50).await;
     make_cold(&master, &sets).await;
     pair.stop_one(MASTER).await;
@@ -385,12 +381,9 @@ async fn a_topic_that_is_created_again_has_only_its_own_messages() {
     cold.make_cold().await;
     assert_eq!(consume(&client, all, 0).await, numbers(0..50));
     send(&client, "T", 50..52).await;
-    assert_eq!(
-        ask(&client, request::DELETE_TOPIC_IN_BROKER, &[])
-            .await
-            .code,
-        response::SUCCESS
-    );
+    ask(&client, request::DELETE_TOPIC_IN_BROKER, &[])
+        .await
+        .assert_ok();
     send(&client, "T", 1000..1003).await;
     assert_eq!(consume(&client, all, 0).await, numbers(1000..1003));
     cold.make_cold().await;
@@ -402,13 +395,13 @@ async fn a_topic_that_is_created_again_has_only_its_own_messages() {
 async fn a_cold_batch_is_read_at_each_of_its_offsets() {
     let cold = ColdSet::start(1).await;
     let client = cold.client(0);
-    let topic = creation("T", &[("attributes", "+queue.type=BatchCQ")]);
-    let created = client.ask(request::UPDATE_AND_CREATE_TOPIC, &topic).await;
-    assert_eq!(created.code, response::SUCCESS);
+    client
+        .put_topic("T", &[("attributes", "+queue.type=BatchCQ")])
+        .await;
     for (id, count) in [("a", 3), ("b", 2)] {
         let send = batch("T", item(b"x", b"").repeat(count));
         let send = send.properties(&[("UNIQ_KEY", id), ("WAIT", "true")]);
-        assert_eq!(client.invoke(send.command()).await.code, response::SUCCESS);
+        client.invoke_ok(&send).await;
     }
     cold.make_cold().await;
     for (offset, first, next) in [(0, 0, 3), (2, 0, 3), (3, 3, 5), (4, 3, 5)] {
@@ -446,7 +439,7 @@ async fn only_the_first_offset_of_the_set_says_that_a_message_has_expired() {
         let as_of = cold.set(0).replica.sealed_log().applied;
         let queues = vec![queue_end(first)];
         commit(&cold, Command::ExpireMessages { as_of, queues }).await;
-        let answer = client.invoke(all().offset(first - 1).command()).await;
+        let answer = client.invoke(all().offset(first - 1)).await;
         let head: PullMessageResponseHeader = header(&answer);
         assert_eq!(
             (answer.code, head.next_begin_offset),
@@ -478,7 +471,7 @@ async fn consumers_pass_a_hole() {
             .into_iter()
             .find(|b| b.position >= end)
     };
-    eventually("the log can be cut behind these messages", || async {
+    eventually("the log can be cut behind these messages", async || {
         send(&client, "Filler", 0..2).await;
         boundary().is_some()
     })
@@ -486,7 +479,7 @@ async fn consumers_pass_a_hole() {
     send(&client, "T", 60..62).await;
     let position = boundary().unwrap().position;
     commit(&cold, Command::TrimTo { position }).await;
-    eventually("the queue has lost them", || async {
+    eventually("the queue has lost them", async || {
         set.local_queue_range("T", 0).0 == 60
     })
     .await;

@@ -4,15 +4,15 @@ use raftmq_broker::config::MetricsExporter;
 use raftmq_broker::{Config, Service};
 use raftmq_bucket::Faults;
 use raftmq_remoting::body::{ConsumeStats, TopicStatsTable};
-use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::codes::request;
 use raftmq_remoting::json::from_slice;
 use serde_json::{Value, json};
 
 use crate::console::raw_http::Http;
-use crate::console::{ask, change, console, get, with_console};
-use crate::harness::{Client, Pull, eventually, records};
+use crate::console::{ask, change, console, get};
+use crate::harness::{Client, Pull, eventually, records, send_back, with_console};
 use crate::tiered::cold::ColdSet;
-use crate::tiered::cold_lookups::{give_up, position};
+use crate::tiered::cold_lookups::position;
 use crate::tiered::cold_pops::{broken, number, send};
 
 /// The numbers of the messages that a search finds on all its pages.
@@ -42,20 +42,8 @@ async fn stored_ms(service: &Service, offset_id: &str) -> i64 {
 }
 
 async fn commit(client: &Client, offset: &str) {
-    crate::grpc::grpc_client::group(client).await;
-    let fields = [
-        ("consumerGroup", "G"),
-        ("topic", "T"),
-        ("queueId", "0"),
-        ("commitOffset", offset),
-    ];
-    assert_eq!(
-        client
-            .ask(request::UPDATE_CONSUMER_OFFSET, &fields)
-            .await
-            .code,
-        response::SUCCESS
-    );
+    client.create_group("G").await;
+    client.commit("G", "T", offset).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -65,7 +53,9 @@ async fn the_console_browses_and_searches_cold_messages() {
     let mut ids = send(client, 0..100, 1).await;
     tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     ids.extend(send(client, 100..150, 1).await);
-    client.invoke(give_up(&position(&ids[4]))).await;
+    client
+        .invoke(send_back(&position(&ids[4]), "G", "-1"))
+        .await;
     cold.make_cold().await;
     send(client, 150..155, 1).await;
 
@@ -197,10 +187,7 @@ async fn cold_dead_letters_are_resent_once() {
     let (client, service) = (&cold.client(0), cold.service(0));
     let dead_letters = async |numbers| {
         for id in send(client, numbers, 1).await {
-            assert_eq!(
-                client.invoke(give_up(&position(&id))).await.code,
-                response::SUCCESS
-            );
+            client.invoke_ok(send_back(&position(&id), "G", "-1")).await;
         }
     };
     dead_letters(0..60).await;
@@ -231,7 +218,7 @@ async fn cold_dead_letters_are_resent_once() {
     let mut resent = Vec::new();
     while resent.len() < 62 {
         let pull = Pull::of("%RETRY%G").offset(resent.len() as i64);
-        let pulled = records(&client.invoke(pull.command()).await);
+        let pulled = records(&client.invoke(&pull).await);
         resent.extend(pulled.iter().map(|one| number(&one.body)));
     }
     assert_eq!(resent, [&[3, 0, 1, 2][..], &Vec::from_iter(4..62)].concat());

@@ -7,8 +7,8 @@ use raftmq_store::Command;
 use raftmq_testbed::s3_mock::{S3Mock, SECRET_KEY};
 use tempfile::TempDir;
 
-use crate::harness::{self, Client, eventually, text};
-use crate::retention::{SMALL, fill};
+use crate::harness::{self, Client, SMALL, Send, eventually, is_founded, remark, text};
+use crate::retention::fill;
 
 fn with_s3(dir: &TempDir, mock: &S3Mock) -> Config {
     Config {
@@ -79,9 +79,9 @@ async fn a_file_with_the_plug_in_starts_whatever_its_path_is() {
         let service = Service::start(with_path(name), Founding::Bootstrap);
         let service = service.await.unwrap();
         let client = Client::new(&service.addr().to_string());
-        eventually("it serves without a store", || async {
+        eventually("it serves without a store", async || {
             service.set().tiered.attachment_status().problem.is_some()
-                && client.invoke(harness::Send::to("T").command()).await.code == response::SUCCESS
+                && client.invoke(Send::to("T")).await.code == response::SUCCESS
         })
         .await;
         assert!(!service.set().tiered.is_attached());
@@ -99,35 +99,23 @@ async fn a_broker_with_a_wrong_key_serves_and_attaches_when_the_file_is_fixed() 
         .await
         .unwrap();
     let set = &service.set().tiered;
-    eventually("the status names the key", || async {
+    eventually("the status names the key", async || {
         set.attachment_status()
             .problem
             .is_some_and(|problem| problem.contains("InvalidAccessKeyId"))
     })
     .await;
     let client = Client::new(&service.addr().to_string());
-    eventually("the set is founded", || async {
-        harness::is_founded(&service)
-    })
-    .await;
-    assert_eq!(
-        client.invoke(harness::Send::to("T").command()).await.code,
-        response::SUCCESS
-    );
+    eventually("the set is founded", async || is_founded(&service)).await;
+    client.invoke_ok(Send::to("T")).await;
     mock.write_credentials("new-key").unwrap();
-    eventually("the set is attached", || async { set.is_shared() }).await;
+    eventually("the set is attached", async || set.is_shared()).await;
 
     let shown = text(&client.ask(request::GET_BROKER_CONFIG, &[]).await);
     assert!(shown.contains("tieredStoreUrl=s3://test/mq\n"), "{shown}");
     assert!(!shown.contains("new-key") && !shown.contains(SECRET_KEY));
     let change = "tieredStoreFileReservedTime=100.5";
-    assert_eq!(
-        client
-            .ask_with(request::UPDATE_BROKER_CONFIG, &[], change)
-            .await
-            .code,
-        response::SUCCESS
-    );
+    client.configure(change).await;
     assert_eq!(set.settings().default_retention().as_secs(), 361_800);
     service.stop().await.unwrap();
 }
@@ -138,7 +126,7 @@ async fn trim_into_bucket(service: &Service) {
         &service.set().replica,
         Client::new(&service.addr().to_string()),
     );
-    eventually("the log can be trimmed", || async {
+    eventually("the log can be trimmed", async || {
         fill(&client, "T", 1).await;
         replica.boundaries().iter().any(|point| point.position > 0)
     })
@@ -146,13 +134,13 @@ async fn trim_into_bucket(service: &Service) {
     let end = replica.boundaries().last().unwrap().position;
     // A boundary may lie behind the beginning of a segment, and only whole segments are uploaded.
     fill(&client, "T", 10).await;
-    eventually("the log is uploaded", || async {
+    eventually("the log is uploaded", async || {
         replica.state().tiered_up_to() >= end
     })
     .await;
     let trim = vec![Command::TrimTo { position: end }];
     replica.propose_commands(trim).await.unwrap();
-    eventually("the log is trimmed", || async { replica.local_start() > 0 }).await;
+    eventually("the log is trimmed", async || replica.local_start() > 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -166,8 +154,8 @@ async fn the_url_stays_while_messages_exist_only_there_unless_they_are_abandoned
         .await
         .unwrap();
     let set = &service.set().tiered;
-    eventually("the set is attached", || async {
-        set.is_shared() && harness::is_founded(&service)
+    eventually("the set is attached", async || {
+        set.is_shared() && is_founded(&service)
     })
     .await;
     trim_into_bucket(&service).await;
@@ -184,7 +172,7 @@ async fn the_url_stays_while_messages_exist_only_there_unless_they_are_abandoned
     let response = client
         .ask_with(request::UPDATE_BROKER_CONFIG, &[], "tieredStoreUrl=")
         .await;
-    assert_explained(harness::remark(&response));
+    assert_explained(remark(&response));
     service.stop().await.unwrap();
 
     assert_eq!(check(&config).await, Ok(None));
@@ -203,7 +191,7 @@ async fn the_url_stays_while_messages_exist_only_there_unless_they_are_abandoned
     assert_eq!(check(&changed).await, Ok(None));
     let service = Service::start(changed, Founding::Bootstrap).await.unwrap();
     let set = &service.set().tiered;
-    eventually("the set is detached", || async { !set.is_attached() }).await;
+    eventually("the set is detached", async || !set.is_attached()).await;
     assert_eq!(set.replica.state().cold_start(), None);
     service.stop().await.unwrap();
 }

@@ -1,18 +1,17 @@
 //! The tiered store in the console and in the metrics.
 
-use raftmq_broker::config::MetricsExporter;
 use raftmq_broker::{Config, Service};
 use raftmq_bucket::Faults;
 use serde_json::json;
 
-use crate::console::{get, with_console};
-use crate::harness::{Pull, eventually};
+use crate::console::get;
+use crate::harness::{eventually, with_console, with_metrics};
 use crate::tiered::cold::ColdSet;
 use crate::tiered::cold_pops::{broken, hanging, send};
 
-fn with_metrics(config: &mut Config) {
+fn with_all_views(config: &mut Config) {
     with_console(config);
-    (config.metrics_exporter, config.http_port) = (MetricsExporter::Prom, 0);
+    with_metrics(config);
 }
 
 /// The sum of the series of a metric of the tiered store.
@@ -35,7 +34,7 @@ async fn until_problem(service: &Service, code: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn console_and_metrics_show_what_is_local_and_what_is_cold() {
-    let cold = ColdSet::start_with(1, with_metrics).await;
+    let cold = ColdSet::start_with(1, with_all_views).await;
     let (client, service) = (&cold.client(0), cold.service(0));
     send(client, 0..20, 2).await;
     cold.make_cold().await;
@@ -80,7 +79,7 @@ async fn console_and_metrics_show_what_is_local_and_what_is_cold() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_cold_object_is_reported_when_a_consumer_needs_it() {
-    let cold = ColdSet::start_with(1, with_metrics).await;
+    let cold = ColdSet::start_with(1, with_all_views).await;
     let (client, service) = (&cold.client(0), cold.service(0));
     send(client, 0..5, 1).await;
     cold.make_cold().await;
@@ -90,7 +89,7 @@ async fn a_lost_cold_object_is_reported_when_a_consumer_needs_it() {
         }
     }
     eventually("the loss is counted", async || {
-        client.invoke(Pull::of("T").command()).await;
+        client.pull("T", 0).await;
         metric(service, "losses_total").await > Some(0.0)
     })
     .await;

@@ -15,22 +15,20 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
-use raftmq_broker::replica::Shared;
-use raftmq_broker::set::{BrokerSet, Place};
-use raftmq_broker::{Config, Founding, LostLogEnd, Service};
+use raftmq_broker::{Config, Service};
 use raftmq_bucket::{Bucket, BucketError, BucketUrl, Page, S3Options, Upload};
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::message::StoredRecord;
 use raftmq_store::commitlog::format::segment_name;
-use raftmq_tiered::TieredStore;
 use raftmq_tiered::format::{QueuePage, Root, decode_block};
 use tempfile::TempDir;
 use tokio::sync::watch;
 
-use crate::free_port::free_port;
-use crate::harness::{self, Client, Send, eventually, remark};
-use crate::retention::one_short_disk::{Disk, ROOM, SHORT, unexpired};
-use crate::retention::{SMALL, small};
+use crate::harness::{
+    Change, Cluster, Disk, ROOM, ResponseExt, SHORT, SMALL, Send, deref_to_cluster, eventually,
+    small,
+};
+use crate::retention::one_short_disk::unexpired;
 
 /// The requests of the upload of a range, in order.
 const STEPS: [&str; 4] = ["write index", "read index", "write data", "read data"];
@@ -118,42 +116,40 @@ impl Bucket for Gated {
     }
 }
 
-struct Machine {
-    service: Option<Service>,
-    dir: TempDir,
-    disk: Arc<Disk>,
-    bucket: Arc<Gated>,
-}
-
-/// The replicas of one set, and the directory that they share.
-struct Machines {
-    all: Vec<Machine>,
+/// The replicas of one set, each with its disk and its gate to the directory that they share.
+struct GatedSet {
+    cluster: Cluster,
+    disks: Vec<Arc<Disk>>,
+    buckets: Vec<Arc<Gated>>,
     shared_dir: TempDir,
-    peers: String,
-    change: fn(&mut Config),
 }
 
-impl Machines {
+deref_to_cluster!(GatedSet);
+
+fn uploading(change: fn(&mut Config)) -> impl Change {
+    move |config: &mut Config| {
+        config.upload_interval_ms = 100;
+        change(config);
+    }
+}
+
+impl GatedSet {
     /// Starts a set. Without a gate it has no tiered store.
     async fn start(count: usize, change: fn(&mut Config), gate: Option<Gate>) -> Self {
         let shared_dir = TempDir::new().unwrap();
         let url = BucketUrl::File(shared_dir.path().to_owned());
-        let machine = |_| Machine {
-            service: None,
-            dir: TempDir::new().unwrap(),
-            disk: Disk::new(),
-            bucket: Arc::new(Gated {
+        let bucket = |_| {
+            Arc::new(Gated {
                 inner: raftmq_bucket::open(&url, &S3Options::default()).unwrap(),
                 gate: watch::Sender::new(gate.unwrap_or(Gate::Open)),
                 held: AtomicUsize::new(0),
-            }),
+            })
         };
-        let peers = (0..count).map(|n| format!("n{n}-127.0.0.1:{}", free_port()));
         let mut machines = Self {
-            all: (0..count).map(machine).collect(),
+            cluster: Cluster::new(count, uploading(change)),
+            disks: (0..count).map(|_| Disk::new()).collect(),
+            buckets: (0..count).map(bucket).collect(),
             shared_dir,
-            peers: peers.collect::<Vec<_>>().join(";"),
-            change,
         };
         for n in 0..count {
             machines.restart(n, gate.is_some()).await;
@@ -165,60 +161,16 @@ impl Machines {
     }
 
     async fn restart(&mut self, n: usize, has_store: bool) {
-        let machine = &mut self.all[n];
-        if let Some(service) = machine.service.take() {
-            service.stop().await.unwrap();
-        }
-        let mut config = Config {
-            raft_peers: self.peers.clone(),
-            raft_self_id: format!("n{n}"),
-            upload_interval_ms: 100,
-            ..harness::config(&machine.dir)
-        };
-        (self.change)(&mut config);
-        let shared = Shared::new(machine.disk.machine());
-        if has_store {
-            config.tiered_url = format!("file://{}", self.shared_dir.path().display());
-            let url = config.tiered_url.clone();
-            shared.use_tiered_store(TieredStore::new(url, machine.bucket.clone()));
-        }
-        let (founding, place) = (Founding::FromPeers, Place::default());
-        let started = Service::start_in(shared, config, founding, LostLogEnd::Wait, place);
-        machine.service = Some(started.await.unwrap());
-    }
-
-    fn services(&self) -> impl Iterator<Item = &Service> {
-        self.all.iter().flat_map(|machine| &machine.service)
-    }
-
-    fn set(&self, n: usize) -> &Arc<BrokerSet> {
-        self.all[n].service.as_ref().unwrap().set()
-    }
-
-    fn client(&self, n: usize) -> Client {
-        Client::new(&self.all[n].service.as_ref().unwrap().addr().to_string())
-    }
-
-    async fn lead(&self, n: usize) {
-        let serves = |s: &&Service| s.set().replica.is_serving() && harness::is_founded(s);
-        eventually("the replica leads", || async {
-            let leader = self.services().find(serves);
-            if let Some(leader) = leader.filter(|_| !self.set(n).replica.role().leads()) {
-                // A transfer may fail shortly after a restart, and is tried again.
-                let _ = leader
-                    .set()
-                    .replica
-                    .transfer_leader(Some(&format!("n{n}")))
-                    .await;
-            }
-            self.all[n].service.iter().any(|own| serves(&own))
-        })
-        .await;
+        let url = format!("file://{}", self.shared_dir.path().display());
+        let replica = &mut self.cluster.services[n];
+        replica.environment = Some(self.disks[n].machine());
+        replica.mount = has_store.then(|| (url, self.buckets[n].clone() as _));
+        self.cluster.restart(n).await;
     }
 
     fn set_gates(&self, gate: Gate) {
-        for machine in &self.all {
-            machine.bucket.gate.send_replace(gate);
+        for bucket in &self.buckets {
+            bucket.gate.send_replace(gate);
         }
     }
 
@@ -227,8 +179,7 @@ impl Machines {
         let client = self.client(n);
         for number in numbers {
             let send = Send::to(topic).body(format!("{number:05}{}", "x".repeat(8 << 10)));
-            let answer = client.invoke(send.command()).await;
-            assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+            client.invoke_ok(&send).await;
         }
     }
 
@@ -244,7 +195,7 @@ impl Machines {
 
     /// Returns the numbers of the messages that the manifest has for queue 0 of the present topic.
     async fn cold(&self, n: usize, topic: &str) -> Vec<usize> {
-        let (state, bucket) = (self.set(n).state(), &self.all[n].bucket.inner);
+        let (state, bucket) = (self.set(n).state(), &self.buckets[n].inner);
         let (mut numbers, mut next) = (Vec::new(), 0);
         let ranges = state.cold_ranges();
         for range in ranges.iter().filter(|r| r.end > state.topic_birth(topic)) {
@@ -282,7 +233,7 @@ impl Machines {
     /// Waits until every replica has deleted the first message of `T`.
     async fn trimmed(&self) {
         let has_trimmed = |s: &Service| s.set().replica.local_queue_range("T", 0) >= Some((1, 0));
-        eventually("the log is trimmed", || async {
+        eventually("the log is trimmed", async || {
             self.services().all(has_trimmed)
         })
         .await;
@@ -296,25 +247,16 @@ impl Machines {
     }
 }
 
-impl Drop for Machines {
-    fn drop(&mut self) {
-        self.services().for_each(harness::end);
-    }
-}
-
 fn numbers(range: Range<usize>) -> Vec<usize> {
     range.collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_existing_log_is_uploaded_without_the_messages_of_deleted_topics() {
-    let mut machines = Machines::start(1, small, None).await;
-    let delete = async |machines: &Machines, topic| {
+    let mut machines = GatedSet::start(1, small, None).await;
+    let delete = async |machines: &GatedSet, topic| {
         let (client, ext) = (machines.client(0), [("topic", topic)]);
-        assert_eq!(
-            client.ask(request::DELETE_TOPIC_IN_BROKER, &ext).await.code,
-            response::SUCCESS
-        );
+        client.ask_ok(request::DELETE_TOPIC_IN_BROKER, &ext).await;
     };
     // The first life of `T` ends some segments later, and the second one in its own segment.
     machines.send(0, "T", 500..520).await;
@@ -325,10 +267,7 @@ async fn the_existing_log_is_uploaded_without_the_messages_of_deleted_topics() {
     machines.send(0, "T", 0..20).await;
     delete(&machines, "gone").await;
     let timer = Send::to("T").properties(&[("DELAY", "18")]).command();
-    assert_eq!(
-        machines.client(0).invoke(timer).await.code,
-        response::SUCCESS
-    );
+    machines.client(0).invoke_ok(timer).await;
 
     machines.restart(0, true).await;
     machines.lead(0).await;
@@ -358,15 +297,15 @@ async fn the_existing_log_is_uploaded_without_the_messages_of_deleted_topics() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_is_replaced_at_any_step_leaves_only_orphans() {
-    let mut machines = Machines::start(3, small, Some(Gate::Open)).await;
+    let mut machines = GatedSet::start(3, small, Some(Gate::Open)).await;
     let (mut leader, mut sent) = (0, 0);
     for (step, is_stopped) in STEPS.into_iter().flat_map(|s| [(s, false), (s, true)]) {
-        let (old, bucket) = (leader, machines.all[leader].bucket.clone());
+        let (old, bucket) = (leader, machines.buckets[leader].clone());
         bucket.held.store(0, Ordering::SeqCst);
         bucket.gate.send_replace(Gate::Holds(step));
         machines.send(old, "T", sent..sent + 10).await;
         sent += 10;
-        eventually(step, || async { bucket.held.load(Ordering::SeqCst) > 0 }).await;
+        eventually(step, async || bucket.held.load(Ordering::SeqCst) > 0).await;
         leader = (old + 1) % 3;
         machines.lead(leader).await;
         if is_stopped {
@@ -380,10 +319,7 @@ async fn a_leader_that_is_replaced_at_any_step_leaves_only_orphans() {
     let end = machines.set(leader).state().tiered_up_to();
     for n in 0..3 {
         let state = machines.set(n).state();
-        eventually("the replica follows", || async {
-            state.tiered_up_to() >= end
-        })
-        .await;
+        eventually("the replica follows", async || state.tiered_up_to() >= end).await;
         assert_eq!(machines.cold(n, "T").await, numbers(0..sent));
         assert_eq!(
             (state.first_offset("T", 0), state.holes()),
@@ -398,27 +334,24 @@ async fn segments_stay_beyond_their_time_and_a_full_disk_refuses_sends_while_the
         small(config);
         (config.disk_clean_forcibly, config.disk_warning) = (85, 95);
     };
-    let machines = Machines::start(1, change, Some(Gate::Fails)).await;
+    let machines = GatedSet::start(1, change, Some(Gate::Fails)).await;
     let set = machines.set(0);
     machines.send(0, "T", 0..30).await;
-    machines.all[0].disk.set_used(99);
-    eventually("the disk is full", || async { set.replica.is_full() }).await;
+    machines.disks[0].set_used(99);
+    eventually("the disk is full", async || set.replica.is_full()).await;
     machines.rounds_pass().await;
-    assert_eq!(
-        machines
-            .client(0)
-            .invoke(Send::to("T").command())
-            .await
-            .code,
-        response::SERVICE_NOT_AVAILABLE
-    );
+    machines
+        .client(0)
+        .invoke(Send::to("T"))
+        .await
+        .assert_code(response::SERVICE_NOT_AVAILABLE);
     assert_eq!((set.state().trim_to(), set.replica.local_start()), (0, 0));
     assert!(set.tiered.upload_status().failures > 0);
 
     machines.set_gates(Gate::Open);
     machines.trimmed().await;
-    machines.all[0].disk.set_used(ROOM);
-    eventually("the disk has room", || async { !set.replica.is_full() }).await;
+    machines.disks[0].set_used(ROOM);
+    eventually("the disk has room", async || !set.replica.is_full()).await;
     machines.upload_all(0).await;
     assert_eq!(machines.cold(0, "T").await, numbers(0..30));
     assert_eq!(set.state().holes(), []);
@@ -426,23 +359,20 @@ async fn segments_stay_beyond_their_time_and_a_full_disk_refuses_sends_while_the
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_short_majority_makes_a_hole() {
-    let machines = Machines::start(3, unexpired, Some(Gate::Fails)).await;
+    let machines = GatedSet::start(3, unexpired, Some(Gate::Fails)).await;
     machines.send(0, "T", 0..30).await;
-    machines.all[1].disk.set_used(SHORT);
+    machines.disks[1].set_used(SHORT);
     let deletes_alone = || async { machines.set(1).replica.local_start() > 0 };
     eventually("one replica deletes alone", deletes_alone).await;
     machines.rounds_pass().await;
     let state = machines.set(0).state();
     assert_eq!((state.trim_to(), state.holes()), (0, vec![]));
 
-    machines.all[2].disk.set_used(SHORT);
-    eventually("the set trims", || async { !state.holes().is_empty() }).await;
-    machines.all.iter().for_each(|m| m.disk.set_used(ROOM));
+    machines.disks[2].set_used(SHORT);
+    eventually("the set trims", async || !state.holes().is_empty()).await;
+    machines.disks.iter().for_each(|disk| disk.set_used(ROOM));
     let has_room = |service: &Service| !service.set().replica.is_short_of_space();
-    eventually("all have room", || async {
-        machines.services().all(has_room)
-    })
-    .await;
+    eventually("all have room", async || machines.services().all(has_room)).await;
     machines.set_gates(Gate::Open);
     machines.lead(0).await;
     machines.send(0, "T", 30..40).await;
@@ -454,19 +384,19 @@ async fn only_a_short_majority_makes_a_hole() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_lacks_a_segment_fetches_it_for_the_upload() {
-    let machines = Machines::start(3, unexpired, Some(Gate::Fails)).await;
+    let machines = GatedSet::start(3, unexpired, Some(Gate::Fails)).await;
     machines.send(0, "T", 0..30).await;
     for other in [1, 2] {
         machines.set(other).replica.stop_leading();
     }
-    machines.all[0].disk.set_used(SHORT);
+    machines.disks[0].set_used(SHORT);
     let deletes_alone = || async { machines.set(0).replica.local_start() > 0 };
     eventually("the leader deletes alone", deletes_alone).await;
     machines.set_gates(Gate::Open);
     let error = || machines.set(0).tiered.upload_status().error;
     let is_missed = || async { error().is_some_and(|error| error.contains("lacks the log")) };
     eventually("the upload misses the segment", is_missed).await;
-    machines.all[0].disk.set_used(ROOM);
+    machines.disks[0].set_used(ROOM);
     machines.upload_all(0).await;
     assert_eq!(machines.cold(0, "T").await, numbers(0..30));
     assert_eq!(machines.set(0).state().holes(), []);
@@ -478,26 +408,26 @@ async fn uploaded_segments_leave_early_for_the_size_of_the_local_log() {
         unexpired(config);
         config.local_log_bytes = 2 * SMALL;
     };
-    let machines = Machines::start(1, change, Some(Gate::Open)).await;
+    let machines = GatedSet::start(1, change, Some(Gate::Open)).await;
     machines.send(0, "T", 0..40).await;
     machines.upload_all(0).await;
     let replica = &machines.set(0).replica;
     let local = || replica.sealed_log().applied - replica.local_start();
-    eventually("the log is short", || async { local() < 3 * SMALL }).await;
+    eventually("the log is short", async || local() < 3 * SMALL).await;
     assert!(local() >= 2 * SMALL);
     assert_eq!(machines.cold(0, "T").await, numbers(0..40));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damage_that_nobody_can_repair_becomes_a_hole() {
-    let machines = Machines::start(1, unexpired, Some(Gate::Holds(STEPS[0]))).await;
-    let (set, machine) = (machines.set(0), &machines.all[0]);
+    let machines = GatedSet::start(1, unexpired, Some(Gate::Holds(STEPS[0]))).await;
+    let set = machines.set(0);
     machines.send(0, "T", 0..30).await;
     // The first range is planned by now, so the second pass over it meets the damage.
-    let is_held = || async { machine.bucket.held.load(Ordering::SeqCst) > 0 };
+    let is_held = || async { machines.buckets[0].held.load(Ordering::SeqCst) > 0 };
     eventually("the upload is held", is_held).await;
     let position = set.replica.read_queue("T", 0, 5, 1).unwrap()[0].physical_offset as u64;
-    let segments = machine.dir.path().join("store/commitlog/segments");
+    let segments = machines.services[0].store_dir().join("commitlog/segments");
     let path = segments.join(segment_name(position / SMALL * SMALL));
     let file = std::fs::File::options().write(true).open(path).unwrap();
     file.write_all_at(b"rot", position % SMALL + 1_000).unwrap();
@@ -513,14 +443,14 @@ async fn damage_that_nobody_can_repair_becomes_a_hole() {
 async fn a_segment_with_very_many_keys_becomes_several_ranges() {
     const SEGMENT: u64 = 4 << 20;
     let change = |config: &mut Config| config.segment_size = SEGMENT;
-    let machines = Machines::start(1, change, Some(Gate::Open)).await;
+    let machines = GatedSet::start(1, change, Some(Gate::Open)).await;
     let (client, keys) = (machines.client(0), "k ".repeat(15_000));
     machines.send(0, "T", 0..1).await;
     // Sends at the same time share entries, so a range may end within an entry.
     for first in (1..161).step_by(20) {
         let sends = (first..first + 20).map(|number| {
             let send = Send::to("T").properties(&[("KEYS", &keys)]);
-            client.invoke(send.body(format!("{number:05}")).command())
+            client.invoke(send.body(format!("{number:05}")))
         });
         assert!(
             join_all(sends)
@@ -530,7 +460,7 @@ async fn a_segment_with_very_many_keys_becomes_several_ranges() {
         );
     }
     let state = machines.set(0).state();
-    eventually("a segment is uploaded", || async {
+    eventually("a segment is uploaded", async || {
         state.tiered_up_to() >= SEGMENT
     })
     .await;

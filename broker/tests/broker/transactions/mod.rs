@@ -12,9 +12,9 @@ use raftmq_remoting::header::{CheckTransactionStateRequestHeader, SendMessageRes
 use raftmq_remoting::message::{StoredRecord, offset_msg_id, parse_offset_msg_id, sysflag};
 
 use crate::harness::{
-    Client, Pull, Send, TIMEOUT, TestBroker, eventually, header, records, remark,
+    Client, Cluster, Pull, ResponseExt, Send, TIMEOUT, TestBroker, eventually, header, records,
+    remark, small,
 };
-use crate::replicas::Cluster;
 
 const COMMIT: &str = "8";
 const ROLLBACK: &str = "12";
@@ -34,8 +34,7 @@ pub fn half(topic: &str, body: &str) -> Send {
 
 /// Queue offset and position of a half message that was sent.
 pub async fn send_half(client: &Client, send: &Send) -> (i64, i64) {
-    let answer = client.invoke(send.command()).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    let answer = client.invoke_ok(send).await;
     let sent: SendMessageResponseHeader = header(&answer);
     assert_eq!(sent.queue_id, 2, "the queue it is for");
     let position = parse_offset_msg_id(&sent.msg_id).unwrap().1;
@@ -70,15 +69,12 @@ async fn end_with(
 }
 
 async fn queue_2(client: &Client, topic: &str) -> Vec<crate::harness::Message> {
-    records(&client.invoke(Pull::of(topic).queue(2).command()).await)
+    records(&client.invoke(Pull::of(topic).queue(2)).await)
 }
 
 pub async fn announce(client: &Client) {
     let body = r#"{"clientID":"c","producerDataSet":[{"groupName":"PG"}],"consumerDataSet":[],"heartbeatFingerprint":0}"#;
-    assert_eq!(
-        client.ask_with(request::HEART_BEAT, &[], body).await.code,
-        response::SUCCESS
-    );
+    client.ask_with_ok(request::HEART_BEAT, &[], body).await;
 }
 
 /// Transactions are asked about at once, three times.
@@ -102,18 +98,11 @@ async fn a_commit_delivers_once_and_a_rollback_nothing() {
     let second = send_half(&broker.client, &half("T", "two")).await;
     assert_eq!(second.0, first.0 + 1, "queue offsets of the half messages");
     assert!(queue_2(&broker.client, "T").await.is_empty());
-    let unknown = end(&broker.client, first, "0").await;
-    assert_eq!(unknown.code, response::SUCCESS);
+    end(&broker.client, first, "0").await.assert_ok();
     assert!(queue_2(&broker.client, "T").await.is_empty());
 
-    assert_eq!(
-        end(&broker.client, first, COMMIT).await.code,
-        response::SUCCESS
-    );
-    assert_eq!(
-        end(&broker.client, second, ROLLBACK).await.code,
-        response::SUCCESS
-    );
+    end(&broker.client, first, COMMIT).await.assert_ok();
+    end(&broker.client, second, ROLLBACK).await.assert_ok();
     let found = queue_2(&broker.client, "T").await;
     assert_eq!(found.len(), 1);
     let message = &found[0];
@@ -129,12 +118,9 @@ async fn a_commit_delivers_once_and_a_rollback_nothing() {
 
     for (what, how) in [(first, COMMIT), (second, COMMIT), (first, ROLLBACK)] {
         let again = end(&broker.client, what, how).await;
-        assert_eq!(
-            (again.code, remark(&again)),
-            (
-                response::SYSTEM_ERROR,
-                "Find prepared transaction message failed"
-            )
+        again.assert_is(
+            response::SYSTEM_ERROR,
+            "Find prepared transaction message failed",
         );
     }
     assert_eq!(queue_2(&broker.client, "T").await.len(), 1);
@@ -164,12 +150,9 @@ async fn what_is_ended_while_it_is_checked_stays_ended() {
     tokio::time::sleep(Duration::from_millis(200)).await;
     for what in &halves {
         let again = end(&broker.client, *what, COMMIT).await;
-        assert_eq!(
-            (again.code, remark(&again)),
-            (
-                response::SYSTEM_ERROR,
-                "Find prepared transaction message failed"
-            )
+        again.assert_is(
+            response::SYSTEM_ERROR,
+            "Find prepared transaction message failed",
         );
     }
 }
@@ -208,20 +191,15 @@ async fn what_does_not_fit_the_half_message_is_refused() {
         ("commitOrRollback", COMMIT),
         ("msgId", "M"),
     ];
-    let answer = broker.client.ask(request::END_TRANSACTION, &ext).await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (response::SYSTEM_ERROR, "The producer group wrong")
-    );
-    assert_eq!(
-        end(&broker.client, (offset, position), "7").await.code,
-        response::SYSTEM_ERROR
-    );
+    let answer = broker.ask(request::END_TRANSACTION, &ext).await;
+    answer.assert_is(response::SYSTEM_ERROR, "The producer group wrong");
+    end(&broker.client, (offset, position), "7")
+        .await
+        .assert_code(response::SYSTEM_ERROR);
     assert!(queue_2(&broker.client, "T").await.is_empty());
-    assert_eq!(
-        end(&broker.client, (offset, position), COMMIT).await.code,
-        response::SUCCESS
-    );
+    end(&broker.client, (offset, position), COMMIT)
+        .await
+        .assert_ok();
     assert_eq!(queue_2(&broker.client, "T").await.len(), 1);
 }
 
@@ -279,15 +257,11 @@ async fn one_that_never_ends_is_given_up_after_some_checks() {
     }
     assert_eq!(questions, ["1", "2", "3"]);
     let pull = Pull::of("TRANS_CHECK_MAX_TIME_TOPIC").command();
-    assert_eq!(checks(&broker.client.invoke(pull).await), "3");
-    assert_eq!(
-        end(&broker.client, sent, COMMIT).await.code,
-        response::SYSTEM_ERROR
-    );
-    assert_eq!(
-        end(&broker.client, kept, COMMIT).await.code,
-        response::SUCCESS
-    );
+    assert_eq!(checks(&broker.invoke(pull).await), "3");
+    end(&broker.client, sent, COMMIT)
+        .await
+        .assert_code(response::SYSTEM_ERROR);
+    end(&broker.client, kept, COMMIT).await.assert_ok();
     assert_eq!(queue_2(&broker.client, "T").await.len(), 1);
 }
 
@@ -297,16 +271,12 @@ async fn a_pending_transaction_survives_a_restart() {
     let sent = send_half(&broker.client, &half("T", "kept")).await;
     broker.restart().await;
     assert!(queue_2(&broker.client, "T").await.is_empty());
-    assert_eq!(
-        end(&broker.client, sent, COMMIT).await.code,
-        response::SUCCESS
-    );
+    end(&broker.client, sent, COMMIT).await.assert_ok();
     broker.restart().await;
     assert_eq!(queue_2(&broker.client, "T").await.len(), 1);
-    assert_eq!(
-        end(&broker.client, sent, COMMIT).await.code,
-        response::SYSTEM_ERROR
-    );
+    end(&broker.client, sent, COMMIT)
+        .await
+        .assert_code(response::SYSTEM_ERROR);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -345,7 +315,7 @@ async fn the_next_master_goes_on_with_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_half_message_outlives_the_log_it_was_written_to() {
     let broker = TestBroker::start_with(|config| {
-        crate::retention::small(config);
+        small(config);
         config.transaction_timeout_ms = 3_600_000;
     })
     .await;
@@ -353,27 +323,22 @@ async fn a_half_message_outlives_the_log_it_was_written_to() {
     let properties = [("TRAN_MSG", "true"), ("PGROUP", "PG"), ("UNIQ_KEY", id)];
     let old = send_half(&broker.client, &half("T", "old").properties(&properties)).await;
     crate::retention::fill(&broker.client, "Other", 30).await;
-    let answer = broker
-        .client
-        .ask(request::DELETE_EXPIRED_COMMITLOG, &[])
-        .await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    broker.ask_ok(request::DELETE_EXPIRED_COMMITLOG, &[]).await;
     let replica = &broker.service().set().replica;
-    eventually("the log begins later", || async {
+    eventually("the log begins later", async || {
         replica.log_range().0 > old.1
     })
     .await;
-    assert_eq!(
-        end(&broker.client, old, COMMIT).await.code,
-        response::SYSTEM_ERROR
-    );
+    end(&broker.client, old, COMMIT)
+        .await
+        .assert_code(response::SYSTEM_ERROR);
     let pending = replica.state().transactions(0, 10).unwrap();
     assert_eq!(pending.len(), 1, "{pending:?}");
     assert!(pending[0].position >= replica.log_range().0);
     // Its producer knows the old place, and the id.
     let other = [("msgId", "0A0000010000000000000000000000AB")];
     let answer = end_with(&broker.client, old, COMMIT, &other).await;
-    assert_eq!(answer.code, response::SYSTEM_ERROR, "{}", remark(&answer));
+    answer.assert_code(response::SYSTEM_ERROR);
     for transaction_id in ["", id] {
         let known = [("msgId", id), ("transactionId", transaction_id)];
         let answer = end_with(&broker.client, old, COMMIT, &known).await;
@@ -387,7 +352,7 @@ async fn a_half_message_outlives_the_log_it_was_written_to() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_end_does_not_end_a_later_transaction_with_the_same_id() {
     let broker = TestBroker::start_with(|config| {
-        crate::retention::small(config);
+        small(config);
         config.transaction_timeout_ms = 3_600_000;
     })
     .await;
@@ -395,31 +360,24 @@ async fn a_repeated_end_does_not_end_a_later_transaction_with_the_same_id() {
     let id = "0A0000010000000000000000000000AA";
     let named = [("msgId", id), ("fromTransactionCheck", "true")];
     let first = send_half(client, &half_with("first", &[("UNIQ_KEY", id)])).await;
-    assert_eq!(
-        end_with(client, first, ROLLBACK, &named).await.code,
-        response::SUCCESS
-    );
+    end_with(client, first, ROLLBACK, &named).await.assert_ok();
     let second = send_half(client, &half_with("second", &[("UNIQ_KEY", id)])).await;
     // Before the second half message has moved, and after it has moved once and twice.
     for _ in 0..3 {
         for how in [ROLLBACK, COMMIT] {
-            assert_eq!(
-                end_with(client, first, how, &named).await.code,
-                response::SYSTEM_ERROR
-            );
+            end_with(client, first, how, &named)
+                .await
+                .assert_code(response::SYSTEM_ERROR);
         }
         let position = replica.state().transactions(0, 10).unwrap()[0].position;
         crate::retention::fill(client, "Other", 30).await;
-        eventually("the log begins later", || async {
+        eventually("the log begins later", async || {
             client.ask(request::DELETE_EXPIRED_COMMITLOG, &[]).await;
             replica.log_range().0 > position
         })
         .await;
     }
-    assert_eq!(
-        end_with(client, second, COMMIT, &named).await.code,
-        response::SUCCESS
-    );
+    end_with(client, second, COMMIT, &named).await.assert_ok();
     let found = queue_2(client, "T").await;
     assert_eq!(Vec::from_iter(found.iter().map(|m| &m.body)), ["second"]);
 }
@@ -451,8 +409,7 @@ async fn a_half_message_with_a_delay_waits_from_its_commit_on() {
     assert!(queue_2(&broker.client, "T").await.is_empty(), "no commit");
     let committed = Instant::now();
     for what in halves {
-        let answer = end(&broker.client, what, COMMIT).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        end(&broker.client, what, COMMIT).await.assert_ok();
     }
     let bodies = async |client: &Client| {
         let found = queue_2(client, "T").await;
@@ -493,7 +450,7 @@ async fn a_half_message_with_a_bad_time_is_refused_when_it_is_sent() {
         ("DELAY", "x", response::SYSTEM_ERROR),
     ] {
         let send = half_with("bad", &[(property, value)]);
-        let answer = broker.client.invoke(send.command()).await;
+        let answer = broker.invoke(&send).await;
         assert_eq!(answer.code, code, "{property}={value}: {}", remark(&answer));
     }
 }
@@ -514,10 +471,7 @@ async fn what_is_late_ends_by_a_check_alone() {
     let number = [("CHECK_IMMUNITY_TIME_IN_SECONDS", "x")];
     let no_number = send_half(&broker.client, &half_with("3", &number)).await;
     let without = send_half(&broker.client, &half_with("4", &[])).await;
-    assert_eq!(
-        end(&broker.client, halves[0], COMMIT).await.code,
-        response::SUCCESS
-    );
+    end(&broker.client, halves[0], COMMIT).await.assert_ok();
     tokio::time::sleep(Duration::from_millis(3_200)).await;
     for (what, how) in [
         (halves[1], COMMIT),
@@ -527,20 +481,11 @@ async fn what_is_late_ends_by_a_check_alone() {
         (no_number, COMMIT),
     ] {
         let answer = end(&broker.client, what, how).await;
-        assert_eq!(
-            answer.code,
-            response::ILLEGAL_OPERATION,
-            "{}",
-            remark(&answer)
-        );
+        answer.assert_code(response::ILLEGAL_OPERATION);
     }
-    assert_eq!(
-        end(&broker.client, without, COMMIT).await.code,
-        response::SUCCESS
-    );
+    end(&broker.client, without, COMMIT).await.assert_ok();
     for (what, how) in [(halves[1], COMMIT), (halves[2], ROLLBACK)] {
-        let answer = answer_check(&broker.client, what, how).await;
-        assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+        answer_check(&broker.client, what, how).await.assert_ok();
     }
     let found = queue_2(&broker.client, "T").await;
     let bodies: Vec<_> = found.iter().map(|m| m.body.as_str()).collect();
@@ -567,8 +512,7 @@ async fn one_that_was_given_up_can_be_revived() {
     let id = offset_msg_id(record.store_host(), position);
     let resume = async |id: &str| {
         let ext = [("topic", "T"), ("msgId", id)];
-        let answer = broker.client.ask(request::RESUME_CHECK_HALF_MESSAGE, &ext);
-        let answer = answer.await;
+        let answer = broker.ask(request::RESUME_CHECK_HALF_MESSAGE, &ext).await;
         (answer.code, remark(&answer).to_owned())
     };
     let sent = broker.send("T", "none").await;

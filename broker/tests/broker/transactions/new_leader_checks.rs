@@ -20,8 +20,7 @@ async fn checks_that_reach_no_producer_do_not_count() {
     // A later transaction of another group shows that enough rounds have passed.
     let other = broker.another_client();
     let heartbeat = r#"{"clientID":"o","producerDataSet":[{"groupName":"Other"}]}"#;
-    let response = other.ask_with(request::HEART_BEAT, &[], heartbeat).await;
-    assert_eq!(response.code, response::SUCCESS);
+    other.ask_with_ok(request::HEART_BEAT, &[], heartbeat).await;
     let of_other = [("TRAN_MSG", "true"), ("PGROUP", "Other")];
     send_half(&other, &half("T", "never").properties(&of_other)).await;
     let given_up = broker.bodies("TRANS_CHECK_MAX_TIME_TOPIC", 0, 1).await;

@@ -12,12 +12,11 @@ use raftmq_remoting::signature::Credentials;
 use raftmq_remoting::{ClientOptions, RemotingClient};
 use serde_json::json;
 
-use crate::access::{allow, root, user, with_users};
+use crate::access::{allow, root, user};
 use crate::clients::answering::NEW;
-use crate::console::with_console;
-use crate::consume::pop::pop;
 use crate::harness::{
-    Client, Pull, Send, TIMEOUT, TestBroker, command, creation, eventually, header, records, remark,
+    Client, ResponseExt, Send, TIMEOUT, TestBroker, command, creation, eventually, header, pop,
+    records, send_back, with_console, with_users,
 };
 
 /// In the body and the keys of every message of [`TOPIC`].
@@ -95,23 +94,16 @@ async fn consumer(addr: &str, group: &str, topic: &str) -> RemotingClient {
     let client = RemotingClient::new(options, Some(Arc::new(Echo)));
     let mut beat = command(request::HEART_BEAT, &[]).with_body(heartbeat("c", group, topic));
     beat.version = NEW;
-    succeeds(
-        client
-            .invoke(addr, beat, TIMEOUT)
-            .await
-            .expect("a response"),
-    );
+    client
+        .invoke(addr, beat, TIMEOUT)
+        .await
+        .expect("a response")
+        .assert_ok();
     client
 }
 
-#[track_caller]
-fn succeeds(response: RemotingCommand) -> RemotingCommand {
-    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
-    response
-}
-
 pub async fn store(client: &Client, send: Send) -> Stored {
-    let sent: SendMessageResponseHeader = header(&succeeds(client.invoke(send.command()).await));
+    let sent: SendMessageResponseHeader = header(&client.invoke_ok(&send).await);
     Stored {
         position: parse_offset_msg_id(&sent.msg_id).expect("an id").1,
         offset_id: sent.msg_id,
@@ -126,13 +118,7 @@ fn secret(id: &str, more: &[(&str, &str)]) -> Send {
 }
 
 async fn dead_letter(root: &Client, group: &str, of: &Stored) {
-    let position = of.position.to_string();
-    let fields = [
-        ("offset", &*position),
-        ("group", group),
-        ("delayLevel", "-1"),
-    ];
-    succeeds(root.ask(request::CONSUMER_SEND_MSG_BACK, &fields).await);
+    root.invoke_ok(send_back(of.position, group, "-1")).await;
 }
 
 impl Fixture {
@@ -149,14 +135,14 @@ impl Fixture {
             ("monitor", "Cluster:*", r#"["Get"]"#),
             ("hr", "Topic:payroll", r#"["All"]"#),
         ] {
-            succeeds(allow(&root, name, resource, actions).await);
+            allow(&root, name, resource, actions).await.assert_ok();
         }
         for (topic, group) in [("orders", "shop"), (TOPIC, GROUP)] {
             let code = request::UPDATE_AND_CREATE_TOPIC;
-            succeeds(root.ask(code, &creation(topic, &[])).await);
+            root.ask_ok(code, &creation(topic, &[])).await;
             let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
             let body = json!({"groupName": group}).to_string();
-            succeeds(root.ask_with(code, &[], body).await);
+            root.ask_with_ok(code, &[], body).await;
         }
         let own = store(&root, Send::to("orders")).await;
         dead_letter(&root, "shop", &own).await;
@@ -176,12 +162,12 @@ impl Fixture {
                 ("invisibleTime", invisible_ms),
             ];
             store(&root, secret(&format!("pay-q{queue}"), &[]).queue(queue)).await;
-            header::<PopMessageResponseHeader>(&succeeds(root.invoke(pop(&fields)).await))
+            header::<PopMessageResponseHeader>(&root.invoke_ok(pop(&fields)).await)
         };
         let pop_time = take("1", "3600000").await.pop_time;
         take("2", "1").await;
-        let retried = async || records(&root.invoke(Pull::of(POP_RETRIES).command()).await);
-        eventually("the message comes back", || async {
+        let retried = async || records(&root.pull(POP_RETRIES, 0).await);
+        eventually("the message comes back", async || {
             !retried().await.is_empty()
         })
         .await;

@@ -13,7 +13,7 @@ use super::Control::{self, NotRefused, Shows, Succeeds};
 use super::Expected::{self, Nothing, Own, Refusal};
 use super::fixture::{DEAD_LETTERS, Fixture, GROUP, POP_RETRIES, SECRET, TOPIC, heartbeat, store};
 use super::{Row, Status, check};
-use crate::harness::{Client, Pull, Send, TIMEOUT, command, creation, remark, text};
+use crate::harness::{Client, Pull, ResponseExt, Send, TIMEOUT, command, creation, remark, text};
 
 /// Group and topic: each of them alone is somebody else's, and then both.
 const MIXED: [(&str, &str); 3] = [("shop", TOPIC), (GROUP, "orders"), (GROUP, TOPIC)];
@@ -503,8 +503,7 @@ async fn the_owner_of_a_topic_finds_its_messages_wherever_they_wait() {
         assert!(text(&viewed).contains(SECRET), "{}", remark(&viewed));
     }
     let fields = [("topic", TOPIC), ("msgId", &fixture.half.offset_id)];
-    let resumed = hr.ask(RESUME_CHECK_HALF_MESSAGE, &fields).await;
-    assert_eq!(resumed.code, response::SUCCESS, "{}", remark(&resumed));
+    hr.ask_ok(RESUME_CHECK_HALF_MESSAGE, &fields).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -513,8 +512,7 @@ async fn a_body_that_looks_like_a_record_is_no_message() {
     let (shop, root) = (client(fixture, "shop"), client(fixture, "root"));
     let view = |position: i64| command(VIEW_MESSAGE_BY_ID, &[("offset", &position.to_string())]);
     let real = store(&shop, Send::to("orders")).await;
-    let real = shop.invoke(view(real.position)).await;
-    assert_eq!(real.code, response::SUCCESS, "{}", remark(&real));
+    let real = shop.invoke_ok(view(real.position)).await;
     let mut body = real.body.to_bytes().to_vec();
     // The fields of a record before its body.
     const HEAD: i64 = 88;
@@ -540,8 +538,7 @@ async fn a_body_that_looks_like_a_record_is_no_message() {
         response::SUCCESS,
         "it looks like one"
     );
-    assert_eq!(
-        shop.invoke(view(expected + HEAD)).await.code,
-        response::NO_PERMISSION
-    );
+    shop.invoke(view(expected + HEAD))
+        .await
+        .assert_code(response::NO_PERMISSION);
 }

@@ -14,17 +14,16 @@ use tokio::time::{sleep, timeout};
 use super::*;
 
 async fn listen_error(broker: &Broker) -> Option<String> {
-    let client = Client::new(&broker.own_address());
+    let client = broker.replica.client();
     let info = client.ask(request::GET_BROKER_RUNTIME_INFO, &[]).await;
     client.close();
-    let mut info: KVTable = json::from_slice(&info.body.to_bytes()).unwrap();
+    let mut info: KVTable = info.json();
     info.table.remove("externalListenError")
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_external_ports_are_closed_while_one_is_taken() {
-    let dir = TempDir::new().unwrap();
-    let names = name_server(&dir).await;
+    let names = Names::start().await;
     let a = Broker::start("a", &names, |_| {}).await;
     a.until_serves(0, "a").await;
     let other_program = TcpListener::bind(a.port(1)).unwrap();
@@ -41,20 +40,19 @@ async fn all_external_ports_are_closed_while_one_is_taken() {
     drop(other_program);
     a.until_serves(0, "a").await;
     a.until_serves(1, "b").await;
-    eventually("no error", || async { listen_error(&a).await.is_none() }).await;
+    eventually("no error", async || listen_error(&a).await.is_none()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_names_another_set_is_refused() {
-    let dir = TempDir::new().unwrap();
-    let names = name_server(&dir).await;
+    let names = Names::start().await;
     let (a, b) = two_sets(&names, |_| {}).await;
     let sibling = Broker::start_in(b.process.clone(), "c", &names, |_| {}).await;
     sibling.index().await;
     // Directly, and passed on.
     for port in [b.port(1), a.port(1)] {
         let client = Client::new(&port);
-        let send = |topic, field, set| client.invoke(Send::to(topic).with(field, set).command());
+        let send = |topic, field, set| client.invoke(Send::to(topic).with(field, set));
         for field in ["bname", "n", "brokerName"] {
             let refused = send("Wrong", field, "a").await;
             assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{field}");
@@ -76,19 +74,17 @@ async fn a_request_that_names_another_set_is_refused() {
         };
         eventually("a route", routed).await;
     }
-    assert!(b.service().set().state().topic("Wrong").is_none());
+    assert!(b.replica.set().state().topic("Wrong").is_none());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_set_on_a_new_machine_leaves_the_port_of_a_set_that_is_down() {
-    let dir = TempDir::new().unwrap();
-    let names = name_server(&dir).await;
+    let names = Names::start().await;
     let (mut a, _b) = two_sets(&names, |_| {}).await;
-    let client = Client::new(&address_of(&names));
+    let client = names.client();
     let ports = || async {
         let info = client.ask(request::GET_BROKER_CLUSTER_INFO, &[]).await;
-        let info: raftmq_remoting::body::ClusterInfo =
-            json::from_slice(&info.body.to_bytes()).unwrap();
+        let info: raftmq_remoting::body::ClusterInfo = info.json();
         info.external_ports
     };
     let remembers = || async {
@@ -98,8 +94,8 @@ async fn a_set_on_a_new_machine_leaves_the_port_of_a_set_that_is_down() {
             .is_some_and(|b| b.others.contains_key("a"))
     };
     eventually("b registers the port of a", remembers).await;
-    a.service.take().unwrap().stop().await.unwrap();
-    eventually("a is gone", || async { !ports().await.contains_key("a") }).await;
+    a.replica.stop().await;
+    eventually("a is gone", async || !ports().await.contains_key("a")).await;
     assert_eq!(Broker::start("c", &names, |_| {}).await.index().await, 2);
 }
 
@@ -107,14 +103,13 @@ async fn a_set_on_a_new_machine_leaves_the_port_of_a_set_that_is_down() {
 struct Relay {
     broker: Broker,
     replica: tokio::net::TcpListener,
-    _registered: (Client, NameServer, TempDir),
+    _registered: (Client, Names),
 }
 
 impl Relay {
     /// The kernel ignores new connections when about `backlog` wait to be accepted.
     async fn start(backlog: u32) -> Self {
-        let dir = TempDir::new().unwrap();
-        let names = name_server(&dir).await;
+        let names = Names::start().await;
         let broker = Broker::start("a", &names, |_| {}).await;
         assert_eq!(broker.index().await, 0);
         let socket = TcpSocket::new_v4().unwrap();
@@ -123,7 +118,7 @@ impl Relay {
         let port = ExternalPort {
             index: 1,
             address: "mq.example:7010".to_owned(),
-            ..broker.service().set().external.port().unwrap()
+            ..broker.replica.set().external.port().unwrap()
         };
         let text = String::from_utf8(json::to_bytes(&port).to_vec()).unwrap();
         let addr = replica.local_addr().unwrap().to_string();
@@ -135,17 +130,14 @@ impl Relay {
             ("brokerId", "0"),
             (extra::EXTERNAL_PORT, &text),
         ];
-        let client = Client::new(&address_of(&names));
-        assert_eq!(
-            client.ask(request::REGISTER_BROKER, &fields).await.code,
-            response::SUCCESS
-        );
+        let client = names.client();
+        client.ask_ok(request::REGISTER_BROKER, &fields).await;
         let is_open = || async { TcpStream::connect(broker.port(1)).await.is_ok() };
         eventually("the port of m", is_open).await;
         Self {
             broker,
             replica,
-            _registered: (client, names, dir),
+            _registered: (client, names),
         }
     }
 
@@ -177,7 +169,7 @@ async fn assert_reset(tcp: &mut TcpStream) {
 async fn a_stop_closes_relayed_clients_without_a_reset() {
     let mut relay = Relay::start(1024).await;
     let (mut client, mut replica) = relay.connect().await;
-    relay.broker.service.take().unwrap().stop().await.unwrap();
+    relay.broker.replica.stop().await;
     assert_eq!(soon(client.read(&mut [0])).await.unwrap(), 0);
     // So the replica keeps the client in its groups.
     assert_reset(&mut replica).await;

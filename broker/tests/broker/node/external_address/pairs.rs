@@ -1,9 +1,8 @@
 //! A master and its slave behind `externalAddress`.
 
 use super::*;
-use crate::access::peer_secret::with_secret;
-use crate::pairs::Pair;
-use crate::pairs::lone_slave::{MASTER, SLAVE, alone, applied, bodies, quick, send};
+use crate::harness::{LONG_HOLD_MS, Pair, with_secret};
+use crate::pairs::lone_slave::{MASTER, SLAVE, alone, applied, quick, send};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slave_that_is_cut_off_disconnects_its_clients_while_the_master_runs() {
@@ -14,8 +13,8 @@ async fn a_slave_that_is_cut_off_disconnects_its_clients_while_the_master_runs()
         config.external_listen_port = free_port();
     })
     .await;
-    let external = &pair.service(SLAVE).set().external;
-    eventually("a port", || async { external.index().is_some() }).await;
+    let external = &pair.set(SLAVE).external;
+    eventually("a port", async || external.index().is_some()).await;
     send(&pair.client(MASTER), "T", &["a"]).await;
     applied(&pair, SLAVE, "T", 1).await;
 
@@ -26,7 +25,7 @@ async fn a_slave_that_is_cut_off_disconnects_its_clients_while_the_master_runs()
     std::fs::write(&config.peer_secret_file, "a secret that the master lacks\n").unwrap();
     pair.start_as(SLAVE, config, Founding::FromPeers).await;
     alone(&pair).await;
-    eventually("the port is open", || async {
+    eventually("the port is open", async || {
         TcpStream::connect(&port).await.is_ok()
     })
     .await;
@@ -34,15 +33,15 @@ async fn a_slave_that_is_cut_off_disconnects_its_clients_while_the_master_runs()
     // Each attempt to use the slave ends, not only the first.
     for _ in 0..3 {
         let channel = consumer.channel().await;
-        let held = Pull::of("T").offset(1).held(harness::LONG_HOLD_MS);
+        let held = Pull::of("T").offset(1).held(LONG_HOLD_MS);
         channel.invoke_with(held.command(), TIMEOUT, drop);
-        eventually("the slave disconnects", || async { channel.is_closed() }).await;
+        eventually("the slave disconnects", async || channel.is_closed()).await;
     }
 
     pair.stop_one(MASTER).await;
-    eventually("the slave serves without a master", || async {
-        let pulled = consumer.try_invoke(Pull::of("T").command()).await;
-        pulled.is_some_and(|pulled| bodies(&pulled) == ["a"])
+    eventually("the slave serves without a master", async || {
+        let pulled = consumer.try_invoke(Pull::of("T")).await;
+        pulled.is_some_and(|pulled| pulled.bodies() == ["a"])
     })
     .await;
 }

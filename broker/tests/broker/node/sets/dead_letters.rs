@@ -2,25 +2,21 @@
 
 use raftmq_broker::Config;
 use raftmq_remoting::body::RegisterBrokerBody;
-use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::RegisterBrokerRequestHeader;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::Process;
 use crate::console::{ask, change, console, get};
 use crate::free_port::free_port;
-use crate::harness::{Client, Send, eventually};
-use crate::registration::name_server;
+use crate::harness::{Client, Host, Names, Send, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_job_has_a_part_in_each_set_and_an_export_names_a_missing_one() {
-    let dir = TempDir::new().unwrap();
-    let names = name_server(&dir).await;
-    let name_servers = format!("127.0.0.1:{}", names.local_addr().port());
+    let names = Names::start().await;
+    let name_servers = names.addr();
     let with_console = |port: u16| {
         let name_servers = name_servers.clone();
         move |config: &mut Config| {
@@ -28,10 +24,10 @@ async fn a_job_has_a_part_in_each_set_and_an_export_names_a_missing_one() {
             config.console_port = port;
         }
     };
-    let here = Process::start(&["a"], with_console(free_port())).await;
-    let elsewhere = Process::start(&["b"], with_console(0)).await;
+    let here = Host::start(&["a"], with_console(free_port())).await;
+    let elsewhere = Host::start(&["b"], with_console(0)).await;
     let service = &here.services["a"];
-    eventually("the console knows both sets", || async {
+    eventually("the console knows both sets", async || {
         get(service, "/sets").await["total"] == 2
     })
     .await;
@@ -39,13 +35,10 @@ async fn a_job_has_a_part_in_each_set_and_an_export_names_a_missing_one() {
     change(service, "PUT /topics/T", json!({})).await;
     for (process, set) in [(&here, "a"), (&elsewhere, "b")] {
         let dead = Send::to("%DLQ%G").body(format!("dead in {set}"));
-        assert_eq!(
-            process.admin(set).invoke(dead.command()).await.code,
-            response::SUCCESS
-        );
+        process.admin(set).invoke_ok(&dead).await;
     }
     change(service, "POST /dead/G/resend", json!({"topic": "T"})).await;
-    eventually("both parts are done", || async {
+    eventually("both parts are done", async || {
         let job = get(service, "/dead/G/resend").await["job"].take();
         job["state"] == "done" && job["sent"] == "2"
     })
@@ -62,7 +55,7 @@ async fn a_job_has_a_part_in_each_set_and_an_export_names_a_missing_one() {
         let lines = lines.map(|line| serde_json::from_str(line).unwrap());
         lines.collect::<Vec<Value>>()
     };
-    eventually("a whole export has messages only", || async {
+    eventually("a whole export has messages only", async || {
         let lines = export().await;
         lines.len() == 2 && lines.iter().all(|line| line["resent"] == true)
     })
@@ -87,7 +80,7 @@ async fn a_job_has_a_part_in_each_set_and_an_export_names_a_missing_one() {
     };
     let register = register.with_body(body.encode());
     let registered = Client::new(&name_servers);
-    assert_eq!(registered.invoke(register).await.code, response::SUCCESS);
+    registered.invoke_ok(register).await;
     elsewhere.stop().await;
     let lines = export().await;
     let again = json!({"topic": "T", "includeResent": true});

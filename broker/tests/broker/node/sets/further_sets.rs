@@ -1,29 +1,21 @@
 //! Topics that come to a set by a send, while the members of the sets differ, or after a set is gone.
 
-use raftmq_remoting::codes::response;
-
 use super::spread_topics::{places, until_stored};
 use super::*;
 use crate::admin::new_queues::offset;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_gets_all_messages_of_a_set_where_a_send_creates_the_topic() {
-    let process = Process::start(&["a", "b"], |_| {}).await;
+    let process = Host::start(&["a", "b"], |_| {}).await;
     let (a, b) = (process.admin("a"), process.admin("b"));
-    group(&a).await;
-    group(&b).await;
+    a.create_group("G").await;
+    b.create_group("G").await;
     let mut client = Client::new(&process.addr("a"), "c").await;
-    assert_eq!(
-        a.invoke(Send::to("T").command()).await.code,
-        response::SUCCESS
-    );
+    a.invoke_ok(Send::to("T")).await;
     let queue = queues(&mut client, "T").await.remove("a").unwrap();
     assert_eq!(receive(&mut client, &queue).await.1.len(), 1);
 
-    assert_eq!(
-        b.invoke(Send::to("T").command()).await.code,
-        response::SUCCESS
-    );
+    b.invoke_ok(Send::to("T")).await;
     for queue in [0, 1] {
         assert_eq!(offset(&b, "G", queue).await, Some(0), "{queue}");
     }
@@ -32,14 +24,14 @@ async fn a_group_gets_all_messages_of_a_set_where_a_send_creates_the_topic() {
 }
 
 /// Processes with a FIFO topic in each set. A set has its name and the processes of its voters, first that of its leader.
-async fn with_voters(layout: &'static [(&str, &[usize])], name_servers: &str) -> Vec<Process> {
+async fn with_voters(layout: &'static [(&str, &[usize])], name_servers: &str) -> Vec<Host> {
     let ports = [(); 3].map(|()| free_port());
     let mut processes = Vec::new();
     for n in 0..ports.len() {
         let held = layout.iter().filter(|(_, voters)| voters.contains(&n));
         let held: Vec<_> = held.map(|(name, _)| *name).collect();
         let name_servers = name_servers.to_owned();
-        let mut process = Process::new(&held, move |config| {
+        let mut process = Host::new(&held, move |config| {
             let (_, voters) = layout.iter().find(|set| set.0 == config.name).unwrap();
             let peers = voters
                 .iter()
@@ -57,7 +49,7 @@ async fn with_voters(layout: &'static [(&str, &[usize])], name_servers: &str) ->
     }
     for (name, voters) in layout {
         let preferred = &processes[voters[0]];
-        eventually("the preferred replica leads", || async {
+        eventually("the preferred replica leads", async || {
             preferred.leads(name)
         })
         .await;
@@ -67,16 +59,15 @@ async fn with_voters(layout: &'static [(&str, &[usize])], name_servers: &str) ->
     }
     for (name, voters) in layout {
         let admin = processes[voters[0]].admin(name);
-        assert_eq!(topic(&admin, "F", "FIFO").await.code, response::SUCCESS);
+        topic(&admin, "F", "FIFO").await.assert_ok();
     }
     processes
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_group_has_one_set_although_the_voters_differ() {
-    let dir = TempDir::new().unwrap();
-    let server = name_server(&dir).await;
-    let name_servers = format!("127.0.0.1:{}", server.local_addr().port());
+    let server = Names::start().await;
+    let name_servers = server.addr();
     let layout: &[(&str, &[usize])] = &[("a", &[0, 1]), ("b", &[0, 2]), ("c", &[0])];
     let processes = with_voters(layout, &name_servers).await;
     let leaders = &processes[0];
@@ -111,12 +102,9 @@ async fn a_leader_without_a_replica_of_a_set_learns_it_from_a_partner() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_refusal_for_a_set_that_is_gone_names_a_fix_that_works() {
-    let mut process = Process::start(&["a", "b", "c"], |_| {}).await;
+    let mut process = Host::start(&["a", "b", "c"], |_| {}).await;
     for name in ["a", "b", "c"] {
-        assert_eq!(
-            topic(&process.admin(name), "F", "FIFO").await.code,
-            response::SUCCESS
-        );
+        topic(&process.admin(name), "F", "FIFO").await.assert_ok();
     }
     until_stored(&process, r#"["a","b","c"]"#).await;
     process.stop_one("c").await;
@@ -138,10 +126,9 @@ async fn the_refusal_for_a_set_that_is_gone_names_a_fix_that_works() {
 
     for message_type in ["NORMAL", "FIFO"] {
         for name in ["a", "b"] {
-            assert_eq!(
-                topic(&process.admin(name), "F", message_type).await.code,
-                response::SUCCESS
-            );
+            topic(&process.admin(name), "F", message_type)
+                .await
+                .assert_ok();
         }
     }
     assert_eq!(refusals().await, Vec::<String>::new());

@@ -11,7 +11,7 @@ use raftmq_remoting::message::sysflag;
 use raftmq_remoting::signature::Key;
 
 use super::*;
-use crate::harness::{Pull, creation};
+use crate::harness::{Change, Pull, with_users};
 
 const SETS: [&str; 3] = ["a", "b", "c"];
 const WINDOW: (&str, &str) = ("attributes", "+duplicate.window=600");
@@ -19,13 +19,11 @@ const WINDOW: (&str, &str) = ("attributes", "+duplicate.window=600");
 /// Creates or changes the topic `T`, with two queues unless `changes` say otherwise.
 async fn put(admin: &harness::Client, changes: &[(&str, &str)]) {
     let fields = [&[("readQueueNums", "2"), ("writeQueueNums", "2")], changes].concat();
-    let fields = creation("T", &fields);
-    let response = admin.ask(request::UPDATE_AND_CREATE_TOPIC, &fields).await;
-    assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
+    admin.put_topic("T", &fields).await;
 }
 
 /// Waits until every replica of these sets in the process has stored exactly them as the topic's home sets.
-async fn until_listed(process: &Process, sets: &[&str]) {
+async fn until_listed(process: &Host, sets: &[&str]) {
     let has_list = |name: &&str| {
         let set = process.services[name].set();
         let candidates = set.homes.candidates(set);
@@ -36,14 +34,14 @@ async fn until_listed(process: &Process, sets: &[&str]) {
             .filter(|one| one.is_listed);
         listed.map(|one| &*one.name).eq(sets.iter().copied()) && set.replica.has_caught_up()
     };
-    eventually("the home sets are stored", || async {
+    eventually("the home sets are stored", async || {
         sets.iter().all(has_list)
     })
     .await;
 }
 
-async fn with_topic(change: impl Fn(&mut Config) + 'static) -> Process {
-    let process = Process::start(&SETS, change).await;
+async fn with_topic(change: impl Change) -> Host {
+    let process = Host::start(&SETS, change).await;
     for name in SETS {
         put(&process.admin(name), &[WINDOW]).await;
     }
@@ -57,16 +55,16 @@ fn with_id(id: &str) -> Send {
 
 /// The set that has stored a message which was sent to the set `asked`.
 fn set_in(response: &RemotingCommand, asked: &str) -> String {
-    assert_eq!(response.code, response::SUCCESS, "{}", remark(response));
+    response.assert_ok();
     response.ext.get("homeSet").unwrap_or(asked).to_owned()
 }
 
-async fn set_of(process: &Process, asked: &str, send: &Send) -> String {
-    set_in(&process.admin(asked).invoke(send.command()).await, asked)
+async fn set_of(process: &Host, asked: &str, send: &Send) -> String {
+    set_in(&process.admin(asked).invoke(send).await, asked)
 }
 
 /// The sets that store `id-0` to `id-11`.
-async fn homes(process: &Process, asked: &str) -> String {
+async fn homes(process: &Host, asked: &str) -> String {
     let mut homes = String::new();
     for n in 0..12 {
         homes += &set_of(process, asked, &with_id(&format!("id-{n}"))).await;
@@ -82,7 +80,7 @@ fn id_of(set: &str) -> String {
     format!("id-{}", HOMES.find(set).unwrap())
 }
 
-fn total(process: &Process, set: &str) -> i64 {
+fn total(process: &Host, set: &str) -> i64 {
     process.stored(set, "T").iter().sum()
 }
 
@@ -169,16 +167,14 @@ async fn only_the_ids_of_a_set_that_takes_no_share_move() {
     )
     .await;
     let send = with_id(&id_of("c")).queue(1);
-    let response = process.admin("a").invoke(send.command()).await;
+    let response = process.admin("a").invoke(&send).await;
     assert_eq!(set_in(&response, "a"), "c");
     assert_eq!(response.ext.get("queueId"), Some("0"));
-    assert_eq!(
-        c.invoke(send.command()).await.code,
-        response::INVALID_PARAMETER
-    );
+    c.invoke(&send)
+        .await
+        .assert_code(response::INVALID_PARAMETER);
 
-    let deleted = c.ask(request::DELETE_TOPIC_IN_BROKER, &[("topic", "T")]);
-    assert_eq!(deleted.await.code, response::SUCCESS);
+    c.delete_topic("T").await;
     assert!(!homes(&process, "a").await.contains('c'));
     assert_eq!(
         process.services["c"].set().state().kv("homeSets", "T"),
@@ -200,7 +196,7 @@ async fn a_delayed_message_is_recalled_in_its_home_set() {
             .len()
     };
     let delayed = Send::to("T").properties(&[("UNIQ_KEY", &id), ("TIMER_DELIVER_MS", &due)]);
-    let sent = a.invoke(delayed.command()).await;
+    let sent = a.invoke(&delayed).await;
     assert_eq!((set_in(&sent, "a").as_str(), pending()), ("b", 1));
     // Clients send a recall to the set that its handle names.
     let handle = sent.ext.get("recallHandle").unwrap();
@@ -209,10 +205,7 @@ async fn a_delayed_message_is_recalled_in_its_home_set() {
         ("topic", "T"),
         ("recallHandle", handle),
     ];
-    assert_eq!(
-        b.ask(request::RECALL_MESSAGE, &fields).await.code,
-        response::SUCCESS
-    );
+    b.ask_ok(request::RECALL_MESSAGE, &fields).await;
     assert_eq!(pending(), 0);
 
     // The older form of a recall is a message with an id of its own.
@@ -243,12 +236,12 @@ async fn sends_wait_for_a_home_set_that_is_down_until_the_window_has_passed() {
     let (a, set) = (process.admin("a"), process.services["a"].door().clone());
     let mut grpc = Client::new(&process.addr("a"), "c").await;
     let restart = async {
-        eventually("both sends wait", || async { set.waiting_room.len() == 2 }).await;
+        eventually("both sends wait", async || set.waiting_room.len() == 2).await;
         process.start_one("b").await;
     };
     let by_grpc = grpc.send(message("T", &id_of("b"), "x"));
     let other = with_id(&id_of("b")).body("another body");
-    let (response, by_grpc, ()) = tokio::join!(a.invoke(other.command()), by_grpc, restart);
+    let (response, by_grpc, ()) = tokio::join!(a.invoke(&other), by_grpc, restart);
     assert_eq!(set_in(&response, "a"), "b");
     assert_eq!(by_grpc.status.unwrap().code(), Code::Ok);
     assert_eq!(SETS.map(|set| total(&process, set)), [0, 3, 0]);
@@ -270,7 +263,7 @@ async fn sends_wait_for_a_home_set_that_is_down_until_the_window_has_passed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_home_set_checks_the_user() {
-    let process = Process::start(&SETS, access::with_users).await;
+    let process = Host::start(&SETS, with_users).await;
     let mut roots = Vec::new();
     for name in SETS {
         let root = access::root(&process.addr(name)).await;
@@ -280,18 +273,14 @@ async fn the_home_set_checks_the_user() {
     }
     until_listed(&process, &SETS).await;
     let allow = |root| access::allow(root, "alice", "Topic:T", r#"["Pub"]"#);
-    assert_eq!(allow(&roots[0]).await.code, response::SUCCESS);
+    allow(&roots[0]).await.assert_ok();
     let alice = harness::Client::as_user(&process.addr("a"), "alice", "alicepass");
     let send = with_id(&id_of("b"));
-    let refused = alice.invoke(send.command()).await;
-    assert_eq!(refused.code, response::NO_PERMISSION);
-    assert!(
-        remark(&refused).contains("from b, the home set"),
-        "{}",
-        remark(&refused)
-    );
-    assert_eq!(allow(&roots[1]).await.code, response::SUCCESS);
-    assert_eq!(set_in(&alice.invoke(send.command()).await, "a"), "b");
+    let refused = alice.invoke(&send).await;
+    refused.assert_code(response::NO_PERMISSION);
+    refused.assert_remark_has("from b, the home set");
+    allow(&roots[1]).await.assert_ok();
+    assert_eq!(set_in(&alice.invoke(&send).await, "a"), "b");
     process.stop().await;
 }
 
@@ -314,29 +303,28 @@ async fn send_signed(addr: &str, message: Message) -> Code {
 /// The process of a learner holds only the set `a`, so the leader of `a` chooses.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_without_the_home_set_lets_its_leader_choose() {
-    let dir = TempDir::new().unwrap();
-    let server = name_server(&dir).await;
-    let name_servers = format!("127.0.0.1:{}", server.local_addr().port());
+    let server = Names::start().await;
+    let name_servers = server.addr();
     let change = move |config: &mut Config| {
         config.namesrv_addr = name_servers.clone();
         with_secret(config);
-        access::with_users(config);
+        with_users(config);
     };
-    let process = Process::start(&SETS, change.clone()).await;
+    let process = Host::start(&SETS, change.clone()).await;
     for name in SETS {
         put(&access::root(&process.addr(name)).await, &[WINDOW]).await;
     }
     until_listed(&process, &SETS).await;
-    let mut learner = Process::new(&["a"], change);
+    let mut learner = Host::new(&["a"], change);
     learner.open("a", Founding::FromPeers).await;
     let set = learner.services["a"].set();
-    eventually("the learner has caught up", || async {
+    eventually("the learner has caught up", async || {
         set.replica.has_caught_up()
     })
     .await;
     let root = access::root(&learner.addr("a")).await;
     for home in SETS {
-        let response = root.invoke(with_id(&id_of(home)).command()).await;
+        let response = root.invoke(with_id(&id_of(home))).await;
         assert_eq!(set_in(&response, "a"), home);
         let sent = send_signed(&learner.addr("a"), message("T", &id_of(home), "x")).await;
         assert_eq!(sent, Code::Ok);
@@ -348,9 +336,9 @@ async fn a_follower_without_the_home_set_lets_its_leader_choose() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_replica_of_three_processes_reaches_the_home_set() {
-    let cluster = Process::cluster(&SETS, "").await;
+    let cluster = Host::cluster(&SETS, "", |_| {}).await;
     for name in SETS {
-        put(&leader(&cluster, name).await.admin(name), &[WINDOW]).await;
+        put(&leading_host(&cluster, name).await.admin(name), &[WINDOW]).await;
     }
     for process in &cluster {
         until_listed(process, &SETS).await;
@@ -362,7 +350,7 @@ async fn every_replica_of_three_processes_reaches_the_home_set() {
     {
         for home in SETS {
             let send = with_id(&id_of(home));
-            let response = process.admin(asked).invoke(send.command()).await;
+            let response = process.admin(asked).invoke(&send).await;
             assert_eq!(set_in(&response, asked), home);
             let field = |name| response.ext.get(name).unwrap().to_owned();
             places.insert((home, field("queueId"), field("queueOffset")));
@@ -373,10 +361,10 @@ async fn every_replica_of_three_processes_reaches_the_home_set() {
     }
     assert_eq!(places.len(), SETS.len(), "{places:?}");
     for (home, queue, offset) in places {
-        let leader = leader(&cluster, home).await;
+        let leader = leading_host(&cluster, home).await;
         assert_eq!(total(leader, home), 2, "{home}");
         let pull = Pull::of("T").queue(queue).with("queueOffset", &offset);
-        let pulled = leader.admin(home).invoke(pull.command()).await;
+        let pulled = leader.admin(home).invoke(&pull).await;
         assert_eq!(harness::records(&pulled)[0].body, "body");
     }
     for process in cluster {

@@ -2,15 +2,13 @@
 
 use raftmq_remoting::codes::response;
 
-use super::{Process, leader};
+use crate::harness::{Host, Names, ResponseExt, leading_host, transfer};
 use crate::produce::duplicates::{bodies, put};
-use crate::registration::name_server;
-use crate::replicas::transfer;
 use crate::transactions::{answer_check, end, half, send_half};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_finds_its_twin_in_another_set_of_the_process() {
-    let process = Process::start(&["broker-a", "broker-b"], |_| {}).await;
+    let process = Host::start(&["broker-a", "broker-b"], |_| {}).await;
     let (first, second) = (process.admin("broker-a"), process.admin("broker-b"));
     for client in [&first, &second] {
         put(client, "+duplicate.window=600").await;
@@ -19,24 +17,20 @@ async fn a_commit_finds_its_twin_in_another_set_of_the_process() {
     let twin = half("T", "once").properties(&pairs);
     let lost = send_half(&first, &twin).await;
     let retry = send_half(&second, &twin).await;
-    assert_eq!(end(&second, retry, "8").await.code, response::SUCCESS);
-    assert_eq!(
-        answer_check(&first, lost, "8").await.code,
-        response::SUCCESS
-    );
+    end(&second, retry, "8").await.assert_ok();
+    answer_check(&first, lost, "8").await.assert_ok();
     assert!(bodies(&first).await.is_empty());
     assert_eq!(bodies(&second).await, ["once"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn twins_that_are_committed_at_the_same_moment_are_delivered_once() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = name_server(&dir).await;
-    let name_servers = format!("127.0.0.1:{}", server.local_addr().port());
-    let cluster = Process::cluster(&["a", "b"], &name_servers).await;
+    let server = Names::start().await;
+    let name_servers = server.addr();
+    let cluster = Host::cluster(&["a", "b"], &name_servers, |_| {}).await;
     for (nth, set) in ["a", "b"].into_iter().enumerate() {
         if !cluster[nth].leads(set) {
-            let service = &leader(&cluster, set).await.services[set];
+            let service = &leading_host(&cluster, set).await.services[set];
             transfer(service, &format!("n{nth}")).await;
         }
     }
@@ -65,7 +59,7 @@ async fn twins_that_are_committed_at_the_same_moment_are_delivered_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_that_waits_for_its_twin_is_not_overtaken() {
-    let process = Process::start(&["a", "b"], |_| {}).await;
+    let process = Host::start(&["a", "b"], |_| {}).await;
     let (first, second) = (process.admin("a"), process.admin("b"));
     for client in [&first, &second] {
         put(client, "+duplicate.window=600").await;

@@ -1,18 +1,17 @@
 //! Topics on several sets: message groups stay where they are, and consumer groups miss nothing of a further set.
 
 use raftmq_remoting::body::TopicConfig;
-use raftmq_remoting::codes::response;
 use raftmq_store::Command;
 
 use super::*;
 use crate::admin::new_queues::offset;
-use crate::harness::creation;
+use crate::harness::{Replica, with_console};
 
 const SETS: [&str; 3] = ["a", "b", "c"];
 const GROUPS: usize = 12;
 
 /// Sends a message of each group to an address. Returns the queue of each, as a number over all sets.
-pub async fn places(leaders: &Process, addr: &str) -> Vec<usize> {
+pub async fn places(leaders: &Host, addr: &str) -> Vec<usize> {
     let counts = || SETS.map(|name| leaders.stored(name, "F")).concat();
     let mut client = Client::new(addr, "c").await;
     let mut places = Vec::new();
@@ -33,9 +32,9 @@ pub async fn places(leaders: &Process, addr: &str) -> Vec<usize> {
 }
 
 /// Waits until each set has stored these sets for the topic.
-pub async fn until_stored(process: &Process, sets: &str) {
-    eventually("the sets are stored", || async {
-        let stored = |service: &Service| service.set().state().kv("fifoSets", "F");
+pub async fn until_stored(process: &Host, sets: &str) {
+    eventually("the sets are stored", async || {
+        let stored = |service: &Replica| service.set().state().kv("fifoSets", "F");
         let mut all = process.services.values().map(stored);
         all.all(|text| text.is_some_and(|text| text.contains(&format!(r#""sets":{sets}"#))))
     })
@@ -43,7 +42,7 @@ pub async fn until_stored(process: &Process, sets: &str) {
 }
 
 /// Creates the topic as an older program does, which stores no sets.
-async fn create_without_sets(process: &Process, name: &str) {
+async fn create_without_sets(process: &Host, name: &str) {
     let set = process.services[name].set();
     let config = TopicConfig {
         topic_name: "F".to_owned(),
@@ -59,23 +58,19 @@ async fn create_without_sets(process: &Process, name: &str) {
 }
 
 async fn a_learner_joins(has_secret: bool, is_old_topic: bool) {
-    let dir = TempDir::new().unwrap();
-    let server = name_server(&dir).await;
-    let name_servers = format!("127.0.0.1:{}", server.local_addr().port());
+    let server = Names::start().await;
+    let name_servers = server.addr();
     let change = move |config: &mut Config| {
         config.namesrv_addr = name_servers.clone();
         if has_secret {
             with_secret(config);
         }
     };
-    let process = Process::start(&SETS, change.clone()).await;
+    let process = Host::start(&SETS, change.clone()).await;
     for name in SETS {
         match is_old_topic {
             true => create_without_sets(&process, name).await,
-            false => assert_eq!(
-                topic(&process.admin(name), "F", "FIFO").await.code,
-                response::SUCCESS
-            ),
+            false => topic(&process.admin(name), "F", "FIFO").await.assert_ok(),
         }
     }
     let before = places(&process, &process.addr("a")).await;
@@ -83,11 +78,11 @@ async fn a_learner_joins(has_secret: bool, is_old_topic: bool) {
     assert_eq!(used.len(), SETS.len(), "{before:?}");
     until_stored(&process, r#"["a","b","c"]"#).await;
 
-    let mut learner = Process::new(&["a"], change);
+    let mut learner = Host::new(&["a"], change);
     learner.open("a", Founding::FromPeers).await;
     // It has neither the topic nor the other sets yet.
     assert_eq!(places(&process, &learner.addr("a")).await, before);
-    eventually("the learner has caught up", || async {
+    eventually("the learner has caught up", async || {
         learner.services["a"].set().replica.has_caught_up()
     })
     .await;
@@ -110,32 +105,26 @@ async fn a_learner_moves_no_message_group_of_an_older_topic_or_without_a_secret(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_groups_of_a_set_that_gives_up_the_topic_move() {
-    let process = Process::start(&SETS, |_| {}).await;
+    let process = Host::start(&SETS, |_| {}).await;
     for name in SETS {
-        assert_eq!(
-            topic(&process.admin(name), "F", "FIFO").await.code,
-            response::SUCCESS
-        );
+        topic(&process.admin(name), "F", "FIFO").await.assert_ok();
     }
     let (a, c) = (process.addr("a"), process.admin("c"));
     let before = places(&process, &a).await;
-    let read_only = creation("F", &[("perm", "4")]);
-    let changed = c.ask(request::UPDATE_AND_CREATE_TOPIC, &read_only).await;
-    assert_eq!(changed.code, response::SUCCESS);
+    c.put_topic("F", &[("perm", "4")]).await;
     let without_c = places(&process, &a).await;
     for (now, then) in without_c.iter().zip(&before) {
         assert!(*now < 4 && (now == then || *then >= 4), "{without_c:?}");
     }
     until_stored(&process, r#"["a","b"]"#).await;
 
-    let deleted = c.ask(request::DELETE_TOPIC_IN_BROKER, &[("topic", "F")]);
-    assert_eq!(deleted.await.code, response::SUCCESS);
+    c.delete_topic("F").await;
     assert_eq!(
         process.services["c"].set().state().kv("fifoSets", "F"),
         None
     );
     assert_eq!(places(&process, &process.addr("c")).await, without_c);
-    assert_eq!(topic(&c, "F", "FIFO").await.code, response::SUCCESS);
+    topic(&c, "F", "FIFO").await.assert_ok();
     assert_eq!(places(&process, &a).await, before);
     process.stop().await;
 }
@@ -143,29 +132,23 @@ async fn only_the_groups_of_a_set_that_gives_up_the_topic_move() {
 /// A request of RocketMQ's tools names no groups.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_of_one_set_gets_all_messages_of_a_further_set() {
-    let process = Process::start(&["a", "b"], |_| {}).await;
+    let process = Host::start(&["a", "b"], |_| {}).await;
     let (a, b) = (process.admin("a"), process.admin("b"));
-    group(&a).await;
-    group(&b).await;
-    assert_eq!(topic(&a, "T", "NORMAL").await.code, response::SUCCESS);
+    a.create_group("G").await;
+    b.create_group("G").await;
+    topic(&a, "T", "NORMAL").await.assert_ok();
     let mut client = Client::new(&process.addr("a"), "c").await;
-    assert_eq!(
-        a.invoke(Send::to("T").command()).await.code,
-        response::SUCCESS
-    );
+    a.invoke_ok(Send::to("T")).await;
     let queue = queues(&mut client, "T").await.remove("a").unwrap();
     assert_eq!(receive(&mut client, &queue).await.1.len(), 1);
 
-    assert_eq!(topic(&b, "T", "NORMAL").await.code, response::SUCCESS);
+    topic(&b, "T", "NORMAL").await.assert_ok();
     assert_eq!(
         [offset(&b, "G", 0).await, offset(&b, "G", 1).await],
         [Some(0); 2]
     );
     for _ in 0..3 {
-        assert_eq!(
-            b.invoke(Send::to("T").command()).await.code,
-            response::SUCCESS
-        );
+        b.invoke_ok(Send::to("T")).await;
     }
     let queue = queues(&mut client, "T").await.remove("b").unwrap();
     assert_eq!(receive(&mut client, &queue).await.1.len(), 3);
@@ -174,21 +157,16 @@ async fn a_group_of_one_set_gets_all_messages_of_a_further_set() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_console_names_the_groups_of_sets_in_other_processes() {
-    let dir = TempDir::new().unwrap();
-    let server = name_server(&dir).await;
-    let name_servers = format!("127.0.0.1:{}", server.local_addr().port());
+    let server = Names::start().await;
+    let name_servers = server.addr();
     let change = move |config: &mut Config| {
         config.namesrv_addr = name_servers.clone();
-        console::with_console(config);
+        with_console(config);
     };
-    let there = Process::start(&["a"], change.clone()).await;
-    let fields = creation("T", &[("consumerGroups", "G")]);
+    let there = Host::start(&["a"], change.clone()).await;
     let a = there.admin("a");
-    assert_eq!(
-        a.ask(request::UPDATE_AND_CREATE_TOPIC, &fields).await.code,
-        response::SUCCESS
-    );
-    let here = Process::start(&["b"], change).await;
+    a.put_topic("T", &[("consumerGroups", "G")]).await;
+    let here = Host::start(&["b"], change).await;
     let wanted = json!({"sets": ["b"], "writeQueues": 2});
     console::change(&here.services["b"], "PUT /topics/T", wanted).await;
     assert_eq!(offset(&here.admin("b"), "G", 1).await, Some(0));

@@ -1,7 +1,5 @@
 //! A consumer puts a message back into its topic. That is no repeat, however often it is equal.
 
-use raftmq_remoting::codes::response;
-
 use super::*;
 use crate::transactions::{end, half, send_half};
 
@@ -25,7 +23,7 @@ async fn a_delivered_message_is_stored_again_alone_and_in_a_batch() {
         &format!("{WINDOW},+queue.type=BatchCQ"),
     )
     .await;
-    assert_eq!(batches.code, response::SUCCESS, "{}", remark(&batches));
+    batches.assert_ok();
     for name in OF_DELIVERY {
         let delivered = format!("UNIQ_KEY\u{1}second\u{2}{name}\u{1}0\u{2}");
         let items = [
@@ -35,8 +33,8 @@ async fn a_delivered_message_is_stored_again_alone_and_in_a_batch() {
         let in_batch = |topic| batch(topic, items.concat()).properties(&[("UNIQ_KEY", "E")]);
         let single = Send::to("T").properties(&[("UNIQ_KEY", "A"), (name, "0")]);
         for (kind, one) in [single, in_batch("T"), in_batch("B")].iter().enumerate() {
-            let first = send(&broker.client, one).await.queue_offset;
-            let second = send(&broker.client, one).await.queue_offset;
+            let first = broker.store(one).await.queue_offset;
+            let second = broker.store(one).await.queue_offset;
             assert!(second > first, "{name}, kind {kind}");
         }
     }
@@ -51,7 +49,7 @@ async fn a_delivered_message_is_committed_again() {
         let again = half("T", name).properties(&[&own[..], &[(name, "0")]].concat());
         for _ in 0..2 {
             let sent = send_half(client, &again).await;
-            assert_eq!(end(client, sent, "8").await.code, response::SUCCESS);
+            end(client, sent, "8").await.assert_ok();
         }
     }
     let twice = Vec::from_iter(OF_DELIVERY.iter().flat_map(|name| [*name; 2]));
@@ -65,7 +63,7 @@ async fn a_delivered_message_is_committed_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_that_was_received_over_grpc_is_stored_again() {
     let broker = start().await;
-    grpc_client::group(&broker.client).await;
+    broker.create_group("G").await;
     let mut grpc = grpc_client::Client::new(&broker.addr(), "c").await;
     let mut message = grpc_client::message("T", "job", "body");
     for round in 0..3 {

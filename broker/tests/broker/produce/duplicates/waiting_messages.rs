@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use raftmq_remoting::codes::{request, response};
 
-use super::{WINDOW, bodies, put, recreate, send, start, try_put};
-use crate::harness::{Client, Send, TestBroker, eventually};
+use super::{WINDOW, bodies, put, recreate, start, try_put};
+use crate::harness::{Client, ResponseExt, Send, TestBroker, eventually};
 use crate::transactions::{answer_check, end, half, send_half};
 
 const COMMIT: &str = "8";
@@ -27,7 +27,7 @@ fn half_with(body: &str, more: &[(&str, &str)]) -> Send {
 
 async fn run(client: &Client, half: &Send, how: &str) {
     let place = send_half(client, half).await;
-    assert_eq!(end(client, place, how).await.code, response::SUCCESS);
+    end(client, place, how).await.assert_ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -36,18 +36,15 @@ async fn a_delayed_message_is_a_repeat_until_it_is_recalled() {
     let client = &broker.client;
     put(client, WINDOW).await;
     let timer = delayed("TIMER_DELAY_SEC", "3000");
-    let first = send(client, &timer).await;
-    assert_eq!(send(client, &timer.clone().queue(1)).await, first);
+    let first = client.store(&timer).await;
+    assert_eq!(client.store(&timer.clone().queue(1)).await, first);
     assert_eq!(pending_timers(&broker), 1);
 
     let handle = first.recall_handle.as_deref().unwrap();
     let fields = [("topic", "T"), ("recallHandle", handle)];
-    assert_eq!(
-        client.ask(request::RECALL_MESSAGE, &fields).await.code,
-        response::SUCCESS
-    );
+    client.ask_ok(request::RECALL_MESSAGE, &fields).await;
     assert_eq!(pending_timers(&broker), 0);
-    assert_ne!(send(client, &timer).await.msg_id, first.msg_id);
+    assert_ne!(client.store(&timer).await.msg_id, first.msg_id);
     assert_eq!(pending_timers(&broker), 1);
 }
 
@@ -55,7 +52,7 @@ async fn a_delayed_message_is_a_repeat_until_it_is_recalled() {
 async fn a_delayed_message_is_new_after_its_delivery() {
     let broker = start().await;
     for count in 1..=2 {
-        send(&broker.client, &delayed("TIMER_DELAY_MS", "200")).await;
+        broker.store(&delayed("TIMER_DELAY_MS", "200")).await;
         broker.bodies("T", 0, count).await;
     }
 }
@@ -63,19 +60,16 @@ async fn a_delayed_message_is_new_after_its_delivery() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_timer_of_a_deleted_topic_does_not_count_also_after_a_restart() {
     let mut broker = start().await;
-    assert_eq!(
-        try_put(&broker.client, "Other", WINDOW).await.code,
-        response::SUCCESS
-    );
+    try_put(&broker.client, "Other", WINDOW).await.assert_ok();
     let level = delayed("DELAY", "18");
-    send(&broker.client, &level).await;
+    broker.store(&level).await;
     recreate(&broker.client).await;
-    send(&broker.client, &level).await;
+    broker.store(&level).await;
     assert_eq!(pending_timers(&broker), 2);
     recreate(&broker.client).await;
     for _ in 0..2 {
         broker.restart().await;
-        send(&broker.client, &level).await;
+        broker.store(&level).await;
         assert_eq!(pending_timers(&broker), 3);
     }
 }
@@ -87,10 +81,7 @@ async fn twin_transactions_deliver_one_message() {
     // The answer to the first send was lost. The producer commits the second, and is asked about the first.
     let lost = send_half(client, &half_with("asked", &[])).await;
     run(client, &half_with("asked", &[]), COMMIT).await;
-    assert_eq!(
-        answer_check(client, lost, COMMIT).await.code,
-        response::SUCCESS
-    );
+    answer_check(client, lost, COMMIT).await.assert_ok();
     // The producer is asked about both at once.
     let one = send_half(client, &half_with("both", &[])).await;
     let other = send_half(client, &half_with("both", &[])).await;
@@ -118,10 +109,7 @@ async fn a_commit_without_a_delivered_equal_twin_delivers() {
     let client = &broker.client;
     let commit_when_asked = async |half: Send| {
         let place = send_half(client, &half).await;
-        assert_eq!(
-            answer_check(client, place, COMMIT).await.code,
-            response::SUCCESS
-        );
+        answer_check(client, place, COMMIT).await.assert_ok();
     };
     run(client, &half_with("a", &[]), ROLLBACK).await;
     commit_when_asked(half_with("a", &[])).await;
@@ -149,13 +137,10 @@ async fn a_check_may_come_later_than_the_window() {
     let ended_ms = set.now_ms();
     let seconds = (ended_ms - began_ms) / 1_000 + 1;
     put(client, &format!("+duplicate.window={seconds}")).await;
-    eventually("the window is over", || async {
+    eventually("the window is over", async || {
         set.now_ms() > ended_ms + seconds * 1_000
     })
     .await;
-    assert_eq!(
-        answer_check(client, lost, COMMIT).await.code,
-        response::SUCCESS
-    );
+    answer_check(client, lost, COMMIT).await.assert_ok();
     assert_eq!(bodies(client).await, ["a"]);
 }

@@ -4,13 +4,14 @@ use raftmq_broker::config::hours::Hours;
 use raftmq_remoting::codes::{request, response};
 
 use super::{
-    Fixture, first_offset, new_bucket, pull_all, put_topic, rounds, send, try_put_topic,
+    Fixture, first_offset, new_bucket, pull_all, put_topic, rounds, try_put_topic,
     wait_for_first_offset, with_store,
 };
-use crate::console::{change, with_console};
-use crate::consume::pop::{got, pop, pop_all};
-use crate::harness::{Pull, Send, TestBroker, creation, eventually, records, remark};
-use crate::replicas::transfer;
+use crate::console::change;
+use crate::harness::{
+    ResponseExt, Send, TestBroker, creation, eventually, got, pop, pop_all, records, transfer,
+    with_console,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quiet_set_hides_the_expired_messages_of_one_topic() {
@@ -18,37 +19,34 @@ async fn a_quiet_set_hides_the_expired_messages_of_one_topic() {
     let (client, set) = (fixture.client().await, fixture.leader().await);
     assert_eq!(put_topic(&client, "T", "+reserve.time=3").await, "");
     for topic in ["T", "T", "Other"] {
-        send(&client, topic, "old").await;
+        client.send(topic, "old").await;
     }
     let in_flight = got(&client.invoke(pop(&[("invisibleTime", "86400000")])).await);
     assert_eq!(in_flight.len(), 2);
     let due = (set.now_ms() + 5 * 3_600_000).to_string();
     let delayed = Send::to("T").properties(&[("TIMER_DELIVER_MS", &due)]);
-    assert_eq!(
-        client.invoke(delayed.body("late").command()).await.code,
-        response::SUCCESS
-    );
+    client.invoke_ok(delayed.body("late")).await;
     fixture.pass_hours(2).await;
     assert_eq!(first_offset(&set, "T"), 0);
-    send(&client, "T", "new").await;
+    client.send("T", "new").await;
 
     fixture.pass_hours(2).await;
     for (_, service) in fixture.cluster.running() {
         wait_for_first_offset(service.set(), "T", 2).await;
     }
-    let answer = client.invoke(Pull::of("T").command()).await;
-    assert_eq!(answer.code, response::PULL_OFFSET_MOVED);
+    let answer = client.pull("T", 0).await;
+    answer.assert_code(response::PULL_OFFSET_MOVED);
     pull_all(&client, "Other", 0..1).await;
     // As in RocketMQ, and as for a message whose segment was deleted.
     let ack = in_flight[0].request(request::ACK_MESSAGE, &[]);
-    assert_eq!(client.invoke(ack).await.code, response::NO_MESSAGE);
+    client.invoke(ack).await.assert_code(response::NO_MESSAGE);
     assert_eq!(pop_all(&client, 1).await[0].message.body, "new");
 
     // The retention of a delayed message begins with its delivery.
     fixture.pass_hours(2).await;
     wait_for_first_offset(&set, "T", 3).await;
     pull_all(&client, "T", 3..4).await;
-    let answer = client.invoke(Pull::of("T").offset(3).command()).await;
+    let answer = client.pull("T", 3).await;
     assert_eq!(records(&answer)[0].body, "late");
 
     rounds(&set).await;
@@ -69,9 +67,9 @@ async fn dead_letters_last_as_long_as_the_topics_of_their_group() {
     put_topic(&client, "T", "+reserve.time=100").await;
     for topic in ["%DLQ%G", "%DLQ%Other"] {
         put_topic(&client, topic, "").await;
-        send(&client, topic, "dead").await;
+        client.send(topic, "dead").await;
     }
-    send(&client, "T", "original").await;
+    client.send("T", "original").await;
     pop_all(&client, 1).await[0].ack(&client).await;
 
     fixture.pass_hours(80).await;
@@ -96,13 +94,13 @@ async fn a_short_reserve_time_from_before_the_store_counts_when_it_is_set_again(
     let warning = put_topic(&broker.client, "T", short).await;
     assert!(warning.contains("has no effect"), "{warning}");
     let refused = try_put_topic(&broker.client, "T", "+reserve.time=1h").await;
-    assert!(remark(&refused).contains("must be a number of hours"));
+    refused.assert_remark_has("must be a number of hours");
     broker.send("T", "kept").await;
     let expires_ms = broker.service().set().now_ms() + 100;
 
     broker.restart().await;
     let (client, set) = (&broker.client, broker.service().set());
-    eventually("the set is attached", || async {
+    eventually("the set is attached", async || {
         set.tiered.retention().is_some() && set.replica.expiry_ms() > expires_ms
     })
     .await;
@@ -110,10 +108,7 @@ async fn a_short_reserve_time_from_before_the_store_counts_when_it_is_set_again(
     put_topic(client, "T", &format!("+message.type=NORMAL,{short}")).await;
     let whole = serde_json::json!({ "topicConfigList": [*set.state().topic("T").unwrap()] });
     let (code, whole) = (request::UPDATE_AND_CREATE_TOPIC_LIST, whole.to_string());
-    assert_eq!(
-        client.ask_with(code, &[], whole).await.code,
-        response::SUCCESS
-    );
+    client.ask_with_ok(code, &[], whole).await;
     rounds(set).await;
     assert_eq!(set.tiered.retention_rules().ignored_topics(), ["T"]);
     assert_eq!(broker.bodies("T", 0, 1).await, ["kept"]);
@@ -133,7 +128,7 @@ async fn one_settings_file_and_one_clock_expire_nothing() {
         }
     })
     .await;
-    send(&fixture.client().await, "T", "kept").await;
+    fixture.client().await.send("T", "kept").await;
     let leader = fixture.cluster.wait_for_leader().await;
     if leader == 2 {
         transfer(fixture.cluster.service(leader), "n0").await;
@@ -175,20 +170,17 @@ async fn more_queues_expire_than_a_round_or_a_command_holds() {
         &[("readQueueNums", &count), ("writeQueueNums", &count)],
     );
     let code = request::UPDATE_AND_CREATE_TOPIC;
-    assert_eq!(client.ask(code, &fields).await.code, response::SUCCESS);
+    client.ask_ok(code, &fields).await;
     for id in 0..queues {
         let send = Send::to(&topic).queue(id);
-        assert_eq!(client.invoke(send.command()).await.code, response::SUCCESS);
+        client.invoke_ok(&send).await;
     }
-    eventually("the set is attached", || async { set.tiered.is_attached() }).await;
+    eventually("the set is attached", async || set.tiered.is_attached()).await;
     let short = [("attributes", "+reserve.time=0.00001")];
-    assert_eq!(
-        client.ask(code, &[&fields[..], &short].concat()).await.code,
-        response::SUCCESS
-    );
+    client.ask_ok(code, &[&fields[..], &short].concat()).await;
     eventually(
         "all messages are hidden, and all objects dropped",
-        || async {
+        async || {
             (0..queues).all(|id| set.replica.queue_range(&topic, id) == Some((1, 1)))
                 && set.state().cold_ranges().is_empty()
         },

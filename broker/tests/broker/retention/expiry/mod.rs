@@ -18,11 +18,10 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_tiered::names::{Area, SetFolder};
 use tempfile::TempDir;
 
-use crate::harness::{Client, Pull, Send, creation, eventually, records, remark};
-use crate::replicas::Cluster;
-use crate::retention::clocks::Machine;
-use crate::retention::one_short_disk::Disk;
-use crate::retention::{SMALL, small};
+use crate::harness::{
+    Client, Cluster, Disk, Machine, Pull, ResponseExt, SMALL, any_hour, creation, eventually,
+    records, remark, small,
+};
 
 thread_local! {
     /// The harness takes settings as a plain function, and calls it on the thread of the test.
@@ -49,8 +48,7 @@ fn with_store(config: &mut Config) {
 fn with_short_log(config: &mut Config) {
     with_store(config);
     config.file_reserved_hours = 0;
-    let hours: Vec<String> = (0..24).map(|hour| hour.to_string()).collect();
-    config.delete_when = hours.join(";").parse().unwrap();
+    config.delete_when = any_hour();
 }
 
 /// Three replicas with one bucket, on machines whose time can pass at once.
@@ -70,7 +68,7 @@ impl Fixture {
             environment.storage.fs = disk.clone();
         }
         let cluster = Cluster::start_on(environments, change).await;
-        eventually("all replicas know the agreed retention", || async {
+        eventually("all replicas know the agreed retention", async || {
             (cluster.running()).all(|(_, service)| service.set().tiered.retention().is_some())
         })
         .await;
@@ -84,7 +82,7 @@ impl Fixture {
 
     async fn leader(&self) -> Arc<BrokerSet> {
         let leader = self.cluster.wait_for_leader().await;
-        self.cluster.service(leader).set().clone()
+        self.cluster.set(leader).clone()
     }
 
     async fn client(&self) -> Client {
@@ -95,7 +93,7 @@ impl Fixture {
     async fn pass_hours(&self, hours: i64) {
         let until = self.leader().await.replica.expiry_ms() + hours * 3_600_000;
         (self.machines.iter()).for_each(|machine| machine.sleep(hours * 3_600_000));
-        eventually("the set agrees on the time", || async {
+        eventually("the set agrees on the time", async || {
             self.leader().await.replica.expiry_ms() >= until
         })
         .await;
@@ -107,15 +105,17 @@ impl Fixture {
         let (client, set) = (self.client().await, self.leader().await);
         for n in 0..count {
             for topic in topics {
-                send(&client, topic, &format!("{n:05}{}", "x".repeat(8 << 10))).await;
+                client
+                    .send(topic, &format!("{n:05}{}", "x".repeat(8 << 10)))
+                    .await;
             }
         }
         let end = set.replica.log_range().1 as u64;
         // Two segments, because a segment is sealed only when the next one has an entry.
         for _ in 0..2 * SMALL / (8 << 10) {
-            send(&client, "Filler", &"x".repeat(8 << 10)).await;
+            client.send("Filler", &"x".repeat(8 << 10)).await;
         }
-        eventually("the bucket has the messages", || async {
+        eventually("the bucket has the messages", async || {
             set.state().tiered_up_to() >= end && set.tiered.backup.backed_up_to() >= end
         })
         .await;
@@ -142,15 +142,10 @@ async fn rounds(set: &BrokerSet) {
         (expiry.rounds, deletion.rounds)
     };
     let before = done();
-    eventually("the leader works", || async {
+    eventually("the leader works", async || {
         done().0 >= before.0 + 2 && done().1 >= before.1 + 2
     })
     .await;
-}
-
-async fn send(client: &Client, topic: &str, body: &str) {
-    let answer = client.invoke(Send::to(topic).body(body).command()).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
 }
 
 async fn try_put_topic(client: &Client, topic: &str, attributes: &str) -> RemotingCommand {
@@ -161,7 +156,7 @@ async fn try_put_topic(client: &Client, topic: &str, attributes: &str) -> Remoti
 /// Returns the warning in the response.
 async fn put_topic(client: &Client, topic: &str, attributes: &str) -> String {
     let answer = try_put_topic(client, topic, attributes).await;
-    assert_eq!(answer.code, response::SUCCESS, "{}", remark(&answer));
+    answer.assert_ok();
     remark(&answer).to_owned()
 }
 
@@ -171,13 +166,13 @@ fn first_offset(set: &BrokerSet, topic: &str) -> i64 {
 
 async fn wait_for_first_offset(set: &BrokerSet, topic: &str, wanted: i64) {
     let why = format!("{topic} begins at offset {wanted}");
-    eventually(&why, || async { first_offset(set, topic) == wanted }).await;
+    eventually(&why, async || first_offset(set, topic) == wanted).await;
 }
 
 /// Pulls these offsets of queue 0, which all must have a message.
 async fn pull_all(client: &Client, topic: &str, offsets: std::ops::Range<i64>) {
     let next = RefCell::new(offsets.start);
-    eventually("all messages come", || async {
+    eventually("all messages come", async || {
         let pull = Pull::of(topic).offset(*next.borrow()).command();
         let answer = client.invoke(pull).await;
         assert_ne!(answer.code, response::PULL_OFFSET_MOVED, "{topic}");

@@ -3,15 +3,13 @@
 use std::collections::BTreeSet;
 
 use raftmq_broker::set::BrokerSet;
-use raftmq_remoting::codes::{request, response};
 use raftmq_tiered::attachment::Attachment;
 use raftmq_tiered::names::{Area, SetFolder};
 
 use super::{
-    Fixture, first_offset, pull_all, put_topic, rounds, send, wait_for_first_offset, with_short_log,
+    Fixture, first_offset, pull_all, put_topic, rounds, wait_for_first_offset, with_short_log,
 };
-use crate::harness::eventually;
-use crate::replicas::transfer;
+use crate::harness::{eventually, transfer};
 
 /// The data objects whose newest message belongs to one of these topics.
 fn listed(set: &BrokerSet, topics: &[&str]) -> BTreeSet<String> {
@@ -22,7 +20,7 @@ fn listed(set: &BrokerSet, topics: &[&str]) -> BTreeSet<String> {
 }
 
 async fn wait_until_cold(set: &BrokerSet, topic: &str, next: i64) {
-    eventually("the messages are in the bucket only", || async {
+    eventually("the messages are in the bucket only", async || {
         set.replica.local_queue_range(topic, 0).unwrap().0 >= next
     })
     .await;
@@ -55,10 +53,9 @@ async fn an_object_follows_the_present_retention_of_its_last_topic() {
     assert!(!needed.is_empty());
 
     // A topic of the same name does not keep the objects of the deleted one.
-    let deleted = client.ask(request::DELETE_TOPIC_IN_BROKER, &[("topic", "Kept")]);
-    assert_eq!(deleted.await.code, response::SUCCESS);
-    send(&client, "Kept", "again").await;
-    eventually("the objects are dropped", || async {
+    client.delete_topic("Kept").await;
+    client.send("Kept", "again").await;
+    eventually("the objects are dropped", async || {
         listed(&set, &topics).is_disjoint(&objects)
     })
     .await;
@@ -66,7 +63,7 @@ async fn an_object_follows_the_present_retention_of_its_last_topic() {
     let stored = fixture.cold_objects().await;
     assert!(needed.is_subset(&stored), "a restore needs them");
     fixture.pass_hours(2).await;
-    eventually("the objects are deleted and forgotten", || async {
+    eventually("the objects are deleted and forgotten", async || {
         let dropped = set.state().dropped_objects();
         fixture.cold_objects().await.is_disjoint(&objects)
             && dropped.iter().all(|(name, _)| !objects.contains(name))
@@ -83,7 +80,7 @@ async fn a_cold_block_expires_message_by_message_and_a_lost_index_keeps_nothing_
     let (client, set) = (fixture.client().await, fixture.leader().await);
     put_topic(&client, "T", "+reserve.time=10").await;
     for _ in 0..3 {
-        send(&client, "T", "rare").await;
+        client.send("T", "rare").await;
         fixture.pass_hours(2).await;
     }
     fixture.fill(&["Filler"], 8).await;
@@ -103,7 +100,7 @@ async fn a_cold_block_expires_message_by_message_and_a_lost_index_keeps_nothing_
     assert!(set.tiered.expiry_status().error.is_some());
     assert_eq!(set.state().cold_ranges()[0], range);
     fixture.pass_hours(72).await;
-    eventually("all ranges are dropped", || async {
+    eventually("all ranges are dropped", async || {
         set.state().cold_ranges().is_empty()
     })
     .await;
@@ -134,8 +131,8 @@ async fn the_next_leader_deletes_orphans_of_its_own_cluster_id_only() {
     let leader = fixture.cluster.wait_for_leader().await;
     let next = (leader + 1) % 3;
     transfer(fixture.cluster.service(leader), &format!("n{next}")).await;
-    let set = fixture.cluster.service(next).set();
-    eventually("the orphan is dropped", || async {
+    let set = fixture.cluster.set(next);
+    eventually("the orphan is dropped", async || {
         (set.state().dropped_objects().iter()).any(|(name, _)| *name == orphan)
     })
     .await;
@@ -143,7 +140,7 @@ async fn the_next_leader_deletes_orphans_of_its_own_cluster_id_only() {
     fixture.pass_hours(23).await;
     assert!(exists(&orphan));
     fixture.pass_hours(2).await;
-    eventually("nothing waits for its deletion", || async {
+    eventually("nothing waits for its deletion", async || {
         set.state().dropped_objects().is_empty()
     })
     .await;
@@ -167,16 +164,15 @@ async fn abandoned_objects_stay_until_their_messages_have_expired() {
 
     let id = Attachment::of(first.state()).unwrap().id;
     let abandon = format!("tieredStoreAbandon={id}");
-    let response = client.ask_with(request::UPDATE_BROKER_CONFIG, &[], abandon);
-    assert_eq!(response.await.code, response::SUCCESS);
-    eventually("the set is attached anew", || async {
+    client.configure(abandon).await;
+    eventually("the set is attached anew", async || {
         Attachment::of(first.state()).is_some_and(|now| now.id != id) && first.tiered.is_shared()
     })
     .await;
     let leader = fixture.cluster.wait_for_leader().await;
     let next = (leader + 1) % 3;
     transfer(fixture.cluster.service(leader), &format!("n{next}")).await;
-    rounds(fixture.cluster.service(next).set()).await;
+    rounds(fixture.cluster.set(next)).await;
     for hours in [100, 50, 25] {
         fixture.pass_hours(hours).await;
     }
@@ -185,7 +181,7 @@ async fn abandoned_objects_stay_until_their_messages_have_expired() {
     for hours in [50, 25, 25] {
         fixture.pass_hours(hours).await;
     }
-    eventually("the expired objects are deleted", || async {
+    eventually("the expired objects are deleted", async || {
         objects.is_disjoint(&fixture.cold_objects().await)
     })
     .await;

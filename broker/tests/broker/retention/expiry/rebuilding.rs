@@ -4,13 +4,9 @@ use std::sync::Arc;
 
 use raftmq_broker::Config;
 use raftmq_broker::set::BrokerSet;
-use raftmq_remoting::codes::response;
 
 use super::{Fixture, new_bucket, pull_all, with_store};
-use crate::harness::{Send, eventually};
-use crate::replicas::transfer;
-use crate::retention::SMALL;
-use crate::retention::one_short_disk::{ROOM, TIGHT};
+use crate::harness::{ROOM, SMALL, Send, TIGHT, eventually, transfer};
 
 /// With this limit a disk that is [`TIGHT`] has no room for a fetch, so a log stays as it has begun.
 fn with_limit(config: &mut Config) {
@@ -22,7 +18,7 @@ fn with_limit(config: &mut Config) {
 /// Wipes a follower, and waits until it votes again. `used` is the percentage of its disk that is in use then.
 async fn rebuild(fixture: &mut Fixture, n: usize, used: u64) -> Arc<BrokerSet> {
     let leader = fixture.leader().await;
-    eventually("the leader offers a later snapshot", || async {
+    eventually("the leader offers a later snapshot", async || {
         let needed_from = leader.replica.needed_from();
         let newest = leader
             .replica
@@ -37,8 +33,8 @@ async fn rebuild(fixture: &mut Fixture, n: usize, used: u64) -> Arc<BrokerSet> {
     std::fs::remove_dir_all(fixture.cluster.plain(n).store_dir).unwrap();
     fixture.disks[n].set_used(used);
     fixture.cluster.start_one(n).await;
-    let set = fixture.cluster.service(n).set().clone();
-    eventually("it votes", || async {
+    let set = fixture.cluster.set(n).clone();
+    eventually("it votes", async || {
         let role = set.replica.role();
         role.settled && role.voters.contains(&role.me.node_id)
     })
@@ -58,7 +54,7 @@ async fn a_wiped_replica_begins_behind_the_uploads_and_leads() {
     assert!(!set.replica.lacks_messages());
 
     transfer(fixture.cluster.service(leader), &format!("n{n}")).await;
-    eventually("it serves", || async { set.leads() }).await;
+    eventually("it serves", async || set.leads()).await;
     let term = set.replica.role().term;
     pull_all(&fixture.cluster.client(n), "T", 0..40).await;
     // It continues both uploads.
@@ -76,7 +72,7 @@ async fn a_wiped_replica_begins_before_the_first_delayed_message() {
     fixture.fill(&["T"], 20).await;
     let (client, first) = (fixture.client().await, fixture.leader().await);
     // The leader's log no longer begins with the first entry, so a new replica needs a snapshot in any case.
-    eventually("the log can begin later", || async {
+    eventually("the log can begin later", async || {
         first.replica.boundaries().len() >= 2
     })
     .await;
@@ -84,10 +80,7 @@ async fn a_wiped_replica_begins_before_the_first_delayed_message() {
     let trim = vec![raftmq_store::Command::TrimTo { position }];
     first.replica.propose_commands(trim).await.unwrap();
     let delayed = Send::to("Later").properties(&[("TIMER_DELAY_SEC", "3600")]);
-    assert_eq!(
-        client.invoke(delayed.command()).await.code,
-        response::SUCCESS
-    );
+    client.invoke_ok(&delayed).await;
     let timers = || first.state().timers().before(u64::MAX).unwrap();
     let pending = timers();
     fixture.fill(&["T"], 30).await;
@@ -99,7 +92,7 @@ async fn a_wiped_replica_begins_before_the_first_delayed_message() {
     assert_eq!(set.replica.local_start(), segment);
     assert_eq!(timers(), pending, "nothing was written again");
     transfer(fixture.cluster.service(leader), &format!("n{n}")).await;
-    eventually("it serves", || async { set.leads() }).await;
+    eventually("it serves", async || set.leads()).await;
     fixture.pass_hours(2).await;
     pull_all(&fixture.cluster.client(n), "Later", 0..1).await;
     fixture.cluster.stop().await;

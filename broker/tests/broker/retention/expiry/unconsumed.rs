@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::codes::request;
 use serde_json::json;
 
-use super::{Fixture, put_topic, send, wait_for_first_offset, with_short_log};
+use super::{Fixture, put_topic, wait_for_first_offset, with_short_log};
 use crate::harness::eventually;
 use crate::retention::unconsumed::{counts, group_at, losses, report};
 
 async fn wait_for_losses(fixture: &Fixture, expected: BTreeMap<String, i64>) {
-    eventually(&format!("the losses are {expected:?}"), || async {
+    eventually(&format!("the losses are {expected:?}"), async || {
         losses(&fixture.client().await).await == expected
     })
     .await;
@@ -30,7 +30,7 @@ async fn expiry_is_announced_and_counted_until_a_group_is_abandoned() {
     assert_eq!(report(&fixture.client().await).await, Default::default());
 
     fixture.pass_hours(2).await;
-    eventually("both groups are warned", || async {
+    eventually("both groups are warned", async || {
         let risks = report(&fixture.client().await).await.risks;
         let is_soon = |ms: Option<i64>| ms.is_some_and(|ms| (1..=3_600_000).contains(&ms));
         let soon = risks.iter().filter(|risk| is_soon(risk.expires_in_ms));
@@ -38,7 +38,7 @@ async fn expiry_is_announced_and_counted_until_a_group_is_abandoned() {
             == counts(&[("stopped", 8), ("stuck", 6)])
     })
     .await;
-    send(&fixture.client().await, "T", "later").await;
+    fixture.client().await.send("T", "later").await;
     fixture.pass_hours(2).await;
     wait_for_losses(&fixture, counts(&[("stopped", 8), ("stuck", 6)])).await;
     fixture.pass_hours(7).await;
@@ -52,10 +52,11 @@ async fn expiry_is_announced_and_counted_until_a_group_is_abandoned() {
     let heartbeat = json!({"clientID": "c", "consumerDataSet": [consumer]}).to_string();
     let consumers = [0, 1, 2].map(|n| fixture.cluster.client(n));
     for consumer in &consumers {
-        let response = consumer.ask_with(request::HEART_BEAT, &[], heartbeat.clone());
-        assert_eq!(response.await.code, response::SUCCESS);
+        consumer
+            .ask_with_ok(request::HEART_BEAT, &[], heartbeat.clone())
+            .await;
     }
-    send(&fixture.client().await, "T", "last").await;
+    fixture.client().await.send("T", "last").await;
     fixture.pass_hours(7).await;
     let risks = report(&fixture.client().await).await.risks;
     assert_eq!(

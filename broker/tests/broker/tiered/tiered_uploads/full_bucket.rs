@@ -3,12 +3,12 @@
 use raftmq_broker::Config;
 use raftmq_broker::config::hours::Hours;
 use raftmq_remoting::body::{FreeBucket, KVTable, TieredStatus};
-use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::codes::request;
 use raftmq_tiered::names::Area;
 
-use super::{Gate, Machines, STEPS};
-use crate::harness::remark;
-use crate::retention::one_short_disk::{eventually, unexpired};
+use super::{Gate, GatedSet, STEPS};
+use crate::harness::{ResponseExt, eventually};
+use crate::retention::one_short_disk::unexpired;
 
 /// Segments leave the disk at once, and their messages stay in the bucket.
 fn short_log(config: &mut Config) {
@@ -18,10 +18,10 @@ fn short_log(config: &mut Config) {
     config.upload_interval_ms = 10;
 }
 
-impl Machines {
+impl GatedSet {
     async fn objects(&self, area: Area) -> Vec<String> {
         let folder = self.folder().area(area);
-        let page = self.all[0].bucket.inner.list(&folder, None).await.unwrap();
+        let page = self.buckets[0].inner.list(&folder, None).await.unwrap();
         page.objects.into_iter().map(|one| one.name).collect()
     }
 
@@ -36,15 +36,14 @@ impl Machines {
     /// Deletes `T`, and returns the objects that the set drops for that reason.
     async fn drop_objects_of_topic(&self) -> Vec<String> {
         let (client, topic) = (self.client(0), [("topic", "T")]);
-        let deleted = client.ask(request::DELETE_TOPIC_IN_BROKER, &topic).await;
-        assert_eq!(deleted.code, response::SUCCESS);
+        client.ask_ok(request::DELETE_TOPIC_IN_BROKER, &topic).await;
         let dropped = || self.set(0).state().dropped_objects();
-        eventually("objects are dropped", || async { !dropped().is_empty() }).await;
+        eventually("objects are dropped", async || !dropped().is_empty()).await;
         dropped().into_iter().map(|one| one.0).collect()
     }
 
     async fn until_gone(&self, area: Area, names: &[String]) {
-        eventually("the objects are deleted", || async {
+        eventually("the objects are deleted", async || {
             let stored = self.objects(area).await;
             names.iter().all(|name| !stored.contains(name))
         })
@@ -52,15 +51,16 @@ impl Machines {
     }
 
     async fn free_bucket(&self, ext: &[(&str, &str)]) -> FreeBucket {
-        let response = self.client(0).ask(request::FREE_BUCKET, ext).await;
-        assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
-        raftmq_remoting::json::from_slice(&response.body.to_bytes()).unwrap()
+        self.client(0)
+            .ask_ok(request::FREE_BUCKET, ext)
+            .await
+            .json()
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_uploads_leave_no_objects_behind() {
-    let machines = Machines::start(1, unexpired, Some(Gate::FailsAt(STEPS[2]))).await;
+    let machines = GatedSet::start(1, unexpired, Some(Gate::FailsAt(STEPS[2]))).await;
     machines.send(0, "T", 0..20).await;
     let have_failed = || async { machines.set(0).tiered.upload_status().failures >= 3 };
     eventually("three attempts have failed", have_failed).await;
@@ -70,11 +70,11 @@ async fn failed_uploads_leave_no_objects_behind() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn old_restore_points_go_without_a_further_upload() {
-    let machines = Machines::start(1, short_log, Some(Gate::Open)).await;
+    let machines = GatedSet::start(1, short_log, Some(Gate::Open)).await;
     machines.send(0, "T", 0..40).await;
     machines.upload_all(0).await;
     machines.trimmed().await;
-    eventually("the backup has a later start", || async {
+    eventually("the backup has a later start", async || {
         let stored = machines.objects(Area::Log).await;
         stored.iter().any(|name| name.ends_with(".snap"))
     })
@@ -95,7 +95,7 @@ async fn old_restore_points_go_without_a_further_upload() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_that_the_newest_restore_point_needs_go_only_on_request() {
-    let machines = Machines::start(1, short_log, Some(Gate::Open)).await;
+    let machines = GatedSet::start(1, short_log, Some(Gate::Open)).await;
     machines.send(0, "T", 0..40).await;
     machines.upload_all(0).await;
     machines.trimmed().await;
@@ -126,7 +126,7 @@ async fn objects_that_the_newest_restore_point_needs_go_only_on_request() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_growing_queue_of_uploads_is_reported() {
-    let machines = Machines::start(1, short_log, Some(Gate::Holds(STEPS[0]))).await;
+    let machines = GatedSet::start(1, short_log, Some(Gate::Holds(STEPS[0]))).await;
     let falls_behind = async || {
         let (client, code) = (machines.client(0), request::GET_BROKER_RUNTIME_INFO);
         let body = client.ask(code, &[]).await.body.to_bytes();
@@ -138,11 +138,11 @@ async fn a_growing_queue_of_uploads_is_reported() {
     };
     machines.send(0, "T", 0..10).await;
     assert!(!falls_behind().await);
-    eventually("the queue has grown", || async {
+    eventually("the queue has grown", async || {
         machines.send(0, "T", 0..8).await;
         falls_behind().await
     })
     .await;
     machines.set_gates(Gate::Open);
-    eventually("the uploads catch up", || async { !falls_behind().await }).await;
+    eventually("the uploads catch up", async || !falls_behind().await).await;
 }

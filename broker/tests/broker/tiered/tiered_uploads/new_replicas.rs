@@ -1,21 +1,17 @@
 //! A replica with a new disk relies on the bucket only where that is safe, and only until it has fetched the rest of the log.
 
-use raftmq_remoting::codes::{request, response};
-use tempfile::TempDir;
-
-use super::{Gate, Machines};
-use crate::harness::{Pull, creation, eventually, records};
-use crate::retention::SMALL;
-use crate::retention::one_short_disk::{ROOM, TIGHT, unexpired};
+use super::{Gate, GatedSet};
+use crate::harness::{ROOM, SMALL, TIGHT, eventually, records};
+use crate::retention::one_short_disk::unexpired;
 
 /// Starts a set whose leader has uploaded more than four segments.
-async fn uploaded() -> Machines {
-    let machines = Machines::start(3, unexpired, Some(Gate::Open)).await;
+async fn uploaded() -> GatedSet {
+    let machines = GatedSet::start(3, unexpired, Some(Gate::Open)).await;
     machines.send(0, "T", 0..40).await;
     machines.upload_all(0).await;
     machines.backed_up(0).await;
     let leader = machines.set(0);
-    eventually("the leader has a later snapshot", || async {
+    eventually("the leader has a later snapshot", async || {
         let newest = leader.replica.boundaries().pop();
         newest.is_some_and(|point| point.position + SMALL >= leader.state().tiered_up_to())
     })
@@ -25,14 +21,12 @@ async fn uploaded() -> Machines {
 }
 
 /// Gives n1 an empty disk that has no room for a fetch, and returns where its log begins when it votes.
-async fn replace_disk(machines: &mut Machines) -> u64 {
-    let machine = &mut machines.all[1];
-    machine.service.take().unwrap().stop().await.unwrap();
-    machine.dir = TempDir::new().unwrap();
-    machine.disk.set_used(TIGHT);
+async fn replace_disk(machines: &mut GatedSet) -> u64 {
+    machines.services[1].wipe().await;
+    machines.disks[1].set_used(TIGHT);
     machines.restart(1, true).await;
     let set = machines.set(1);
-    eventually("it votes", || async {
+    eventually("it votes", async || {
         let role = set.replica.role();
         role.settled && role.voters.contains(&role.me.node_id)
     })
@@ -54,10 +48,10 @@ async fn a_new_replica_begins_before_a_lost_object() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_replica_begins_before_the_longest_duplicate_window() {
     let mut machines = uploaded().await;
-    let fields = creation("T", &[("attributes", "+duplicate.window=3600")]);
     let client = machines.client(0);
-    let response = client.ask(request::UPDATE_AND_CREATE_TOPIC, &fields);
-    assert_eq!(response.await.code, response::SUCCESS);
+    client
+        .put_topic("T", &[("attributes", "+duplicate.window=3600")])
+        .await;
     assert_eq!(replace_disk(&mut machines).await, 0);
 }
 
@@ -65,12 +59,9 @@ async fn a_new_replica_begins_before_the_longest_duplicate_window() {
 async fn a_new_replica_fetches_the_log_that_the_others_keep() {
     let mut machines = uploaded().await;
     assert!(replace_disk(&mut machines).await > 0);
-    machines.all[1].disk.set_used(ROOM);
+    machines.disks[1].set_used(ROOM);
     let replica = &machines.set(1).replica;
-    eventually("it has the whole log", || async {
-        replica.local_start() == 0
-    })
-    .await;
+    eventually("it has the whole log", async || replica.local_start() == 0).await;
     assert!(!replica.lacks_messages(), "lookups would have to wait");
 }
 
@@ -81,22 +72,22 @@ async fn a_new_replica_hands_over_when_its_cold_reads_fail() {
     machines.lead(1).await;
     machines.set_gates(Gate::Fails);
     let client = machines.client(1);
-    eventually("a replica with the messages leads", || async {
-        client.invoke(Pull::of("T").command()).await;
+    eventually("a replica with the messages leads", async || {
+        client.pull("T", 0).await;
         !machines.set(1).replica.role().leads()
     })
     .await;
     let successor = || [0, 2].into_iter().find(|n| machines.set(*n).leads());
-    eventually("it serves", || async { successor().is_some() }).await;
+    eventually("it serves", async || successor().is_some()).await;
     let successor = successor().unwrap();
     machines
         .change_setting("preferredLeaderId=n1".to_owned())
         .await;
-    eventually("it does not hand back", || async {
+    eventually("it does not hand back", async || {
         let next = machines.set(successor).replica.next_hand_over();
         next.why.contains("lacks the oldest messages")
     })
     .await;
     let client = machines.client(successor);
-    assert!(!records(&client.invoke(Pull::of("T").command()).await).is_empty());
+    assert!(!records(&client.pull("T", 0).await).is_empty());
 }

@@ -5,23 +5,19 @@ use std::time::Duration;
 
 use raftmq_broker::Config;
 use raftmq_broker::config::hours::Hours;
-use raftmq_remoting::codes::{request, response};
 use raftmq_store::commitlog::format::segment_name;
 use raftmq_tiered::attachment::Attachment;
 use raftmq_tiered::backup::restore::Backup;
 use raftmq_tiered::names::{Area, SetFolder};
 
-use super::{Gate, Machines, STEPS, numbers};
-use crate::harness::{Send, remark};
-use crate::retention::SMALL;
-use crate::retention::one_short_disk::{ROOM, SHORT, eventually, unexpired};
+use super::{Gate, GatedSet, STEPS, numbers};
+use crate::harness::{ROOM, SHORT, SMALL, Send, eventually};
+use crate::retention::one_short_disk::unexpired;
 
-impl Machines {
+impl GatedSet {
     pub(super) async fn change_setting(&self, setting: String) {
         let client = self.client(0);
-        let response = client.ask_with(request::UPDATE_BROKER_CONFIG, &[], setting);
-        let response = response.await;
-        assert_eq!(response.code, response::SUCCESS, "{}", remark(&response));
+        client.configure(setting).await;
     }
 
     pub(super) fn folder(&self) -> SetFolder {
@@ -30,7 +26,7 @@ impl Machines {
     }
 
     pub(super) async fn backup(&self, folder: SetFolder) -> Backup {
-        let listed = Backup::list(self.all[0].bucket.inner.clone(), folder);
+        let listed = Backup::list(self.buckets[0].inner.clone(), folder);
         listed.await.unwrap()
     }
 
@@ -43,7 +39,7 @@ impl Machines {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_segment_stays_while_its_object_is_missing_or_cut_short() {
-    let machines = Machines::start(1, unexpired, Some(Gate::Open)).await;
+    let machines = GatedSet::start(1, unexpired, Some(Gate::Open)).await;
     let set = machines.set(0);
     machines.send(0, "T", 0..20).await;
     machines.upload_all(0).await;
@@ -54,7 +50,7 @@ async fn a_segment_stays_while_its_object_is_missing_or_cut_short() {
     // The leader cannot upload the object again.
     machines.set_gates(Gate::Fails);
     (machines.change_setting("fileReservedTime=0".to_owned())).await;
-    eventually("the trim is held", || async {
+    eventually("the trim is held", async || {
         let error = set.tiered.upload_status().trim_error.unwrap_or_default();
         error.contains(&name) && error.contains("tieredStoreAbandon=id-")
     })
@@ -68,7 +64,7 @@ async fn a_segment_stays_while_its_object_is_missing_or_cut_short() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_objects_are_uploaded_again_while_their_segments_are_local() {
-    let machines = Machines::start(1, unexpired, Some(Gate::Open)).await;
+    let machines = GatedSet::start(1, unexpired, Some(Gate::Open)).await;
     machines.send(0, "quiet", 0..1).await;
     machines.send(0, "T", 0..30).await;
     machines.upload_all(0).await;
@@ -97,7 +93,7 @@ async fn old_objects_are_read_and_repaired_before_their_segments_leave_the_disk(
         unexpired(config);
         config.upload_interval_ms = 10;
     };
-    let machines = Machines::start(1, often, Some(Gate::Open)).await;
+    let machines = GatedSet::start(1, often, Some(Gate::Open)).await;
     machines.send(0, "T", 0..30).await;
     machines.upload_all(0).await;
     let (set, ranges) = (machines.set(0), machines.set(0).state().cold_ranges());
@@ -129,12 +125,12 @@ async fn old_objects_are_read_and_repaired_before_their_segments_leave_the_disk(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replacement_in_the_backup_counts_only_when_it_can_be_read() {
-    let machines = Machines::start(1, unexpired, Some(Gate::Open)).await;
+    let machines = GatedSet::start(1, unexpired, Some(Gate::Open)).await;
     let progress = &machines.set(0).tiered.backup;
     machines.send(0, "T", 0..1).await;
     machines.backed_up(0).await;
     machines.set_gates(Gate::DamagesBackup);
-    eventually("the backup is reported as failing", || async {
+    eventually("the backup is reported as failing", async || {
         let status = progress.status();
         status.losses > 0 && status.upload_error.is_some() && status.pending_bytes > 0
     })
@@ -145,7 +141,7 @@ async fn a_replacement_in_the_backup_counts_only_when_it_can_be_read() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn newer_objects_do_not_make_a_place_the_same_bucket() {
-    let machines = Machines::start(1, unexpired, Some(Gate::Open)).await;
+    let machines = GatedSet::start(1, unexpired, Some(Gate::Open)).await;
     let set = machines.set(0);
     machines.send(0, "T", 0..20).await;
     machines.upload_all(0).await;
@@ -154,13 +150,13 @@ async fn newer_objects_do_not_make_a_place_the_same_bucket() {
         std::fs::remove_file(machines.shared_dir.path().join(name)).unwrap();
     }
     let way_out = format!("tieredStoreAbandon={}", first.id);
-    eventually("the place is refused", || async {
+    eventually("the place is refused", async || {
         (set.tiered.attachment_status().problem).is_some_and(|why| why.contains(&way_out))
     })
     .await;
     assert!(set.tiered.writer().is_none());
     machines.change_setting(way_out).await;
-    eventually("the set is attached anew", || async {
+    eventually("the set is attached anew", async || {
         Attachment::of(set.state()).is_some_and(|now| now.id != first.id) && set.tiered.is_shared()
     })
     .await;
@@ -174,16 +170,16 @@ async fn a_preferred_leader_that_cannot_write_hands_over_and_is_not_preferred() 
         unexpired(config);
         config.preferred_leader = "n0".to_owned();
     };
-    let machines = Machines::start(3, change, Some(Gate::Open)).await;
-    machines.all[0].bucket.gate.send_replace(Gate::ReadOnly);
+    let machines = GatedSet::start(3, change, Some(Gate::Open)).await;
+    machines.buckets[0].gate.send_replace(Gate::ReadOnly);
     machines.send(0, "T", 0..1).await;
     let successor = || (1..3).find(|n| machines.set(*n).replica.is_serving());
-    eventually("another voter leads, and stays", || async {
+    eventually("another voter leads, and stays", async || {
         let next = successor().map(|n| machines.set(n).replica.next_hand_over());
         next.is_some_and(|next| next.why.contains("cannot use the tiered store"))
     })
     .await;
-    eventually("it backs the log up", || async {
+    eventually("it backs the log up", async || {
         let end = machines.set(0).replica.applied_log().positions.end;
         successor().is_some_and(|n| machines.set(n).tiered.backup.backed_up_to() >= end)
     })
@@ -195,39 +191,36 @@ async fn a_preferred_leader_that_cannot_write_hands_over_and_is_not_preferred() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn short_followers_wait_for_a_running_upload() {
-    let machines = Machines::start(3, unexpired, Some(Gate::Holds(STEPS[0]))).await;
+    let machines = GatedSet::start(3, unexpired, Some(Gate::Holds(STEPS[0]))).await;
     machines.send(0, "T", 0..30).await;
     for n in [1, 2] {
         let knows = || machines.set(n).tiered.leader_uploads();
         eventually("the follower knows of the upload", knows).await;
-        machines.all[n].disk.set_used(SHORT);
+        machines.disks[n].set_used(SHORT);
     }
     let wants_room = |n: usize| machines.set(n).replica.wanted_start() > 0;
-    eventually("both want room", || async {
-        wants_room(1) && wants_room(2)
-    })
-    .await;
+    eventually("both want room", async || wants_room(1) && wants_room(2)).await;
     machines.rounds_pass().await;
     let starts = [0, 1, 2].map(|n| machines.set(n).replica.local_start());
     assert_eq!(starts, [0; 3]);
     machines.set_gates(Gate::Open);
     machines.trimmed().await;
-    machines.all.iter().for_each(|m| m.disk.set_used(ROOM));
+    machines.disks.iter().for_each(|disk| disk.set_used(ROOM));
     assert_eq!(machines.set(0).state().holes(), []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_backup_continues_behind_damage_that_nobody_can_repair() {
-    let mut machines = Machines::start(1, unexpired, None).await;
+    let mut machines = GatedSet::start(1, unexpired, None).await;
     machines.send(0, "T", 0..30).await;
     let queued = machines.set(0).replica.read_queue("T", 0, 5, 1).unwrap();
     let position = queued[0].physical_offset as u64;
-    eventually("a snapshot lies behind the message", || async {
+    eventually("a snapshot lies behind the message", async || {
         machines.send(0, "filler", 0..1).await;
         machines.set(0).replica.snapshot_from(position).is_some()
     })
     .await;
-    let segments = machines.all[0].dir.path().join("store/commitlog/segments");
+    let segments = machines.services[0].store_dir().join("commitlog/segments");
     let path = segments.join(segment_name(position / SMALL * SMALL));
     let file = std::fs::File::options().write(true).open(path).unwrap();
     file.write_all_at(b"rot", position % SMALL + 1_000).unwrap();
@@ -235,7 +228,7 @@ async fn the_backup_continues_behind_damage_that_nobody_can_repair() {
     machines.lead(0).await;
 
     let progress = &machines.set(0).tiered.backup;
-    eventually("the rest of the log is backed up", || async {
+    eventually("the rest of the log is backed up", async || {
         let status = progress.status();
         let skipped = status.skipped_damage;
         status.pending_bytes == 0 && skipped.is_some_and(|part| part.contains(&position))
@@ -245,7 +238,7 @@ async fn the_backup_continues_behind_damage_that_nobody_can_repair() {
     assert!(plan.lacks_before > Some(position));
     (machines.change_setting("fileReservedTime=0".to_owned())).await;
     machines.trimmed().await;
-    eventually("the backup is complete again", || async {
+    eventually("the backup is complete again", async || {
         let status = progress.status();
         status.complete_until_ms.is_some() && status.skipped_damage.is_none()
     })
@@ -259,21 +252,18 @@ async fn the_small_pieces_of_a_quiet_set_are_joined() {
         config.upload_interval_ms = 10;
         config.backup_reserved = Hours(0.0);
     };
-    let machines = Machines::start(1, change, Some(Gate::Open)).await;
+    let machines = GatedSet::start(1, change, Some(Gate::Open)).await;
     let (set, client) = (machines.set(0), machines.client(0));
-    eventually("there are many pieces", || async {
+    eventually("there are many pieces", async || {
         for _ in 0..10 {
-            assert_eq!(
-                client.invoke(Send::to("T").command()).await.code,
-                response::SUCCESS
-            );
+            client.invoke_ok(Send::to("T")).await;
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         set.tiered.backup.status().uploaded_objects >= 140
     })
     .await;
-    let (bucket, area) = (&machines.all[0].bucket, machines.folder().area(Area::Log));
-    eventually("few pieces are left", || async {
+    let (bucket, area) = (&machines.buckets[0], machines.folder().area(Area::Log));
+    eventually("few pieces are left", async || {
         bucket.inner.list(&area, None).await.unwrap().objects.len() < 40
     })
     .await;
@@ -299,12 +289,12 @@ async fn a_leader_that_stops_uploads_the_rest_of_its_log() {
         unexpired(config);
         config.upload_interval_ms = 3_600_000;
     };
-    let mut machines = Machines::start(1, change, Some(Gate::Open)).await;
+    let mut machines = GatedSet::start(1, change, Some(Gate::Open)).await;
     let has_begun = || async { machines.set(0).tiered.backup.backed_up_to() > 0 };
     eventually("the backup has begun", has_begun).await;
     machines.send(0, "T", 0..1).await;
     let end = machines.set(0).replica.applied_log().positions.end;
-    let (folder, service) = (machines.folder(), machines.all[0].service.take());
-    service.unwrap().stop().await.unwrap();
+    let folder = machines.folder();
+    machines.stop_one(0).await;
     assert!(machines.backup(folder).await.plan(None).unwrap().bytes() >= end);
 }

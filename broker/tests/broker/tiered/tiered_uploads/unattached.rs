@@ -1,30 +1,27 @@
 //! A set that has a `tieredStoreUrl` and is not attached keeps its log for the retention of the bucket.
 
 use raftmq_broker::Config;
-use raftmq_remoting::codes::{request, response};
 use raftmq_tiered::attachment::Attachment;
 
-use super::{Gate, Machines};
-use crate::harness::{creation, eventually};
-use crate::retention::small;
+use super::{Gate, GatedSet, uploading};
+use crate::harness::{any_hour, eventually, small};
 
 /// Segments leave the disks at once and at any hour. The bucket keeps their messages for 72 hours.
 fn short_local_time(config: &mut Config) {
     small(config);
-    let hours: Vec<String> = (0..24).map(|hour| hour.to_string()).collect();
-    config.delete_when = hours.join(";").parse().unwrap();
+    config.delete_when = any_hour();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolling_restart_that_adds_a_bucket_deletes_nothing() {
     // No replica has a longer `fileReservedTime`, which would keep the messages by itself.
-    let mut machines = Machines::start(3, small, None).await;
+    let mut machines = GatedSet::start(3, small, None).await;
     machines.send(0, "T", 0..30).await;
-    eventually("every log can be cut", || async {
+    eventually("every log can be cut", async || {
         (0..3).all(|n| machines.set(n).replica.boundaries().len() > 1)
     })
     .await;
-    machines.change = short_local_time;
+    machines.change(uploading(short_local_time));
     machines.restart(0, true).await;
     machines.lead(0).await;
     machines.rounds_pass().await;
@@ -43,12 +40,10 @@ async fn a_rolling_restart_that_adds_a_bucket_deletes_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_abandoned_bucket_leaves_the_longest_retention_in_force() {
-    let machines = Machines::start(1, short_local_time, Some(Gate::Open)).await;
+    let machines = GatedSet::start(1, short_local_time, Some(Gate::Open)).await;
     let (set, client) = (machines.set(0), machines.client(0));
     let put_topic = async |attributes| {
-        let fields = creation("T", &[("attributes", attributes)]);
-        let response = client.ask(request::UPDATE_AND_CREATE_TOPIC, &fields);
-        assert_eq!(response.await.code, response::SUCCESS);
+        client.put_topic("T", &[("attributes", attributes)]).await;
     };
     put_topic("+reserve.time=720").await;
     machines.set_gates(Gate::ReadOnly);
@@ -56,10 +51,7 @@ async fn an_abandoned_bucket_leaves_the_longest_retention_in_force() {
     let id = Attachment::of(set.state()).unwrap().id;
     let settings = format!("tieredStoreAbandon={id}\ntieredStoreFileReservedTime=0");
     machines.change_setting(settings).await;
-    eventually("the set is detached", || async {
-        !set.tiered.is_attached()
-    })
-    .await;
+    eventually("the set is detached", async || !set.tiered.is_attached()).await;
     machines.rounds_pass().await;
     assert_eq!(set.state().trim_to(), 0);
     put_topic("-reserve.time").await;

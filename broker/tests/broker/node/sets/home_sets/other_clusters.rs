@@ -1,7 +1,6 @@
 //! Sets of different clusters in one process keep their messages apart.
 
 use raftmq_broker::set::fifo_sets::FifoSets;
-use raftmq_remoting::codes::response;
 use raftmq_store::Command;
 
 use super::*;
@@ -13,7 +12,7 @@ fn by_cluster_name(config: &mut Config) {
     }
 }
 
-async fn assert_c_gets_nothing(process: &Process) {
+async fn assert_c_gets_nothing(process: &Host) {
     assert!(!homes(process, "a").await.contains('c'));
     let mut client = Client::new(&process.addr("a"), "c").await;
     for n in 0..24 {
@@ -28,14 +27,11 @@ async fn assert_c_gets_nothing(process: &Process) {
     assert_eq!((total(process, "c"), in_order("c").sum::<i64>()), (0, 0));
 }
 
-async fn with_topics(change: impl Fn(&mut Config) + 'static) -> Process {
-    let process = Process::start(&SETS, change).await;
+async fn with_topics(change: impl Change) -> Host {
+    let process = Host::start(&SETS, change).await;
     for name in SETS {
         put(&process.admin(name), &[WINDOW]).await;
-        assert_eq!(
-            topic(&process.admin(name), "F", "FIFO").await.code,
-            response::SUCCESS
-        );
+        topic(&process.admin(name), "F", "FIFO").await.assert_ok();
     }
     process
 }
@@ -44,7 +40,7 @@ async fn with_topics(change: impl Fn(&mut Config) + 'static) -> Process {
 async fn a_set_with_another_cluster_name_gets_no_message() {
     let process = with_topics(by_cluster_name).await;
     assert_c_gets_nothing(&process).await;
-    let route = crate::registration::route(&process.admin("a"), "T").await;
+    let route = process.admin("a").route("T").await;
     assert_eq!(route.unwrap().broker_datas.len(), 2);
 
     // Older programs have stored such lists.
@@ -57,7 +53,7 @@ async fn a_set_with_another_cluster_name_gets_no_message() {
     let stored = a.proposed(a.commands(lists.into(), a.own_deadline())).await;
     stored.unwrap().unwrap();
     assert_c_gets_nothing(&process).await;
-    eventually("the stored list is corrected", || async {
+    eventually("the stored list is corrected", async || {
         !FifoSets::stored(a, "F").unwrap().sets.contains("c")
     })
     .await;
@@ -66,8 +62,7 @@ async fn a_set_with_another_cluster_name_gets_no_message() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_set_with_other_name_servers_gets_no_message() {
-    let dirs = [(); 2].map(|()| TempDir::new().unwrap());
-    let names = [name_server(&dirs[0]).await, name_server(&dirs[1]).await];
+    let names = [Names::start().await, Names::start().await];
     let ports = [0, 1].map(|n| names[n].local_addr().port());
     let process = with_topics(move |config| {
         config.namesrv_addr = format!("127.0.0.1:{}", ports[usize::from(config.name == "c")]);
@@ -79,11 +74,11 @@ async fn a_set_with_other_name_servers_gets_no_message() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_topic_gets_no_consumer_offsets_from_another_cluster() {
-    let process = Process::start(&SETS, by_cluster_name).await;
+    let process = Host::start(&SETS, by_cluster_name).await;
     let c = process.admin("c");
     put(&c, &[]).await;
-    group(&c).await;
-    crate::pairs::lone_slave::commit(&c, "G", "T", 0).await;
+    c.create_group("G").await;
+    c.commit("G", "T", 0).await;
     put(&process.admin("a"), &[]).await;
     let state = process.services["a"].set().state();
     assert_eq!(state.offset("G", "T", 0), None);

@@ -4,8 +4,8 @@ use raftmq_broker::set::fifo_sets::FifoSets;
 use raftmq_remoting::codes::response;
 
 use super::*;
+use crate::harness::transfer;
 use crate::produce::batches::{batch, item};
-use crate::replicas::transfer;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_style_recall_finds_a_timer_outside_the_home_set() {
@@ -57,14 +57,14 @@ async fn a_set_that_has_lost_its_name_is_no_home_set() {
 async fn a_follower_that_is_elected_chooses_for_the_grpc_send_that_it_had_forwarded() {
     let sets = ["a", "b"];
     let patient = |config: &mut Config| config.waiting_room_ms = 60_000;
-    let mut cluster = Process::cluster_with(&sets, "", patient).await;
+    let mut cluster = Host::cluster(&sets, "", patient).await;
     for name in sets {
-        put(&leader(&cluster, name).await.admin(name), &[WINDOW]).await;
+        put(&leading_host(&cluster, name).await.admin(name), &[WINDOW]).await;
     }
     for process in &cluster {
         until_listed(process, &sets).await;
     }
-    leader(&cluster, "a").await;
+    leading_host(&cluster, "a").await;
     let old = cluster.iter().position(|one| one.leads("a")).unwrap();
     let new = (old + 1) % 3;
     // The follower cannot choose without a replica of the home set, and its leader waits for one.
@@ -74,15 +74,15 @@ async fn a_follower_that_is_elected_chooses_for_the_grpc_send_that_it_had_forwar
     let mut client = Client::new(&cluster[new].addr("a"), "c").await;
     let elect = async {
         let waits = |n: usize| !cluster[n].services["a"].door().waiting_room.is_empty();
-        eventually("the send waits", || async { (0..3).any(waits) }).await;
+        eventually("the send waits", async || (0..3).any(waits)).await;
         if !cluster[new].leads("a") {
             transfer(
-                &leader(&cluster, "a").await.services["a"],
+                &leading_host(&cluster, "a").await.services["a"],
                 &format!("n{new}"),
             )
             .await;
         }
-        eventually("the new leader has the send", || async {
+        eventually("the new leader has the send", async || {
             cluster[new].leads("a") && waits(new) || total(&cluster[new], "a") > 0
         })
         .await;
@@ -93,13 +93,13 @@ async fn a_follower_that_is_elected_chooses_for_the_grpc_send_that_it_had_forwar
     let (sent, ()) = tokio::join!(client.send(message("T", &id_of("b"), "x")), elect);
     assert_eq!(sent.status.unwrap().code(), Code::Ok);
     assert_eq!(total(&cluster[new], "a"), 0);
-    assert_eq!(total(leader(&cluster, "b").await, "b"), 1);
+    assert_eq!(total(leading_host(&cluster, "b").await, "b"), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_answer_to_a_check_waits_for_the_set_with_its_twin() {
     use crate::transactions::{answer_check, end, half, send_half};
-    let mut process = Process::start(&["a", "b"], |_| {}).await;
+    let mut process = Host::start(&["a", "b"], |_| {}).await;
     let (a, b) = (process.admin("a"), process.admin("b"));
     for admin in [&a, &b] {
         crate::produce::duplicates::put(admin, WINDOW.1).await;
@@ -108,14 +108,14 @@ async fn the_answer_to_a_check_waits_for_the_set_with_its_twin() {
     let pairs = [("TRAN_MSG", "true"), ("PGROUP", "PG"), ("UNIQ_KEY", "M")];
     let twin = half("T", "once").properties(&pairs);
     let (lost, retry) = (send_half(&a, &twin).await, send_half(&b, &twin).await);
-    assert_eq!(end(&b, retry, "8").await.code, response::SUCCESS);
+    end(&b, retry, "8").await.assert_ok();
     process.stop_one("b").await;
     // One of two answers is refused at once, because the other has claimed the transaction.
     let answers = [(); 2].map(|()| Box::pin(answer_check(&a, lost, "8")));
     let (refused, _, mut waiting) = futures_util::future::select_all(answers).await;
     assert_ne!(refused.code, response::SUCCESS);
     process.start_one("b").await;
-    assert_eq!(waiting.remove(0).await.code, response::SUCCESS);
+    waiting.remove(0).await.assert_ok();
     assert!(crate::produce::duplicates::bodies(&a).await.is_empty());
     process.stop().await;
 }

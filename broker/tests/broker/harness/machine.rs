@@ -1,0 +1,104 @@
+//! A disk and a clock that a test controls.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::time::Duration;
+
+use raftmq_raft::environment::Environment;
+use raftmq_store::vfs::{File, FileSystem, RealFs, Space};
+
+pub const ROOM: u64 = 50;
+
+/// Not short of space, and without room for a fetch.
+pub const TIGHT: u64 = 82;
+
+pub const SHORT: u64 = 88;
+
+/// The real file system, of which other programs use as many percent as a test says.
+pub struct Disk(AtomicU64);
+
+impl Disk {
+    pub fn new() -> Arc<Self> {
+        Arc::new(Self(AtomicU64::new(ROOM)))
+    }
+
+    pub fn set_used(&self, percent: u64) {
+        self.0.store(percent, Ordering::SeqCst);
+    }
+
+    pub fn machine(self: &Arc<Self>) -> Environment {
+        let mut machine = Environment::real();
+        machine.storage.fs = self.clone();
+        machine
+    }
+}
+
+impl FileSystem for Disk {
+    fn open(&self, path: &Path, create: bool) -> io::Result<Arc<dyn File>> {
+        RealFs.open(path, create)
+    }
+    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
+        RealFs.list(dir)
+    }
+    fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
+        RealFs.create_dir_all(dir)
+    }
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        RealFs.remove_file(path)
+    }
+    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        RealFs.remove_dir_all(path)
+    }
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        RealFs.rename(from, to)
+    }
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        RealFs.sync_dir(dir)
+    }
+    fn exists(&self, path: &Path) -> bool {
+        RealFs.exists(path)
+    }
+    fn sync_all(&self, dir: &Path) -> io::Result<()> {
+        RealFs.sync_all(dir)
+    }
+    fn space(&self, _: &Path) -> io::Result<Space> {
+        let percent = 1 << 30;
+        Ok(Space {
+            total: 100 * percent,
+            available: (100 - self.0.load(Ordering::SeqCst)) * percent,
+        })
+    }
+}
+
+/// A machine whose clock can be set, and which can be put to sleep.
+#[derive(Clone, Default)]
+pub struct Machine {
+    wrong_ms: Arc<AtomicI64>,
+    pub slept_ms: Arc<AtomicI64>,
+}
+
+impl Machine {
+    pub fn environment(&self) -> Environment {
+        let (real, machine) = (Environment::real(), self.clone());
+        let (clock, slept) = (real.machine_ms.clone(), self.slept_ms.clone());
+        Environment {
+            machine_ms: Arc::new(move || {
+                let slept = machine.slept_ms.load(Ordering::SeqCst);
+                clock() + slept + machine.wrong_ms.load(Ordering::SeqCst)
+            }),
+            slept: Arc::new(move || Duration::from_millis(slept.load(Ordering::SeqCst) as u64)),
+            ..real
+        }
+    }
+
+    /// Sets its clock: by how much it is wrong from now on, ms.
+    pub fn set_clock(&self, wrong_ms: i64) {
+        self.wrong_ms.store(wrong_ms, Ordering::SeqCst);
+    }
+
+    pub fn sleep(&self, ms: i64) {
+        self.slept_ms.fetch_add(ms, Ordering::SeqCst);
+    }
+}
