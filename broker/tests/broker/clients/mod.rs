@@ -249,7 +249,7 @@ async fn silent_clients_are_forgotten() {
     let broker = TestBroker::start_with(|c| c.channel_expired_ms = 1_000).await;
     let client = broker.another_client();
     beat(&client, heartbeat("c1", &["T"], 0, false)).await;
-    tokio::time::sleep(Duration::from_secs(11)).await;
+    // The broker looks for silent clients every ten seconds.
     eventually("the client is forgotten", async || {
         ids(&broker).await.is_none()
     })

@@ -36,6 +36,23 @@ async fn waiting_pop(broker: &TestBroker, own: &[(&str, &str)]) -> JoinHandle<Re
     held
 }
 
+/// Repeats a pop until it gets messages. It must get them once their invisible time is over.
+async fn when_visible(
+    client: &Client,
+    request: impl Fn() -> RemotingCommand,
+    invisible_ms: u64,
+) -> RemotingCommand {
+    let due = Instant::now() + Duration::from_millis(invisible_ms + 100);
+    eventually("the messages come again", async || {
+        let is_due = Instant::now() >= due;
+        let answer = client.invoke(request()).await;
+        let has_messages = !got(&answer).is_empty();
+        assert!(has_messages || !is_due, "they are still invisible");
+        has_messages.then_some(answer)
+    })
+    .await
+}
+
 async fn send(client: &Client, bodies: impl IntoIterator<Item = &str>) {
     for (n, body) in bodies.into_iter().enumerate() {
         let queue = (n % 4).to_string();
@@ -123,7 +140,8 @@ async fn a_message_is_given_another_time() {
     );
     client.invoke_ok(sooner).await;
     all[1].ack(client).await;
-    tokio::time::sleep(Duration::from_millis(3_200)).await;
+    let popped = broker.service().set().state().popped();
+    eventually("no message is in flight", async || popped.messages() == 0).await;
     assert!(got(&client.invoke(pop(&[])).await).is_empty());
 }
 
@@ -150,8 +168,7 @@ async fn a_queue_in_order_waits_for_what_was_taken() {
     assert_eq!(bodies(&same), ["a", "b"]);
     same[0].ack(client).await;
     assert!(got(&client.invoke(ask("3", "2", "4000")).await).is_empty());
-    tokio::time::sleep(Duration::from_millis(4_100)).await;
-    let answer = client.invoke(ask("4", "1", "600000")).await;
+    let answer = when_visible(client, || ask("4", "1", "600000"), 4_000).await;
     let again = got(&answer);
     assert_eq!(bodies(&again), ["b"]);
     let info: PopMessageResponseHeader = header(&answer);
@@ -190,8 +207,7 @@ async fn a_pop_in_order_goes_on_behind_what_comes_again() {
     all[2].ack(client).await;
     broker.send("T", "e").await;
     assert!(got(&client.invoke(ask("4000")).await).is_empty());
-    tokio::time::sleep(Duration::from_millis(4_100)).await;
-    let rest = got(&client.invoke(ask("30000")).await);
+    let rest = got(&when_visible(client, || ask("30000"), 4_000).await);
     assert_eq!(in_order(&rest), ["b", "d", "e"]);
     for one in &rest {
         one.ack(client).await;

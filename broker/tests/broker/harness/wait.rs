@@ -4,6 +4,8 @@ use std::time::{Duration, Instant};
 
 use raftmq_broker::Service;
 
+use super::{Client, Send};
+
 /// Longest wait for something that must happen. Only a failing test waits so long, so it can be generous.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -68,4 +70,20 @@ pub async fn fast_at_least_once(limit: Duration, mut round: impl AsyncFnMut() ->
 pub async fn held_pulls(service: &Service, count: usize) {
     let account = &service.door().pulls.waiting.account;
     eventually("the pulls are held", || async { account.len() == count }).await;
+}
+
+/// Waits for a new timer to be delivered. A test calls it to show that a message which was due earlier does not come.
+pub async fn timer_passes(client: &Client, delay_ms: u32) {
+    let before = client.stored_bodies("Marker").await.len();
+    let delay = delay_ms.to_string();
+    let marker = Send::to("Marker").properties(&[("TIMER_DELAY_MS", &delay)]);
+    client.invoke_ok(marker).await;
+    client.bodies("Marker", 0, before + 1).await;
+}
+
+/// Waits until the leader has no delayed message left that it could deliver, and has made another round.
+pub async fn timers_are_done(leader: &Service) {
+    let timers = leader.set().state().timers();
+    eventually("no timer is pending", async || timers.count().unwrap() == 0).await;
+    timer_passes(&Client::new(&leader.addr().to_string()), 100).await;
 }

@@ -273,6 +273,7 @@ async fn a_send_after_the_window_is_stored() {
     let broker = start().await;
     broker.store(&message("A", "body")).await;
     put(&broker.client, "+duplicate.window=1").await;
+    // No window is shorter than a second, and it ends without any event.
     tokio::time::sleep(Duration::from_millis(1_100)).await;
     let again = broker.store(&message("A", "body")).await;
     assert_eq!(again.queue_offset, 1);

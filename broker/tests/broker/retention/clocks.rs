@@ -122,6 +122,7 @@ async fn a_broker_alone_believes_its_clock_later_and_counts_sleep() {
     let slept = machine.slept_ms.load(Ordering::SeqCst);
     assert!((21 * MINUTE..HOUR).contains(&slept), "{slept}");
     machine.sleep(2 * HOUR - slept - 5 * MINUTE);
+    // The broker notices a sleep within a second, and looks for due timers within another.
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(client.stored_bodies("T").await.len(), 2, "not yet");
     machine.sleep(5 * MINUTE);

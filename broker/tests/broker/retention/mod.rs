@@ -16,8 +16,8 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::PullMessageResponseHeader;
 
 use crate::harness::{
-    Client, Cluster, ResponseExt, SMALL, Send, TIMEOUT, TestBroker, eventually, header, records,
-    remark, small,
+    Client, Cluster, Machine, ResponseExt, SMALL, Send, TIMEOUT, TestBroker, eventually, header,
+    records, remark, small, timer_passes, timers_are_done,
 };
 
 /// Messages of 8 KiB over some seconds, as the log is cut at most once a second.
@@ -94,35 +94,9 @@ async fn keep_pulling(client: Client, go_on: Arc<AtomicBool>) -> usize {
     pulls
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn expired_messages_go_on_every_replica_and_timers_stay() {
-    const COUNT: usize = 60;
-    let cluster = Cluster::start_with(|c| {
-        small(c);
-        c.delay_levels = "30s".parse().unwrap();
-    })
-    .await;
-    let leader = cluster.wait_for_leader().await;
-    let client = cluster.client(leader);
-    let delayed = Send::to("Later")
-        .properties(&[("DELAY", "1"), ("KEYS", "k"), ("TAGS", "t")])
-        .body("later");
-    let asked = Instant::now();
-    client.invoke_ok(&delayed).await;
-    let due_times = || -> Vec<i64> {
-        let timers = cluster.set(leader).state().timers().before(u64::MAX >> 1);
-        timers
-            .unwrap()
-            .iter()
-            .map(|timer| timer.deliver_at_ms)
-            .collect()
-    };
-    let due = due_times();
-    assert_eq!(due.len(), 1);
-    let go_on = Arc::new(AtomicBool::new(true));
-    let pulling = tokio::spawn(keep_pulling(cluster.client(leader), go_on.clone()));
-    fill(&client, "T", COUNT).await;
-
+/// Fills the topic `T`, and deletes the expired messages on every replica.
+async fn fill_and_expire(cluster: &Cluster, leader: usize, count: usize) {
+    fill(&cluster.client(leader), "T", count).await;
     // The manual delete arrives at a follower and is the master's to do; another master would have to be asked again.
     let through = cluster.client((leader + 1) % 3);
     eventually("the log of each replica begins later", async || {
@@ -137,14 +111,20 @@ async fn expired_messages_go_on_every_replica_and_timers_stay() {
     })
     .await;
     let (_, max) = range(cluster.set(leader));
-    assert_eq!(max, COUNT as i64);
+    assert_eq!(max, count as i64);
     let brokers: Vec<_> = cluster.running().map(|(_, s)| s.set()).collect();
     settled(&brokers).await;
-    assert_eq!(
-        due_times(),
-        due,
-        "the timer is still pending, for the same time"
-    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expired_messages_are_deleted_on_every_replica_while_a_consumer_pulls() {
+    const COUNT: usize = 60;
+    let cluster = Cluster::start_with(small).await;
+    let leader = cluster.wait_for_leader().await;
+    let client = cluster.client(leader);
+    let go_on = Arc::new(AtomicBool::new(true));
+    let pulling = tokio::spawn(keep_pulling(cluster.client(leader), go_on.clone()));
+    fill_and_expire(&cluster, leader, COUNT).await;
 
     // The offsets of expired messages are answered as moved. The other messages are there.
     let answer = client.pull("T", 0).await;
@@ -178,20 +158,55 @@ async fn expired_messages_go_on_every_replica_and_timers_stay() {
             >= time
     );
 
-    // The delayed message lay in what is gone. It comes once, at its time, as it was sent.
+    go_on.store(false, Ordering::Relaxed);
+    assert!(pulling.await.unwrap() > 50);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_delayed_message_outlives_its_segment_and_comes_once_at_its_time() {
+    const MINUTE: i64 = 60_000;
+    let machines = [(); 3].map(|()| Machine::default());
+    let environments = machines.iter().map(Machine::environment).collect();
+    let cluster = Cluster::start_on(environments, |config| {
+        small(config);
+        config.delay_levels = "30m".parse().unwrap();
+    })
+    .await;
+    let leader = cluster.wait_for_leader().await;
+    let (client, set) = (cluster.client(leader), cluster.set(leader));
+    let delayed = Send::to("Later")
+        .properties(&[("DELAY", "1"), ("KEYS", "k"), ("TAGS", "t")])
+        .body("later");
+    let earliest = set.now_ms() + 30 * MINUTE - 100;
+    client.invoke_ok(delayed).await;
+    let due_times = || {
+        let timers = set.state().timers().before(u64::MAX >> 1).unwrap();
+        Vec::from_iter(timers.iter().map(|timer| timer.deliver_at_ms))
+    };
+    let due = due_times();
+    assert_eq!(due.len(), 1);
+    assert!(due[0] > earliest, "{due:?}");
+    fill_and_expire(&cluster, leader, 60).await;
+    assert_eq!(due_times(), due, "it is still pending, for the same time");
+
+    let pass = |minutes| machines.iter().for_each(|one| one.sleep(minutes * MINUTE));
+    pass(25);
+    eventually("the time has passed", async || {
+        set.now_ms() > due[0] - 5 * MINUTE
+    })
+    .await;
+    timer_passes(&client, 100).await;
+    assert!(client.stored_bodies("Later").await.is_empty(), "not yet");
+    pass(5);
     let delivered = async || records(&client.pull("Later", 0).await).pop();
     let message = eventually("it is delivered", delivered).await;
-    let took = asked.elapsed();
-    assert!(took > Duration::from_millis(29_900), "{took:?}");
     assert_eq!((message.body.as_str(), message.queue_offset), ("later", 0));
     assert_eq!(message.property("KEYS"), Some("k"));
     assert_eq!(message.property("TIMER_OUT_MS"), None);
-    tokio::time::sleep(Duration::from_millis(1_500)).await;
+    timers_are_done(cluster.service(leader)).await;
     let answer = client.pull("Later", 0).await;
     assert_eq!(records(&answer).len(), 1, "delivered once");
-
-    go_on.store(false, Ordering::Relaxed);
-    assert!(pulling.await.unwrap() > 50);
     cluster.stop().await;
 }
 

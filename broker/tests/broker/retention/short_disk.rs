@@ -9,6 +9,7 @@ use raftmq_remoting::codes::{request, response};
 
 use crate::harness::{
     Pull, ResponseExt, SMALL, Send, TestBroker, command, eventually, records, small,
+    timers_are_done,
 };
 use crate::retention::{fill, range};
 
@@ -50,6 +51,7 @@ async fn a_disk_above_the_warning_level_takes_no_messages_but_all_else() {
         .await;
     let oneway = Send::to("T").command();
     broker.oneway(oneway).await;
+    // The broker measures the disk once a second, and nothing shows that it has done so.
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     let answer = broker.invoke(Send::to("T")).await;
     assert_eq!(
@@ -102,7 +104,7 @@ async fn a_full_disk_is_emptied_though_delayed_messages_hold_it() {
     broker.start_again().await;
     let bodies = broker.bodies("Later", 0, 1).await;
     assert_eq!(bodies, ["later"]);
-    tokio::time::sleep(Duration::from_millis(1_500)).await;
+    timers_are_done(broker.service()).await;
     assert_eq!(records(&broker.pull("Later", 0).await).len(), 1);
     broker.stop().await;
 }

@@ -2,7 +2,7 @@ use std::time::{Duration, Instant};
 
 use raftmq_remoting::clock::machine_ms;
 
-use crate::harness::{Cluster, Send, TIMEOUT, TestBroker, eventually, records};
+use crate::harness::{Cluster, Send, TIMEOUT, TestBroker, eventually, records, timers_are_done};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn level_one_waits_a_second() {
@@ -37,7 +37,7 @@ async fn level_one_waits_a_second() {
         (m.property("REAL_TOPIC"), m.property("REAL_QID")),
         (Some("T"), Some("0"))
     );
-    tokio::time::sleep(Duration::from_millis(1_500)).await;
+    timers_are_done(broker.service()).await;
     assert_eq!(
         records(&broker.pull("T", 0).await).len(),
         2,
@@ -63,7 +63,7 @@ async fn a_delayed_message_survives_a_restart() {
     broker.invoke_ok(&delayed).await;
     broker.restart().await;
     assert_eq!(broker.bodies("T", 1, 1).await, ["later"]);
-    tokio::time::sleep(Duration::from_millis(1_500)).await;
+    timers_are_done(broker.service()).await;
     assert_eq!(
         records(&broker.pull("T", 0).await).len(),
         2,
@@ -88,7 +88,7 @@ async fn many_delayed_messages_arrive_once_each() {
         bodies.extend(records(&answer).into_iter().map(|m| m.body));
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    tokio::time::sleep(Duration::from_millis(1_500)).await;
+    timers_are_done(broker.service()).await;
     assert_eq!(records(&broker.pull("T", 301).await).len(), 0);
     bodies.sort();
     bodies.dedup();

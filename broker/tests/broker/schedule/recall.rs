@@ -13,6 +13,7 @@ use raftmq_remoting::header::SendMessageResponseHeader;
 
 use crate::harness::{
     Client, Cluster, Pull, ResponseExt, Send, TIMEOUT, TestBroker, header, records, remark,
+    timers_are_done,
 };
 
 /// How far ahead a timer is due that a test wants to take back. The requests until then must fit into it on a busy machine.
@@ -237,7 +238,7 @@ async fn all_copies_go() {
     broker.invoke(timer("a", at - 3_000)).await;
     let handle = handle_of(&broker.invoke(timer("a", at)).await);
     recall(&broker.client, "T", &handle).await.assert_ok();
-    tokio::time::sleep(Duration::from_millis(LEAD_MS as u64 + 3_300)).await;
+    timers_are_done(broker.service()).await;
     assert_eq!(records(&broker.pull("T", 0).await).len(), 1);
 }
 

@@ -243,6 +243,7 @@ impl GatedSet {
     async fn rounds_pass(&self) {
         let has_boundary = || async { self.set(0).replica.boundaries().len() > 1 };
         eventually("the log can be cut", has_boundary).await;
+        // A round that trims nothing leaves no trace, and the log is cut at most once a second.
         tokio::time::sleep(std::time::Duration::from_millis(2_500)).await;
     }
 }

@@ -13,7 +13,7 @@ use raftmq_remoting::message::{StoredRecord, offset_msg_id, parse_offset_msg_id,
 
 use crate::harness::{
     Client, Cluster, Pull, ResponseExt, Send, TIMEOUT, TestBroker, eventually, header, records,
-    remark, small,
+    remark, small, timer_passes,
 };
 
 const COMMIT: &str = "8";
@@ -405,7 +405,8 @@ async fn a_half_message_with_a_delay_waits_from_its_commit_on() {
         let send = half_with(body, &[(property, value)]);
         halves.push(send_half(&broker.client, &send).await);
     }
-    tokio::time::sleep(Duration::from_millis(1_200)).await;
+    // Counted from the send, the delay of the first level would be over by then.
+    timer_passes(&broker, 1_200).await;
     assert!(queue_2(&broker.client, "T").await.is_empty(), "no commit");
     let committed = Instant::now();
     for what in halves {
@@ -472,6 +473,7 @@ async fn what_is_late_ends_by_a_check_alone() {
     let no_number = send_half(&broker.client, &half_with("3", &number)).await;
     let without = send_half(&broker.client, &half_with("4", &[])).await;
     end(&broker.client, halves[0], COMMIT).await.assert_ok();
+    // The immunity ends without any event. It is so long because the first commit must fit into it on a busy machine.
     tokio::time::sleep(Duration::from_millis(3_200)).await;
     for (what, how) in [
         (halves[1], COMMIT),

@@ -121,6 +121,7 @@ async fn a_commit_without_a_delivered_equal_twin_delivers() {
     assert_eq!(bodies(client).await, ["a"]);
 
     put(client, "+duplicate.window=1").await;
+    // No window is shorter than a second, and it ends without any event.
     tokio::time::sleep(Duration::from_millis(1_100)).await;
     commit_when_asked(half_with("a", &[])).await;
     assert_eq!(bodies(client).await, ["a", "a"]);
