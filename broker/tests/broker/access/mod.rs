@@ -416,7 +416,7 @@ fn contains(dir: &std::path::Path, text: &[u8]) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_on_the_lists_needs_nothing() {
+async fn whitelisted_requests_skip_authentication_or_authorization() {
     let mut broker = TestBroker::start_with(|config| {
         with_users(config);
         config.authentication_whitelist = "26, apache.rocketmq.v2.QueryRouteRequest".to_owned();

@@ -141,7 +141,7 @@ async fn a_permission_is_shown_by_the_name_servers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_read_at_each_use_can_be_changed() {
+async fn changed_settings_apply_to_the_next_request() {
     let broker = TestBroker::start().await;
     broker.send("T", "x").await;
     let code = async |command: RemotingCommand| broker.invoke(command).await.code;

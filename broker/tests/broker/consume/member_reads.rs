@@ -167,7 +167,7 @@ async fn a_group_begins_at_the_oldest_message_that_any_member_has() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_permitted_users_get_them() {
+async fn only_permitted_users_pull_messages_that_the_master_has_deleted() {
     let pair = tight_pair(|config| {
         unexpired(config);
         with_users(config);

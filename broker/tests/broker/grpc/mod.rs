@@ -486,7 +486,7 @@ impl rustls::client::danger::ServerCertVerifier for Anybody {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_is_refused_by_the_protocols_own_codes() {
+async fn invalid_requests_are_refused_with_the_protocols_own_codes() {
     let mut broker = TestBroker::start().await;
     let mut client = Client::new(&broker.addr(), "c").await;
     let nameless = Request::new(HeartbeatRequest::default());
@@ -854,7 +854,7 @@ async fn who_owns_a_queue_reads_it_by_offsets() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_namespace_says_nothing_and_comes_back() {
+async fn a_namespace_is_ignored_and_returned_with_the_messages() {
     let mut broker = TestBroker::start().await;
     broker.create_group("G").await;
     let of = |name: &str| Resource {
@@ -897,7 +897,7 @@ async fn a_load_balancer_says_for_whom_it_speaks_when_it_is_trusted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_waits_is_let_go_when_the_broker_stops() {
+async fn a_waiting_receive_ends_when_the_broker_stops() {
     // A stop that waits for its clients gives up on them after 2 s.
     fast_at_least_once(Duration::from_secs(2), stop_while_a_client_waits).await;
 }

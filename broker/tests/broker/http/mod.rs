@@ -136,7 +136,7 @@ async fn metrics_have_rocketmqs_names() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_port_says_no_more_than_it_is_asked_for() {
+async fn the_http_port_serves_only_the_paths_that_are_switched_on() {
     let mut quiet = TestBroker::start().await;
     assert_eq!(quiet.service().http_addr(), None);
     quiet.stop().await;

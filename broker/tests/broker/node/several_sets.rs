@@ -119,7 +119,7 @@ async fn one_set_becomes_several_and_keeps_its_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_processes_become_one() {
+async fn the_sets_of_two_processes_keep_their_messages_in_one_process() {
     let dir = TempDir::new().expect("a directory");
     let conf = |set: &str| {
         let text = format!("brokerName={set}\nlistenPort=0\nstorePathRootDir=DIR/{set}");

@@ -79,7 +79,7 @@ fn replicas_can_be_started_one_after_the_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_it_waits_for_is_said_at_once() {
+async fn an_empty_broker_prints_the_set_that_it_waits_for() {
     let server = Names::start().await;
     let (at, names) = (server.addr(), server.addr());
     // A set that exists under another name.

@@ -71,7 +71,7 @@ async fn a_name_stands_for_all_its_addresses() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn they_move_while_the_broker_serves() {
+async fn the_name_servers_are_replaced_while_the_broker_serves() {
     let (old, new) = (Names::start().await, Names::start().await);
     let first = old.addr();
     let mut broker = Replica::bootstrap(move |c| c.namesrv_addr = first.clone()).await;

@@ -187,7 +187,7 @@ async fn only_timers_have_handles() {
 
 /// The older way: a message for the same time that names the other one.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_takes_another_one_back() {
+async fn a_deletion_message_cancels_the_timer_that_it_names() {
     let broker = TestBroker::start().await;
     broker.send("T", "now").await;
     let at = machine_ms() + LEAD_MS;
@@ -231,7 +231,7 @@ async fn a_message_takes_another_one_back() {
 
 /// A producer whose first answer was lost made two timers of one message.
 #[tokio::test(flavor = "multi_thread")]
-async fn all_copies_go() {
+async fn a_recall_cancels_every_timer_of_a_message_that_was_sent_twice() {
     let broker = TestBroker::start_with(recalls).await;
     broker.send("T", "now").await;
     let at = machine_ms() + LEAD_MS + 3_000;

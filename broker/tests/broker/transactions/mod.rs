@@ -229,7 +229,7 @@ async fn a_producer_is_asked_and_its_answer_counts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_that_never_ends_is_given_up_after_some_checks() {
+async fn a_transaction_that_never_ends_is_given_up_after_some_checks() {
     let mut broker = TestBroker::start_with(impatient).await;
     announce(&broker.client).await;
     let sent = send_half(&broker.client, &half("T", "never")).await;
@@ -280,7 +280,7 @@ async fn a_pending_transaction_survives_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_next_master_goes_on_with_it() {
+async fn the_next_master_checks_and_commits_a_pending_transaction() {
     let mut cluster = Cluster::start_with(asks_for_ever).await;
     let leader = cluster.wait_for_leader().await;
     let send = half("T", "moved").properties(&[
@@ -457,7 +457,7 @@ async fn a_half_message_with_a_bad_time_is_refused_when_it_is_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_late_ends_by_a_check_alone() {
+async fn after_its_immunity_time_only_a_check_ends_a_transaction() {
     let broker = TestBroker::start_with(|config| {
         config.transaction_timeout_ms = 100;
         config.transaction_check_interval_ms = 3_600_000;
@@ -495,7 +495,7 @@ async fn what_is_late_ends_by_a_check_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_that_was_given_up_can_be_revived() {
+async fn a_transaction_that_was_given_up_can_be_revived() {
     let mut broker = TestBroker::start_with(|config| {
         impatient(config);
         // The time for these checks is also the time to commit the revived one.
