@@ -51,8 +51,7 @@ async fn a_popped_message_comes_back_to_a_retry_queue_that_is_read() {
     let broker = TestBroker::start_with(|c| c.separate_retry_queues = true).await;
     set_queues(&broker, "T", "4", "4").await;
     set_queues(&broker, "%RETRY%G_T", "2", "4").await;
-    let send = Send::to("T").queue(3).body("again");
-    broker.invoke_ok(&send).await;
+    broker.invoke_ok(Send::to("T").queue(3).body("again")).await;
     let first = broker.invoke(pop(&[("invisibleTime", "1")])).await;
     assert_eq!(got(&first).len(), 1);
     assert_eq!(pop_all(&broker.client, 1).await[0].message.body, "again");

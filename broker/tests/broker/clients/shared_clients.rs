@@ -61,7 +61,7 @@ async fn all_list(cluster: &Cluster, ids: &[&str]) {
 
 async fn all_have_lost(cluster: &Cluster) {
     eventually("every replica has lost clients", async || {
-        cluster.running().all(|(_, s)| s.door().clients.has_lost())
+        cluster.services().all(|s| s.door().clients.has_lost())
     })
     .await;
 }

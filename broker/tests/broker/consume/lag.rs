@@ -1,21 +1,13 @@
 //! A group's lag is the same wherever it is shown, and so are the figures of delayed messages.
 
-use raftmq_broker::Config;
 use raftmq_remoting::body::{ConsumeStats, ConsumeStatsList, KVTable};
 use raftmq_remoting::codes::request;
 use serde::de::DeserializeOwned;
 
 use crate::console;
 use crate::grpc::grpc_client;
-use crate::harness::{
-    ResponseExt, Send, TestBroker, command, eventually, pop_all, with_console, with_metrics,
-};
+use crate::harness::{ResponseExt, Send, TestBroker, command, eventually, pop_all, with_all_views};
 use crate::http;
-
-fn with_all_views(config: &mut Config) {
-    with_console(config);
-    with_metrics(config);
-}
 
 async fn fetch<T: DeserializeOwned>(broker: &TestBroker, code: i32, fields: &[(&str, &str)]) -> T {
     broker.ask_ok(code, fields).await.json()
@@ -32,18 +24,15 @@ async fn rows(broker: &TestBroker, more: &[(&str, &str)]) -> Vec<(String, i64, i
     rows.filter(|row| row.1 != 0).collect()
 }
 
-async fn lag_in_metrics(broker: &TestBroker) -> i64 {
-    let (_, metrics) = http::get(broker.service(), "/metrics").await;
-    let series = metrics.lines();
-    let series = series.filter(|line| line.starts_with("rocketmq_consumer_lag_messages{"));
-    let values = series.map(|line| line.rsplit(' ').next().unwrap().parse::<i64>().unwrap());
-    values.sum()
+async fn lag_in_metrics(broker: &TestBroker) -> f64 {
+    let sum = http::metric_sum(broker.service(), "rocketmq_consumer_lag_messages");
+    sum.await.unwrap_or(0.0)
 }
 
 async fn assert_lag_everywhere(broker: &TestBroker, lag: i64) {
     let all: ConsumeStatsList = fetch(broker, request::GET_BROKER_CONSUME_STATS, &[]).await;
     assert_eq!(all.total_diff, lag);
-    assert_eq!(lag_in_metrics(broker).await, lag);
+    assert_eq!(lag_in_metrics(broker).await, lag as f64);
     // The list is computed once a second.
     eventually("the console shows the lag", async || {
         let groups = console::get(broker.service(), "/groups?sort=lag&desc=true").await;
@@ -110,7 +99,7 @@ async fn messages_in_a_queue_that_consumers_no_longer_see_are_lag() {
     let mut stream = member.present(grpc_client::consumer("U")).await;
     stream.hear().await;
     assert_eq!(rows(&broker, &[]).await, []);
-    assert_eq!(lag_in_metrics(&broker).await, 1);
+    assert_eq!(lag_in_metrics(&broker).await, 1.0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

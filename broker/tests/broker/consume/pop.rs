@@ -55,9 +55,7 @@ async fn when_visible(
 
 async fn send(client: &Client, bodies: impl IntoIterator<Item = &str>) {
     for (n, body) in bodies.into_iter().enumerate() {
-        let queue = (n % 4).to_string();
-        let send = Send::to("T").queue(queue).body(body);
-        client.invoke_ok(&send).await;
+        client.store(Send::to("T").queue(n % 4).body(body)).await;
     }
 }
 

@@ -90,8 +90,7 @@ async fn grpc_calls_count_before_their_pop_is_committed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn ordered_pops_and_the_first_pop_of_a_group_wait_for_their_commit() {
     let mut set = HeldSet::start(early, 2).await;
-    let other = Send::to("U").queue(0).command();
-    set.client.invoke_ok(other).await;
+    set.client.invoke_ok(Send::to("U").queue(0).command()).await;
     set.hold_commits().await;
     let ordered = set.ask(pop_one(&[("order", "true")]));
     let first = set.ask(pop_one(&[("topic", "U")]));

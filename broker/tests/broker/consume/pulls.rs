@@ -234,8 +234,7 @@ async fn who_is_far_behind_reads_from_a_follower() {
     let leader = cluster.wait_for_leader().await;
     let client = cluster.client(leader);
     for body in ["a", "b", "c"] {
-        let send = Send::to("T").body(body).command();
-        client.invoke_ok(send).await;
+        client.invoke_ok(Send::to("T").body(body).command()).await;
     }
     let pull = async |n: usize, offset: i64| {
         let pull = Pull::of("T").offset(offset).command();
@@ -246,7 +245,7 @@ async fn who_is_far_behind_reads_from_a_follower() {
     };
     assert_eq!(pull(leader, 0).await.0, 0, "its messages are in memory");
 
-    for (_, service) in cluster.running() {
+    for service in cluster.services() {
         service.door().pulls.replicas.set_memory_bytes(-1);
     }
     let id = |n: usize| cluster.set(n).replica.role().me.broker_id as i64;

@@ -244,8 +244,7 @@ async fn a_reset_is_passed_on_and_outlives_the_master() {
     let client = cluster.client(follower);
     client.create_group("G").await;
     for body in ["a", "b"] {
-        let send = Send::to("T").body(body).command();
-        client.invoke_ok(send).await;
+        client.invoke_ok(Send::to("T").body(body).command()).await;
     }
     client.invoke_ok(offset_commit("G", "T", "2")).await;
     let one = [("queueId", "0"), ("offset", "1")];
@@ -263,8 +262,7 @@ async fn a_failover_does_not_let_old_commits_undo_a_reset() {
     let client = cluster.client(first);
     client.create_group("G").await;
     for body in ["a", "b", "c"] {
-        let send = Send::to("T").body(body).command();
-        client.invoke_ok(send).await;
+        client.invoke_ok(Send::to("T").body(body).command()).await;
     }
     client.invoke_ok(offset_commit("G", "T", "3")).await;
     let one = [("queueId", "0"), ("offset", "1")];

@@ -171,6 +171,12 @@ impl Client {
         self.ask_ok(request::UPDATE_AND_CREATE_TOPIC, &creation(topic, changes))
     }
 
+    /// Creates a topic or changes its attributes. The broker may refuse.
+    pub async fn try_put_topic(&self, topic: &str, attributes: &str) -> RemotingCommand {
+        let fields = creation(topic, &[("attributes", attributes)]);
+        self.ask(request::UPDATE_AND_CREATE_TOPIC, &fields).await
+    }
+
     #[track_caller]
     pub fn delete_topic(&self, topic: &str) -> Success<'_> {
         self.ask_ok(request::DELETE_TOPIC_IN_BROKER, &[("topic", topic)])

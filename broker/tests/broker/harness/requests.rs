@@ -217,13 +217,13 @@ pub fn creation<'a>(topic: &'a str, changes: &[(&'a str, &'a str)]) -> Vec<(&'a 
 /// The commit of a group's offset in queue 0.
 pub fn offset_commit(group: &str, topic: &str, offset: impl ToString) -> RemotingCommand {
     let fields = [("consumerGroup", group), ("topic", topic), ("queueId", "0")];
-    command(request::UPDATE_CONSUMER_OFFSET, &fields).with_ext("commitOffset", &offset.to_string())
+    command(request::UPDATE_CONSUMER_OFFSET, &fields).with_ext("commitOffset", offset.to_string())
 }
 
 /// A group returns the message at a position of the log for a retry. With a negative level it becomes a dead letter.
 pub fn send_back(position: impl ToString, group: &str, level: &str) -> RemotingCommand {
     let fields = [("group", group), ("delayLevel", level)];
-    command(request::CONSUMER_SEND_MSG_BACK, &fields).with_ext("offset", &position.to_string())
+    command(request::CONSUMER_SEND_MSG_BACK, &fields).with_ext("offset", position.to_string())
 }
 
 macro_rules! into_command {

@@ -60,6 +60,12 @@ pub fn with_metrics(config: &mut Config) {
     (config.metrics_exporter, config.http_port) = (MetricsExporter::Prom, 0);
 }
 
+/// The console and the metrics.
+pub fn with_all_views(config: &mut Config) {
+    with_console(config);
+    with_metrics(config);
+}
+
 pub const SMALL: u64 = 65_536;
 
 /// Segments of 64 KiB, and everything has expired at once; it goes when somebody asks.

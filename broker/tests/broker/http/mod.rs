@@ -37,6 +37,13 @@ pub async fn get(service: &Service, path: &str) -> (u16, String) {
     ask(service.http_addr().unwrap(), &format!("GET {path}")).await
 }
 
+/// The sum of the series of a metric, if it has any.
+pub async fn metric_sum(service: &Service, name: &str) -> Option<f64> {
+    let (_, text) = get(service, "/metrics").await;
+    let values = series(&text, name, &[]).into_iter().map(|(_, value)| value);
+    values.reduce(|sum, value| sum + value)
+}
+
 /// The series of a metric that have all of these labels, with their values. Every line must be one that Prometheus reads.
 fn series<'a>(text: &'a str, name: &str, labels: &[&str]) -> Vec<(&'a str, f64)> {
     let mut families = HashSet::new();

@@ -13,7 +13,7 @@ async fn readiness_waits_for_no_other_replica() {
     cluster.stop_one(silent).await;
     // Takes connections and never responds, like a frozen machine.
     let _port = std::net::TcpListener::bind(&me.peer_addr).unwrap();
-    for (_, service) in cluster.running() {
+    for service in cluster.services() {
         eventually("ready", async || {
             let reasons = tokio::task::unconstrained(hindrances(service.set())).now_or_never();
             reasons.expect("a result without waiting").is_empty()

@@ -19,8 +19,8 @@ use tokio::sync::oneshot;
 use crate::console;
 use crate::grpc::grpc_client;
 use crate::harness::{
-    Client, Pull, ResponseExt, Send, TIMEOUT, TestBroker, creation, eventually, header, records,
-    remark, small, with_console,
+    Client, Pull, ResponseExt, Send, TIMEOUT, TestBroker, eventually, header, records, remark,
+    small, with_console,
 };
 use crate::produce::batches::{batch, item};
 use crate::retention;
@@ -28,14 +28,9 @@ use crate::retention;
 /// Longer than any test.
 const WINDOW: &str = "+duplicate.window=600";
 
-async fn try_put(client: &Client, topic: &str, attributes: &str) -> RemotingCommand {
-    let fields = creation(topic, &[("attributes", attributes)]);
-    client.ask(request::UPDATE_AND_CREATE_TOPIC, &fields).await
-}
-
 /// Creates or changes the topic T.
 pub async fn put(client: &Client, attributes: &str) {
-    try_put(client, "T", attributes).await.assert_ok();
+    client.try_put_topic("T", attributes).await.assert_ok();
 }
 
 async fn recreate(client: &Client) {
@@ -284,7 +279,7 @@ async fn a_copy_in_a_deleted_topic_or_a_removed_queue_does_not_count() {
     let broker = start().await;
     let client = &broker.client;
     // This topic keeps the table alive.
-    try_put(client, "Other", WINDOW).await.assert_ok();
+    client.try_put_topic("Other", WINDOW).await.assert_ok();
     client.store(&message("A", "a")).await;
     recreate(client).await;
     // It takes the queue offset that the first copy had.
@@ -330,7 +325,9 @@ async fn a_restart_reads_the_window_from_the_log() {
 async fn bad_values_and_the_brokers_own_topics_are_refused() {
     let broker = TestBroker::start().await;
     for value in ["", "-1", "3601", "1.5", "30s"] {
-        let answer = try_put(&broker.client, "T", &format!("+duplicate.window={value}")).await;
+        let answer = broker
+            .try_put_topic("T", &format!("+duplicate.window={value}"))
+            .await;
         let why = format!("value is not a number from 0 to 3600: {value}. key: duplicate.window");
         assert_eq!(remark(&answer), why);
     }
@@ -340,7 +337,7 @@ async fn bad_values_and_the_brokers_own_topics_are_refused() {
         ("TBW102", "system topic"),
         ("SCHEDULE_TOPIC_XXXX", "system topic"),
     ] {
-        let answer = try_put(&broker.client, topic, WINDOW).await;
+        let answer = broker.try_put_topic(topic, WINDOW).await;
         answer.assert_remark_has(why);
     }
 }

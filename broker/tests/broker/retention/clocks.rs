@@ -44,7 +44,7 @@ async fn a_master_whose_clock_is_days_ahead_deletes_nothing_until_a_majority_agr
     // They would have deleted it, had a majority said that it is old.
     machines[leader].set_clock(4 * DAY);
     eventually("what has expired is deleted", async || {
-        cluster.running().all(|(_, s)| range(s.set()).0 > 0)
+        cluster.services().all(|s| range(s.set()).0 > 0)
     })
     .await;
     cluster.stop().await;

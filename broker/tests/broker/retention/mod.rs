@@ -106,13 +106,13 @@ async fn fill_and_expire(cluster: &Cluster, leader: usize, count: usize) {
             (response::SUCCESS, true)
         );
         cluster
-            .running()
-            .all(|(_, s)| s.set().replica.log_range().0 > 2 * SMALL as i64 && range(s.set()).0 > 0)
+            .services()
+            .all(|s| s.set().replica.log_range().0 > 2 * SMALL as i64 && range(s.set()).0 > 0)
     })
     .await;
     let (_, max) = range(cluster.set(leader));
     assert_eq!(max, count as i64);
-    let brokers: Vec<_> = cluster.running().map(|(_, s)| s.set()).collect();
+    let brokers: Vec<_> = cluster.services().map(|s| s.set()).collect();
     settled(&brokers).await;
 }
 
@@ -229,8 +229,8 @@ async fn a_replica_that_was_away_comes_back_to_a_shorter_log() {
     fill(&client, "T", 55).await;
     eventually("the log begins after what the replica has", async || {
         cluster
-            .running()
-            .all(|(_, s)| s.set().replica.log_range().0 > 2 * SMALL as i64 && range(s.set()).0 > 5)
+            .services()
+            .all(|s| s.set().replica.log_range().0 > 2 * SMALL as i64 && range(s.set()).0 > 5)
     })
     .await;
 

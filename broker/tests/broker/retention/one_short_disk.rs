@@ -99,7 +99,7 @@ async fn the_set_deletes_when_a_majority_is_short() {
     disks[(leader + 1) % 3].set_used(SHORT);
     disks[(leader + 2) % 3].set_used(SHORT);
     eventually("all three delete", async || {
-        cluster.running().all(|(_, s)| range(s.set()).0 > 0)
+        cluster.services().all(|s| range(s.set()).0 > 0)
     })
     .await;
     cluster.stop().await;
@@ -115,9 +115,7 @@ async fn a_preferred_replica_gets_no_leadership_while_it_lacks_messages() {
     fill(&cluster.client(0)).await;
     shorten(&cluster, &disks, 0).await;
     eventually("the leader says why it stays", async || {
-        let mut all = cluster
-            .running()
-            .map(|(_, s)| s.set().replica.next_hand_over());
+        let mut all = cluster.services().map(|s| s.set().replica.next_hand_over());
         all.any(|next| next.to.is_none() && next.why.contains("lacks the oldest messages"))
     })
     .await;
@@ -146,7 +144,7 @@ async fn consumers_wait_for_messages_that_a_silent_member_may_have() {
         replica.trim_alone(replica.boundaries()[1].position);
     }
     eventually("both begin later", async || {
-        cluster.running().all(|(_, s)| range(s.set()).0 > 1)
+        cluster.services().all(|s| range(s.set()).0 > 1)
     })
     .await;
 
@@ -203,7 +201,7 @@ async fn consumers_are_moved_on_when_no_member_has_their_messages() {
         all.all(|(_, s)| s.set().replica.boundaries().len() >= 2)
     })
     .await;
-    for (_, service) in cluster.running() {
+    for service in cluster.services() {
         service.set().replica.trim_alone(2 * SMALL);
     }
     eventually("the consumer is moved on", async || {

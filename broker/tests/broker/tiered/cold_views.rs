@@ -53,9 +53,7 @@ async fn the_console_browses_and_searches_cold_messages() {
     let mut ids = send(client, 0..100, 1).await;
     tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     ids.extend(send(client, 100..150, 1).await);
-    client
-        .invoke(send_back(&position(&ids[4]), "G", "-1"))
-        .await;
+    client.invoke(send_back(position(&ids[4]), "G", "-1")).await;
     cold.make_cold().await;
     send(client, 150..155, 1).await;
 
@@ -187,7 +185,7 @@ async fn cold_dead_letters_are_resent_once() {
     let (client, service) = (&cold.client(0), cold.service(0));
     let dead_letters = async |numbers| {
         for id in send(client, numbers, 1).await {
-            client.invoke_ok(send_back(&position(&id), "G", "-1")).await;
+            client.invoke_ok(send_back(position(&id), "G", "-1")).await;
         }
     };
     dead_letters(0..60).await;

@@ -1,26 +1,17 @@
 //! The tiered store in the console and in the metrics.
 
-use raftmq_broker::{Config, Service};
+use raftmq_broker::Service;
 use raftmq_bucket::Faults;
 use serde_json::json;
 
 use crate::console::get;
-use crate::harness::{eventually, with_console, with_metrics};
+use crate::harness::{eventually, with_all_views};
 use crate::tiered::cold::ColdSet;
 use crate::tiered::cold_pops::{broken, hanging, send};
 
-fn with_all_views(config: &mut Config) {
-    with_console(config);
-    with_metrics(config);
-}
-
 /// The sum of the series of a metric of the tiered store.
 async fn metric(service: &Service, name: &str) -> Option<f64> {
-    let (_, text) = crate::http::get(service, "/metrics").await;
-    let start = format!("raftmq_tiered_{name}{{");
-    let series = text.lines().filter(|line| line.starts_with(&start));
-    let values = series.map(|line| line.rsplit_once(' ').unwrap().1.parse::<f64>().unwrap());
-    values.reduce(|sum, value| sum + value)
+    crate::http::metric_sum(service, &format!("raftmq_tiered_{name}")).await
 }
 
 async fn until_problem(service: &Service, code: &str) {

@@ -17,12 +17,9 @@ const OF_DELIVERY: [&str; 7] = [
 #[tokio::test(flavor = "multi_thread")]
 async fn a_delivered_message_is_stored_again_alone_and_in_a_batch() {
     let broker = start().await;
-    let batches = try_put(
-        &broker.client,
-        "B",
-        &format!("{WINDOW},+queue.type=BatchCQ"),
-    )
-    .await;
+    let batches = broker
+        .try_put_topic("B", &format!("{WINDOW},+queue.type=BatchCQ"))
+        .await;
     batches.assert_ok();
     for name in OF_DELIVERY {
         let delivered = format!("UNIQ_KEY\u{1}second\u{2}{name}\u{1}0\u{2}");

@@ -7,7 +7,7 @@ use raftmq_remoting::header::SendMessageResponseHeader;
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
-use super::{WINDOW, bodies, message, put, stored, try_put};
+use super::{WINDOW, bodies, message, put, stored};
 use crate::grpc::grpc_client;
 use crate::harness::{
     Client, Cluster, Pair, Send, TestBroker, eventually, header, peers, small, transfer,
@@ -136,7 +136,7 @@ async fn a_repeat_is_no_success_while_the_slave_lacks_its_first_copy() {
     let mut pair = Pair::start_with(|config| config.ack_timeout_ms = 3_000).await;
     let client = pair.client(0);
     eventually("the topic is created", async || {
-        try_put(&client, "T", WINDOW).await.code == response::SUCCESS
+        client.try_put_topic("T", WINDOW).await.code == response::SUCCESS
     })
     .await;
     pair.stop_one(1).await;
@@ -211,7 +211,7 @@ async fn send_through_a_follower_of_a_paused_leader(is_killed: bool) {
     let addrs = Vec::from_iter(processes.iter_mut().map(ready));
     let clients = Vec::from_iter(addrs.iter().map(|addr| Client::new(addr)));
     eventually("the topic is created", async || {
-        try_put(&clients[0], "T", WINDOW).await.code == response::SUCCESS
+        clients[0].try_put_topic("T", WINDOW).await.code == response::SUCCESS
     })
     .await;
     // Only the leader serves a request that is marked as forwarded.

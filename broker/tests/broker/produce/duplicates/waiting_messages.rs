@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raftmq_remoting::codes::{request, response};
 
-use super::{WINDOW, bodies, put, recreate, start, try_put};
+use super::{WINDOW, bodies, put, recreate, start};
 use crate::harness::{Client, ResponseExt, Send, TestBroker, eventually};
 use crate::transactions::{answer_check, end, half, send_half};
 
@@ -60,7 +60,7 @@ async fn a_delayed_message_is_new_after_its_delivery() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_timer_of_a_deleted_topic_does_not_count_also_after_a_restart() {
     let mut broker = start().await;
-    try_put(&broker.client, "Other", WINDOW).await.assert_ok();
+    broker.try_put_topic("Other", WINDOW).await.assert_ok();
     let level = delayed("DELAY", "18");
     broker.store(&level).await;
     recreate(&broker.client).await;

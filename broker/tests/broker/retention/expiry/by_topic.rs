@@ -4,8 +4,8 @@ use raftmq_broker::config::hours::Hours;
 use raftmq_remoting::codes::{request, response};
 
 use super::{
-    Fixture, first_offset, new_bucket, pull_all, put_topic, rounds, try_put_topic,
-    wait_for_first_offset, with_store,
+    Fixture, first_offset, new_bucket, pull_all, put_topic, rounds, wait_for_first_offset,
+    with_store,
 };
 use crate::console::change;
 use crate::harness::{
@@ -93,7 +93,7 @@ async fn a_short_reserve_time_from_before_the_store_counts_when_it_is_set_again(
     .await;
     let warning = put_topic(&broker.client, "T", short).await;
     assert!(warning.contains("has no effect"), "{warning}");
-    let refused = try_put_topic(&broker.client, "T", "+reserve.time=1h").await;
+    let refused = broker.try_put_topic("T", "+reserve.time=1h").await;
     refused.assert_remark_has("must be a number of hours");
     broker.send("T", "kept").await;
     let expires_ms = broker.service().set().now_ms() + 100;
@@ -172,8 +172,7 @@ async fn more_queues_expire_than_a_round_or_a_command_holds() {
     let code = request::UPDATE_AND_CREATE_TOPIC;
     client.ask_ok(code, &fields).await;
     for id in 0..queues {
-        let send = Send::to(&topic).queue(id);
-        client.invoke_ok(&send).await;
+        client.invoke_ok(Send::to(&topic).queue(id)).await;
     }
     eventually("the set is attached", async || set.tiered.is_attached()).await;
     let short = [("attributes", "+reserve.time=0.00001")];

@@ -13,18 +13,17 @@ use std::sync::Arc;
 use raftmq_broker::Config;
 use raftmq_broker::config::hours::Hours;
 use raftmq_broker::set::BrokerSet;
-use raftmq_remoting::RemotingCommand;
-use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::codes::response;
 use raftmq_tiered::names::{Area, SetFolder};
 use tempfile::TempDir;
 
 use crate::harness::{
-    Client, Cluster, Disk, Machine, Pull, ResponseExt, SMALL, any_hour, creation, eventually,
-    records, remark, small,
+    Client, Cluster, Disk, Machine, Pull, ResponseExt, SMALL, any_hour, eventually, records,
+    remark, small,
 };
 
 thread_local! {
-    /// The harness takes settings as a plain function, and calls it on the thread of the test.
+    /// The settings of these tests are plain functions, which the harness calls on the thread of the test.
     static BUCKET: RefCell<PathBuf> = RefCell::default();
 }
 
@@ -69,7 +68,9 @@ impl Fixture {
         }
         let cluster = Cluster::start_on(environments, change).await;
         eventually("all replicas know the agreed retention", async || {
-            (cluster.running()).all(|(_, service)| service.set().tiered.retention().is_some())
+            cluster
+                .services()
+                .all(|service| service.set().tiered.retention().is_some())
         })
         .await;
         Self {
@@ -148,14 +149,9 @@ async fn rounds(set: &BrokerSet) {
     .await;
 }
 
-async fn try_put_topic(client: &Client, topic: &str, attributes: &str) -> RemotingCommand {
-    let fields = creation(topic, &[("attributes", attributes)]);
-    client.ask(request::UPDATE_AND_CREATE_TOPIC, &fields).await
-}
-
 /// Returns the warning in the response.
 async fn put_topic(client: &Client, topic: &str, attributes: &str) -> String {
-    let answer = try_put_topic(client, topic, attributes).await;
+    let answer = client.try_put_topic(topic, attributes).await;
     answer.assert_ok();
     remark(&answer).to_owned()
 }
