@@ -1,24 +1,20 @@
 //! Messages that wait for a queue while their topic gives that queue up.
 
-use raftmq_remoting::codes::request;
-
-use crate::consume::pop::{got, pop, pop_all};
-use crate::harness::{Pull, Send, TestBroker, creation, eventually, records, remark};
+use crate::harness::{Pull, ResponseExt, Send, TestBroker, eventually, got, pop, pop_all, records};
 use crate::transactions::{end, half, send_half};
 
 async fn set_queues(broker: &TestBroker, topic: &str, read: &str, write: &str) {
-    let fields = creation(topic, &[("readQueueNums", read), ("writeQueueNums", write)]);
-    let response = broker.client.ask(request::UPDATE_AND_CREATE_TOPIC, &fields);
-    let response = response.await;
-    assert_eq!(response.code, 0, "{}", remark(&response));
+    broker
+        .put_topic(topic, &[("readQueueNums", read), ("writeQueueNums", write)])
+        .await;
 }
 
 /// The messages in the first two queues of `T`.
 async fn readable(broker: &TestBroker) -> usize {
     let mut count = 0;
     for queue in ["0", "1"] {
-        let pull = Pull::of("T").with("queueId", queue).command();
-        count += records(&broker.client.invoke(pull).await).len();
+        let pull = Pull::of("T").queue(queue).command();
+        count += records(&broker.invoke(pull).await).len();
     }
     count
 }
@@ -31,8 +27,8 @@ async fn delayed_messages_arrive_in_the_queues_that_are_left() {
         set_queues(&broker, "T", read, write).await;
         for queue in ["0", "1", "2", "3"] {
             for delay in [("DELAY", "1"), ("TIMER_DELAY_SEC", "1")] {
-                let send = Send::to("T").with("e", queue).properties(&[delay]);
-                assert_eq!(broker.client.invoke(send.command()).await.code, 0);
+                let send = Send::to("T").queue(queue).properties(&[delay]);
+                broker.invoke_ok(&send).await;
             }
         }
         let all_arrived = async || readable(&broker).await == 8 * (round + 1);
@@ -46,7 +42,7 @@ async fn a_transaction_is_committed_to_a_queue_that_is_left() {
     set_queues(&broker, "T", "4", "4").await;
     let open = send_half(&broker.client, &half("T", "paid")).await;
     set_queues(&broker, "T", "2", "2").await;
-    assert_eq!(end(&broker.client, open, "8").await.code, 0);
+    end(&broker.client, open, "8").await.assert_ok();
     assert_eq!(readable(&broker).await, 1);
 }
 
@@ -55,9 +51,8 @@ async fn a_popped_message_comes_back_to_a_retry_queue_that_is_read() {
     let broker = TestBroker::start_with(|c| c.separate_retry_queues = true).await;
     set_queues(&broker, "T", "4", "4").await;
     set_queues(&broker, "%RETRY%G_T", "2", "4").await;
-    let send = Send::to("T").with("e", "3").body("again");
-    assert_eq!(broker.client.invoke(send.command()).await.code, 0);
-    let first = broker.client.invoke(pop(&[("invisibleTime", "1")])).await;
+    broker.invoke_ok(Send::to("T").queue(3).body("again")).await;
+    let first = broker.invoke(pop(&[("invisibleTime", "1")])).await;
     assert_eq!(got(&first).len(), 1);
     assert_eq!(pop_all(&broker.client, 1).await[0].message.body, "again");
 }
@@ -68,7 +63,7 @@ async fn a_retry_topic_that_grows_keeps_its_read_queues() {
     set_queues(&broker, "T", "2", "2").await;
     set_queues(&broker, "%RETRY%G_T", "4", "1").await;
     broker.send("T", "again").await;
-    let first = broker.client.invoke(pop(&[("invisibleTime", "1")])).await;
+    let first = broker.invoke(pop(&[("invisibleTime", "1")])).await;
     assert_eq!(got(&first).len(), 1);
     pop_all(&broker.client, 1).await;
     let retries = broker.service().set().state().topic("%RETRY%G_T").unwrap();

@@ -6,11 +6,13 @@ mod subscriptions;
 
 use std::time::Duration;
 
+use raftmq_remoting::RemotingCommand;
 use raftmq_remoting::body::{ConsumerConnection, GetConsumerListByGroupResponseBody};
-use raftmq_remoting::codes::request;
-use raftmq_remoting::{RemotingCommand, json};
+use raftmq_remoting::codes::{request, response};
 
-use crate::harness::{Client, Pull, TIMEOUT, TestBroker, eventually, remark, text};
+use crate::harness::{
+    Client, Pull, ResponseExt, Send, TIMEOUT, TestBroker, eventually, remark, text,
+};
 
 fn heartbeat(client: &str, topics: &[&str], fingerprint: i32, without_sub: bool) -> String {
     let subscriptions: Vec<String> = topics
@@ -32,29 +34,23 @@ fn heartbeat(client: &str, topics: &[&str], fingerprint: i32, without_sub: bool)
 }
 
 async fn beat(client: &Client, body: String) -> RemotingCommand {
-    let answer = client.ask_with(request::HEART_BEAT, &[], body).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    let answer = client.ask_with_ok(request::HEART_BEAT, &[], body).await;
     assert_eq!(answer.ext.get("IS_SUPPORT_HEART_BEAT_V2"), Some("true"));
     answer
 }
 
 async fn ids(broker: &TestBroker) -> Option<Vec<String>> {
     let answer = broker
-        .client
         .ask(
             request::GET_CONSUMER_LIST_BY_GROUP,
             &[("consumerGroup", "G")],
         )
         .await;
-    if answer.code != 0 {
-        assert_eq!(
-            (answer.code, remark(&answer)),
-            (1, "no consumer for this group, G")
-        );
+    if answer.code != response::SUCCESS {
+        answer.assert_is(response::SYSTEM_ERROR, "no consumer for this group, G");
         return None;
     }
-    let body: GetConsumerListByGroupResponseBody =
-        json::from_slice(&answer.body.to_bytes()).unwrap();
+    let body: GetConsumerListByGroupResponseBody = answer.json();
     Some(body.consumer_id_list)
 }
 
@@ -110,7 +106,7 @@ async fn members_are_listed_and_told_of_changes() {
         ("producerGroup", "PG"),
         ("consumerGroup", "G"),
     ];
-    assert_eq!(first.ask(request::UNREGISTER_CLIENT, &leave).await.code, 0);
+    first.ask_ok(request::UNREGISTER_CLIENT, &leave).await;
     assert_eq!(ids(&broker).await, None);
 }
 
@@ -140,11 +136,10 @@ async fn fingerprints_ask_for_full_heartbeats() {
     // The subscriptions survive heartbeats that leave them out.
     broker.send("T", "x").await;
     let pull = Pull::of("T")
-        .with("consumerGroup", "G")
+        .group("G")
         .with("sysFlag", "0")
         .with("subVersion", "5");
-    let answer = broker.client.invoke(pull.command()).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    broker.invoke_ok(&pull).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -155,27 +150,26 @@ async fn pulls_use_the_subscription_of_the_heartbeat() {
     beat(&broker.client, heartbeat("c1", &["T"], 0, false)).await;
     let pull = async |topic: &str, version: &str| {
         let pull = Pull::of(topic)
-            .with("consumerGroup", "G")
+            .group("G")
             .with("sysFlag", "0")
             .with("subVersion", version);
-        broker.client.invoke(pull.command()).await.code
+        broker.invoke(&pull).await.code
     };
-    assert_eq!(pull("T", "5").await, 0);
-    assert_eq!(pull("T", "9").await, 25);
-    assert_eq!(pull("U", "5").await, 24);
+    assert_eq!(pull("T", "5").await, response::SUCCESS);
+    assert_eq!(pull("T", "9").await, response::SUBSCRIPTION_NOT_LATEST);
+    assert_eq!(pull("U", "5").await, response::SUBSCRIPTION_NOT_EXIST);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_heartbeat_makes_the_retry_topic() {
     let broker = TestBroker::start().await;
     beat(&broker.client, heartbeat("c1", &["T"], 0, false)).await;
-    eventually("the retry topic exists", || async {
+    eventually("the retry topic exists", async || {
         broker
-            .client
             .ask(request::GET_TOPIC_CONFIG, &[("topic", "%RETRY%G")])
             .await
             .code
-            == 0
+            == response::SUCCESS
     })
     .await;
 }
@@ -184,41 +178,34 @@ async fn a_heartbeat_makes_the_retry_topic() {
 async fn connections_are_shown() {
     let broker = TestBroker::start().await;
     let answer = broker
-        .client
         .ask(
             request::GET_CONSUMER_CONNECTION_LIST,
             &[("consumerGroup", "G")],
         )
         .await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (206, "the consumer group[G] not online")
+    answer.assert_is(
+        response::CONSUMER_NOT_ONLINE,
+        "the consumer group[G] not online",
     );
     let answer = broker
-        .client
         .ask(
             request::GET_PRODUCER_CONNECTION_LIST,
             &[("producerGroup", "PG")],
         )
         .await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (1, "the producer group[PG] not exist")
-    );
+    answer.assert_is(response::SYSTEM_ERROR, "the producer group[PG] not exist");
     beat(&broker.client, heartbeat("c1", &["T"], 0, false)).await;
     let answer = broker
-        .client
         .ask(
             request::GET_CONSUMER_CONNECTION_LIST,
             &[("consumerGroup", "G")],
         )
         .await;
-    let shown: ConsumerConnection = json::from_slice(&answer.body.to_bytes()).unwrap();
+    let shown: ConsumerConnection = answer.json();
     assert_eq!(shown.connection_set[0].client_id, "c1");
     assert_eq!(shown.subscription_table["T"].sub_version, 5);
     assert!(text(&answer).contains("CONSUME_FROM_FIRST_OFFSET"));
     let answer = broker
-        .client
         .ask(
             request::GET_PRODUCER_CONNECTION_LIST,
             &[("producerGroup", "PG")],
@@ -226,7 +213,6 @@ async fn connections_are_shown() {
         .await;
     assert!(text(&answer).contains(r#""clientId":"c1""#));
     let answer = broker
-        .client
         .ask(request::QUERY_TOPIC_CONSUME_BY_WHO, &[("topic", "T")])
         .await;
     assert_eq!(text(&answer), r#"{"groupList":["G"]}"#);
@@ -237,34 +223,25 @@ async fn bad_heartbeats_are_refused() {
     let broker = TestBroker::start().await;
     for bad in ["", "{{{", "[1]"] {
         assert_eq!(
-            broker
-                .client
-                .ask_with(request::HEART_BEAT, &[], bad)
-                .await
-                .code,
-            1,
+            broker.ask_with(request::HEART_BEAT, &[], bad).await.code,
+            response::SYSTEM_ERROR,
             "{bad:?}"
         );
     }
-    assert_eq!(
-        broker
-            .client
-            .ask(request::GET_CONSUMER_LIST_BY_GROUP, &[])
-            .await
-            .code,
-        1
-    );
+    broker
+        .ask(request::GET_CONSUMER_LIST_BY_GROUP, &[])
+        .await
+        .assert_code(response::SYSTEM_ERROR);
     let illegal =
         heartbeat("c1", &["T"], 0, false).replace(r#""groupName":"G""#, r#""groupName":"a b""#);
     beat(&broker.client, illegal).await;
     let answer = broker
-        .client
         .ask(
             request::GET_CONSUMER_LIST_BY_GROUP,
             &[("consumerGroup", "a b")],
         )
         .await;
-    assert_eq!(answer.code, 1, "not a group");
+    assert_eq!(answer.code, response::SYSTEM_ERROR, "not a group");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -272,8 +249,8 @@ async fn silent_clients_are_forgotten() {
     let broker = TestBroker::start_with(|c| c.channel_expired_ms = 1_000).await;
     let client = broker.another_client();
     beat(&client, heartbeat("c1", &["T"], 0, false)).await;
-    tokio::time::sleep(Duration::from_secs(11)).await;
-    eventually("the client is forgotten", || async {
+    // The broker looks for silent clients every ten seconds.
+    eventually("the client is forgotten", async || {
         ids(&broker).await.is_none()
     })
     .await;
@@ -287,21 +264,15 @@ async fn filters_are_checked_before_use() {
             r#"{{"clientId":"c1","group":"G","subscriptionData":{{"topic":"T","subString":"x","expressionType":"{kind}"}}}}"#
         );
         broker
-            .client
             .ask_with(request::CHECK_CLIENT_CONFIG, &[], body)
             .await
             .code
     };
     assert_eq!(check("TAG").await, 0);
     assert_eq!(check("SQL92").await, 1);
-    assert_eq!(
-        broker
-            .client
-            .ask_with(request::CHECK_CLIENT_CONFIG, &[], "")
-            .await
-            .code,
-        0
-    );
+    broker
+        .ask_with_ok(request::CHECK_CLIENT_CONFIG, &[], "")
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -312,22 +283,21 @@ async fn a_filter_by_class_is_refused_by_name() {
         .replace(r#""classFilterMode":false"#, r#""classFilterMode":true"#)
         .replace(r#""subString":"*""#, r#""subString":"org.example.Mine""#);
     beat(&broker.client, by_class).await;
-    let own = Pull::of("T").with("consumerGroup", "G");
+    let own = Pull::of("T").group("G");
     let beaten = own.with("sysFlag", "2").with("subVersion", "5").command();
-    let answer = broker.client.invoke(beaten).await;
+    let answer = broker.invoke(beaten).await;
     let why = "filter by class is not supported";
-    assert_eq!(answer.code, 27, "{}", remark(&answer));
+    answer.assert_code(response::FILTER_DATA_NOT_EXIST);
     assert!(remark(&answer).ends_with(why), "{}", remark(&answer));
     let flagged = Pull::of("T").with("sysFlag", "12").command();
-    let answer = broker.client.invoke(flagged).await;
-    assert_eq!(answer.code, 23, "{}", remark(&answer));
+    let answer = broker.invoke(flagged).await;
+    answer.assert_code(response::SUBSCRIPTION_PARSE_FAILED);
     assert!(remark(&answer).ends_with(why), "{}", remark(&answer));
     let check = r#"{"clientId":"c","group":"G","subscriptionData":{"classFilterMode":true,"topic":"T","subString":"x"}}"#;
     let answer = broker
-        .client
         .ask_with(request::CHECK_CLIENT_CONFIG, &[], check)
         .await;
-    assert_eq!((answer.code, remark(&answer)), (23, why));
+    answer.assert_is(response::SUBSCRIPTION_PARSE_FAILED, why);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -343,21 +313,14 @@ async fn names_that_would_be_kept_have_a_limit() {
             format!(r#"{{"clientID":"c","consumerDataSet":[{{"groupName":"{name}"}}]}}"#),
         ];
         for body in bodies {
-            let answer = broker.client.ask_with(request::HEART_BEAT, &[], body).await;
-            assert_eq!(answer.code, 1);
-            assert!(
-                remark(&answer).contains("bytes or has control characters"),
-                "{}",
-                remark(&answer)
-            );
+            let answer = broker.ask_with(request::HEART_BEAT, &[], body).await;
+            answer.assert_code(response::SYSTEM_ERROR);
+            answer.assert_remark_has("bytes or has control characters");
         }
         let lock =
             format!(r#"{{"clientId":"{name}","consumerGroup":"G","mqSet":[{{"topic":"T"}}]}}"#);
-        let answer = broker
-            .client
-            .ask_with(request::LOCK_BATCH_MQ, &[], lock)
-            .await;
-        assert_eq!(answer.code, 1, "{}", remark(&answer));
+        let answer = broker.ask_with(request::LOCK_BATCH_MQ, &[], lock).await;
+        answer.assert_code(response::SYSTEM_ERROR);
     }
     beat(
         &broker.client,
@@ -378,16 +341,14 @@ async fn the_long_names_and_filters_of_real_clients_are_accepted() {
     broker.send("T", "untagged").await;
     let queue = r#"{"topic":"T","brokerName":"broker-a","queueId":0}"#;
     let lock = format!(r#"{{"clientId":"{id}","consumerGroup":"G","mqSet":[{queue}]}}"#);
-    let locked = broker.client.ask_with(request::LOCK_BATCH_MQ, &[], lock);
-    let locked = locked.await;
+    let locked = broker.ask_with(request::LOCK_BATCH_MQ, &[], lock).await;
     assert!(text(&locked).contains("queueId"), "{}", remark(&locked));
 
-    let tagged = crate::harness::Send::to("T").properties(&[("TAGS", "shop4999")]);
-    assert_eq!(broker.client.invoke(tagged.command()).await.code, 0);
+    let tagged = Send::to("T").properties(&[("TAGS", "shop4999")]);
+    broker.invoke_ok(&tagged).await;
     let tags: Vec<String> = (0..5_000).map(|n| format!("shop{n}")).collect();
     let pull = Pull::of("T").with("subscription", &tags.join("||"));
-    let pulled = broker.client.invoke(pull.offset(1).command()).await;
-    assert_eq!(pulled.code, 0, "{}", remark(&pulled));
+    broker.invoke_ok(pull.offset(1)).await;
 }
 
 /// 0.5 MB that took 3 GB: each of 10 000 groups had a copy of a client id of 300 KB.
@@ -399,26 +360,26 @@ async fn many_groups_of_one_client_share_its_id_and_all_clients_have_a_bound() {
         each.collect::<Vec<_>>().join(",")
     };
     let id = "x".repeat(255);
-    let mut code = 0;
+    let mut code = response::SUCCESS;
     for n in 0..20 {
         let body = format!(r#"{{"clientID":"{id}","producerDataSet":[{}]}}"#, groups(n));
         assert!(body.len() < 400_000);
-        let answer = broker.client.ask_with(request::HEART_BEAT, &[], body).await;
+        let answer = broker.ask_with(request::HEART_BEAT, &[], body).await;
         code = answer.code;
-        if code != 0 {
-            assert_eq!(code, 2, "{}", remark(&answer));
+        if code != response::SUCCESS {
+            assert_eq!(code, response::SYSTEM_BUSY, "{}", remark(&answer));
             break;
         }
     }
-    assert_eq!(code, 2, "there is a bound");
+    assert_eq!(code, response::SYSTEM_BUSY, "there is a bound");
     // With the connection goes what it said.
     broker.client.close();
     let other = broker.another_client();
-    eventually("there is room again", || async {
+    eventually("there is room again", async || {
         let answer = other
             .ask_with(request::HEART_BEAT, &[], heartbeat("c", &["T"], 0, false))
             .await;
-        answer.code == 0
+        answer.code == response::SUCCESS
     })
     .await;
 }

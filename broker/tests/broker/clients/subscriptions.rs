@@ -4,7 +4,7 @@ use raftmq_remoting::codes::request;
 use raftmq_remoting::message::java_hash;
 use serde_json::{Value, json};
 
-use crate::harness::{Client, Pull, Send, TestBroker, records, remark, text};
+use crate::harness::{Client, Pull, ResponseExt, Send, TestBroker, text};
 
 /// Go's client counts versions in ns, Java's in ms.
 const GO: i64 = 1_700_000_000_000_000_000;
@@ -21,16 +21,15 @@ fn heartbeat(id: &str, tags: &[&str], version: i64) -> Value {
 
 async fn join(broker: &TestBroker, heartbeat: Value) -> Client {
     let client = broker.another_client();
-    let response = client.ask_with(request::HEART_BEAT, &[], heartbeat.to_string());
-    let response = response.await;
-    assert_eq!(response.code, 0, "{}", remark(&response));
+    client
+        .ask_with_ok(request::HEART_BEAT, &[], heartbeat.to_string())
+        .await;
     client
 }
 
 async fn leave(client: &Client, id: &str) {
     let fields = [("clientID", id), ("consumerGroup", "G")];
-    let response = client.ask(request::UNREGISTER_CLIENT, &fields).await;
-    assert_eq!(response.code, 0);
+    client.ask_ok(request::UNREGISTER_CLIENT, &fields).await;
 }
 
 /// A broker whose topic `T` has a message with the tag `a` and one with `b`.
@@ -38,19 +37,17 @@ async fn start() -> TestBroker {
     let broker = TestBroker::start().await;
     for tag in ["a", "b"] {
         let send = Send::to("T").properties(&[("TAGS", tag)]).body(tag);
-        assert_eq!(broker.client.invoke(send.command()).await.code, 0);
+        broker.invoke_ok(&send).await;
     }
     broker
 }
 
 /// The messages that a push consumer gets. Its pulls rely on its heartbeats.
 async fn pulled(client: &Client, version: i64) -> Vec<String> {
-    let pull = Pull::of("T").with("consumerGroup", "G");
+    let pull = Pull::of("T").group("G");
     let pull = pull.with("sysFlag", "0").without("subscription");
     let pull = pull.with("subVersion", &version.to_string());
-    let response = client.invoke(pull.command()).await;
-    assert_eq!(response.code, 0, "{}", remark(&response));
-    records(&response).into_iter().map(|one| one.body).collect()
+    client.invoke_ok(&pull).await.bodies()
 }
 
 #[tokio::test(flavor = "multi_thread")]

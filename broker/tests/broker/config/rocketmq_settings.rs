@@ -3,11 +3,11 @@
 use std::net::TcpListener;
 
 use raftmq_broker::node::NodeSettings;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use tempfile::TempDir;
 
 use crate::free_port::free_port;
-use crate::harness::{Send, TestBroker, remark};
+use crate::harness::{ResponseExt, Send, TestBroker};
 
 fn read(dir: &TempDir, text: &str) -> Result<NodeSettings, String> {
     let file = dir.path().join("broker.conf");
@@ -83,15 +83,15 @@ async fn a_send_to_a_light_queue_is_refused_with_enable_lmq() {
     let light = [("INNER_MULTI_DISPATCH", "%LMQ%lamp%7%")];
     let light = || Send::to("T").properties(&light).command();
     let mut broker = TestBroker::start_with(|config| config.light_queues = true).await;
-    let answer = broker.client.invoke(light()).await;
-    assert_eq!(answer.code, 13);
-    assert!(remark(&answer).contains("no light message queues"));
-    assert_eq!(broker.send("T", "usual").await.code, 0);
+    let answer = broker.invoke(light()).await;
+    answer.assert_code(response::MESSAGE_ILLEGAL);
+    answer.assert_remark_has("no light message queues");
+    broker.send("T", "usual").await.assert_ok();
     assert_eq!(broker.bodies("T", 0, 1).await, ["usual"]);
     broker.stop().await;
 
     let mut broker = TestBroker::start().await;
-    assert_eq!(broker.client.invoke(light()).await.code, 0);
+    broker.invoke_ok(light()).await;
     broker.stop().await;
 }
 
@@ -101,20 +101,26 @@ async fn a_published_address_is_taken_whole_and_lasts_until_the_next_start() {
     let mut broker = TestBroker::start().await;
     let own = broker.addr();
     for (body, code, registered) in [
-        ("brokerIP1=mq\nlistenPort=70000", 29, &*own),
-        ("brokerIP1=mq\nackQuorum=most", 29, &own),
+        (
+            "brokerIP1=mq\nlistenPort=70000",
+            response::INVALID_PARAMETER,
+            &*own,
+        ),
+        (
+            "brokerIP1=mq\nackQuorum=most",
+            response::INVALID_PARAMETER,
+            &own,
+        ),
         (
             "brokerIP1=mq\nlistenPort=32768\nbrokerPermission=6",
-            0,
+            response::SUCCESS,
             "mq:32768",
         ),
-        ("brokerIP1=::1", 0, "[::1]:32768"),
-        ("brokerIP1=\nlistenPort=", 0, &own),
-        ("listenPort=32769", 0, "127.0.0.1:32769"),
+        ("brokerIP1=::1", response::SUCCESS, "[::1]:32768"),
+        ("brokerIP1=\nlistenPort=", response::SUCCESS, &own),
+        ("listenPort=32769", response::SUCCESS, "127.0.0.1:32769"),
     ] {
-        let answer = broker
-            .client
-            .ask_with(request::UPDATE_BROKER_CONFIG, &[], body);
+        let answer = broker.ask_with(request::UPDATE_BROKER_CONFIG, &[], body);
         assert_eq!(answer.await.code, code, "{body}");
         assert_eq!(
             registered_addr(broker.service().set()),

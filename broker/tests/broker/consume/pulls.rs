@@ -1,14 +1,16 @@
 use std::time::{Duration, Instant};
 
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::PullMessageResponseHeader;
 
-use crate::harness::{Pull, Send, TestBroker, fast_at_least_once, header, records, remark};
-use crate::replicas::Cluster;
+use crate::harness::{
+    Cluster, Pull, ResponseExt, Send, TestBroker, eventually, fast_at_least_once, header, records,
+    remark,
+};
 
 /// Code, status name, next offset, bounds.
 async fn status(broker: &TestBroker, pull: Pull) -> (i32, String, i64, (i64, i64)) {
-    let answer = broker.client.invoke(pull.command()).await;
+    let answer = broker.invoke(&pull).await;
     let h: PullMessageResponseHeader = header(&answer);
     assert_eq!(h.suggest_which_broker_id, 0);
     (
@@ -26,33 +28,69 @@ async fn every_status_has_its_code() {
         broker.send("T", body).await;
     }
     let of = |offset: i64| Pull::of("T").offset(offset);
-    assert_eq!(status(&broker, of(0)).await, (0, "FOUND".into(), 3, (0, 3)));
-    assert_eq!(status(&broker, of(2)).await, (0, "FOUND".into(), 3, (0, 3)));
+    assert_eq!(
+        status(&broker, of(0)).await,
+        (response::SUCCESS, "FOUND".into(), 3, (0, 3))
+    );
+    assert_eq!(
+        status(&broker, of(2)).await,
+        (response::SUCCESS, "FOUND".into(), 3, (0, 3))
+    );
     assert_eq!(
         status(&broker, of(3)).await,
-        (19, "OFFSET_OVERFLOW_ONE".into(), 3, (0, 3))
+        (
+            response::PULL_NOT_FOUND,
+            "OFFSET_OVERFLOW_ONE".into(),
+            3,
+            (0, 3)
+        )
     );
     assert_eq!(
         status(&broker, of(1000)).await,
-        (21, "OFFSET_OVERFLOW_BADLY".into(), 3, (0, 3))
+        (
+            response::PULL_OFFSET_MOVED,
+            "OFFSET_OVERFLOW_BADLY".into(),
+            3,
+            (0, 3)
+        )
     );
     assert_eq!(
         status(&broker, of(-5)).await,
-        (21, "OFFSET_TOO_SMALL".into(), 0, (0, 3))
+        (
+            response::PULL_OFFSET_MOVED,
+            "OFFSET_TOO_SMALL".into(),
+            0,
+            (0, 3)
+        )
     );
-    let empty = |offset: i64| of(offset).with("queueId", "3");
+    let empty = |offset: i64| of(offset).queue(3);
     assert_eq!(
         status(&broker, empty(0)).await,
-        (19, "NO_MESSAGE_IN_QUEUE".into(), 0, (0, 0))
+        (
+            response::PULL_NOT_FOUND,
+            "NO_MESSAGE_IN_QUEUE".into(),
+            0,
+            (0, 0)
+        )
     );
     assert_eq!(
         status(&broker, empty(5)).await,
-        (21, "NO_MESSAGE_IN_QUEUE".into(), 0, (0, 0))
+        (
+            response::PULL_OFFSET_MOVED,
+            "NO_MESSAGE_IN_QUEUE".into(),
+            0,
+            (0, 0)
+        )
     );
     let other = of(1).with("subscription", "TagX");
     assert_eq!(
         status(&broker, other).await,
-        (20, "NO_MATCHED_MESSAGE".into(), 3, (0, 3))
+        (
+            response::PULL_RETRY_IMMEDIATELY,
+            "NO_MATCHED_MESSAGE".into(),
+            3,
+            (0, 3)
+        )
     );
     let lite = of(0).code(request::LITE_PULL_MESSAGE);
     assert_eq!(status(&broker, lite).await.0, 0);
@@ -62,70 +100,21 @@ async fn every_status_has_its_code() {
 async fn bad_pulls_are_refused_with_rocketmqs_codes() {
     let broker = TestBroker::start().await;
     broker.send("T", "a").await;
+    #[rustfmt::skip]
     let cases: Vec<(&str, Pull, i32, &str)> = vec![
-        (
-            "group missing",
-            Pull::of("T").without("consumerGroup"),
-            1,
-            "consumerGroup",
-        ),
-        (
-            "offset mistyped",
-            Pull::of("T").with("queueOffset", "x"),
-            1,
-            "queueOffset",
-        ),
-        (
-            "no such topic",
-            Pull::of("Nope"),
-            17,
-            "topic[Nope] not exist",
-        ),
-        (
-            "queue too high",
-            Pull::of("T").with("queueId", "50"),
-            29,
-            "queueId[50] is illegal",
-        ),
-        (
-            "queue negative",
-            Pull::of("T").with("queueId", "-1"),
-            29,
-            "queueId[-1] is illegal",
-        ),
-        (
-            "illegal group",
-            Pull::of("T").with("consumerGroup", "a b"),
-            26,
-            "subscription group [a b] does not exist",
-        ),
-        (
-            "nobody online",
-            Pull::of("T").with("sysFlag", "0"),
-            24,
-            "group info not exist",
-        ),
-        (
-            "bad subscription",
-            Pull::of("T").with("subscription", "||"),
-            23,
-            "parse the consumer's subscription failed",
-        ),
-        (
-            "sql",
-            Pull::of("T").with("expressionType", "SQL92"),
-            1,
-            "filter message by SQL92",
-        ),
-        (
-            "unknown filter",
-            Pull::of("T").with("expressionType", "FOO"),
-            1,
-            "filter message by FOO",
-        ),
+        ("group missing", Pull::of("T").without("consumerGroup"), response::SYSTEM_ERROR, "consumerGroup"),
+        ("offset mistyped", Pull::of("T").with("queueOffset", "x"), response::SYSTEM_ERROR, "queueOffset"),
+        ("no such topic", Pull::of("Nope"), response::TOPIC_NOT_EXIST, "topic[Nope] not exist"),
+        ("queue too high", Pull::of("T").queue(50), response::INVALID_PARAMETER, "queueId[50] is illegal"),
+        ("queue negative", Pull::of("T").queue(-1), response::INVALID_PARAMETER, "queueId[-1] is illegal"),
+        ("illegal group", Pull::of("T").group("a b"), response::SUBSCRIPTION_GROUP_NOT_EXIST, "subscription group [a b] does not exist"),
+        ("nobody online", Pull::of("T").with("sysFlag", "0"), response::SUBSCRIPTION_NOT_EXIST, "group info not exist"),
+        ("bad subscription", Pull::of("T").with("subscription", "||"), response::SUBSCRIPTION_PARSE_FAILED, "parse the consumer's subscription failed"),
+        ("sql", Pull::of("T").with("expressionType", "SQL92"), response::SYSTEM_ERROR, "filter message by SQL92"),
+        ("unknown filter", Pull::of("T").with("expressionType", "FOO"), response::SYSTEM_ERROR, "filter message by FOO"),
     ];
     for (name, pull, code, part) in cases {
-        let answer = broker.client.invoke(pull.command()).await;
+        let answer = broker.invoke(&pull).await;
         assert_eq!(answer.code, code, "{name}: {}", remark(&answer));
         assert!(
             remark(&answer).contains(part),
@@ -140,30 +129,16 @@ async fn tags_are_filtered_by_their_hash() {
     let broker = TestBroker::start().await;
     for (tag, body) in [("A", "1"), ("B", "2"), ("A", "3"), ("C", "4")] {
         broker
-            .client
-            .invoke(
-                Send::to("T")
-                    .properties(&[("TAGS", tag)])
-                    .body(body)
-                    .command(),
-            )
+            .invoke(Send::to("T").properties(&[("TAGS", tag)]).body(body))
             .await;
     }
     broker.send("T", "untagged").await;
     let pull = |tags: &str| Pull::of("T").with("subscription", tags).command();
-    let bodies = |answer| {
-        records(&answer)
-            .into_iter()
-            .map(|m| m.body)
-            .collect::<Vec<_>>()
-    };
-    assert_eq!(bodies(broker.client.invoke(pull("A")).await), ["1", "3"]);
-    assert_eq!(
-        bodies(broker.client.invoke(pull("B || C")).await),
-        ["2", "4"]
-    );
-    assert_eq!(bodies(broker.client.invoke(pull("*")).await).len(), 5);
-    let answer = broker.client.invoke(pull("A")).await;
+    let bodies = async |tags| broker.invoke(pull(tags)).await.bodies();
+    assert_eq!(bodies("A").await, ["1", "3"]);
+    assert_eq!(bodies("B || C").await, ["2", "4"]);
+    assert_eq!(bodies("*").await.len(), 5);
+    let answer = broker.invoke(pull("A")).await;
     assert_eq!(
         header::<PullMessageResponseHeader>(&answer).next_begin_offset,
         5,
@@ -179,37 +154,22 @@ async fn answers_are_bounded_by_count_and_bytes() {
     }
     let count = |answer| records(&answer).len();
     assert_eq!(
-        count(
-            broker
-                .client
-                .invoke(Pull::of("T").with("maxMsgNums", "100").command())
-                .await
-        ),
+        count(broker.invoke(Pull::of("T").with("maxMsgNums", "100")).await),
         32
     );
     assert_eq!(
-        count(
-            broker
-                .client
-                .invoke(Pull::of("T").with("maxMsgNums", "5").command())
-                .await
-        ),
+        count(broker.invoke(Pull::of("T").with("maxMsgNums", "5")).await),
         5
     );
     assert_eq!(
-        count(
-            broker
-                .client
-                .invoke(Pull::of("T").with("maxMsgNums", "0").command())
-                .await
-        ),
+        count(broker.invoke(Pull::of("T").with("maxMsgNums", "0")).await),
         1
     );
     let big = "x".repeat(200 << 10);
     for _ in 0..3 {
         broker.send("Big", &big).await;
     }
-    let answer = broker.client.invoke(Pull::of("Big").command()).await;
+    let answer = broker.pull("Big", 0).await;
     assert_eq!(records(&answer).len(), 1, "256 KiB, but always one");
     assert_eq!(
         header::<PullMessageResponseHeader>(&answer).next_begin_offset,
@@ -229,9 +189,9 @@ async fn a_pull_commits_the_offset_it_carries() {
         let pull = Pull::of("T")
             .offset(1)
             .with("sysFlag", "5")
-            .with("consumerGroup", &group)
+            .group(&group)
             .with("commitOffset", "1");
-        assert_eq!(broker.client.invoke(pull.command()).await.code, 0);
+        broker.invoke_ok(&pull).await;
         let query = [
             ("consumerGroup", group.as_str()),
             ("topic", "T"),
@@ -239,9 +199,8 @@ async fn a_pull_commits_the_offset_it_carries() {
             ("setZeroIfNotFound", "false"),
         ];
         let start = Instant::now();
-        crate::harness::eventually("the offset is committed", || async {
+        eventually("the offset is committed", async || {
             broker
-                .client
                 .ask(request::QUERY_CONSUMER_OFFSET, &query)
                 .await
                 .ext
@@ -260,13 +219,12 @@ async fn consumption_can_be_switched_off() {
     broker.send("T", "a").await;
     let group = r#"{"groupName":"CG","consumeEnable":false}"#;
     broker
-        .client
         .ask_with(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[], group)
         .await;
     let answer = broker.pull("T", 0).await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (16, "subscription group no permission, CG")
+    answer.assert_is(
+        response::NO_PERMISSION,
+        "subscription group no permission, CG",
     );
 }
 
@@ -276,8 +234,7 @@ async fn who_is_far_behind_reads_from_a_follower() {
     let leader = cluster.wait_for_leader().await;
     let client = cluster.client(leader);
     for body in ["a", "b", "c"] {
-        let send = Send::to("T").body(body).command();
-        assert_eq!(client.invoke(send).await.code, 0);
+        client.invoke_ok(Send::to("T").body(body).command()).await;
     }
     let pull = async |n: usize, offset: i64| {
         let pull = Pull::of("T").offset(offset).command();
@@ -288,10 +245,10 @@ async fn who_is_far_behind_reads_from_a_follower() {
     };
     assert_eq!(pull(leader, 0).await.0, 0, "its messages are in memory");
 
-    for (_, service) in cluster.running() {
+    for service in cluster.services() {
         service.door().pulls.replicas.set_memory_bytes(-1);
     }
-    let id = |n: usize| cluster.service(n).set().replica.role().me.broker_id as i64;
+    let id = |n: usize| cluster.set(n).replica.role().me.broker_id as i64;
     let followers: Vec<usize> = (0..3).filter(|n| *n != leader).collect();
     let (told, _) = pull(leader, 0).await;
     assert!(
@@ -299,8 +256,8 @@ async fn who_is_far_behind_reads_from_a_follower() {
         "{told}"
     );
     for follower in followers {
-        let state = cluster.service(follower).set();
-        crate::harness::eventually("the follower has them", async || {
+        let state = cluster.set(follower);
+        eventually("the follower has them", async || {
             state.replica.queue_range("T", 0) == Some((0, 3))
         })
         .await;

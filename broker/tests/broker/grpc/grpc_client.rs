@@ -259,12 +259,6 @@ pub fn consumer(topic: &str) -> Settings {
     )
 }
 
-pub async fn group(client: &crate::harness::Client) {
-    let body = br#"{"groupName":"G"}"#.to_vec();
-    let made = client.ask_with(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[], body);
-    assert_eq!(made.await.code, 0);
-}
-
 pub async fn topic(client: &crate::harness::Client, name: &str, kind: &str) -> RemotingCommand {
     let attributes = format!("+message.type={kind}");
     let fields = creation(

@@ -11,44 +11,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use chrono::Timelike;
-use raftmq_broker::Config;
-use raftmq_broker::config::delete_when::DeleteWhen;
 use raftmq_broker::set::BrokerSet;
-use raftmq_remoting::body::KVTable;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::PullMessageResponseHeader;
-use raftmq_remoting::json;
 
 use crate::harness::{
-    Client, Pull, Send, TIMEOUT, TestBroker, eventually, header, records, remark,
+    Client, Cluster, Machine, ResponseExt, SMALL, Send, TIMEOUT, TestBroker, eventually, header,
+    records, remark, small, timer_passes, timers_are_done,
 };
-use crate::replicas::Cluster;
-
-pub const SMALL: u64 = 65_536;
-
-/// Segments of 64 KiB, and everything has expired at once; it goes when somebody asks.
-pub fn small(config: &mut Config) {
-    config.segment_size = SMALL;
-    config.file_reserved_hours = 0;
-    config.delete_when = far_hour();
-    config.clean_interval_ms = 1_000;
-    config.disk_max_used = 95;
-    config.clean_forcibly = false;
-}
-
-/// `deleteWhen` half a day from now: nothing is deleted because of the time of a test.
-fn far_hour() -> DeleteWhen {
-    let hour = (chrono::Local::now().hour() + 12) % 24;
-    hour.to_string().parse().unwrap()
-}
 
 /// Messages of 8 KiB over some seconds, as the log is cut at most once a second.
 pub async fn fill(client: &Client, topic: &str, count: usize) {
     for n in 0..count {
         let body = format!("{n:05}{}", "x".repeat(8 << 10));
-        let answer = client.invoke(Send::to(topic).body(body).command()).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        client.send(topic, &body).await;
         tokio::time::sleep(Duration::from_millis(60)).await;
     }
 }
@@ -78,8 +54,7 @@ async fn settled(brokers: &[&Arc<BrokerSet>]) {
 async fn number(client: &Client, code: i32, field: &str, more: &[(&str, &str)]) -> i64 {
     let mut ext = vec![("topic", "T"), ("queueId", "0")];
     ext.extend_from_slice(more);
-    let answer = client.ask(code, &ext).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    let answer = client.ask_ok(code, &ext).await;
     answer.ext.get(field).unwrap().parse().unwrap()
 }
 
@@ -87,10 +62,10 @@ async fn number(client: &Client, code: i32, field: &str, more: &[(&str, &str)]) 
 async fn pull_all(client: &Client, mut offset: i64) -> Vec<usize> {
     let mut found = Vec::new();
     loop {
-        let answer = client.invoke(Pull::of("T").offset(offset).command()).await;
+        let answer = client.pull("T", offset).await;
         match answer.code {
-            0 => {}
-            19 => return found,
+            response::SUCCESS => {}
+            response::PULL_NOT_FOUND => return found,
             code => panic!("{code}: {}", remark(&answer)),
         }
         for m in records(&answer) {
@@ -105,10 +80,12 @@ async fn pull_all(client: &Client, mut offset: i64) -> Vec<usize> {
 async fn keep_pulling(client: Client, go_on: Arc<AtomicBool>) -> usize {
     let (mut offset, mut pulls) = (0, 0);
     while go_on.load(Ordering::Relaxed) {
-        let answer = client.invoke(Pull::of("T").offset(offset).command()).await;
+        let answer = client.pull("T", offset).await;
         offset = match answer.code {
-            0 | 21 => header::<PullMessageResponseHeader>(&answer).next_begin_offset,
-            17 | 19 => 0,
+            response::SUCCESS | response::PULL_OFFSET_MOVED => {
+                header::<PullMessageResponseHeader>(&answer).next_begin_offset
+            }
+            response::TOPIC_NOT_EXIST | response::PULL_NOT_FOUND => 0,
             code => panic!("{code}: {}", remark(&answer)),
         };
         pulls += 1;
@@ -117,65 +94,42 @@ async fn keep_pulling(client: Client, go_on: Arc<AtomicBool>) -> usize {
     pulls
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn expired_messages_go_on_every_replica_and_timers_stay() {
-    const COUNT: usize = 60;
-    let cluster = Cluster::start_with(|c| {
-        small(c);
-        let levels = [("messageDelayLevel".to_owned(), "30s".to_owned())];
-        c.delay_levels = Config::from_map(levels.into()).unwrap().0.delay_levels;
-    })
-    .await;
-    let leader = cluster.wait_for_leader().await;
-    let client = cluster.client(leader);
-    let delayed = Send::to("Later")
-        .properties(&[("DELAY", "1"), ("KEYS", "k"), ("TAGS", "t")])
-        .body("later");
-    let asked = Instant::now();
-    assert_eq!(client.invoke(delayed.command()).await.code, 0);
-    let due_times = || -> Vec<i64> {
-        let timers = cluster
-            .service(leader)
-            .set()
-            .state()
-            .timers()
-            .before(u64::MAX >> 1);
-        timers
-            .unwrap()
-            .iter()
-            .map(|timer| timer.deliver_at_ms)
-            .collect()
-    };
-    let due = due_times();
-    assert_eq!(due.len(), 1);
-    let go_on = Arc::new(AtomicBool::new(true));
-    let pulling = tokio::spawn(keep_pulling(cluster.client(leader), go_on.clone()));
-    fill(&client, "T", COUNT).await;
-
+/// Fills the topic `T`, and deletes the expired messages on every replica.
+async fn fill_and_expire(cluster: &Cluster, leader: usize, count: usize) {
+    fill(&cluster.client(leader), "T", count).await;
     // The manual delete arrives at a follower and is the master's to do; another master would have to be asked again.
     let through = cluster.client((leader + 1) % 3);
-    eventually("the log of each replica begins later", || async {
+    eventually("the log of each replica begins later", async || {
         let answer = through.ask(request::DELETE_EXPIRED_COMMITLOG, &[]).await;
-        assert_eq!((answer.code, answer.body.is_empty()), (0, true));
+        assert_eq!(
+            (answer.code, answer.body.is_empty()),
+            (response::SUCCESS, true)
+        );
         cluster
-            .running()
-            .all(|(_, s)| s.set().replica.log_range().0 > 2 * SMALL as i64 && range(s.set()).0 > 0)
+            .services()
+            .all(|s| s.set().replica.log_range().0 > 2 * SMALL as i64 && range(s.set()).0 > 0)
     })
     .await;
-    let (_, max) = range(cluster.service(leader).set());
-    assert_eq!(max, COUNT as i64);
-    let brokers: Vec<_> = cluster.running().map(|(_, s)| s.set()).collect();
+    let (_, max) = range(cluster.set(leader));
+    assert_eq!(max, count as i64);
+    let brokers: Vec<_> = cluster.services().map(|s| s.set()).collect();
     settled(&brokers).await;
-    assert_eq!(
-        due_times(),
-        due,
-        "the timer is still pending, for the same time"
-    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expired_messages_are_deleted_on_every_replica_while_a_consumer_pulls() {
+    const COUNT: usize = 60;
+    let cluster = Cluster::start_with(small).await;
+    let leader = cluster.wait_for_leader().await;
+    let client = cluster.client(leader);
+    let go_on = Arc::new(AtomicBool::new(true));
+    let pulling = tokio::spawn(keep_pulling(cluster.client(leader), go_on.clone()));
+    fill_and_expire(&cluster, leader, COUNT).await;
 
     // The offsets of expired messages are answered as moved. The other messages are there.
-    let answer = client.invoke(Pull::of("T").command()).await;
+    let answer = client.pull("T", 0).await;
     let head: PullMessageResponseHeader = header(&answer);
-    assert_eq!((answer.code, remark(&answer)), (21, "OFFSET_TOO_SMALL"));
+    answer.assert_is(response::PULL_OFFSET_MOVED, "OFFSET_TOO_SMALL");
     assert!(head.min_offset > 0 && head.next_begin_offset == head.min_offset);
     let min = number(&client, request::GET_MIN_OFFSET, "offset", &[]).await;
     assert!(min >= head.min_offset, "{min} {}", head.min_offset);
@@ -195,8 +149,7 @@ async fn expired_messages_go_on_every_replica_and_timers_stay() {
         let offset = number(&client, search, "offset", &[("timestamp", at)]).await;
         assert!(offset >= min, "{at}: {offset}");
     }
-    let info = client.ask(request::GET_BROKER_RUNTIME_INFO, &[]).await;
-    let table: KVTable = json::from_slice(&info.body.to_bytes()).unwrap();
+    let table = client.runtime_info().await;
     assert!(table.table["commitLogMinOffset"].parse::<u64>().unwrap() >= 2 * SMALL);
     assert!(
         table.table["earliestMessageTimeStamp"]
@@ -205,27 +158,55 @@ async fn expired_messages_go_on_every_replica_and_timers_stay() {
             >= time
     );
 
-    // The delayed message lay in what is gone. It comes once, at its time, as it was sent.
-    let end = Instant::now() + TIMEOUT;
-    let message = loop {
-        let answer = client.invoke(Pull::of("Later").command()).await;
-        if let Some(message) = records(&answer).pop() {
-            break message;
-        }
-        assert!(Instant::now() < end, "not delivered");
-        tokio::time::sleep(Duration::from_millis(20)).await;
+    go_on.store(false, Ordering::Relaxed);
+    assert!(pulling.await.unwrap() > 50);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_delayed_message_outlives_its_segment_and_comes_once_at_its_time() {
+    const MINUTE: i64 = 60_000;
+    let machines = [(); 3].map(|()| Machine::default());
+    let environments = machines.iter().map(Machine::environment).collect();
+    let cluster = Cluster::start_on(environments, |config| {
+        small(config);
+        config.delay_levels = "30m".parse().unwrap();
+    })
+    .await;
+    let leader = cluster.wait_for_leader().await;
+    let (client, set) = (cluster.client(leader), cluster.set(leader));
+    let delayed = Send::to("Later")
+        .properties(&[("DELAY", "1"), ("KEYS", "k"), ("TAGS", "t")])
+        .body("later");
+    let earliest = set.now_ms() + 30 * MINUTE - 100;
+    client.invoke_ok(delayed).await;
+    let due_times = || {
+        let timers = set.state().timers().before(u64::MAX >> 1).unwrap();
+        Vec::from_iter(timers.iter().map(|timer| timer.deliver_at_ms))
     };
-    let took = asked.elapsed();
-    assert!(took > Duration::from_millis(29_900), "{took:?}");
+    let due = due_times();
+    assert_eq!(due.len(), 1);
+    assert!(due[0] > earliest, "{due:?}");
+    fill_and_expire(&cluster, leader, 60).await;
+    assert_eq!(due_times(), due, "it is still pending, for the same time");
+
+    let pass = |minutes| machines.iter().for_each(|one| one.sleep(minutes * MINUTE));
+    pass(25);
+    eventually("the time has passed", async || {
+        set.now_ms() > due[0] - 5 * MINUTE
+    })
+    .await;
+    timer_passes(&client, 100).await;
+    assert!(client.stored_bodies("Later").await.is_empty(), "not yet");
+    pass(5);
+    let delivered = async || records(&client.pull("Later", 0).await).pop();
+    let message = eventually("it is delivered", delivered).await;
     assert_eq!((message.body.as_str(), message.queue_offset), ("later", 0));
     assert_eq!(message.property("KEYS"), Some("k"));
     assert_eq!(message.property("TIMER_OUT_MS"), None);
-    tokio::time::sleep(Duration::from_millis(1_500)).await;
-    let answer = client.invoke(Pull::of("Later").command()).await;
+    timers_are_done(cluster.service(leader)).await;
+    let answer = client.pull("Later", 0).await;
     assert_eq!(records(&answer).len(), 1, "delivered once");
-
-    go_on.store(false, Ordering::Relaxed);
-    assert!(pulling.await.unwrap() > 50);
     cluster.stop().await;
 }
 
@@ -244,24 +225,22 @@ async fn a_replica_that_was_away_comes_back_to_a_shorter_log() {
     fill(&client, "T", 5).await;
     let away = (leader + 1) % 3;
     cluster.stop_one(away).await;
-    let group = r#"{"groupName":"G"}"#;
-    let put = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-    assert_eq!(client.ask_with(put, &[], group).await.code, 0);
+    client.create_group("G").await;
     fill(&client, "T", 55).await;
-    eventually("the log begins after what the replica has", || async {
+    eventually("the log begins after what the replica has", async || {
         cluster
-            .running()
-            .all(|(_, s)| s.set().replica.log_range().0 > 2 * SMALL as i64 && range(s.set()).0 > 5)
+            .services()
+            .all(|s| s.set().replica.log_range().0 > 2 * SMALL as i64 && range(s.set()).0 > 5)
     })
     .await;
 
     cluster.start_one(away).await;
-    eventually("it has caught up", || async {
-        let broker = cluster.service(away).set();
+    eventually("it has caught up", async || {
+        let broker = cluster.set(away);
         range(broker).1 == 60 && broker.state().group("G").is_some()
     })
     .await;
-    let (master, other) = (cluster.service(leader).set(), cluster.service(away).set());
+    let (master, other) = (cluster.set(leader), cluster.set(away));
     assert!(range(other).0 > 5, "{:?}", range(other));
     let from = range(other).0.max(range(master).0);
     let entries = |broker: &BrokerSet| broker.replica.read_queue("T", 0, from, 100).unwrap();
@@ -286,8 +265,8 @@ async fn a_replica_that_was_away_comes_back_to_a_shorter_log() {
     let client = cluster.client(next);
     fill(&client, "T", 1).await;
     // It may have deleted alone before the set did. The next round of retention settles that.
-    eventually("the set has deleted as much as its leader", || async {
-        !cluster.service(next).set().replica.lacks_messages()
+    eventually("the set has deleted as much as its leader", async || {
+        !cluster.set(next).replica.lacks_messages()
     })
     .await;
     let min = number(&client, request::GET_MIN_OFFSET, "offset", &[]).await;
@@ -305,14 +284,17 @@ async fn a_restarted_replica_keeps_its_shorter_log() {
     fill(&broker.client, "T", 40).await;
     assert_eq!(range(broker.service().set()).0, 0, "nobody has asked yet");
     let ask = request::DELETE_EXPIRED_COMMITLOG;
-    assert_eq!(broker.client.ask(ask, &[]).await.code, 0);
-    eventually("the queue begins later", || async {
+    broker.ask_ok(ask, &[]).await;
+    eventually("the queue begins later", async || {
         range(broker.service().set()).0 > 0
     })
     .await;
     let clean = request::CLEAN_EXPIRED_CONSUMEQUEUE;
-    let answer = broker.client.ask(clean, &[]).await;
-    assert_eq!((answer.code, answer.body.is_empty()), (0, true));
+    let answer = broker.ask(clean, &[]).await;
+    assert_eq!(
+        (answer.code, answer.body.is_empty()),
+        (response::SUCCESS, true)
+    );
     let before = range(broker.service().set());
     broker.restart().await;
     settled(&[broker.service().set()]).await;
@@ -322,7 +304,10 @@ async fn a_restarted_replica_keeps_its_shorter_log() {
     assert_eq!(found, (after.0 as usize..40).collect::<Vec<_>>());
     let sent = broker.send("T", "next").await;
     assert_eq!(sent.ext.get("queueOffset"), Some("40"));
-    assert_eq!(broker.pull("T", 0).await.code, 21);
+    broker
+        .pull("T", 0)
+        .await
+        .assert_code(response::PULL_OFFSET_MOVED);
     broker.stop().await;
 }
 
@@ -330,8 +315,7 @@ async fn a_restarted_replica_keeps_its_shorter_log() {
 async fn delayed_messages_that_are_lost_hold_neither_the_others_nor_the_log() {
     let mut broker = TestBroker::start_with(|c| {
         small(c);
-        let levels = [("messageDelayLevel".to_owned(), "20s 22s".to_owned())];
-        c.delay_levels = Config::from_map(levels.into()).unwrap().0.delay_levels;
+        c.delay_levels = "20s 22s".parse().unwrap();
     })
     .await;
     let delayed = |level, body| {
@@ -340,12 +324,10 @@ async fn delayed_messages_that_are_lost_hold_neither_the_others_nor_the_log() {
         delayed.command()
     };
     for _ in 0..300 {
-        let answer = broker.client.invoke(delayed("1", "damaged")).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        broker.invoke_ok(delayed("1", "damaged")).await;
     }
     fill(&broker.client, "T", 25).await;
-    let answer = broker.client.invoke(delayed("2", "good")).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    broker.invoke_ok(delayed("2", "good")).await;
     // Before the first is due.
     broker.stop().await;
     let segments = broker.store_dir().join("commitlog").join("segments");
@@ -364,8 +346,8 @@ async fn delayed_messages_that_are_lost_hold_neither_the_others_nor_the_log() {
     fill(&broker.client, "T", 60).await;
     assert_eq!(broker.bodies("Later", 0, 1).await, ["good"]);
     let ask = request::DELETE_EXPIRED_COMMITLOG;
-    assert_eq!(broker.client.ask(ask, &[]).await.code, 0);
-    eventually("the log begins behind them", || async {
+    broker.ask_ok(ask, &[]).await;
+    eventually("the log begins behind them", async || {
         let broker = broker.service().set();
         broker.replica.log_range().0 as u64 >= 2 * SMALL
     })

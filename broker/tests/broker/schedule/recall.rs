@@ -7,12 +7,14 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE;
 use raftmq_broker::Config;
 use raftmq_remoting::clock::machine_ms;
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::SendMessageResponseHeader;
 
-use crate::harness::{Client, Pull, Send, TIMEOUT, TestBroker, header, records, remark};
-use crate::replicas::Cluster;
+use crate::harness::{
+    Client, Cluster, Pull, ResponseExt, Send, TIMEOUT, TestBroker, header, records, remark,
+    timers_are_done,
+};
 
 /// How far ahead a timer is due that a test wants to take back. The requests until then must fit into it on a busy machine.
 const LEAD_MS: i64 = 6_000;
@@ -29,7 +31,7 @@ fn timer(id: &str, at_ms: i64) -> Send {
 }
 
 fn handle_of(answer: &RemotingCommand) -> String {
-    assert_eq!(answer.code, 0, "{}", remark(answer));
+    answer.assert_ok();
     let sent: SendMessageResponseHeader = header(answer);
     sent.recall_handle.expect("a handle")
 }
@@ -51,17 +53,20 @@ async fn what_is_taken_back_is_never_delivered() {
     let mut handles = Vec::new();
     for n in 0..20 {
         let send = timer(&format!("m{n}"), at + n % 3);
-        handles.push(handle_of(&broker.client.invoke(send.command()).await));
+        handles.push(handle_of(&broker.invoke(&send).await));
     }
     let text = String::from_utf8(URL_SAFE.decode(&handles[4]).unwrap()).unwrap();
     assert_eq!(text, format!("v1 T broker-a {} m4", at + 1));
     for handle in handles.iter().step_by(2) {
         let answer = recall(&broker.client, "T", handle).await;
-        assert_eq!(answer.code, 0, "{}", remark(&answer));
+        answer.assert_ok();
         assert_eq!(answer.ext.get("MSG_REGION"), Some("DefaultRegion"));
     }
     let again = recall(&broker.client, "T", &handles[4]).await;
-    assert_eq!((again.code, again.ext.get("msgId")), (0, Some("m4")));
+    assert_eq!(
+        (again.code, again.ext.get("msgId")),
+        (response::SUCCESS, Some("m4"))
+    );
     // The set keeps to it.
     broker.restart().await;
     let mut bodies = broker.bodies("T", 1, 10).await;
@@ -75,9 +80,9 @@ async fn what_is_taken_back_is_never_delivered() {
     assert!(want.iter().eq(&bodies), "{bodies:?}");
     // Their time is over.
     let late = recall(&broker.client, "T", &handles[0]).await;
-    assert_eq!(
-        (late.code, remark(&late)),
-        (604, "recall failed, timestamp invalid")
+    late.assert_is(
+        response::ILLEGAL_OPERATION,
+        "recall failed, timestamp invalid",
     );
 }
 
@@ -90,71 +95,18 @@ async fn bad_recalls_are_refused_with_rocketmqs_codes() {
     let far = machine_ms() + 259_200_000 + 60_000;
     let handle = |text: String| URL_SAFE.encode(text);
     let good = handle(format!("v1 T broker-a {soon} id"));
+    #[rustfmt::skip]
     let cases = [
-        (
-            "no such topic",
-            "None",
-            good.clone(),
-            17,
-            "recall failed, the topic[None] not exist",
-        ),
-        ("empty", "T", String::new(), 604, "recall handle is invalid"),
-        (
-            "not base64",
-            "T",
-            "~~".to_owned(),
-            604,
-            "recall handle is invalid",
-        ),
-        (
-            "another version",
-            "T",
-            handle(format!("v2 T broker-a {soon} id")),
-            604,
-            "recall handle is invalid",
-        ),
-        (
-            "too short",
-            "T",
-            handle(format!("v1 T broker-a {soon}")),
-            604,
-            "recall handle is invalid",
-        ),
-        (
-            "another topic",
-            "U",
-            good.clone(),
-            604,
-            "recall failed, topic not match",
-        ),
-        (
-            "another broker",
-            "T",
-            handle(format!("v1 T other {soon} id")),
-            604,
-            "recall failed, broker service not available",
-        ),
-        (
-            "over",
-            "T",
-            handle("v1 T broker-a 1000 id".to_owned()),
-            604,
-            "recall failed, timestamp invalid",
-        ),
-        (
-            "no number",
-            "T",
-            handle("v1 T broker-a soon id".to_owned()),
-            604,
-            "recall failed, timestamp invalid",
-        ),
-        (
-            "too far",
-            "T",
-            handle(format!("v1 T broker-a {far} id")),
-            604,
-            "recall failed, timestamp invalid",
-        ),
+        ("no such topic", "None", good.clone(), response::TOPIC_NOT_EXIST, "recall failed, the topic[None] not exist"),
+        ("empty", "T", String::new(), response::ILLEGAL_OPERATION, "recall handle is invalid"),
+        ("not base64", "T", "~~".to_owned(), response::ILLEGAL_OPERATION, "recall handle is invalid"),
+        ("another version", "T", handle(format!("v2 T broker-a {soon} id")), response::ILLEGAL_OPERATION, "recall handle is invalid"),
+        ("too short", "T", handle(format!("v1 T broker-a {soon}")), response::ILLEGAL_OPERATION, "recall handle is invalid"),
+        ("another topic", "U", good.clone(), response::ILLEGAL_OPERATION, "recall failed, topic not match"),
+        ("another broker", "T", handle(format!("v1 T other {soon} id")), response::ILLEGAL_OPERATION, "recall failed, broker service not available"),
+        ("over", "T", handle("v1 T broker-a 1000 id".to_owned()), response::ILLEGAL_OPERATION, "recall failed, timestamp invalid"),
+        ("no number", "T", handle("v1 T broker-a soon id".to_owned()), response::ILLEGAL_OPERATION, "recall failed, timestamp invalid"),
+        ("too far", "T", handle(format!("v1 T broker-a {far} id")), response::ILLEGAL_OPERATION, "recall failed, timestamp invalid"),
     ];
     for (name, topic, handle, code, text) in cases {
         let answer = recall(&broker.client, topic, &handle).await;
@@ -162,17 +114,13 @@ async fn bad_recalls_are_refused_with_rocketmqs_codes() {
     }
     // The recall of an unknown message succeeds, as with RocketMQ.
     let answer = recall(&broker.client, "T", &good).await;
-    assert_eq!((answer.code, answer.ext.get("msgId")), (0, Some("id")));
-    let answer = broker
-        .client
-        .ask(request::RECALL_MESSAGE, &[("topic", "T")])
-        .await;
-    assert_eq!(answer.code, 1);
-    assert!(
-        remark(&answer).contains("recallHandle"),
-        "{}",
-        remark(&answer)
+    assert_eq!(
+        (answer.code, answer.ext.get("msgId")),
+        (response::SUCCESS, Some("id"))
     );
+    let answer = broker.ask(request::RECALL_MESSAGE, &[("topic", "T")]).await;
+    answer.assert_code(response::SYSTEM_ERROR);
+    answer.assert_remark_has("recallHandle");
     assert_eq!(records(&broker.pull("T", 0).await).len(), 1);
 }
 
@@ -180,23 +128,19 @@ async fn bad_recalls_are_refused_with_rocketmqs_codes() {
 async fn recalls_are_off_unless_they_are_wanted() {
     let broker = TestBroker::start().await;
     broker.send("T", "x").await;
-    let handle = handle_of(
-        &broker
-            .client
-            .invoke(timer("id", machine_ms() + LEAD_MS).command())
-            .await,
-    );
+    let handle = handle_of(&broker.invoke(timer("id", machine_ms() + LEAD_MS)).await);
     let answer = recall(&broker.client, "T", &handle).await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (
-            16,
-            "recall failed, operation is forbidden: recallMessageEnable=false"
-        )
+    answer.assert_is(
+        response::NO_PERMISSION,
+        "recall failed, operation is forbidden: recallMessageEnable=false",
     );
     assert_eq!(broker.bodies("T", 1, 1).await, ["id"]);
     let answer = recall(&broker.client, "None", "").await;
-    assert_eq!(answer.code, 16, "the first thing that is checked");
+    assert_eq!(
+        answer.code,
+        response::NO_PERMISSION,
+        "the first thing that is checked"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -205,15 +149,15 @@ async fn recalls_of_a_broker_that_may_not_be_written_to() {
     let handle = URL_SAFE.encode(format!("v1 SELF_TEST_TOPIC broker-a {at} id"));
     let allowed = TestBroker::start_with(|c| (c.recall, c.permission) = (true, 4)).await;
     let answer = recall(&allowed.client, "SELF_TEST_TOPIC", &handle).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    answer.assert_ok();
     let forbidden = TestBroker::start_with(|c| {
         (c.recall, c.permission, c.recall_when_not_writable) = (true, 4, false);
     })
     .await;
     let answer = recall(&forbidden.client, "SELF_TEST_TOPIC", &handle).await;
-    assert_eq!(
-        (answer.code, remark(&answer)),
-        (14, "recall failed, broker service not available")
+    answer.assert_is(
+        response::SERVICE_NOT_AVAILABLE,
+        "recall failed, broker service not available",
     );
 }
 
@@ -228,27 +172,27 @@ async fn only_timers_have_handles() {
         ("a level", Send::to("T").properties(&[("DELAY", "5")])),
         ("a retry", Send::to("%RETRY%G").properties(&delay)),
     ] {
-        let answer = broker.client.invoke(send.command()).await;
-        assert_eq!(answer.code, 0, "{name}: {}", remark(&answer));
+        let answer = broker.invoke(&send).await;
+        assert_eq!(
+            answer.code,
+            response::SUCCESS,
+            "{name}: {}",
+            remark(&answer)
+        );
         let sent: SendMessageResponseHeader = header(&answer);
         assert_eq!(sent.recall_handle, None, "{name}");
     }
-    handle_of(
-        &broker
-            .client
-            .invoke(Send::to("T").properties(&delay).command())
-            .await,
-    );
+    handle_of(&broker.invoke(Send::to("T").properties(&delay)).await);
 }
 
 /// The older way: a message for the same time that names the other one.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_takes_another_one_back() {
+async fn a_deletion_message_cancels_the_timer_that_it_names() {
     let broker = TestBroker::start().await;
     broker.send("T", "now").await;
     let at = machine_ms() + LEAD_MS;
     for id in ["a", "b", "c"] {
-        handle_of(&broker.client.invoke(timer(id, at).command()).await);
+        handle_of(&broker.invoke(timer(id, at)).await);
     }
     let delete = |value: &str, at: i64| {
         let at = at.to_string();
@@ -261,19 +205,23 @@ async fn a_message_takes_another_one_back() {
     // Any time of the same second will do; another topic's, and what names none, is stored and does nothing.
     let second = (at - 1) / 1000 * 1000;
     for (value, at) in [("T+a", second + 1), ("U+b", at), ("c", at)] {
-        let answer = broker.client.invoke(delete(value, at)).await;
-        assert_eq!(answer.code, 0, "{value}: {}", remark(&answer));
+        let answer = broker.invoke(delete(value, at)).await;
+        assert_eq!(
+            answer.code,
+            response::SUCCESS,
+            "{value}: {}",
+            remark(&answer)
+        );
         assert!(answer.ext.get("msgId").is_some() && answer.ext.get("recallHandle").is_none());
     }
     for (what, at) in [("over", 1_000), ("too far", machine_ms() + 260_000_000)] {
-        let answer = broker.client.invoke(delete("T+b", at)).await;
-        assert_eq!(answer.code, 13, "{what}");
+        let answer = broker.invoke(delete("T+b", at)).await;
+        assert_eq!(answer.code, response::MESSAGE_ILLEGAL, "{what}");
         assert!(remark(&answer).starts_with("timer message illegal"));
     }
     // Without a time it is a message like others.
     let plain = Send::to("T").properties(&[("TIMER_DEL_UNIQKEY", "T+b")]);
-    let answer = broker.client.invoke(plain.body("plain").command()).await;
-    assert_eq!(answer.code, 0, "{}", remark(&answer));
+    broker.invoke_ok(plain.body("plain")).await;
     let mut bodies = broker.bodies("T", 0, 4).await;
     bodies.sort();
     assert_eq!(bodies, ["b", "c", "now", "plain"]);
@@ -283,14 +231,14 @@ async fn a_message_takes_another_one_back() {
 
 /// A producer whose first answer was lost made two timers of one message.
 #[tokio::test(flavor = "multi_thread")]
-async fn all_copies_go() {
+async fn a_recall_cancels_every_timer_of_a_message_that_was_sent_twice() {
     let broker = TestBroker::start_with(recalls).await;
     broker.send("T", "now").await;
     let at = machine_ms() + LEAD_MS + 3_000;
-    broker.client.invoke(timer("a", at - 3_000).command()).await;
-    let handle = handle_of(&broker.client.invoke(timer("a", at).command()).await);
-    assert_eq!(recall(&broker.client, "T", &handle).await.code, 0);
-    tokio::time::sleep(Duration::from_millis(LEAD_MS as u64 + 3_300)).await;
+    broker.invoke(timer("a", at - 3_000)).await;
+    let handle = handle_of(&broker.invoke(timer("a", at)).await);
+    recall(&broker.client, "T", &handle).await.assert_ok();
+    timers_are_done(broker.service()).await;
     assert_eq!(records(&broker.pull("T", 0).await).len(), 1);
 }
 
@@ -302,7 +250,7 @@ async fn recalls_and_deliveries_do_not_cross() {
     let start = machine_ms() + LEAD_MS;
     let sends = (0..400).map(|n| {
         let send = timer(&format!("m{n}"), start + n * 2).command();
-        broker.client.invoke(send)
+        broker.invoke(send)
     });
     let answers = futures_util::future::join_all(sends).await;
     let mut tasks = Vec::new();
@@ -326,8 +274,8 @@ async fn recalls_and_deliveries_do_not_cross() {
     let mut kept = BTreeSet::new();
     for task in tasks {
         match task.await.unwrap() {
-            (id, 0) => gone.insert(id),
-            (id, 604 | 1) => kept.insert(id),
+            (id, response::SUCCESS) => gone.insert(id),
+            (id, response::ILLEGAL_OPERATION | response::SYSTEM_ERROR) => kept.insert(id),
             (id, code) => panic!("{id}: {code}"),
         };
     }
@@ -353,15 +301,14 @@ async fn a_new_master_keeps_to_what_was_taken_back() {
     let mut cluster = Cluster::start_with(recalls).await;
     let leader = cluster.wait_for_leader().await;
     let client = cluster.client((leader + 1) % 3);
-    client.invoke(Send::to("T").body("now").command()).await;
+    client.invoke(Send::to("T").body("now")).await;
     // Also after the election.
     let at = machine_ms() + 2 * LEAD_MS;
     for n in 0..20 {
         let send = timer(&format!("m{n:02}"), at + n).command();
         let handle = handle_of(&client.invoke(send).await);
         if n % 2 == 0 {
-            let answer = recall(&client, "T", &handle).await;
-            assert_eq!(answer.code, 0, "{}", remark(&answer));
+            recall(&client, "T", &handle).await.assert_ok();
         }
     }
     cluster.stop_one(leader).await;
@@ -371,7 +318,7 @@ async fn a_new_master_keeps_to_what_was_taken_back() {
     while bodies.len() < 10 || machine_ms() < at + 1_500 {
         assert!(Instant::now() < end, "{bodies:?}");
         let pull = Pull::of("T").offset(1 + bodies.len() as i64);
-        let answer = client.invoke(pull.command()).await;
+        let answer = client.invoke(&pull).await;
         bodies.extend(records(&answer).into_iter().map(|m| m.body));
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

@@ -17,13 +17,10 @@ const OF_DELIVERY: [&str; 7] = [
 #[tokio::test(flavor = "multi_thread")]
 async fn a_delivered_message_is_stored_again_alone_and_in_a_batch() {
     let broker = start().await;
-    let batches = try_put(
-        &broker.client,
-        "B",
-        &format!("{WINDOW},+queue.type=BatchCQ"),
-    )
-    .await;
-    assert_eq!(batches.code, 0, "{}", remark(&batches));
+    let batches = broker
+        .try_put_topic("B", &format!("{WINDOW},+queue.type=BatchCQ"))
+        .await;
+    batches.assert_ok();
     for name in OF_DELIVERY {
         let delivered = format!("UNIQ_KEY\u{1}second\u{2}{name}\u{1}0\u{2}");
         let items = [
@@ -33,8 +30,8 @@ async fn a_delivered_message_is_stored_again_alone_and_in_a_batch() {
         let in_batch = |topic| batch(topic, items.concat()).properties(&[("UNIQ_KEY", "E")]);
         let single = Send::to("T").properties(&[("UNIQ_KEY", "A"), (name, "0")]);
         for (kind, one) in [single, in_batch("T"), in_batch("B")].iter().enumerate() {
-            let first = send(&broker.client, one).await.queue_offset;
-            let second = send(&broker.client, one).await.queue_offset;
+            let first = broker.store(one).await.queue_offset;
+            let second = broker.store(one).await.queue_offset;
             assert!(second > first, "{name}, kind {kind}");
         }
     }
@@ -49,12 +46,12 @@ async fn a_delivered_message_is_committed_again() {
         let again = half("T", name).properties(&[&own[..], &[(name, "0")]].concat());
         for _ in 0..2 {
             let sent = send_half(client, &again).await;
-            assert_eq!(end(client, sent, "8").await.code, 0);
+            end(client, sent, "8").await.assert_ok();
         }
     }
     let twice = Vec::from_iter(OF_DELIVERY.iter().flat_map(|name| [*name; 2]));
     assert_eq!(bodies(client).await, twice);
-    let pull = Pull::of("T").with("queueId", "2").command();
+    let pull = Pull::of("T").queue(2).command();
     let committed = records(&client.invoke(pull).await);
     let mut names = committed.iter().flat_map(|one| &one.properties);
     assert!(names.all(|(name, _)| !name.contains("RAFTMQ")));
@@ -63,7 +60,7 @@ async fn a_delivered_message_is_committed_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_that_was_received_over_grpc_is_stored_again() {
     let broker = start().await;
-    grpc_client::group(&broker.client).await;
+    broker.create_group("G").await;
     let mut grpc = grpc_client::Client::new(&broker.addr(), "c").await;
     let mut message = grpc_client::message("T", "job", "body");
     for round in 0..3 {
