@@ -1,29 +1,17 @@
 /** The console behind a plain HTTP proxy, for a user with few permissions, and across a login. */
 
 import assert from 'node:assert/strict';
-import { after, before, test } from 'node:test';
-import { serve } from '../mock/server.js';
-import { stop, visit } from './browser.js';
+import { after, test } from 'node:test';
+import { CONSOLE, placeOf } from './api.js';
+import { drop, stop, visit } from './browser.js';
+import { login, refuse } from './scenes.js';
 
-/** @type {Awaited<ReturnType<typeof serve>>} */
-let mock;
-before(async () => {
-  mock = await serve(0);
-});
-after(async () => {
-  await stop();
-  await mock.close();
-});
-
-/** @param {string[]} problems @param {RegExp} expected */
-function drop(problems, expected) {
-  problems.splice(0, problems.length, ...problems.filter(text => !expected.test(text)));
-}
+after(stop);
 
 test('the pages and the live values work outside a secure context', async () => {
-  const url = mock.url.replace('127.0.0.1', 'console.test');
-  for (const name of ['', 'groups', 'topics', 'messages?open=broker-a/71234567000', 'dead', 'access']) {
-    await visit(`${url}/normal/#/${name}`, {}, async page => {
+  const url = CONSOLE.replace('127.0.0.1', 'console.test');
+  for (const name of ['', 'groups', 'topics', `messages?open=${await placeOf('order-471100')}`, 'dead', 'access']) {
+    await visit(`${url}/#/${name}`, {}, async page => {
       assert.equal(await page.evaluate(() => isSecureContext), false);
       await page.locator('.pulse.live time', { hasText: /\d/ }).waitFor();
     });
@@ -31,7 +19,14 @@ test('the pages and the live values work outside a secure context', async () => 
 });
 
 test('a missing permission does not look like an outage', async () => {
-  await visit(`${mock.url}/restricted/#/`, {}, async (page, problems) => {
+  const error = {
+    code: 'forbidden',
+    message: 'User:shop has no permission to access Cluster:RaftMQCluster.',
+    next: '',
+  };
+  const scene = (/** @type {import('./browser.js').Page} */ page) =>
+    refuse(page, 'overview|sets|history|elections|events', 403, error);
+  await visit(`${CONSOLE}/#/`, { scene }, async (page, problems) => {
     await page.locator('main [role=alert]', { hasText: 'no permission' }).waitFor();
     await page.locator('.pulse.live').waitFor();
     await page.keyboard.press('t');
@@ -42,14 +37,14 @@ test('a missing permission does not look like an outage', async () => {
 });
 
 test('a logout takes the live values away, and every request says that a page asks', async () => {
-  await visit(`${mock.url}/login/#/groups`, {}, async (page, problems) => {
+  await visit(`${CONSOLE}/#/groups`, { scene: login }, async (page, problems) => {
     /** @type {string[]} */
     const unmarked = [];
     page.on('request', request => {
       if (request.url().includes('/api/') && !request.headers()['x-requested-with']) unmarked.push(request.url());
     });
-    await page.getByLabel('User').fill('alice');
-    await page.getByLabel('Password').fill('secret');
+    await page.getByLabel('User').fill('admin');
+    await page.getByLabel('Password').fill('top-secret');
     await page.keyboard.press('Enter');
     await page.locator('.brand small', { hasText: 'RaftMQCluster' }).waitFor();
     await page.locator('.user button').click();

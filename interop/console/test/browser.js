@@ -5,7 +5,7 @@ import { delimiter, join } from 'node:path';
 import { chromium } from 'playwright-core';
 
 /** @typedef {import('playwright-core').Page} Page */
-/** @typedef {{theme?: 'light' | 'dark', language?: 'en' | 'zh', width?: number, height?: number}} Look */
+/** @typedef {{theme?: 'light' | 'dark', language?: 'en' | 'zh', width?: number, height?: number, scene?: (page: Page) => Promise<unknown>}} Look */
 
 function program() {
   if (process.env.CHROMIUM) return process.env.CHROMIUM;
@@ -35,7 +35,7 @@ export function start() {
       '--disable-background-networking',
       '--disable-component-update',
       '--disable-sync',
-      // A name for the mock under which a page is no secure context.
+      // Under this name a page is no secure context. The brokers have it in consoleNames.
       '--host-resolver-rules=MAP console.test 127.0.0.1',
       '--no-proxy-server',
     ],
@@ -54,7 +54,7 @@ export async function stop() {
  * @param {Look} look
  * @param {(page: Page, problems: string[]) => Promise<void>} check  may take expected problems out of the list
  */
-export async function visit(url, { theme = 'light', language = 'en', width = 1440, height = 900 }, check) {
+export async function visit(url, { theme = 'light', language = 'en', width = 1440, height = 900, scene }, check) {
   const context = await (
     await start()
   ).newContext({
@@ -74,11 +74,19 @@ export async function visit(url, { theme = 'light', language = 'en', width = 144
         problems.push(`${message.text()} ${message.location().url}`);
       }
     });
+    await scene?.(page);
     await page.goto(url);
     await page.locator('main:not(:has(.waiting)) h1').waitFor();
     await check(page, problems);
     if (problems.length) throw new Error(`${url}: ${problems.join('\n')}`);
   } finally {
+    // An intercepted request that is still on its way fails when its page is closed.
+    for (const page of context.pages()) await page.unrouteAll({ behavior: 'ignoreErrors' });
     await context.close();
   }
+}
+
+/** Takes the expected problems out of the list. @param {string[]} problems @param {RegExp} expected */
+export function drop(problems, expected) {
+  problems.splice(0, problems.length, ...problems.filter(text => !expected.test(text)));
 }

@@ -1,22 +1,14 @@
 /** Everything can be done without a mouse, and drawing a page again takes nothing from the user. */
 
 import assert from 'node:assert/strict';
-import { after, before, test } from 'node:test';
-import { serve } from '../mock/server.js';
+import { after, test } from 'node:test';
+import { api, CONSOLE } from './api.js';
 import { stop, visit } from './browser.js';
 
-/** @type {Awaited<ReturnType<typeof serve>>} */
-let mock;
-before(async () => {
-  mock = await serve(0);
-});
-after(async () => {
-  await stop();
-  await mock.close();
-});
+after(stop);
 
 test('each page has a key', async () => {
-  await visit(`${mock.url}/normal/`, {}, async page => {
+  await visit(`${CONSOLE}/`, {}, async page => {
     for (const [key, title] of Object.entries({
       g: 'Consumer groups',
       m: 'Messages',
@@ -38,7 +30,7 @@ test('each page has a key', async () => {
 });
 
 test('a group is found, opened and moved by keys, and the change is taken back', async () => {
-  await visit(`${mock.url}/normal/#/groups`, {}, async page => {
+  await visit(`${CONSOLE}/#/groups`, {}, async page => {
     await page.locator('tbody tr').first().waitFor();
     await page.keyboard.press('/');
     await page.keyboard.type('shipping');
@@ -59,13 +51,14 @@ test('a group is found, opened and moved by keys, and the change is taken back',
 });
 
 test('focus, selection and an open menu outlive new numbers', async () => {
-  await visit(`${mock.url}/normal/#/groups/shipping`, {}, async page => {
+  await visit(`${CONSOLE}/#/groups/shipping`, {}, async page => {
     const numbers = () => page.locator('main dl.figures').innerText();
     await page.getByRole('button', { name: 'More about this group' }).click();
     await page.evaluate(() =>
       getSelection()?.selectAllChildren(/** @type {Element} */ (document.querySelector('main h1'))),
     );
     const before = await numbers();
+    await api('POST', 'messages', { topic: 'orders_created', body: 'one more to consume' });
     await page.waitForFunction(
       text => /** @type {HTMLElement} */ (document.querySelector('main dl.figures')).innerText !== text,
       before,

@@ -1,35 +1,13 @@
-/**
- * The console on a real cluster. Needs CONSOLE, the address of a console, and for the last test PIDS, the brokers'
- * processes as `./quickstart --serve` prints them.
- */
+/** Changes through the pages, and a leader that is killed. That test needs PIDS, as `./quickstart --serve` prints it. */
 
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
+import { api, CONSOLE, eventually, RUN } from './api.js';
 import { start, stop, visit } from './browser.js';
 
-const CONSOLE = process.env.CONSOLE ?? '';
-const RUN = Date.now().toString(36);
 const TOPIC = `console-${RUN}`;
 const GROUP = `console-readers-${RUN}`;
-const skip = CONSOLE ? false : 'CONSOLE is not set';
 after(stop);
-
-/**
- * @param {string} method
- * @param {string} path
- * @param {unknown} [body]
- * @param {string} [server]
- */
-async function api(method, path, body, server = CONSOLE) {
-  const response = await fetch(`${server}/api/v1/${path}`, {
-    method,
-    headers: { 'Content-Type': 'application/json', 'X-RaftMQ': '1' },
-    body: body === undefined ? undefined : JSON.stringify(body),
-  });
-  const value = await response.json();
-  assert.ok(response.ok, `${method} ${path}: ${response.status} ${JSON.stringify(value)}`);
-  return value;
-}
 
 /**
  * Whether an answer holds the numbers of the page with this address.
@@ -38,15 +16,6 @@ async function api(method, path, body, server = CONSOLE) {
  */
 function shows(response, path) {
   return new URL(response.url()).pathname === `/api/v1/${path || 'elections'}`;
-}
-
-/** @param {() => Promise<boolean>} holds */
-async function eventually(holds) {
-  const end = Date.now() + 30_000;
-  while (!(await holds())) {
-    assert.ok(Date.now() < end, `not in 30 s: ${holds}`);
-    await new Promise(resolve => setTimeout(resolve, 100));
-  }
 }
 
 /**
@@ -66,7 +35,7 @@ async function press(page, button, done) {
   });
 }
 
-test('a topic is made, and a message sent, found and followed', { skip }, async () => {
+test('a topic is made, and a message sent, found and followed', async () => {
   await visit(`${CONSOLE}/#/topics`, {}, async (page, problems) => {
     await page.getByRole('button', { name: 'New topic…' }).first().click();
     await page.getByLabel('Name').fill(TOPIC);
@@ -90,7 +59,7 @@ test('a topic is made, and a message sent, found and followed', { skip }, async 
   });
 });
 
-test('a group is moved to the start, and back', { skip }, async () => {
+test('a group is moved to the start, and back', async () => {
   await api('PUT', `groups/${GROUP}`, {});
   await api('POST', `groups/${GROUP}/reset`, { topic: TOPIC, to: 'end' });
   await visit(`${CONSOLE}/#/groups/${GROUP}`, {}, async page => {
@@ -108,7 +77,7 @@ test('a group is moved to the start, and back', { skip }, async () => {
   });
 });
 
-test('a setting is changed for all sets, and back', { skip }, async () => {
+test('a setting is changed for all sets, and back', async () => {
   await visit(`${CONSOLE}/#/settings?q=fileReservedTime`, {}, async page => {
     const value = page.locator('tr', { hasText: 'fileReservedTime' }).locator('td').nth(1);
     const before = await value.innerText();
@@ -124,7 +93,7 @@ test('a setting is changed for all sets, and back', { skip }, async () => {
 
 test(
   'numbers go on when the leader is killed, and nothing shows 0',
-  { skip: skip || (process.env.PIDS ? false : 'PIDS is not set') },
+  { skip: process.env.PIDS ? false : 'PIDS is not set' },
   async t => {
     // The console that is looked at must not be the one that dies.
     const { answeredBy } = await api('GET', 'overview');
@@ -133,7 +102,7 @@ test(
     const set = (await api('GET', 'sets')).items[0];
     if (set.leader === here) {
       await api('POST', `sets/${set.name}/transfer`, {
-        to: set.replicas.find((/** @type {Api.Replica} */ one) => one.name !== here).name,
+        to: set.replicas.find((/** @type {Api.ReplicaView} */ one) => one.name !== here).name,
       });
       await eventually(async () => ![here, null].includes(await leader()) && typeof (await leader()) === 'string');
     }

@@ -1,37 +1,43 @@
 /** Resending dead letters, the consumer of a queue, and charts with a part missing. */
 
 import assert from 'node:assert/strict';
-import { after, before, test } from 'node:test';
-import { serve } from '../mock/server.js';
+import { after, test } from 'node:test';
+import { CONSOLE, deadLetters, RUN } from './api.js';
 import { stop, visit } from './browser.js';
+import { busy, edit, traffic } from './scenes.js';
 
-/** @type {Awaited<ReturnType<typeof serve>>} */
-let mock;
-before(async () => {
-  mock = await serve(0);
-});
-after(async () => {
-  await stop();
-  await mock.close();
-});
+after(stop);
 
 test('the dialog names the topic, and the job is still there in a new tab', async () => {
-  const url = `${mock.url}/normal/#/dead/ledger`;
+  const group = `resend-${RUN}`;
+  await deadLetters(group, 128);
+  const url = `${CONSOLE}/#/dead/${group}`;
   await visit(url, {}, async page => {
     await page.locator('.picked input').check();
     await page.locator('.picked button').click();
     const dialog = page.getByRole('dialog');
-    await dialog.getByText('128 messages will be resent to %RETRY%ledger').waitFor();
+    await dialog.getByText(`128 messages will be resent to %RETRY%${group}`).waitFor();
     const topic = dialog.locator('input[type=text]');
-    await topic.fill('orders');
+    await topic.fill('orders_created');
     await dialog.getByText('Every consumer group of this topic').waitFor();
     await topic.fill('');
-    await dialog.getByText('%RETRY%ledger').waitFor();
+    await dialog.getByText(`%RETRY%${group}`).waitFor();
+    // At this rate the job runs for two minutes.
+    await dialog.getByLabel('Messages per second').fill('1');
     await dialog.locator('button.main').click();
     await page.locator('.resend progress').waitFor();
   });
-  await visit(url, {}, async page => {
-    await page.getByText('1 of 128 resent to %RETRY%ledger').waitFor();
+  // The real job goes on. The page sees it stand still, with only the letter in the second row resent.
+  const scene = (/** @type {import('./browser.js').Page} */ page) =>
+    edit(page, {
+      [`dead/${group}/resend`]: status => ({
+        ...status,
+        job: { ...status.job, sent: '1' },
+        resent: [{ set: 'broker-a', from: '126', to: '127' }],
+      }),
+    });
+  await visit(url, { scene }, async page => {
+    await page.getByText(`1 of 128 resent to %RETRY%${group}`).waitFor();
     await page.locator('tbody tr').nth(1).getByText('Resent').waitFor();
     assert.equal(await page.locator('tbody').getByText('Resent').count(), 1);
     await page.getByRole('button', { name: 'Cancel job' }).click();
@@ -40,13 +46,13 @@ test('the dialog names the topic, and the job is still there in a new tab', asyn
 });
 
 test('each queue of a group names its consumer', async () => {
-  await visit(`${mock.url}/normal/#/groups/shipping`, {}, async page => {
+  await visit(`${CONSOLE}/#/groups/shipping`, { scene: busy }, async page => {
     await page.locator('tr', { hasText: 'broker-a / 1' }).getByText('@7013').first().waitFor();
   });
 });
 
 test('a chart has a time axis, and marks the time that is incomplete', async () => {
-  await visit(`${mock.url}/trouble/`, {}, async page => {
+  await visit(`${CONSOLE}/`, { scene: page => edit(page, { history: traffic }) }, async page => {
     await page.locator('.chart rect.incomplete').waitFor();
     await page.locator('.chart').getByText('Incomplete').waitFor();
     assert.equal(await page.locator('.chart .axis span').count(), 3);

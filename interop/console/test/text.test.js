@@ -1,28 +1,18 @@
 /** Text from clients stays text: it cannot reverse or reorder what stands beside it. */
 
 import assert from 'node:assert/strict';
-import { after, before, test } from 'node:test';
-import { serve } from '../mock/server.js';
+import { after, test } from 'node:test';
+import { CONSOLE } from './api.js';
 import { stop, visit } from './browser.js';
+import { edit } from './scenes.js';
 
-/** @type {Awaited<ReturnType<typeof serve>>} */
-let mock;
-before(async () => {
-  mock = await serve(0);
-});
-after(async () => {
-  await stop();
-  await mock.close();
-});
+after(stop);
 
 test('a message in a list shows its ID, and its tag and keys from left to right', async () => {
-  await visit(`${mock.url}/normal/`, { width: 1600 }, async page => {
-    await page.route(/\/api\/v1\/messages\?/, async route => {
-      const found = await (await route.fetch()).json();
-      const message = { ...found.items[0], id: 'ID-4711', tag: 'a\u2069\u202eb', keys: ['אב', 'גד', 'last'] };
-      await route.fulfill({ json: { ...found, items: [message], next: null } });
-    });
-    await page.goto(`${mock.url}/normal/#/messages?by=time&topic=orders_created&go=yes`);
+  await visit(`${CONSOLE}/`, { width: 1600 }, async page => {
+    const hostile = { id: 'ID-4711', tag: 'a\u2069\u202eb', keys: ['אב', 'גד', 'last'] };
+    await edit(page, { messages: found => ({ ...found, items: [{ ...found.items[0], ...hostile }], next: null }) });
+    await page.goto(`${CONSOLE}/#/messages?by=time&topic=orders_created&go=yes`);
     const row = page.locator('tr', { hasText: 'last' });
     await row.getByText('ID-4711').waitFor();
     const line = row.locator('small');

@@ -1,19 +1,11 @@
 /** The module that turns descriptions into the DOM: what it draws is what was described, and what stays is not made anew. */
 
 import assert from 'node:assert/strict';
-import { after, before, test } from 'node:test';
-import { serve } from '../mock/server.js';
+import { after, test } from 'node:test';
+import { CONSOLE } from './api.js';
 import { stop, visit } from './browser.js';
 
-/** @type {Awaited<ReturnType<typeof serve>>} */
-let mock;
-before(async () => {
-  mock = await serve(0);
-});
-after(async () => {
-  await stop();
-  await mock.close();
-});
+after(stop);
 
 /**
  * Runs a function in a page, with the module.
@@ -22,7 +14,7 @@ after(async () => {
 async function inBrowser(check) {
   /** @type {any} */
   let result;
-  await visit(`${mock.url}/normal/`, {}, async page => {
+  await visit(`${CONSOLE}/`, {}, async page => {
     result = await page.evaluate(`import('./core/view.js').then(${check})`);
   });
   return result;

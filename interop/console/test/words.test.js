@@ -40,7 +40,9 @@ test('every text is used', async () => {
 
 test('what the broker says has a Chinese text', async () => {
   const rust = fileURLToPath(new URL('../../../broker/', import.meta.url));
-  const files = (await readdir(rust, { recursive: true })).filter(name => /^(core.src.admin|console.src).*\.rs$/.test(name));
+  const files = (await readdir(rust, { recursive: true })).filter(name =>
+    /^(core.src.admin|console.src).*\.rs$/.test(name),
+  );
   const code = (await Promise.all(files.map(name => readFile(rust + name, 'utf8')))).map(
     text => text.split('mod tests')[0],
   );

@@ -33,7 +33,7 @@ export function indented(text) {
     .join('');
 }
 
-/** @param {Api.Message['body']} body */
+/** @param {Api.MessageView['body']} body */
 export function toBytes({ encoding, content }) {
   if (encoding === 'text') return new TextEncoder().encode(content);
   return Uint8Array.from(atob(content), sign => sign.charCodeAt(0));

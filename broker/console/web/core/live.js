@@ -15,12 +15,12 @@ import { redraw } from './redraw.js';
 const OLD_MS = 4000;
 const AGAIN_MS = 2000;
 
-/** @typedef {{overview: Api.Overview, sets: Api.List<Api.Set>}} Frame */
+/** @typedef {{overview: Api.Overview, sets: Api.List<Api.SetView>}} Frame */
 
 export const live = {
   /** @type {Api.Overview | undefined} */
   overview: undefined,
-  /** @type {Api.List<Api.Set> | undefined} */
+  /** @type {Api.List<Api.SetView> | undefined} */
   sets: undefined,
   /** Nothing has come for some seconds. */
   silent: false,

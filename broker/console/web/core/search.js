@@ -17,7 +17,7 @@ const WANTED = 50;
  * @property {'running' | 'more' | 'end' | 'stopped'} state  `more`: a page is full, and there may be others
  * @property {import('./api.js').Refusal} [error]
  * @property {{begin: number | null, end: number | null, messages: bigint}} searched
- * @property {Api.Missing[]} missing
+ * @property {Api.MissingSet[]} missing
  * @property {boolean} partial  the search has ended without looking at everything
  * @property {() => void} go     looks for another page of results
  * @property {() => void} stop
@@ -82,7 +82,7 @@ function begin(url) {
       while (token !== null && state.items.length < wanted) {
         const next = new URL(url);
         if (token) next.searchParams.set('after', token);
-        const found = /** @type {Api.Found<any>} */ (await fetchOnce(next.href, signal));
+        const found = /** @type {Api.Found} */ (await fetchOnce(next.href, signal));
         token = found.next;
         state.items = [...state.items, ...found.items];
         state.missing = found.missing;

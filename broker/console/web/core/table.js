@@ -137,7 +137,7 @@ function leaf(side, from) {
     : h('a', { ...known, href: here({ from: from ? String(from) : undefined }) }, icon(side));
 }
 
-/** @param {Api.Missing[]} missing  sets that have not answered */
+/** @param {Api.MissingSet[]} missing  sets that have not answered */
 export function absent(missing) {
   return (
     missing.length > 0 &&

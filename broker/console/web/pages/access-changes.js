@@ -6,7 +6,7 @@ import { checkField, choiceField, textField } from '../core/form.js';
 import { h } from '../core/view.js';
 import { t } from '../core/words.js';
 
-/** @param {Api.User} [user]  without one, a new user is made */
+/** @param {Api.UserView} [user]  without one, a new user is made */
 export function changeUser(user) {
   openChange({
     title: user ? t('userChange.title', { user: user.name }) : t('userCreate.title'),
@@ -39,7 +39,7 @@ export function changeUser(user) {
   });
 }
 
-/** @param {Api.User} user */
+/** @param {Api.UserView} user */
 export function deleteUser(user) {
   openChange({
     title: t('userDelete.title', { user: user.name }),
@@ -54,7 +54,7 @@ export function deleteUser(user) {
 
 const actions = /** @type {const} */ (['Pub', 'Sub', 'Create', 'Update', 'Delete', 'Get', 'List']);
 
-/** @param {Partial<Api.Policy>} [policy]  what is known of it */
+/** @param {Partial<Api.PolicyView>} [policy]  what is known of it */
 export function changePolicy(policy = {}) {
   openChange({
     title: t('policyChange.title'),
@@ -108,7 +108,7 @@ export function changePolicy(policy = {}) {
   });
 }
 
-/** @param {Api.Policy} policy */
+/** @param {Api.PolicyView} policy */
 export function deletePolicy({ user, resource }) {
   openChange({
     title: t('policyDelete.title', { user }),

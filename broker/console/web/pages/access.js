@@ -49,7 +49,7 @@ function users() {
   );
 }
 
-/** @type {import('../core/table.js').Column<Api.User>[]} */
+/** @type {import('../core/table.js').Column<Api.UserView>[]} */
 const userColumns = [
   {
     title: 'user.name',
@@ -93,7 +93,7 @@ function policies() {
   );
 }
 
-/** @type {import('../core/table.js').Column<Api.Policy>} */
+/** @type {import('../core/table.js').Column<Api.PolicyView>} */
 const policyActions = {
   title: 'user.actions',
   untitled: true,
@@ -105,7 +105,7 @@ const policyActions = {
     ]),
 };
 
-/** @type {import('../core/table.js').Column<Api.Policy>[]} */
+/** @type {import('../core/table.js').Column<Api.PolicyView>[]} */
 const policyColumns = [
   { title: 'policy.user', kind: 'name', cell: row => row.user },
   {
@@ -171,7 +171,7 @@ function may() {
     user && resource
       ? answered(
           ask('may', { user, action, resource, from: source }, { every: 5000 }),
-          (/** @type {Api.May} */ answer) =>
+          (/** @type {Api.MayView} */ answer) =>
             h(
               'div.verdict',
               { class: answer.allowed ? 'good' : 'bad' },
@@ -205,7 +205,7 @@ function audit() {
   ];
 }
 
-/** @type {import('../core/table.js').Column<Api.AuditRow>[]} */
+/** @type {import('../core/table.js').Column<Api.AuditView>[]} */
 const auditColumns = [
   { title: 'audit.at', cell: row => when(row.at) },
   {

@@ -7,7 +7,7 @@ import { h } from '../core/view.js';
 import { t } from '../core/words.js';
 
 /**
- * @param {Api.Set} set
+ * @param {Api.SetView} set
  * @param {string} replica  the next leader
  */
 export function transfer(set, replica) {
@@ -31,7 +31,7 @@ export function transfer(set, replica) {
   });
 }
 
-/** @param {Api.Set} set */
+/** @param {Api.SetView} set */
 export function finalizeUpgrade(set) {
   openChange({
     title: t('finalize.title', { set: set.name }),
@@ -43,7 +43,7 @@ export function finalizeUpgrade(set) {
   });
 }
 
-/** @param {Api.Replica} replica */
+/** @param {Api.ReplicaView} replica */
 export function drain(replica) {
   const undo = replica.drained === true;
   openChange({
@@ -56,7 +56,7 @@ export function drain(replica) {
   });
 }
 
-/** @param {Api.Replica} replica  one that copies the log and does not count yet */
+/** @param {Api.ReplicaView} replica  one that copies the log and does not count yet */
 export function promote(replica) {
   openChange({
     title: t('promote.title', { replica: replica.name, set: replica.set }),
@@ -68,7 +68,7 @@ export function promote(replica) {
   });
 }
 
-/** @param {Api.Replica} replica */
+/** @param {Api.ReplicaView} replica */
 export function remove(replica) {
   openChange({
     title: t('remove.title', { replica: replica.name, set: replica.set }),

@@ -27,7 +27,7 @@ export function view() {
   const overview = first.value;
   // Then nothing else on the page has an answer either.
   if (!overview && first.error) return [head(t('page.cluster'), null), refused(first.error)];
-  const all = /** @type {import('../core/ask.js').Answer<Api.List<Api.Set>>} */ (
+  const all = /** @type {import('../core/ask.js').Answer<Api.List<Api.SetView>>} */ (
     live.sets ? { value: live.sets, old: live.silent } : ask('sets', {}, { every: 0 })
   );
   return [
@@ -90,10 +90,10 @@ function traffic() {
   });
 }
 
-/** All sets in one table: a line with the set's name and facts, then its replicas. @param {Api.Set[]} sets */
+/** All sets in one table: a line with the set's name and facts, then its replicas. @param {Api.SetView[]} sets */
 function replicas(sets) {
   /** @param {string} name */
-  const named = name => /** @type {Api.Set} */ (sets.find(set => set.name === name));
+  const named = name => /** @type {Api.SetView} */ (sets.find(set => set.name === name));
   return table({
     name: t('page.cluster'),
     rows: sets.flatMap(set => set.replicas),
@@ -121,7 +121,7 @@ function replicas(sets) {
   });
 }
 
-/** @param {Api.Set} set */
+/** @param {Api.SetView} set */
 function setHead(set) {
   /** @param {import('../core/words.js').Key} name @param {Child} value */
   const fact = (name, value) => h('span', t(name), ' ', h('b', value));
@@ -166,7 +166,7 @@ function setHead(set) {
   );
 }
 
-/** @param {Api.Replica} replica */
+/** @param {Api.ReplicaView} replica */
 function role(replica) {
   const name = t(`role.${replica.role}`);
   const remark = replica.restriction ?? (replica.role === 'follower' && !replica.inSync ? t('replica.notInSync') : '');
@@ -185,7 +185,7 @@ function role(replica) {
   ];
 }
 
-/** @param {Api.Replica} replica */
+/** @param {Api.ReplicaView} replica */
 function behind({ role, lagBytes, lagMs }) {
   if (role === 'leader') return h('span.soft', '–');
   // What is on its way between two machines is no lag.
@@ -193,7 +193,7 @@ function behind({ role, lagBytes, lagMs }) {
   return shown(lagBytes, size => [bytes(size), h('small', shown(lagMs, span))]);
 }
 
-/** @param {Api.Replica} replica */
+/** @param {Api.ReplicaView} replica */
 function disk(replica) {
   return shown(replica.disk, value => {
     const used = value.usedPercent / 100;
@@ -221,8 +221,8 @@ function disk(replica) {
 }
 
 /**
- * @param {Api.Set} set
- * @param {Api.Replica} replica
+ * @param {Api.SetView} set
+ * @param {Api.ReplicaView} replica
  */
 function actions(set, replica) {
   return [
@@ -255,7 +255,7 @@ function elections() {
             ),
             h(
               'tbody',
-              list.items.map((/** @type {Api.Election} */ one) =>
+              list.items.map((/** @type {Api.LeaderElected} */ one) =>
                 h(
                   'tr',
                   { key: `${one.set} ${one.term} ${one.at}` },

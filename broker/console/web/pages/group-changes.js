@@ -8,7 +8,7 @@ import { isKnown } from '../core/value.js';
 import { h } from '../core/view.js';
 import { t } from '../core/words.js';
 
-/** @param {Api.Group} group */
+/** @param {Api.GroupView} group */
 export function changeGroup(group) {
   const now = group.settings[0];
   openChange({
@@ -50,7 +50,7 @@ export function changeGroup(group) {
   });
 }
 
-/** @param {Api.Group} group */
+/** @param {Api.GroupView} group */
 export function deleteGroup(group) {
   const busy = isKnown(group.members) && group.members > 0;
   openChange({

@@ -18,12 +18,12 @@ import { t } from '../core/words.js';
  * @property {string} to
  * @property {string} time
  * @property {string} like  the group whose place is taken over
- * @property {{set: string, queue: number, offset: Api.Big}[]} offsets  where that group is
+ * @property {{set: string, queue: number, offset: string}[]} offsets  where that group is
  */
 
 const HOUR_MS = 3_600_000;
 
-/** @param {Api.Group} group */
+/** @param {Api.GroupView} group */
 export function reset(group) {
   const topics = [...new Set([...group.queueList, ...group.subscriptions].map(one => one.topic))];
   // The topics of retries come last.
@@ -105,7 +105,7 @@ function others(topic, own) {
 async function follow(form, like) {
   form.set({ like, offsets: [] });
   if (!like) return;
-  /** @type {Api.Group} */
+  /** @type {Api.GroupView} */
   let other;
   try {
     other = await fetchOnce(address(path('groups', like)));

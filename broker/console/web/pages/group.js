@@ -21,7 +21,7 @@ import { running } from './member.js';
 
 /** @param {string} name */
 export function group(name) {
-  /** @type {import('../core/ask.js').Answer<Api.Group>} */
+  /** @type {import('../core/ask.js').Answer<Api.GroupView>} */
   const answer = ask(path('groups', name));
   const known = answer.value;
   return [
@@ -41,7 +41,7 @@ export function group(name) {
   ];
 }
 
-/** @param {Api.Group} group */
+/** @param {Api.GroupView} group */
 function about(group) {
   const seen = trail(`group ${group.name}`, group.asOf, numberOr(group.lag, null));
   const { at, values, incomplete, title } = course(path('groups', group.name, 'history'), seen);
@@ -93,7 +93,7 @@ function about(group) {
   ];
 }
 
-/** Members that want different messages: each message may reach one that drops it. @param {Api.Group['differing'][0]} one */
+/** Members that want different messages: each message may reach one that drops it. @param {Api.GroupView['differing'][0]} one */
 function differing(one) {
   return h(
     'div.notice.bad',
@@ -117,7 +117,7 @@ function differing(one) {
   );
 }
 
-/** @param {Api.Group} group */
+/** @param {Api.GroupView} group */
 function queues(group) {
   if (!group.queueList.length) return nothing(t('group.noProgress'));
   // The topics of retries come last.
@@ -133,7 +133,7 @@ function queues(group) {
 
 /**
  * Who has a queue. The broker knows the locks of FIFO consumers; other consumers that pull are asked.
- * @param {Api.Group} group
+ * @param {Api.GroupView} group
  * @returns {(queue: Api.GroupQueue) => import('../core/view.js').Child}
  */
 function consumersOf({ name, memberList }) {
@@ -191,8 +191,8 @@ function place({ first, end, committed, lost }) {
 }
 
 /**
- * @param {Api.Group} group
- * @param {Api.Member[]} list
+ * @param {Api.GroupView} group
+ * @param {Api.GroupMember[]} list
  */
 function members(group, list) {
   if (!list.length) return nothing(t('group.noMembers'));
@@ -221,7 +221,7 @@ function members(group, list) {
   });
 }
 
-/** @param {Api.Group} group */
+/** @param {Api.GroupView} group */
 function events(group) {
   if (!group.events.length) return h('p.soft', t('group.noEvents'));
   // Each set notes a consumer's joining and leaving by itself. The list is newest first, and the earliest one stays.
@@ -243,7 +243,7 @@ function events(group) {
   );
 }
 
-/** @param {Api.Group} group */
+/** @param {Api.GroupView} group */
 function subscriptions(group) {
   if (!group.subscriptions.length) return h('p.soft', t('group.noSubscriptions'));
   return h(

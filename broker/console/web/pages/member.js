@@ -12,7 +12,7 @@ import { t } from '../core/words.js';
 
 /**
  * @param {string} group
- * @param {Api.Member} member
+ * @param {Api.GroupMember} member
  */
 export function running(group, member) {
   const question = path('groups', group, 'members', member.clientId, 'running');

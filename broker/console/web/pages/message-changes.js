@@ -27,7 +27,7 @@ export function sendAgain({ set, position, topic, from }) {
       path: 'messages/resend',
       body: { messages: [{ set, position }], topic: value.topic || undefined },
     }),
-    done: (/** @type {Api.Resent} */ { results: [{ error }] }) => error ?? t('again.done'),
+    done: (/** @type {Api.Again} */ { results: [{ error }] }) => error ?? t('again.done'),
   });
 }
 
@@ -43,7 +43,7 @@ export function consumeNow({ set, position, topic }) {
         ask('groups', { topic, limit: 500 }, { every: 0 }).value?.items ?? []
       );
       const { group } = form.value;
-      const members = /** @type {Api.Maybe<Api.Member[]>} */ (
+      const members = /** @type {Api.Maybe<Api.GroupMember[]>} */ (
         group ? (ask(path('groups', group), {}, { every: 0 }).value?.memberList ?? []) : []
       );
       return [

@@ -76,7 +76,7 @@ function message(place) {
         h('a.button', { href: here({ open: undefined }), 'aria-label': t('dialog.close') }, icon('close')),
       ),
     ),
-    answered(ask(at, {}, { every: 0 }), (/** @type {Api.Message} */ value) => [
+    answered(ask(at, {}, { every: 0 }), (/** @type {Api.MessageView} */ value) => [
       h(
         'div.actions',
         h('button', { onclick: () => sendAgain(value) }, t('message.again')),
@@ -98,7 +98,7 @@ function message(place) {
   ];
 }
 
-/** @param {Api.Message} message */
+/** @param {Api.MessageView} message */
 function facts(message) {
   /** @type {[string, Child][]} */
   const all = [
@@ -118,7 +118,7 @@ function facts(message) {
   );
 }
 
-/** @param {Api.Message} message */
+/** @param {Api.MessageView} message */
 function body(message) {
   const { encoding, content, size, cut } = message.body;
   const json = encoding === 'text' && !cut ? indented(content) : null;

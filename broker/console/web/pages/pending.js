@@ -36,7 +36,7 @@ export function view() {
   ];
 }
 
-/** @param {Api.Pending} pending */
+/** @param {Api.PendingView} pending */
 function summary({ timers, half, inFlight, missing }) {
   /** @param {string} at */
   const until = at => t('time.in', { time: span(Number(at) - Date.now()) });
@@ -138,7 +138,7 @@ function flights() {
   );
 }
 
-/** @type {import('../core/table.js').Column<Api.FlightRow>[]} */
+/** @type {import('../core/table.js').Column<Api.FlyingRow>[]} */
 const flying = [
   {
     title: 'group.name',

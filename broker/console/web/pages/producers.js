@@ -22,7 +22,7 @@ export function view() {
   ];
 }
 
-/** @type {import('../core/table.js').Column<Api.Producer & {lastSeen: Api.Ms}>[]} */
+/** @type {import('../core/table.js').Column<Api.ProducerSeen>[]} */
 const columns = [
   { title: 'producers.group', sort: 'group', text: true, kind: 'name', cell: row => row.group },
   { title: 'member.client', kind: 'name', cell: row => [row.clientId, h('small', row.address)] },

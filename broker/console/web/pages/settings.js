@@ -49,7 +49,7 @@ function marked(text) {
   return text.split('`').map((part, i) => (i % 2 ? h('code', part) : part));
 }
 
-/** @type {import('../core/table.js').Column<Api.Setting>[]} */
+/** @type {import('../core/table.js').Column<Api.SettingView>[]} */
 const columns = [
   {
     title: 'setting.key',
@@ -85,7 +85,7 @@ const columns = [
   },
 ];
 
-/** @param {Api.Setting} setting */
+/** @param {Api.SettingView} setting */
 function change(setting) {
   const set = route.query.set ?? live.sets?.items[0]?.name ?? '*';
   openChange({
@@ -114,7 +114,7 @@ function change(setting) {
   });
 }
 
-/** Who has changed the setting, and when. @param {Api.Setting} setting */
+/** Who has changed the setting, and when. @param {Api.SettingView} setting */
 function history({ key }) {
   /** @type {import('../core/ask.js').Answer<Api.List<Api.SettingChange>>} */
   const { value } = ask(path('settings', key, 'history'), { limit: 5 }, { every: 0 });

@@ -78,7 +78,7 @@ export function createTopic() {
   });
 }
 
-/** @param {Api.Topic} topic */
+/** @param {Api.TopicView} topic */
 export function changeTopic(topic) {
   const now = topic.settings[0];
   openChange({
@@ -98,7 +98,7 @@ export function changeTopic(topic) {
   });
 }
 
-/** @param {Api.Topic} topic */
+/** @param {Api.TopicView} topic */
 export function deleteTopic(topic) {
   openChange({
     title: t('topicDelete.title', { topic: topic.name }),

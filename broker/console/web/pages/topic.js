@@ -19,7 +19,7 @@ import { changeTopic, deleteTopic } from './topic-changes.js';
 
 /** @param {string} name */
 export function topic(name) {
-  /** @type {import('../core/ask.js').Answer<Api.Topic>} */
+  /** @type {import('../core/ask.js').Answer<Api.TopicView>} */
   const answer = ask(path('topics', name));
   const known = answer.value;
   return [
@@ -40,7 +40,7 @@ export function topic(name) {
   ];
 }
 
-/** @param {Api.Topic} topic */
+/** @param {Api.TopicView} topic */
 function about(topic) {
   const entered = trail(`in ${topic.name}`, topic.asOf, numberOr(topic.inPerSecond, null));
   const left = trail(`out ${topic.name}`, topic.asOf, numberOr(topic.outPerSecond, null));
@@ -95,7 +95,7 @@ function about(topic) {
   ];
 }
 
-/** @param {Api.Topic} topic */
+/** @param {Api.TopicView} topic */
 function groups({ groupList }) {
   if (!groupList.length) return h('p.soft', t('topic.noGroups'));
   return table({
@@ -118,7 +118,7 @@ function groups({ groupList }) {
   });
 }
 
-/** @param {Api.Producer[]} list */
+/** @param {Api.ProducerSeen[]} list */
 function producers(list) {
   if (!list.length) return h('p.soft', t('topic.noProducers'));
   return table({
@@ -135,7 +135,7 @@ function producers(list) {
   });
 }
 
-/** @param {Api.Topic} topic */
+/** @param {Api.TopicView} topic */
 function queues({ name, queueList }) {
   return table({
     name: t('topic.queues'),
@@ -168,10 +168,10 @@ function queues({ name, queueList }) {
   });
 }
 
-/** Shows the local and the cold span of each set with object storage. @param {Api.Topic} topic */
+/** Shows the local and the cold span of each set with object storage. @param {Api.TopicView} topic */
 function storage({ settings }) {
   const rows = settings.flatMap(({ set, storage }) => (storage ? [{ set, ...storage }] : []));
-  /** @param {Api.Big} messages @param {Api.Maybe<Api.Ms>} oldest */
+  /** @param {string} messages @param {Api.Maybe<string>} oldest */
   const part = (messages, oldest) => [
     count(messages),
     oldest !== null &&
@@ -206,7 +206,7 @@ function storage({ settings }) {
   );
 }
 
-/** @param {Api.Topic} topic */
+/** @param {Api.TopicView} topic */
 function settings({ settings, route }) {
   return table({
     name: t('topic.settings'),
