@@ -20,7 +20,7 @@ use crate::process::ServerProcess;
 use crate::programs::{BrokerPlace, CONSOLE_PORT, ServerCommand, Servers};
 pub use crate::programs::{CLUSTER_NAME, MAX_REPLICAS};
 
-mod status;
+pub(crate) mod status;
 
 /// Most sets: they are called broker-a to broker-z.
 pub const MAX_SETS: usize = 26;

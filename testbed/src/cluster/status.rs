@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use raftmq_client::{Message, MessageQueue, Producer, ProducerConfig};
+use raftmq_client::{Admin, Message, MessageQueue, Producer, ProducerConfig};
 use raftmq_remoting::body::TopicConfig;
 
 use super::Cluster;
@@ -32,11 +32,7 @@ impl Cluster {
     /// # Errors
     /// The name server does not answer.
     pub async fn registered(&self, set: &str) -> Result<usize, TestbedError> {
-        let info = self.admin().cluster_info().await?;
-        Ok(info
-            .broker_addr_table
-            .get(set)
-            .map_or(0, |b| b.broker_addrs.len()))
+        registered(self.admin(), set).await
     }
 
     /// Waits until the name server knows every replica, and the master of every set takes a message.
@@ -193,26 +189,21 @@ impl Cluster {
 
     /// The end of the log of the broker at `addr`, bytes; None when it does not answer.
     pub async fn log_end(&self, addr: &str) -> Option<i64> {
-        let info = self.admin().runtime_info(addr).await.ok()?;
-        info.get("commitLogMaxOffset")?.parse().ok()
+        log_end(self.admin(), addr).await
     }
 
     /// Whether every replica of the set runs, is registered, and has what the master had a moment ago.
     pub async fn is_whole(&self, set: &str) -> bool {
+        self.missing(set).await.is_none()
+    }
+
+    async fn missing(&self, set: &str) -> Option<String> {
         let Ok(Some(master)) = self.master(set).await else {
-            return false;
+            return Some("nobody leads".to_owned());
         };
-        let Some(end) = self.log_end(&master).await else {
-            return false;
-        };
-        for broker in self.brokers.iter().filter(|b| b.set == set) {
-            if self.log_end(&broker.addr).await.is_none_or(|e| e < end) {
-                return false;
-            }
-        }
-        self.registered(set)
-            .await
-            .is_ok_and(|n| n >= self.options.replicas)
+        let brokers = self.brokers.iter().filter(|b| b.set == set);
+        let addrs = Vec::from_iter(brokers.map(|b| b.addr.clone()));
+        missing_replica(self.admin(), set, &master, &addrs).await
     }
 
     /// Waits until [`Self::is_whole`].
@@ -221,10 +212,45 @@ impl Cluster {
     /// It takes longer than `limit`, or a process has ended by itself.
     pub async fn wait_whole(&self, set: &str, limit: Duration) -> Result<(), TestbedError> {
         let deadline = Instant::now() + limit;
-        while !self.is_whole(set).await {
-            self.pause_until(deadline, limit, format!("{set} is not whole"))
+        while let Some(missing) = self.missing(set).await {
+            self.pause_until(deadline, limit, format!("{set}: {missing}"))
                 .await?;
         }
         Ok(())
     }
+}
+
+/// Why not every replica at `addrs` runs, has what the `leader` had a moment ago, and is registered; None when all do.
+pub(crate) async fn missing_replica(
+    admin: &Admin,
+    set: &str,
+    leader: &str,
+    addrs: &[String],
+) -> Option<String> {
+    let Some(end) = log_end(admin, leader).await else {
+        return Some(format!("the leader at {leader} does not answer"));
+    };
+    for (replica, addr) in addrs.iter().enumerate() {
+        match log_end(admin, addr).await {
+            None => return Some(format!("n{replica} does not answer")),
+            Some(has) if has < end => return Some(format!("n{replica} has {has} of {end} bytes")),
+            Some(_) => {}
+        }
+    }
+    let known = registered(admin, set).await.unwrap_or(0);
+    (known < addrs.len()).then(|| format!("{known} of {} replicas are registered", addrs.len()))
+}
+
+async fn registered(admin: &Admin, set: &str) -> Result<usize, TestbedError> {
+    let sets = admin.cluster_info().await?.broker_addr_table;
+    Ok(sets.get(set).map_or(0, |b| b.broker_addrs.len()))
+}
+
+async fn log_end(admin: &Admin, addr: &str) -> Option<i64> {
+    runtime_number(admin, addr, "commitLogMaxOffset").await
+}
+
+/// A number in the runtime information of the broker at `addr`.
+pub(crate) async fn runtime_number(admin: &Admin, addr: &str, name: &str) -> Option<i64> {
+    admin.runtime_info(addr).await.ok()?.get(name)?.parse().ok()
 }

@@ -9,6 +9,7 @@ use raftmq_remoting::body::RaftStatus;
 use tokio::task::JoinSet;
 
 use super::FaultyCluster;
+use crate::cluster::status::{missing_replica, runtime_number};
 use crate::system::blocking;
 
 /// How often the state is checked.
@@ -86,23 +87,14 @@ impl FaultyCluster {
 
     /// The end of a replica's log, bytes; None when it does not answer.
     pub async fn log_end(&self, replica: usize) -> Option<i64> {
-        self.log_end_of(0, replica).await
-    }
-
-    async fn log_end_of(&self, set: usize, replica: usize) -> Option<i64> {
-        let addr = self.addrs_of(set).get(replica)?;
-        self.runtime_number(addr, "commitLogMaxOffset").await
+        let addr = self.addrs_of(0).get(replica)?;
+        runtime_number(&self.admin, addr, "commitLogMaxOffset").await
     }
 
     /// The start of a replica's log, bytes.
     pub async fn log_start(&self, replica: usize) -> Option<i64> {
         let addr = self.addrs_of(0).get(replica)?;
-        self.runtime_number(addr, "commitLogMinOffset").await
-    }
-
-    async fn runtime_number(&self, addr: &str, name: &str) -> Option<i64> {
-        let info = self.admin.runtime_info(addr).await;
-        info.ok()?.get(name)?.parse().ok()
+        runtime_number(&self.admin, addr, "commitLogMinOffset").await
     }
 
     /// Changes settings of a running replica.
@@ -177,31 +169,10 @@ impl FaultyCluster {
         let Some(leader) = self.leader_of(set).await else {
             return Some("nobody leads".to_owned());
         };
-        let Some(end) = self.log_end_of(set, leader).await else {
-            return Some(format!("the leader n{leader} does not answer"));
-        };
-        for replica in 0..self.replicas() {
-            match self.log_end_of(set, replica).await {
-                None => return Some(format!("n{replica} does not answer")),
-                Some(has) if has < end => {
-                    return Some(format!("n{replica} has {has} of {end} bytes"));
-                }
-                Some(_) => {}
-            }
-        }
-        if self.is_raftmq()
-            && let Some(missing) = self.not_voting(set).await
-        {
-            return Some(missing);
-        }
-        let (info, name) = (self.admin.cluster_info().await.ok(), &self.sets[set].name);
-        let known = info.and_then(|i| Some(i.broker_addr_table.get(name)?.broker_addrs.len()));
-        match known.unwrap_or(0) {
-            n if n >= self.replicas() => None,
-            n => Some(format!(
-                "{n} of {} replicas are registered",
-                self.replicas()
-            )),
+        let (name, addrs) = (&self.sets[set].name, self.addrs_of(set));
+        match missing_replica(&self.admin, name, &addrs[leader], addrs).await {
+            None if self.is_raftmq() => self.not_voting(set).await,
+            missing => missing,
         }
     }
 
