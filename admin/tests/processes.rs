@@ -1,19 +1,13 @@
 //! `mqadmin` with processes that hold several sets: a set is added, a machine is emptied, a replica moves.
 
 use std::process::{Command, Stdio};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use raftmq_broker::node::{Node, NodeSettings, Start};
-use raftmq_broker::{Founding, LostLogEnd};
-use raftmq_namesrv::{NameServer, NamesrvConfig};
+use raftmq_client::Admin;
 use raftmq_remoting::body::RaftStatus;
 use raftmq_remoting::json;
-use tempfile::TempDir;
+use raftmq_testbed::cluster::loopback::LoopbackMachines;
 
-#[path = "../../raft/src/tests/free_port.rs"]
-mod free_port;
-use free_port::{free_port, free_ports};
 #[path = "processes/console_and_mqadmin.rs"]
 mod console_and_mqadmin;
 #[path = "processes/elect_master.rs"]
@@ -28,88 +22,65 @@ mod replaced_machines;
 /// Longest wait for something that happens by itself.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Processes n0 to n2 with the set `a`, and n3 with the set `x`.
-struct Machines {
-    names: NameServer,
-    nodes: Vec<Arc<Node>>,
-    /// A client port of each.
-    addrs: Vec<String>,
-    dir: TempDir,
+/// A name server, and machines on which nothing runs yet.
+fn idle_machines(count: usize) -> LoopbackMachines {
+    let settings = [
+        "mappedFileSizeCommitLog=4194304",
+        "drainTimeout=0",
+        // A busy machine must not change the leader, or let a write time out.
+        "electionTimeoutMinMs=3000",
+        "electionTimeoutMaxMs=4000",
+        "ackTimeoutMs=20000",
+    ];
+    LoopbackMachines::with_name_server(count, &settings)
 }
 
-impl Machines {
-    async fn start() -> Self {
-        let dir = TempDir::new().unwrap();
-        let names = NameServer::start(NamesrvConfig {
-            listen_port: 0,
-            kv_config_path: dir.path().join("kv.json"),
-            ..NamesrvConfig::default()
-        });
-        let names = names.await.unwrap();
-        let peers = [(); 4].map(|()| format!("127.0.0.1:{}", free_port()));
-        let of_a = format!("n0-{};n1-{};n2-{}", peers[0], peers[1], peers[2]);
-        let of_x = format!("n3-{}", peers[3]);
-        let (mut nodes, mut addrs) = (Vec::new(), Vec::new());
-        for number in 0..4 {
-            let (set, peers) = if number < 3 {
-                ("a", &of_a)
-            } else {
-                ("x", &of_x)
-            };
-            let port = client_port();
-            let store = dir.path().join(number.to_string());
+/// Processes n0 to n2 with the set `a`, and n3 with the set `x`.
+async fn two_sets() -> LoopbackMachines {
+    let mut machines = idle_machines(4);
+    for (set, members) in [("a", 0..3), ("x", 3..4)] {
+        let peers = members
+            .clone()
+            .map(|n| format!("n{n}-{}", machines.peer_addr(n)));
+        let peers = Vec::from_iter(peers).join(";");
+        for n in members {
             let settings = [
-                ("brokerName", set),
-                ("raftPeers", peers),
-                ("raftSelfId", &format!("n{number}")),
-                ("rack", &format!("r{number}")),
-                ("listenPort", &port.to_string()),
-                ("bindAddress", "127.0.0.1"),
-                ("brokerIP1", "127.0.0.1"),
-                ("grpcServerPort", "0"),
-                ("consolePort", "0"),
-                (
-                    "namesrvAddr",
-                    &format!("127.0.0.1:{}", names.local_addr().port()),
-                ),
-                ("storePathRootDir", &store.to_string_lossy()),
-                ("mappedFileSizeCommitLog", "4194304"),
-                ("drainTimeout", "0"),
-                // A busy machine must not change the leader, or let a write time out.
-                ("electionTimeoutMinMs", "3000"),
-                ("electionTimeoutMaxMs", "4000"),
-                ("ackTimeoutMs", "20000"),
-                // The disk of the machine that tests may be nearly full.
-                ("diskSpaceCleanForciblyRatio", "100"),
-                ("diskSpaceWarningLevelRatio", "100"),
+                format!("brokerName={set}"),
+                format!("raftPeers={peers}"),
+                format!("raftSelfId=n{n}"),
+                format!("rack=r{n}"),
             ];
-            let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned()));
-            let (settings, _) = NodeSettings::read(&[], &[], &settings).unwrap();
-            let start = Start {
-                founding: Founding::FromPeers,
-                switch_bootstrap: false,
-                lost_log_end: LostLogEnd::Wait,
-                is_first: true,
-            };
-            nodes.push(Node::start(settings, start, Arc::new(|_: &str| {})).unwrap());
-            addrs.push(format!("127.0.0.1:{port}"));
+            machines.start_as(n, &settings);
         }
-        let machines = Self {
-            names,
-            nodes,
-            addrs,
-            dir,
-        };
+    }
+    for command in ["raftStatus -b a", "raftStatus -b x"] {
         machines
-            .until("raftStatus -b a", |out| out.contains(" leader "))
+            .until(command, |out| out.contains(" leader "))
             .await;
-        machines
-            .until("raftStatus -b x", |out| out.contains(" leader "))
-            .await;
-        // Commands find the replicas through the name server.
-        let has_all = |out: &str| machines.addrs.iter().all(|addr| out.contains(addr));
-        machines.until("clusterList", has_all).await;
-        machines
+    }
+    // Commands find the replicas through the name server.
+    let has_all = |out: &str| machines.addrs().iter().all(|addr| out.contains(addr));
+    machines.until("clusterList", has_all).await;
+    machines
+}
+
+async fn eventually<T>(what: &str, mut find: impl AsyncFnMut() -> Option<T>) -> T {
+    let end = Instant::now() + PATIENCE;
+    loop {
+        if let Some(found) = find().await {
+            return found;
+        }
+        assert!(Instant::now() < end, "{what}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// What an administrator does with the machines.
+trait Administered {
+    fn names_addr(&self) -> String;
+
+    fn admin(&self) -> Admin {
+        Admin::new(self.names_addr()).unwrap()
     }
 
     /// Runs `mqadmin`. Returns its exit status and everything that it says.
@@ -117,12 +88,8 @@ impl Machines {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mqadmin"));
         command
             .args(args.split_whitespace())
-            .env(
-                "NAMESRV_ADDR",
-                format!("127.0.0.1:{}", self.names.local_addr().port()),
-            )
+            .env("NAMESRV_ADDR", self.names_addr())
             .stdin(Stdio::null());
-        // The brokers run in this process.
         let done = tokio::task::spawn_blocking(move || command.output().unwrap());
         let done = done.await.unwrap();
         let said = [done.stdout, done.stderr].concat();
@@ -164,32 +131,22 @@ impl Machines {
         let said = self.done(&command).await;
         json::from_slice(said.as_bytes()).unwrap()
     }
-
-    async fn stop(self) {
-        for node in &self.nodes {
-            node.drain();
-            node.hurry();
-        }
-        for node in &self.nodes {
-            node.stopped().await.unwrap();
-        }
-        self.names.shutdown().await;
-    }
 }
 
-/// A port with free ones around it: the second port of a set is 2 lower, and the next set listens 10 higher.
-fn client_port() -> u16 {
-    free_ports(32) + 2
+impl Administered for LoopbackMachines {
+    fn names_addr(&self) -> String {
+        self.name_server(0)
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_set_is_added_with_the_topics_of_all_sets() {
-    let machines = Machines::start().await;
+    let mut machines = two_sets().await;
     for topic in ["logs", "payments -a +message.type=FIFO", "ledger -o true"] {
         let make = format!("updateTopic -c DefaultCluster -r 4 -w 4 -t {topic}");
         machines.done(&make).await;
     }
-    let only_a = format!("updateTopic -b {} -t only-a", machines.addrs[0]);
+    let only_a = format!("updateTopic -b {} -t only-a", machines.addr(0));
     machines.done(&only_a).await;
     machines
         .done("updateSubGroup -c DefaultCluster -g billing")
@@ -199,7 +156,7 @@ async fn a_set_is_added_with_the_topics_of_all_sets() {
         .await;
     machines.done("sendMessage -t logs -p before").await;
 
-    let add = format!("addSet b --on {}", machines.addrs[..3].join(","));
+    let add = format!("addSet b --on {}", machines.addrs()[..3].join(","));
     let said = machines.done(&add).await;
     for line in [
         "n2 has a replica of b\n",
@@ -218,31 +175,31 @@ async fn a_set_is_added_with_the_topics_of_all_sets() {
     assert_eq!(a.replicas[1].peer_addr, b.replicas[1].peer_addr);
 
     // The first set keeps its files, its ports and its messages.
-    let store = machines.dir.path().join("0");
+    let store = machines.store(0);
     assert!(store.join("identity").exists() && store.join("sets/b/identity").exists());
-    assert_eq!(a.replicas[0].client_addr, machines.addrs[0]);
+    assert_eq!(a.replicas[0].client_addr, machines.addr(0));
     let kept = machines.done("printMsg -t logs").await;
     assert!(kept.contains("before"), "{kept}");
 
     let again = machines.done(&add).await;
     assert!(again.contains("n0 has a replica of b already\n"), "{again}");
     assert!(again.contains("b has 0 topics"), "{again}");
-    let elsewhere = format!("addSet x --on {}", machines.addrs[..3].join(","));
+    let elsewhere = format!("addSet x --on {}", machines.addrs()[..3].join(","));
     let refused = machines.refused(&elsewhere).await;
     assert!(refused.contains("there is a set x already"), "{refused}");
-    let twice = format!("addSet y --on {0},{0}", machines.addrs[0]);
+    let twice = format!("addSet y --on {0},{0}", machines.addr(0));
     let refused = machines.refused(&twice).await;
     assert!(
         refused.contains("two of the processes are called n0"),
         "{refused}"
     );
-    machines.stop().await;
+    machines.stop_all();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_machine_is_emptied_and_its_replica_moves() {
-    let machines = Machines::start().await;
-    let addrs = &machines.addrs;
+    let mut machines = two_sets().await;
+    let addrs = machines.addrs();
     let add = format!("addSet b --on {}", addrs[..3].join(","));
     machines.done(&add).await;
 
@@ -296,5 +253,5 @@ async fn a_machine_is_emptied_and_its_replica_moves() {
     let back = format!("moveReplica --set b --from {} --to {}", addrs[1], addrs[1]);
     let refused = machines.refused(&back).await;
     assert!(refused.contains("both addresses lead to n1"), "{refused}");
-    machines.stop().await;
+    machines.stop_all();
 }

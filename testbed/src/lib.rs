@@ -2,7 +2,8 @@
 //!
 //! - [`machines`] are bare machines with addresses, names and disks, for a test that starts the programs itself.
 //! - [`faults`] starts one broker set whose network, disks, clocks, files and members can be made to fail.
-//! - [`cluster`] starts a name server and broker sets and waits until they serve.
+//! - [`cluster`] starts a name server and broker sets and waits until they serve. With [`cluster::loopback`] a test
+//!   chooses each broker's command line.
 //! - [`load`] sends and receives messages and counts what is lost; it also measures how long a set takes no writes.
 //! - [`netns`] gives each broker a network namespace whose links can be cut.
 //! - [`programs`] knows the server programs and their settings; [`process`] runs one of them.

@@ -1,9 +1,13 @@
-//! System programs that do what needs root or `unsafe`, and threads for blocking work.
+//! System programs that do what needs root or `unsafe`, threads for blocking work, and reserved ports.
 
 use std::ffi::OsStr;
 use std::process::{Command, Stdio};
 
 use crate::TestbedError;
+
+// The crates below this one include the same file in their tests.
+#[path = "../../raft/src/tests/free_port.rs"]
+pub mod free_port;
 
 /// Runs a program until it ends.
 ///

@@ -4,9 +4,9 @@ use std::io::Read;
 use flate2::read::GzDecoder;
 use raftmq_broker::Config;
 use raftmq_broker::config::MetricsExporter;
+use raftmq_testbed::system::free_port::free_port;
 use serde_json::{Value, json};
 
-use crate::free_port::free_port;
 use crate::harness::Cluster;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

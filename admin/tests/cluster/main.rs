@@ -5,8 +5,6 @@ mod brokers;
 mod check;
 mod files;
 mod follow;
-#[path = "../../../raft/src/tests/free_port.rs"]
-mod free_port;
 mod groups;
 mod harness;
 mod messages;

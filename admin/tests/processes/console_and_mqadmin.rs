@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use raftmq_broker::node::{cluster, rejoin};
+use raftmq_testbed::programs::CONSOLE_PORT;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -11,59 +11,14 @@ use super::*;
 const SETS: [&str; 3] = ["broker-a", "broker-b", "broker-c"];
 
 /// Three machines with three sets. Returns the port of n0's console, too.
-async fn three_machines() -> (Machines, u16) {
-    let dir = TempDir::new().unwrap();
-    let names = NameServer::start(NamesrvConfig {
-        listen_port: 0,
-        kv_config_path: dir.path().join("kv.json"),
-        ..NamesrvConfig::default()
-    });
-    let names = names.await.unwrap();
-    let ports = [(); 3].map(|()| free_ports(48) + 2);
-    let addrs = ports.map(|port| format!("127.0.0.1:{port}"));
-    let (console, mut nodes) = (free_port(), Vec::new());
-    for number in 0..3 {
-        let line = cluster::read(&addrs.join(","), Some(&addrs[number])).unwrap();
-        let store = dir.path().join(number.to_string());
-        let settings = [
-            ("raftSelfId", &format!("n{number}")[..]),
-            ("listenPort", &ports[number].to_string()),
-            ("consolePort", &[console, 0, 0][number].to_string()),
-            (
-                "namesrvAddr",
-                &format!("127.0.0.1:{}", names.local_addr().port()),
-            ),
-            ("storePathRootDir", &store.to_string_lossy()),
-            ("bindAddress", "127.0.0.1"),
-            ("brokerIP1", "127.0.0.1"),
-            ("grpcServerPort", "0"),
-            ("mappedFileSizeCommitLog", "4194304"),
-            ("drainTimeout", "0"),
-            ("electionTimeoutMinMs", "3000"),
-            ("electionTimeoutMaxMs", "4000"),
-            ("ackTimeoutMs", "20000"),
-            ("diskSpaceCleanForciblyRatio", "100"),
-            ("diskSpaceWarningLevelRatio", "100"),
-        ]
-        .map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let (mut settings, _) = NodeSettings::read(&line.settings, &[], &settings).unwrap();
-        rejoin::before_start(&mut settings, Some(&line))
-            .await
-            .unwrap();
-        let start = Start {
-            founding: Founding::FromPeers,
-            switch_bootstrap: false,
-            lost_log_end: LostLogEnd::Wait,
-            is_first: true,
-        };
-        nodes.push(Node::start(settings, start, Arc::new(|_: &str| {})).unwrap());
-    }
-    let machines = Machines {
-        names,
-        nodes,
-        addrs: addrs.into(),
-        dir,
-    };
+async fn three_machines() -> (LoopbackMachines, u16) {
+    let mut machines = idle_machines(3);
+    let console = machines.ports[0] + CONSOLE_PORT;
+    let mut line = machines.cluster_line(0, 3);
+    line.push(format!("consolePort={console}"));
+    machines.start_as(0, &line);
+    machines.start_one(1);
+    machines.start_one(2);
     let is_ready = |said: &str| {
         let count = |text| said.matches(text).count();
         count("is in sync") == 6 && count("knows 9 brokers") == 1 && count("WARN") == 0
@@ -117,7 +72,7 @@ async fn change(port: u16, what: &str, body: Value) {
 }
 
 /// Waits until both fronts report the same problems, one of them with this text. Returns the console's overview.
-async fn same_problems(machines: &Machines, console: u16, wanted: &str) -> Value {
+async fn same_problems(machines: &LoopbackMachines, console: u16, wanted: &str) -> Value {
     let end = Instant::now() + PATIENCE;
     loop {
         let (_, overview) = request(console, "GET /overview", &json!({})).await;
@@ -155,7 +110,7 @@ async fn same_problems(machines: &Machines, console: u16, wanted: &str) -> Value
 }
 
 /// The sets in a topic's route, and its order configuration.
-async fn at_name_server(machines: &Machines, topic: &str) -> (Vec<&'static str>, String) {
+async fn at_name_server(machines: &LoopbackMachines, topic: &str) -> (Vec<&'static str>, String) {
     let (_, route) = machines.run(&format!("topicRoute -t {topic}")).await;
     let (_, conf) = machines
         .run(&format!("updateOrderConf -m get -t {topic}"))
@@ -167,7 +122,7 @@ async fn at_name_server(machines: &Machines, topic: &str) -> (Vec<&'static str>,
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_fronts_keep_routes_and_order_configuration_in_step_with_topics() {
-    let (machines, console) = three_machines().await;
+    let (mut machines, console) = three_machines().await;
     let ordered = json!({"readQueues": 4, "writeQueues": 4, "order": true});
     change(console, "PUT /topics/web", ordered).await;
     let create = "updateTopic -c DefaultCluster -t cli -r 4 -w 4 -o true";
@@ -186,7 +141,7 @@ async fn both_fronts_keep_routes_and_order_configuration_in_step_with_topics() {
     // The set of an address is looked up, and the other sets keep their numbers.
     let grow = format!(
         "updateTopic -b {} -t cli -r 6 -w 6 -o true",
-        machines.addrs[0]
+        machines.addr(0)
     );
     let is_grown = |said: &str| said.contains("orderConf=[broker-a:6;broker-b:4;broker-c:4]");
     machines.until(&grow, is_grown).await;
@@ -207,18 +162,13 @@ async fn both_fronts_keep_routes_and_order_configuration_in_step_with_topics() {
         let nothing = (Vec::new(), String::new());
         assert_eq!(at_name_server(&machines, topic).await, nothing, "{topic}");
     }
-    machines.stop().await;
+    machines.stop_all();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_fronts_judge_a_failing_cluster_alike() {
-    let (machines, console) = three_machines().await;
-    let stop = async |number: usize| {
-        machines.nodes[number].drain();
-        machines.nodes[number].hurry();
-        machines.nodes[number].stopped().await.unwrap();
-    };
-    stop(2).await;
+    let (mut machines, console) = three_machines().await;
+    machines.stop(2);
     let all = SETS.join(", ");
     let no_spare = format!("WARN  {all}: 2 of 3 voters reachable; one more failure stops writes");
     let overview = same_problems(&machines, console, &no_spare).await;
@@ -227,12 +177,12 @@ async fn both_fronts_judge_a_failing_cluster_alike() {
     assert!(problems.any(|one| one["text"] == dead), "{overview}");
 
     // Both refuse to drain the last replica that can lead.
-    let drain = format!("drainMachine -b {}", machines.addrs[1]);
+    let drain = format!("drainMachine -b {}", machines.addr(1));
     machines
         .until(&drain, |said| said.contains("leads no set"))
         .await;
     let why = "n1 is drained, n2 is unreachable";
-    let drain = format!("drainMachine -b {}", machines.addrs[0]);
+    let drain = format!("drainMachine -b {}", machines.addr(0));
     machines.until(&drain, |said| said.contains(why)).await;
     let preview = "POST /replicas/broker-a/n0/drain?preview=true";
     let (status, refusal) = settled(console, preview, json!({})).await;
@@ -252,13 +202,10 @@ async fn both_fronts_judge_a_failing_cluster_alike() {
     )
     .await;
 
-    stop(1).await;
+    machines.stop(1);
     let no_majority = "FAIL  broker-b, broker-c: 1 of 3 voters reachable; no majority";
     let overview = same_problems(&machines, console, no_majority).await;
     assert_eq!(overview["level"], "bad", "{overview}");
     assert_eq!(overview["oneMoreFailure"]["code"], "stopped", "{overview}");
-    machines.nodes[0].drain();
-    machines.nodes[0].hurry();
-    machines.nodes[0].stopped().await.unwrap();
-    machines.names.shutdown().await;
+    machines.stop_all();
 }

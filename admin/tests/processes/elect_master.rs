@@ -2,103 +2,31 @@
 
 use super::*;
 
-fn start(machines: &Machines, store: &str, own: &[(&str, &str)], founding: Founding) -> Arc<Node> {
-    let names = format!("127.0.0.1:{}", machines.names.local_addr().port());
-    let store = machines.dir.path().join(store);
-    let common = [
-        ("brokerName", "p"),
-        ("bindAddress", "127.0.0.1"),
-        ("brokerIP1", "127.0.0.1"),
-        ("grpcServerPort", "0"),
-        ("consolePort", "0"),
-        ("namesrvAddr", &names),
-        ("storePathRootDir", &store.to_string_lossy()),
-        ("mappedFileSizeCommitLog", "4194304"),
-        ("drainTimeout", "0"),
-        ("ackTimeoutMs", "20000"),
-        ("diskSpaceCleanForciblyRatio", "100"),
-        ("diskSpaceWarningLevelRatio", "100"),
-    ];
-    let settings = common.iter().chain(own);
-    let settings: Vec<_> = settings
-        .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()))
-        .collect();
-    let (settings, _) = NodeSettings::read(&[], &[], &settings).unwrap();
-    let start = Start {
-        founding,
-        switch_bootstrap: false,
-        lost_log_end: LostLogEnd::Wait,
-        is_first: true,
-    };
-    Node::start(settings, start, Arc::new(|_: &str| {})).unwrap()
+/// Starts a broker of the set p with these arguments, and waits until it is registered.
+async fn start(machines: &mut LoopbackMachines, machine: usize, arguments: &str) {
+    let peer_port = machines.ports[machine] + 1;
+    let line = format!("{arguments} brokerName=p peerListenPort={peer_port}");
+    machines.start_as(machine, &Vec::from_iter(line.split(' ')));
+    let is_registered = |out: &str| out.contains(&machines.addr(machine));
+    machines.until("clusterList", is_registered).await;
 }
 
-async fn only_a_name_server() -> Machines {
-    let dir = TempDir::new().unwrap();
-    let names = NameServer::start(NamesrvConfig {
-        listen_port: 0,
-        kv_config_path: dir.path().join("kv.json"),
-        ..NamesrvConfig::default()
-    });
-    Machines {
-        names: names.await.unwrap(),
-        nodes: Vec::new(),
-        addrs: Vec::new(),
-        dir,
-    }
-}
-
-/// A broker that keeps its ports and its directory over restarts.
-struct Broker {
-    store: &'static str,
-    ports: [String; 2],
-}
-
-impl Broker {
-    fn new(store: &'static str) -> Self {
-        let ports = [(); 2].map(|()| client_port().to_string());
-        Self { store, ports }
-    }
-
-    fn addr(&self) -> String {
-        format!("127.0.0.1:{}", self.ports[0])
-    }
-
-    /// Starts it, and waits until it is registered.
-    async fn start(&self, machines: &Machines, role: &str, id: &str, how: Founding) -> Arc<Node> {
-        let own = [
-            ("listenPort", &*self.ports[0]),
-            ("peerListenPort", &self.ports[1]),
-            ("brokerRole", role),
-            ("brokerId", id),
-            ("raftReplicas", "1"),
-        ];
-        let node = start(machines, self.store, &own, how);
-        let is_registered = |out: &str| out.contains(&self.addr());
-        machines.until("clusterList", is_registered).await;
-        node
-    }
-}
-
-async fn stop(node: Arc<Node>) {
-    node.drain();
-    node.hurry();
-    node.stopped().await.unwrap();
-}
+const NEW_MASTER: &str = "--bootstrap brokerRole=SYNC_MASTER brokerId=0 raftReplicas=1";
+const MASTER: &str = "brokerRole=SYNC_MASTER brokerId=0 raftReplicas=1";
+const SLAVE_1: &str = "brokerRole=SLAVE brokerId=1 raftReplicas=1";
+const SLAVE_2: &str = "brokerRole=SLAVE brokerId=2 raftReplicas=1";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stale_slave_is_not_promoted_while_one_that_it_does_not_know_has_more() {
-    let mut machines = only_a_name_server().await;
-    let [m, s1, s2] = ["m", "s1", "s2"].map(Broker::new);
-    let join = Founding::FromPeers;
-    let master = m.start(&machines, "SYNC_MASTER", "0", Founding::Bootstrap);
-    let master = master.await;
-    let stale = s1.start(&machines, "SLAVE", "1", join).await;
+    let mut machines = idle_machines(3);
+    let [master, stale, complete] = [0, 1, 2];
+    start(&mut machines, master, NEW_MASTER).await;
+    start(&mut machines, stale, SLAVE_1).await;
     machines.done("updateTopic -c DefaultCluster -t T").await;
     let is_stored = |said: &str| said.contains("SEND_OK");
     machines.until("sendMessage -t T -p old", is_stored).await;
-    stop(stale).await;
-    let complete = s2.start(&machines, "SLAVE", "2", join).await;
+    machines.stop(stale);
+    start(&mut machines, complete, SLAVE_2).await;
     let has_joined =
         |said: &str| said.contains("\nInSyncReplica:\tReplicaIdentity{brokerName='p', brokerId=2");
     machines.until("getSyncStateSet -b p", has_joined).await;
@@ -106,9 +34,8 @@ async fn a_stale_slave_is_not_promoted_while_one_that_it_does_not_know_has_more(
         assert!(is_stored(&machines.done("sendMessage -t T -p new").await));
     }
     let old_id = machines.status("p").await.cluster_id;
-    stop(master).await;
-    let stale = s1.start(&machines, "SLAVE", "1", join).await;
-    machines.nodes.extend([stale, complete]);
+    machines.stop(master);
+    start(&mut machines, stale, SLAVE_1).await;
     let has_no_leader = |said: &str| said.contains("no leader");
     machines.until("check", has_no_leader).await;
 
@@ -118,86 +45,75 @@ async fn a_stale_slave_is_not_promoted_while_one_that_it_does_not_know_has_more(
     assert!(said.contains(better), "{said}");
     // An older mqadmin sends the request without a survey of its own.
     let admin = raftmq_client::Admin::new("127.0.0.1:1").unwrap();
-    let refused = admin.promote_slave(&s1.addr(), &old_id).await.unwrap_err();
+    let refused = admin
+        .promote_slave(&machines.addr(stale), &old_id)
+        .await
+        .unwrap_err();
     assert!(refused.to_string().contains(better), "{refused}");
 
     let (code, said) = machines.run("check").await;
     assert!(code == 2 && said.contains(better), "{said}");
     assert_eq!(said.matches("electMaster").count(), 1, "{said}");
     let said = machines.done("electMaster -bn p -b 2 -y").await;
-    let is_master = format!("#BrokerMasterAddr\t{}", s2.addr());
+    let is_master = format!("#BrokerMasterAddr\t{}", machines.addr(complete));
     assert!(said.contains(&is_master), "{said}");
 
     // A second promotion would replace the set that has the messages.
-    let refused = admin.promote_slave(&s1.addr(), &old_id).await.unwrap_err();
+    let refused = admin
+        .promote_slave(&machines.addr(stale), &old_id)
+        .await
+        .unwrap_err();
     assert!(refused.to_string().contains("has replaced"), "{refused}");
-    machines.stop().await;
+    machines.stop_all();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn check_names_elect_master_for_a_slave_that_was_restarted_with_a_masters_file() {
-    let mut machines = only_a_name_server().await;
-    let [m, s] = ["m", "s"].map(Broker::new);
-    let master = m.start(&machines, "SYNC_MASTER", "0", Founding::Bootstrap);
-    let master = master.await;
-    let slave = s.start(&machines, "SLAVE", "1", Founding::FromPeers).await;
+    let mut machines = idle_machines(2);
+    let [master, slave] = [0, 1];
+    start(&mut machines, master, NEW_MASTER).await;
+    start(&mut machines, slave, SLAVE_1).await;
     let is_in_sync = |out: &str| out.contains("#SyncStateSetNums\t2");
     machines.until("getSyncStateSet -b p", is_in_sync).await;
-    stop(master).await;
-    stop(slave).await;
-    let by_hand = s.start(&machines, "SYNC_MASTER", "0", Founding::FromPeers);
-    let by_hand = by_hand.await;
-    machines.nodes.push(by_hand);
+    machines.stop(master);
+    machines.stop(slave);
+    start(&mut machines, slave, MASTER).await;
 
     let elect = "electMaster --brokerName p -b 1";
     let (code, said) = machines.run("check").await;
     assert!(code == 2 && said.contains(elect), "{said}");
     assert!(!said.contains("start another slave"), "{said}");
     machines.done(&format!("{elect} -y")).await;
-    machines.stop().await;
+    machines.stop_all();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn check_names_the_voters_to_start_and_else_the_replica_that_goes_on_alone() {
-    let mut machines = Machines::start().await;
-    for lost in machines.nodes.drain(..2) {
-        stop(lost).await;
-    }
+    let mut machines = two_sets().await;
+    machines.stop(0);
+    machines.stop(1);
     machines
         .until("check", |said| said.contains("no majority"))
         .await;
     let (code, said) = machines.run("check").await;
-    let store = machines.dir.path().join("2");
+    let store = machines.store(2);
     let command = format!("mqstore recover-alone {}", store.display());
     assert!(code == 2 && said.contains(&command), "{said}");
     assert!(said.contains("start n0 or n1"), "{said}");
-    machines.stop().await;
+    machines.stop_all();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn elect_master_promotes_a_slave_without_its_master_only_after_a_yes() {
-    let mut machines = only_a_name_server().await;
-    let ports = [(); 4].map(|()| client_port().to_string());
-    let own = [("listenPort", &*ports[0]), ("peerListenPort", &ports[1])];
-    let master = start(&machines, "m", &own, Founding::Bootstrap);
-    let own = [
-        ("listenPort", &*ports[2]),
-        ("peerListenPort", &ports[3]),
-        ("brokerRole", "SLAVE"),
-        ("brokerId", "1"),
-    ];
-    let slave = start(&machines, "s", &own, Founding::FromPeers);
-    machines.nodes.push(slave);
-    let addr = format!("127.0.0.1:{}", ports[2]);
-    machines
-        .until("clusterList", |out| out.contains(&addr))
-        .await;
+    let mut machines = idle_machines(2);
+    let [master, slave] = [0, 1];
+    start(&mut machines, master, "--bootstrap").await;
+    start(&mut machines, slave, "brokerRole=SLAVE brokerId=1").await;
+    let addr = machines.addr(slave);
     let is_in_sync = |out: &str| out.contains("#SyncStateSetNums\t2");
     machines.until("getSyncStateSet -b p", is_in_sync).await;
     let before = machines.status("p").await;
-    master.drain();
-    master.hurry();
-    master.stopped().await.unwrap();
+    machines.stop(master);
 
     let elect = "electMaster --brokerName p -b 1";
     machines
@@ -216,5 +132,5 @@ async fn elect_master_promotes_a_slave_without_its_master_only_after_a_yes() {
     machines.done("updateTopic -c DefaultCluster -t T").await;
     // A script may repeat it.
     machines.done(&format!("{elect} -y")).await;
-    machines.stop().await;
+    machines.stop_all();
 }

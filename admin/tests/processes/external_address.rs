@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raftmq_client::Admin;
 use raftmq_remoting::body::TopicRouteData;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::{ClientOptions, RemotingClient, RemotingCommand};
 
+use super::replaced_machines::{sets_of, until_voter};
 use super::*;
 
 const SETS: [&str; 5] = ["broker-a", "broker-b", "broker-c", "broker-d", "broker-e"];
@@ -17,17 +17,6 @@ async fn ask(addr: &str, request: RemotingCommand) -> Option<RemotingCommand> {
     let response = client.invoke(addr, request, PATIENCE).await;
     client.close();
     response.ok().filter(|response| response.code == 0)
-}
-
-async fn eventually<T>(what: &str, mut find: impl AsyncFnMut() -> Option<T>) -> T {
-    let end = Instant::now() + PATIENCE;
-    loop {
-        if let Some(found) = find().await {
-            return found;
-        }
-        assert!(Instant::now() < end, "{what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
 }
 
 /// A send as the clients of 4.9 and of Go make it: without a broker name.
@@ -41,76 +30,53 @@ fn send(topic: &str) -> RemotingCommand {
     })
 }
 
-impl Machines {
-    fn admin(&self) -> Admin {
-        Admin::new(format!("127.0.0.1:{}", self.names.local_addr().port())).unwrap()
-    }
+/// The index of each set, as soon as so many have one.
+async fn port_indexes(machines: &LoopbackMachines, count: usize) -> BTreeMap<String, u16> {
+    let admin = machines.admin();
+    let confirmed = async || {
+        let ports = admin.cluster_info().await.ok()?.external_ports.into_iter();
+        let ports = ports.filter(|(_, port)| port.confirmed);
+        let indexes: BTreeMap<_, _> = ports.map(|(set, port)| (set, port.index)).collect();
+        (indexes.len() == count).then_some(indexes)
+    };
+    eventually("all sets have ports", confirmed).await
+}
 
-    /// The address at which a machine listens for an external port.
-    fn external(&self, number: usize, index: u16) -> String {
-        let port: u16 = self.addrs[number]
-            .replace("127.0.0.1:", "")
-            .parse()
-            .unwrap();
-        format!("127.0.0.1:{}", port + 4 + 10 * index)
-    }
-
-    /// The index of each set, as soon as so many have one.
-    async fn indexes(&self, count: usize) -> BTreeMap<String, u16> {
-        let admin = self.admin();
-        let confirmed = async || {
-            let ports = admin.cluster_info().await.ok()?.external_ports.into_iter();
-            let ports = ports.filter(|(_, port)| port.confirmed);
-            let indexes: BTreeMap<_, _> = ports.map(|(set, port)| (set, port.index)).collect();
-            (indexes.len() == count).then_some(indexes)
-        };
-        eventually("all sets have ports", confirmed).await
-    }
-
-    /// Sends to a topic with the name of each set, through each of these machines. No other set may get that topic.
-    async fn send_through(&self, machines: &[usize], indexes: &BTreeMap<String, u16>) {
-        for number in machines {
-            for (set, index) in indexes {
-                let (addr, topic) = (self.external(*number, *index), format!("for-{set}"));
-                eventually(&addr, async || ask(&addr, send(&topic)).await).await;
-            }
+/// Sends to a topic with the name of each set, through each of these machines. No other set may get that topic.
+async fn send_through(
+    machines: &LoopbackMachines,
+    numbers: &[usize],
+    indexes: &BTreeMap<String, u16>,
+) {
+    for number in numbers {
+        for (set, index) in indexes {
+            let (addr, topic) = (
+                machines.external_addr(*number, *index),
+                format!("for-{set}"),
+            );
+            eventually(&addr, async || ask(&addr, send(&topic)).await).await;
         }
-        let admin = self.admin();
-        for set in indexes.keys() {
-            let topic = format!("for-{set}");
-            let route = eventually(&topic, async || admin.topic_route(&topic).await.ok()).await;
-            let sets: Vec<_> = route.broker_datas.iter().map(|d| &d.broker_name).collect();
-            assert_eq!(sets, [set]);
-        }
+    }
+    let admin = machines.admin();
+    for set in indexes.keys() {
+        let topic = format!("for-{set}");
+        let route = eventually(&topic, async || admin.topic_route(&topic).await.ok()).await;
+        let sets: Vec<_> = route.broker_datas.iter().map(|d| &d.broker_name).collect();
+        assert_eq!(sets, [set]);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn five_machines_serve_every_set_at_its_external_port() {
-    let dir = TempDir::new().unwrap();
-    let names = NameServer::start(NamesrvConfig {
-        listen_port: 0,
-        kv_config_path: dir.path().join("kv.json"),
-        ..NamesrvConfig::default()
-    });
-    let host = |()| format!("127.0.0.1:{}", free_ports(60) + 2);
-    let mut machines = Machines {
-        names: names.await.unwrap(),
-        nodes: Vec::new(),
-        addrs: [(); 5].map(host).into(),
-        dir,
-    };
-    let addrs = machines.addrs.clone();
-    for number in 0..5 {
-        let node = machines.start_one(&addrs, number).await.unwrap();
-        machines.nodes.push(node);
-    }
+    let mut machines = idle_machines(5);
+    machines.start_all();
+    let addrs = machines.addrs();
     for (number, set) in SETS.iter().enumerate() {
-        machines.until_voter(set, number).await;
+        until_voter(&machines, set, number).await;
     }
 
     // The setting is added to a running cluster. The first machine stands for the load balancer.
-    let first = machines.external(0, 0);
+    let first = machines.external_addr(0, 0);
     for set in SETS {
         let change = format!("updateBrokerConfig -b {set} -k externalAddress -v {first}");
         eventually(&change, async || {
@@ -118,16 +84,16 @@ async fn five_machines_serve_every_set_at_its_external_port() {
         })
         .await;
     }
-    let indexes = machines.indexes(5).await;
+    let indexes = port_indexes(&machines, 5).await;
     assert_eq!(
         BTreeSet::from_iter(indexes.values().copied()),
         (0..5).collect()
     );
-    machines.send_through(&[0, 1, 2, 3, 4], &indexes).await;
+    send_through(&machines, &[0, 1, 2, 3, 4], &indexes).await;
 
     // Clients get the external address beside the followers' own, and administrators only those.
-    let of_b = machines.external(0, indexes["broker-b"]);
-    let name_server = format!("127.0.0.1:{}", machines.names.local_addr().port());
+    let of_b = machines.external_addr(0, indexes["broker-b"]);
+    let name_server = machines.names_addr();
     for (addr, count) in [(&name_server, 3), (&first, 1)] {
         let has_route = async || {
             let request = RemotingCommand::request(request::GET_ROUTEINFO_BY_TOPIC);
@@ -151,15 +117,15 @@ async fn five_machines_serve_every_set_at_its_external_port() {
         addrs[1], addrs[0]
     );
     machines.done(&go).await;
-    assert!(!machines.sets_of(1).await.contains(&"broker-b".to_owned()));
+    assert!(!sets_of(&machines, 1).await.contains(&"broker-b".to_owned()));
     machines
         .done(&format!("addSet broker-f --on {}", addrs[2]))
         .await;
-    let later = machines.indexes(6).await;
+    let later = port_indexes(&machines, 6).await;
     assert!(indexes.iter().all(|(set, index)| later[set] == *index));
     assert_eq!(later["broker-f"], 5);
-    machines.stop_one(4).await;
-    machines.send_through(&[0, 1, 3], &later).await;
+    machines.stop(4);
+    send_through(&machines, &[0, 1, 3], &later).await;
 
     let pin = format!(
         "updateBrokerConfig -b broker-f -k externalPortIndex -v {}",
@@ -168,5 +134,5 @@ async fn five_machines_serve_every_set_at_its_external_port() {
     machines.done(&pin).await;
     let warning = "WARN  broker-b and broker-f both have the external port";
     machines.until("check", |said| said.contains(warning)).await;
-    machines.stop().await;
+    machines.stop_all();
 }

@@ -3,7 +3,7 @@
 use raftmq_client::Admin;
 use raftmq_remoting::body::MessageQueue;
 
-use super::Machines;
+use super::{Administered, two_sets};
 
 /// The queues of a set in which billing has an offset for logs, each with the offset.
 async fn offsets(admin: &Admin, addr: &str) -> Vec<(i32, i64)> {
@@ -27,10 +27,9 @@ async fn offsets(admin: &Admin, addr: &str) -> Vec<(i32, i64)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_set_gets_settings_modes_and_offsets() {
-    let machines = Machines::start().await;
-    let addrs = &machines.addrs;
-    let names = format!("127.0.0.1:{}", machines.names.local_addr().port());
-    let admin = Admin::new(names).unwrap();
+    let mut machines = two_sets().await;
+    let addrs = machines.addrs();
+    let admin = machines.admin();
     for command in [
         "updateTopic -b a -t logs -r 2 -w 2",
         "updateSubGroup -c DefaultCluster -g billing",
@@ -80,5 +79,5 @@ async fn a_new_set_gets_settings_modes_and_offsets() {
     let (_, repair) = warning.expect(&said).split_once("mqadmin ").unwrap();
     machines.done(repair).await;
     machines.until("check", |said| !said.contains("WARN")).await;
-    machines.stop().await;
+    machines.stop_all();
 }

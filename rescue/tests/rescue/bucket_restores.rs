@@ -5,10 +5,11 @@ use std::path::Path;
 use raftmq_broker::Config;
 use raftmq_remoting::codes::request;
 use raftmq_store::kv::{Family, Kv, ReadOnlyKv};
+use raftmq_testbed::cluster::loopback::LoopbackMachines;
 use tempfile::TempDir;
 
 use crate::harness::{self, Send};
-use crate::machines::{self, Machines, until_it_has, until_three_vote};
+use crate::machines::{self, until_it_has, until_three_vote};
 use crate::tool::{mqstore, patiently, tree};
 use crate::with_bucket::{One, SEGMENT, TestBucket, assert_has, send};
 
@@ -278,7 +279,7 @@ async fn a_cluster_whose_leaders_were_killed_is_restored_after_the_loss_of_all_d
     const SETS: [&str; 3] = ["broker-a", "broker-b", "broker-c"];
     let bucket = TestBucket::new();
     let url = format!("tieredStoreUrl={}", bucket.url());
-    let mut machines = Machines::start_with(
+    let mut machines = LoopbackMachines::start_with(
         3,
         &[
             &url,
@@ -287,7 +288,7 @@ async fn a_cluster_whose_leaders_were_killed_is_restored_after_the_loss_of_all_d
         ],
     );
     let mut sent: [Vec<String>; 3] = Default::default();
-    let mut round = async |machines: &Machines, machine: usize, waits: bool| {
+    let mut round = async |machines: &LoopbackMachines, machine: usize, waits: bool| {
         for (number, set) in SETS.iter().enumerate() {
             for _ in 0..3 {
                 let body = format!("message {} of {set}.", sent[number].len());

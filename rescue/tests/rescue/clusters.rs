@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use crate::machines::{Broker, Machines, address, send, until_it_has, until_three_vote};
+use raftmq_testbed::cluster::loopback::{LoopbackMachines, TestProcess, address};
+
+use crate::machines::{send, until_it_has, until_three_vote};
 use crate::tool::{Ran, mqstore, patiently, tree};
 use crate::with_bucket::TestBucket;
 
@@ -29,7 +31,12 @@ pub fn in_backup(backup: &Path, set: &str, bodies: &[String]) -> bool {
     has_last(&backup.join("sets").join(set).join("segments"), bodies)
 }
 
-pub fn at_peer_port(machines: &Machines, machine: usize, command: &str, dir: Option<&Path>) -> Ran {
+pub fn at_peer_port(
+    machines: &LoopbackMachines,
+    machine: usize,
+    command: &str,
+    dir: Option<&Path>,
+) -> Ran {
     let (addr, option, secret) = (
         machines.peer_addr(machine),
         "--peer-secret-file",
@@ -43,7 +50,7 @@ pub fn at_peer_port(machines: &Machines, machine: usize, command: &str, dir: Opt
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_of_three_is_backed_up_while_it_runs_and_restored_with_every_set() {
-    let mut machines = Machines::start(3);
+    let mut machines = LoopbackMachines::start(3);
     let mut sent = Vec::new();
     for (number, set) in SETS.iter().enumerate() {
         sent.push(fill(machines.port(0, number), set).await);
@@ -94,7 +101,7 @@ async fn a_cluster_of_three_is_backed_up_while_it_runs_and_restored_with_every_s
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_machine_of_four_names_the_set_that_it_does_not_hold() {
-    let mut machines = Machines::start(4);
+    let mut machines = LoopbackMachines::start(4);
     // Each set with a machine that holds it, and its number there.
     let places = [
         ("broker-a", 0, 0),
@@ -158,7 +165,7 @@ async fn a_machine_of_four_names_the_set_that_it_does_not_hold() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn recover_alone_lists_all_sets_and_changes_only_the_named_one() {
-    let mut machines = Machines::start(3);
+    let mut machines = LoopbackMachines::start(3);
     let store = machines.store(0);
     let mut sent = Vec::new();
     for (number, set) in SETS.iter().enumerate() {
@@ -193,7 +200,7 @@ async fn recover_alone_lists_all_sets_and_changes_only_the_named_one() {
     let port = format!("listenPort={}", machines.ports[1]);
     let file = format!("peerSecretFile={}", machines.secret.display());
     let other = machines.dir.path().join("other");
-    let other = Broker::start(&other, &["--bootstrap", "brokerName=other", &port, &file]);
+    let other = TestProcess::broker(&other, &["--bootstrap", "brokerName=other", &port, &file]);
     send(machines.ports[1], "it runs").await;
     let said = mqstore(&[&"recover-alone", &store, &secret, &"--set=broker-b", &"-y"]).good();
     assert!(said.contains("Changed: broker-b."), "{said}");
@@ -223,7 +230,7 @@ async fn a_restore_refuses_to_mix_the_backups_of_two_clusters() {
     let mut ids = Vec::new();
     // The cluster name is the same, as it is by default.
     for _ in 0..2 {
-        let machines = Machines::start_with(3, &[&url, "tieredStoreUploadInterval=50"]);
+        let machines = LoopbackMachines::start_with(3, &[&url, "tieredStoreUploadInterval=50"]);
         let own = address(machines.port(0, 0));
         patiently(
             "a backup names its machines and the other sets",

@@ -3,10 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use raftmq_remoting::codes::request;
+use raftmq_testbed::cluster::loopback::{LoopbackMachines, address};
 use tempfile::TempDir;
 
 use crate::harness::{self, Client, Pull, Send, records};
-use crate::machines::{self, Machines, until_three_vote};
+use crate::machines::{self, until_three_vote};
 use crate::tool::{flip, mqstore, patiently, tree};
 use crate::with_bucket::{One, SEGMENT, TestBucket, assert_has, next_offset, send};
 
@@ -237,7 +238,7 @@ async fn only_the_damaged_parts_are_skipped_and_only_on_request() {
 async fn replicas_join_a_set_that_was_restored_with_a_gap() {
     let bucket = TestBucket::new();
     let url = format!("tieredStoreUrl={}", bucket.url());
-    let mut machines = Machines::start_with(3, &[&url, "tieredStoreUploadInterval=20"]);
+    let mut machines = LoopbackMachines::start_with(3, &[&url, "tieredStoreUploadInterval=20"]);
     for body in ["the first", "the second", "the third"] {
         machines::send(machines.port(0, 0), body).await;
         let is_uploaded = async || !objects_with(&bucket.path(), ".log", body).is_empty();
@@ -263,7 +264,7 @@ async fn replicas_join_a_set_that_was_restored_with_a_gap() {
     until_three_vote(machines.port(0, 0)).await;
     machines.kill(0);
     machines::send(machines.port(1, 0), "the fourth").await;
-    let client = Client::new(&machines::address(machines.port(1, 0)));
+    let client = Client::new(&address(machines.port(1, 0)));
     let found = consume(&client, "T", 3).await.into_iter();
     let bodies = Vec::from_iter(found.map(|(_, body)| body));
     assert_eq!(bodies[..3], ["the first", "the third", "the fourth"]);

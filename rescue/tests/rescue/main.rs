@@ -1,7 +1,7 @@
 //! `mqstore` as a process on stores that brokers in this process have made.
 
-#[path = "../../../raft/src/tests/free_port.rs"]
-mod free_port;
+use raftmq_testbed::system::free_port;
+
 #[allow(dead_code)]
 #[path = "../../../broker/tests/broker/harness.rs"]
 mod harness;

@@ -6,16 +6,20 @@ use raftmq_remoting::body::{ClusterInfo, RaftStatus};
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::json;
+use raftmq_testbed::cluster::loopback::{LoopbackMachines, TestProcess, address, first_port};
 
 use crate::clusters::{at_peer_port, fill, in_backup};
 use crate::harness::{Client, Send};
-use crate::machines::{
-    Broker, Machines, address, first_port, send, until_it_has, until_three_vote,
-};
+use crate::machines::{send, until_it_has, until_three_vote};
 use crate::tool::{mqstore, patiently};
 
 /// Backs a machine up until the copy of `set` has these messages. Returns the backup.
-async fn back_up(machines: &Machines, machine: usize, set: &str, sent: &[String]) -> PathBuf {
+async fn back_up(
+    machines: &LoopbackMachines,
+    machine: usize,
+    set: &str,
+    sent: &[String],
+) -> PathBuf {
     let backup = machines.dir.path().join("backup");
     patiently("the copied machine has applied all messages", async || {
         let ran = at_peer_port(machines, machine, "backup", Some(&backup));
@@ -26,7 +30,7 @@ async fn back_up(machines: &Machines, machine: usize, set: &str, sent: &[String]
     backup
 }
 
-fn restore(backup: &Path, set: &str, machines: &Machines, machine: usize) {
+fn restore(backup: &Path, set: &str, machines: &LoopbackMachines, machine: usize) {
     let (store, name) = (
         machines.store(machine),
         format!("--raft-self-id=n{machine}"),
@@ -36,7 +40,7 @@ fn restore(backup: &Path, set: &str, machines: &Machines, machine: usize) {
 }
 
 /// Starts a machine that was added to a cluster of three, as `docs/operations.md` says.
-fn start_fourth(machines: &Machines, port: u16) -> Broker {
+fn start_fourth(machines: &LoopbackMachines, port: u16) -> TestProcess {
     let name_servers = [0, 1, 2].map(|machine| machines.name_server(machine));
     let line = [
         "-n",
@@ -46,16 +50,16 @@ fn start_fourth(machines: &Machines, port: u16) -> Broker {
         &format!("listenPort={port}"),
         &format!("peerSecretFile={}", machines.secret.display()),
     ];
-    Broker::start(&machines.store(3), &line)
+    TestProcess::broker(&machines.store(3), &line)
 }
 
-fn log(machines: &Machines, machine: usize) -> String {
+fn log(machines: &LoopbackMachines, machine: usize) -> String {
     std::fs::read_to_string(machines.store(machine).with_extension("log")).expect("a log")
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_set_that_is_restored_on_an_added_machine_is_not_founded_again() {
-    let mut machines = Machines::start(3);
+    let mut machines = LoopbackMachines::start(3);
     let sent = fill(machines.port(0, 0), "broker-a").await;
     // The copy of a set that has applied nothing yet cannot be restored.
     let sent_to_c = fill(machines.port(0, 2), "broker-c").await;
@@ -86,7 +90,7 @@ async fn a_set_that_is_restored_on_an_added_machine_is_not_founded_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_set_replaces_its_predecessor_which_keeps_its_messages() {
-    let machines = Machines::start(3);
+    let machines = LoopbackMachines::start(3);
     let mut sent = fill(machines.port(0, 0), "broker-a").await;
     let backup = back_up(&machines, 0, "broker-a", &sent).await;
     restore(&backup, "broker-a", &machines, 3);
@@ -134,7 +138,7 @@ async fn a_restored_set_replaces_its_predecessor_which_keeps_its_messages() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wiped_machine_joins_without_a_warning_and_a_wiped_cluster_starts_anew() {
-    let mut machines = Machines::start(3);
+    let mut machines = LoopbackMachines::start(3);
     let sent = fill(machines.port(0, 0), "broker-a").await;
     until_it_has(machines.port(2, 0), &sent).await;
     machines.kill(2);
@@ -153,7 +157,7 @@ async fn a_wiped_machine_joins_without_a_warning_and_a_wiped_cluster_starts_anew
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_set_gets_its_port_back_although_it_was_copied_from_another_machine() {
-    let mut machines = Machines::start(4);
+    let mut machines = LoopbackMachines::start(4);
     // broker-c is the second set of the first machine, and the third set of the third machine.
     let sent = fill(machines.port(0, 1), "broker-c").await;
     let backup = back_up(&machines, 2, "broker-c", &sent).await;

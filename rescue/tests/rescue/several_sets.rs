@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use raftmq_raft::environment::Environment;
 use raftmq_raft::{Arrived, FlushEvery, FlushMode, Observer, Policy, Replica, ReplicaOptions};
+use raftmq_testbed::cluster::loopback::{TestProcess, address, first_port};
 use serde_json::{Value, json};
 
 use crate::free_port::free_port;
-use crate::machines::{Broker, address, first_port, send, until_it_has};
+use crate::machines::{send, until_it_has};
 use crate::tool::{file, flip, mqstore, patiently, tree};
 
 /// Starts a broker whose first set has this port.
-fn start(store: &Path, port: u16, settings: &[&str]) -> Broker {
+fn start(store: &Path, port: u16, settings: &[&str]) -> TestProcess {
     let port = format!("listenPort={port}");
-    Broker::start(store, &[&["--bootstrap", &port], settings].concat())
+    TestProcess::broker(store, &[&["--bootstrap", &port], settings].concat())
 }
 
 /// A stopped store with the sets `orders` and `logs`, in this order. Each has its name as a message.

@@ -20,6 +20,7 @@ use crate::process::ServerProcess;
 use crate::programs::{BrokerPlace, CONSOLE_PORT, ServerCommand, Servers};
 pub use crate::programs::{CLUSTER_NAME, MAX_REPLICAS};
 
+pub mod loopback;
 pub(crate) mod status;
 
 /// Most sets: they are called broker-a to broker-z.
