@@ -4,9 +4,8 @@
 //! `make memory` makes each round a minute, with 1 000 slow connections, and `make soak` has 20 000 names come and go.
 
 raftmq_server::allocator!();
-#[allow(dead_code)]
-#[path = "../../raft/src/tests/free_port.rs"]
-mod free_port;
+use raftmq_testbed::system::free_port;
+
 #[allow(dead_code)]
 #[path = "broker/harness.rs"]
 mod harness;

@@ -1,5 +1,7 @@
 //! Tests of real brokers, grouped as the source is. `harness` starts the brokers.
 
+use raftmq_testbed::system::free_port;
+
 mod access;
 mod admin;
 mod attach;
@@ -7,8 +9,6 @@ mod clients;
 mod config;
 mod console;
 mod consume;
-#[path = "../../../raft/src/tests/free_port.rs"]
-mod free_port;
 mod grpc;
 mod harness;
 mod http;

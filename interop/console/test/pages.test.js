@@ -33,9 +33,6 @@ const pages = [
   'access?part=audit',
 ];
 
-/** With real data a table on these pages is wider than a small window. They are reported as to do until their style is corrected. */
-const TOO_WIDE = ['topics/orders_created', 'dead/ledger', 'settings'];
-
 const message = await placeOf('order-471100');
 after(stop);
 
@@ -61,7 +58,7 @@ async function fits(page) {
 // Most of the time is waiting: for the browser, or for an answer.
 describe('every page is accessible in both themes and fits a small window', { concurrency: 3 }, () => {
   for (const path of pages) {
-    test(`/${path}`, async t => {
+    test(`/${path}`, async () => {
       await visit(`${CONSOLE}/#/${path.replace('MESSAGE', message)}`, { theme: 'light', scene: busy }, async page => {
         await page.evaluate(axe);
         await accessible(page);
@@ -69,8 +66,7 @@ describe('every page is accessible in both themes and fits a small window', { co
         await page.emulateMedia({ colorScheme: 'dark' });
         await accessible(page, ['color-contrast', 'link-in-text-block']); // the theme changes nothing else
         await page.setViewportSize({ width: 360, height: 740 });
-        if (TOO_WIDE.includes(path)) await fits(page).catch(error => t.todo(error.message));
-        else await fits(page);
+        await fits(page);
       });
     });
   }

@@ -6,8 +6,8 @@ use raftmq_broker::{Config, Founding, Service};
 use raftmq_remoting::codes::request;
 
 use crate::free_port::free_port;
+use crate::harness::Cluster;
 use crate::harness::{Client, Pull, Send, TIMEOUT, eventually, records, remark};
-use crate::replicas::Cluster;
 use crate::tool::{mqstore, tree};
 use crate::with_bucket::next_offset;
 

@@ -11,8 +11,8 @@ use raftmq_remoting::codes::request;
 use serde_json::Value;
 
 use crate::alone::{all_bodies, serve};
+use crate::harness::Cluster;
 use crate::harness::{Client, Pull, Send, TIMEOUT, TestBroker, records, remark};
-use crate::replicas::Cluster;
 use crate::tool::{command, file, flip, mqstore, patiently, tree};
 
 fn manifest(backup: &Path) -> Value {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
 use crate::harness;
-use crate::replicas::Cluster;
+use crate::harness::Cluster;
 use crate::tool::{flip, patiently};
 use crate::with_bucket::{
     One, SEGMENT, TestBucket, assert_has, backed_up, copy_tree, recommended_time, send,

@@ -8,8 +8,8 @@ use tempfile::TempDir;
 
 use crate::alone::serve;
 use crate::free_port::free_port;
+use crate::harness::Cluster;
 use crate::harness::{Client, Pull, Send, TestBroker, config, eventually, records};
-use crate::replicas::Cluster;
 use crate::tool::mqstore;
 
 /// A stopped broker whose topic `T` got two messages before the backup and three after it.

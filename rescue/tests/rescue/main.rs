@@ -7,9 +7,6 @@ use raftmq_testbed::system::free_port;
 mod harness;
 #[path = "../../../admin/tests/cluster/pseudo_terminal.rs"]
 mod pseudo_terminal;
-#[allow(dead_code)]
-#[path = "../../../broker/tests/broker/replicas.rs"]
-mod replicas;
 
 mod alone;
 mod backups;

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use serde_json::Value;
 
+use crate::harness::Cluster;
 use crate::harness::Send;
-use crate::replicas::Cluster;
 use crate::tool::{mqstore, patiently};
 
 fn start(backup: &Path) -> u64 {

@@ -7,8 +7,8 @@ use raftmq_broker::{Config, Founding, Service};
 use tempfile::TempDir;
 
 use crate::free_port::free_port;
+use crate::harness::Cluster;
 use crate::harness::{self, Send, remark};
-use crate::replicas::Cluster;
 use crate::tool::{Ran, mqstore, patiently, tree};
 use crate::with_bucket::{SEGMENT, TestBucket, backed_up};
 

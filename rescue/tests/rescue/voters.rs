@@ -6,8 +6,8 @@ use raftmq_remoting::body::RaftStatus;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::json;
 
+use crate::harness::Cluster;
 use crate::harness::{Client, Send};
-use crate::replicas::Cluster;
 use crate::tool::{mqstore, patiently};
 
 /// Three replicas that have a message and were stopped.

@@ -1,3 +1,0 @@
-//! The path under which the tests of `mqstore` include the harness's [`Cluster`].
-
-pub use crate::harness::Cluster;
