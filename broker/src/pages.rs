@@ -165,7 +165,17 @@ fn log_lines_are_explained_as_they_are() {
     let page = std::fs::read_to_string(root().join("docs/troubleshooting.md")).expect("the page");
     let mut text = String::new();
     for part in [
-        "admin", "broker", "client", "namesrv", "raft", "remoting", "server", "store", "tiered",
+        "admin",
+        "broker",
+        "broker/console",
+        "broker/core",
+        "client",
+        "namesrv",
+        "raft",
+        "remoting",
+        "server",
+        "store",
+        "tiered",
     ] {
         sources(&root().join(part).join("src"), &mut text);
     }
