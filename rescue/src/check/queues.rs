@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use raftmq_remoting::message::StoredRecord;
-use raftmq_store::StoreError;
 use raftmq_store::commitlog::format::{EntryKind, MAX_ENTRY_LEN, Record, records};
 use raftmq_store::commitlog::tail::RawEntry;
 use raftmq_store::consume_queue::{QueueEntry, QueueTable};
 use raftmq_store::stored::queued_view;
 use raftmq_store::vfs::ReadOnlyFs;
+use raftmq_store::{Command, DecodedCommand, StoreError};
 
 use super::report::Report;
 use crate::directory::Directory;
@@ -22,6 +22,8 @@ pub struct Queues {
     as_of: u64,
     compared: u64,
     wrong: BTreeSet<(String, i32)>,
+    /// The queues that lack files. That is no damage if their topic was deleted after the table was written.
+    incomplete: BTreeSet<(String, i32)>,
 }
 
 impl Queues {
@@ -46,19 +48,14 @@ impl Queues {
                 "their table cannot be read: rebuilt from the log at the next start",
             );
         }
-        let mut wrong = BTreeSet::new();
-        for (topic, id) in opened.iter().flat_map(|opened| &opened.damaged) {
-            report.damage(
-                "consume queues",
-                format!("{topic}-{id}: files are missing or too short"),
-            );
-            wrong.insert((topic.clone(), *id));
-        }
+        let incomplete = opened.iter().flat_map(|opened| &opened.damaged);
+        let incomplete: BTreeSet<_> = incomplete.cloned().collect();
         Self {
             table: opened.map(|opened| opened.table),
             as_of: as_of.map_or(0, |(index, _)| index),
             compared: 0,
-            wrong,
+            wrong: incomplete.clone(),
+            incomplete,
         }
     }
 
@@ -69,6 +66,7 @@ impl Queues {
         log: &LogFiles,
         report: &mut Report,
     ) -> anyhow::Result<()> {
+        self.excuse_deleted_topics(entries);
         let Some(table) = &self.table else {
             return Ok(());
         };
@@ -122,8 +120,28 @@ impl Queues {
         Ok(())
     }
 
+    fn excuse_deleted_topics(&mut self, entries: &[RawEntry]) {
+        let is_later =
+            |e: &&RawEntry| e.header.index > self.as_of && e.header.kind == EntryKind::Normal;
+        for entry in entries.iter().filter(is_later) {
+            for record in records(&entry.bytes) {
+                if let Ok(Record::Command(bytes)) = record
+                    && !self.incomplete.is_empty()
+                    && let DecodedCommand::Known(Command::DeleteTopic { topic, .. }) =
+                        Command::read(bytes)
+                {
+                    self.incomplete.retain(|(name, _)| *name != topic);
+                }
+            }
+        }
+    }
+
     /// Reports the result.
     pub fn finish(self, report: &mut Report) {
+        for (topic, id) in &self.incomplete {
+            let says = format!("{topic}-{id}: files are missing or too short");
+            report.damage("consume queues", says);
+        }
         if let Some(table) = &self.table {
             let (queues, compared) = (table.len(), self.compared);
             report.good(

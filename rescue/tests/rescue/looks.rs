@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use raftmq_remoting::codes::request;
 use raftmq_store::commitlog::format::HEADER_LEN;
 
 use crate::harness::{Send, TestBroker};
@@ -83,6 +84,28 @@ async fn check_finds_each_kind_of_flipped_byte_and_changes_nothing() {
         files.collect::<Vec<_>>()
     };
     assert!(content(&tree(&dir)) == content(&before));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn missing_queue_files_are_damage_unless_their_topic_was_deleted() {
+    let (mut broker, dir) = filled().await;
+    let (queue, away) = (dir.join("consumequeue/T"), dir.with_extension("away"));
+    std::fs::rename(&queue, &away).unwrap();
+    let ran = mqstore(&[&"check", &dir]);
+    assert!(ran.out.contains("T-0: files are missing"), "{ran:#?}");
+    std::fs::rename(&away, &queue).unwrap();
+
+    let table = std::fs::read(dir.join("consumequeue/table")).unwrap();
+    broker.start_again().await;
+    let deleted = (broker.client).ask(request::DELETE_TOPIC_IN_BROKER, &[("topic", "T")]);
+    assert_eq!(deleted.await.code, 0);
+    broker.stop().await;
+    // A broker that is killed leaves the table of its last checkpoint.
+    std::fs::write(dir.join("consumequeue/table"), table).unwrap();
+    if queue.exists() {
+        std::fs::remove_dir_all(&queue).unwrap();
+    }
+    mqstore(&[&"check", &dir]).good();
 }
 
 #[tokio::test(flavor = "multi_thread")]
