@@ -57,7 +57,7 @@ enum What {
     Enemy(hostile::HostileArgs),
     /// Tests simulated sets instead of real processes.
     Simulate(SimulateArgs),
-    /// Runs README's cluster through faults and an operator's tasks, and checks what consumer groups received.
+    /// Runs a cluster through faults, operations and recoveries, and checks what groups received and what commands said.
     Week(week::WeekArgs),
 }
 

@@ -1,10 +1,13 @@
 //! The command `week`. Each seed runs as a process of this program in namespaces of its own, and leaves its result in a file.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use futures_util::{StreamExt, stream};
+use parking_lot::Mutex;
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::cluster::own_bin_dir;
 use raftmq_testbed::machines::isolated;
@@ -14,23 +17,29 @@ use serde_json::Value;
 
 use super::programs;
 use crate::checker::verdict::Valid;
-use crate::week::plan::{Plan, Step};
-use crate::week::{self, PROGRAMS, RESULTS};
+use crate::week::plan::setup::{Feature, Layout, Setup};
+use crate::week::plan::shrink::shrink;
+use crate::week::plan::{ChosenStep, Plan};
+use crate::week::{self, PROGRAMS, RESULTS, SCRIPT};
 
 /// How often the end of a seed's process is looked for.
 const POLL: Duration = Duration::from_millis(200);
 /// The fields of the results in a result line.
-const COUNTS: [(&str, &str); 5] = [
+const COUNTS: [(&str, &str); 7] = [
     ("acknowledged", "acknowledged-count"),
     ("lost", "lost-count"),
     ("out_of_order", "out-of-order-count"),
     ("early", "early-count"),
     ("failed_steps", "failed-step-count"),
+    ("false_claims", "false-claim-count"),
+    ("exempt", "exempt-count"),
 ];
+/// The anomalies of which shrinking keeps the first that a run has. Later ones often follow from earlier ones.
+const WORST_FIRST: [&str; 4] = ["panic", "false-claim", "failed-step", "lost"];
 
 #[derive(Args)]
 pub struct WeekArgs {
-    /// The first seed. A seed chooses the steps and their machines.
+    /// The first seed. A seed chooses the cluster, the steps and their machines.
     #[arg(long, default_value_t = 1)]
     seed: u64,
 
@@ -42,9 +51,26 @@ pub struct WeekArgs {
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
     jobs: u8,
 
-    /// Does these steps in this order, each at most once [default: four faults and four operations, by the seed].
+    /// Does these steps in this order: names, or STEP@MACHINE[+FAULT@MACHINE][:slow] as in a printed plan. jepsen/README.md lists
+    /// them [default: eight, by the seed].
     #[arg(long, value_delimiter = ',')]
-    steps: Vec<Step>,
+    steps: Vec<ChosenStep>,
+
+    /// The machines [default: by the seed; three with --steps, --with or --settings].
+    #[arg(long)]
+    layout: Option<Layout>,
+
+    /// Differences from the default settings and load [default: by the seed; none with --steps, --layout or --settings].
+    #[arg(long, value_delimiter = ',')]
+    with: Vec<Feature>,
+
+    /// A broker.conf for all brokers, without names, addresses and paths. Name a weaker mode in it with --with, too.
+    #[arg(long, value_name = "FILE")]
+    settings: Option<PathBuf>,
+
+    /// The first seed that is invalid is shortened in at most so many further runs; 0 for none.
+    #[arg(long, default_value_t = 40)]
+    shrink_runs: usize,
 
     /// Prints the plan of each seed, and runs nothing.
     #[arg(long)]
@@ -54,7 +80,7 @@ pub struct WeekArgs {
     #[arg(long)]
     dir: Option<PathBuf>,
 
-    /// Directory of mqbroker, mqadmin and mqstore [default: the one of this program].
+    /// Directory of mqbroker, mqnamesrv, mqadmin and mqstore [default: the one of this program].
     #[arg(long)]
     bin_dir: Option<PathBuf>,
 
@@ -69,7 +95,7 @@ pub struct WeekArgs {
 
 /// Runs the command. Programs read the last line.
 pub async fn run(args: WeekArgs) -> Result<Valid, TestbedError> {
-    let plan = |n| Plan::new(args.seed.wrapping_add(u64::from(n)), &args.steps);
+    let plan = |n| plan(&args, args.seed.wrapping_add(u64::from(n)));
     let first = plan(0)?;
     if let (true, Some(dir), Some(bin_dir)) = (args.isolated, &args.dir, &args.bin_dir) {
         return week::run(&first, bin_dir, dir).await;
@@ -91,7 +117,7 @@ pub async fn run(args: WeekArgs) -> Result<Valid, TestbedError> {
     let runs = stream::iter(0..args.seeds).map(async |n| {
         let plan = plan(n)?;
         let (dir, began) = (dir.join(format!("seed-{}", plan.seed)), Instant::now());
-        let results = run_isolated(&args, plan.seed, &bin_dir, &dir).await;
+        let results = run_isolated(&plan, &bin_dir, &dir).await;
         let results = results.unwrap_or_else(|error| {
             eprintln!("seed {}: {error}", plan.seed);
             Value::Null
@@ -102,10 +128,17 @@ pub async fn run(args: WeekArgs) -> Result<Valid, TestbedError> {
         } else {
             println!("    kept in {}", dir.display());
         }
-        Ok::<_, TestbedError>(results)
+        Ok::<_, TestbedError>((plan, results))
     });
     let all: Vec<_> = runs.buffer_unordered(args.jobs.into()).collect().await;
     let all = all.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let invalid = all
+        .iter()
+        .filter(|(_, results)| valid(results) == Valid::False);
+    if let Some((plan, results)) = invalid.min_by_key(|(plan, _)| plan.seed) {
+        print_shortest(&args, plan, results, &bin_dir, &dir).await;
+    }
+    let all = Vec::from_iter(all.into_iter().map(|(_, results)| results));
     let worst = all.iter().map(valid).max().unwrap_or(Valid::Unknown);
     let good = all.iter().filter(|one| valid(one) == Valid::True).count();
     let (seeds, counts) = (all.len(), counts(&all));
@@ -114,12 +147,74 @@ pub async fn run(args: WeekArgs) -> Result<Valid, TestbedError> {
     Ok(worst)
 }
 
+fn plan(args: &WeekArgs, seed: u64) -> Result<Plan, TestbedError> {
+    let is_chosen = args.layout.is_some() || !args.with.is_empty() || args.settings.is_some();
+    let setup = is_chosen.then(|| Setup {
+        layout: args.layout.unwrap_or_default(),
+        features: args.with.iter().copied().collect(),
+    });
+    let mut plan = Plan::with(seed, setup, &args.steps)?;
+    if let Some(file) = &args.settings {
+        plan.settings_file = Some(file.canonicalize().map_err(TestbedError::io(file))?);
+    }
+    Ok(plan)
+}
+
+/// Shrinks an invalid plan, and prints the flags and the commands that repeat it.
+async fn print_shortest(args: &WeekArgs, plan: &Plan, results: &Value, bin_dir: &Path, dir: &Path) {
+    let first = anomalies(results).find(|name| *name != "not-covered");
+    let worst = WORST_FIRST
+        .into_iter()
+        .find(|name| anomalies(results).any(|one| one == *name));
+    let Some(anomaly) = worst.or(first).filter(|_| args.shrink_runs > 0) else {
+        return;
+    };
+    println!("Shrinking seed {} for the anomaly {anomaly}.", plan.seed);
+    let script_in = |dir: &Path| std::fs::read_to_string(dir.join(SCRIPT)).unwrap_or_default();
+    let seed_dir = dir.join(format!("seed-{}", plan.seed));
+    let scripts = Mutex::new(BTreeMap::from([(plan.flags(), script_in(&seed_dir))]));
+    let runs = AtomicUsize::new(0);
+    let fails = async |shorter: &Plan| {
+        let dir = seed_dir.with_extension(runs.fetch_add(1, Ordering::Relaxed).to_string());
+        let results = run_isolated(shorter, bin_dir, &dir)
+            .await
+            .unwrap_or_default();
+        let fails = anomalies(&results).any(|one| one == anomaly);
+        if fails {
+            scripts.lock().insert(shorter.flags(), script_in(&dir));
+        }
+        // Only disk space depends on it.
+        let _ = std::fs::remove_dir_all(&dir);
+        fails
+    };
+    let flags = shrink(plan.clone(), args.jobs.into(), args.shrink_runs, fails)
+        .await
+        .flags();
+    println!(
+        "The shortest plan that has failed: ./jepsen/run week {}",
+        flags.join(" ")
+    );
+    for line in scripts
+        .lock()
+        .get(&flags)
+        .into_iter()
+        .flat_map(|s| s.lines())
+    {
+        println!("    {line}");
+    }
+}
+
+fn anomalies(results: &Value) -> impl Iterator<Item = &str> {
+    let names = results["anomaly-types"].as_array().into_iter().flatten();
+    names.filter_map(Value::as_str)
+}
+
 fn bin_dir(args: &WeekArgs) -> Result<PathBuf, TestbedError> {
     let bin_dir = match &args.bin_dir {
         Some(given) => std::path::absolute(given).map_err(TestbedError::io(given))?,
         None => {
             let own = own_bin_dir()?;
-            programs::build_under_cargo(&own, &PROGRAMS)?;
+            programs::build_under_cargo(&own, &[&PROGRAMS[..], &["mqnamesrv"]].concat())?;
             own
         }
     };
@@ -131,12 +226,7 @@ fn bin_dir(args: &WeekArgs) -> Result<PathBuf, TestbedError> {
 }
 
 /// Runs one seed and returns its results.
-async fn run_isolated(
-    args: &WeekArgs,
-    seed: u64,
-    bin_dir: &Path,
-    dir: &Path,
-) -> Result<Value, TestbedError> {
+async fn run_isolated(plan: &Plan, bin_dir: &Path, dir: &Path) -> Result<Value, TestbedError> {
     if dir.exists() {
         std::fs::remove_dir_all(dir).map_err(TestbedError::io(dir))?;
     }
@@ -144,11 +234,10 @@ async fn run_isolated(
     let mut line = vec![
         "week".to_owned(),
         "--isolated".to_owned(),
-        format!("--seed={seed}"),
         format!("--dir={}", dir.display()),
         format!("--bin-dir={}", bin_dir.display()),
     ];
-    line.extend(args.steps.iter().map(|step| format!("--steps={step}")));
+    line.extend(plan.flags());
     let process = ServerProcess::start(isolated(Program {
         name: "the run".to_owned(),
         path: std::env::current_exe().map_err(TestbedError::io("this program"))?,
@@ -170,8 +259,7 @@ fn print_seed(plan: &Plan, results: &Value, took: Duration) {
     let (counts, seconds) = (counts(std::slice::from_ref(results)), took.as_secs());
     let valid = text(valid(results));
     println!("{plan} seconds={seconds} {counts} valid={valid}");
-    let anomalies = results["anomaly-types"].as_array().into_iter().flatten();
-    for name in anomalies.filter_map(Value::as_str) {
+    for name in anomalies(results) {
         let count = &results[format!("{name}-count")];
         println!("    {name} ({count}), first: {}", results[name][0]);
     }

@@ -1,22 +1,31 @@
-//! README's cluster as its operator sees it: command lines on machines, `mqadmin` and `mqstore`.
+//! The cluster as its operator sees it: command lines on machines, `mqadmin` and `mqstore`.
 
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
+use raftmq_client::{Admin, ClientConfig, ClientError};
+use raftmq_remoting::signature::Credentials;
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::machines::Machines;
-use raftmq_testbed::system::blocking;
+use raftmq_testbed::system::{blocking, run_program};
+use tokio::task::JoinSet;
 
+use super::plan::setup::{Feature, Layout};
 use super::plan::{FOUNDERS, Plan, Step};
+use super::settings::{PASSWORD, Settings, USER};
+use super::{SCRIPT, balancer};
 
-pub const SEGMENT_MIB: usize = 4;
+pub const CLUSTER: &str = "DefaultCluster";
+/// The machines of every week. In layouts other than README's, the last one has the name server.
+pub const MACHINES: usize = FOUNDERS + 1;
 const PEER_PORT: u16 = 10912;
 const NAME_SERVER_PORT: u16 = 9876;
 /// Lines of a command's output in the transcript and in a finding.
-const SHOWN_LINES: usize = 20;
+const SHOWN_LINES: usize = 30;
 /// The longest run of a command.
 const COMMAND_LIMIT: Duration = Duration::from_secs(90);
 /// The time that a cluster gets to become healthy: two periods of registration at the name servers.
@@ -29,192 +38,338 @@ pub enum StepError {
     /// The product did not do what the manual says. The run is invalid.
     #[error("{0}")]
     Product(String),
+    /// The product has reported something that is not true. The run is invalid.
+    #[error("{0}")]
+    FalseClaim(String),
     /// The run is undecided.
     #[error(transparent)]
     Harness(#[from] TestbedError),
 }
 
+impl From<ClientError> for StepError {
+    fn from(error: ClientError) -> Self {
+        Self::Product(format!("a client's request failed: {error}"))
+    }
+}
+
+/// The end of a command.
+pub struct Output {
+    line: String,
+    pub status: ExitStatus,
+    /// Its stdout and stderr.
+    pub text: String,
+}
+
+impl Output {
+    /// The lines that are no `OK` of `mqadmin check`.
+    pub fn notable(&self) -> impl Iterator<Item = &str> {
+        self.text.lines().filter(|line| !line.starts_with("OK "))
+    }
+
+    pub fn failure(&self) -> StepError {
+        let shown = Vec::from_iter(self.notable().take(SHOWN_LINES)).join("; ");
+        StepError::Product(format!("{}: {}: {shown}", self.line, self.status))
+    }
+
+    /// The text of a command that must succeed.
+    pub fn required(self) -> Result<String, StepError> {
+        match self.status.success() {
+            true => Ok(self.text),
+            false => Err(self.failure()),
+        }
+    }
+}
+
+/// A fault may strike while a command runs, so all methods share the cluster.
 pub struct Cluster {
-    pub machines: Machines,
-    /// Machines in use: the founders, and later a fourth one.
-    pub size: usize,
-    pub sets: Vec<&'static str>,
+    pub machines: Mutex<Machines>,
+    pub settings: Mutex<Settings>,
     /// Command lines have DNS names instead of addresses.
     uses_names: bool,
+    layout: Layout,
     bin_dir: PathBuf,
     pub dir: PathBuf,
     /// Every command and its output.
     transcript: File,
+    /// Only what changes the cluster.
+    script: File,
     began: Instant,
+    _balancer: Option<JoinSet<()>>,
 }
 
 impl Cluster {
-    /// Makes the machines that a plan needs, and the secret. Nothing runs yet.
+    /// Makes the machines that a plan needs, the secrets and the bucket. No broker runs yet.
     pub async fn prepare(plan: &Plan, bin_dir: &Path, dir: &Path) -> Result<Self, TestbedError> {
-        let count = FOUNDERS + plan.count(&[Step::MoveSets]);
         let spare = plan.count(&[Step::NewAddress, Step::Replace]);
-        let machines = Machines::make(dir, count, spare).await?;
-        let transcript = dir.join("commands.log");
-        let cluster = Self {
-            machines,
-            size: FOUNDERS,
-            sets: vec!["broker-a", "broker-b", "broker-c"],
+        let mut machines = Machines::make(dir, MACHINES, spare).await?;
+        if plan.setup.has(Feature::FewFiles) {
+            machines.forbid_more_open_files();
+        }
+        let settings = Settings::new(plan, dir.to_owned(), machines.own_host());
+        let bucket = settings.bucket_dir();
+        std::fs::create_dir(&bucket).map_err(TestbedError::io(bucket))?;
+        let make_secret = "umask 077; head -c 32 /dev/urandom | base64 > \"$0\"";
+        for file in [settings.secret(), settings.password_key()] {
+            run_program("sh", ["-c", make_secret, &file])?;
+        }
+        let create = |name: &str| File::create(dir.join(name)).map_err(TestbedError::io(name));
+        let user = format!("accessKey={USER}\nsecretKey={PASSWORD}\n");
+        std::fs::write(dir.join("tools.yml"), user).map_err(TestbedError::io(dir))?;
+        let mut balancer = None;
+        if plan.setup.has(Feature::ExternalAddress) {
+            let brokers = (0..MACHINES).map(Machines::name).collect();
+            balancer = Some(balancer::start(&machines.own_host(), brokers).await?);
+        }
+        Ok(Self {
+            machines: Mutex::new(machines),
+            settings: Mutex::new(settings),
             uses_names: plan.count(&[Step::SlowDns]) > 0,
+            layout: plan.setup.layout,
             bin_dir: bin_dir.to_owned(),
             dir: dir.to_owned(),
-            transcript: File::create(&transcript).map_err(TestbedError::io(&transcript))?,
+            transcript: create("commands.log")?,
+            script: create(SCRIPT)?,
             began: Instant::now(),
-        };
-        let make_secret = "umask 077; head -c 32 /dev/urandom | base64 > \"$0\"";
-        raftmq_testbed::system::run_program("sh", ["-c", make_secret, &cluster.secret()])?;
-        Ok(cluster)
+            _balancer: balancer,
+        })
     }
 
-    pub fn secret(&self) -> String {
-        format!("{}/peer.secret", self.dir.display())
+    pub fn has(&self, feature: Feature) -> bool {
+        self.settings.lock().setup.has(feature)
     }
 
     /// The default of `storePathRootDir`.
     pub fn store(&self, machine: usize) -> PathBuf {
-        self.machines.home(machine).join("store")
+        self.machines.lock().home(machine).join("store")
+    }
+
+    /// The directory of a set in a store.
+    pub fn set_dir(&self, machine: usize, set: &str) -> PathBuf {
+        let store = self.store(machine);
+        let dir = store.join("sets").join(set);
+        match set == "broker-a" && !dir.exists() {
+            true => store,
+            false => dir,
+        }
     }
 
     fn host(&self, machine: usize) -> String {
         match self.uses_names {
             true => Machines::name(machine),
-            false => self.machines.address(machine),
+            false => self.machines.lock().address(machine),
         }
     }
 
-    /// The first client port of a machine in `clusterList`. The port of a replica that was moved away is closed.
-    pub async fn client_addr(&self, machine: usize) -> Result<String, StepError> {
-        let list = self.mqadmin("clusterList").await?;
+    /// `NAMESRV_ADDR`, with each machine as `host` names it.
+    fn name_servers(&self, host: impl Fn(usize) -> String) -> String {
+        let machines = match self.layout {
+            Layout::Three => 0..FOUNDERS,
+            Layout::Single | Layout::Pair => FOUNDERS..MACHINES,
+        };
+        Vec::from_iter(machines.map(|m| format!("{}:{NAME_SERVER_PORT}", host(m)))).join(";")
+    }
+
+    /// What applications are given: DNS names and a user.
+    pub fn client_config(&self) -> ClientConfig {
+        ClientConfig {
+            credentials: (self.has(Feature::Users)).then(|| Credentials::new(USER, PASSWORD)),
+            ..ClientConfig::new(self.name_servers(Machines::name))
+        }
+    }
+
+    /// Reads what an operator would look up with `mqadmin`.
+    pub async fn look_up<T>(
+        &self,
+        query: impl AsyncFnOnce(&Admin) -> Result<T, ClientError>,
+    ) -> Result<T, StepError> {
+        let admin = Admin::with_config(self.client_config())?;
+        let found = query(&admin).await;
+        admin.shutdown();
+        Ok(found?)
+    }
+
+    /// The broker id and client address of a machine's first replica. The port of one that was moved away is closed.
+    pub async fn first_replica(&self, machine: usize) -> Result<(i64, String), StepError> {
+        let brokers = self.look_up(async |admin| admin.brokers(CLUSTER).await);
         let host = format!("{}:", self.host(machine));
-        let addr = list.split_whitespace().find(|word| word.starts_with(&host));
-        let missing = || StepError::Product(format!("clusterList lacks machine {machine}"));
-        addr.map(str::to_owned).ok_or_else(missing)
+        let mut brokers = brokers.await?.into_iter();
+        let found = brokers.find(|(_, _, addr)| addr.starts_with(&host));
+        let missing = || StepError::Product(format!("the name server lacks machine {machine}"));
+        found.map(|(_, id, addr)| (id, addr)).ok_or_else(missing)
+    }
+
+    pub async fn client_addr(&self, machine: usize) -> Result<String, StepError> {
+        Ok(self.first_replica(machine).await?.1)
     }
 
     pub fn peer_addr(&self, machine: usize) -> String {
         format!("{}:{PEER_PORT}", self.host(machine))
     }
 
-    fn founders(&self) -> Vec<String> {
-        (0..FOUNDERS).map(|machine| self.host(machine)).collect()
+    /// README's brokers have their name servers in their own process.
+    pub fn start_name_server(&self) -> Result<(), TestbedError> {
+        match self.layout {
+            Layout::Three => Ok(()),
+            Layout::Single | Layout::Pair => self.start_program(FOUNDERS, "mqnamesrv", &[]),
+        }
     }
 
-    /// Starts a machine's broker: with README's line, or with the manual's line for a fourth machine.
-    pub fn start(&mut self, machine: usize) -> Result<(), TestbedError> {
-        let mut line = match machine < FOUNDERS {
-            true => vec![
-                "--cluster".to_owned(),
-                self.founders().join(","),
-                "--secret".to_owned(),
-                self.secret(),
-            ],
-            false => vec![
-                "-n".to_owned(),
-                name_servers(&self.founders()),
-                "brokerName=broker-a".to_owned(),
-                format!("raftSelfId=n{machine}"),
-                format!("brokerIP1={}", self.host(machine)),
-                "registerAtMemberNameServers=true".to_owned(),
-                format!("peerSecretFile={}", self.secret()),
-            ],
-        };
-        // The only override. A default segment is as large as the whole disk, and no run would fill one.
-        line.push(format!("mappedFileSizeCommitLog={}", SEGMENT_MIB << 20));
-        self.note(&format!("machine {machine}$ mqbroker {}", line.join(" ")));
-        let program = self.bin_dir.join("mqbroker");
-        self.machines.start(machine, &program, &line)
+    pub fn start(&self, machine: usize) -> Result<(), TestbedError> {
+        let hosts = Vec::from_iter((0..MACHINES).map(|machine| self.host(machine)));
+        let name_servers = self.name_servers(|machine| hosts[machine].clone());
+        let args = (self.settings.lock()).arguments(machine, &hosts, &name_servers);
+        self.start_program(machine, "mqbroker", &args)
     }
 
-    pub fn start_all(&mut self) -> Result<(), TestbedError> {
-        (0..self.size).try_for_each(|machine| self.start(machine))
+    fn start_program(
+        &self,
+        machine: usize,
+        name: &str,
+        args: &[String],
+    ) -> Result<(), TestbedError> {
+        self.action(&format!("machine {machine}$ {}", shell_line(name, args)));
+        let program = self.bin_dir.join(name);
+        self.machines.lock().start(machine, &program, args)
     }
 
-    pub fn kill(&mut self, machine: usize) {
-        self.note(&format!("machine {machine}: kill -9"));
-        self.machines.kill(machine);
+    pub fn start_each(&self, machines: &[usize]) -> Result<(), TestbedError> {
+        machines.iter().try_for_each(|machine| self.start(*machine))
     }
 
-    pub fn kill_all(&mut self) {
-        (0..self.size).for_each(|machine| self.kill(machine));
+    /// Whether the machine has a process that was not killed.
+    pub fn is_started(&self, machine: usize) -> bool {
+        self.machines.lock().process(machine).is_some()
+    }
+
+    pub fn kill(&self, machine: usize) {
+        if self.is_started(machine) {
+            self.action(&format!("machine {machine}: kill -9"));
+            self.machines.lock().kill(machine);
+        }
+    }
+
+    pub fn kill_each(&self, machines: &[usize]) {
+        machines.iter().for_each(|machine| self.kill(*machine));
     }
 
     /// Deletes the store of a machine whose broker has ended.
     pub fn wipe(&self, machine: usize) -> Result<(), TestbedError> {
-        let store = self.store(machine);
-        self.note(&format!("machine {machine}$ rm -r {}", store.display()));
-        std::fs::remove_dir_all(&store).map_err(TestbedError::io(store))
+        self.remove(machine, &self.store(machine))
+    }
+
+    pub fn remove(&self, machine: usize, dir: &Path) -> Result<(), TestbedError> {
+        if !dir.exists() {
+            return Ok(());
+        }
+        self.action(&format!("machine {machine}$ rm -r {}", dir.display()));
+        std::fs::remove_dir_all(dir).map_err(TestbedError::io(dir))
+    }
+
+    pub fn rename(&self, from: &Path, to: &Path) -> Result<(), TestbedError> {
+        self.action(&format!("$ mv {} {}", from.display(), to.display()));
+        std::fs::rename(from, to).map_err(TestbedError::io(from))
     }
 
     /// Adds a line to the transcript.
     pub fn note(&self, text: &str) {
+        self.write(&self.transcript, text);
+    }
+
+    /// Adds a line to the transcript and to the script.
+    pub fn action(&self, text: &str) {
+        self.note(text);
+        self.write(&self.script, text);
+    }
+
+    fn write(&self, mut file: &File, text: &str) {
         let seconds = self.began.elapsed().as_secs_f64();
-        // The transcript is for people; the verdict does not depend on it.
-        let _ = writeln!(&self.transcript, "{seconds:6.1} {text}");
+        // These files are for people; the verdict does not depend on them.
+        let _ = writeln!(file, "{seconds:6.1} {text}");
     }
 
-    /// Runs `mqadmin` once with these arguments, separated by blanks. Returns its output.
+    /// Runs `mqadmin` once with these arguments, separated by blanks. It must succeed.
     pub async fn mqadmin(&self, args: &str) -> Result<String, StepError> {
-        self.run("mqadmin", &args.split(' ').collect::<Vec<_>>())
-            .await
+        self.try_mqadmin(args).await?.required()
     }
 
-    /// Runs a program once. Returns its output; an exit status other than 0 is a finding.
-    pub async fn run(&self, program: &str, args: &[&str]) -> Result<String, StepError> {
-        let line = format!("{program} {}", args.join(" "));
-        self.note(&format!("$ {line}"));
+    pub async fn try_mqadmin(&self, args: &str) -> Result<Output, TestbedError> {
+        self.run("mqadmin", &Vec::from_iter(args.split(' '))).await
+    }
+
+    /// Runs `mqstore` once, with the replicas' secret if the command takes it.
+    pub async fn mqstore(&self, args: &[&str]) -> Result<Output, TestbedError> {
+        let (secret, has_secret) = {
+            let settings = self.settings.lock();
+            (settings.secret(), settings.setup.has_secret())
+        };
+        let mut args = args.to_vec();
+        if has_secret && ["backup", "recover-alone"].contains(&args[0]) {
+            args.extend(["--peer-secret-file", &secret]);
+        }
+        self.run("mqstore", &args).await
+    }
+
+    /// Whether a command has an option. The programs may be those of an older release.
+    pub async fn has_option(
+        &self,
+        program: &str,
+        command: &str,
+        option: &str,
+    ) -> Result<bool, TestbedError> {
+        let help = self.execute(program, &[command, "--help"]).await?;
+        Ok(help.status.success() && help.text.contains(option))
+    }
+
+    async fn run(&self, program: &str, args: &[&str]) -> Result<Output, TestbedError> {
+        let line = format!("$ {}", shell_line(program, args));
+        match args[0] {
+            "check" | "getBrokerConfig" => self.note(&line),
+            _ => self.action(&line),
+        }
+        let output = self.execute(program, args).await?;
+        let shown = Vec::from_iter(output.notable().take(SHOWN_LINES)).join("\n");
+        self.note(format!("{}\n{shown}", output.status).trim_end());
+        Ok(output)
+    }
+
+    async fn execute(&self, program: &str, args: &[&str]) -> Result<Output, TestbedError> {
         let mut command = Command::new("/usr/bin/timeout");
         command
             .args(["--signal=KILL", &COMMAND_LIMIT.as_secs().to_string()])
             .arg(self.bin_dir.join(program))
             .args(args)
             .env_clear()
-            .env("NAMESRV_ADDR", name_servers(&self.founders()))
+            .env("NAMESRV_ADDR", self.name_servers(|m| self.host(m)))
             .stdin(Stdio::null());
+        if self.has(Feature::Users) {
+            command.env("RAFTMQ_CREDENTIALS", self.dir.join("tools.yml"));
+        }
         let output = blocking(move || command.output().map_err(TestbedError::io("timeout")));
         let output = output.await?;
-        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        let notable = text.lines().filter(|line| !line.starts_with("OK "));
-        let notable: Vec<_> = notable.take(SHOWN_LINES).collect();
-        self.note(&format!("{}\n{}", output.status, notable.join("\n")));
-        match output.status.success() {
-            true => Ok(text),
-            false => Err(StepError::Product(format!(
-                "{line}: {}: {}",
-                output.status,
-                notable.join("; ")
-            ))),
-        }
+        Ok(Output {
+            line: shell_line(program, args),
+            status: output.status,
+            text: String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+        })
     }
 
-    /// Waits until `mqadmin check` has no warning. A broker that ends by itself is a finding.
-    pub async fn wait_until_healthy(&self, limit: Duration) -> Result<(), StepError> {
-        let check = format!("check -b {}", self.sets.join(" -b "));
-        let began = Instant::now();
-        loop {
-            tokio::time::sleep(POLL).await;
-            for process in (0..self.size).filter_map(|machine| self.machines.process(machine)) {
-                let running = process.check();
-                running.map_err(|ended| StepError::Product(ended.to_string()))?;
-            }
-            match self.mqadmin(&check).await {
-                Err(StepError::Product(_)) if began.elapsed() < limit => {}
-                Err(StepError::Product(why)) => {
-                    let seconds = limit.as_secs();
-                    let why = format!("not healthy within {seconds} s: {why}");
-                    return Err(StepError::Product(why));
-                }
-                checked => return checked.map(drop),
-            }
-        }
+    /// A broker or name server that has ended by itself is a finding.
+    pub fn check_processes(&self) -> Result<(), StepError> {
+        let machines = self.machines.lock();
+        let mut processes = (0..MACHINES).filter_map(|machine| machines.process(machine));
+        let ended = processes.find_map(|process| process.check().err());
+        ended.map_or(Ok(()), |ended| Err(StepError::Product(ended.to_string())))
     }
 }
 
-/// `NAMESRV_ADDR` for these hosts.
-pub fn name_servers(hosts: &[String]) -> String {
-    let addrs = hosts.iter().map(|h| format!("{h}:{NAME_SERVER_PORT}"));
-    addrs.collect::<Vec<_>>().join(";")
+/// A command as a person would type it.
+fn shell_line(program: &str, args: &[impl AsRef<str>]) -> String {
+    let mut line = program.to_owned();
+    for arg in args.iter().map(AsRef::as_ref) {
+        line += &match arg.is_empty() || arg.contains([';', '"', ' ']) {
+            true => format!(" '{arg}'"),
+            false => format!(" {arg}"),
+        };
+    }
+    line
 }

@@ -46,38 +46,71 @@ pub fn workloads() -> impl Iterator<Item = (Protocol, Topic)> {
     protocols.flat_map(|protocol| Topic::ALL.map(|topic| (protocol, topic)))
 }
 
+/// When a group consumes. At each of these times the earlier ones do, too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Schedule {
+    Always,
+    /// After some steps.
+    Sometimes,
+    /// Such a group also misses a message that was lost after the others had received it.
+    AtTheEnd,
+}
+
 /// A consumer group.
 #[derive(Clone, Copy, Debug)]
 pub struct Group {
     pub name: &'static str,
     pub protocol: Protocol,
     pub topics: &'static [Topic],
-    /// It is stopped most of the time.
-    pub slow: bool,
+    pub schedule: Schedule,
+    /// Its consumer keeps the offsets, and not the brokers.
+    pub has_own_offsets: bool,
 }
 
 /// A gRPC group consumes all its topics in order or none, so it takes two to cover all topics.
-pub const GROUPS: [Group; 6] = [
-    group("push", Protocol::Remoting, &Topic::ALL, false),
-    group("pop", Protocol::Grpc, &Topic::UNORDERED, false),
-    group("ordered", Protocol::Grpc, &[Topic::Fifo], false),
-    group("slow-push", Protocol::Remoting, &Topic::ALL, true),
-    group("slow-pop", Protocol::Grpc, &Topic::UNORDERED, true),
-    group("slow-ordered", Protocol::Grpc, &[Topic::Fifo], true),
-];
+pub const GROUPS: [Group; 8] = {
+    use Protocol::{Grpc, Remoting};
+    use Schedule::{Always, AtTheEnd, Sometimes};
+    [
+        group("push", Remoting, &Topic::ALL, Always),
+        group("pop", Grpc, &Topic::UNORDERED, Always),
+        group("ordered", Grpc, &[Topic::Fifo], Always),
+        group("slow-push", Remoting, &Topic::ALL, Sometimes),
+        group("slow-pop", Grpc, &Topic::UNORDERED, Sometimes),
+        group("slow-ordered", Grpc, &[Topic::Fifo], Sometimes),
+        with_own_offsets("own-offsets", Always),
+        with_own_offsets("audit", AtTheEnd),
+    ]
+};
 
 const fn group(
     name: &'static str,
     protocol: Protocol,
     topics: &'static [Topic],
-    slow: bool,
+    schedule: Schedule,
 ) -> Group {
     Group {
         name,
         protocol,
         topics,
-        slow,
+        schedule,
+        has_own_offsets: false,
     }
+}
+
+const fn with_own_offsets(name: &'static str, schedule: Schedule) -> Group {
+    Group {
+        has_own_offsets: true,
+        ..group(name, Protocol::Remoting, &Topic::ALL, schedule)
+    }
+}
+
+/// The messages that were acknowledged in this time may be missing: a weaker mode allows it, or a command has announced it.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct AllowedLoss {
+    pub from_ms: i64,
+    pub until_ms: i64,
+    pub reason: &'static str,
 }
 
 /// A message, as its producer means it.
@@ -122,6 +155,16 @@ pub enum Event {
     },
     StepDone {
         step: Step,
+    },
+    /// An earlier step has ended in another state than the plan assumes.
+    StepSkipped {
+        step: Step,
+    },
+    MayLose(AllowedLoss),
+    /// The product has reported something that is not true.
+    FalseClaim {
+        step: Option<Step>,
+        error: String,
     },
     /// A command failed, or the cluster did not become healthy. `step` is None before the first and after the last one.
     StepFailed {

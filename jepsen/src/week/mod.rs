@@ -1,23 +1,26 @@
-//! The operator's week: README's cluster goes through faults and the manual's operations while applications use it.
+//! The operator's week: a cluster goes through faults and the manual's operations while applications use it.
 //!
 //! The [`plan`] follows from a seed. The `operator` does its steps on the `cluster` with the real programs. The `clients`
 //! write a `history`, and the `checker` judges what the consumer groups received.
 
+mod balancer;
 mod checker;
 mod clients;
 mod cluster;
 mod history;
 mod operator;
 pub mod plan;
+mod settings;
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use raftmq_testbed::TestbedError;
 
 use crate::checker::panics;
 use crate::checker::verdict::{Anomalies, Valid};
-use cluster::{Cluster, RECOVERY_LIMIT, StepError};
+use cluster::{Cluster, MACHINES, StepError};
 use history::{Event, GROUPS, History};
 use operator::Operator;
 use plan::{Plan, Step};
@@ -26,6 +29,10 @@ use plan::{Plan, Step};
 pub const PROGRAMS: [&str; 3] = ["mqbroker", "mqadmin", "mqstore"];
 /// The file with the verdict, in a run's directory.
 pub const RESULTS: &str = "results.json";
+/// The file with the commands and faults of a run, in its directory.
+pub(crate) const SCRIPT: &str = "script.txt";
+/// Time for the followers to apply the last entries.
+const QUIET: Duration = Duration::from_secs(2);
 
 /// Runs one week in `dir`. This process must be [isolated](raftmq_testbed::machines::isolated), and its runtime must have
 /// one thread.
@@ -33,67 +40,73 @@ pub const RESULTS: &str = "results.json";
 /// # Errors
 /// The harness failed. There is no verdict then.
 pub async fn run(plan: &Plan, bin_dir: &Path, dir: &Path) -> Result<Valid, TestbedError> {
-    let mut cluster = Cluster::prepare(plan, bin_dir, dir).await?;
+    let cluster = Cluster::prepare(plan, bin_dir, dir).await?;
     let history = Arc::new(History::default());
-    let operated = operate(&mut cluster, plan, &history).await;
-    cluster.kill_all();
+    let operated = operate(&cluster, plan, &history).await;
+    cluster.kill_each(&Vec::from_iter(0..MACHINES));
     let path = dir.join("history.jsonl");
     history.save(&path).map_err(TestbedError::io(&path))?;
-    operated?;
+    let (sets, machines) = operated?;
 
     let mut found = Anomalies::default();
-    for log in (0..cluster.size).map(|machine| cluster.machines.log(machine)) {
+    let compared = checker::stores::check(&cluster, &sets, &machines, &mut found).await?;
+    let logs = (0..MACHINES).map(|machine| cluster.machines.lock().log(machine));
+    for log in logs.filter(|log| log.exists()) {
         panics::scan(&log, &mut found).map_err(TestbedError::io(&log))?;
         let text = std::fs::read(&log).map_err(TestbedError::io(&log))?;
         checker::check_open_files(&String::from_utf8_lossy(&text), &mut found);
     }
     let steps: Vec<_> = plan.steps.iter().map(|planned| planned.step).collect();
     let verdict = history.read(|all| checker::check(all, &GROUPS, &steps, found));
+    let verdict = verdict.with("compared-replicas", compared);
     let path = dir.join(RESULTS);
     std::fs::write(&path, format!("{:#}\n", verdict.json())).map_err(TestbedError::io(&path))?;
     Ok(verdict.valid)
 }
 
+/// Returns the sets and the machines whose stores can be checked: none if the cluster is not healthy in the end.
 async fn operate(
-    cluster: &mut Cluster,
+    cluster: &Cluster,
     plan: &Plan,
     history: &Arc<History>,
-) -> Result<(), TestbedError> {
-    let mut operator = match Operator::found(cluster, history.clone()).await {
-        Ok(operator) => operator,
-        Err(error) => return record(history, None, Err(error)).map(drop),
+) -> Result<(Vec<&'static str>, Vec<usize>), TestbedError> {
+    let started = Operator::start(cluster, plan, history.clone()).await;
+    let Some(mut operator) = record(history, None, started)? else {
+        return Ok(Default::default());
     };
-    let mut is_healthy = record(history, None, operator.warm_up().await)?;
+    let mut has_failed = record(history, None, operator.warm_up().await)?.is_none();
     for planned in &plan.steps {
         // A fault on top of a failure could lose messages rightly.
-        if is_healthy {
-            is_healthy = record(history, Some(planned.step), operator.step(*planned).await)?;
+        if !has_failed {
+            let done = operator.step(*planned).await;
+            has_failed = record(history, Some(planned.step), done)?.is_none();
         }
+    }
+    // Also after a failure, so that `lost` does not count what a lasting fault only delays.
+    match operator.heal().await {
+        Err(StepError::Product(_)) if has_failed => {}
+        healed => has_failed |= record(history, None, healed)?.is_none(),
     }
     record(history, None, operator.catch_up().await)?;
-    drop(operator);
-    if is_healthy {
-        record(
-            history,
-            None,
-            cluster.wait_until_healthy(RECOVERY_LIMIT).await,
-        )?;
+    if has_failed {
+        return Ok(Default::default());
     }
-    Ok(())
+    let stores = record(history, None, operator.finish().await)?;
+    tokio::time::sleep(QUIET).await;
+    Ok(stores.unwrap_or_default())
 }
 
-/// Records a failure of the product. Returns whether there was none.
-fn record(
+/// Records a failure of the product, and returns None then.
+fn record<T>(
     history: &History,
     step: Option<Step>,
-    done: Result<(), StepError>,
-) -> Result<bool, TestbedError> {
-    match done {
-        Ok(()) => Ok(true),
-        Err(StepError::Product(error)) => {
-            history.add(Event::StepFailed { step, error });
-            Ok(false)
-        }
-        Err(StepError::Harness(error)) => Err(error),
-    }
+    done: Result<T, StepError>,
+) -> Result<Option<T>, TestbedError> {
+    history.add(match done {
+        Ok(value) => return Ok(Some(value)),
+        Err(StepError::Harness(error)) => return Err(error),
+        Err(StepError::Product(error)) => Event::StepFailed { step, error },
+        Err(StepError::FalseClaim(error)) => Event::FalseClaim { step, error },
+    });
+    Ok(None)
 }

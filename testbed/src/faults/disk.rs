@@ -189,6 +189,11 @@ impl ReplicaDisk {
         }
     }
 
+    /// Whether [`Self::free`] has something to do.
+    pub fn is_filled(&self) -> bool {
+        self.dir.join(FILLER).exists()
+    }
+
     /// Frees what [`Self::fill`] and [`Self::fill_to`] took.
     ///
     /// # Errors

@@ -13,6 +13,7 @@ use raftmq_proto::rocketmq::{
     ReceiveMessageRequest, Resource, SendMessageRequest, SendResultEntry, Settings, Status,
     SystemProperties, TelemetryCommand, pull_message_response, receive_message_response,
 };
+use raftmq_remoting::signature::Key;
 use tokio::sync::mpsc;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, Endpoint};
@@ -26,6 +27,9 @@ const CONNECT: Duration = Duration::from_millis(800);
 const PING: Duration = Duration::from_secs(2);
 /// Additional time for the answer of a long poll.
 const WAY_BACK: Duration = Duration::from_secs(2);
+
+/// Brokers accept a signature of any age by default.
+const SIGNED_TIME: &str = "20260101T000000Z";
 
 /// Why a call did not succeed.
 #[derive(Debug)]
@@ -49,6 +53,7 @@ pub struct PulledMessages {
 pub struct GrpcClient {
     stub: MessagingServiceClient<Channel>,
     id: AsciiMetadataValue,
+    authorization: Option<AsciiMetadataValue>,
     timeout: Duration,
 }
 
@@ -99,14 +104,35 @@ impl GrpcClient {
         Ok(Self {
             stub: MessagingServiceClient::new(channel).max_decoding_message_size(usize::MAX),
             id: id.parse().map_err(|_| usage(&"the client id is none"))?,
+            authorization: None,
             timeout,
         })
+    }
+
+    /// The same client, which signs its calls.
+    ///
+    /// # Errors
+    /// `user` is not allowed in a header.
+    pub fn with_user(mut self, user: &str, password: &str) -> Result<Self, TestbedError> {
+        let signature = Key::new(password).sign(SIGNED_TIME.as_bytes());
+        let signature = signature.map(|byte| format!("{byte:02X}")).concat();
+        let header = format!("MQv2-HMAC-SHA1 Credential={user}, Signature={signature}");
+        let usage = |_| TestbedError::Failed(format!("{user} is no name of a user"));
+        self.authorization = Some(header.parse().map_err(usage)?);
+        Ok(self)
     }
 
     fn ask<T>(&self, message: T, wait: Duration) -> Request<T> {
         let mut request = Request::new(message);
         let metadata = request.metadata_mut();
         metadata.insert("x-mq-client-id", self.id.clone());
+        if let Some(authorization) = &self.authorization {
+            metadata.insert("authorization", authorization.clone());
+            metadata.insert(
+                "x-mq-date-time",
+                AsciiMetadataValue::from_static(SIGNED_TIME),
+            );
+        }
         metadata.insert("x-mq-language", AsciiMetadataValue::from_static("RUST"));
         metadata.insert(
             "x-mq-client-version",

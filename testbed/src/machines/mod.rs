@@ -12,8 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::TestbedError;
-use crate::faults::disk::ReplicaDisk;
-use crate::netns::{IP, NetworkNamespaces};
+use crate::faults::disk::{ReplicaDisk, SharedMounts};
+use crate::faults::machine::FakeMachine;
+use crate::netns::{IP, LinkFault, NetworkEnd, NetworkNamespaces};
 use crate::process::{Program, ServerProcess};
 use dns::DnsServer;
 pub use isolation::isolated;
@@ -27,6 +28,7 @@ struct Machine {
     process: Option<ServerProcess>,
     disk: Arc<ReplicaDisk>,
     namespace: usize,
+    boot: FakeMachine,
 }
 
 /// Machines are numbered from 0. Methods panic on the number of a machine that was not made.
@@ -37,6 +39,11 @@ pub struct Machines {
     /// Namespaces whose addresses no machine has had yet.
     spare: std::ops::Range<usize>,
     dir: PathBuf,
+    is_partitioned: bool,
+    /// A process cannot raise its limit of open files.
+    has_hard_limit: bool,
+    /// Stands behind the disks, which are mounted in it.
+    _mounts: SharedMounts,
 }
 
 impl Machines {
@@ -55,6 +62,9 @@ impl Machines {
             namespaces,
             spare: count..count + spare,
             dir: dir.to_owned(),
+            is_partitioned: false,
+            has_hard_limit: false,
+            _mounts: SharedMounts::make(dir)?,
         };
         for machine in 0..count {
             let home = machines.home(machine);
@@ -63,6 +73,7 @@ impl Machines {
                 process: None,
                 disk: Arc::new(disk),
                 namespace: machine,
+                boot: FakeMachine::make(dir, &format!("machine-{machine}"), true, false)?,
             });
             machines.publish(machine)?;
         }
@@ -76,6 +87,16 @@ impl Machines {
 
     pub fn address(&self, machine: usize) -> String {
         self.namespaces.host(self.all[machine].namespace)
+    }
+
+    /// An address of this process that all machines reach.
+    pub fn own_host(&self) -> String {
+        self.namespaces.own_host()
+    }
+
+    /// Makes the login shell's limit of open files a hard one, for the processes that start from now on.
+    pub fn forbid_more_open_files(&mut self) {
+        self.has_hard_limit = true;
     }
 
     /// The mount point of its disk, and `$HOME` of its process.
@@ -109,14 +130,14 @@ impl Machines {
     ) -> Result<(), TestbedError> {
         self.kill(machine);
         let namespace = self.namespaces.name(self.all[machine].namespace);
+        let limit = if self.has_hard_limit { "-n" } else { "-Sn" };
         let login =
-            format!("ulimit -Sn {OPEN_FILES} && cd \"$0\" && exec env -i HOME=\"$0\" \"$@\"");
+            format!("ulimit {limit} {OPEN_FILES} && cd \"$0\" && exec env -i HOME=\"$0\" \"$@\"");
         let home = self.home(machine);
         let (home, program) = (home.to_string_lossy(), program.to_string_lossy());
-        let shell = [
-            "netns", "exec", &namespace, "sh", "-c", &login, &home, &program,
-        ];
-        let shell = shell.into_iter().map(str::to_owned);
+        let shell = ["netns", "exec", &namespace].map(str::to_owned).into_iter();
+        let shell = shell.chain(self.all[machine].boot.wrapper(true, false));
+        let shell = shell.chain(["sh", "-c", &login, &home, &program].map(str::to_owned));
         self.all[machine].process = Some(ServerProcess::start(Program {
             name: format!("the process of machine {machine}"),
             path: IP.into(),
@@ -131,6 +152,49 @@ impl Machines {
         if let Some(process) = self.all[machine].process.take() {
             process.kill();
         }
+    }
+
+    /// Kills the processes of these machines, and their disks lose what was not flushed. The next processes see a new boot id.
+    ///
+    /// # Errors
+    /// A disk cannot be shut down or mounted again.
+    pub fn cut_power(&mut self, machines: &[usize]) -> Result<(), TestbedError> {
+        machines.iter().for_each(|machine| self.kill(*machine));
+        let disks = Vec::from_iter(machines.iter().map(|machine| &*self.all[*machine].disk));
+        ReplicaDisk::cut_power(&disks)?;
+        for machine in machines.iter().map(|machine| &self.all[*machine]) {
+            machine.disk.restore_power()?;
+            machine.boot.boot_anew()?;
+        }
+        Ok(())
+    }
+
+    /// Drops all packets between a machine and these others.
+    ///
+    /// # Errors
+    /// The routing rules cannot be changed.
+    pub fn cut_off(
+        &mut self,
+        machine: usize,
+        others: std::ops::Range<usize>,
+    ) -> Result<(), TestbedError> {
+        let end = |machine: usize| NetworkEnd::Node(self.all[machine].namespace);
+        let others = others.filter(|other| *other != machine).map(end);
+        let links = others.flat_map(|other| [(end(machine), other), (other, end(machine))]);
+        let links = Vec::from_iter(links);
+        self.is_partitioned = true;
+        self.namespaces.set_fault(LinkFault::Drop, &links, true)
+    }
+
+    /// Ends [`Self::cut_off`]. Returns whether a machine was cut off.
+    ///
+    /// # Errors
+    /// The routing rules cannot be changed.
+    pub fn reconnect_all(&mut self) -> Result<bool, TestbedError> {
+        if self.is_partitioned {
+            self.namespaces.heal_all()?;
+        }
+        Ok(std::mem::take(&mut self.is_partitioned))
     }
 
     /// Gives a machine a new address, which its next process has. Connections to the old one are refused.

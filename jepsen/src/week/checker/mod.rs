@@ -1,18 +1,20 @@
-//! Judges a week by what its consumer groups received. No store is read.
+//! Judges a week by what its consumer groups received. [`stores`] reads the stores.
 //!
 //! | anomaly | meaning |
 //! |---|---|
-//! | `lost` | a group has not received an acknowledged message of its topics, or a committed transaction |
+//! | `lost` | a group has not received an acknowledged message of its topics, or a committed transaction, and no loss was allowed for its time |
 //! | `out-of-order` | a group's first delivery of a message came after a later message of its message group |
 //! | `early` | a delayed message was received before its time |
 //! | `rolled-back` | a message of a transaction that was rolled back was received |
 //! | `never-sent` | a group received a message that nobody sent to that topic |
 //! | `failed-step` | a documented command failed, or the cluster did not become healthy |
+//! | `false-claim` | `mqadmin check` had no warning while clients stalled, or a reported lag was wrong |
 //! | `out-of-files` | a broker has logged that it cannot open more files |
 //! | `not-covered` | a producer has no acknowledged message, or a planned step was not done: the run is undecided |
 //!
 //! A message may be delivered more than once. One that was not acknowledged may be delivered or not.
 
+pub mod stores;
 #[cfg(test)]
 mod tests;
 
@@ -20,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use serde_json::json;
 
-use super::history::{Entry, Event, Group, Protocol, SentMessage, Topic, workloads};
+use super::history::{AllowedLoss, Entry, Event, Group, Protocol, SentMessage, Topic, workloads};
 use super::plan::Step;
 use crate::checker::delay::SKEW_MS;
 use crate::checker::verdict::{Anomalies, Valid, Verdict};
@@ -43,8 +45,18 @@ pub fn check(history: &[Entry], groups: &[Group], steps: &[Step], mut found: Ano
         0 => Valid::True,
         _ => Valid::Unknown,
     };
-    let verdict = found.verdict(&[NOT_COVERED]).at_least(coverage);
+    // A replaced master ends with an error. The operator notices any other broker that ends.
+    let allowed: &[&str] = match steps.contains(&Step::OldMaster) {
+        true => &[NOT_COVERED, "fatal"],
+        false => &[NOT_COVERED],
+    };
+    let verdict = found.verdict(allowed).at_least(coverage);
+    let exempt = messages
+        .acknowledged
+        .values()
+        .filter(|(_, ms)| messages.may_lose(*ms));
     verdict
+        .with("exempt-count", exempt.count())
         .with("acknowledged-count", messages.acknowledged.len())
         .with("received-count", messages.received.len())
 }
@@ -60,8 +72,10 @@ pub fn check_open_files(log: &str, found: &mut Anomalies) {
 #[derive(Default)]
 pub struct Messages {
     sent: HashMap<u64, SentMessage>,
-    acknowledged: BTreeMap<u64, SentMessage>,
+    /// With the time of the acknowledgement.
+    acknowledged: BTreeMap<u64, (SentMessage, i64)>,
     received: HashSet<(&'static str, u64)>,
+    allowed_losses: Vec<AllowedLoss>,
 }
 
 impl Messages {
@@ -73,33 +87,57 @@ impl Messages {
                     all.sent.insert(message.id, message);
                 }
                 Event::Acknowledged { id } => {
-                    let message = all.sent.get(&id).map(|message| (id, *message));
+                    let message = all.sent.get(&id).map(|message| (id, (*message, entry.ms)));
                     all.acknowledged.extend(message);
                 }
                 Event::Received { group, id, .. } => all.received.extend(id.map(|id| (group, id))),
+                Event::MayLose(loss) => all.allowed_losses.push(loss),
                 _ => {}
             }
         }
         all
     }
 
+    fn may_lose(&self, acknowledged_ms: i64) -> bool {
+        let mut losses = self.allowed_losses.iter();
+        losses.any(|loss| (loss.from_ms..=loss.until_ms).contains(&acknowledged_ms))
+    }
+
+    /// The messages that must be delivered, with the time of their acknowledgement.
+    fn owed(&self) -> impl Iterator<Item = &(SentMessage, i64)> {
+        let acknowledged = self.acknowledged.values();
+        acknowledged.filter(|(message, ms)| !message.rolled_back && !self.may_lose(*ms))
+    }
+
     /// Each message that must be delivered and is not, with the groups that lack it.
     pub fn missing(&self, groups: &[Group]) -> Vec<(SentMessage, Vec<&'static str>)> {
-        let owed = self.acknowledged.values().filter(|m| !m.rolled_back);
-        let lacking = |message: &SentMessage| {
+        let lacking = |(message, _): &(SentMessage, i64)| {
             let subscribed = groups.iter().filter(|g| g.topics.contains(&message.topic));
             let names = subscribed.map(|group| group.name);
             let names = names.filter(|name| !self.received.contains(&(*name, message.id)));
             (*message, names.collect::<Vec<_>>())
         };
-        let all = owed.map(lacking);
+        let all = self.owed().map(lacking);
         all.filter(|(_, groups)| !groups.is_empty()).collect()
+    }
+
+    /// How many messages of a topic a group lacks, among those that were acknowledged before this time.
+    pub fn unreceived(&self, group: &'static str, topic: Topic, before_ms: i64) -> usize {
+        let owed = self
+            .owed()
+            .filter(|(m, ms)| m.topic == topic && *ms < before_ms);
+        owed.filter(|(m, _)| !self.received.contains(&(group, m.id)))
+            .count()
+    }
+
+    pub fn sent_to(&self, topic: Topic) -> usize {
+        self.sent.values().filter(|m| m.topic == topic).count()
     }
 
     /// The producers with an acknowledged message that is not rolled back.
     pub fn workloads(&self) -> BTreeSet<(Protocol, Topic)> {
-        let owed = self.acknowledged.values().filter(|m| !m.rolled_back);
-        owed.map(|m| (m.protocol, m.topic)).collect()
+        let committed = self.acknowledged.values().filter(|(m, _)| !m.rolled_back);
+        committed.map(|(m, _)| (m.protocol, m.topic)).collect()
     }
 }
 
@@ -142,7 +180,12 @@ fn check_steps(history: &[Entry], steps: &[Step], found: &mut Anomalies) {
     let mut open = steps.to_vec();
     for entry in history {
         match entry.event {
-            Event::StepDone { step } => open.retain(|planned| *planned != step),
+            Event::StepDone { step } | Event::StepSkipped { step } => {
+                if let Some(position) = open.iter().position(|planned| *planned == step) {
+                    open.remove(position);
+                }
+            }
+            Event::FalseClaim { .. } => found.add("false-claim", || json!(entry)),
             Event::StepFailed { .. } => found.add("failed-step", || json!(entry)),
             _ => {}
         }

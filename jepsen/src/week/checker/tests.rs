@@ -91,6 +91,34 @@ fn a_message_that_one_group_lacks_is_lost() {
 }
 
 #[test]
+fn a_loss_is_allowed_only_for_the_time_of_its_acknowledgement() {
+    for (from_ms, until_ms, valid, anomalies) in [
+        (NOW_MS, NOW_MS, Valid::True, &[][..]),
+        (0, NOW_MS - 1, Valid::False, &["lost"]),
+        (NOW_MS + 1, i64::MAX, Valid::False, &["lost"]),
+    ] {
+        let announced = |h: &mut Vec<_>| {
+            h.remove(position(h, "audit", PLAIN));
+            h.push(now(Event::MayLose(AllowedLoss {
+                from_ms,
+                until_ms,
+                reason: "",
+            })));
+        };
+        assert_verdict(announced, valid, anomalies);
+    }
+}
+
+#[test]
+fn a_false_claim_is_invalid() {
+    let claim = now(Event::FalseClaim {
+        step: None,
+        error: String::new(),
+    });
+    assert_verdict(|h| h.push(claim), Valid::False, &["false-claim"]);
+}
+
+#[test]
 fn order_counts_within_a_message_group_only() {
     let last = |id| {
         move |h: &mut Vec<_>| {

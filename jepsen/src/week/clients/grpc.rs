@@ -19,6 +19,7 @@ use tokio::task::JoinSet;
 use super::producer::{BODY_BYTES, Outgoing, Transport};
 use super::{REQUEST_TIMEOUT, ROUTE_INTERVAL};
 use crate::week::history::{Event, Group, History, Protocol, Topic};
+use crate::week::settings::{PASSWORD, USER};
 use crate::workload::transaction::is_committed;
 use crate::workload::value;
 
@@ -34,6 +35,7 @@ const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(500);
 /// The routes and connections of all gRPC clients of a run.
 pub struct GrpcClients {
     access_points: Endpoints,
+    has_user: bool,
     /// The sets of each topic, by name.
     routes: Mutex<BTreeMap<Topic, BTreeMap<String, Broker>>>,
     /// By address.
@@ -41,7 +43,7 @@ pub struct GrpcClients {
 }
 
 impl GrpcClients {
-    pub fn new(hosts: &[String]) -> Self {
+    pub fn new(hosts: &[String], has_user: bool) -> Self {
         let address = |host: &String| Address {
             host: host.clone(),
             port: PORT,
@@ -51,6 +53,7 @@ impl GrpcClients {
                 scheme: AddressScheme::DomainName.into(),
                 addresses: hosts.iter().map(address).collect(),
             },
+            has_user,
             routes: Mutex::default(),
             connections: Mutex::default(),
         }
@@ -84,7 +87,10 @@ impl GrpcClients {
         let address = format!("{}:{}", address.host, address.port);
         let mut connections = self.connections.lock();
         if !connections.contains_key(&address) {
-            let client = GrpcClient::new(&address, "week@grpc", REQUEST_TIMEOUT).ok()?;
+            let mut client = GrpcClient::new(&address, "week@grpc", REQUEST_TIMEOUT).ok()?;
+            if self.has_user {
+                client = client.with_user(USER, PASSWORD).ok()?;
+            }
             connections.insert(address.clone(), client);
         }
         connections.get(&address).cloned()

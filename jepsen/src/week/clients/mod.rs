@@ -2,6 +2,7 @@
 //! names of the first three machines, and learn everything else from routes.
 
 mod grpc;
+mod own_offsets;
 mod producer;
 mod remoting;
 
@@ -9,12 +10,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use raftmq_client::{ClientError, MessageQueue, PushConsumer};
+use futures_util::{StreamExt, stream};
+use raftmq_client::{ClientConfig, ClientError, MessageQueue, PullConsumer, PushConsumer};
 use raftmq_remoting::names::is_retry_topic;
+use raftmq_testbed::machines::Machines;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
 use tokio::task::JoinSet;
 
-use super::history::{GROUPS, Group, History, Protocol, Topic, workloads};
+use super::history::{GROUPS, Group, History, Protocol, Schedule, Topic, workloads};
+use super::plan::FOUNDERS;
+use super::plan::setup::{Feature, Setup};
 use grpc::GrpcClients;
 use producer::{Producer, Transport};
 use remoting::RemotingProducer;
@@ -22,22 +27,41 @@ use remoting::RemotingProducer;
 /// RocketMQ's clients read their routes every 30 s by default, which is longer than most steps.
 const ROUTE_INTERVAL: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a message that no group consumes is tried, and the pause between the tries.
+/// How long the start of a consumer, or a message that no group consumes, is tried, and the pause between the tries.
 const RESEND_LIMIT: Duration = Duration::from_secs(30);
 const RESEND_PAUSE: Duration = Duration::from_millis(500);
+
+/// Between two heartbeats of a consumer, and two divisions of its queues.
+const GROUP_INTERVAL: Duration = Duration::from_secs(4);
+/// The pause after each send of a producer: usually, on an idle cluster, and under full load.
+const PAUSE: Duration = Duration::from_millis(500);
+const IDLE_PAUSE: Duration = Duration::from_secs(2);
+const BUSY_PAUSE: Duration = Duration::from_millis(30);
+
+/// The topic of a batch job, which no group consumes. Its messages make the segments fill up.
+pub const BULK_TOPIC: &str = "bulk";
+const BULK_BYTES: usize = 64 << 10;
+const BULK_PAUSE: Duration = Duration::from_millis(200);
+/// Under full load, so many small messages follow each 50th bulk message at the highest rate. More would fill the disks.
+const BURST_MESSAGES: usize = 5000;
+const BURST_IN_FLIGHT: usize = 64;
+const BURST_EVERY: usize = 50;
 
 /// The consumer of a group. Dropping it stops it.
 enum Consumer {
     Push(PushConsumer),
-    Grpc { _topics: JoinSet<()> },
+    Tasks { _tasks: JoinSet<()> },
 }
 
 pub struct Clients {
-    name_servers: String,
+    config: ClientConfig,
+    setup: Setup,
     history: Arc<History>,
     remoting: Arc<RemotingProducer>,
     grpc: Arc<GrpcClients>,
-    sending: Arc<RwLock<()>>,
+    /// Has the producers' pause.
+    sending: Arc<RwLock<Duration>>,
+    producers: JoinSet<()>,
     /// By group.
     consumers: BTreeMap<&'static str, Consumer>,
     tasks: JoinSet<()>,
@@ -46,16 +70,28 @@ pub struct Clients {
 impl Clients {
     /// Starts all consumers. The topics must have routes.
     pub async fn start(
-        hosts: &[String],
-        name_servers: String,
+        config: ClientConfig,
+        setup: &Setup,
         history: Arc<History>,
     ) -> Result<Self, ClientError> {
+        let config = ClientConfig {
+            poll_name_server_interval: ROUTE_INTERVAL,
+            heartbeat_broker_interval: GROUP_INTERVAL,
+            ..config
+        };
+        let hosts = Vec::from_iter((0..FOUNDERS).map(Machines::name));
+        let pause = match setup.has(Feature::FullLoad) {
+            true => BUSY_PAUSE,
+            false => PAUSE,
+        };
         let mut clients = Self {
-            remoting: Arc::new(RemotingProducer::new(&name_servers).await?),
-            grpc: Arc::new(GrpcClients::new(hosts)),
-            name_servers,
+            remoting: Arc::new(RemotingProducer::new(&config).await?),
+            grpc: Arc::new(GrpcClients::new(&hosts, setup.has(Feature::Users))),
+            config,
+            setup: setup.clone(),
             history,
-            sending: Arc::default(),
+            sending: Arc::new(RwLock::new(pause)),
+            producers: JoinSet::new(),
             consumers: BTreeMap::new(),
             tasks: JoinSet::new(),
         };
@@ -63,7 +99,7 @@ impl Clients {
         clients.tasks.spawn(remoting.stay_registered());
         clients.tasks.spawn(grpc.clone().follow_routes());
         clients.tasks.spawn(grpc.answer_checks());
-        clients.run_groups(|_| true).await?;
+        clients.run_groups(Schedule::Sometimes).await?;
         Ok(clients)
     }
 
@@ -74,7 +110,7 @@ impl Clients {
                 let assigned = push.assigned().into_iter();
                 assigned.filter(|q| !is_retry_topic(&q.topic)).count() == queues
             }
-            Consumer::Grpc { .. } => true,
+            Consumer::Tasks { .. } => true,
         })
     }
 
@@ -83,6 +119,31 @@ impl Clients {
             match protocol {
                 Protocol::Remoting => self.produce(self.remoting.clone(), topic, sender),
                 Protocol::Grpc => self.produce(self.grpc.clone(), topic, sender),
+            }
+        }
+        if !self.setup.has(Feature::Idle) {
+            let has_bursts = self.setup.has(Feature::FullLoad);
+            self.producers
+                .spawn(send_bulk(self.remoting.clone(), has_bursts));
+        }
+    }
+
+    /// The warm-up of an idle cluster would take minutes at its own rate.
+    pub async fn slow_down_if_idle(&self) {
+        if self.setup.has(Feature::Idle) {
+            *self.sending.write().await = IDLE_PAUSE;
+        }
+    }
+
+    pub async fn stop_producers(&mut self) {
+        let _paused = self.pause_producers().await;
+        self.producers.shutdown().await;
+    }
+
+    pub async fn stop(mut self) {
+        while let Some((_, consumer)) = self.consumers.pop_first() {
+            if let Consumer::Push(consumer) = consumer {
+                consumer.shutdown().await;
             }
         }
     }
@@ -95,18 +156,27 @@ impl Clients {
             history: self.history.clone(),
             sending: self.sending.clone(),
         };
-        self.tasks.spawn(producer.run());
+        self.producers.spawn(producer.run());
     }
 
-    /// Starts the consumers of the groups that are `wanted`, and stops the others. A consumer remembers no offset.
-    pub async fn run_groups(&mut self, wanted: fn(&Group) -> bool) -> Result<(), ClientError> {
+    /// Starts the consumers of the groups that work at this time, and stops the others, which then remember no offset.
+    pub async fn run_groups(&mut self, schedule: Schedule) -> Result<(), ClientError> {
         for group in GROUPS {
-            if !wanted(&group) {
+            if group.schedule > schedule {
                 if let Some(Consumer::Push(consumer)) = self.consumers.remove(group.name) {
                     consumer.shutdown().await;
                 }
             } else if !self.consumers.contains_key(group.name) {
-                let consumer = self.consume(group).await?;
+                // A consumer cannot start until a name server has.
+                let began = Instant::now();
+                let consumer = loop {
+                    match self.consume(group).await {
+                        Err(_) if began.elapsed() < RESEND_LIMIT => {
+                            tokio::time::sleep(RESEND_PAUSE).await
+                        }
+                        started => break started?,
+                    }
+                };
                 self.consumers.insert(group.name, consumer);
             }
         }
@@ -115,18 +185,23 @@ impl Clients {
 
     async fn consume(&self, group: Group) -> Result<Consumer, ClientError> {
         let history = self.history.clone();
-        if group.protocol == Protocol::Remoting {
-            let consumer = remoting::consume(&self.name_servers, group, history);
+        if group.has_own_offsets {
+            let consumer = PullConsumer::new(self.config.clone(), group.name)?;
+            return Ok(Consumer::Tasks {
+                _tasks: JoinSet::from_iter([own_offsets::consume(consumer, group, history)]),
+            });
+        } else if group.protocol == Protocol::Remoting {
+            let consumer = remoting::consume(&self.config, group, history);
             return consumer.await.map(Consumer::Push);
         }
         let consume = |topic: &Topic| self.grpc.clone().consume(group, *topic, history.clone());
-        Ok(Consumer::Grpc {
-            _topics: group.topics.iter().map(consume).collect(),
+        Ok(Consumer::Tasks {
+            _tasks: group.topics.iter().map(consume).collect(),
         })
     }
 
     /// Waits for the sends under way. No further one begins until the result is dropped. Transactions are still checked.
-    pub async fn pause_producers(&self) -> OwnedRwLockWriteGuard<()> {
+    pub async fn pause_producers(&self) -> OwnedRwLockWriteGuard<Duration> {
         self.sending.clone().write_owned().await
     }
 
@@ -138,6 +213,21 @@ impl Clients {
                 Err(_) if began.elapsed() < RESEND_LIMIT => tokio::time::sleep(RESEND_PAUSE).await,
                 sent => return sent.map_err(|error| format!("a send to {queue:?}: {error}")),
             }
+        }
+    }
+}
+
+/// Sends to [`BULK_TOPIC`] until it is dropped.
+async fn send_bulk(producer: Arc<RemotingProducer>, has_bursts: bool) {
+    for round in 1.. {
+        tokio::time::sleep(BULK_PAUSE).await;
+        let is_sent = producer.send_bulk(BULK_BYTES).await;
+        if is_sent && has_bursts && round % BURST_EVERY == 0 {
+            let sends = stream::iter(0..BURST_MESSAGES).map(|_| producer.send_bulk(1));
+            sends
+                .buffer_unordered(BURST_IN_FLIGHT)
+                .all(std::future::ready)
+                .await;
         }
     }
 }

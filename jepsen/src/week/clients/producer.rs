@@ -10,8 +10,6 @@ use crate::week::history::{Event, History, Protocol, SentMessage, Topic};
 use crate::workload::transaction::is_committed;
 use crate::workload::value;
 
-/// The pause after each send.
-const PAUSE: Duration = Duration::from_millis(300);
 /// Message groups of a FIFO producer.
 const KEYS: usize = 8;
 /// Delays are from one second up to this.
@@ -44,8 +42,8 @@ pub struct Producer<T> {
     /// Its number among all producers, which is a part of each message's id.
     pub sender: u32,
     pub history: Arc<History>,
-    /// Locked for reading during each send, so a writer pauses all producers.
-    pub sending: Arc<RwLock<()>>,
+    /// The pause before each send. Locked for reading during each send, so a writer pauses all producers.
+    pub sending: Arc<RwLock<Duration>>,
 }
 
 impl<T: Transport> Producer<T> {
@@ -55,7 +53,8 @@ impl<T: Transport> Producer<T> {
         let mut unacknowledged = [None; KEYS];
         let mut rolled_back = None;
         for number in 0.. {
-            tokio::time::sleep(PAUSE).await;
+            let pause = *self.sending.read().await;
+            tokio::time::sleep(pause).await;
             let _sending = self.sending.read().await;
             let mut out = self.outgoing(number);
             match self.topic {

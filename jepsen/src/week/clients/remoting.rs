@@ -1,7 +1,6 @@
 //! Producers and push consumers of the remoting protocol. They know only the name servers.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use raftmq_client::{
@@ -13,29 +12,20 @@ use raftmq_remoting::header::{
     CheckTransactionStateRequestHeader, EndTransactionRequestHeader, extra,
 };
 use raftmq_remoting::message::{parse_offset_msg_id, properties, sysflag};
+use raftmq_remoting::signature::Credentials;
 use raftmq_remoting::{
     ByteStr, ClientOptions, Handler, RemotingClient, RemotingCommand, Request, request_code,
 };
 
 use super::producer::{BODY_BYTES, Outgoing, Transport};
-use super::{REQUEST_TIMEOUT, ROUTE_INTERVAL};
+use super::{BULK_TOPIC, GROUP_INTERVAL, REQUEST_TIMEOUT, ROUTE_INTERVAL};
 use crate::week::history::{Event, Group, History, Protocol, Topic};
 use crate::workload::transaction::is_committed;
 use crate::workload::value;
 
 /// The producer group that brokers ask about transactions.
 const TRANSACTION_GROUP: &str = "transactions";
-/// Between two heartbeats of a consumer, and two divisions of its queues.
-const GROUP_INTERVAL: Duration = Duration::from_secs(4);
 const MASTER_ID: i64 = 0;
-
-fn config(name_servers: &str) -> ClientConfig {
-    ClientConfig {
-        poll_name_server_interval: ROUTE_INTERVAL,
-        heartbeat_broker_interval: GROUP_INTERVAL,
-        ..ClientConfig::new(name_servers)
-    }
-}
 
 pub struct RemotingProducer {
     producer: Producer,
@@ -48,17 +38,24 @@ pub struct RemotingProducer {
 }
 
 impl RemotingProducer {
-    pub async fn new(name_servers: &str) -> Result<Self, ClientError> {
-        let routes = Admin::with_config(config(name_servers))?;
+    pub async fn new(config: &ClientConfig) -> Result<Self, ClientError> {
+        let routes = Admin::with_config(config.clone())?;
         let transaction_route = routes.topic_route(Topic::Transactional.name()).await?;
+        let options = ClientOptions {
+            credentials: config.credentials.clone(),
+            ..ClientOptions::default()
+        };
         Ok(Self {
             producer: Producer::new(ProducerConfig {
-                client: config(name_servers),
-                ..ProducerConfig::new(name_servers, "producers")
+                client: config.clone(),
+                ..ProducerConfig::new(&config.namesrv_addrs, "producers")
             })?,
             fifo_queues: routes.queues(Topic::Fifo.name()).await?,
             routes,
-            transactions: RemotingClient::new(ClientOptions::default(), Some(Arc::new(Checks))),
+            transactions: RemotingClient::new(
+                options,
+                Some(Arc::new(Checks(config.credentials.clone()))),
+            ),
             transaction_sets: Mutex::new(transaction_route.broker_datas),
         })
     }
@@ -89,6 +86,12 @@ impl RemotingProducer {
             }
             tokio::time::sleep(ROUTE_INTERVAL).await;
         }
+    }
+
+    /// Sends a message to any queue of [`BULK_TOPIC`]. Returns whether it was acknowledged.
+    pub async fn send_bulk(&self, bytes: usize) -> bool {
+        let message = Message::new(BULK_TOPIC, vec![b'.'; bytes]);
+        acknowledged(self.producer.send(message).await).is_ok()
     }
 
     /// Sends a message that no group consumes.
@@ -171,7 +174,7 @@ fn end_header(
 }
 
 /// Answers the brokers' checks of open transactions.
-struct Checks;
+struct Checks(Option<Credentials>);
 
 impl Handler for Checks {
     fn handle(&self, request: Request) {
@@ -188,7 +191,10 @@ impl Handler for Checks {
                 from_transaction_check: true,
                 ..end_header(&half.msg_id, position, offset, is_committed(id))
             };
-            let end = RemotingCommand::request_with(request_code::END_TRANSACTION, &header);
+            let mut end = RemotingCommand::request_with(request_code::END_TRANSACTION, &header);
+            if let Some(credentials) = &self.0 {
+                credentials.sign(&mut end);
+            }
             request.channel.oneway(end);
         }
     }
@@ -196,30 +202,34 @@ impl Handler for Checks {
 
 /// Starts the consumer of a group. Without an offset at the broker it begins at a queue's end, as RocketMQ's clients do.
 pub async fn consume(
-    name_servers: &str,
+    config: &ClientConfig,
     group: Group,
     history: Arc<History>,
 ) -> Result<PushConsumer, ClientError> {
-    let mut push = PushConfig::new(name_servers, group.name);
-    push.client = config(name_servers);
+    let mut push = PushConfig::new(&config.namesrv_addrs, group.name);
+    push.client = config.clone();
     push.rebalance_interval = GROUP_INTERVAL;
     // One call of the listener for each pull keeps the order of a queue.
     push.consume_batch = push.pull_batch as usize;
     for topic in group.topics {
         push = push.subscribe(topic.name(), "*")?;
     }
-    let listener = move |messages: Vec<ReceivedMessage>| {
-        for message in messages {
-            history.add(Event::Received {
-                group: group.name,
-                id: value::of_body(&message.body),
-                set: message.queue.broker_name,
-                queue: message.queue.queue_id,
-                offset: message.queue_offset,
-                topic: message.topic,
-            });
-        }
+    let listener = move |messages| {
+        record(&history, group, messages);
         std::future::ready(ConsumeStatus::Success)
     };
     PushConsumer::start(push, listener).await
+}
+
+pub fn record(history: &History, group: Group, messages: Vec<ReceivedMessage>) {
+    for message in messages {
+        history.add(Event::Received {
+            group: group.name,
+            id: value::of_body(&message.body),
+            set: message.queue.broker_name,
+            queue: message.queue.queue_id,
+            offset: message.queue_offset,
+            topic: message.topic,
+        });
+    }
 }

@@ -1,0 +1,325 @@
+//! Does the steps of a week. An operation follows the manual (`docs/operations.md`, `docs/recovery.md`,
+//! `docs/object-storage.md`).
+//!
+//! On a healthy cluster each command runs once, and the cluster must become healthy again by itself. A command may fail on a
+//! degraded cluster, or when a fault strikes meanwhile. The operator then ends all faults, and repeats it for a minute.
+
+mod claims;
+mod commands;
+mod faults;
+mod procedures;
+mod recoveries;
+mod statements;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use raftmq_client::MessageQueue;
+use raftmq_remoting::clock::machine_ms;
+use raftmq_testbed::random::Random;
+use tokio::time::sleep;
+
+use super::checker::Messages;
+use super::clients::{BULK_TOPIC, Clients};
+use super::cluster::{CLUSTER, Cluster, POLL, RECOVERY_LIMIT, StepError};
+use super::history::{AllowedLoss, Event, GROUPS, History, Protocol, Schedule, Topic};
+use super::plan::model::Model;
+use super::plan::setup::{Feature, Layout};
+use super::plan::{Kind, Plan, PlannedStep, Step};
+
+/// Queues of a topic in each set, at first.
+const QUEUES: i32 = 2;
+const SETS: [&str; 3] = ["broker-a", "broker-b", "broker-c"];
+const ADDED_SET: &str = "broker-d";
+/// The body of a bulk message. It fits into the smallest segment.
+const BULK_BYTES: usize = 256 << 10;
+/// Enough for clients to read new routes, and to use each queue.
+const TRAFFIC: Duration = Duration::from_secs(5);
+/// A fault strikes up to this long after a command has begun. Most commands take less.
+const MAX_FAULT_DELAY: Duration = Duration::from_millis(250);
+/// How long groups get to receive everything in the end: three rounds of `transactionCheckInterval`.
+const CATCH_UP_LIMIT: Duration = Duration::from_secs(100);
+
+pub struct Operator<'a> {
+    cluster: &'a Cluster,
+    clients: Clients,
+    history: Arc<History>,
+    seed: u64,
+    /// The state before the step that is under way.
+    model: Model,
+    sets: Vec<&'static str>,
+    /// When the cluster was last known to be healthy.
+    healthy_ms: i64,
+    /// When the bucket last failed.
+    bucket_down_ms: i64,
+    /// When the last backup that has reported success began.
+    backup_ms: Option<i64>,
+}
+
+impl<'a> Operator<'a> {
+    /// Starts the cluster, creates topics and groups, and starts the consumers.
+    pub async fn start(
+        cluster: &'a Cluster,
+        plan: &Plan,
+        history: Arc<History>,
+    ) -> Result<Self, StepError> {
+        let model = Model::new(&plan.setup);
+        let sets = match plan.setup.layout {
+            Layout::Three => SETS.to_vec(),
+            Layout::Single | Layout::Pair => SETS[..1].to_vec(),
+        };
+        cluster.start_name_server()?;
+        cluster.start_each(&model.running())?;
+        cluster.settings.lock().is_first_start = false;
+        claims::wait_until_healthy(cluster, &model, &sets, RECOVERY_LIMIT).await?;
+        cluster.mqadmin(&update_topic(BULK_TOPIC, 1)).await?;
+        for topic in Topic::ALL {
+            let message_type = match topic {
+                Topic::Plain => "NORMAL",
+                Topic::Fifo => "FIFO",
+                Topic::Delayed => "DELAY",
+                Topic::Transactional => "TRANSACTION",
+            };
+            let mut update = update_topic(topic.name(), QUEUES);
+            update += &format!(" -a +message.type={message_type}");
+            if plan.setup.has(Feature::DuplicateWindow) {
+                update += ",+duplicate.window=30";
+            }
+            cluster.mqadmin(&update).await?;
+        }
+        for group in GROUPS {
+            let in_order = group.protocol == Protocol::Grpc && group.topics == [Topic::Fifo];
+            let update = format!(
+                "updateSubGroup -c {CLUSTER} -g {} -o {in_order}",
+                group.name
+            );
+            cluster.mqadmin(&update).await?;
+        }
+        let config = cluster.client_config();
+        Ok(Self {
+            clients: Clients::start(config, &plan.setup, history.clone()).await?,
+            cluster,
+            history,
+            seed: plan.seed,
+            model,
+            sets,
+            healthy_ms: machine_ms(),
+            bucket_down_ms: 0,
+            backup_ms: None,
+        })
+    }
+
+    /// Starts the producers, and waits until each group has received from every topic and set. Before that they are new
+    /// groups, which may skip messages.
+    pub async fn warm_up(&mut self) -> Result<(), StepError> {
+        let began = Instant::now();
+        // A new push consumer begins at the end of a queue, so it would skip a message that is stored while it starts.
+        let queues = Topic::ALL.len() * self.sets.len() * QUEUES as usize;
+        while !self.clients.push_consumers_have(queues) {
+            if began.elapsed() > RECOVERY_LIMIT {
+                let why = "the push consumers do not get all queues".to_owned();
+                return Err(StepError::Product(why));
+            }
+            sleep(POLL / 10).await;
+        }
+        self.clients.start_producers();
+        let mut idle = BTreeSet::new();
+        for group in GROUPS.iter().filter(|g| g.schedule != Schedule::AtTheEnd) {
+            for topic in group.topics {
+                idle.extend(self.sets.iter().map(|set| (group.name, topic.name(), *set)));
+            }
+        }
+        while !idle.is_empty() {
+            if began.elapsed() > RECOVERY_LIMIT {
+                let why = format!("nothing is received of {idle:?}");
+                return Err(StepError::Product(why));
+            }
+            sleep(POLL).await;
+            self.history.read(|all| {
+                for entry in all {
+                    if let Event::Received {
+                        group, topic, set, ..
+                    } = &entry.event
+                    {
+                        idle.retain(|one| *one != (*group, topic.as_str(), set.as_str()));
+                    }
+                }
+            });
+        }
+        self.clients.slow_down_if_idle().await;
+        self.healthy_ms = machine_ms();
+        Ok(())
+    }
+
+    /// Does a step while the slow groups are stopped.
+    pub async fn step(&mut self, planned: PlannedStep) -> Result<(), StepError> {
+        let PlannedStep { step, machine, .. } = planned;
+        // The plan cannot know which commands fail, and which copy a survey chooses.
+        if !self.model.allows(&planned) {
+            self.cluster
+                .action(&format!("== {planned} is not possible any more"));
+            self.history.add(Event::StepSkipped { step });
+            return Ok(());
+        }
+        self.clients.run_groups(Schedule::Always).await?;
+        self.cluster.action(&format!("== {planned}"));
+        self.history.add(Event::StepBegan { step, machine });
+        let mut done = planned;
+        match step.kind() {
+            Kind::Fault => self.fault(step, machine).await?,
+            Kind::LastingFault => self.begin_lasting_fault(step, machine).await?,
+            Kind::Command if step == Step::Backup => self.try_backup(planned).await?,
+            Kind::Command => self.command_until_done(planned).await?,
+            Kind::Procedure => self.procedure(step, machine).await?,
+            Kind::Recovery => done = self.recover(planned).await?,
+        }
+        self.model.apply(&done);
+        self.model.has_backup &= self.backup_ms.is_some();
+        if !self.model.has_backup {
+            self.backup_ms = None;
+        }
+        if !self.model.is_degraded() {
+            self.heal().await?;
+        }
+        self.check_claims(planned.slow_groups_work).await?;
+        self.history.add(Event::StepDone { step });
+        Ok(())
+    }
+
+    async fn command_until_done(&mut self, planned: PlannedStep) -> Result<(), StepError> {
+        let PlannedStep { step, machine, .. } = planned;
+        if step == Step::MoveSets {
+            self.start_fourth_machine().await?;
+        }
+        let may_fail = planned.during.is_some() || self.model.is_degraded();
+        match self
+            .interrupted(planned, self.command(step, machine))
+            .await?
+        {
+            Err(StepError::Product(_)) if may_fail => {
+                self.cluster
+                    .action("the command has failed: all faults end");
+                // A command that is half done may keep `check` from passing.
+                self.end_faults().await?;
+                let began = Instant::now();
+                loop {
+                    sleep(TRAFFIC).await;
+                    match self.command(step, machine).await {
+                        Err(StepError::Product(_)) if began.elapsed() < RECOVERY_LIMIT => {}
+                        done => break done?,
+                    }
+                }
+            }
+            done => done?,
+        }
+        if step == Step::AddSet {
+            self.sets.push(ADDED_SET);
+        }
+        Ok(())
+    }
+
+    /// Runs `operation` while the step's fault strikes.
+    async fn interrupted<T>(
+        &self,
+        planned: PlannedStep,
+        operation: impl Future<Output = T>,
+    ) -> Result<T, StepError> {
+        let Some((fault, machine)) = planned.during else {
+            return Ok(operation.await);
+        };
+        // The delay stays the same when other steps are left out.
+        let mut random = Random::new(self.seed ^ ((planned.step as u64) << 32));
+        let strike = async {
+            sleep(random.between(Duration::ZERO, MAX_FAULT_DELAY)).await;
+            self.fault(fault, machine).await
+        };
+        let (result, struck) = tokio::join!(operation, strike);
+        struck.map(|()| result)
+    }
+
+    /// Ends the lasting faults, and starts the machines that are down.
+    async fn end_faults(&mut self) -> Result<(), StepError> {
+        self.end_lasting_faults().await?;
+        self.model.heal();
+        let mut down = self.model.running();
+        down.retain(|machine| !self.cluster.is_started(*machine));
+        self.cluster.start_each(&down)?;
+        if down.len() > 1 && self.sets.contains(&ADDED_SET) {
+            self.start_added_set_again().await?;
+        }
+        Ok(())
+    }
+
+    /// Ends all faults, and waits until the cluster is healthy.
+    pub async fn heal(&mut self) -> Result<(), StepError> {
+        self.end_faults().await?;
+        self.wait_until_healthy().await?;
+        self.cluster.machines.lock().delay_dns(Duration::ZERO);
+        self.healthy_ms = machine_ms();
+        Ok(())
+    }
+
+    async fn wait_until_healthy(&self) -> Result<(), StepError> {
+        claims::wait_until_healthy(self.cluster, &self.model, &self.sets, RECOVERY_LIMIT).await
+    }
+
+    /// Stops the producers, and gives all groups the time to receive what they lack. The checker names the rest.
+    pub async fn catch_up(&mut self) -> Result<(), StepError> {
+        self.cluster.action("== the groups catch up");
+        self.clients.stop_producers().await;
+        self.clients.run_groups(Schedule::AtTheEnd).await?;
+        let began = Instant::now();
+        let is_complete = |all: &[_]| Messages::of(all).missing(&GROUPS).is_empty();
+        while !self.history.read(is_complete) && began.elapsed() < CATCH_UP_LIMIT {
+            sleep(POLL).await;
+        }
+        Ok(())
+    }
+
+    /// Stops all clients, and verifies the cluster a last time. Returns the sets and the machines that have a store.
+    pub async fn finish(self) -> Result<(Vec<&'static str>, Vec<usize>), StepError> {
+        let Self {
+            cluster,
+            clients,
+            model,
+            sets,
+            ..
+        } = self;
+        clients.stop().await;
+        claims::wait_until_healthy(cluster, &model, &sets, RECOVERY_LIMIT).await?;
+        Ok((sets, model.running()))
+    }
+
+    /// Records that the messages which were acknowledged in this time may be missing.
+    fn allow_loss(&self, from_ms: i64, until_ms: i64, reason: &'static str) {
+        let now_ms = machine_ms();
+        let ago = |ms: i64| match ms {
+            ..=0 => "the beginning".to_owned(),
+            ms => format!("{:+.1} s", (ms - now_ms) as f64 / 1000.0),
+        };
+        let (from, until) = (ago(from_ms), ago(until_ms));
+        (self.cluster).action(&format!(
+            "messages from {from} to {until} may be lost: {reason}"
+        ));
+        self.history.add(Event::MayLose(AllowedLoss {
+            from_ms,
+            until_ms,
+            reason,
+        }));
+    }
+
+    /// Sends messages that no group consumes.
+    async fn send_bulk(&self, set: &str, bytes: usize) -> Result<(), StepError> {
+        let queue = MessageQueue::new(BULK_TOPIC, set, 0);
+        for _ in 0..bytes.div_ceil(BULK_BYTES) {
+            let sent = self.clients.send_unchecked(&queue, BULK_BYTES).await;
+            sent.map_err(StepError::Product)?;
+        }
+        Ok(())
+    }
+}
+
+fn update_topic(topic: &str, queues: i32) -> String {
+    format!("updateTopic -c {CLUSTER} -t {topic} -r {queues} -w {queues}")
+}

@@ -1,0 +1,165 @@
+//! The operations in which the operator stops and starts brokers.
+
+use std::time::{Duration, Instant};
+
+use raftmq_testbed::TestbedError;
+use tokio::time::sleep;
+
+use super::{Operator, TRAFFIC};
+use crate::week::cluster::{CLUSTER, POLL, RECOVERY_LIMIT, StepError};
+use crate::week::plan::setup::Feature;
+use crate::week::plan::{FOUNDERS, Step};
+
+/// How long a stopping broker may forward requests, and how long it may take after the second SIGTERM.
+const DRAIN_TIME: Duration = Duration::from_secs(4);
+const STOP_LIMIT: Duration = Duration::from_secs(30);
+/// The least `replicaEvictAfterMs`.
+const EVICT_AFTER_MS: u32 = 5000;
+
+impl Operator<'_> {
+    pub(super) async fn procedure(&mut self, step: Step, machine: usize) -> Result<(), StepError> {
+        let cluster = self.cluster;
+        match step {
+            // It follows every step after which the model is healthy.
+            Step::Heal => Ok(()),
+            Step::RollingRestart => self.rolling_restart(machine).await,
+            Step::BackupRestore => self.backup_and_restore(machine).await,
+            Step::AddSlave => {
+                cluster.start(FOUNDERS - 1)?;
+                sleep(TRAFFIC).await;
+                match self.model.is_degraded() {
+                    true => Ok(()),
+                    false => self.wait_for_voter("slave2").await,
+                }
+            }
+            Step::Grow => {
+                self.stop(0).await?;
+                cluster.settings.lock().has_grown = true;
+                cluster.start_each(&[0, 1, 2])?;
+                self.wait_for_voter("n2").await
+            }
+            Step::Evict => self.evict(machine).await,
+            Step::ChangeSecret => self.change_secret(machine).await,
+            Step::ReplaceDisks => {
+                for machine in self.in_turn(machine) {
+                    self.fault(Step::Wipe, machine).await?;
+                    self.wait_until_healthy().await?;
+                    // Each replica fetches the older segments after it has got its vote.
+                    sleep(TRAFFIC).await;
+                }
+                Ok(())
+            }
+            Step::AddBucket => {
+                let features = [Feature::Bucket, Feature::ColdReads];
+                cluster.settings.lock().setup.features.extend(features);
+                // `check` warns until all files are equal.
+                for machine in self.in_turn(machine) {
+                    self.stop(machine).await?;
+                    cluster.start(machine)?;
+                    sleep(TRAFFIC * 2).await;
+                }
+                Ok(())
+            }
+            _ => unreachable!("{step} is no procedure"),
+        }
+    }
+
+    /// The running machines, beginning with `first`.
+    pub(super) fn in_turn(&self, first: usize) -> Vec<usize> {
+        let mut machines = self.model.running();
+        machines.sort_by_key(|machine| *machine < first);
+        machines
+    }
+
+    pub(super) async fn rolling_restart(&self, first: usize) -> Result<(), StepError> {
+        for machine in self.in_turn(first) {
+            self.stop(machine).await?;
+            self.cluster.start(machine)?;
+            match self.model.is_degraded() {
+                true => sleep(TRAFFIC).await,
+                false => self.wait_until_healthy().await?,
+            }
+        }
+        Ok(())
+    }
+
+    /// A second SIGTERM ends the wait of `drainTimeout`. These clients have new routes long before.
+    async fn stop(&self, machine: usize) -> Result<(), StepError> {
+        for limit in [DRAIN_TIME, STOP_LIMIT] {
+            self.cluster.action(&format!("machine {machine}: SIGTERM"));
+            if let Some(process) = self.cluster.machines.lock().process(machine) {
+                process.ask_to_stop();
+            }
+            let began = Instant::now();
+            while began.elapsed() < limit {
+                sleep(POLL / 10).await;
+                let ended = self
+                    .cluster
+                    .machines
+                    .lock()
+                    .process(machine)
+                    .and_then(|p| p.ended());
+                match ended {
+                    Some(status) if status.success() => return Ok(()),
+                    Some(status) => {
+                        let why = format!("machine {machine} ended after SIGTERM with {status}");
+                        return Err(StepError::Product(why));
+                    }
+                    None => {}
+                }
+            }
+        }
+        let why = format!("machine {machine} does not stop after two SIGTERMs");
+        Err(StepError::Product(why))
+    }
+
+    async fn change_secret(&self, first: usize) -> Result<(), StepError> {
+        let file = self.cluster.settings.lock().secret();
+        let old = std::fs::read_to_string(&file).map_err(TestbedError::io(&file))?;
+        let new = format!("new-{old}");
+        for (lines, what) in [
+            (format!("{old}{new}"), "the old and the new secret"),
+            (format!("{new}{old}"), "the new and the old secret"),
+            (new.clone(), "the new secret"),
+        ] {
+            self.cluster.action(&format!("{file} has {what}"));
+            std::fs::write(&file, lines).map_err(TestbedError::io(&file))?;
+            self.rolling_restart(first).await?;
+        }
+        Ok(())
+    }
+
+    async fn evict(&self, machine: usize) -> Result<(), StepError> {
+        let update = |ms| format!("updateBrokerConfig -c {CLUSTER} -k replicaEvictAfterMs -v {ms}");
+        self.start_fourth_machine().await?;
+        self.cluster.mqadmin(&update(EVICT_AFTER_MS)).await?;
+        self.cluster.kill(machine);
+        self.allow_unreplicated_loss();
+        self.wait_for_voter("n3").await?;
+        self.cluster.start(machine)?;
+        self.wait_until_healthy().await?;
+        self.cluster.mqadmin(&update(0)).await.map(drop)
+    }
+
+    /// Waits until a replica of the first set has a vote.
+    async fn wait_for_voter(&self, name: &str) -> Result<(), StepError> {
+        let began = Instant::now();
+        while began.elapsed() < RECOVERY_LIMIT {
+            sleep(POLL).await;
+            let status = self.cluster.look_up(async |admin| {
+                let masters = admin.masters(CLUSTER).await?;
+                match masters.iter().find(|(set, _)| set == self.sets[0]) {
+                    Some((_, addr)) => Ok(admin.raft_status(addr).await?.replicas),
+                    None => Ok(Vec::new()),
+                }
+            });
+            let replicas = status.await.unwrap_or_default();
+            if replicas.iter().any(|one| one.voter && one.name == name) {
+                return Ok(());
+            }
+        }
+        Err(StepError::Product(format!(
+            "{name} does not become a voter"
+        )))
+    }
+}

@@ -1,0 +1,159 @@
+//! The command line of each broker, as the manual gives it for the layout.
+
+use std::path::PathBuf;
+
+use super::plan::setup::{Feature, Layout, Setup};
+use super::plan::{FOUNDERS, Plan};
+
+pub const USER: &str = "admin";
+pub const PASSWORD: &str = "password-of-the-week";
+/// The port of the first set at the load balancer.
+pub const EXTERNAL_PORT: u16 = 10911;
+const EVERY_HOUR: &str = "00;01;02;03;04;05;06;07;08;09;10;11;12;13;14;15;16;17;18;19;20;21;22;23";
+
+/// What the operator has written down for the brokers. A change reaches a broker at its next start.
+pub struct Settings {
+    pub setup: Setup,
+    file: Option<PathBuf>,
+    /// The directory with the secrets and the bucket.
+    dir: PathBuf,
+    balancer: String,
+    /// The set does not exist yet.
+    pub is_first_start: bool,
+    /// The single broker has got two more replicas.
+    pub has_grown: bool,
+}
+
+impl Settings {
+    pub fn new(plan: &Plan, dir: PathBuf, balancer: String) -> Self {
+        Self {
+            setup: plan.setup.clone(),
+            file: plan.settings_file.clone(),
+            dir,
+            balancer,
+            is_first_start: true,
+            has_grown: false,
+        }
+    }
+
+    pub fn secret(&self) -> String {
+        format!("{}/peer.secret", self.dir.display())
+    }
+
+    pub fn password_key(&self) -> String {
+        format!("{}/passwords.key", self.dir.display())
+    }
+
+    pub fn bucket_dir(&self) -> PathBuf {
+        self.dir.join("bucket")
+    }
+
+    pub fn bucket_url(&self) -> String {
+        format!("file://{}", self.bucket_dir().display())
+    }
+
+    /// A default segment is as large as the whole disk, and no run would fill one.
+    pub fn segment_bytes(&self) -> usize {
+        match self.setup.has(Feature::SmallSegments) {
+            true => 1 << 20,
+            false => 4 << 20,
+        }
+    }
+
+    /// Whether the machine has a slave's file. Its role may be another one.
+    pub fn is_slave(&self, machine: usize) -> bool {
+        self.setup.layout == Layout::Pair && machine > 0
+    }
+
+    /// The arguments of `mqbroker`. `hosts` has those of all machines.
+    pub fn arguments(&self, machine: usize, hosts: &[String], name_servers: &str) -> Vec<String> {
+        let (layout, secret) = (self.setup.layout, self.secret());
+        let mut line = Vec::new();
+        if let Some(file) = &self.file {
+            line.extend(["-c".to_owned(), file.display().to_string()]);
+        }
+        if layout == Layout::Three && machine < FOUNDERS {
+            let list = hosts[..FOUNDERS].join(",");
+            line.extend(["--cluster".to_owned(), list, "--secret".to_owned(), secret]);
+        } else {
+            line.extend(["-n".to_owned(), name_servers.to_owned()]);
+            // With a secret, an empty broker waits for its set.
+            if self.is_first_start && machine == 0 && self.setup.has_secret() {
+                line.push("--bootstrap".to_owned());
+            }
+            line.push("brokerName=broker-a".to_owned());
+            line.push(format!("brokerIP1={}", hosts[machine]));
+            if self.setup.has_secret() {
+                line.push(format!("peerSecretFile={secret}"));
+            }
+            let name = format!("raftSelfId=n{machine}");
+            line.extend(match layout {
+                Layout::Three => vec![name, "registerAtMemberNameServers=true".to_owned()],
+                Layout::Single if self.has_grown => vec![name, "raftReplicas=3".to_owned()],
+                Layout::Pair if machine > 0 => {
+                    vec![format!("brokerId={machine}"), "brokerRole=SLAVE".to_owned()]
+                }
+                Layout::Single | Layout::Pair => Vec::new(),
+            });
+        }
+        line.push(format!("mappedFileSizeCommitLog={}", self.segment_bytes()));
+        let features = self.setup.features.iter();
+        line.extend(features.flat_map(|feature| self.of_feature(*feature, machine)));
+        line
+    }
+
+    fn of_feature(&self, feature: Feature, machine: usize) -> Vec<String> {
+        let is_slave = self.is_slave(machine);
+        let settings: &[&str] = match feature {
+            Feature::Bucket => {
+                // Objects are deleted after 360 intervals at the earliest.
+                let interval_ms = match self.setup.has(Feature::FastBucket) {
+                    true => 100,
+                    false => 1000,
+                };
+                &[
+                    &format!("tieredStoreUrl={}", self.bucket_url()),
+                    &format!("tieredStoreUploadInterval={interval_ms}"),
+                ]
+            }
+            Feature::ColdReads => &[
+                "fileReservedTime=0",
+                "tieredStoreFileReservedTime=720",
+                &format!("deleteWhen={EVERY_HOUR}"),
+            ],
+            Feature::FastBucket => &["tieredStoreBackupReservedTime=0.01"],
+            Feature::ExternalAddress => &[&format!(
+                "externalAddress={}:{EXTERNAL_PORT}",
+                self.balancer
+            )],
+            Feature::Users => &[
+                "authenticationEnabled=true",
+                "authorizationEnabled=true",
+                &format!("authenticationKeyFile={}", self.password_key()),
+                &format!(
+                    r#"initAuthenticationUser={{"username":"{USER}","password":"{PASSWORD}"}}"#
+                ),
+                r#"innerClientAuthenticationCredentials={"accessKey":"inner","secretKey":"inner-password"}"#,
+            ],
+            Feature::AsyncMaster if !is_slave => &["brokerRole=ASYNC_MASTER"],
+            Feature::SyncFlush => &["flushDiskType=SYNC_FLUSH"],
+            Feature::MasterFlushes if !is_slave => &["flushDiskType=SYNC_FLUSH"],
+            Feature::MixedTimeouts if machine == 0 => &["electionTimeoutMaxMs=2500"],
+            Feature::EarlyPops => &["popAnswerBeforeCommit=true"],
+            Feature::ShortIntervals => &[
+                "cleanResourceInterval=1000",
+                "transactionCheckInterval=3000",
+                "registerNameServerPeriod=10000",
+            ],
+            Feature::SmallCaches => &[
+                "accessMessageInMemoryMaxRatio=1",
+                "waitingRoomBytes=1048576",
+                "sendThreadPoolQueueCapacity=24",
+                "popInflightMessageThreshold=40",
+                "asyncMaxUncommittedBytes=65536",
+            ],
+            _ => &[],
+        };
+        settings.iter().map(|&setting| setting.to_owned()).collect()
+    }
+}
