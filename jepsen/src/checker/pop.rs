@@ -2,8 +2,8 @@
 //! in time; no two consumers have the same message at a time; an unacknowledged message comes again soon after its
 //! invisible time. In a group that consumes in order, no message overtakes another one of its queue.
 //!
-//! With `popAnswerBeforeCommit`, a fault may lose the unordered pops around its time. Their messages may then come again early,
-//! not counted as a retry, and acknowledgements that end after its start may do nothing.
+//! With `popAnswerBeforeCommit`, a fault may lose the unordered pops of one lease before and after it strikes. Their messages may
+//! then come again early, not counted as a retry, and acknowledgements that end after its start may do nothing.
 
 use std::collections::{HashMap, HashSet};
 
@@ -23,12 +23,30 @@ const LATE: u64 = 1_500_000_000;
 /// Over gRPC each queue is a topic. A consumer may wait this long at another one, ns.
 const LONGEST_POLL: u64 = 5_000_000_000;
 
-/// How long before or after a fault an answered pop may be uncommitted, ns: more than the leader's lease.
-const UNCOMMITTED: u64 = 1_000_000_000;
+/// The leader's lease, ns. `docs/durability.md` allows the loss of answered pops for this long.
+const LEASE: u64 = 540_000_000;
+/// From the record of a fault's start until the harness has made it, ns.
+const TAKES_EFFECT: u64 = 400_000_000;
+/// Faults that strike only at their start. While they last, and at their end, no leader may answer a pop that it then loses. The
+/// other faults repeat their action or have several steps, so a leader may lose its lease or hand over at any time.
+const STRIKE_ONCE: [&str; 11] = [
+    "kill",
+    "pause",
+    "stop",
+    "power",
+    "partition-halves",
+    "partition-leader",
+    "partition-ring",
+    "isolate-leader",
+    "bridge",
+    "one-way",
+    "namesrv-kill",
+];
 
 /// The pops that faults may have lost.
 #[derive(Default)]
 struct LostPops {
+    /// When each fault strikes first and last.
     faults: Vec<(u64, u64)>,
     /// The requests that returned each message.
     requests: HashMap<u64, Vec<OpSpan>>,
@@ -38,7 +56,11 @@ impl LostPops {
     fn of(ops: &Ops, settings: &Settings) -> Self {
         let mut lost = Self::default();
         if settings.pop_before_commit && !settings.consumes_in_order() {
-            lost.faults = fault_periods(ops);
+            let strikes = |(kind, start, healed)| match STRIKE_ONCE.contains(&kind) {
+                true => (start, start + TAKES_EFFECT),
+                false => (start, healed),
+            };
+            lost.faults = fault_periods(ops).into_iter().map(strikes).collect();
             for pop in &ops.pops {
                 for (_, value) in ops.messages.get(pop.messages.clone()).unwrap_or(&[]) {
                     lost.requests.entry(*value).or_default().push(pop.span);
@@ -50,8 +72,7 @@ impl LostPops {
 
     /// Whether a fault that began before `time` may have lost this pop.
     fn has(&self, pop: OpSpan, time: u64) -> bool {
-        let around =
-            pop.invoked.saturating_sub(UNCOMMITTED)..=pop.completed.saturating_add(UNCOMMITTED);
+        let around = pop.invoked.saturating_sub(LEASE)..=pop.completed.saturating_add(LEASE);
         let loses = |(start, end): &(u64, u64)| {
             *start < time && start <= around.end() && around.start() <= end
         };
@@ -299,6 +320,41 @@ mod tests {
         let ended = r#"["came-back-after-its-end"]"#;
         assert_eq!(anomalies(true, 30, &acknowledged), ended);
         assert_eq!(anomalies(true, 30, &(pop(3, 4, 7) + &pop(5, 6, 7))), two);
+    }
+
+    #[test]
+    fn a_fault_that_strikes_once_excuses_only_the_pops_of_one_lease() {
+        const MS: u64 = 1_000_000;
+        // The fault lasts from second 10 to second 20. The message comes again a second after its first pop.
+        let is_excused = |fault: &str, popped_ms: u64| {
+            let (first, second) = (popped_ms * MS, (popped_ms + 1_000) * MS);
+            let pops = pop(first, first + 1, 7) + &pop(second, second + 1, 7);
+            let history = SENT.trim_start().to_owned() + &pops;
+            let mut ops = Ops::read(history.as_bytes()).expect("a history");
+            for (ms, f) in [
+                (10_000, fault.to_owned()),
+                (20_000, format!("heal-{fault}")),
+            ] {
+                ops.faults.push(crate::ops::FaultEvent {
+                    time: ms * MS,
+                    f,
+                    targets: Vec::new(),
+                    detail: String::new(),
+                });
+            }
+            let settings = Settings {
+                pop_before_commit: true,
+                ..Settings::default()
+            };
+            check(&ops, &FinalLog::of(&ops), &settings).json()["valid?"] == true
+        };
+        let excused = |fault| {
+            let times = [9_300, 9_500, 10_900, 11_000, 15_000, 20_500, 20_600].into_iter();
+            Vec::from_iter(times.filter(|ms| is_excused(fault, *ms)))
+        };
+        assert_eq!(excused("pause:leader"), [9_500, 10_900]);
+        assert_eq!(excused("isolate-leader"), [9_500, 10_900]);
+        assert_eq!(excused("transfer"), [9_500, 10_900, 11_000, 15_000, 20_500]);
     }
 
     #[test]

@@ -26,16 +26,18 @@ const REMARKS: [&str; 7] = [
     STOPPED,
 ];
 
-/// When each fault began and when it was healed. Some faults repeat their action until then.
-pub(super) fn fault_periods(ops: &Ops) -> Vec<(u64, u64)> {
+/// Each fault's name without its option, when it began and when it was healed.
+pub(super) fn fault_periods(ops: &Ops) -> Vec<(&str, u64, u64)> {
     let is_start = |f: &str| !f.starts_with(HEAL) && !REMARKS.iter().any(|r| f.starts_with(r));
     let starts = ops.faults.iter().filter(|fault| is_start(&fault.f));
-    let period = |name: &str, start: u64| {
+    let periods = starts.map(|fault| {
+        let (name, start) = (fault.f.as_str(), fault.time);
         let mut later = ops.faults.iter().filter(|fault| fault.time >= start);
         let healed = later.find(|fault| fault.f.strip_prefix(HEAL) == Some(name));
-        (start, healed.map_or(start, |fault| fault.time))
-    };
-    starts.map(|fault| period(&fault.f, fault.time)).collect()
+        let kind = name.split_once(':').map_or(name, |(kind, _)| kind);
+        (kind, start, healed.map_or(start, |fault| fault.time))
+    });
+    periods.collect()
 }
 
 /// A time without any fault.
