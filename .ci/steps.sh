@@ -6,6 +6,9 @@ export CI=${CI:-true}
 # shellcheck source=../scripts/env.sh
 . scripts/env.sh
 bin="$CARGO_TARGET_DIR/release"
+# Every test and server notes the warnings and errors that it reaches, for scripts/unreached-logs.
+RAFTMQ_REACHED_LOGS=$(scripts/unreached-logs --file)
+export RAFTMQ_REACHED_LOGS
 
 step_times=() running=''
 
