@@ -7,6 +7,7 @@
 //!
 //! [`sim`] does the same with simulated machines, and repeats a run exactly. [`hostile`] sends servers every request
 //! they know, right and wrong. [`week`] runs README's cluster through faults and an operator's tasks.
+//! `soak` runs it for hours under load.
 //! [`cli`] has the commands, [`run`] one run, [`report`] its page.
 
 pub mod checker;
@@ -20,6 +21,7 @@ pub mod report;
 pub mod run;
 pub mod settings;
 pub mod sim;
+mod soak;
 pub mod value;
 pub mod week;
 pub mod workload;

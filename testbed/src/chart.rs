@@ -162,6 +162,13 @@ impl Chart<'_> {
         svg + "</svg>\n"
     }
 
+    /// As [`Self::svg`], for times in minutes.
+    pub fn svg_in_minutes(&self) -> String {
+        let svg = self.svg().replace(" s</text>", " min</text>");
+        svg.replace(" s</title>", " min</title>")
+            .replace(" s: ", " min: ")
+    }
+
     /// Labels that would overlap are drawn in different rows, and left of their line near the right edge.
     fn draw_marks(&self, svg: &mut String, x_of: impl Fn(f64) -> f64) {
         let mut rows = [f64::MIN; ROWS];

@@ -5,6 +5,7 @@ mod hostile;
 mod matrix;
 mod programs;
 mod smoke;
+mod soak;
 mod test;
 mod week;
 
@@ -55,6 +56,8 @@ enum What {
     /// Sends hostile requests to a set: every request of both servers and of the replication port, right and wrong.
     /// Needs no root.
     Enemy(hostile::HostileArgs),
+    /// Runs README's cluster for hours under load and faults. Fails on a loss, and when something keeps growing.
+    Soak(soak::SoakArgs),
     /// Tests simulated sets instead of real processes.
     Simulate(SimulateArgs),
     /// Runs README's cluster through faults and an operator's tasks, and checks what consumer groups received.
@@ -101,6 +104,11 @@ pub fn main() -> ExitCode {
     let runtime = match what {
         // Its push consumers call their listeners in order only on one thread.
         What::Week(_) => Builder::new_current_thread().enable_all().build(),
+        // One thread for all clients costs the least CPU. Faults and samples may block the main thread.
+        What::Soak(_) => Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build(),
         _ => Runtime::new(),
     };
     let done = runtime
@@ -156,6 +164,7 @@ async fn run(what: What) -> Result<Valid, TestbedError> {
         }
         What::Enemy(args) => hostile::run(args).await,
         What::Week(args) => week::run(args).await,
+        What::Soak(args) => soak::run(args).await,
         What::Smoke(args) => {
             programs::ensure(&own_bin_dir()?, !args.without_controls)?;
             smoke::run(&args).await

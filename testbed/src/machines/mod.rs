@@ -5,6 +5,8 @@
 
 mod dns;
 mod isolation;
+mod network;
+mod reached_logs;
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};

@@ -172,7 +172,7 @@ const HOUSES: &[House] = &[
         "jepsen",
         &[
             "cli",
-            "run week",
+            "run soak week",
             "nemesis",
             "hostile report",
             "checker",

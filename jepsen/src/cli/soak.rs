@@ -1,0 +1,129 @@
+//! The command `soak`. The run is a process of this program in namespaces of its own, and leaves a journal.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use raftmq_testbed::TestbedError;
+use raftmq_testbed::cluster::own_bin_dir;
+use raftmq_testbed::machines::isolated;
+use raftmq_testbed::process::{Program, ServerProcess};
+use raftmq_testbed::system::is_root;
+
+use super::programs;
+use crate::checker::verdict::{Valid, Verdict};
+use crate::soak::{self, Options, PAGE, PROGRAMS};
+
+/// How often the end of the run's process is looked for.
+const POLL: Duration = Duration::from_millis(500);
+
+#[derive(Args)]
+pub(super) struct SoakArgs {
+    #[command(flatten)]
+    options: Options,
+
+    /// Directory of the run: empty, or that of an earlier soak, which is deleted [default: below the directory for temporary files].
+    #[arg(long)]
+    dir: Option<PathBuf>,
+
+    /// Directory of mqbroker and mqadmin [default: the one of this program].
+    #[arg(long)]
+    bin_dir: Option<PathBuf>,
+
+    /// Runs nothing, and prints the verdict of the run in --dir, which may have been cut short.
+    #[arg(long)]
+    judge: bool,
+
+    /// This is the process of the run. Its options are in the journal.
+    #[arg(long, hide = true, requires_all = ["dir", "bin_dir"])]
+    isolated: bool,
+}
+
+/// Runs the command. Programs read the last line.
+pub(super) async fn run(args: SoakArgs) -> Result<Valid, TestbedError> {
+    let dir = args
+        .dir
+        .unwrap_or_else(|| std::env::temp_dir().join("raftmq-jepsen/soak"));
+    let dir = std::path::absolute(&dir).map_err(TestbedError::io(&dir))?;
+    if args.judge {
+        return Ok(print(&soak::judge(&dir)?, &dir));
+    }
+    if let (true, Some(bin_dir)) = (args.isolated, &args.bin_dir) {
+        return soak::run(bin_dir, &dir).await.map(|()| Valid::True);
+    }
+    if !is_root() {
+        return Err(TestbedError::Failed("soak needs root".to_owned()));
+    }
+    let bin_dir = bin_dir(args.bin_dir)?;
+    soak::prepare(&dir, args.options)?;
+    println!("The verdict so far is always in {}.", dir.display());
+    let process = ServerProcess::start(isolated(Program {
+        name: "the run".to_owned(),
+        path: std::env::current_exe().map_err(TestbedError::io("this program"))?,
+        args: vec![
+            "soak".to_owned(),
+            "--isolated".to_owned(),
+            format!("--dir={}", dir.display()),
+            format!("--bin-dir={}", bin_dir.display()),
+        ],
+        log: dir.join("run.log"),
+    }))?;
+    while process.ended().is_none() {
+        tokio::time::sleep(POLL).await;
+    }
+    let mut verdict = soak::judge(&dir)?;
+    if let (Some(status), Err(ended)) = (process.ended(), process.check())
+        && !status.success()
+    {
+        eprintln!("raftmq-jepsen: {ended}");
+        verdict = verdict.at_least(Valid::Unknown);
+    }
+    if verdict.valid == Valid::True {
+        soak::delete_data(&dir)?;
+    }
+    Ok(print(&verdict, &dir))
+}
+
+fn bin_dir(given: Option<PathBuf>) -> Result<PathBuf, TestbedError> {
+    let bin_dir = match given {
+        Some(given) => std::path::absolute(&given).map_err(TestbedError::io(given))?,
+        None => {
+            let own = own_bin_dir()?;
+            programs::build_under_cargo(&own, &PROGRAMS)?;
+            own
+        }
+    };
+    let mut paths = PROGRAMS.iter().map(|name| bin_dir.join(name));
+    match paths.find(|path| !path.is_file()) {
+        Some(missing) => Err(TestbedError::NoProgram(missing)),
+        None => Ok(bin_dir),
+    }
+}
+
+fn print(verdict: &Verdict, dir: &Path) -> Valid {
+    let results = verdict.json();
+    let list = |name: &str| results[name].as_array().cloned().unwrap_or_default();
+    for name in ["anomalies", "growing", "undecided"] {
+        for item in list(name) {
+            println!("{name}: {}", item.as_str().unwrap_or_default());
+        }
+    }
+    println!("{}", dir.join(PAGE).display());
+    let counts = [
+        "seconds",
+        "acknowledged",
+        "checked",
+        "lost",
+        "faults",
+        "complete",
+    ];
+    let counts = counts
+        .map(|name| format!("{name}={}", results[name]))
+        .join(" ");
+    let (growing, valid) = (list("growing").len(), results["valid?"].to_string());
+    println!(
+        "soak: {counts} growing={growing} valid={}",
+        valid.trim_matches('"')
+    );
+    verdict.valid
+}

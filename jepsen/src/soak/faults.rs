@@ -1,0 +1,162 @@
+//! The faults of a soak. One happens at a time, and none may lose a message.
+
+use std::time::{Duration, Instant};
+
+use raftmq_bucket::Faults;
+use raftmq_testbed::TestbedError;
+use raftmq_testbed::faults::disk::ReplicaDisk;
+use raftmq_testbed::process::ServerProcess;
+use raftmq_testbed::random::Random;
+use raftmq_testbed::system::blocking;
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+use super::cluster::{CLUSTER, Cluster};
+use super::options::{MACHINES, SURVIVOR};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Fault {
+    Kill,
+    /// SIGTERM, and `kill -9` if the process still forwards requests at the end of the fault.
+    Stop,
+    /// What was not fsynced is gone.
+    PowerCut,
+    /// The process starts again with an empty disk.
+    Wipe,
+    /// SIGSTOP.
+    Pause,
+    /// The machine reaches clients and the bucket, and no other machine.
+    Isolate,
+    /// Every set gets another leader.
+    Transfer,
+    /// Requests to the bucket fail, some of them after they took effect.
+    BucketErrors,
+}
+
+impl Fault {
+    const ALL: [Self; 8] = [
+        Self::Kill,
+        Self::Stop,
+        Self::PowerCut,
+        Self::Wipe,
+        Self::Pause,
+        Self::Isolate,
+        Self::Transfer,
+        Self::BucketErrors,
+    ];
+
+    fn ends_the_process(self) -> bool {
+        matches!(self, Self::Kill | Self::Stop | Self::PowerCut | Self::Wipe)
+    }
+
+    pub fn has_a_machine(self) -> bool {
+        !matches!(self, Self::Transfer | Self::BucketErrors)
+    }
+
+    /// Makes the fault, and ends it after `length`. An error is a failure of the harness.
+    pub async fn run(
+        self,
+        cluster: &Cluster,
+        machine: usize,
+        length: Duration,
+    ) -> Result<(), TestbedError> {
+        let process = || -> Result<ServerProcess, TestbedError> {
+            let process = cluster.machines.lock().process(machine).cloned();
+            process.ok_or_else(|| TestbedError::Failed(format!("machine {machine} runs nothing")))
+        };
+        let (began, disk) = (Instant::now(), cluster.machines.lock().disk(machine));
+        let isolate = |is_on| {
+            let machines = cluster.machines.lock();
+            let (network, node) = machines.network(machine);
+            if is_on {
+                network.cut(node)
+            } else {
+                network.heal(node)
+            }
+        };
+        if self == Self::Stop {
+            let process = process()?;
+            process.ask_to_stop();
+            blocking(move || Ok(process.finish(began + length))).await?;
+        }
+        if self.ends_the_process() {
+            cluster.machines.lock().kill(machine);
+        }
+        match self {
+            Self::Kill | Self::Stop => {}
+            Self::PowerCut => {
+                ReplicaDisk::cut_power(&[&disk])?;
+                disk.restore_power()?;
+            }
+            Self::Wipe => {
+                let store = cluster.store(machine);
+                std::fs::remove_dir_all(&store).map_err(TestbedError::io(store))?;
+            }
+            Self::Pause => process()?.hold(true),
+            Self::Isolate => isolate(true)?,
+            Self::Transfer => transfer(cluster).await?,
+            Self::BucketErrors => cluster.bucket.set_faults(Faults {
+                error: 0.5,
+                error_after_effect: 0.2,
+                ..Faults::default()
+            }),
+        }
+        sleep(length.saturating_sub(began.elapsed())).await;
+        match self {
+            Self::Kill | Self::Stop | Self::PowerCut | Self::Wipe => cluster.start(machine)?,
+            Self::Pause => process()?.hold(false),
+            Self::Isolate => isolate(false)?,
+            Self::Transfer => {}
+            Self::BucketErrors => cluster.bucket.set_faults(Faults::default()),
+        }
+        Ok(())
+    }
+}
+
+async fn transfer(cluster: &Cluster) -> Result<(), TestbedError> {
+    // A set refuses while it hands over by itself, and that is a transfer, too.
+    for (_, addr) in cluster.admin.masters(CLUSTER).await? {
+        if let Err(error) = cluster.admin.transfer_leader(&addr, "").await {
+            eprintln!("no transfer: {error}");
+        }
+    }
+    Ok(())
+}
+
+/// Faults with their machines, without end. Each round has every fault once.
+pub(super) fn plan(seed: u64) -> impl Iterator<Item = (Fault, usize)> {
+    let mut random = Random::new(seed);
+    let round = move || {
+        let mut faults = Fault::ALL;
+        random.shuffle(&mut faults);
+        faults.map(|fault| match fault.ends_the_process() {
+            true => (
+                fault,
+                (SURVIVOR + 1 + random.below(MACHINES - 1)) % MACHINES,
+            ),
+            false => (fault, random.below(MACHINES)),
+        })
+    };
+    std::iter::repeat_with(round).flatten()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_survivor_gets_every_fault_that_does_not_end_its_process() {
+        let plan = Vec::from_iter(plan(1).take(400));
+        for fault in Fault::ALL {
+            for machine in 0..MACHINES {
+                let is_spared = machine == SURVIVOR && fault.ends_the_process();
+                assert_eq!(
+                    plan.contains(&(fault, machine)),
+                    !is_spared,
+                    "{fault:?} {machine}"
+                );
+            }
+        }
+    }
+}
