@@ -46,10 +46,11 @@ impl Kind {
     /// Its part of the rate. Batches cost the least CPU for each message.
     pub fn share(self) -> f64 {
         match self {
-            Self::Batch => 0.88,
-            Self::Plain => 0.08,
-            Self::Timer => 0.02,
-            Self::Ordered | Self::Transaction => 0.01,
+            Self::Batch => 0.93,
+            Self::Plain => 0.05,
+            Self::Timer => 0.01,
+            Self::Transaction => 0.006,
+            Self::Ordered => 0.004,
         }
     }
 }

@@ -31,7 +31,7 @@ pub(crate) struct Options {
     pub hours: f64,
 
     /// Messages a second. The disks have room for the upper bound.
-    #[arg(long, default_value_t = 14_000, value_parser = value_parser!(u64).range(500..=30_000))]
+    #[arg(long, default_value_t = 14_000, value_parser = value_parser!(u64).range(500..=20_000))]
     pub rate: u64,
 
     /// Seconds from the start of one fault to the next. A fault lasts a sixth of it, and 10 s at most.

@@ -14,8 +14,8 @@ use super::{Load, transactions};
 use crate::soak::message::{Body, Kind, LANES};
 
 const TICK: Duration = Duration::from_millis(100);
-/// A producer that is behind sends at up to this multiple of its rate.
-const CATCH_UP: f64 = 3.0;
+/// A producer that is behind sends the messages of this time at once, at most.
+const MAX_ROUND: Duration = Duration::from_secs(2);
 const BATCH: usize = 128;
 const MAX_DELAY_MS: u64 = 10_000;
 /// One transaction in this many has a twin that is rolled back.
@@ -33,7 +33,7 @@ struct Lane {
 /// Sends until the load ends, or a send fails for good.
 pub(super) async fn run(load: Arc<Load>, client: Producer, producer: usize, queue: MessageQueue) {
     let rate = load.options.rate as f64 * Kind::of(producer).share() / LANES as f64;
-    let most = (rate * TICK.as_secs_f64() * CATCH_UP).ceil() as u64;
+    let most = (rate * MAX_ROUND.as_secs_f64()).ceil() as u64;
     let lane = Lane {
         load,
         client,
