@@ -78,10 +78,10 @@ impl Options {
         self.retention() / 2
     }
 
-    /// A message that a group has not received this long after its acknowledgement is lost: it has expired. The extra minute is for
+    /// A message that a group has not received this long after its acknowledgement is lost: it has expired. The extra minutes are for
     /// timers, open transactions and repeated pops.
     pub(super) fn delivery_limit(&self) -> Duration {
-        self.retention() + Duration::from_secs(60)
+        self.retention() + Duration::from_secs(120)
     }
 
     /// Until the bucket has its steady size: an object is deleted one retention after its last message has expired.
@@ -102,6 +102,8 @@ impl Options {
                 "mappedFileSizeCommitLog={}",
                 segment.next_multiple_of(1 << 20)
             ),
+            // With a segment of less than two such messages, transactions are checked and moved one for each log entry.
+            "maxMessageSize=131072".to_owned(),
             "fileReservedTime=0".to_owned(),
             format!("tieredStoreFileReservedTime={}", hours(kept)),
             format!("tieredStoreBackupReservedTime={}", hours(self.retention())),

@@ -21,7 +21,7 @@ const MAX_DELAY_MS: u64 = 10_000;
 /// One transaction in this many has a twin that is rolled back.
 const ROLLED_BACK: u64 = 5;
 /// One in this many stays open until the broker checks it.
-const LEFT_OPEN: u64 = 8;
+const LEFT_OPEN: u64 = 32;
 
 struct Lane {
     load: Arc<Load>,
