@@ -4,7 +4,7 @@
 //! growing when the median rises by more than a tolerance from the first to the second, and again to the third. The same test on its
 //! second half finds growth that begins late.
 
-use super::options::{MACHINES, SURVIVOR};
+use super::options::{MACHINES, Options, SURVIVOR};
 
 pub(super) const BUCKET: &str = "bucket";
 /// The process of the soak: clients, checker and S3 mock.
@@ -47,6 +47,12 @@ pub(super) const BACKLOG: Gauge = gauge(
     false,
     Some((1000.0, 0.1)),
 );
+pub(super) const AGE: Gauge = gauge(
+    "age",
+    "Age of the oldest message that a group received, s",
+    false,
+    None,
+);
 pub(super) const MEMORY: Gauge = gauge(
     "memory",
     "Memory without mapped files, MiB",
@@ -77,9 +83,9 @@ pub(super) const SNAPSHOTS: Gauge = gauge(
 );
 pub(super) const CPU: Gauge = gauge("cpu", "CPU, % of a core", false, None);
 
-pub(super) const ALL: [Gauge; 12] = [
-    RATE, P99, BACKLOG, MEMORY, MAPPINGS, OPEN_FILES, THREADS, FILES, SPACE, METADATA, SNAPSHOTS,
-    CPU,
+pub(super) const ALL: [Gauge; 13] = [
+    RATE, P99, BACKLOG, AGE, MEMORY, MAPPINGS, OPEN_FILES, THREADS, FILES, SPACE, METADATA,
+    SNAPSHOTS, CPU,
 ];
 
 #[derive(Debug, PartialEq)]
@@ -91,6 +97,14 @@ pub(super) enum Trend {
 }
 
 impl Gauge {
+    /// The second of the run from which it has to be steady.
+    pub fn warm_up(&self, options: &Options) -> f64 {
+        match self.name == MEMORY.name {
+            true => options.memory_warm_up().as_secs_f64(),
+            false => options.warm_up().as_secs_f64(),
+        }
+    }
+
     /// The trend of the values after the warm-up. None: this series is not judged.
     pub fn trend(&self, subject: &str, values: &[f64]) -> Option<Trend> {
         let is_restarted = (0..MACHINES).any(|m| m != SURVIVOR && machine(m) == subject);

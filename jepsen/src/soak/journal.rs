@@ -20,7 +20,7 @@ pub(super) struct Sample {
     /// The load has ended, and the groups catch up.
     pub is_draining: bool,
     pub totals: Totals,
-    /// By the name of the gauge, and then by what was measured: a machine, the bucket or the clients.
+    /// By the name of the gauge, and then by what was measured: a machine, the bucket, the harness or a group.
     pub gauges: BTreeMap<String, BTreeMap<String, f64>>,
 }
 

@@ -52,6 +52,8 @@ pub(super) struct Ledger {
     delivery_limit: Duration,
     latencies: Vec<Duration>,
     pub totals: Totals,
+    /// By group: the greatest age of a message at its delivery since the last sample, ms.
+    pub oldest_ms: [Option<i64>; Group::ALL.len()],
 }
 
 impl Ledger {
@@ -62,6 +64,7 @@ impl Ledger {
             delivery_limit,
             latencies: Vec::new(),
             totals: Totals::default(),
+            oldest_ms: Default::default(),
         }
     }
 

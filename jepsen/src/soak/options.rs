@@ -10,7 +10,7 @@ pub(super) const SETS: usize = 3;
 /// The machine whose process is never ended, so that a leak has the whole run to show.
 pub(super) const SURVIVOR: usize = 0;
 /// The approximate size of a message in the log.
-pub(super) const RECORD_BYTES: u64 = 180;
+const RECORD_BYTES: u64 = 180;
 /// A week. All samples of a run are in memory.
 const MAX_HOURS: f64 = 168.0;
 
@@ -87,6 +87,13 @@ impl Options {
     /// Until the bucket has its steady size: an object is deleted one retention after its last message has expired.
     pub(super) fn warm_up(&self) -> Duration {
         self.retention() * 5 / 2
+    }
+
+    /// Until the caches are full, too. The largest has the last 64 MiB of each set's log.
+    pub(super) fn memory_warm_up(&self) -> Duration {
+        let bytes = SETS as u64 * (96 << 20);
+        self.warm_up()
+            .max(Duration::from_secs(bytes / (self.rate * RECORD_BYTES)))
     }
 
     /// The brokers' settings beside those that name the bucket. `jepsen/README.md` has the reasons.

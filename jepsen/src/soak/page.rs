@@ -80,7 +80,7 @@ fn chart(journal: &Journal, gauge: &Gauge) -> String {
         log: gauge.name == gauges::P99.name,
         series,
         marks: &[Mark {
-            at: journal.options.warm_up().as_secs_f64() / 60.0,
+            at: gauge.warm_up(&journal.options) / 60.0,
             label: "end of the warm-up".to_owned(),
             color: 4,
         }],

@@ -13,6 +13,7 @@ use super::cluster::Cluster;
 use super::gauges::{self, BUCKET, Gauge, HARNESS};
 use super::journal::Sample;
 use super::ledger::Ledger;
+use super::message::Group;
 use super::options::MACHINES;
 
 const KIB: f64 = 1024.0;
@@ -72,6 +73,12 @@ impl Sampler {
             HARNESS,
             ledger.take_p99().map(|p99| p99.as_secs_f64() * 1000.0),
         );
+        for (group, ms) in Group::ALL
+            .into_iter()
+            .zip(std::mem::take(&mut ledger.oldest_ms))
+        {
+            sample.set(&gauges::AGE, group.name(), ms.map(|ms| ms as f64 / 1000.0));
+        }
         sample.set(&gauges::BACKLOG, HARNESS, Some(ledger.backlog() as f64));
     }
 

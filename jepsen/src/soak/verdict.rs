@@ -9,6 +9,8 @@ use crate::checker::verdict::{Valid, Verdict};
 
 /// With less than this part of the rate, the load was not steady.
 const MIN_RATE: f64 = 0.9;
+/// The part of the retention after which a message is about to expire.
+const NEARLY_EXPIRED: f64 = 0.95;
 
 pub(super) fn judge(journal: &Journal) -> Verdict {
     let totals = journal
@@ -38,8 +40,15 @@ pub(super) fn judge(journal: &Journal) -> Verdict {
     if totals.checked == 0 || totals.visits == 0 || journal.faults.is_empty() {
         undecided.push("there was no checked message, no visit or no fault".to_owned());
     }
+    let behind = group_behind(journal).filter(|_| totals.anomalies.contains_key(LOST));
+    if let Some(group) = behind {
+        undecided.push(format!(
+            "group {group} fell behind by the retention, so the lost messages may have expired"
+        ));
+    }
+    let is_explained = |name: &String| name == LOST && behind.is_some();
     let valid = match (
-        totals.anomalies.is_empty() && growing.is_empty(),
+        totals.anomalies.keys().all(is_explained) && growing.is_empty(),
         undecided.is_empty(),
     ) {
         (false, _) => Valid::False,
@@ -73,12 +82,23 @@ pub(super) fn judge(journal: &Journal) -> Verdict {
         .with("undecided", undecided)
 }
 
+/// A group that has received messages just before they expired, as on an overloaded machine.
+fn group_behind(journal: &Journal) -> Option<&String> {
+    let limit = journal.options.retention().as_secs_f64() * NEARLY_EXPIRED;
+    let ages = journal
+        .samples
+        .iter()
+        .filter_map(|sample| sample.gauges.get(gauges::AGE.name));
+    ages.flatten()
+        .find(|(_, age)| **age > limit)
+        .map(|(group, _)| group)
+}
+
 /// The series that keep growing, and the gauges that have too few samples.
 fn trends(journal: &Journal) -> (Vec<String>, Vec<&'static str>) {
-    let warm_up = journal.options.warm_up().as_secs_f64();
     let (mut growing, mut unjudged) = (Vec::new(), Vec::new());
     for gauge in gauges::ALL {
-        let series = journal.series(gauge.name);
+        let (series, warm_up) = (journal.series(gauge.name), gauge.warm_up(&journal.options));
         let mut is_short = series.is_empty();
         for (subject, points) in series {
             let warm = points.iter().filter(|(seconds, _)| *seconds >= warm_up);
@@ -118,7 +138,7 @@ mod tests {
     fn judged(samples: u64, change: impl Fn(&mut Sample)) -> Verdict {
         let options = Options {
             hours: 2.0,
-            rate: 1000,
+            rate: 10_000,
             fault_interval: 60,
             retention: 300,
             seed: 1,
@@ -143,10 +163,10 @@ mod tests {
                 sample.totals.acknowledged,
                 sample.totals.checked,
                 sample.totals.visits,
-            ) = (seconds * 1000, 1, 1);
+            ) = (seconds * 10_000, 1, 1);
             for gauge in gauges::ALL {
                 // Everything grows during the warm-up.
-                let value = (gauges::machine(SURVIVOR), sample.seconds.min(750.0));
+                let value = (gauges::machine(SURVIVOR), sample.seconds.min(750.0) / 5.0);
                 sample.gauges.insert(gauge.name.to_owned(), [value].into());
             }
             change(&mut sample);
@@ -166,17 +186,32 @@ mod tests {
             (steady.valid, &steady.fields["complete"]),
             (Valid::True, &json!(false))
         );
-        let lost = judged(3, |sample| {
-            let anomaly = Anomaly {
-                count: 7,
-                first: String::new(),
-            };
-            sample.totals.anomalies.insert(LOST.to_owned(), anomaly);
-        });
+        let lost = judged(3, lose);
         assert_eq!(
             (lost.valid, &lost.fields["lost"]),
             (Valid::False, &json!(7))
         );
+    }
+
+    fn lose(sample: &mut Sample) {
+        let anomaly = Anomaly {
+            count: 7,
+            first: String::new(),
+        };
+        sample.totals.anomalies.insert(LOST.to_owned(), anomaly);
+    }
+
+    #[test]
+    fn a_loss_is_undecided_only_after_a_group_fell_behind_by_the_retention() {
+        for (age, valid) in [(280.0, Valid::False), (290.0, Valid::Unknown)] {
+            let verdict = judged(150, |sample| {
+                lose(sample);
+                sample
+                    .gauges
+                    .insert("age".to_owned(), [("pop".to_owned(), age)].into());
+            });
+            assert_eq!(verdict.valid, valid);
+        }
     }
 
     #[test]

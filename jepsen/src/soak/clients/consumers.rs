@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use raftmq_client::{ClientError, MessageQueue, PullConsumer, ReceivedMessage};
 use raftmq_remoting::body::{BatchAck, BatchAckMessageRequestBody};
 use raftmq_remoting::clock::machine_ms;
@@ -22,7 +23,8 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 const HOLD: Duration = Duration::from_secs(1);
 const MAX_PULLED: i64 = 1024;
 const MAX_POPPED: i32 = 32;
-const INVISIBLE_MS: i64 = 5_000;
+const MAX_POPS: i64 = 32;
+const INVISIBLE_MS: i64 = 10_000;
 /// One unordered pop in this many is not acknowledged, so its messages come again.
 const ABANDONED: u64 = 50;
 
@@ -31,6 +33,8 @@ impl Load {
         let (mut ledger, now_ms) = (self.ledger.lock(), machine_ms());
         for message in messages {
             ledger.received(group, &message.body, now_ms);
+            let oldest = &mut ledger.oldest_ms[group as usize];
+            *oldest = (*oldest).max(Some(now_ms - message.store_timestamp));
         }
     }
 }
@@ -111,13 +115,30 @@ impl Puller {
     }
 }
 
-/// Pops one topic from one set.
+/// Pops one topic from one set, with as many requests at a time as the waiting messages need.
 pub(super) async fn pop(load: Arc<Load>, kind: Kind, set: String) {
-    for round in 1_u64.. {
-        let acknowledges = kind == Kind::Ordered || !round.is_multiple_of(ABANDONED);
-        match pop_once(&load, kind, &set, acknowledges).await {
-            Ok(0) => load.next_tick(TICK).await,
-            Ok(_) => {}
+    let (mut requests, mut number) = (1, 0_u64);
+    loop {
+        let pops = (0..requests).map(|_| {
+            number += 1;
+            pop_once(
+                &load,
+                kind,
+                &set,
+                kind == Kind::Ordered || !number.is_multiple_of(ABANDONED),
+            )
+        });
+        let rests: Result<Vec<_>, _> = join_all(pops).await.into_iter().collect();
+        match rests.map(|rests| rests.into_iter().min().unwrap_or(0)) {
+            // An ordered queue gives out nothing before the acknowledgement.
+            Ok(rest) if rest > 0 && kind == Kind::Ordered => {}
+            Ok(rest) if rest > 0 => {
+                requests = (rest / i64::from(MAX_POPPED)).clamp(1, MAX_POPS);
+            }
+            Ok(_) => {
+                requests = 1;
+                load.next_tick(TICK).await;
+            }
             Err(_) => load.pause_after_failure().await,
         }
     }
