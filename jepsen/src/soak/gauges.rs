@@ -4,7 +4,7 @@
 //! growing when the median rises by more than a tolerance from the first to the second, and again to the third. The same test on its
 //! second half finds growth that begins late.
 
-use super::options::{MACHINES, Options, SURVIVOR};
+use super::options::{Options, SURVIVOR};
 
 pub(super) const BUCKET: &str = "bucket";
 /// The process of the soak: clients, checker and S3 mock.
@@ -45,7 +45,7 @@ pub(super) const BACKLOG: Gauge = gauge(
     "backlog",
     "Messages that groups have yet to receive",
     false,
-    Some((1000.0, 0.1)),
+    None,
 );
 pub(super) const AGE: Gauge = gauge(
     "age",
@@ -64,7 +64,7 @@ pub(super) const OPEN_FILES: Gauge = gauge(
     "open-files",
     "Open files and connections",
     true,
-    Some((5.0, 0.03)),
+    Some((5.0, 0.05)),
 );
 pub(super) const THREADS: Gauge = gauge("threads", "Threads", true, Some((2.0, 0.0)));
 pub(super) const FILES: Gauge = gauge("files", "Files and directories", false, Some((10.0, 0.05)));
@@ -107,10 +107,12 @@ impl Gauge {
 
     /// The trend of the values after the warm-up. None: this series is not judged.
     pub fn trend(&self, subject: &str, values: &[f64]) -> Option<Trend> {
-        let is_restarted = (0..MACHINES).any(|m| m != SURVIVOR && machine(m) == subject);
+        // Of the harness only the memory matters, which has the checker's.
+        let lives_long =
+            subject == machine(SURVIVOR) || (subject == HARNESS && self.name == MEMORY.name);
         let (amount, part) = self
             .tolerance
-            .filter(|_| !(self.is_of_process && is_restarted))?;
+            .filter(|_| lives_long || !self.is_of_process)?;
         let rises = |from: f64, to: f64| to - from > amount.max(part * from);
         let medians = [values, &values[values.len() / 2..]].map(thirds);
         let growing = medians

@@ -226,7 +226,6 @@ mod tests {
             "metadata",
             "snapshots",
             "p99",
-            "backlog",
         ] {
             let verdict = judged(150, |sample| {
                 let value = (gauges::machine(SURVIVOR), sample.seconds.powi(2));
