@@ -195,8 +195,10 @@ impl Soak<'_> {
     }
 
     async fn sample_until_anomaly(&self) -> Result<(), TestbedError> {
+        let mut next = self.began + self.options.sample_interval();
         while self.ledger.lock().totals.anomalies.is_empty() {
-            sleep(self.options.sample_interval()).await;
+            sleep_until(next).await;
+            next = Instant::now() + self.options.sample_interval();
             self.sample()?;
         }
         Ok(())
