@@ -20,7 +20,7 @@ const MAX_HOURS: f64 = 168.0;
 pub(crate) enum Control {
     /// Messages expire before the late group reads them.
     Loss,
-    /// Topics, groups and connections come and never go.
+    /// Topics and groups come and never go.
     Leak,
 }
 

@@ -13,8 +13,6 @@ use crate::soak::options::{Control, SETS};
 
 const VISIT_INTERVAL: Duration = Duration::from_secs(5);
 const CONNECTION_INTERVAL: Duration = Duration::from_millis(200);
-/// The control keeps one connection in this many, so that no process runs out of files soon.
-const LEAKED: usize = 2;
 
 /// Creates a topic and a group, uses them with new clients, and deletes them, again and again.
 pub(super) async fn topics_and_groups(load: Arc<Load>) {
@@ -100,7 +98,6 @@ async fn send_and_consume(load: &Load, name: &str) -> Result<(), TestbedError> {
 
 /// Connects, registers as a producer and disconnects without a farewell, again and again.
 pub(super) async fn connections(load: Arc<Load>) {
-    let mut leaked = Vec::new();
     for number in (0_usize..).take_while(|_| !load.is_ending()) {
         load.next_tick(CONNECTION_INTERVAL).await;
         let (_, addr) = &load.masters()[number % SETS];
@@ -112,9 +109,6 @@ pub(super) async fn connections(load: Arc<Load>) {
         let _ = client
             .invoke(addr, transactions::heartbeat(&name, &name), REQUEST_TIMEOUT)
             .await;
-        match load.options.control == Some(Control::Leak) && number.is_multiple_of(LEAKED) {
-            true => leaked.push(client),
-            false => client.close(),
-        }
+        client.close();
     }
 }
