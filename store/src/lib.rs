@@ -63,6 +63,7 @@ pub mod crc;
 mod directory;
 mod error;
 pub mod housekeeping;
+pub mod invariant;
 pub mod io_error;
 pub mod java_log;
 mod key_hash;

@@ -22,6 +22,8 @@ use crate::error::TestbedError;
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 /// Bytes of the log in the error of a process that ended by itself.
 const LOG_END: i64 = 1500;
+/// Makes a broker panic when an invariant is violated (`store/src/invariant.rs`).
+pub(crate) const FATAL_INVARIANTS: &str = "RAFTMQ_FATAL_INVARIANTS";
 
 /// The program to run.
 #[derive(Clone, Debug)]
@@ -97,6 +99,7 @@ impl ServerProcess {
         let mut command = bound_to_holder(&program.path);
         command
             .args(&program.args)
+            .env(FATAL_INVARIANTS, "1")
             .stdin(Stdio::null())
             .stdout(log)
             .stderr(log2)

@@ -7,10 +7,11 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use raftmq_proto::raft::SetList;
 use raftmq_store::commitlog::marks::Mark;
-use raftmq_store::{Arrived, Machine};
+use raftmq_store::{Arrived, Machine, invariant};
 
 use crate::environment::peer_stream::PeerStream;
-use crate::log::types::{decode_stored, highest_id};
+use crate::log::types::{Membership, decode_stored, highest_id};
+use crate::options::Node;
 
 /// Is told what was applied, in the order of the log. The calls come from the task that applies, so they must not
 /// block.
@@ -61,6 +62,10 @@ pub struct AppliedView {
     newer: Mutex<Option<String>>,
     /// Records of the log that had no effect.
     left_out: AtomicU64,
+    /// Number of entries that the core has declared committed. 0 until its first commit after the start.
+    committed: AtomicU64,
+    /// Entries that violated an invariant when they were applied, since the start.
+    violations: AtomicU64,
 }
 
 impl AppliedView {
@@ -83,6 +88,45 @@ impl AppliedView {
     /// Records of the log that had no effect: no version could read or queue them.
     pub fn left_out(&self) -> u64 {
         self.left_out.load(Ordering::Relaxed)
+    }
+
+    /// Notes that the core has committed the entries up to `index`. It says so before it has them applied.
+    pub fn note_committed(&self, index: u64) {
+        self.committed.fetch_max(index + 1, Ordering::AcqRel);
+    }
+
+    /// Checks `applied ≤ committed` before the entries up to `index` are applied.
+    pub fn check_committed(&self, index: u64) -> raftmq_store::Result<()> {
+        match self.committed.load(Ordering::Acquire) {
+            count if count == 0 || index < count => Ok(()),
+            count => Err(invariant::violated(format_args!(
+                "entry {index} is applied, and the last committed one is {}",
+                count - 1
+            ))),
+        }
+    }
+
+    /// Checks that the membership in entry `index` gives no node id a second time. `before` is the applied one.
+    pub fn check_node_ids(&self, index: u64, membership: &Membership, before: Option<&[u8]>) {
+        let Some((highest, Ok(before))) = before.map(|b| (highest_id(b), decode_stored(b))) else {
+            return;
+        };
+        let is_reused = |(id, node): &(&u64, &Node)| match before.membership().get_node(id) {
+            Some(known) => known.incarnation != node.incarnation,
+            None => **id <= highest,
+        };
+        if let Some((id, node)) = membership.nodes().find(is_reused) {
+            self.violations.fetch_add(1, Ordering::Relaxed);
+            invariant::violated_by_log(format_args!(
+                "entry {index} gives the node id {id} a second time, to {}",
+                node.name
+            ));
+        }
+    }
+
+    /// Entries that violated an invariant when they were applied, since the start.
+    pub fn violations(&self) -> u64 {
+        self.violations.load(Ordering::Relaxed)
     }
 
     /// Why nothing more is applied: a committed command needs a newer program. Until it is upgraded, this replica

@@ -64,6 +64,7 @@ impl Applier {
         let Some(last) = chunk.last().map(|entry| entry.log_id.index) else {
             return Ok(None);
         };
+        self.view.check_committed(last)?;
         if let Some(late) = &mut *self.late.lock() {
             *late = last;
             let machine = self.machine.lock();
@@ -119,7 +120,9 @@ impl Applier {
         for entry in chunk {
             let encoded = match &entry.body {
                 EntryBody::Membership(m) | EntryBody::Stored(_, Some(m)) => {
-                    Some(encode_stored(entry.log_id, m, machine.membership()))
+                    let before = machine.membership();
+                    self.view.check_node_ids(entry.log_id.index, m, before);
+                    Some(encode_stored(entry.log_id, m, before))
                 }
                 _ => None,
             };

@@ -22,15 +22,17 @@ use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use parking_lot::Mutex;
 use raftmq_store::commitlog::draft::Draft;
 use raftmq_store::commitlog::{CommitLog, Done, EntryId};
+use raftmq_store::invariant;
 use raftmq_store::sabotage::{self, Sabotage};
 use raftmq_store::snapshots::Snapshots;
 use tokio::sync::watch;
 
 use crate::lease::Lease;
+use crate::log::applied::AppliedView;
 use crate::log::throttle::Throttle;
 use crate::log::types::{EntryBody, LogEntry, LogId, TypeConfig, Vote, encode_membership, log_id};
 use crate::log::unreadable::UnreadableEntries;
-use crate::log::vote::encode_vote;
+use crate::log::vote::{decode_vote, encode_vote};
 
 /// The commitlog as openraft sees it.
 #[derive(Clone)]
@@ -53,6 +55,8 @@ pub struct LogStorage {
     now_ms: Arc<dyn Fn() -> i64 + Send + Sync>,
     /// Damaged entries are read as blank ones: see [`LogStorage::guess_damaged`].
     pub(super) guesses: Arc<AtomicBool>,
+    /// Learns how far entries may be applied.
+    applied: Arc<AppliedView>,
 }
 
 impl LogStorage {
@@ -79,12 +83,18 @@ impl LogStorage {
             async_max_uncommitted,
             now_ms,
             guesses: Arc::default(),
+            applied: Arc::default(),
         }
     }
 
     /// Notes damaged entries that followers need there.
     pub fn noting(self, unreadable: Arc<UnreadableEntries>) -> Self {
         Self { unreadable, ..self }
+    }
+
+    /// Notes the core's commits there.
+    pub fn committing(self, applied: Arc<AppliedView>) -> Self {
+        Self { applied, ..self }
     }
 
     /// For the start of an only voter. openraft reads the first and the last entry of each term, and one of them may be
@@ -134,9 +144,22 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        let saved = self.log.vote().and_then(|bytes| decode_vote(&bytes).ok());
+        if let Some(saved) = saved.filter(|saved| saved.leader_id.term > vote.leader_id.term) {
+            let what = format_args!("the term goes back from the vote {saved} to {vote}");
+            return Err(invariant::violated(what).into());
+        }
         let (done, wait) = waiter();
         self.log.save_vote(encode_vote(vote), done);
         wait.await
+    }
+
+    /// Only in memory: after a start the leader says again what is committed.
+    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
+        if let Some(committed) = committed {
+            self.applied.note_committed(committed.index);
+        }
+        Ok(())
     }
 
     async fn append<I>(

@@ -313,6 +313,11 @@ impl Replica {
         self.shared.applied.left_out()
     }
 
+    /// Committed entries that violated an invariant and were applied all the same, since the start.
+    pub fn invariant_violations(&self) -> u64 {
+        self.shared.applied.violations()
+    }
+
     /// Time since this replica last led; `None`: never since its start.
     pub fn last_led(&self) -> Option<Duration> {
         self.shared.lag.last_led()

@@ -193,7 +193,8 @@ async fn core(
             parts.async_max_uncommitted.clone(),
             Arc::new(move || time.now_ms()),
         )
-        .noting(parts.later_snapshots.unreadable.clone());
+        .noting(parts.later_snapshots.unreadable.clone())
+        .committing(shared.applied.clone());
         let guesses = only_voter.then(|| log.guess_damaged());
         let network = Network {
             net: shared.environment.net.clone(),

@@ -8,6 +8,7 @@ mod former_port;
 mod free_port;
 mod full_disk;
 mod hostile_peers;
+mod invariants;
 mod late_apply;
 mod lease;
 mod membership;

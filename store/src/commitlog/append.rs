@@ -16,6 +16,7 @@ use super::parsed::ParsedEntry;
 use super::tail::RawEntry;
 use super::{CommitLog, EntryId, LogState};
 use crate::error::{Result, StoreError};
+use crate::invariant;
 
 /// Entries that one call appends. They reach the storage thread as one operation.
 pub struct AppendBatch<'a> {
@@ -28,7 +29,7 @@ impl AppendBatch<'_> {
     /// Appends a draft as the leader: gives it its position and stamps its messages.
     ///
     /// # Errors
-    /// [`StoreError::TooLarge`]; nothing is appended then.
+    /// [`StoreError::TooLarge`], or an id that does not follow the last one; nothing is appended then.
     pub fn push_draft(
         &mut self,
         id: EntryId,
@@ -37,10 +38,12 @@ impl AppendBatch<'_> {
     ) -> Result<(RawEntry, Vec<PlacedMessage>)> {
         let shared = &self.log.shared;
         let mut state = shared.state.lock();
-        assert!(
-            follows(&state, id),
-            "indexes are consecutive and terms never go backwards"
-        );
+        if !follows(&state, id) {
+            let last = state.last.map(|last| (last.term, last.index));
+            return Err(invariant::violated(format_args!(
+                "the new {id:?} does not follow the last term and index, {last:?}"
+            )));
+        }
         let draft = draft.or_nothing(&state.offsets);
         let position = self.place(state.end(), draft.len())?;
         let last = state.last;

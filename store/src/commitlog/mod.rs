@@ -6,6 +6,7 @@
 //! Invariants, asserted where they are kept:
 //! - Indexes are consecutive. Terms never decrease. Every entry repeats the CRC of the entry before it.
 //! - `durable ≤ written ≤ end`. Maps are read below `written`, and only for committed entries.
+//! - No truncation removes a committed entry.
 //! - The next offset of every queue is a function of the log: only `append` and `truncate_after` change it.
 
 mod append;
@@ -99,6 +100,8 @@ struct LogState {
     offsets: QueueOffsets,
     /// Truncations that are not performed on the files yet. Until then `durable` may count bytes of removed entries.
     truncating: u32,
+    /// Index of the last committed entry.
+    committed_index: Option<u64>,
 }
 
 impl LogState {
@@ -250,6 +253,7 @@ impl CommitLog {
     pub fn set_committed(&self, position: u64, index: u64) {
         let mut state = self.shared.state.lock();
         state.offsets.forget_undo(index);
+        state.committed_index = state.committed_index.max(Some(index));
         // A snapshot may end at the beginning of a segment that does not exist yet.
         let position = position.min(state.end());
         self.shared.committed.fetch_max(position, Ordering::AcqRel);

@@ -6,6 +6,9 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use crate::error::Result;
+use crate::invariant;
+
 /// When an append counts as persisted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FlushPolicy {
@@ -36,7 +39,7 @@ pub struct WriteProgress {
     pub(crate) policy_change: Mutex<()>,
     /// Counts truncations. A position that was read before a truncation may mean other bytes after it.
     pub(super) epoch: AtomicU64,
-    /// Locked while the flusher raises `durable`, or a truncation lowers it.
+    /// Locked while the flusher reads the positions or raises `durable`, and while a truncation lowers them.
     pub(super) moving: Mutex<()>,
     write_failure: Mutex<Option<String>>,
     /// When the present write or fsync began.
@@ -74,6 +77,19 @@ impl WriteProgress {
         match self.syncs.load(Ordering::Acquire) {
             true => FlushPolicy::Sync,
             false => FlushPolicy::Async,
+        }
+    }
+
+    /// Checks `durable ≤ written ≤ end` before the writer raises `written` to `end`. Only the writer may call it: it alone
+    /// changes `written`, and it sees appends and truncations in the order in which they moved the end.
+    pub(super) fn check_order(&self, end: u64) -> Result<()> {
+        let durable = self.durable.load(Ordering::Acquire);
+        let written = self.written.load(Ordering::Acquire);
+        match durable <= written && written <= end {
+            true => Ok(()),
+            false => Err(invariant::violated(format_args!(
+                "the log is durable to {durable}, written to {written}, and ends at {end}"
+            ))),
         }
     }
 

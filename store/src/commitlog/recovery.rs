@@ -77,6 +77,7 @@ pub(super) fn recover(
         tail: LogTail::new(options.tail_bytes, options.tail_budget.clone()),
         offsets: QueueOffsets::default(),
         truncating: 0,
+        committed_index: None,
     };
     // If the log ends before this bound, its end is damaged.
     let marker = fs.read(&dir.join("marker")).unwrap_or_default();

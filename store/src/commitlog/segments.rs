@@ -307,7 +307,8 @@ impl Segments {
             })?;
             position = to.min(segment.base + segment.size);
         }
-        Ok(position)
+        // The first segment begins behind `to` when a purge has overtaken the writes.
+        Ok(position.min(to))
     }
 
     /// Whether an fsync found no disk space: see [`Segment::written_again`].

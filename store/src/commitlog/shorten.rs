@@ -8,13 +8,14 @@ use super::marks::Mark;
 use super::ops::{Done, LogOp, Purge, SegmentsOp};
 use super::{CommitLog, EntryId};
 use crate::error::{Result, StoreError};
+use crate::invariant;
 
 impl CommitLog {
     /// Removes the entries after `last` (all for `None`), restores their queue offsets, and queues the change of the
     /// files.
     ///
     /// # Errors
-    /// [`StoreError::Corrupt`] when a removed entry cannot be read back.
+    /// [`StoreError::Corrupt`] when a removed entry is committed, or cannot be read back.
     pub fn truncate_after(&self, last: Option<u64>, done: Done) -> Result<()> {
         let mut state = self.shared.state.lock();
         let Some(present) = state.last else {
@@ -26,6 +27,12 @@ impl CommitLog {
         if last.is_some_and(|last| last >= present.index) {
             done(Ok(()));
             return Ok(());
+        }
+        if last < state.committed_index {
+            return Err(invariant::violated(format_args!(
+                "a truncation after {last:?} would remove the committed entry {:?}",
+                state.committed_index
+            )));
         }
         // The removed entries, oldest first. Those that are no longer in the tail come from the files.
         let first = last.map_or(0, |l| l + 1);
@@ -208,7 +215,10 @@ impl CommitLog {
     }
 
     /// Runs an operation and waits until it is done.
-    fn wait(&self, run: impl FnOnce(Done) -> Result<()>) -> Result<()> {
+    ///
+    /// # Errors
+    /// Those of `run`, and [`StoreError::WriteFailed`].
+    pub fn wait(&self, run: impl FnOnce(Done) -> Result<()>) -> Result<()> {
         let (tx, rx) = std::sync::mpsc::channel();
         run(Box::new(move |result| {
             let _ = tx.send(result);

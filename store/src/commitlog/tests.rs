@@ -481,6 +481,28 @@ fn damage_in_the_middle_is_found_when_read_and_repaired_from_another_replica() {
 }
 
 #[test]
+fn a_flush_during_a_truncation_does_not_count_removed_bytes_as_durable() {
+    use std::sync::atomic::Ordering::SeqCst;
+    let mut options = LogOptions::new(SEGMENT, FlushPolicy::Async);
+    options.every.interval = Duration::from_secs(3600);
+    let log = CommitLog::open(Arc::new(SimFs::new(1)), "/log".into(), &options, None);
+    let log = log.expect("opens");
+    append(&log, 1, 0, &message("T", 0, b"kept"));
+    let (end, progress) = (log.end(), log.progress());
+    append(&log, 1, 1, &message("T", 0, b"removed"));
+    std::thread::scope(|scope| {
+        // The steps of a truncation, with a flush that begins between them.
+        let _moving = progress.moving.lock();
+        progress.epoch.fetch_add(1, SeqCst);
+        scope.spawn(|| log.flush().expect("flushes"));
+        std::thread::sleep(Duration::from_millis(100));
+        progress.written.store(end, SeqCst);
+    });
+    assert_eq!(progress.durable.load(SeqCst), end);
+    log.close();
+}
+
+#[test]
 fn a_truncated_entry_never_comes_back_as_the_successor_of_another() {
     let dir = tempfile::tempdir().expect("temp dir");
     let log = open(dir.path());

@@ -266,9 +266,12 @@ impl LogShared {
         if let Some(reason) = self.progress.write_failure() {
             return Err(StoreError::WriteFailed(reason));
         }
+        // Without the lock, the epoch could be from after a truncation and the positions from before it.
+        let moving = self.progress.moving.lock();
         let epoch = self.progress.epoch.load(Ordering::Acquire);
         let written = self.progress.written.load(Ordering::Acquire);
         let durable = self.progress.durable.load(Ordering::Acquire);
+        drop(moving);
         let position = self.segments.sync(durable, written)?;
         // A truncation in between means that these positions hold other bytes. The next call fsyncs them.
         let _moving = self.progress.moving.lock();

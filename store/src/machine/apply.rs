@@ -20,6 +20,7 @@ use crate::commitlog::tail::RawEntry;
 use crate::commitlog::{EntryId, log_time};
 use crate::consume_queue::{ConsumeQueue, QueueMove};
 use crate::error::{Result, StoreError};
+use crate::invariant;
 use crate::kv::Family;
 use crate::queue_change::{ImportedRun, QueueChange};
 
@@ -73,13 +74,11 @@ impl Machine {
             index: entry.header.index,
         };
         if self.applied.is_some_and(|a| a.index + 1 != id.index) {
-            return Err(StoreError::corrupt(
-                format!("apply of entry {}", id.index),
-                format!(
-                    "{:?} is the last one applied",
-                    self.applied.map(|a| a.index)
-                ),
-            ));
+            return Err(invariant::violated(format_args!(
+                "entry {} is applied after {:?}",
+                id.index,
+                self.applied.map(|a| a.index)
+            )));
         }
         let mut commands = commands_of(entry, parsed)?.into_iter();
         self.freeze_at_boundary(entry.header.position)?;

@@ -14,7 +14,7 @@ use std::time::Duration;
 use crate::TestbedError;
 use crate::faults::disk::ReplicaDisk;
 use crate::netns::{IP, NetworkNamespaces};
-use crate::process::{Program, ServerProcess};
+use crate::process::{FATAL_INVARIANTS, Program, ServerProcess};
 use dns::DnsServer;
 pub use isolation::isolated;
 
@@ -109,8 +109,9 @@ impl Machines {
     ) -> Result<(), TestbedError> {
         self.kill(machine);
         let namespace = self.namespaces.name(self.all[machine].namespace);
-        let login =
-            format!("ulimit -Sn {OPEN_FILES} && cd \"$0\" && exec env -i HOME=\"$0\" \"$@\"");
+        let login = format!(
+            "ulimit -Sn {OPEN_FILES} && cd \"$0\" && exec env -i {FATAL_INVARIANTS}=1 HOME=\"$0\" \"$@\""
+        );
         let home = self.home(machine);
         let (home, program) = (home.to_string_lossy(), program.to_string_lossy());
         let shell = [

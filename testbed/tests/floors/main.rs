@@ -41,7 +41,7 @@ const HOUSES: &[House] = &[
             "commitlog kv",
             "testing/sabotage",
             "queue_change vfs",
-            "io_error storable",
+            "invariant io_error storable",
             "command crc error key_hash mapped stored",
             "version",
         ],

@@ -326,6 +326,7 @@ impl SegmentWriter {
         let progress = self.progress.clone();
         let _one_policy = progress.group.lock();
         let end = group.last().map_or(0, |last| last.end);
+        progress.check_order(end)?;
         self.dirty.clear();
         let mut run: Vec<Bytes> = Vec::new();
         let mut run_at = 0;
