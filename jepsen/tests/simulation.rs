@@ -2,6 +2,9 @@
 
 use std::process::Command;
 
+#[cfg(feature = "sabotage")]
+use raftmq_store::sabotage::Sabotage;
+
 /// Runs the program. Returns whether it succeeded, and its output.
 fn simulate(args: &[&str]) -> (bool, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_raftmq-jepsen"))
@@ -11,6 +14,13 @@ fn simulate(args: &[&str]) -> (bool, String) {
         .expect("runs");
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     (output.status.success(), printed)
+}
+
+/// A number of the result lines.
+fn figure(printed: &str, name: &str) -> u64 {
+    let mut words = printed.split_whitespace();
+    let value = words.find_map(|word| word.strip_prefix(name));
+    value.expect(name).parse().expect(name)
 }
 
 #[test]
@@ -39,11 +49,7 @@ fn a_seed_is_the_same_run_each_time() {
 #[test]
 fn entries_travel_as_between_real_replicas() {
     let (good, printed) = simulate(&["--seeds", "4"]);
-    let figure = |name: &str| -> u64 {
-        let mut words = printed.split_whitespace();
-        let value = words.find_map(|word| word.strip_prefix(name));
-        value.expect(name).parse().expect(name)
-    };
+    let figure = |name| figure(&printed, name);
     assert!(good, "{printed}");
     assert!(
         figure("entry_answers=") > figure("entries=") / 2,
@@ -60,10 +66,57 @@ fn consumers_of_sets_with_a_bucket_read_cold_messages() {
     assert!(read.is_some_and(|read| read != "0"), "{printed}");
 }
 
+/// Runs these seeds with members twice, and demands that each of the counted events took place.
+fn repeats_with_members(replicas: &str, seeds: &str, counts: &[&str]) {
+    let run = || {
+        let (good, printed) = simulate(&["--members", "--replicas", replicas, "--seeds", seeds]);
+        assert!(good, "{printed}");
+        for name in counts {
+            assert!(figure(&printed, name) > 0, "{name} {printed}");
+        }
+        let hash = printed.rsplit_once("hash=").expect("a hash");
+        hash.1.to_owned()
+    };
+    assert_eq!(run(), run());
+}
+
+#[test]
+fn voters_change_during_faults() {
+    let counts = ["voter_changes=", "wipes=", "removals=", "pending_ended="];
+    repeats_with_members("3", "4", &counts);
+}
+
+#[test]
+fn pairs_lose_their_masters() {
+    repeats_with_members("2", "8", &["promotions=", "lost_tails=", "swaps="]);
+}
+
+/// The controls that need members: the replicas of their set, and what their checker says.
+#[cfg(feature = "sabotage")]
+const WITH_MEMBERS: [(Sabotage, &str, &str); 6] = [
+    (Sabotage::ReuseNodeId, "3", "node id"),
+    (Sabotage::ReadmitRemoved, "3", "a removal is undone"),
+    (Sabotage::KeepWipedVoter, "3", "ms: the members are"),
+    (Sabotage::SkipOffsetJump, "2", "an offset is used twice"),
+    (Sabotage::ForgetAncestor, "2", "knows the ancestors"),
+    (Sabotage::KeepDoneTimer, "2", "has pending"),
+];
+
+#[cfg(feature = "sabotage")]
+#[test]
+fn each_checker_of_members_catches_its_control() {
+    for (sabotage, replicas, says) in WITH_MEMBERS {
+        let name = sabotage.name();
+        let layout = ["--members", "--replicas", replicas];
+        let args = ["--seeds", "100", "--first", "--sabotage", name];
+        let (noticed, printed) = simulate(&[&layout[..], &args].concat());
+        assert!(noticed && printed.contains(says), "{name}: {printed}");
+    }
+}
+
 #[cfg(feature = "sabotage")]
 #[test]
 fn every_promise_that_is_broken_on_purpose_is_noticed() {
-    use raftmq_store::sabotage::Sabotage;
     // Simulated clients create no topic that could make apply fail: the command `enemy` does. Simulated processes do not
     // start their sets again: `smoke` has real ones. They have no broker that revives popped messages or drops repeats. The store's own tests
     // notice a start that trusts the page cache; these seeds do not.
@@ -75,7 +128,8 @@ fn every_promise_that_is_broken_on_purpose_is_noticed() {
         Sabotage::TrustHash,
         Sabotage::ConstantHash,
     ];
-    let here = |sabotage: &Sabotage| !elsewhere.contains(sabotage);
+    let needs_members = WITH_MEMBERS.map(|(sabotage, ..)| sabotage);
+    let here = |one: &Sabotage| !elsewhere.contains(one) && !needs_members.contains(one);
     for sabotage in Sabotage::ALL.into_iter().filter(here) {
         let name = sabotage.name();
         let bucket = format!("--bucket={}", sabotage == Sabotage::TrimBeforeUpload);

@@ -111,6 +111,8 @@ pub enum Undo {
     Network,
     /// The machine is on and its process starts.
     Start(usize),
+    /// The operator switches the machine on again.
+    SwitchOn(usize),
     /// The power fails some time after a failed sync, in another process.
     Power(usize),
     /// The process continues.

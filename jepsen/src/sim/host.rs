@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 use raftmq_raft::environment::process::Process as SharedProcess;
 use raftmq_raft::environment::{Environment, Net as ReplicaNet};
 use raftmq_raft::{
-    Arrived, Command, FlushEvery, FlushMode, Observer, Peer, Policy, Proposal, ProposeError,
-    Replica, ReplicaOptions, Stored,
+    Arrived, ChangeError, Command, FlushEvery, FlushMode, Observer, Peer, Policy, Proposal,
+    ProposeError, Replica, ReplicaOptions, Stored,
 };
 use raftmq_store::Env;
 use raftmq_store::commitlog::marks::Mark;
@@ -25,15 +25,19 @@ use raftmq_store::version;
 use raftmq_store::vfs::FileSystem;
 use tokio::runtime::Runtime;
 
+use super::change::Change;
 use super::net::Net;
+use super::pending::{self, Deliverer};
 use super::pops;
 use super::random::SimRandom;
 use super::tiering::{Tiering, TieringOptions};
 use super::topic::{GROUP, QUEUES, TOPIC};
 use super::wire::{HostWire, take_arrivals};
 
-/// Wall clocks begin at this time. Its value does not matter.
+/// Wall clocks begin at this time.
 pub const EPOCH_MS: i64 = 1_700_000_000_000;
+/// The same in runs whose queue offsets may jump. A jump follows the clock only from 2026 on.
+pub const JUMPING_EPOCH_MS: i64 = 1_800_000_000_000;
 /// Longest time to stop in order, ms.
 const STOPS_WITHIN: u64 = 3_000;
 /// Interval of the housekeeper and the flusher, ms.
@@ -68,6 +72,10 @@ pub enum HostAction {
     Trim(u64),
     /// Reads from the bucket. The number chooses the queue and the offset.
     ReadCold(u64),
+    /// Ends due timers and transactions.
+    Deliver,
+    /// Begins a change of the members.
+    Change(Change),
 }
 
 /// The state of a replica after its turn.
@@ -93,6 +101,10 @@ pub struct ReplicaView {
     pub restriction: Option<String>,
     /// How far its time is ahead of the true one, ms.
     pub ahead_ms: i64,
+    /// None until it belongs to a set.
+    pub node_id: Option<u64>,
+    /// It has applied a membership in which it is the master or the slave of a pair.
+    pub is_in_pair: bool,
 }
 
 /// A running process.
@@ -103,6 +115,15 @@ struct Process {
     tiering: Option<Tiering>,
     /// Age of the process by its own clock, ms.
     age: u64,
+    operations: Operations,
+}
+
+/// What a process does beside the requests of clients. Only runs with members use it, and they have one set.
+#[derive(Default)]
+struct Operations {
+    deliverer: Deliverer,
+    /// The result of the last change of the members.
+    changed: Arc<Mutex<Option<Result<(), ChangeError>>>>,
 }
 
 /// The replica of a set on a host, whether it runs or not.
@@ -120,7 +141,10 @@ pub struct Host {
     /// The disk.
     pub fs: SimFs,
     boot: u32,
+    epoch_ms: i64,
     wall: Arc<AtomicI64>,
+    /// The number of hosts that the name servers list for a replica without a set.
+    registered: usize,
     /// Error of the wall clock, ms.
     pub wall_error: i64,
     /// Error of the monotonic clock's speed, thousandths.
@@ -149,6 +173,12 @@ pub struct SetOptions {
     pub sets: usize,
     /// Number of replicas.
     pub replicas: usize,
+    /// Further hosts, which may join later.
+    pub standbys: usize,
+    /// The two replicas are a master and its slave.
+    pub is_pair: bool,
+    /// Wall clocks begin at this time.
+    pub epoch_ms: i64,
     /// When an entry counts as persisted.
     pub flush: FlushMode,
     /// When sends are answered.
@@ -157,8 +187,17 @@ pub struct SetOptions {
     pub segment_size: u64,
 }
 
+impl SetOptions {
+    /// Number of hosts.
+    pub fn hosts(&self) -> usize {
+        self.replicas + self.standbys
+    }
+}
+
 fn options(set: usize, number: usize, common: &SetOptions) -> ReplicaOptions {
-    let peers = (0..common.replicas).map(|n| Peer {
+    let founders = if common.is_pair { 1 } else { common.replicas };
+    let is_slave = common.is_pair && number > 0;
+    let peers = (0..founders).filter(|_| number < founders).map(|n| Peer {
         name: format!("n{n}"),
         addr: address(set, n),
     });
@@ -187,7 +226,11 @@ fn options(set: usize, number: usize, common: &SetOptions) -> ReplicaOptions {
         peer_advertise: address(set, number),
         former_peer: None,
         client_advertise: format!("10.0.0.{}:10911", number + 1),
-        policy: common.policy.clone(),
+        policy: Policy {
+            slave_id: is_slave.then_some(1),
+            takes_masters_ack: is_slave,
+            ..common.policy.clone()
+        },
         heartbeat: HEARTBEAT,
         election_min: ELECTION_MIN,
         election_max: ELECTION_MAX,
@@ -197,29 +240,38 @@ fn options(set: usize, number: usize, common: &SetOptions) -> ReplicaOptions {
     }
 }
 
+fn empty_disk(replicas: &[OwnReplica], seed: u64) -> SimFs {
+    let fs = SimFs::new(seed);
+    let made = replicas
+        .iter()
+        .try_for_each(|own| fs.create_dir_all(&own.options.store_dir))
+        .and_then(|()| fs.sync_all(Path::new("/")));
+    if let Err(error) = made {
+        unreachable!("an empty disk in memory takes a directory: {error}");
+    }
+    fs
+}
+
 impl Host {
     /// A machine with an empty disk and no process.
     pub fn new(number: usize, common: &SetOptions, net: Arc<Net>, seed: u64) -> Self {
-        let fs = SimFs::new(seed);
         let replicas = (0..common.sets).map(|set| OwnReplica {
             options: options(set, number, common),
             kv: Arc::default(),
             settled: Arc::default(),
         });
         let replicas: Vec<_> = replicas.collect();
-        let made = replicas
-            .iter()
-            .try_for_each(|own| fs.create_dir_all(&own.options.store_dir))
-            .and_then(|()| fs.sync_all(Path::new("/")));
-        if let Err(error) = made {
-            unreachable!("an empty disk in memory takes a directory: {error}");
-        }
         Self {
             number,
+            fs: empty_disk(&replicas, seed),
             replicas,
-            fs,
             boot: 1,
-            wall: Arc::new(AtomicI64::new(EPOCH_MS)),
+            epoch_ms: common.epoch_ms,
+            wall: Arc::new(AtomicI64::new(common.epoch_ms)),
+            registered: match common.is_pair || common.standbys > 0 {
+                true => common.hosts(),
+                false => 0,
+            },
             wall_error: 0,
             drift: 0,
             gained: 0,
@@ -251,6 +303,24 @@ impl Host {
             net: self.net.clone(),
             ..*self
         }
+    }
+
+    /// Replaces the disk by an empty one. No process may run.
+    pub fn wipe(&mut self, seed: u64) {
+        self.fs = empty_disk(&self.replicas, seed);
+        self.boot += 1;
+        for own in &mut self.replicas {
+            own.kv = Arc::default();
+            // The first founder would create the set again if all founders were empty. Name servers would prevent that.
+            if self.number == 0 {
+                own.options.peers.clear();
+            }
+        }
+    }
+
+    /// The result of [`HostAction::Change`], once.
+    pub fn changed(&self) -> Option<Result<(), ChangeError>> {
+        self.process.as_ref()?.operations.changed.lock().take()
     }
 
     /// Changes the settings of all sets from the next start on.
@@ -318,7 +388,11 @@ impl Host {
                 let _lock = shared.locks.simulate(&own.options.store_dir, lock);
                 let opened = Replica::open_on(environment, own.options.clone(), Arc::new(Silent));
                 match opened.await {
-                    Ok(replica) => replicas.push(replica),
+                    Ok(replica) => {
+                        let registered = (0..self.registered).map(|host| address(set, host));
+                        replica.suggest_peers(registered.collect());
+                        replicas.push(replica);
+                    }
                     Err(error) => return (Err(error), began.elapsed()),
                 }
             }
@@ -339,6 +413,7 @@ impl Host {
                     runtime,
                     replicas,
                     age: 0,
+                    operations: Operations::default(),
                 });
                 Ok(())
             }
@@ -438,7 +513,7 @@ impl Host {
     /// Runs the process for about a millisecond of simulated time, after the time it missed. Its own clock may differ. The
     /// actions and the result are by set.
     pub fn turn(&mut self, now_ms: u64, acts: Vec<Vec<HostAction>>) -> Option<Vec<ReplicaView>> {
-        let true_ms = EPOCH_MS + now_ms as i64;
+        let true_ms = self.epoch_ms + now_ms as i64;
         self.wall
             .store(true_ms + self.wall_error, Ordering::Relaxed);
         self.gained += self.drift;
@@ -450,7 +525,7 @@ impl Host {
         let (net, number, own_replicas) = (&self.net, self.number, &self.replicas);
         let process = self.process.as_mut()?;
         let (replicas, tiering) = (&process.replicas, process.tiering.as_ref());
-        let before = process.age;
+        let (before, operations) = (process.age, &process.operations);
         process.age += own + missed;
         let due = |every: u64| process.age / every > before / every;
         let (keeps_house, checkpoints) = (due(HOUSEKEEPING), due(CHECKPOINT));
@@ -463,7 +538,7 @@ impl Host {
             for (set, ((replica, own), acts)) in sets {
                 let tiering = tiering.map(|tiering| (tiering, set));
                 acts.into_iter()
-                    .for_each(|act| perform(replica, tiering, act, &own.settled));
+                    .for_each(|act| perform(replica, tiering, act, &own.settled, operations));
             }
             if own > 0 {
                 tokio::time::sleep(Duration::from_millis(own)).await;
@@ -496,6 +571,7 @@ fn perform(
     tiering: Option<(&Tiering, usize)>,
     act: HostAction,
     settled: &Arc<Mutex<VecDeque<ProposalResult>>>,
+    operations: &Operations,
 ) {
     match act {
         HostAction::Propose(number, mut proposal) => {
@@ -506,7 +582,8 @@ fn perform(
             });
         }
         HostAction::Trim(number) => {
-            let mut places = replica.boundaries();
+            let (mut places, pending) = (replica.boundaries(), pending::trim_limit(replica));
+            places.retain(|place| place.position <= pending);
             if let Some((tiering, set)) = tiering {
                 let limit = tiering.sets[set].trim_limit().unwrap_or(0);
                 places.retain(|p| p.position > replica.state().trim_to() && p.position <= limit);
@@ -532,6 +609,14 @@ fn perform(
                 tiering.read(set, number);
             }
         }
+        HostAction::Deliver => operations.deliverer.round(replica),
+        HostAction::Change(change) => {
+            let (request, changed) = (change.request(replica.clone()), operations.changed.clone());
+            tokio::spawn(async move {
+                let result = request.await;
+                *changed.lock() = Some(result);
+            });
+        }
         HostAction::Transfer => {
             let replica = replica.clone();
             tokio::spawn(async move {
@@ -556,7 +641,10 @@ fn look(replica: &Replica) -> ReplicaView {
         let offset = replica.state().offset(pops::GROUP, TOPIC, queue as i32);
         offset.unwrap_or(-1)
     };
+    let role = replica.role();
     ReplicaView {
+        node_id: Some(role.me.node_id).filter(|id| *id > 0),
+        is_in_pair: role.settled && (role.is_slave() || role.is_pair_master()),
         leads_in: replica.leads_in(),
         serving: replica.is_serving(),
         applied: replica.applied(),

@@ -5,15 +5,20 @@
 //! - [`simulate`] does many runs, each in a process of its own; [`world`] is one run.
 //! - [`oracle`] checks what must always be true; [`pops`] does so for popped messages, and [`cold`] for the tiered store,
 //!   which [`tiering`] runs.
+//! - With members, an operator requests each [`change`]. [`membership`] checks the members, and [`pending`] timers and
+//!   transactions.
 //! - [`faults`] are the kinds of faults, [`topic`] is what clients use. [`host`] is a machine; [`net`] and [`wire`] connect them.
 //! - [`entropy`] and [`random`] make all random numbers follow from the seed.
 
+mod change;
 mod cold;
 mod entropy;
 mod faults;
 mod host;
+mod membership;
 mod net;
 mod oracle;
+mod pending;
 mod pops;
 mod random;
 mod simulate;
@@ -43,6 +48,8 @@ pub struct Options {
     pub only: Option<Vec<Fault>>,
     /// Whether the sets have a tiered store; None: the seed chooses, unless the faults are given.
     pub bucket: Option<bool>,
+    /// An operator changes the members of one set, and clients use timers and transactions. Two replicas are a pair then.
+    pub members: bool,
 }
 
 impl Default for Options {
@@ -53,6 +60,7 @@ impl Default for Options {
             chaos_ms: 8_000,
             only: None,
             bucket: None,
+            members: false,
         }
     }
 }
@@ -96,6 +104,30 @@ pub struct Outcome {
     pub cold_reads: u64,
     /// Length of the run, simulated milliseconds.
     pub simulated_ms: u64,
+    /// All zero in a run without members.
+    pub members: MemberCounts,
+}
+
+/// What has happened in a run with members.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MemberCounts {
+    /// Finished changes of the voters.
+    pub voter_changes: u64,
+    /// Directories that were replaced by an empty one.
+    pub wipes: u64,
+    /// Removals that reported success.
+    pub removals: u64,
+    /// Voters that became standbys.
+    pub evictions: u64,
+    /// Hand-overs from a master to its slave.
+    pub swaps: u64,
+    /// Slaves that started a new generation.
+    pub promotions: u64,
+    /// Times that a pair lost committed entries.
+    pub lost_tails: u64,
+    /// Timers and transactions that have ended.
+    pub pending_ended: u64,
 }
 
 /// Does one run on a new thread. The result is the same each time, if the process has done no run before.

@@ -5,17 +5,20 @@
 //!   equal, too.
 //! - All replicas apply the same entry at an index.
 //! - The leader of the newest term has all committed entries.
-//! - Consumers see only committed messages. Offsets of a queue have no gaps and no duplicates.
+//! - Consumers see only committed messages. Offsets of a queue have no duplicates, and no gaps except for jumps.
 //! - A replica that serves clients shows everything that was acknowledged before.
 //! - An acknowledged consumer offset never decreases.
 //! - An acknowledged message stays at the offset in its answer. No message is stored twice.
 //!   With `ASYNC_MASTER` it may be lost, but only if it was acknowledged before the next leader was elected.
 //! - A refused request stores nothing, also not later.
+//! - Only a pair loses committed entries: when its master loses power with `ASYNC_FLUSH`, or its slave is promoted. No other
+//!   message gets the queue offset of a lost one.
 //! - While most clocks are right, the master's time is never ahead ([`super::world`]).
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use raftmq_raft::{ProposeError, Replica, Stored};
+use bytes::Bytes;
+use raftmq_raft::{ProposeError, QueueEntry, Replica, Stored};
 use raftmq_remoting::message::StoredRecord;
 use raftmq_store::commitlog::CommitLog;
 use raftmq_store::commitlog::format::{EntryHeader, EntryKind, Record, records};
@@ -23,6 +26,8 @@ use raftmq_store::commitlog::tail::RawEntry;
 use raftmq_store::{Command, DecodedCommand};
 
 use super::host::ReplicaView;
+use super::membership::MembershipModel;
+use super::pending::PendingModel;
 use super::pops::PopModel;
 use super::topic::{GROUP, QUEUES, TOPIC};
 
@@ -53,16 +58,45 @@ pub struct CommittedMessage {
     pub stored_ms: i64,
 }
 
+/// What follows from the committed entries.
+#[derive(Default)]
+pub struct CommittedLog {
+    entries: Vec<LogEntry>,
+    /// Messages by queue and offset, the next offsets, and the place of each message.
+    queues: [BTreeMap<i64, CommittedMessage>; QUEUES],
+    next: [i64; QUEUES],
+    places: HashMap<u64, MessagePlace>,
+    /// Consumer offsets: the last of each queue.
+    offsets: [i64; QUEUES],
+    /// The numbers of all consumer offsets, delayed messages and half messages.
+    unqueued: HashSet<u64>,
+    /// Popped messages in flight.
+    pub pops: PopModel,
+    pub members: MembershipModel,
+    pub pending: PendingModel,
+}
+
+/// What is needed to follow a pair, which may lose committed entries.
+#[derive(Default)]
+struct Losses {
+    /// The committed entries.
+    entries: Vec<RawEntry>,
+    /// Entries up to this term may be lost. The first log with a later term shows which.
+    expected: Option<u64>,
+    /// The lost messages. Consumers may have read them.
+    messages: BTreeMap<MessagePlace, u64>,
+    count: u64,
+}
+
 /// See the module's text.
 pub struct Oracle {
     /// Each replica's log.
     logs: Vec<Vec<LogEntry>>,
     /// Checksum by index and term.
     known: HashMap<(u64, u64), u32>,
-    committed: Vec<LogEntry>,
-    /// Committed messages by queue, and the place of each.
-    queues: [Vec<CommittedMessage>; QUEUES],
-    places: HashMap<u64, MessagePlace>,
+    pub log: CommittedLog,
+    /// None unless the set is a pair.
+    losses: Option<Losses>,
     /// Acknowledged messages by place, and the next offsets that follow from them.
     acked: BTreeMap<MessagePlace, u64>,
     acked_next: [i64; QUEUES],
@@ -72,15 +106,12 @@ pub struct Oracle {
     newest_term: u64,
     /// Values and consumer offsets that were refused.
     refused: HashSet<u64>,
-    /// Consumer offsets in the log: the last of each queue, and all.
-    offsets: [i64; QUEUES],
-    stored_offsets: HashSet<u64>,
+    /// Delayed and half messages that were acknowledged.
+    acked_held_back: BTreeSet<u64>,
     /// The last acknowledged consumer offsets.
     acked_offsets: [i64; QUEUES],
     /// The highest start of a replica's log.
     purged: u64,
-    /// Popped messages in flight.
-    pub pops: PopModel,
 }
 
 /// What clients may rely on now.
@@ -100,21 +131,79 @@ impl Oracle {
         Self {
             logs: vec![Vec::new(); replicas],
             known: HashMap::new(),
-            committed: Vec::new(),
-            queues: Default::default(),
-            places: HashMap::new(),
+            log: CommittedLog::default(),
+            losses: None,
             acked: BTreeMap::new(),
             acked_next: [0; QUEUES],
             acked_unsafely: 0,
             leaders: HashMap::new(),
             newest_term: 0,
             refused: HashSet::new(),
-            offsets: [0; QUEUES],
-            stored_offsets: HashSet::new(),
+            acked_held_back: BTreeSet::new(),
             acked_offsets: [0; QUEUES],
             purged: 0,
-            pops: PopModel::default(),
         }
+    }
+
+    /// For a master and its slave.
+    pub fn of_pair() -> Self {
+        Self {
+            losses: Some(Losses::default()),
+            ..Self::new(2)
+        }
+    }
+
+    /// The master of a pair has lost power, or is given up.
+    pub fn expect_loss(&mut self) {
+        if let Some(losses) = &mut self.losses {
+            losses.expected = Some(self.newest_term);
+        }
+    }
+
+    /// How often committed entries were lost.
+    pub fn lost_tails(&self) -> u64 {
+        self.losses.as_ref().map_or(0, |losses| losses.count)
+    }
+
+    /// After [`Self::expect_loss`]: forgets the committed entries that the next master lacks. Acknowledgements of sends stay.
+    fn accept_loss(&mut self, host: usize, look: &ReplicaView) -> Check {
+        let term = look.leads_in.max(look.last.map(|last| last.term));
+        let Some(losses) = &mut self.losses else {
+            return Ok(());
+        };
+        if losses.expected.take_if(|old| term > Some(*old)).is_none() {
+            return Ok(());
+        }
+        let pairs = self.log.entries.iter().zip(&self.logs[host]);
+        let kept = pairs
+            .take_while(|(committed, own)| committed == own)
+            .count();
+        if kept == self.log.entries.len() {
+            return Ok(());
+        }
+        losses.count += 1;
+        let (entries, before) = (
+            std::mem::take(&mut losses.entries),
+            std::mem::take(&mut self.log),
+        );
+        entries[..kept]
+            .iter()
+            .try_for_each(|raw| self.commit(raw))?;
+        // Only sends wait for the slave.
+        self.acked_offsets = self.log.offsets;
+        let is_lost = |(value, _): &(u64, MessagePlace)| !self.log.places.contains_key(value);
+        let lost = before.places.into_iter().filter(is_lost);
+        if let Some(losses) = &mut self.losses {
+            losses
+                .messages
+                .extend(lost.map(|(value, place)| (place, value)));
+        }
+        Ok(())
+    }
+
+    /// A delayed message or a half message was acknowledged.
+    pub fn acknowledge_held_back(&mut self, value: u64) {
+        self.acked_held_back.insert(value);
     }
 
     /// What follows from all acknowledgements so far.
@@ -147,24 +236,28 @@ impl Oracle {
 
     /// Number of committed entries.
     pub fn committed(&self) -> usize {
-        self.committed.len()
+        self.log.entries.len()
     }
 
     /// The committed message at an offset.
     pub fn message(&self, queue: usize, offset: i64) -> Option<&CommittedMessage> {
-        self.queues[queue].get(usize::try_from(offset).ok()?)
+        self.log.queues[queue].get(&offset)
     }
 
     /// A position within the last committed message.
     pub fn messages_end(&self) -> u64 {
-        let lasts = self.queues.iter().filter_map(|queue| queue.last());
+        let lasts = self
+            .log
+            .queues
+            .iter()
+            .filter_map(|queue| queue.values().next_back());
         lasts.map(|last| last.position + 1).max().unwrap_or(0)
     }
 
     /// Whether this is the committed entry of its index.
     pub fn has_committed(&self, header: &EntryHeader) -> bool {
         let (term, crc) = (header.term, header.crc);
-        self.committed.get(header.index as usize) == Some(&LogEntry { term, crc })
+        self.log.entries.get(header.index as usize) == Some(&LogEntry { term, crc })
     }
 
     /// Whether no other replica was elected after this one.
@@ -217,7 +310,7 @@ impl Oracle {
     /// One of them is committed.
     pub fn refuse(&mut self, values: &[u64], why: &ProposeError) -> Check {
         for value in values {
-            if self.places.contains_key(value) || self.stored_offsets.contains(value) {
+            if self.log.places.contains_key(value) || self.log.unqueued.contains(value) {
                 return Err(format!("{value} was refused ({why}) and is committed"));
             }
             self.refused.insert(*value);
@@ -245,13 +338,14 @@ impl Oracle {
     ) -> Check {
         self.one_leader(host, look)?;
         self.follow(host, look, replica.log())?;
+        self.accept_loss(host, look)?;
         self.applied(host, look, replica.log())?;
         self.complete(host, look)?;
         for (queue, next) in look.next_offset.iter().enumerate() {
-            if *next > self.queues[queue].len() as i64 {
+            if *next > self.log.next[queue] {
                 return Err(format!(
                     "dirty read: n{host} shows {next} messages of queue {queue}, {} are committed",
-                    self.queues[queue].len()
+                    self.log.next[queue]
                 ));
             }
             if look.serving && *next < promised.next[queue] {
@@ -291,12 +385,12 @@ impl Oracle {
         let own = &mut self.logs[host];
         let floor = log.bounds().0.map_or(0, |p| p.index as usize + 1);
         self.purged = self.purged.max(floor as u64);
-        if own.get(floor.wrapping_sub(1)) != self.committed.get(floor.wrapping_sub(1)) {
+        if own.get(floor.wrapping_sub(1)) != self.log.entries.get(floor.wrapping_sub(1)) {
             // A snapshot replaced the old entries.
-            let Some(given_up) = self.committed.get(..floor) else {
+            let Some(given_up) = self.log.entries.get(..floor) else {
                 return Err(format!(
                     "n{host} has given up {floor} entries, {} are committed",
-                    self.committed.len()
+                    self.log.entries.len()
                 ));
             };
             *own = given_up.to_vec();
@@ -331,6 +425,7 @@ impl Oracle {
                 ));
             }
             own.push(seen);
+            self.log.members.stored(&entry)?;
         }
         Ok(())
     }
@@ -348,8 +443,8 @@ impl Oracle {
                 own.len()
             ));
         };
-        let from = self.committed.len() as u64;
-        if let Some(committed) = self.committed.get(applied.index as usize) {
+        let from = self.log.entries.len() as u64;
+        if let Some(committed) = self.log.entries.get(applied.index as usize) {
             return match *committed == entry {
                 true => Ok(()),
                 false => Err(format!(
@@ -358,26 +453,32 @@ impl Oracle {
                 )),
             };
         }
-        if let Some(committed) = self.committed.last()
-            && *committed != own[self.committed.len() - 1]
+        if let Some(committed) = self.log.entries.last()
+            && *committed != own[self.log.entries.len() - 1]
         {
             return Err(format!(
                 "committed entry {} changed: {committed:?}, on n{host} {:?}",
                 from - 1,
-                own[self.committed.len() - 1]
+                own[self.log.entries.len() - 1]
             ));
         }
         for raw in read(log, host, from, applied.index + 1)? {
-            self.committed.push(LogEntry {
-                term: raw.header.term,
-                crc: raw.header.crc,
-            });
             self.commit(&raw)?;
         }
         Ok(())
     }
 
     fn commit(&mut self, raw: &RawEntry) -> Check {
+        self.log.entries.push(LogEntry {
+            term: raw.header.term,
+            crc: raw.header.crc,
+        });
+        if let Some(losses) = &mut self.losses {
+            // A copy, because the bytes may keep a segment of the replica alive.
+            let (header, bytes) = (raw.header, Bytes::copy_from_slice(&raw.bytes));
+            losses.entries.push(RawEntry { header, bytes });
+        }
+        self.log.members.commit(raw)?;
         for record in records(&raw.bytes) {
             let bytes = match record.map_err(|e| e.to_string())? {
                 Record::Message { bytes, .. } => bytes,
@@ -386,12 +487,23 @@ impl Oracle {
                         DecodedCommand::Known(command) => command,
                         other => return Err(format!("no command: {other:?}")),
                     };
-                    self.pops.apply(&command)?;
+                    self.log.pops.apply(&command)?;
+                    self.log.pending.apply(&command)?;
+                    if let Command::StartQueue {
+                        topic,
+                        queue_id,
+                        next,
+                    } = &command
+                        && topic == TOPIC
+                        && let Some(own) = self.log.next.get_mut(*queue_id as usize)
+                    {
+                        *own = (*own).max(*next);
+                    }
                     if let Command::CommitOffsets { offsets } = command {
                         for commit in offsets {
                             self.is_allowed(commit.offset as u64)?;
-                            self.stored_offsets.insert(commit.offset as u64);
-                            self.offsets[commit.queue_id as usize] = commit.offset;
+                            self.log.unqueued.insert(commit.offset as u64);
+                            self.log.offsets[commit.queue_id as usize] = commit.offset;
                         }
                     }
                     continue;
@@ -401,23 +513,36 @@ impl Oracle {
             let view = StoredRecord::parse(bytes).map_err(|e| e.to_string())?;
             let value = value_of(&view)?;
             self.is_allowed(value)?;
+            if view.topic() != TOPIC {
+                self.log.unqueued.insert(value);
+                self.log.pending.store(&view, value);
+                continue;
+            }
             let place = MessagePlace {
                 queue: view.queue_id() as usize,
                 offset: view.queue_offset(),
             };
-            let queue = &mut self.queues[place.queue];
-            if place.offset != queue.len() as i64 {
+            let next = &mut self.log.next[place.queue];
+            if place.offset != *next {
                 return Err(format!(
-                    "{value} is committed at {place:?}, the next offset is {}",
-                    queue.len()
+                    "{value} is committed at {place:?}, the next offset is {next}"
                 ));
             }
-            queue.push(CommittedMessage {
-                value,
-                position: view.physical_offset() as u64,
-                stored_ms: view.store_timestamp(),
-            });
-            if let Some(before) = self.places.insert(value, place) {
+            *next += 1;
+            if let Some(lost) = self.losses.as_ref().and_then(|l| l.messages.get(&place)) {
+                return Err(format!(
+                    "an offset is used twice: {value} is committed at {place:?}, where consumers may have read {lost}"
+                ));
+            }
+            self.log.queues[place.queue].insert(
+                place.offset,
+                CommittedMessage {
+                    value,
+                    position: view.physical_offset() as u64,
+                    stored_ms: view.store_timestamp(),
+                },
+            );
+            if let Some(before) = self.log.places.insert(value, place) {
                 return Err(format!("{value} is stored twice: {before:?} and {place:?}"));
             }
             if let Some(lost) = self.acked.get(&place).filter(|v| **v != value) {
@@ -431,16 +556,16 @@ impl Oracle {
 
     /// The leader of the newest term has all committed entries.
     fn complete(&self, host: usize, look: &ReplicaView) -> Check {
-        if look.leads_in != Some(self.newest_term) || self.committed.is_empty() {
+        if look.leads_in != Some(self.newest_term) || self.log.entries.is_empty() {
             return Ok(());
         }
-        let newest = self.committed.len() - 1;
+        let newest = self.log.entries.len() - 1;
         match self.logs[host].get(newest) {
-            Some(entry) if Some(entry) == self.committed.last() => Ok(()),
+            Some(entry) if Some(entry) == self.log.entries.last() => Ok(()),
             entry => Err(format!(
                 "incomplete leader: n{host} leads in term {} and has {entry:?} as entry {newest}, committed is {:?}",
                 self.newest_term,
-                self.committed.last()
+                self.log.entries.last()
             )),
         }
     }
@@ -456,7 +581,17 @@ impl Oracle {
     /// # Errors
     /// A rule is violated.
     pub fn check_end(&self, host: usize, replica: &Replica) -> Check {
-        self.pops.check_end(host, replica)?;
+        self.log.pops.check_end(host, replica)?;
+        self.log.pending.check(host, replica)?;
+        if let Some(value) = self
+            .acked_held_back
+            .difference(&self.log.pending.ended)
+            .next()
+        {
+            return Err(format!(
+                "lost: the delayed or half message {value} was acknowledged and has not ended"
+            ));
+        }
         for (place, value) in &self.acked {
             let there = self.message(place.queue, place.offset).map(|m| &m.value);
             if there != Some(value) {
@@ -465,14 +600,21 @@ impl Oracle {
                 ));
             }
         }
-        for (queue, values) in self.queues.iter().enumerate() {
+        for (queue, values) in self.log.queues.iter().enumerate() {
             let (first, _) = replica
                 .local_queue_range(TOPIC, queue as i32)
                 .unwrap_or((0, 0));
-            let values = values.get(first as usize..).unwrap_or_default();
-            let entries = replica
-                .read_queue(TOPIC, queue as i32, first, values.len() + 1)
-                .map_err(|e| e.to_string())?;
+            let values: Vec<_> = values.range(first..).map(|(_, message)| message).collect();
+            let mut entries: Vec<QueueEntry> = Vec::new();
+            // A read may end at a gap.
+            while entries.len() <= values.len() {
+                let from = entries.last().map_or(first, |last| last.queue_offset + 1);
+                let more = replica.read_queue(TOPIC, queue as i32, from, values.len() + 1);
+                match more.map_err(|e| e.to_string())? {
+                    more if more.is_empty() => break,
+                    more => entries.extend(more),
+                }
+            }
             if entries.len() != values.len() {
                 return Err(format!(
                     "n{host} has {} messages in queue {queue} from offset {first} on, committed are {}",
@@ -481,10 +623,10 @@ impl Oracle {
                 ));
             }
             let said = replica.state().offset(GROUP, TOPIC, queue as i32);
-            if said.unwrap_or(0) != self.offsets[queue] {
+            if said.unwrap_or(0) != self.log.offsets[queue] {
                 return Err(format!(
                     "n{host} says that queue {queue} is consumed to {said:?}, the log says {}",
-                    self.offsets[queue]
+                    self.log.offsets[queue]
                 ));
             }
             for (entry, CommittedMessage { value, .. }) in entries.iter().zip(values) {
@@ -540,8 +682,8 @@ mod tests {
             queue: 0,
             offset: 0,
         };
-        oracle.places.insert(8, place);
-        oracle.stored_offsets.insert(9);
+        oracle.log.places.insert(8, place);
+        oracle.log.unqueued.insert(9);
         for stored in [8, 9] {
             assert!(oracle.refuse(&[stored], &ProposeError::Busy).is_err());
         }

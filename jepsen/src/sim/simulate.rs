@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use raftmq_store::invariant;
 use raftmq_store::sabotage::Sabotage;
 
 use super::random::Digest;
@@ -39,8 +40,12 @@ pub struct SimulateArgs {
     /// Whether the sets have a tiered store [default: with a quarter of the seeds].
     #[arg(long)]
     pub bucket: Option<bool>,
-    /// Length of the time with faults, simulated seconds.
-    #[arg(long, default_value_t = 8)]
+    /// An operator changes the members of one set during the faults, and clients use timers and transactions. With `--replicas 2`
+    /// the set is a master and its slave.
+    #[arg(long, conflicts_with = "sets")]
+    pub members: bool,
+    /// Length of the time with faults, simulated seconds; 20 with `--members`.
+    #[arg(long, default_value_t = 8, default_value_if("members", "true", "20"))]
     pub seconds: u64,
     /// Breaks this promise on purpose; at least one run must then fail. Needs the feature `sabotage`.
     #[arg(long)]
@@ -120,6 +125,19 @@ pub fn simulate(args: SimulateArgs) -> ExitCode {
         sum(|o| o.simulated_ms) / 1_000,
         sum(|o| o.cold_reads),
     );
+    if args.members {
+        println!(
+            "voter_changes={} wipes={} removals={} evictions={} swaps={} promotions={} lost_tails={} pending_ended={}",
+            sum(|o| o.members.voter_changes),
+            sum(|o| o.members.wipes),
+            sum(|o| o.members.removals),
+            sum(|o| o.members.evictions),
+            sum(|o| o.members.swaps),
+            sum(|o| o.members.promotions),
+            sum(|o| o.members.lost_tails),
+            sum(|o| o.members.pending_ended),
+        );
+    }
     println!(
         "seeds={} failed={failed} acked={} per_minute={:.0} hash={:016x}",
         outcomes.len(),
@@ -162,6 +180,7 @@ fn in_a_process(seed: u64) -> Result<Outcome, String> {
     let mut running = Command::new(program)
         .args(std::env::args_os().skip(1))
         .env(CHILD, seed.to_string())
+        .env(invariant::FATAL_VARIABLE, "1")
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .spawn()
@@ -194,6 +213,7 @@ fn child(seed: u64, args: &SimulateArgs) -> ExitCode {
         sets: args.sets,
         replicas: args.replicas,
         bucket: args.bucket,
+        members: args.members,
         chaos_ms: args.seconds * 1_000,
         ..Options::default()
     };

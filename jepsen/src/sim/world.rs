@@ -6,6 +6,7 @@ mod clients;
 mod disturb;
 #[cfg(test)]
 mod elections;
+mod members;
 mod set;
 #[cfg(test)]
 mod spread;
@@ -18,10 +19,11 @@ use raftmq_store::pops::PopId;
 use raftmq_store::vfs::FileSystem;
 
 use self::bucket::WorldBucket;
+use self::members::Operator;
 use self::set::SimulatedSet;
 
 use super::faults::{Fault, Undo};
-use super::host::{Host, HostAction, ReplicaView, SetOptions, address};
+use super::host::{EPOCH_MS, Host, HostAction, ReplicaView, SetOptions, address};
 use super::net::Net;
 use super::random::{Digest, SimRandom};
 use super::{Options, Outcome};
@@ -41,6 +43,8 @@ const ANSWERED_WITHIN: u64 = 15_000;
 const MAY_BE_AHEAD: i64 = 2_000;
 /// At the end it may be behind by at most this, ms. A smaller difference is corrected slowly.
 const MAY_BE_BEHIND: i64 = 61_000;
+/// Interval at which leaders end timers and transactions, and replicas are compared with their model, ms.
+const DELIVER_EVERY: u64 = 100;
 
 type Check = Result<(), String>;
 
@@ -48,6 +52,8 @@ type Check = Result<(), String>;
 enum RequestKind {
     /// Sends these messages.
     Messages(Vec<u64>),
+    /// Sends a delayed message or a half message: the request's number.
+    HeldBack,
     /// Commits a consumer offset: the request's number.
     Offset,
     /// Pops messages.
@@ -75,6 +81,8 @@ pub struct World {
     copy: Option<Host>,
     sets: Vec<SimulatedSet>,
     bucket: Option<WorldBucket>,
+    /// None: the members do not change.
+    operator: Option<Operator>,
     paused: Vec<bool>,
     common: SetOptions,
     now: u64,
@@ -110,6 +118,7 @@ impl World {
         };
         // Drawn apart, so that the seeds of one set stay as they were.
         let sets = match options.sets {
+            _ if options.members => 1,
             0 if SimRandom::new(seed, 0x5e75).permille(200) => 2,
             0 => 1,
             n => n,
@@ -123,9 +132,12 @@ impl World {
             false if SimRandom::new(seed, 0xa5c).permille(250) => AckLevel::Leader,
             false => AckLevel::Majority,
         };
-        let common = SetOptions {
+        let mut common = SetOptions {
             sets,
             replicas,
+            standbys: 0,
+            is_pair: false,
+            epoch_ms: EPOCH_MS,
             flush,
             policy: Policy {
                 ack,
@@ -133,12 +145,26 @@ impl World {
             },
             segment_size: 64 << 10,
         };
+        let operator =
+            (options.members).then(|| Operator::new(seed, options.replicas, &mut common));
+        let by_seed = options.only.is_none() && SimRandom::new(seed, 0x71e2).permille(250);
+        // The checks of the bucket know no jumps of queue offsets.
+        let may_jump = options.members && (common.is_pair || common.flush == FlushMode::Async);
+        let has_bucket = options.bucket.unwrap_or(by_seed) && !may_jump;
+        let replicas = common.hosts();
         // The last host is for a copy.
         let addresses = (0..sets).flat_map(|set| (0..=replicas).map(move |n| address(set, n)));
         let net = Net::new(seed, replicas + 1, addresses.collect());
         let mut kinds = Fault::draw(&mut random, SimRandom::new(seed, 0xe1ec));
         if let Some(only) = &options.only {
             kinds.clone_from(only);
+        }
+        if options.members {
+            // Only a minority of the voters may have a wrong clock, and the voters change.
+            kinds.retain(|kind| *kind != Fault::WallClock);
+        }
+        if common.is_pair && options.only.is_none() {
+            kinds.push(Fault::Power);
         }
         let mut hosts: Vec<Host> = (0..replicas)
             .map(|n| Host::new(n, &common, net.clone(), random.next()))
@@ -152,20 +178,21 @@ impl World {
         if random.permille(300) {
             net.repeat_votes(300);
         }
-        let by_seed = options.only.is_none() && SimRandom::new(seed, 0x71e2).permille(250);
-        let has_bucket = options.bucket.unwrap_or(by_seed);
         let bucket = has_bucket.then(|| WorldBucket::new(seed, sets));
         for host in &mut hosts {
             host.tiering_options = bucket.as_ref().map(WorldBucket::options);
         }
+        let sparse = if options.members { 3 } else { 1 };
         Self {
             seed,
             bucket,
-            pace: random.within(3, 25),
-            padding: 200 << random.below(6),
+            operator,
+            // Runs with members are longer. Fewer and larger messages fill as many segments.
+            pace: random.within(3, 25) * sparse,
+            padding: (200 << random.below(6)) * sparse.min(2),
             random,
             net,
-            sets: (0..sets).map(|_| SimulatedSet::new(replicas)).collect(),
+            sets: (0..sets).map(|_| SimulatedSet::new(&common)).collect(),
             paused: vec![false; replicas],
             hosts,
             copy: None,
@@ -215,6 +242,7 @@ impl World {
             entry_answers: self.net.entry_answers(),
             cold_reads: self.bucket.as_ref().map_or(0, |bucket| bucket.read),
             simulated_ms: self.now,
+            members: self.member_counts(),
         }
     }
 
@@ -232,6 +260,7 @@ impl World {
         let end = self.now + self.options.chaos_ms;
         while self.now < end {
             self.disturb()?;
+            self.operate()?;
             if let Some(bucket) = &mut self.bucket {
                 bucket.disturb(self.now);
             }
@@ -251,11 +280,13 @@ impl World {
             if self.now.is_multiple_of(100) {
                 (0..self.sets.len()).for_each(|set| self.send(set));
             }
+            self.restore_members()?;
             self.tick()?;
             let serves_on = |(set, before): (&SimulatedSet, &usize)| {
                 set.asked.is_empty() && acked(set) > *before
             };
-            match self.sets.iter().find_map(SimulatedSet::unwell) {
+            let unwell = || self.sets.iter().find_map(SimulatedSet::unwell);
+            match self.members_unwell().or_else(unwell) {
                 None if self.sets.iter().zip(&acked_before).all(serves_on) => break,
                 why if self.now > healed + HEALED_WITHIN => {
                     let why = why.unwrap_or_else(|| "sends are not acknowledged".to_owned());
@@ -279,6 +310,7 @@ impl World {
     }
 
     fn check_end(&self) -> Check {
+        self.check_generations()?;
         let mut sets = self.sets.iter().enumerate();
         sets.try_for_each(|(number, set)| set.check_end(number, &self.hosts))
     }
@@ -310,6 +342,10 @@ impl World {
                 self.hosts[host].missed += 1;
                 continue;
             }
+            let delivers = self.operator.is_some() && self.now.is_multiple_of(DELIVER_EVERY);
+            if delivers && !self.is_off(host) {
+                self.sets[0].acts[host].push(HostAction::Deliver);
+            }
             let acts = self.sets.iter_mut();
             let acts = acts
                 .map(|set| std::mem::take(&mut set.acts[host]))
@@ -333,10 +369,18 @@ impl World {
                 self.later(down, Undo::Start(host));
                 continue;
             }
+            if self.is_off(host) {
+                // A replaced master belongs to another set than the one that is checked.
+                continue;
+            }
             for (number, look) in looks.into_iter().enumerate() {
                 let set = &mut self.sets[number];
                 if let Some(replica) = self.hosts[host].replica(number) {
                     set.oracle.check(host, &look, replica, promised[number])?;
+                    let applied = look.applied.map_or(0, |mark| mark.index as usize + 1);
+                    if delivers && applied == set.oracle.committed() {
+                        set.oracle.log.pending.check(host, replica)?;
+                    }
                 }
                 if let Some(why) = &look.ended {
                     // The disk has failed, and all sets of the process use it.
@@ -354,6 +398,7 @@ impl World {
             }
         }
         self.use_bucket()?;
+        self.watch_members()?;
         self.sets
             .iter()
             .try_for_each(|set| set.one_serves(&self.paused))
@@ -377,9 +422,9 @@ impl World {
         }
     }
 
-    /// A replica has ended by itself. Only a full or failing disk is a valid reason.
+    /// A replica has ended by itself. Only a full or failing disk, or its removal, is a valid reason.
     fn ended(&mut self, host: usize, why: String) -> Check {
-        if !self.is_full(host) && !self.failing[host] {
+        if !self.is_full(host) && !self.failing[host] && !self.is_removed(host) {
             return Err(format!("n{host} ended by itself: {why}"));
         }
         self.crash(host, false);
@@ -402,6 +447,7 @@ impl World {
         match undo {
             Undo::Network => self.whole_network(),
             Undo::Start(host) => self.start(host)?,
+            Undo::SwitchOn(host) => self.switch_on(host)?,
             Undo::Power(host) => {
                 if self.hosts[host].is_up() && self.may_lose_power(host) {
                     self.crash(host, true);
@@ -437,7 +483,18 @@ impl World {
         }
     }
 
+    fn is_off(&self, host: usize) -> bool {
+        self.sets.iter().any(|set| set.off[host])
+    }
+
     fn start(&mut self, host: usize) -> Check {
+        match self.is_off(host) {
+            true => Ok(()),
+            false => self.start_process(host),
+        }
+    }
+
+    fn start_process(&mut self, host: usize) -> Check {
         if self.hosts[host].is_up() {
             return Ok(());
         }
@@ -455,7 +512,7 @@ impl World {
             }
             return Ok(());
         };
-        if !self.is_full(host) && !self.hosts[host].fs.killed() {
+        if !self.is_full(host) && !self.hosts[host].fs.killed() && !self.is_removed(host) {
             return Err(format!("n{host} does not start: {why}"));
         }
         self.crash(host, false);
@@ -469,6 +526,12 @@ impl World {
         self.paused[host] = false;
         self.stale[host] = !power && (self.stale[host] || self.failing[host]);
         self.failing[host] = false;
+        if power && self.commits_alone(host) {
+            self.sets[0].oracle.expect_loss();
+        }
+        if let Some(operator) = &mut self.operator {
+            operator.crashed(host);
+        }
         for set in &mut self.sets {
             set.looks[host] = None;
             set.acts[host].clear();

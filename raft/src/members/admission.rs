@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raftmq_proto::raft as pb;
+use raftmq_store::sabotage::{self, Sabotage};
 use raftmq_store::version;
 use tonic::Status;
 
@@ -128,7 +129,7 @@ async fn admit(
     request: &pb::JoinRequest,
 ) -> Result<Admission, ChangeError> {
     // A replica that knows the set's id was a member.
-    let was_member = !request.cluster_id.is_empty();
+    let was_member = !request.cluster_id.is_empty() && !sabotage::on(Sabotage::ReadmitRemoved);
     if request.slave_id.is_some() && !was_member {
         pair::check_slave(shared)?;
     }
@@ -296,7 +297,11 @@ async fn add_learner(
         // A new leader has not heard from every member yet.
         return Err(ChangeError::Busy);
     }
-    let id = before.next_id;
+    let id = match sabotage::on(Sabotage::ReuseNodeId) {
+        true => (1..before.next_id).find(|id| before.membership.get_node(id).is_none()),
+        false => None,
+    };
+    let id = id.unwrap_or(before.next_id);
     let name = name.unwrap_or_else(|| free_name(&before.membership, id));
     let node = Node {
         name: name.clone(),

@@ -13,6 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_store::sabotage::{self, Sabotage};
+
 use crate::environment::clock;
 use crate::log::lag::FollowerProgress;
 use crate::members::log_ranges::progress_of_learners;
@@ -60,7 +62,7 @@ fn next_step(
         newer.map(|(id, _)| *id).max()
     };
     for old in members.keys().filter(|id| silent(id, SILENT)) {
-        match successor(old) {
+        match successor(old).filter(|_| !sabotage::on(Sabotage::KeepWipedVoter)) {
             Some(new) if voters.contains(old) && (ready(&new) || voters.contains(&new)) => {
                 return Some(Step::Replace { old: *old, new });
             }

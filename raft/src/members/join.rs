@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raftmq_proto::raft as pb;
+use raftmq_store::sabotage::{self, Sabotage};
 use raftmq_store::version;
 use tokio::sync::watch;
 use tonic::Status;
@@ -298,7 +299,9 @@ async fn tell_where(shared: &Arc<Shared>, call: &Call) -> Told {
 async fn was_removed(shared: &Arc<Shared>, call: &Call) -> bool {
     for (id, addr) in others(shared, call) {
         let answer = ask_status(&shared.environment.net, &addr, id, call, SHORT_ANSWER).await;
-        if answer.is_ok_and(|answer| answer.caller_removed) {
+        if answer.is_ok_and(|answer| answer.caller_removed)
+            && !sabotage::on(Sabotage::ReadmitRemoved)
+        {
             return true;
         }
     }

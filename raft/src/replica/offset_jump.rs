@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use raftmq_remoting::names::{SCHEDULE_TOPIC, TIMER_TOPIC};
 use raftmq_remoting::offset_jump;
+use raftmq_store::sabotage::{self, Sabotage};
 use raftmq_store::{Command, Store, version};
 
 use crate::environment::{blocking, clock};
@@ -48,7 +49,7 @@ async fn jump(shared: &Shared, raft: &Raft, term: u64) -> Result<(), String> {
     let (store, now_ms) = (&shared.store, shared.time.now_ms());
     let set_version = store.state.set_version();
     // The offsets belong to the followed broker, which sends lost messages again.
-    if store.state.is_importing() {
+    if store.state.is_importing() || sabotage::on(Sabotage::SkipOffsetJump) {
         return Ok(());
     }
     if set_version < version::IMPORTS {

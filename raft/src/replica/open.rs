@@ -144,7 +144,7 @@ fn open_store(
 ) -> Result<Directory, RaftError> {
     let log = log_options(environment, options);
     let (env, fs) = (&environment.storage, environment.storage.fs.as_ref());
-    succession::before_start(fs, options)?;
+    succession::before_start(environment, options)?;
     let store = match Store::open_on(env, &options.store_dir, &log) {
         // The start has to read a damaged part of the log: the other replicas may have it.
         Err(error @ StoreError::Corrupt { .. }) => {

@@ -22,17 +22,18 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use openraft::entry::RaftEntry;
 use raftmq_store::commitlog::draft::Draft;
 use raftmq_store::commitlog::tail::RawEntry;
-use raftmq_store::commitlog::{Done, EntryId, FlushPolicy, LogOptions};
+use raftmq_store::commitlog::{EntryId, FlushPolicy, LogOptions};
+use raftmq_store::sabotage::{self, Sabotage};
 use raftmq_store::version::NEWEST;
-use raftmq_store::{AppliedState, Command, Effects, Env, Machine, Store, StoreError};
+use raftmq_store::{AppliedState, Command, Effects, Machine, Store, StoreError};
 
 use super::generation::{self, Ancestor, Origin};
 use super::{members, voters_to_be};
+use crate::environment::Environment;
 use crate::error::RaftError;
 use crate::identity::{Identity, OwnMembership, new_id};
 use crate::log::pending_jump;
@@ -77,9 +78,8 @@ const MADE_UP: u64 = TERMS_A_SECOND << 36;
 ///
 /// A forged term in a vote is ignored: no other replica could join a set that continued from it. Terms in the log
 /// always count, because terms there never go back.
-fn next_term(logged: u64, voted: u64) -> u64 {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
-    let by_clock = since_epoch.map_or(0, |d| d.as_secs()) * TERMS_A_SECOND;
+fn next_term(logged: u64, voted: u64, now_ms: i64) -> u64 {
+    let by_clock = now_ms.max(0).unsigned_abs() / 1_000 * TERMS_A_SECOND;
     let voted = if voted < MADE_UP { voted } else { 0 };
     let known = logged.max(voted);
     by_clock.max((known / TERMS_A_SECOND + 1) * TERMS_A_SECOND)
@@ -146,29 +146,52 @@ pub fn start_amended_generation(
     origin: (Origin<'_>, Amend<'_>),
     progress: &mut dyn FnMut(u64),
 ) -> Result<Alone, RaftError> {
-    let env = Env::real();
-    let options = LogOptions::new(segment_size, FlushPolicy::Sync);
-    let store = Store::open_on(&env, dir, &options)?;
+    let environment = Environment::real();
+    start_generation_on(
+        &environment,
+        dir,
+        segment_size,
+        (set, name),
+        origin,
+        progress,
+    )
+}
+
+/// As [`start_amended_generation`], with the files and the clock of `environment`.
+pub(super) fn start_generation_on(
+    environment: &Environment,
+    dir: &Path,
+    segment_size: u64,
+    (set, name): (&str, ChooseName<'_>),
+    origin: (Origin<'_>, Amend<'_>),
+    progress: &mut dyn FnMut(u64),
+) -> Result<Alone, RaftError> {
+    let env = &environment.storage;
+    let mut options = LogOptions::new(segment_size, FlushPolicy::Sync);
+    options.drive = environment.drive;
+    options.boot.clone_from(&environment.boot);
+    let store = Store::open_on(env, dir, &options)?;
     let done = refuse_newer(dir, store.state.set_version(), NEWEST)
-        .and_then(|()| change(&env, dir, &store, (set, name), origin, progress));
+        .and_then(|()| change(environment, dir, &store, (set, name), origin, progress));
     if done.is_err() {
         store.log.close();
         return done;
     }
-    Store::settle(&env, dir, &options)?;
+    Store::settle(env, dir, &options)?;
     generation::finish(env.fs.as_ref(), dir)?;
-    store.close(&env, dir)?;
+    store.close(env, dir)?;
     done
 }
 
 fn change(
-    env: &Env,
+    environment: &Environment,
     dir: &Path,
     store: &Store,
     (set, name): (&str, ChooseName<'_>),
     (origin, amend): (Origin<'_>, Amend<'_>),
     progress: &mut dyn FnMut(u64),
 ) -> Result<Alone, RaftError> {
+    let env = &environment.storage;
     let Some(last) = store.log.bounds().1 else {
         return Err(StoreError::Refused(format!("the log in {} is empty", dir.display())).into());
     };
@@ -204,7 +227,8 @@ fn change(
         written.map_err(|e| StoreError::io(format!("write into {}", dir.display()), e))?;
     }
     let cluster_id = new_id();
-    if let Some((parent_id, replaced)) = parent {
+    if let Some((parent_id, replaced)) = parent.filter(|_| !sabotage::on(Sabotage::ForgetAncestor))
+    {
         let parent = Ancestor {
             cluster_id: parent_id.to_owned(),
             successor_id: cluster_id.clone(),
@@ -225,7 +249,8 @@ fn change(
     let highest = old
         .highest_id
         .max(before.map_or(0, |belongs| belongs.node_id));
-    let (node_id, term) = (highest + 1, next_term(last.term, voted));
+    let now_ms = (environment.machine_ms)();
+    let (node_id, term) = (highest + 1, next_term(last.term, voted, now_ms));
     let incarnation = new_id();
     let node = Node {
         name: name.clone(),
@@ -256,7 +281,7 @@ fn change(
         },
         committed: false,
     };
-    wait(|done| {
+    store.log.wait(|done| {
         store.log.save_vote(encode_vote(&vote), done);
         Ok(())
     })?;
@@ -267,11 +292,11 @@ fn change(
     drafts.push(Draft::membership(&encode_membership(&membership)));
     let applied = store.machine.lock().applied();
     let (mut last_index, log_ms) = (last.index, applied.map_or(0, |mark| mark.store_timestamp));
-    let mut append = |drafts: Vec<Draft>| {
+    let mut append = |drafts: Vec<Draft>| -> Result<(), RaftError> {
         if drafts.is_empty() {
             return Ok(());
         }
-        wait(|done| {
+        let written = store.log.wait(|done| {
             let mut batch = store.log.append();
             for draft in drafts {
                 last_index += 1;
@@ -280,7 +305,8 @@ fn change(
             }
             batch.submit(done);
             Ok(())
-        })
+        });
+        Ok(written?)
     };
     amend(&store.state, &mut append)?;
     append(drafts)?;
@@ -316,15 +342,6 @@ pub fn drafts(commands: &[Command], set_version: u32) -> Result<Vec<Draft>, Stor
     }
     drafts.push(draft);
     Ok(drafts)
-}
-
-/// Runs an operation of the log and waits until it is durable.
-fn wait(run: impl FnOnce(Done) -> raftmq_store::Result<()>) -> Result<(), RaftError> {
-    let (tx, rx) = std::sync::mpsc::channel();
-    run(Box::new(move |result| drop(tx.send(result))))?;
-    let ended = || "the log has ended".to_owned();
-    let result = rx.recv().map_err(|_| ended()).and_then(|result| result);
-    result.map_err(|why| StoreError::WriteFailed(why).into())
 }
 
 /// Applies all entries of the log.
@@ -372,6 +389,7 @@ fn apply_one(machine: &mut Machine, raw: &RawEntry) -> Result<(), RaftError> {
 
 #[cfg(test)]
 mod tests {
+    use raftmq_store::Env;
     use raftmq_store::kv::{Batch, Family};
 
     use super::*;
@@ -384,13 +402,15 @@ mod tests {
         let options = LogOptions::new(SEGMENT, FlushPolicy::Sync);
         let store = Store::open_on(&env, dir.path(), &options).expect("opens");
         let first = EntryId { term: 1, index: 0 };
-        wait(|done| {
-            let mut batch = store.log.append();
-            batch.push_draft(first, Draft::blank(), 0)?;
-            batch.submit(done);
-            Ok(())
-        })
-        .expect("appended");
+        store
+            .log
+            .wait(|done| {
+                let mut batch = store.log.append();
+                batch.push_draft(first, Draft::blank(), 0)?;
+                batch.submit(done);
+                Ok(())
+            })
+            .expect("appended");
         apply(&store, &mut |_| {}).expect("applied");
         store.close(&env, dir.path()).expect("closes");
         drop(store);
@@ -409,6 +429,7 @@ mod tests {
 
     #[test]
     fn a_forged_vote_does_not_decide_from_which_term_a_set_goes_on() {
+        let next_term = |logged, voted| next_term(logged, voted, 1_800_000_000_000);
         let usual = next_term(7, 9);
         assert!(usual < MADE_UP);
         let forged = next_term(7, (1 << 62) - 1);

@@ -9,8 +9,10 @@ use std::path::Path;
 use raftmq_store::StoreError;
 use raftmq_store::vfs::FileSystem;
 
-use super::alone::go_alone;
+use super::alone::{Amend, start_generation_on};
+use super::generation::Origin;
 pub use super::generation::{PROMOTED, REPLACED};
+use crate::environment::Environment;
 use crate::error::RaftError;
 use crate::identity::Identity;
 use crate::options::ReplicaOptions;
@@ -18,9 +20,9 @@ use crate::options::ReplicaOptions;
 /// Carries out a promotion, if one was asked for. The caller holds the lock of the directory.
 ///
 /// # Errors
-/// [`RaftError::Hopeless`]: the directory has a successor. As [`go_alone`].
-pub fn before_start(fs: &dyn FileSystem, options: &ReplicaOptions) -> Result<(), RaftError> {
-    let dir = &options.store_dir;
+/// [`RaftError::Hopeless`]: the directory has a successor. As [`go_alone`](super::go_alone).
+pub fn before_start(environment: &Environment, options: &ReplicaOptions) -> Result<(), RaftError> {
+    let (fs, dir) = (environment.storage.fs.as_ref(), &options.store_dir);
     let is_promoted = fs.exists(&dir.join(PROMOTED));
     if fs.exists(&dir.join(REPLACED)) {
         // An older program has written only one of the two files.
@@ -34,10 +36,13 @@ pub fn before_start(fs: &dyn FileSystem, options: &ReplicaOptions) -> Result<(),
     }
     let belongs = Identity::read(fs, dir)?.and_then(|identity| identity.membership);
     let name = belongs.map_or_else(|| options.self_name.clone(), |belongs| belongs.name);
-    let made = go_alone(
+    let amend: Amend<'_> = &mut |_, _| Ok(());
+    let made = start_generation_on(
+        environment,
         dir,
         options.segment_size,
-        (&options.set, &name),
+        (&options.set, &|_| name.clone()),
+        (Origin::Recovery, amend),
         &mut |_| {},
     )?;
     tracing::warn!(

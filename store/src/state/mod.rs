@@ -36,6 +36,7 @@ use crate::command::{Command, GroupRow, PendingTransaction, TopicRow};
 use crate::error::{Result, StoreError};
 use crate::kv::{Batch, Family, Kv, carried};
 use crate::recent_sends::RecentSends;
+use crate::testing::sabotage::{self, Sabotage};
 use crate::version;
 
 type Map<K, V> = HashMap<K, V, ahash::RandomState>;
@@ -274,6 +275,7 @@ impl AppliedState {
                 batch.put(Family::Meta, SET_VERSION, version.to_be_bytes());
                 self.set_version.store(version, Ordering::Release);
             }
+            Command::TimerDone { .. } if sabotage::on(Sabotage::KeepDoneTimer) => {}
             Command::TimerDone { keys } => {
                 for key in keys {
                     batch.delete(Family::Timers, key.encode());

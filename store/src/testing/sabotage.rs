@@ -44,11 +44,23 @@ pub enum Sabotage {
     TrustHash,
     /// All sends have one hash. This may cost duplicates, and must lose no message.
     ConstantHash,
+    /// A new member gets the lowest node id that no present member has.
+    ReuseNodeId,
+    /// A replica that was removed is not told so, and joins again with its old directory.
+    ReadmitRemoved,
+    /// A replica that comes back with an empty directory never replaces its former self.
+    KeepWipedVoter,
+    /// Queue offsets do not jump when committed entries may be lost.
+    SkipOffsetJump,
+    /// A new generation does not record the set that it replaces.
+    ForgetAncestor,
+    /// Apply keeps the timer of a delayed message that was delivered.
+    KeepDoneTimer,
 }
 
 impl Sabotage {
     /// All of them.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 21] = [
         Self::AckBeforeCommit,
         Self::IgnoreFsync,
         Self::ForgetVote,
@@ -64,6 +76,12 @@ impl Sabotage {
         Self::TrimBeforeUpload,
         Self::TrustHash,
         Self::ConstantHash,
+        Self::ReuseNodeId,
+        Self::ReadmitRemoved,
+        Self::KeepWipedVoter,
+        Self::SkipOffsetJump,
+        Self::ForgetAncestor,
+        Self::KeepDoneTimer,
     ];
 
     /// Its name on a command line.
@@ -84,6 +102,12 @@ impl Sabotage {
             Self::TrimBeforeUpload => "trim-before-upload",
             Self::TrustHash => "trust-hash",
             Self::ConstantHash => "constant-hash",
+            Self::ReuseNodeId => "reuse-node-id",
+            Self::ReadmitRemoved => "readmit-removed",
+            Self::KeepWipedVoter => "keep-wiped-voter",
+            Self::SkipOffsetJump => "skip-offset-jump",
+            Self::ForgetAncestor => "forget-ancestor",
+            Self::KeepDoneTimer => "keep-done-timer",
         }
     }
 }

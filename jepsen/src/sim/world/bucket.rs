@@ -9,7 +9,7 @@ use raftmq_tiered::names::SetFolder;
 use raftmq_tiered::{Settings, TieredSet};
 
 use super::super::cold::{self, ColdOracle};
-use super::super::host::{EPOCH_MS, HostAction};
+use super::super::host::HostAction;
 use super::super::random::SimRandom;
 use super::super::tiering::TieringOptions;
 use super::{Check, World};
@@ -127,7 +127,7 @@ impl World {
         if bucket.bucket.counts().overwrites > 0 {
             return Err("an object was overwritten".to_owned());
         }
-        let true_ms = EPOCH_MS + self.now as i64;
+        let true_ms = self.common.epoch_ms + self.now as i64;
         for (number, set) in self.sets.iter_mut().enumerate() {
             for look in set.looks.iter().flatten().filter(|look| look.serving) {
                 bucket.latest_ms = bucket.latest_ms.max(true_ms + look.ahead_ms);

@@ -1,22 +1,24 @@
 //! The clients of the simulated sets, and the answers that they get.
 
-use bytes::Bytes;
 use raftmq_raft::{AckLevel, Command, OffsetCommit, Proposal, ProposeError};
-use raftmq_remoting::ByteStr;
 use raftmq_remoting::body::TopicConfig;
-use raftmq_remoting::message::{NewMessage, body_crc};
+use raftmq_remoting::message::NewMessage;
 use raftmq_store::pops::PopAck;
 
 use super::super::host::HostAction;
-use super::super::pops;
-use super::super::topic::{GROUP, QUEUES, TOPIC};
+use super::super::topic::{GROUP, QUEUES, TOPIC, message};
+use super::super::{pending, pops};
 use super::{ANSWERED_WITHIN, Check, PendingRequest, RequestKind, World};
+
+/// Longest delay of a message, ms.
+const LONGEST_DELAY: u64 = 1_500;
 
 impl World {
     pub(super) fn clients(&mut self) {
         for set in 0..self.sets.len() {
             if self.now >= self.silent_until && self.random.below(self.pace) == 0 {
                 match self.random.below(20) {
+                    0..3 if self.operator.is_some() => self.send_held_back(set),
                     0..16 => self.send(set),
                     16 | 17 => self.commit_offset(set),
                     18 => self.pop(set),
@@ -29,7 +31,7 @@ impl World {
     /// The replica that a client of a set takes for the leader.
     fn asked_host(&mut self, set: usize) -> Option<usize> {
         let up: Vec<usize> = (0..self.hosts.len())
-            .filter(|h| self.hosts[*h].is_up() && !self.paused[*h])
+            .filter(|h| self.hosts[*h].is_up() && !self.paused[*h] && !self.sets[set].off[*h])
             .collect();
         let serving: Vec<usize> = up
             .iter()
@@ -66,6 +68,24 @@ impl World {
         let number = values[0];
         let what = RequestKind::Messages(values);
         self.ask((set, host), number, queue, what, messages, None);
+    }
+
+    /// A client sends a delayed message or a half message.
+    fn send_held_back(&mut self, set: usize) {
+        let Some(host) = self.asked_host(set) else {
+            return;
+        };
+        let due_ms = self.common.epoch_ms + (self.now + self.random.below(LONGEST_DELAY)) as i64;
+        let number = self.number(set);
+        let held = pending::held_back(number, self.random.permille(600).then_some(due_ms));
+        self.ask(
+            (set, host),
+            number,
+            0,
+            RequestKind::HeldBack,
+            vec![held],
+            None,
+        );
     }
 
     /// A client commits a consumer offset. Offsets of a queue increase.
@@ -193,8 +213,16 @@ impl World {
                 .add(&[self.now, number, u64::from(result.is_ok())]);
             let (oracle, queue) = (&mut set.oracle, asked.queue);
             let is_async = self.common.policy.ack == AckLevel::Leader;
+            // Unless it is SEND_OK from a `SYNC_MASTER`, only the master of a pair may have the message.
+            let is_short = result.as_ref().is_ok_and(|stored| stored.short.is_some());
+            let may_be_lost = match self.common.is_pair {
+                true => is_async || is_short,
+                false => is_async && oracle.is_newest(host),
+            };
             match (result, asked.what) {
-                (Ok(_), RequestKind::Messages(values)) if is_async && oracle.is_newest(host) => {
+                (Ok(_), RequestKind::HeldBack) if may_be_lost => {}
+                (Ok(_), RequestKind::HeldBack) => oracle.acknowledge_held_back(number),
+                (Ok(_), RequestKind::Messages(values)) if may_be_lost => {
                     oracle.acknowledge_unsafely(&values);
                 }
                 (Ok(stored), RequestKind::Messages(values)) => {
@@ -203,14 +231,16 @@ impl World {
                 (Ok(_), RequestKind::Offset) => oracle.acknowledge_offset(queue, number as i64),
                 // The pop may have taken nothing. Its acknowledgement then has no effect.
                 (Ok(_), RequestKind::Pop(id)) => set.held.push(id),
-                (Ok(_), RequestKind::Ack(id)) => oracle.pops.is_over(&id),
+                (Ok(_), RequestKind::Ack(id)) => oracle.log.pops.is_over(&id),
                 (Err(ProposeError::Unknown), _) => self.unknown += 1,
                 (Err(why), what) => {
                     self.refused += 1;
                     match what {
                         RequestKind::Messages(values) => oracle.refuse(&values, &why)?,
-                        RequestKind::Offset => oracle.refuse(&[number], &why)?,
-                        RequestKind::Pop(id) => oracle.pops.is_over(&id),
+                        RequestKind::Offset | RequestKind::HeldBack => {
+                            oracle.refuse(&[number], &why)?
+                        }
+                        RequestKind::Pop(id) => oracle.log.pops.is_over(&id),
                         RequestKind::Ack(id) => set.held.push(id),
                     }
                 }
@@ -231,26 +261,5 @@ impl World {
             )),
             None => Ok(()),
         }
-    }
-}
-
-fn message(queue: usize, value: u64, padding: usize) -> NewMessage {
-    let body = Bytes::from(value.to_string());
-    let mut properties = b"TAGS\x01a\x02PAD\x01".to_vec();
-    properties.extend(std::iter::repeat_n(b'x', padding));
-    properties.push(2);
-    NewMessage {
-        topic: ByteStr::from(TOPIC),
-        queue_id: queue as i32,
-        flag: 0,
-        sys_flag: 0,
-        born_timestamp: 1,
-        born_host: ([127, 0, 0, 1], 1).into(),
-        store_host: ([127, 0, 0, 1], 2).into(),
-        reconsume_times: 0,
-        prepared_transaction_offset: 0,
-        body_crc: body_crc(&body),
-        body,
-        properties: properties.into(),
     }
 }

@@ -21,7 +21,8 @@ impl World {
         if self.now < self.next_fault {
             return Ok(());
         }
-        self.next_fault = self.now + self.random.within(50, 1_500);
+        let calm = self.operator.as_ref().map_or(1, |operator| operator.calm);
+        self.next_fault = self.now + self.random.within(50, 1_500 * calm);
         let Some(fault) = self.random.pick(&self.kinds).copied() else {
             return Ok(());
         };
@@ -232,7 +233,9 @@ impl World {
             |look: &Option<ReplicaView>| look.as_ref().is_some_and(|l| l.restriction.is_none());
         let well = |host: usize| self.sets.iter().all(|set| is_free(&set.looks[host]));
         self.common.flush == FlushMode::Sync
-            || (0..self.hosts.len()).all(|host| host == victim || well(host))
+            || self
+                .may_lose_tail(victim)
+                .unwrap_or_else(|| (0..self.hosts.len()).all(|host| host == victim || well(host)))
     }
 
     fn take_down(&mut self, host: usize, power: bool, length: u64) {

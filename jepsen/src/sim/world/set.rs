@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use raftmq_store::pops::PopId;
 
 use super::{Check, MAY_BE_BEHIND, PendingRequest};
-use crate::sim::host::{Host, HostAction, ReplicaView};
+use crate::sim::host::{Host, HostAction, ReplicaView, SetOptions};
 use crate::sim::oracle::Oracle;
 
 /// See the module's text.
@@ -20,13 +20,20 @@ pub struct SimulatedSet {
     /// Requests without an answer, by number.
     pub asked: BTreeMap<u64, PendingRequest>,
     pub next_value: u64,
+    /// Hosts that the operator keeps out of service. The end of a fault does not start them.
+    pub off: Vec<bool>,
 }
 
 impl SimulatedSet {
-    pub fn new(replicas: usize) -> Self {
+    pub fn new(common: &SetOptions) -> Self {
+        let replicas = common.hosts();
         Self {
+            off: (0..replicas).map(|host| host >= common.replicas).collect(),
             looks: vec![None; replicas],
-            oracle: Oracle::new(replicas),
+            oracle: match common.is_pair {
+                true => Oracle::of_pair(),
+                false => Oracle::new(replicas),
+            },
             acts: (0..replicas).map(|_| Vec::new()).collect(),
             held: Vec::new(),
             asked: BTreeMap::new(),
@@ -60,7 +67,15 @@ impl SimulatedSet {
                 lead.ahead_ms
             ));
         }
-        for (host, look) in self.looks.iter().enumerate() {
+        if !self.oracle.log.pending.is_empty() {
+            return Some("timers or transactions are pending".to_owned());
+        }
+        let in_service = self
+            .looks
+            .iter()
+            .enumerate()
+            .filter(|(host, _)| !self.off[*host]);
+        for (host, look) in in_service {
             let Some(look) = look else {
                 return Some(format!("n{host} is down"));
             };
