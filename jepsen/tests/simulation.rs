@@ -94,7 +94,7 @@ fn pairs_lose_their_masters() {
 /// The controls that need members: the replicas of their set, and what their checker says.
 #[cfg(feature = "sabotage")]
 const WITH_MEMBERS: [(Sabotage, &str, &str); 6] = [
-    (Sabotage::ReuseNodeId, "3", "node id"),
+    (Sabotage::ReuseNodeId, "3", "is used twice, now for"),
     (Sabotage::ReadmitRemoved, "3", "a removal is undone"),
     (Sabotage::KeepWipedVoter, "3", "ms: the members are"),
     (Sabotage::SkipOffsetJump, "2", "an offset is used twice"),

@@ -11,6 +11,7 @@ use openraft::vote::RaftLeaderId;
 use raftmq_store::commitlog::draft::Draft;
 use raftmq_store::commitlog::format::EntryKind;
 use raftmq_store::commitlog::tail::RawEntry;
+use raftmq_store::sabotage::{self, Sabotage};
 use raftmq_store::{Result, StoreError};
 use serde::{Deserialize, Serialize};
 
@@ -231,6 +232,7 @@ struct StoredForm {
 /// Encodes an applied membership; `before` is the one it follows.
 pub fn encode_stored(id: LogId, membership: &Membership, before: Option<&[u8]>) -> Vec<u8> {
     let own = membership.nodes().map(|(id, _)| *id).max().unwrap_or(0);
+    let before = before.filter(|_| !sabotage::on(Sabotage::ReuseNodeId));
     let form = StoredForm {
         term: id.leader_id.term,
         index: id.index,

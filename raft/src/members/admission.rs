@@ -297,11 +297,7 @@ async fn add_learner(
         // A new leader has not heard from every member yet.
         return Err(ChangeError::Busy);
     }
-    let id = match sabotage::on(Sabotage::ReuseNodeId) {
-        true => (1..before.next_id).find(|id| before.membership.get_node(id).is_none()),
-        false => None,
-    };
-    let id = id.unwrap_or(before.next_id);
+    let id = before.next_id;
     let name = name.unwrap_or_else(|| free_name(&before.membership, id));
     let node = Node {
         name: name.clone(),

@@ -44,7 +44,7 @@ pub enum Sabotage {
     TrustHash,
     /// All sends have one hash. This may cost duplicates, and must lose no message.
     ConstantHash,
-    /// A new member gets the lowest node id that no present member has.
+    /// The set forgets the node ids of removed members.
     ReuseNodeId,
     /// A replica that was removed is not told so, and joins again with its old directory.
     ReadmitRemoved,

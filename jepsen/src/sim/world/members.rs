@@ -434,7 +434,9 @@ impl World {
             };
             let known = replaced_ancestors(replica.state());
             let known: Vec<String> = known.into_iter().map(|one| one.cluster_id).collect();
-            if known != operator.replaced {
+            // A promotion that is killed just before its end is repeated, which adds a generation that never served.
+            let served = known.iter().filter(|id| operator.replaced.contains(id));
+            if !served.eq(&operator.replaced) {
                 return Err(format!(
                     "n{host} knows the ancestors {known:?}, promotions have replaced {:?}",
                     operator.replaced
