@@ -103,7 +103,11 @@ pub async fn run(shared: Arc<Shared>, raft: Raft, call: Call) {
         }
         // It has finished an interrupted swap, and openraft lets a learner go on leading.
         if role.is_slave() {
-            if let Err(error) = transfer::transfer(&shared, None).await {
+            if role.settled && clock::since(unserved) >= NO_MASTER {
+                // The new master can elect itself. A slave that leads could neither serve without it nor be promoted.
+                let _one_at_a_time = shared.changing.lock().await;
+                transfer::close_term(&shared, &raft, role.term).await;
+            } else if let Err(error) = transfer::transfer(&shared, None).await {
                 tracing::warn!(%error, "leadership is not transferred to the new master yet");
             }
             continue;

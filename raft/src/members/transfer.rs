@@ -242,7 +242,7 @@ async fn tell(
 /// It moves to a later term than the target may have begun, without a vote for any replica. That deposes this leader,
 /// and it campaigns again after its election timeout. The vote names no replica, because openraft treats a vote for a
 /// replica as a vote by that replica.
-async fn close_term(shared: &Shared, raft: &Raft, term: u64) {
+pub(super) async fn close_term(shared: &Shared, raft: &Raft, term: u64) {
     const NOBODY: u64 = 0;
     let beyond = Vote {
         leader_id: LeaderId {

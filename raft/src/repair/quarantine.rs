@@ -145,7 +145,11 @@ async fn find_most_complete_log(
         may_vote += usize::from(!standing.waits);
         longest = longest.max(standing.last.map(|id| (id.term, id.index)));
     }
-    let quorum = voters.len() / 2 + 1;
+    // A master without a leader may have begun a swap that this slave's log lacks. It needs the vote of the slave then.
+    let known = shared.identity.lock().membership.clone();
+    let is_only_slave =
+        shared.role.borrow().is_slave() && known.is_some_and(|own| own.members.len() == 2);
+    let quorum = voters.len() / 2 + 1 + usize::from(is_only_slave);
     if voters.is_empty() || may_vote >= quorum {
         return;
     }

@@ -474,6 +474,47 @@ async fn an_interrupted_swap_keeps_the_old_master_as_the_slave() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_slave_that_lost_power_votes_for_the_master_of_an_interrupted_swap() {
+    let mut pair = Pair::start(AckLevel::Majority).await;
+    pair.send_ok(1).await;
+    let slave = pair.slave.role().me.node_id;
+    pair.slave.shutdown().await.expect("closes");
+    std::fs::write(pair.of_slave.store_dir.join("quarantine"), "").expect("written");
+    let (raft, _) = pair.master.shared().core.get().expect("a core").clone();
+    let swap = MembershipChange::ReplaceAllVoters([slave].into());
+    tokio::select! {
+        done = raft.change_membership(swap, true) => panic!("committed without the slave: {done:?}"),
+        () = until("both vote", || pair.master.role().voters.len() == 2) => {}
+    }
+    pair.master.shutdown().await.expect("closes");
+    pair.start_master(false).await;
+    pair.slave = open_with(pair.of_slave.clone()).await;
+    let is_master = || pair.slave.is_serving() && pair.slave.role().is_pair_master();
+    until("the roles are swapped", is_master).await;
+    pair.has_all(&pair.slave).await;
+    pair.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_old_master_stops_leading_when_the_new_one_dies_before_it_leads() {
+    let mut pair = Pair::start(AckLevel::Majority).await;
+    pair.send_ok(1).await;
+    let shared = pair.master.shared().clone();
+    let no_transfer = shared.changing.lock().await;
+    let (raft, _) = shared.core.get().expect("a core");
+    let swap = MembershipChange::ReplaceAllVoters([pair.slave.role().me.node_id].into());
+    raft.change_membership(swap, true).await.expect("committed");
+    pair.slave.shutdown().await.expect("closes");
+    drop(no_transfer);
+    let can_be_promoted = || pair.master.is_slave_without_master();
+    until("it is a slave without a master", can_be_promoted).await;
+    pair.slave = open_with(pair.of_slave.clone()).await;
+    until("the new master serves", || pair.slave.is_serving()).await;
+    pair.has_all(&pair.slave).await;
+    pair.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn in_sync_replicas_two_counts_for_a_bootstrapped_set_once_it_has_had_a_slave() {
     for ack in [AckLevel::Majority, AckLevel::All] {
         let dir = TempDir::new().expect("a directory");
