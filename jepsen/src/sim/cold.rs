@@ -19,9 +19,9 @@ use raftmq_tiered::backup::restore::Backup;
 use raftmq_tiered::format::{QueuePage, Root, decode_block};
 use raftmq_tiered::names::SetFolder;
 
-use super::oracle::{Oracle, value_of};
+use super::oracle::Oracle;
 use super::tiering::ColdRead;
-use super::topic::{QUEUES, TOPIC};
+use super::topic::{QUEUES, TOPIC, value_of};
 
 type Check = Result<(), String>;
 

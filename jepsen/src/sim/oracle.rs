@@ -29,7 +29,7 @@ use super::host::ReplicaView;
 use super::membership::MembershipModel;
 use super::pending::PendingModel;
 use super::pops::PopModel;
-use super::topic::{GROUP, QUEUES, TOPIC};
+use super::topic::{GROUP, QUEUES, TOPIC, value_of};
 
 /// Bytes of the log that are read at a time.
 const PIECE: usize = 1 << 20;
@@ -660,12 +660,6 @@ fn read(log: &CommitLog, host: usize, from: u64, to: u64) -> Result<Vec<RawEntry
         all.extend(more);
     }
     Ok(all)
-}
-
-pub fn value_of(view: &StoredRecord<'_>) -> Result<u64, String> {
-    let text = String::from_utf8_lossy(view.body());
-    text.parse()
-        .map_err(|_| format!("a message that nobody sent: {text:?}"))
 }
 
 #[cfg(test)]

@@ -13,8 +13,7 @@ use raftmq_remoting::ByteStr;
 use raftmq_remoting::message::{NewMessage, StoredRecord, properties};
 use raftmq_remoting::names::{HALF_TOPIC, TIMER_TOPIC};
 
-use super::oracle::value_of;
-use super::topic::{QUEUES, message};
+use super::topic::{QUEUES, message, value_of};
 
 /// Timers, and as many transactions, that one entry ends.
 const BATCH: usize = 8;

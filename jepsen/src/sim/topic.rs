@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use raftmq_remoting::ByteStr;
-use raftmq_remoting::message::{NewMessage, body_crc};
+use raftmq_remoting::message::{NewMessage, StoredRecord, body_crc};
 
 pub const TOPIC: &str = "T";
 pub const GROUP: &str = "g";
@@ -29,4 +29,11 @@ pub fn message(queue: usize, value: u64, padding: usize) -> NewMessage {
         body,
         properties: properties.into(),
     }
+}
+
+/// The number of a [`message`].
+pub fn value_of(view: &StoredRecord<'_>) -> Result<u64, String> {
+    let text = String::from_utf8_lossy(view.body());
+    text.parse()
+        .map_err(|_| format!("a message that nobody sent: {text:?}"))
 }
