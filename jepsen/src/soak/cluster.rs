@@ -44,7 +44,7 @@ impl Cluster {
         // Each broker gets a copy of this isolated process's mounts. A disk recovers from a power cut only if it is unmounted there, too.
         run_program("mount", ["--make-rshared", "/"])?;
         let bucket_dir = dir.join("bucket");
-        let own_host = machines.network(0).0.own_host();
+        let own_host = machines.own_host();
         let bucket = start_bucket(&bucket_dir, &own_host, options.seed)
             .map_err(TestbedError::io(&bucket_dir))?;
         let secret = dir.join("peer.secret").display().to_string();
@@ -95,7 +95,7 @@ impl Cluster {
         let program = self.bin_dir.join("mqbroker");
         self.machines
             .lock()
-            .start_recording(machine, &program, &self.command_line)
+            .start(machine, &program, &self.command_line)
     }
 
     /// The default of `storePathRootDir`.

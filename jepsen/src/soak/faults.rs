@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use raftmq_bucket::Faults;
 use raftmq_testbed::TestbedError;
-use raftmq_testbed::faults::disk::ReplicaDisk;
 use raftmq_testbed::process::ServerProcess;
 use raftmq_testbed::random::Random;
 use raftmq_testbed::system::blocking;
@@ -65,16 +64,7 @@ impl Fault {
             let process = cluster.machines.lock().process(machine).cloned();
             process.ok_or_else(|| TestbedError::Failed(format!("machine {machine} runs nothing")))
         };
-        let (began, disk) = (Instant::now(), cluster.machines.lock().disk(machine));
-        let isolate = |is_on| {
-            let machines = cluster.machines.lock();
-            let (network, node) = machines.network(machine);
-            if is_on {
-                network.cut(node)
-            } else {
-                network.heal(node)
-            }
-        };
+        let began = Instant::now();
         if self == Self::Stop {
             let process = process()?;
             process.ask_to_stop();
@@ -85,16 +75,13 @@ impl Fault {
         }
         match self {
             Self::Kill | Self::Stop => {}
-            Self::PowerCut => {
-                ReplicaDisk::cut_power(&[&disk])?;
-                disk.restore_power()?;
-            }
+            Self::PowerCut => cluster.machines.lock().cut_power(&[machine])?,
             Self::Wipe => {
                 let store = cluster.store(machine);
                 std::fs::remove_dir_all(&store).map_err(TestbedError::io(store))?;
             }
             Self::Pause => process()?.hold(true),
-            Self::Isolate => isolate(true)?,
+            Self::Isolate => cluster.machines.lock().cut_off(machine, 0..MACHINES)?,
             Self::Transfer => transfer(cluster).await?,
             Self::BucketErrors => cluster.bucket.set_faults(Faults {
                 error: 0.5,
@@ -106,7 +93,7 @@ impl Fault {
         match self {
             Self::Kill | Self::Stop | Self::PowerCut | Self::Wipe => cluster.start(machine)?,
             Self::Pause => process()?.hold(false),
-            Self::Isolate => isolate(false)?,
+            Self::Isolate => cluster.machines.lock().reconnect_all().map(drop)?,
             Self::Transfer => {}
             Self::BucketErrors => cluster.bucket.set_faults(Faults::default()),
         }

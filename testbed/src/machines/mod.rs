@@ -5,8 +5,6 @@
 
 mod dns;
 mod isolation;
-mod network;
-mod reached_logs;
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -17,12 +15,14 @@ use crate::TestbedError;
 use crate::faults::disk::{ReplicaDisk, SharedMounts};
 use crate::faults::machine::FakeMachine;
 use crate::netns::{IP, LinkFault, NetworkEnd, NetworkNamespaces};
-use crate::process::{Program, ServerProcess};
+use crate::process::{FATAL_INVARIANTS, Program, ServerProcess};
 use dns::DnsServer;
 pub use isolation::isolated;
 
 /// The soft limit of open files in a login shell.
 const OPEN_FILES: u32 = 1024;
+/// The one variable that a process inherits, for `scripts/unreached-logs`.
+const REACHED_LOGS: &str = "RAFTMQ_REACHED_LOGS";
 const DISK_MIB: u64 = 1024;
 
 struct Machine {
@@ -133,8 +133,9 @@ impl Machines {
         self.kill(machine);
         let namespace = self.namespaces.name(self.all[machine].namespace);
         let limit = if self.has_hard_limit { "-n" } else { "-Sn" };
-        let login =
-            format!("ulimit {limit} {OPEN_FILES} && cd \"$0\" && exec env -i HOME=\"$0\" \"$@\"");
+        let login = format!(
+            "ulimit {limit} {OPEN_FILES} && cd \"$0\" && exec env -i {FATAL_INVARIANTS}=1 {REACHED_LOGS}=\"${REACHED_LOGS}\" HOME=\"$0\" \"$@\""
+        );
         let home = self.home(machine);
         let (home, program) = (home.to_string_lossy(), program.to_string_lossy());
         let shell = ["netns", "exec", &namespace].map(str::to_owned).into_iter();
