@@ -44,6 +44,7 @@ pub fn observe(services: &Services) {
     gauge!("raftmq_log_end_position").set(end as f64);
     gauge!("raftmq_log_damaged_ranges").set(replica.damaged_ranges() as f64);
     counter!("raftmq_records_left_out_total").absolute(replica.left_out());
+    counter!("raftmq_invariant_violations_total").absolute(replica.invariant_violations());
     gauge!("raftmq_metadata_rows_set_aside").set(set.state().set_aside() as f64);
     gauge!("raftmq_set_version").set(f64::from(set.state().set_version()));
     let Some(progress) = replica.housekeeping() else {

@@ -41,8 +41,6 @@ impl Cluster {
         dir: &Path,
     ) -> Result<Self, TestbedError> {
         let machines = Machines::make(dir, MACHINES, 0).await?;
-        // Each broker gets a copy of this isolated process's mounts. A disk recovers from a power cut only if it is unmounted there, too.
-        run_program("mount", ["--make-rshared", "/"])?;
         let bucket_dir = dir.join("bucket");
         let own_host = machines.own_host();
         let bucket = start_bucket(&bucket_dir, &own_host, options.seed)

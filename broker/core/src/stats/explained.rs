@@ -231,6 +231,10 @@ pub const METRICS: &[(&str, &str)] = &[
         "Records of the log that mean nothing and were left out, alike on all replicas",
     ),
     (
+        "raftmq_invariant_violations_total",
+        "Committed entries that violated an invariant and were applied all the same, since the start",
+    ),
+    (
         "raftmq_metadata_rows_set_aside",
         "Rows of the metadata that cannot be read",
     ),
