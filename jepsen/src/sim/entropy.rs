@@ -20,6 +20,17 @@ thread_local! {
 /// Random numbers of this thread follow from `seed` from now on.
 pub fn seed(seed: u64) {
     DICE.set(Some(SimRandom::new(seed, 0xe47)));
+    // This fails after an earlier run or map of this process, whose runs cannot be repeated anyway.
+    let _ = ahash::random_state::set_random_source(WithoutAddresses);
+}
+
+/// `ahash` mixes addresses into the keys of each map, and they differ between two processes. Its other keys come from `getrandom`.
+struct WithoutAddresses;
+
+impl ahash::random_state::RandomSource for WithoutAddresses {
+    fn gen_hasher_seed(&self) -> usize {
+        0
+    }
 }
 
 fn fill(buffer: &mut [u8]) -> bool {
