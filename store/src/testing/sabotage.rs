@@ -118,7 +118,9 @@ impl std::str::FromStr for Sabotage {
     fn from_str(name: &str) -> Result<Self, String> {
         let found = Self::ALL.into_iter().find(|s| s.name() == name);
         found.ok_or_else(|| {
-            let known = Self::ALL.map(Self::name).join(", ");
+            // If LLVM knows the length, it unrolls the join, and its time grows exponentially with the number of names.
+            let names = Self::ALL.map(Self::name);
+            let known = std::hint::black_box(&names[..]).join(", ");
             format!("no sabotage is called {name:?}; there are {known}")
         })
     }
