@@ -6,8 +6,7 @@ use std::time::{Duration, Instant};
 use raftmq_remoting::clock::machine_ms;
 use tokio::time::sleep;
 
-use super::commands::SETTINGS;
-use super::{Operator, TRAFFIC};
+use super::{Operator, SETTINGS, TRAFFIC};
 use crate::week::checker::Messages;
 use crate::week::cluster::{CLUSTER, Cluster, Output, POLL, RECOVERY_LIMIT, StepError};
 use crate::week::history::{GROUPS, Schedule, Topic, workloads};

@@ -6,7 +6,7 @@ use raftmq_client::MessageQueue;
 use raftmq_remoting::body::TieredStatus;
 use tokio::time::sleep;
 
-use super::{ADDED_SET, Operator, QUEUES, TRAFFIC, claims, update_topic};
+use super::{ADDED_SET, Operator, QUEUES, SETTINGS, TRAFFIC, claims, update_topic};
 use crate::week::clients::BULK_TOPIC;
 use crate::week::cluster::{CLUSTER, POLL, RECOVERY_LIMIT, StepError};
 use crate::week::history::Topic;
@@ -16,10 +16,6 @@ use crate::week::plan::{FOUNDERS, Step};
 const MANY_QUEUES: i32 = 400;
 /// More than the end of a log that a broker keeps in memory. A group without an offset skips what is older.
 const BURST_BYTES: usize = 70 << 20;
-pub const SETTINGS: [(&str, &str); 2] = [
-    ("fileReservedTime", "720"),
-    ("enablePropertyFilter", "true"),
-];
 /// How long the other machines get to start a recovered set that came from `addSet`.
 const ADDED_SET_LIMIT: Duration = Duration::from_secs(20);
 

@@ -32,6 +32,11 @@ use super::plan::{Kind, Plan, PlannedStep, Step};
 const QUEUES: i32 = 2;
 const SETS: [&str; 3] = ["broker-a", "broker-b", "broker-c"];
 const ADDED_SET: &str = "broker-d";
+/// What [`Step::ChangeSettings`] sets.
+const SETTINGS: [(&str, &str); 2] = [
+    ("fileReservedTime", "720"),
+    ("enablePropertyFilter", "true"),
+];
 /// The body of a bulk message. It fits into the smallest segment.
 const BULK_BYTES: usize = 256 << 10;
 /// Enough for clients to read new routes, and to use each queue.
