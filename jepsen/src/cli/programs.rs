@@ -1,15 +1,21 @@
 //! Builds or finds the servers of a run. `cargo run` builds only this program, so it asks cargo for the servers, too.
 //! Otherwise they must be in its directory.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use raftmq_testbed::TestbedError;
+use raftmq_testbed::cluster::own_bin_dir;
+use raftmq_testbed::machines::isolated;
+use raftmq_testbed::process::{Program, ServerProcess};
 
 /// The broker that can break a promise on purpose.
 pub const SABOTAGED: &str = "mqbroker-sabotaged";
 /// `cargo run` sets this variable to cargo's path.
 const CARGO: &str = "CARGO";
+/// How often the end of an isolated run is looked for.
+const POLL: Duration = Duration::from_millis(200);
 /// The sources.
 const WORKSPACE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
@@ -28,15 +34,52 @@ pub fn ensure(bin_dir: &Path, sabotaged: bool) -> Result<(), TestbedError> {
     present(bin_dir, sabotaged)
 }
 
-/// Builds these programs into `bin_dir`, the directory of this program, if `cargo run` has started it.
+/// Returns the directory with these programs: the given one, or that of this program. Under `cargo run` they are built into it.
 ///
 /// # Errors
-/// A program cannot be built.
-pub fn build_under_cargo(bin_dir: &Path, programs: &[&str]) -> Result<(), TestbedError> {
-    match std::env::var_os(CARGO) {
-        Some(cargo) => build(Path::new(&cargo), bin_dir, programs, None),
-        None => Ok(()),
+/// A program is missing or cannot be built.
+pub fn directory(given: Option<&Path>, programs: &[&str]) -> Result<PathBuf, TestbedError> {
+    let bin_dir = match given {
+        Some(given) => std::path::absolute(given).map_err(TestbedError::io(given))?,
+        None => own_bin_dir()?,
+    };
+    if let (None, Some(cargo)) = (given, std::env::var_os(CARGO)) {
+        build(Path::new(&cargo), &bin_dir, programs, None)?;
     }
+    let mut paths = programs.iter().map(|name| bin_dir.join(name));
+    match paths.find(|path| !path.is_file()) {
+        Some(missing) => Err(TestbedError::NoProgram(missing)),
+        None => Ok(bin_dir),
+    }
+}
+
+/// Runs a command of this program in namespaces of its own, and returns its process when that has ended.
+///
+/// # Errors
+/// The process cannot be started.
+pub async fn run_isolated(
+    command: &str,
+    dir: &Path,
+    bin_dir: &Path,
+    flags: Vec<String>,
+) -> Result<ServerProcess, TestbedError> {
+    let mut args = vec![
+        command.to_owned(),
+        "--isolated".to_owned(),
+        format!("--dir={}", dir.display()),
+        format!("--bin-dir={}", bin_dir.display()),
+    ];
+    args.extend(flags);
+    let process = ServerProcess::start(isolated(Program {
+        name: "the run".to_owned(),
+        path: std::env::current_exe().map_err(TestbedError::io("this program"))?,
+        args,
+        log: dir.join("run.log"),
+    }))?;
+    while process.ended().is_none() {
+        tokio::time::sleep(POLL).await;
+    }
+    Ok(process)
 }
 
 /// # Errors

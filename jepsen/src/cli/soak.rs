@@ -1,21 +1,14 @@
 //! The command `soak`. The run is a process of this program in namespaces of its own, and leaves a journal.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use clap::Args;
 use raftmq_testbed::TestbedError;
-use raftmq_testbed::cluster::own_bin_dir;
-use raftmq_testbed::machines::isolated;
-use raftmq_testbed::process::{Program, ServerProcess};
 use raftmq_testbed::system::is_root;
 
 use super::programs;
 use crate::checker::verdict::{Valid, Verdict};
 use crate::soak::{self, Options, PAGE, PROGRAMS};
-
-/// How often the end of the run's process is looked for.
-const POLL: Duration = Duration::from_millis(500);
 
 #[derive(Args)]
 pub(super) struct SoakArgs {
@@ -54,23 +47,10 @@ pub(super) async fn run(args: SoakArgs) -> Result<Valid, TestbedError> {
     if !is_root() {
         return Err(TestbedError::Failed("soak needs root".to_owned()));
     }
-    let bin_dir = bin_dir(args.bin_dir)?;
+    let bin_dir = programs::directory(args.bin_dir.as_deref(), &PROGRAMS)?;
     soak::prepare(&dir, args.options)?;
     println!("The verdict so far is always in {}.", dir.display());
-    let process = ServerProcess::start(isolated(Program {
-        name: "the run".to_owned(),
-        path: std::env::current_exe().map_err(TestbedError::io("this program"))?,
-        args: vec![
-            "soak".to_owned(),
-            "--isolated".to_owned(),
-            format!("--dir={}", dir.display()),
-            format!("--bin-dir={}", bin_dir.display()),
-        ],
-        log: dir.join("run.log"),
-    }))?;
-    while process.ended().is_none() {
-        tokio::time::sleep(POLL).await;
-    }
+    let process = programs::run_isolated("soak", &dir, &bin_dir, Vec::new()).await?;
     let mut verdict = soak::judge(&dir)?;
     if let (Some(status), Err(ended)) = (process.ended(), process.check())
         && !status.success()
@@ -82,22 +62,6 @@ pub(super) async fn run(args: SoakArgs) -> Result<Valid, TestbedError> {
         soak::delete_data(&dir)?;
     }
     Ok(print(&verdict, &dir))
-}
-
-fn bin_dir(given: Option<PathBuf>) -> Result<PathBuf, TestbedError> {
-    let bin_dir = match given {
-        Some(given) => std::path::absolute(&given).map_err(TestbedError::io(given))?,
-        None => {
-            let own = own_bin_dir()?;
-            programs::build_under_cargo(&own, &PROGRAMS)?;
-            own
-        }
-    };
-    let mut paths = PROGRAMS.iter().map(|name| bin_dir.join(name));
-    match paths.find(|path| !path.is_file()) {
-        Some(missing) => Err(TestbedError::NoProgram(missing)),
-        None => Ok(bin_dir),
-    }
 }
 
 fn print(verdict: &Verdict, dir: &Path) -> Valid {

@@ -182,7 +182,7 @@ pub async fn run(args: TestArgs) -> Result<Valid, TestbedError> {
                 programs::ensure(&own, args.sabotage.is_some())?;
             }
             if args.slaves.is_some() {
-                programs::build_under_cargo(&own, &["mqadmin"])?;
+                programs::directory(None, &["mqadmin"])?;
             }
             own
         }

@@ -9,9 +9,6 @@ use clap::Args;
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use raftmq_testbed::TestbedError;
-use raftmq_testbed::cluster::own_bin_dir;
-use raftmq_testbed::machines::isolated;
-use raftmq_testbed::process::{Program, ServerProcess};
 use raftmq_testbed::system::is_root;
 use serde_json::Value;
 
@@ -22,8 +19,6 @@ use crate::week::plan::shrink::shrink;
 use crate::week::plan::{ChosenStep, Plan};
 use crate::week::{self, PROGRAMS, RESULTS, SCRIPT};
 
-/// How often the end of a seed's process is looked for.
-const POLL: Duration = Duration::from_millis(200);
 /// The fields of the results in a result line.
 const COUNTS: [(&str, &str); 7] = [
     ("acknowledged", "acknowledged-count"),
@@ -68,7 +63,7 @@ pub struct WeekArgs {
     #[arg(long, value_name = "FILE")]
     settings: Option<PathBuf>,
 
-    /// The first seed that is invalid is shortened in at most so many further runs; 0 for none.
+    /// The limit of further runs that shrink the first invalid seed; 0 for none.
     #[arg(long, default_value_t = 40)]
     shrink_runs: usize,
 
@@ -109,7 +104,12 @@ pub async fn run(args: WeekArgs) -> Result<Valid, TestbedError> {
     if !is_root() {
         return Err(TestbedError::Failed("week needs root".to_owned()));
     }
-    let bin_dir = bin_dir(&args)?;
+    let mut needed = PROGRAMS.to_vec();
+    let has_name_server = |plan: Plan| plan.setup.layout != Layout::Three;
+    if (0..args.seeds).any(|n| plan(n).is_ok_and(has_name_server)) {
+        needed.push("mqnamesrv");
+    }
+    let bin_dir = programs::directory(args.bin_dir.as_deref(), &needed)?;
     let default_dir = || std::env::temp_dir().join("raftmq-jepsen/week");
     let dir = args.dir.clone().unwrap_or_else(default_dir);
     let dir = std::path::absolute(&dir).map_err(TestbedError::io(&dir))?;
@@ -209,44 +209,13 @@ fn anomalies(results: &Value) -> impl Iterator<Item = &str> {
     names.filter_map(Value::as_str)
 }
 
-fn bin_dir(args: &WeekArgs) -> Result<PathBuf, TestbedError> {
-    let bin_dir = match &args.bin_dir {
-        Some(given) => std::path::absolute(given).map_err(TestbedError::io(given))?,
-        None => {
-            let own = own_bin_dir()?;
-            programs::build_under_cargo(&own, &[&PROGRAMS[..], &["mqnamesrv"]].concat())?;
-            own
-        }
-    };
-    let mut paths = PROGRAMS.iter().map(|name| bin_dir.join(name));
-    match paths.find(|path| !path.is_file()) {
-        Some(missing) => Err(TestbedError::NoProgram(missing)),
-        None => Ok(bin_dir),
-    }
-}
-
 /// Runs one seed and returns its results.
 async fn run_isolated(plan: &Plan, bin_dir: &Path, dir: &Path) -> Result<Value, TestbedError> {
     if dir.exists() {
         std::fs::remove_dir_all(dir).map_err(TestbedError::io(dir))?;
     }
     std::fs::create_dir_all(dir).map_err(TestbedError::io(dir))?;
-    let mut line = vec![
-        "week".to_owned(),
-        "--isolated".to_owned(),
-        format!("--dir={}", dir.display()),
-        format!("--bin-dir={}", bin_dir.display()),
-    ];
-    line.extend(plan.flags());
-    let process = ServerProcess::start(isolated(Program {
-        name: "the run".to_owned(),
-        path: std::env::current_exe().map_err(TestbedError::io("this program"))?,
-        args: line,
-        log: dir.join("run.log"),
-    }))?;
-    while process.ended().is_none() {
-        tokio::time::sleep(POLL).await;
-    }
+    let process = programs::run_isolated("week", dir, bin_dir, plan.flags()).await?;
     let results = std::fs::read(dir.join(RESULTS)).ok();
     match results.and_then(|bytes| serde_json::from_slice(&bytes).ok()) {
         Some(results) => Ok(results),

@@ -118,7 +118,7 @@ struct Process {
     operations: Operations,
 }
 
-/// What a process does beside the requests of clients. Only runs with members use it, and they have one set.
+/// A process's delivery of pending messages and its change of members. Only runs with members use them, and they have one set.
 #[derive(Default)]
 struct Operations {
     deliverer: Deliverer,

@@ -108,7 +108,7 @@ pub struct Outcome {
     pub members: MemberCounts,
 }
 
-/// What has happened in a run with members.
+/// Counts the changes of members and the recoveries of a run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct MemberCounts {

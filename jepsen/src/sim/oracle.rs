@@ -58,7 +58,7 @@ pub struct CommittedMessage {
     pub stored_ms: i64,
 }
 
-/// What follows from the committed entries.
+/// The committed entries, and the state that they imply.
 #[derive(Default)]
 pub struct CommittedLog {
     entries: Vec<LogEntry>,
@@ -76,7 +76,7 @@ pub struct CommittedLog {
     pub pending: PendingModel,
 }
 
-/// What is needed to follow a pair, which may lose committed entries.
+/// Tracks the committed entries of a pair, because a recovery may lose some of them.
 #[derive(Default)]
 struct Losses {
     /// The committed entries.

@@ -17,7 +17,7 @@ use super::topic::{QUEUES, message, value_of};
 
 /// Timers, and as many transactions, that one entry ends.
 const BATCH: usize = 8;
-/// One in so many transactions is rolled back.
+/// Of this number of transactions, one is rolled back.
 const ROLLBACK_EVERY: u64 = 3;
 
 type Check = Result<(), String>;

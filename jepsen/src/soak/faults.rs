@@ -19,7 +19,7 @@ pub(super) enum Fault {
     Kill,
     /// SIGTERM, and `kill -9` if the process still forwards requests at the end of the fault.
     Stop,
-    /// What was not fsynced is gone.
+    /// The disk loses every write that was not fsynced.
     PowerCut,
     /// The process starts again with an empty disk.
     Wipe,

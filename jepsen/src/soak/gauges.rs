@@ -1,4 +1,4 @@
-//! What a soak measures, and when it counts as growth.
+//! Defines the soak's gauges, and decides whether one keeps growing.
 //!
 //! Most gauges are sawteeth with spikes at the faults, and a cache may take one late step. So a series is cut into thirds, and it keeps
 //! growing when the median rises by more than a tolerance from the first to the second, and again to the third. The same test on its

@@ -1,7 +1,7 @@
 //! Checks deliveries while they happen.
 //!
-//! A producer repeats a send until it is acknowledged, so its acknowledged messages are all numbers below one mark. What a group has
-//! received from it is a set of ranges. When a mark is older than the delivery limit, the gaps below it are lost and forgotten. So
+//! A producer repeats a send until it is acknowledged, so its acknowledged messages are all numbers below one mark. The ledger keeps
+//! the numbers that each group has received as ranges. When a mark is older than the delivery limit, the gaps below it are lost and forgotten. So
 //! memory is bounded by the messages of that time.
 
 use std::collections::{BTreeMap, VecDeque};

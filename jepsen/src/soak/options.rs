@@ -1,4 +1,4 @@
-//! What a soak is asked to do, and the times and sizes that follow from it.
+//! The soak's options, and the times and sizes that follow from them.
 
 use std::time::Duration;
 

@@ -169,7 +169,7 @@ impl Cluster {
         Vec::from_iter(machines.map(|m| format!("{}:{NAME_SERVER_PORT}", host(m)))).join(";")
     }
 
-    /// What applications are given: DNS names and a user.
+    /// Returns the applications' configuration: DNS names and a user.
     pub fn client_config(&self) -> ClientConfig {
         ClientConfig {
             credentials: (self.has(Feature::Users)).then(|| Credentials::new(USER, PASSWORD)),
@@ -317,7 +317,13 @@ impl Cluster {
         option: &str,
     ) -> Result<bool, TestbedError> {
         let help = self.execute(program, &[command, "--help"]).await?;
-        Ok(help.status.success() && help.text.contains(option))
+        let has_option = help.status.success() && help.text.contains(option);
+        if !has_option {
+            self.action(&format!(
+                "this {program} has no {command} {option}, so it is left out"
+            ));
+        }
+        Ok(has_option)
     }
 
     async fn run(&self, program: &str, args: &[&str]) -> Result<Output, TestbedError> {

@@ -11,7 +11,7 @@ pub const PASSWORD: &str = "password-of-the-week";
 pub const EXTERNAL_PORT: u16 = 10911;
 const EVERY_HOUR: &str = "00;01;02;03;04;05;06;07;08;09;10;11;12;13;14;15;16;17;18;19;20;21;22;23";
 
-/// What the operator has written down for the brokers. A change reaches a broker at its next start.
+/// The brokers' settings. A change reaches a broker at its next start.
 pub struct Settings {
     pub setup: Setup,
     file: Option<PathBuf>,

@@ -7,6 +7,7 @@ pub mod client;
 mod cold;
 mod duplicates;
 mod grpc;
+pub(crate) mod half_messages;
 mod last_reads;
 mod log;
 pub mod pop;

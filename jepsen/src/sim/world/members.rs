@@ -36,7 +36,7 @@ struct Promotion {
 pub(super) struct Operator {
     random: SimRandom,
     next_step: u64,
-    /// Faults are so many times rarer than without members, because a leader changes nothing in its first seconds.
+    /// Runs with members have fewer faults by this factor, because a leader changes nothing in its first seconds.
     pub calm: u64,
     /// By host: the node id under which its directory has run.
     ids: Vec<Option<u64>>,
@@ -446,7 +446,7 @@ impl World {
         Ok(())
     }
 
-    /// What has happened to the members.
+    /// Returns the counts of this run.
     pub(super) fn member_counts(&self) -> MemberCounts {
         let Some(operator) = &self.operator else {
             return MemberCounts::default();

@@ -24,7 +24,7 @@ use super::options::Options;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// What all clients share.
+/// The cluster, the options and the connections that all clients share.
 pub(super) struct Load {
     cluster: Arc<Cluster>,
     options: Options,
@@ -62,7 +62,7 @@ impl Clients {
         for kind in Kind::ALL {
             queues.extend(create_topic(&cluster, kind.topic()).await?);
         }
-        let checks = Arc::new(transactions::Checks);
+        let checks = Arc::new(transactions::checks());
         let load = Arc::new(Load {
             masters: Mutex::new(cluster.admin.masters(CLUSTER).await?),
             remoting: RemotingClient::new(ClientOptions::default(), Some(checks)),

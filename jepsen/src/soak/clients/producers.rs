@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::{Load, transactions};
 use crate::soak::message::{Body, Kind, LANES};
+use crate::workload::half_messages;
 
 const TICK: Duration = Duration::from_millis(100);
 /// A producer that is behind sends the messages of this time at once, at most.
@@ -129,7 +130,7 @@ impl Lane {
     }
 
     async fn send_transaction(&self, body: Body) -> Option<SendResult> {
-        let half = self.send(transactions::half(self.message(body))).await?;
+        let half = self.send(half_messages::half(self.message(body))).await?;
         if !body.number.is_multiple_of(LEFT_OPEN) {
             transactions::end(&self.load, &half, body).await;
         }

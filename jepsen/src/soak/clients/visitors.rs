@@ -7,9 +7,10 @@ use raftmq_client::{Message, PullConsumer};
 use raftmq_remoting::{ClientOptions, RemotingClient};
 use raftmq_testbed::TestbedError;
 
-use super::{Load, REQUEST_TIMEOUT, transactions};
+use super::{Load, REQUEST_TIMEOUT};
 use crate::soak::cluster::CLUSTER;
 use crate::soak::options::{Control, SETS};
+use crate::workload::half_messages;
 
 const VISIT_INTERVAL: Duration = Duration::from_secs(5);
 const CONNECTION_INTERVAL: Duration = Duration::from_millis(200);
@@ -107,7 +108,11 @@ pub(super) async fn connections(load: Arc<Load>) {
         );
         // Failures are those of the faults; the other clients notice a broker that stays away.
         let _ = client
-            .invoke(addr, transactions::heartbeat(&name, &name), REQUEST_TIMEOUT)
+            .invoke(
+                addr,
+                half_messages::heartbeat(&name, &name),
+                REQUEST_TIMEOUT,
+            )
             .await;
         client.close();
     }

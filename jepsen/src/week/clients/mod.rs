@@ -42,7 +42,7 @@ const BUSY_PAUSE: Duration = Duration::from_millis(30);
 pub const BULK_TOPIC: &str = "bulk";
 const BULK_BYTES: usize = 64 << 10;
 const BULK_PAUSE: Duration = Duration::from_millis(200);
-/// Under full load, so many small messages follow each 50th bulk message at the highest rate. More would fill the disks.
+/// Under full load, the batch job also sends bursts of small messages at the highest rate. Longer bursts would fill the disks.
 const BURST_MESSAGES: usize = 5000;
 const BURST_IN_FLIGHT: usize = 64;
 const BURST_EVERY: usize = 50;

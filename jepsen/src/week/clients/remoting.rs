@@ -7,24 +7,17 @@ use raftmq_client::{
     Admin, ClientConfig, ClientError, ConsumeStatus, Message, MessageQueue, Producer,
     ProducerConfig, PushConfig, PushConsumer, ReceivedMessage, SendResult, SendStatus,
 };
-use raftmq_remoting::body::{BrokerData, HeartbeatData, ProducerData};
-use raftmq_remoting::header::{
-    CheckTransactionStateRequestHeader, EndTransactionRequestHeader, extra,
-};
-use raftmq_remoting::message::{parse_offset_msg_id, properties, sysflag};
-use raftmq_remoting::signature::Credentials;
-use raftmq_remoting::{
-    ByteStr, ClientOptions, Handler, RemotingClient, RemotingCommand, Request, request_code,
-};
+use raftmq_remoting::body::BrokerData;
+use raftmq_remoting::message::properties;
+use raftmq_remoting::{ClientOptions, RemotingClient};
 
 use super::producer::{BODY_BYTES, Outgoing, Transport};
 use super::{BULK_TOPIC, GROUP_INTERVAL, REQUEST_TIMEOUT, ROUTE_INTERVAL};
 use crate::week::history::{Event, Group, History, Protocol, Topic};
+use crate::workload::half_messages::{self, Checks};
 use crate::workload::transaction::is_committed;
 use crate::workload::value;
 
-/// The producer group that brokers ask about transactions.
-const TRANSACTION_GROUP: &str = "transactions";
 const MASTER_ID: i64 = 0;
 
 pub struct RemotingProducer {
@@ -54,7 +47,10 @@ impl RemotingProducer {
             routes,
             transactions: RemotingClient::new(
                 options,
-                Some(Arc::new(Checks(config.credentials.clone()))),
+                Some(Arc::new(Checks {
+                    is_committed: |body| value::of_body(body).map(is_committed),
+                    credentials: config.credentials.clone(),
+                })),
             ),
             transaction_sets: Mutex::new(transaction_route.broker_datas),
         })
@@ -62,22 +58,13 @@ impl RemotingProducer {
 
     /// Follows the route of the transactional topic, and registers at its masters for their checks.
     pub async fn stay_registered(self: Arc<Self>) {
-        let heartbeat = HeartbeatData {
-            client_id: "week@transactions".to_owned(),
-            producer_data_set: vec![ProducerData {
-                group_name: TRANSACTION_GROUP.to_owned(),
-            }],
-            ..HeartbeatData::default()
-        };
-        let body = serde_json::to_vec(&heartbeat).unwrap_or_default();
         loop {
             if let Ok(route) = self.routes.topic_route(Topic::Transactional.name()).await {
                 *self.transaction_sets.lock() = route.broker_datas;
             }
             let sets = self.transaction_sets.lock().clone();
             for master in sets.iter().filter_map(|s| s.broker_addrs.get(&MASTER_ID)) {
-                let beat = RemotingCommand::request(request_code::HEART_BEAT);
-                let beat = beat.with_body(body.clone());
+                let beat = half_messages::heartbeat("week@transactions", half_messages::GROUP);
                 // The next round tries again.
                 let _ = self
                     .transactions
@@ -126,9 +113,7 @@ impl Transport for RemotingProducer {
                 self.fifo_queues.get(queue).cloned()
             }
             (Topic::Transactional, _) => {
-                message = message
-                    .property(properties::TRAN_MSG, "true")
-                    .property(properties::PGROUP, TRANSACTION_GROUP);
+                message = half_messages::half(message);
                 let sets = self.transaction_sets.lock();
                 let set = sets.get(out.turn % sets.len().max(1));
                 set.map(|set| MessageQueue::new(topic.name(), &set.broker_name, 0))
@@ -143,59 +128,8 @@ impl Transport for RemotingProducer {
         let sets = self.transaction_sets.lock().clone();
         let set = sets.iter().find(|set| set.broker_name == half.broker);
         let master = set.and_then(|set| set.broker_addrs.get(&MASTER_ID));
-        if let (Some(master), Ok((_, position))) =
-            (master, parse_offset_msg_id(&half.offset_msg_id))
-        {
-            let header = end_header(&half.msg_id, position, half.queue_offset, commit);
-            let end = RemotingCommand::request_with(request_code::END_TRANSACTION, &header);
-            let end = end.with_ext(extra::BROKER_NAME, half.broker.as_str());
+        if let (Some(master), Some(end)) = (master, half_messages::end_request(half, commit)) {
             let _ = self.transactions.oneway(master, end).await;
-        }
-    }
-}
-
-fn end_header(
-    unique_id: &str,
-    position: i64,
-    queue_offset: i64,
-    commit: bool,
-) -> EndTransactionRequestHeader {
-    EndTransactionRequestHeader {
-        producer_group: ByteStr::from_static(TRANSACTION_GROUP),
-        tran_state_table_offset: queue_offset,
-        commit_log_offset: position,
-        commit_or_rollback: match commit {
-            true => sysflag::TRANSACTION_COMMIT,
-            false => sysflag::TRANSACTION_ROLLBACK,
-        },
-        msg_id: unique_id.into(),
-        ..EndTransactionRequestHeader::default()
-    }
-}
-
-/// Answers the brokers' checks of open transactions.
-struct Checks(Option<Credentials>);
-
-impl Handler for Checks {
-    fn handle(&self, request: Request) {
-        if request.cmd.code != request_code::CHECK_TRANSACTION_STATE {
-            return;
-        }
-        let check = request.cmd.header::<CheckTransactionStateRequestHeader>();
-        let halves = ReceivedMessage::decode_all(&request.cmd.body.to_bytes(), "");
-        if let (Ok(check), Ok([half])) = (check, halves.as_deref())
-            && let Some(id) = value::of_body(&half.body)
-        {
-            let (position, offset) = (check.commit_log_offset, check.tran_state_table_offset);
-            let header = EndTransactionRequestHeader {
-                from_transaction_check: true,
-                ..end_header(&half.msg_id, position, offset, is_committed(id))
-            };
-            let mut end = RemotingCommand::request_with(request_code::END_TRANSACTION, &header);
-            if let Some(credentials) = &self.0 {
-                credentials.sign(&mut end);
-            }
-            request.channel.oneway(end);
         }
     }
 }

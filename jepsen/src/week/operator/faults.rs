@@ -1,4 +1,4 @@
-//! What goes wrong in a week.
+//! Injects the faults of a week, and ends the lasting ones.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -32,7 +32,7 @@ use super::plan::{Kind, Plan, PlannedStep, Step};
 const QUEUES: i32 = 2;
 const SETS: [&str; 3] = ["broker-a", "broker-b", "broker-c"];
 const ADDED_SET: &str = "broker-d";
-/// What [`Step::ChangeSettings`] sets.
+/// [`Step::ChangeSettings`] sets these values.
 const SETTINGS: [(&str, &str); 2] = [
     ("fileReservedTime", "720"),
     ("enablePropertyFilter", "true"),

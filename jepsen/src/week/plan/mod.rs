@@ -20,7 +20,7 @@ pub use step::Step;
 
 /// The machines in the list of `--cluster`. A fourth one comes with [`Step::MoveSets`] or [`Step::Evict`].
 pub const FOUNDERS: usize = 3;
-/// A seed chooses so many steps.
+/// The number of steps that a seed chooses.
 const STEPS: usize = 8;
 /// The slow groups work after this share of the steps. Otherwise their backlog is there during the next step, too.
 const SLOW_GROUPS_WORK: f64 = 0.3;

@@ -1,4 +1,4 @@
-//! What the operator knows of the cluster, and which steps make sense in that state.
+//! Models the cluster's state, and decides which steps are possible in it.
 //!
 //! The model allows no sequence that loses messages without a recovery: at most one machine has a lasting fault, and on a
 //! degraded cluster at most one more loses a part of its log.

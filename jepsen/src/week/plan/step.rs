@@ -111,7 +111,7 @@ pub enum Step {
     OldMaster,
 }
 
-/// What the harness may do around a step.
+/// A step's kind decides how long it lasts, and whether a fault may interrupt it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// It is over when its step ends.
