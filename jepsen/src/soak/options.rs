@@ -78,10 +78,10 @@ impl Options {
         self.retention() / 2
     }
 
-    /// A message that a group has not received this long after its acknowledgement is lost: it has expired. The extra minutes are for
+    /// A message that a group has not received this long after its acknowledgement is lost: it has expired. The extra minute is for
     /// timers, open transactions and repeated pops.
     pub(super) fn delivery_limit(&self) -> Duration {
-        self.retention() + Duration::from_secs(120)
+        self.retention() + Duration::from_secs(60)
     }
 
     /// Until the bucket has its steady size: an object is deleted one retention after its last message has expired.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use raftmq_raft::ProposeError;
 use raftmq_remoting::message::{NewMessage, StoredRecord};
-use raftmq_store::Command;
+use raftmq_store::{Command, PendingTransaction};
 
 use super::{BATCH, TransactionClaim, Transactions, batch_bytes, claim, find, with_checks};
 use crate::message::copy;
@@ -41,7 +41,7 @@ pub async fn move_all(of: &Arc<Transactions>, term: u64, position: u64) -> bool 
 async fn move_some(of: &Arc<Transactions>, term: u64, from: i64, before: u64) -> Option<i64> {
     let shared = of.clone();
     let read = blocking(move || read_to_move(&shared, term, from, before)).await?;
-    let (mut claims, messages, next) = read;
+    let (mut claims, messages, times, next) = read;
     if claims.is_empty() {
         return next;
     }
@@ -55,15 +55,50 @@ async fn move_some(of: &Arc<Transactions>, term: u64, from: i64, before: u64) ->
     if matches!(outcome, Some(Err(ProposeError::Unknown)) | None) {
         claims.iter_mut().for_each(|claim| claim.stays = true);
     }
-    next.filter(|_| matches!(outcome, Some(Ok(_))))
+    let copies = outcome?.ok()?.placed;
+    let positions = copies.iter().map(|copy| copy.physical_offset);
+    keep_ages(of, term, positions.zip(times)).await;
+    next
 }
 
+/// Gives each copy the `since_ms` of its original. A copy begins as a new transaction, so one that moved more often than its immunity
+/// time would never be checked. If this fails, its check is late by one immunity time.
+async fn keep_ages(of: &Arc<Transactions>, term: u64, copies: impl Iterator<Item = (i64, i64)>) {
+    let claimed = copies.filter_map(|(position, since_ms)| {
+        let (claim, pending) = claim(of, term, position)?;
+        Some((
+            claim,
+            PendingTransaction {
+                since_ms,
+                ..pending
+            },
+        ))
+    });
+    let (mut claims, pending): (Vec<_>, Vec<_>) = claimed.unzip();
+    if claims.is_empty() {
+        return;
+    }
+    let command = Command::TransactionChecked { pending };
+    let proposal = of.set.entry(term, Vec::new(), vec![command]);
+    let outcome = of.set.proposed_to_make_room(proposal).await;
+    if matches!(outcome, Some(Err(ProposeError::Unknown)) | None) {
+        claims.iter_mut().for_each(|claim| claim.stays = true);
+    }
+}
+
+/// Returns the claims, the copies, the `since_ms` of each, and where the next ones begin.
 fn read_to_move(
     of: &Arc<Transactions>,
     term: u64,
     from: i64,
     before: u64,
-) -> (Vec<TransactionClaim>, Vec<NewMessage>, Option<i64>) {
+) -> (
+    Vec<TransactionClaim>,
+    Vec<NewMessage>,
+    Vec<i64>,
+    Option<i64>,
+) {
+    let mut times = Vec::new();
     let (mut claims, mut messages, mut size, mut next) = (Vec::new(), Vec::new(), 0, None);
     for pending in of.set.state().transactions(from, BATCH).unwrap_or_default() {
         if pending.position as u64 >= before || size > batch_bytes(&of.set) {
@@ -86,7 +121,8 @@ fn read_to_move(
             ..copy(of.set.store_host, &bytes, &record, target, properties)
         });
         claims.push(claim);
+        times.push(pending.since_ms);
         size += bytes.len();
     }
-    (claims, messages, next)
+    (claims, messages, times, next)
 }

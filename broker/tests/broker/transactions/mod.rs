@@ -322,9 +322,10 @@ async fn a_half_message_outlives_the_log_it_was_written_to() {
     let id = "0A0000010000000000000000000000AA";
     let properties = [("TRAN_MSG", "true"), ("PGROUP", "PG"), ("UNIQ_KEY", id)];
     let old = send_half(&broker.client, &half("T", "old").properties(&properties)).await;
+    let replica = &broker.service().set().replica;
+    let since_ms = replica.state().transactions(0, 1).unwrap()[0].since_ms;
     crate::retention::fill(&broker.client, "Other", 30).await;
     broker.ask_ok(request::DELETE_EXPIRED_COMMITLOG, &[]).await;
-    let replica = &broker.service().set().replica;
     eventually("the log begins later", async || {
         replica.log_range().0 > old.1
     })
@@ -335,6 +336,7 @@ async fn a_half_message_outlives_the_log_it_was_written_to() {
     let pending = replica.state().transactions(0, 10).unwrap();
     assert_eq!(pending.len(), 1, "{pending:?}");
     assert!(pending[0].position >= replica.log_range().0);
+    assert_eq!(pending[0].since_ms, since_ms, "a move keeps its age");
     // Its producer knows the old place, and the id.
     let other = [("msgId", "0A0000010000000000000000000000AB")];
     let answer = end_with(&broker.client, old, COMMIT, &other).await;
