@@ -57,6 +57,23 @@ async fn topics_are_created_and_deleted_everywhere() {
 }
 
 #[tokio::test]
+async fn a_deletion_does_not_skip_a_set_without_a_master() {
+    let cluster = Cluster::start(2).await;
+    cluster.topic("T", 4);
+    for route in cluster.names.routes.lock().unwrap().values_mut() {
+        route.broker_datas[1].broker_addrs = [(1, cluster.brokers[1].1.addr.to_string())].into();
+    }
+    let no_leader = Fault::Code(14);
+    cluster.broker(1).fail([(215, no_leader), (207, no_leader)]);
+    let admin = Admin::new(cluster.names_addr()).unwrap();
+    let topic = admin.delete_topic("C", "T").await;
+    assert_eq!(topic.unwrap_err().code(), Some(14));
+    assert!(cluster.names.deleted.lock().unwrap().is_empty());
+    let group = admin.delete_group("C", "G", true).await;
+    assert_eq!(group.unwrap_err().code(), Some(14));
+}
+
+#[tokio::test]
 async fn routes_and_lists() {
     let cluster = Cluster::start(2).await;
     cluster.topic("T", 4);

@@ -12,7 +12,7 @@ use raftmq_remoting::header::{
 };
 use raftmq_remoting::{RemotingCommand, json, request_code};
 
-use super::Admin;
+use super::{Admin, Transport};
 use crate::error::ClientError;
 
 impl Admin {
@@ -50,15 +50,16 @@ impl Admin {
         self.call(addr, cmd.with_body(body)).await.map(drop)
     }
 
-    /// Deletes a consumer group on every master of a cluster, and with `clean_offset` its offsets.
+    /// Deletes a consumer group in every set of a cluster, and with `clean_offset` its offsets. A set without a master is an error.
     pub async fn delete_group(
         &self,
         cluster: &str,
         group: &str,
         clean_offset: bool,
     ) -> Result<(), ClientError> {
-        for (_, addr) in self.some_masters(cluster).await? {
-            self.delete_group_at(&addr, group, clean_offset).await?;
+        for set in self.sets_of_cluster(cluster).await? {
+            let cmd = delete_request(group, clean_offset);
+            self.to_set(&set, cmd).await?;
         }
         Ok(())
     }

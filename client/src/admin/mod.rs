@@ -176,6 +176,16 @@ impl Admin {
             .collect())
     }
 
+    /// The sets of a cluster, also those without a master at the moment.
+    async fn sets_of_cluster(&self, cluster: &str) -> Result<Vec<BrokerSet>, ClientError> {
+        let brokers = self.brokers(cluster).await?;
+        let sets = brokers.chunk_by(|a, b| a.0 == b.0).map(|set| BrokerSet {
+            name: set[0].0.clone(),
+            addrs: set.iter().map(|(_, _, addr)| addr.clone()).collect(),
+        });
+        Ok(sets.collect())
+    }
+
     /// The masters of a cluster; at least one.
     async fn some_masters(&self, cluster: &str) -> Result<Vec<(String, String)>, ClientError> {
         let masters = self.masters(cluster).await?;

@@ -14,7 +14,7 @@ use raftmq_remoting::header::{
 use raftmq_remoting::names::AUTO_CREATE_TOPIC;
 use raftmq_remoting::{RemotingCommand, json, request_code, response_code};
 
-use super::{Admin, BrokerSet, body_of, changes};
+use super::{Admin, body_of, changes};
 use crate::error::ClientError;
 use crate::route::TopicRoute;
 
@@ -136,13 +136,9 @@ impl Admin {
         Ok(list.group_list)
     }
 
-    /// Deletes a topic on every master of a cluster and at every name server.
+    /// Deletes a topic in every set of a cluster and at every name server. A set without a master is an error.
     pub async fn delete_topic(&self, cluster: &str, topic: &str) -> Result<(), ClientError> {
-        let masters = self.some_masters(cluster).await?.into_iter();
-        let sets = Vec::from_iter(masters.map(|(name, addr)| BrokerSet {
-            name,
-            addrs: vec![addr],
-        }));
+        let sets = self.sets_of_cluster(cluster).await?;
         let outcome = changes::delete_topic(self, cluster, &sets, topic, false).await;
         let mut failures = outcome.sets.failed.into_iter().chain(outcome.name_servers);
         failures.next().map_or(Ok(()), |(_, error)| Err(error))

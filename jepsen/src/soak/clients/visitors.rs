@@ -41,7 +41,7 @@ async fn visit(load: &Load, name: &str) -> Option<()> {
     Some(())
 }
 
-/// `mqadmin` passes over a set that has no master at the moment. So each set is asked whether something is left.
+/// A name server that has just started may lack a set. So each set is asked whether something is left.
 async fn delete(load: &Load, name: &str) -> Result<(), TestbedError> {
     let (cluster, admin) = (&load.cluster, &load.cluster.admin);
     cluster
