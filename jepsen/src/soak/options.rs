@@ -109,8 +109,6 @@ impl Options {
                 "mappedFileSizeCommitLog={}",
                 segment.next_multiple_of(1 << 20)
             ),
-            // With a segment of less than two such messages, transactions are checked and moved one for each log entry.
-            "maxMessageSize=131072".to_owned(),
             "fileReservedTime=0".to_owned(),
             format!("tieredStoreFileReservedTime={}", hours(kept)),
             format!("tieredStoreBackupReservedTime={}", hours(self.retention())),

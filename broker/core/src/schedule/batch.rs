@@ -6,12 +6,10 @@ use raftmq_remoting::message::{NewMessage, StoredRecord};
 use raftmq_store::{Command, StoreError, TimerKey};
 
 use crate::set::BrokerSet;
+use crate::set::write::entry_room::EntryRoom;
 
 /// Timers in one proposal.
 pub const MAX_BATCH: usize = 256;
-
-/// Bytes of messages in one proposal.
-const MAX_BATCH_BYTES: usize = 1 << 20;
 
 /// The message of a due timer.
 pub enum DueMessage {
@@ -48,18 +46,11 @@ pub fn read_batch(
     timers: Vec<TimerKey>,
     make: impl Fn(&BrokerSet, &TimerKey, &Bytes, &StoredRecord<'_>) -> DueMessage,
 ) -> TimerBatch {
-    // An entry lies within one segment.
-    let most = MAX_BATCH_BYTES.min(set.config().segment_size as usize / 2);
-    let mut batch = TimerBatch::default();
-    let mut bytes = 0;
+    let (mut batch, mut room) = (TimerBatch::default(), EntryRoom::new(set));
     for key in timers {
         match read(set, &key, &make) {
+            DueMessage::Deliver(message) if !room.take(message.encoded_len()) => break,
             DueMessage::Deliver(message) => {
-                let size = message.encoded_len();
-                if !batch.messages.is_empty() && bytes + size > most {
-                    break;
-                }
-                bytes += size;
                 batch.messages.push(*message);
                 batch.keys.push(key);
             }

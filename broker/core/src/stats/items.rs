@@ -350,7 +350,7 @@ impl ItemStats {
 
 /// The key of an item by topic and group.
 fn pair(topic: &str, group: &str) -> String {
-    format!("{topic}@{group}")
+    [topic, "@", group].concat()
 }
 
 #[cfg(test)]

@@ -13,11 +13,12 @@ use raftmq_store::commitlog::CLOCK_WAS_AHEAD_MS;
 use raftmq_store::{Command, PendingTransaction};
 
 use super::patience::{Patience, Round, Step};
-use super::{BATCH, TransactionClaim, Transactions, batch_bytes, claim, target, with_checks};
+use super::{BATCH, TransactionClaim, Transactions, claim, target, with_checks};
 use crate::clients::line::{HalfMessage, Line, Notice};
 use crate::message::copy;
 use crate::names;
 use crate::set::topics::creation::plain_topic;
+use crate::set::write::entry_room::EntryRoom;
 use crate::set::{BrokerSet, blocking, settings};
 
 /// Longest sleep, because the interval may be made shorter meanwhile.
@@ -145,38 +146,38 @@ impl CheckBatch {
                 return batch;
             }
         };
-        let mut bytes = 0;
-        for pending in found {
-            batch.next = Some(pending.position + 1);
-            if let Some((claim, pending)) = claim(of, patience.term, pending.position) {
-                bytes += batch.add(of, (patience, kind), pending, claim);
-            }
-            if bytes > batch_bytes(&of.set) {
-                break;
+        let mut room = EntryRoom::new(&of.set);
+        for PendingTransaction { position, .. } in found {
+            batch.next = Some(position + 1);
+            let Some((claim, pending)) = claim(of, patience.term, position) else {
+                continue;
+            };
+            match of.set.replica.read_record_at(position) {
+                Ok(bytes) if room.take(bytes.len()) => {
+                    batch.add(of, (patience, kind), (pending, bytes), claim);
+                }
+                Ok(_) => {
+                    batch.next = Some(position);
+                    break;
+                }
+                Err(e) => tracing::error!(position, error = %e, "a half message cannot be read"),
             }
         }
         batch
     }
 
-    /// Adds a transaction. Gives back the bytes that it adds to the entry.
+    /// Adds a transaction with its half message, if a check is due.
     fn add(
         &mut self,
         of: &Transactions,
         (patience, kind): (&Patience, &Round),
-        pending: PendingTransaction,
+        (pending, bytes): (PendingTransaction, Bytes),
         claim: TransactionClaim,
-    ) -> usize {
+    ) {
         let position = pending.position;
-        let bytes = match of.set.replica.read_record_at(position) {
-            Ok(bytes) => bytes,
-            Err(e) => {
-                tracing::error!(position, error = %e, "a half message cannot be read");
-                return 0;
-            }
-        };
         let Ok(record) = StoredRecord::parse(&bytes) else {
             tracing::error!(position, "a half message cannot be decoded");
-            return 0;
+            return;
         };
         let config = of.set.config();
         let immune = record
@@ -195,7 +196,7 @@ impl CheckBatch {
         // A half message from the future was stored while the clock was ahead. Its age is unknown, so it is checked.
         let age = of.set.now_ms().saturating_sub(pending.since_ms);
         if (-CLOCK_WAS_AHEAD_MS..immune).contains(&age) {
-            return 0;
+            return;
         }
         let group = record.property(prop::PGROUP).unwrap_or_default();
         let topic = target(&record).map_or("", |(topic, _)| topic);
@@ -213,7 +214,7 @@ impl CheckBatch {
             Round::First | Round::Of(_) => Step::Wait,
         };
         if step == Step::Wait {
-            return 0;
+            return;
         }
         self.claims.push(claim);
         if step == Step::GiveUp {
@@ -227,7 +228,7 @@ impl CheckBatch {
             self.messages
                 .push(copy(of.set.store_host, &bytes, &record, target, properties));
             self.given_up.push(position);
-            return bytes.len();
+            return;
         }
         let checks = match kind {
             Round::Regular => pending.checks.saturating_add(1),
@@ -237,14 +238,13 @@ impl CheckBatch {
         if let (Some(line), Some(question)) = (producer, question(&of.set, &bytes, &record, checks))
         {
             self.questions.push((line, question));
-            return bytes.len();
+            return;
         }
         tracing::debug!(
             position,
             group,
             "no producer of this group is connected that could be asked about a transaction"
         );
-        0
     }
 }
 

@@ -20,6 +20,12 @@ use crate::set::topics::fewer_queues::delivery_queue;
 use crate::set::write::evidence::{Confirmed, confirmed};
 use crate::task::boxed;
 
+const MISSING: &str = "Find prepared transaction message failed";
+
+fn missing(why: &dyn std::fmt::Display) -> Refusal {
+    Refusal::new(Reason::Other, format!("{MISSING}: {why}"))
+}
+
 impl Transactions {
     /// Ends a transaction. `done` may run on another thread.
     pub fn end(
@@ -31,7 +37,7 @@ impl Transactions {
         let position = end.position;
         let is_there = || matches!(self.set.state().transaction(position), Ok(Some(_)));
         if self.set.replica.is_hot(position) && is_there() {
-            return self.decide(&end, position, deadline, done);
+            return self.decide(&end, Some(position), deadline, done);
         }
         let shared = self.clone();
         let work = move |(end, done): (TransactionEnd, _)| {
@@ -44,10 +50,34 @@ impl Transactions {
         }
     }
 
+    /// Repeats an end when the claim of the transaction at this position is released.
+    fn end_when_free(
+        self: &Arc<Self>,
+        end: TransactionEnd,
+        (term, position): (u64, i64),
+        deadline: Instant,
+        done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
+    ) {
+        let freed = (self.claimed.lock().enter(term)).and_then(|all| all.wait_for(position));
+        let shared = self.clone();
+        self.set.runtime.spawn(boxed(async move {
+            if let Some(freed) = freed.filter(|_| Instant::now() < deadline)
+                && tokio::time::timeout_at(deadline.into(), freed)
+                    .await
+                    .is_ok()
+            {
+                return shared.end(end, deadline, done);
+            }
+            let remark = "the transaction is being ended or checked";
+            done(Err(Refusal::new(Reason::Other, remark).into()));
+        }));
+    }
+
+    /// `found` is the position at which the transaction was pending a moment ago.
     fn decide(
         self: &Arc<Self>,
         end: &TransactionEnd,
-        position: i64,
+        found: Option<i64>,
         deadline: Instant,
         done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
@@ -55,11 +85,18 @@ impl Transactions {
         if !role.serving {
             return done(Err(Failure::Nobody("not the master any more")));
         }
-        let Some(mut claim) = TransactionClaim::take(self, role.term, position) else {
-            let remark = "the transaction is being ended or checked";
-            return done(Err(Refusal::new(Reason::Other, remark).into()));
+        let Some(position) = found else {
+            return done(Err(Refusal::new(Reason::Other, MISSING).into()));
         };
-        let (message, topic, born_ms) = match outcome(&self.set, end, position) {
+        // A check or a move has the claim, or the half message has just moved.
+        let claim = TransactionClaim::take(self, role.term, position);
+        let pending = self.set.state().transaction(position).transpose();
+        let Some((mut claim, pending)) = claim.zip(pending) else {
+            return self.end_when_free(end.clone(), (role.term, position), deadline, done);
+        };
+        let pending = pending.map_err(|error| missing(&error));
+        let ended = pending.and_then(|pending| outcome(&self.set, end, &pending));
+        let (message, topic, born_ms) = match ended {
             Ok(outcome) => outcome,
             Err(refusal) => return done(Err(refusal.into())),
         };
@@ -118,7 +155,7 @@ impl Transactions {
     }
 }
 
-/// The message that this end stores for the pending half message at a position, which a rollback does not. Then the half
+/// The message that this end stores for a pending half message, which a rollback does not. Then the half
 /// message's real topic and born time.
 ///
 /// # Errors
@@ -126,20 +163,14 @@ impl Transactions {
 fn outcome(
     set: &BrokerSet,
     end: &TransactionEnd,
-    position: i64,
+    pending: &PendingTransaction,
 ) -> Result<(Option<NewMessage>, String, i64), Refusal> {
-    const MISSING: &str = "Find prepared transaction message failed";
     let wrong = |remark: &str| Refusal::new(Reason::Other, remark);
-    let missing = |e: &dyn std::fmt::Display| wrong(&format!("{MISSING}: {e}"));
-    let pending = match set.state().transaction(position) {
-        Ok(Some(pending)) => pending,
-        Ok(None) => return Err(wrong(MISSING)),
-        Err(e) => return Err(missing(&e)),
-    };
+    let position = pending.position;
     let read = set.replica.read_record_at(position);
     let bytes = read.map_err(|e| missing(&e))?;
     let record = StoredRecord::parse(&bytes).map_err(|e| missing(&e))?;
-    if !end.from_check && is_late(set, &record, &pending) {
+    if !end.from_check && is_late(set, &record, pending) {
         let remark = "its check immunity time is over, the transaction ends by a check";
         return Err(Refusal::new(Reason::IllegalOperation, remark));
     }

@@ -16,19 +16,23 @@ use crate::set::BrokerSet;
 const MAX_COPIES: usize = 64;
 
 /// The position of the half message that an end is for. It has another one than the producer knows when it was moved. May read the
-/// disk.
-pub fn position(set: &BrokerSet, end: &TransactionEnd) -> i64 {
+/// disk. None: the transaction is not pending.
+pub fn position(set: &BrokerSet, end: &TransactionEnd) -> Option<i64> {
     let known = end.position;
     if !matches!(set.state().transaction(known), Ok(None)) {
-        return known;
+        return Some(known);
     }
     let id = &end.unique_id;
-    let is_its_copy = |record: &StoredRecord<'_>| is_copy_of(record, known);
+    // A check names the position of the copy that it has read.
+    let checked = end.from_check.then(|| set.replica.read_record_at(known));
+    let checked = checked.and_then(Result::ok).unwrap_or_default();
+    let original = StoredRecord::parse(&checked).map_or(known, |copy| original_position(&copy));
+    let is_its_copy = |record: &StoredRecord<'_>| is_copy_of(record, original);
     match pending(set, id, &end.producer_group, is_its_copy) {
-        Ok(found) => found.unwrap_or(known),
+        Ok(found) => found,
         Err(e) => {
             tracing::error!(id = %id, error = %e, "the key index cannot be searched for a half message");
-            known
+            None
         }
     }
 }

@@ -9,7 +9,9 @@
 //! and then found by its unique id ([`find`]).
 //!
 //! A transaction is claimed while it is ended or checked. With an unknown outcome it stays claimed until a later entry of
-//! the term is applied. A half message with a delay waits from its commit on, as a delayed message.
+//! the term is applied. An end waits for the claim, because remoting producers send it one-way and would not see a refusal.
+//!
+//! A half message with a delay waits from its commit on, as a delayed message.
 
 mod check;
 mod decision;
@@ -20,7 +22,8 @@ mod patience;
 mod repeats;
 mod resume;
 
-use std::collections::HashSet;
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -39,8 +42,6 @@ pub use decision::TransactionEnd;
 
 /// Transactions that are read together.
 const BATCH: usize = 256;
-/// Bytes of messages in one proposal, about.
-const BATCH_BYTES: usize = 1 << 20;
 
 /// Adds the number of checks to the properties of a half message, where clients read it. A half message of an earlier version may
 /// have no room for it.
@@ -51,13 +52,6 @@ fn with_checks(stored: &Bytes, checks: u32) -> Bytes {
         true => counted,
         false => stored.clone(),
     }
-}
-
-/// How large a batch is before its last message. An entry lies within one segment.
-fn batch_bytes(set: &BrokerSet) -> usize {
-    let config = set.config();
-    let segment = config.segment_size as usize / 2;
-    BATCH_BYTES.min(segment.saturating_sub(config.max_message_size))
 }
 
 /// The transactions of a set.
@@ -86,6 +80,8 @@ struct ClaimedTransactions {
     positions: HashSet<i64>,
     /// Those among them whose end or check had no known outcome.
     unknown: HashSet<i64>,
+    /// At most one end waits for each claim. Dropping the sender wakes it.
+    waiting: HashMap<i64, oneshot::Sender<()>>,
 }
 
 impl ClaimedTransactions {
@@ -93,7 +89,20 @@ impl ClaimedTransactions {
         for position in positions {
             self.unknown.remove(position);
             self.positions.remove(position);
+            self.waiting.remove(position);
         }
+    }
+
+    /// The receiver closes when the transaction is free, or a later term has begun. None: another end waits already.
+    fn wait_for(&mut self, position: i64) -> Option<oneshot::Receiver<()>> {
+        let Entry::Vacant(slot) = self.waiting.entry(position) else {
+            return None;
+        };
+        let (sender, receiver) = oneshot::channel();
+        if self.positions.contains(&position) {
+            slot.insert(sender);
+        }
+        Some(receiver)
     }
 }
 
@@ -127,7 +136,7 @@ impl Drop for TransactionClaim {
         };
         match self.stays {
             true => drop(claimed.unknown.insert(self.position)),
-            false => drop(claimed.positions.remove(&self.position)),
+            false => claimed.release(&[self.position]),
         }
     }
 }

@@ -6,9 +6,10 @@ use raftmq_raft::ProposeError;
 use raftmq_remoting::message::{NewMessage, StoredRecord};
 use raftmq_store::{Command, PendingTransaction};
 
-use super::{BATCH, TransactionClaim, Transactions, batch_bytes, claim, find, with_checks};
+use super::{BATCH, TransactionClaim, Transactions, claim, find, with_checks};
 use crate::message::copy;
 use crate::names;
+use crate::set::write::entry_room::EntryRoom;
 use crate::set::{BrokerSet, blocking};
 
 /// The first pending half message before `position`. The outer None: it cannot be read.
@@ -98,10 +99,10 @@ fn read_to_move(
     Vec<i64>,
     Option<i64>,
 ) {
-    let mut times = Vec::new();
-    let (mut claims, mut messages, mut size, mut next) = (Vec::new(), Vec::new(), 0, None);
+    let (mut times, mut room) = (Vec::new(), EntryRoom::new(&of.set));
+    let (mut claims, mut messages, mut next) = (Vec::new(), Vec::new(), None);
     for pending in of.set.state().transactions(from, BATCH).unwrap_or_default() {
-        if pending.position as u64 >= before || size > batch_bytes(&of.set) {
+        if pending.position as u64 >= before {
             break;
         }
         next = Some(pending.position + 1);
@@ -114,6 +115,10 @@ fn read_to_move(
         let Ok(record) = StoredRecord::parse(&bytes) else {
             continue;
         };
+        if !room.take(bytes.len()) {
+            next = Some(pending.position);
+            break;
+        }
         let properties = with_checks(&bytes.slice_ref(record.properties()), pending.checks);
         let target = (names::HALF_TOPIC, 0);
         messages.push(NewMessage {
@@ -122,7 +127,6 @@ fn read_to_move(
         });
         claims.push(claim);
         times.push(pending.since_ms);
-        size += bytes.len();
     }
     (claims, messages, times, next)
 }

@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 
 use crate::grpc::grpc_client;
 use crate::harness::{
-    Client, Cluster, Got, LONG_HOLD_MS, ResponseExt, Send, TestBroker, command, eventually,
+    Client, Cluster, Got, LONG_HOLD_MS, ResponseExt, SMALL, Send, TestBroker, command, eventually,
     fast_at_least_once, got, header, pop, pop_all, remark, small, text,
 };
 use crate::retention;
@@ -598,4 +598,50 @@ async fn a_queue_in_order_goes_on_when_what_it_waits_for_has_expired() {
     broker.send("T", "b").await;
     let ask = pop(&[("order", "true"), ("pollTime", "10000")]);
     assert_eq!(bodies(&got(&client.invoke(ask).await)), ["b"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_filter_passes_a_long_backlog_within_one_pop() {
+    let broker = TestBroker::start().await;
+    let tagged = |tag| Send::to("T").properties(&[("TAGS", tag)]).body(tag);
+    // One round examines 800 messages. At a round every 5 s the pop would expire.
+    for _ in 0..80 {
+        let sends = (0..100).map(|_| broker.invoke_ok(tagged("other")));
+        futures_util::future::join_all(sends).await;
+    }
+    broker.invoke_ok(tagged("wanted")).await;
+    let request = pop(&[("exp", "wanted"), ("pollTime", "20000")]);
+    assert_eq!(bodies(&got(&broker.invoke(request).await)), ["wanted"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pop_that_is_larger_than_a_segment_comes_back() {
+    let broker = TestBroker::start_with(|config| config.segment_size = SMALL).await;
+    let body = "x".repeat(SMALL as usize / 8);
+    for _ in 0..16 {
+        broker.send("T", &body).await;
+    }
+    let first = broker.invoke(pop(&[("invisibleTime", "100")])).await;
+    assert_eq!(got(&first).len(), 16);
+    assert_eq!(pop_all(&broker, 16).await.len(), 16);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_ordered_pop_does_not_pass_a_message_that_cannot_be_read() {
+    let mut broker = TestBroker::start_with(|config| config.segment_size = SMALL).await;
+    for _ in 0..4 {
+        broker.send("T", &"x".repeat(40_000)).await;
+    }
+    let request = || pop(&[("order", "true"), ("attemptId", "one")]);
+    let first = got(&broker.invoke(request()).await);
+    assert_eq!(first.len(), 4);
+    broker.stop().await;
+    let at = first[1].message.physical_offset as u64 + 1_000;
+    let segment = format!("commitlog/segments/{:020}", at - at % SMALL);
+    let path = broker.store_dir().join(segment);
+    let mut bytes = std::fs::read(&path).unwrap();
+    bytes[(at % SMALL) as usize] ^= 1;
+    std::fs::write(&path, bytes).unwrap();
+    broker.start_again().await;
+    assert_eq!(got(&broker.invoke(request()).await).len(), 0);
 }

@@ -1,5 +1,6 @@
 //! Half messages: their end, and what happens to those without one.
 
+mod concurrent_ends;
 mod new_leader_checks;
 
 use std::time::{Duration, Instant};

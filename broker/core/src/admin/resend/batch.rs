@@ -19,10 +19,10 @@ use crate::set::read::expiring::{self, Location};
 use crate::set::read::lookup::{Lookup, Queued, read_local};
 use crate::set::topics::creation::plain_topic;
 use crate::set::topics::retry_topics;
+use crate::set::write::entry_room::EntryRoom;
 
-/// Messages in one entry, and their bytes.
+/// Messages in one entry.
 pub const MAX_MESSAGES: usize = 1_000;
-const MAX_BYTES: usize = 1 << 20;
 
 const EXPIRED: &str = "the dead letter has expired";
 
@@ -155,8 +155,7 @@ impl<'a> Destination<'a> {
         if first < min {
             (batch.next, batch.skip_reason) = (min, Some(EXPIRED.to_owned()));
         }
-        // An entry lies within one segment.
-        let mut room = MAX_BYTES.min(set.config().segment_size as usize / 2);
+        let mut room = EntryRoom::new(set);
         let stored = offsets.iter().flat_map(|one| one.start.max(min)..one.end);
         for offset in stored.take(most) {
             let nth = from_bucket.partition_point(|one| one.offsets.end <= offset);
@@ -172,9 +171,8 @@ impl<'a> Destination<'a> {
             };
             let bytes = bytes.ok_or_else(|| EXPIRED.to_owned());
             match bytes.and_then(|bytes| self.copy(&bytes)) {
-                Ok(message) if message.encoded_len() > room && !batch.messages.is_empty() => break,
+                Ok(message) if !room.take(message.encoded_len()) => break,
                 Ok(message) => {
-                    room = room.saturating_sub(message.encoded_len());
                     self.add_topic(&mut batch, &message.topic);
                     batch.copied.insert(offset..offset + 1);
                     batch.messages.push(message);

@@ -42,7 +42,7 @@ impl Pops {
             mut rest,
             mut moves,
             mut look_at,
-            cold_moves,
+            backlog_moves,
             ..
         } = round;
         let (mut takers, mut claimed) = (Vec::new(), Vec::new());
@@ -72,7 +72,7 @@ impl Pops {
         // Only plain pops of local messages overlap. The next round needs applied state after a group's first offset, messages
         // that are handed out again or in order, and the turns of cold queues.
         let is_plain = |pop: &Handing| pop.from >= 0 && pop.taken.order.is_none();
-        let overlaps = !takers.is_empty() && cold_moves.is_empty() && moves.iter().all(is_plain);
+        let overlaps = !takers.is_empty() && backlog_moves.is_empty() && moves.iter().all(is_plain);
         if overlaps {
             // Moves over messages that no filter wants were collected apart. Each pop must follow the one it was read behind.
             moves.sort_by_key(|pop| pop.from);
@@ -95,7 +95,7 @@ impl Pops {
         }
         self.set.write(proposal, move |result| {
             pops.settle(round, takers, &claimed, &result);
-            for (id, next) in cold_moves {
+            for (id, next) in backlog_moves {
                 // No arriving message starts the next round of a backlog whose messages the filter has passed over.
                 if pops.set.state().offset(&id.group, &id.topic, id.queue_id) == Some(next) {
                     pops.end_turns(&id.group, &id.topic);

@@ -344,7 +344,7 @@ impl QueueReader<'_> {
                 },
                 Err(error) => {
                     tracing::error!(topic, queue, offset, %error, "a popped message cannot be read");
-                    continue;
+                    return Ok(Default::default());
                 }
             };
             match record {

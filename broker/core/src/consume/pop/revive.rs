@@ -28,6 +28,7 @@ use crate::set::read::lookup::{ColdQueue, Queued, read_local};
 use crate::set::topics::creation::plain_topic;
 use crate::set::topics::fewer_queues::delivery_queue;
 use crate::set::topics::retry_topics;
+use crate::set::write::entry_room::EntryRoom;
 use crate::set::{BrokerSet, blocking};
 use crate::task::boxed;
 
@@ -37,8 +38,6 @@ const TICK: Duration = Duration::from_millis(100);
 const MAX_DUE: usize = 1_024;
 /// Messages in one proposal.
 const MAX_MESSAGES: usize = 256;
-/// Bytes of messages in one proposal.
-const MAX_BYTES: usize = 1 << 20;
 /// Pops with cold messages that one job stores again, and how many of them it reads at a time.
 const MAX_COLD_DUE: usize = 256;
 const MAX_COLD_RUNNING: usize = 4;
@@ -213,9 +212,9 @@ impl Pops {
 
     fn read(&self, term: u64, due: Due, cold: &ColdRecords) -> RevivedBatch {
         let mut batch = RevivedBatch::default();
-        let mut bytes = 0;
+        let mut room = EntryRoom::new(&self.set);
         for (id, one) in due {
-            if batch.messages.len() >= MAX_MESSAGES || bytes >= MAX_BYTES {
+            if batch.messages.len() >= MAX_MESSAGES || room.is_exceeded() {
                 break;
             }
             let Some(topic) = self.comes_back_to(&id, &mut batch) else {
@@ -243,7 +242,10 @@ impl Pops {
                     Ok(Queued::Gone) => ended |= bit,
                     Ok(Queued::Local(record)) => {
                         let message = rewrite(&self.set, &id, &one, offset, topic, &record);
-                        bytes += message.as_ref().map_or(0, NewMessage::encoded_len);
+                        if !room.take(message.as_ref().map_or(0, NewMessage::encoded_len)) {
+                            left |= bit;
+                            continue;
+                        }
                         batch.messages.extend(message);
                         ended |= bit;
                     }

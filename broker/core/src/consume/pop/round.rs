@@ -49,8 +49,9 @@ pub struct Round {
     empty: bool,
     /// Messages were left out because they have to come from the bucket first.
     has_missed: Cell<bool>,
-    /// Cold queues in which the group's offset moves, with the new offset.
-    pub cold_moves: Vec<(PopId, i64)>,
+    /// Queues in which the group's offset moves through a backlog, with the new offset: the messages are cold, or the filter has
+    /// rejected all that were examined.
+    pub backlog_moves: Vec<(PopId, i64)>,
 }
 
 impl Pops {
@@ -186,8 +187,9 @@ impl Pops {
                     let waits = request.in_order.is_some() || handing.again.is_some();
                     cursor.blocked |= waits && !found.records.is_empty();
                     if handing.again.is_none() {
-                        if found.is_cold && found.next != cursor.next {
-                            round.cold_moves.push((handing.id.clone(), found.next));
+                        let is_filtered = found.records.is_empty() && found.left > 0;
+                        if (found.is_cold || is_filtered) && found.next != cursor.next {
+                            round.backlog_moves.push((handing.id.clone(), found.next));
                         }
                         (cursor.from, cursor.next) = (found.next, found.next);
                     }

@@ -87,6 +87,9 @@ impl<'a> Scan<'a> {
         let (filter, replica, mut window) = (self.filter, &set.replica, LogWindow::default());
         let max_records = self.max_messages as usize;
         self.records = Slices::with_capacity(entries.len().min(max_records));
+        if self.is_pop {
+            self.offsets.reserve(entries.len().min(max_records));
+        }
         for (nth, entry) in entries.iter().enumerate() {
             let single = entry.queue_offset..entry.queue_offset + 1;
             if single.start < self.next {

@@ -2,4 +2,5 @@
 
 pub mod disk;
 pub mod drain;
+pub(crate) mod entry_room;
 pub mod evidence;
