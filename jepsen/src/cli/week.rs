@@ -79,6 +79,10 @@ pub struct WeekArgs {
     #[arg(long)]
     bin_dir: Option<PathBuf>,
 
+    /// Directory of an older mqbroker. The cluster begins with it, and is upgraded, rolled back and upgraded before the first step.
+    #[arg(long)]
+    old_bin_dir: Option<PathBuf>,
+
     /// Keeps the directory of a valid run, too.
     #[arg(long)]
     keep: bool,
@@ -156,6 +160,9 @@ fn plan(args: &WeekArgs, seed: u64) -> Result<Plan, TestbedError> {
     let mut plan = Plan::with(seed, setup, &args.steps)?;
     if let Some(file) = &args.settings {
         plan.settings_file = Some(file.canonicalize().map_err(TestbedError::io(file))?);
+    }
+    if let Some(dir) = &args.old_bin_dir {
+        plan.old_bin_dir = Some(programs::directory(Some(dir), &["mqbroker"])?);
     }
     Ok(plan)
 }

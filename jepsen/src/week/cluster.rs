@@ -218,9 +218,12 @@ impl Cluster {
         let hosts = Vec::from_iter((0..MACHINES).map(|machine| self.host(machine)));
         let name_servers = self.name_servers(|machine| hosts[machine].clone());
         let args = (self.settings.lock()).arguments(machine, &hosts, &name_servers);
-        self.start_program(machine, "mqbroker", &args)
+        let old_bin_dir = self.settings.lock().old_bin_dir.clone();
+        let program = old_bin_dir.unwrap_or_default().join("mqbroker");
+        self.start_program(machine, &program.to_string_lossy(), &args)
     }
 
+    /// `name` is an absolute path, or the name of one of the binaries under test.
     fn start_program(
         &self,
         machine: usize,
@@ -300,7 +303,7 @@ impl Cluster {
     pub async fn mqstore(&self, args: &[&str]) -> Result<Output, TestbedError> {
         let (secret, has_secret) = {
             let settings = self.settings.lock();
-            (settings.secret(), settings.setup.has_secret())
+            (settings.secret(), settings.has_secret)
         };
         let mut args = args.to_vec();
         if has_secret && ["backup", "recover-alone"].contains(&args[0]) {

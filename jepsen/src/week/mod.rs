@@ -75,6 +75,9 @@ async fn operate(
         return Ok(Default::default());
     };
     let mut has_failed = record(history, None, operator.warm_up().await)?.is_none();
+    if let (false, Some(old)) = (has_failed, &plan.old_bin_dir) {
+        has_failed = record(history, None, operator.upgrade(old).await)?.is_none();
+    }
     for planned in &plan.steps {
         // A fault on top of a failure could lose messages rightly.
         if !has_failed {

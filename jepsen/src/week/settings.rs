@@ -22,6 +22,11 @@ pub struct Settings {
     pub is_first_start: bool,
     /// The single broker has got two more replicas.
     pub has_grown: bool,
+    pub has_secret: bool,
+    /// `peerAuth=accept`, while the secret is being added.
+    pub is_secret_optional: bool,
+    /// Brokers start with the older binary in this directory.
+    pub old_bin_dir: Option<PathBuf>,
 }
 
 impl Settings {
@@ -33,6 +38,9 @@ impl Settings {
             balancer,
             is_first_start: true,
             has_grown: false,
+            has_secret: plan.setup.has_secret(),
+            is_secret_optional: false,
+            old_bin_dir: plan.old_bin_dir.clone(),
         }
     }
 
@@ -78,14 +86,15 @@ impl Settings {
         } else {
             line.extend(["-n".to_owned(), name_servers.to_owned()]);
             // With a secret, an empty broker waits for its set.
-            if self.is_first_start && machine == 0 && self.setup.has_secret() {
+            if self.is_first_start && machine == 0 && self.has_secret {
                 line.push("--bootstrap".to_owned());
             }
             line.push("brokerName=broker-a".to_owned());
             line.push(format!("brokerIP1={}", hosts[machine]));
-            if self.setup.has_secret() {
+            if self.has_secret {
                 line.push(format!("peerSecretFile={secret}"));
             }
+            line.extend((self.is_secret_optional).then(|| "peerAuth=accept".to_owned()));
             let name = format!("raftSelfId=n{machine}");
             line.extend(match layout {
                 Layout::Three => vec![name, "registerAtMemberNameServers=true".to_owned()],

@@ -1,12 +1,15 @@
 //! The operations in which the operator stops and starts brokers.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
+use raftmq_remoting::body::RaftReplica;
 use raftmq_testbed::TestbedError;
 use tokio::time::sleep;
 
 use super::{Operator, TRAFFIC};
 use crate::week::cluster::{CLUSTER, POLL, RECOVERY_LIMIT, StepError};
+use crate::week::history::Schedule;
 use crate::week::plan::setup::Feature;
 use crate::week::plan::{FOUNDERS, Step};
 
@@ -40,6 +43,15 @@ impl Operator<'_> {
             }
             Step::Evict => self.evict(machine).await,
             Step::ChangeSecret => self.change_secret(machine).await,
+            Step::AddSecret => {
+                cluster.settings.lock().has_secret = true;
+                for is_optional in [true, false] {
+                    cluster.settings.lock().is_secret_optional = is_optional;
+                    self.rolling_restart(machine).await?;
+                }
+                Ok(())
+            }
+            Step::RemoveReplica => self.remove_replica(machine).await,
             Step::ReplaceDisks => {
                 for machine in self.in_turn(machine) {
                     self.fault(Step::Wipe, machine).await?;
@@ -141,25 +153,78 @@ impl Operator<'_> {
         self.cluster.mqadmin(&update(0)).await.map(drop)
     }
 
+    /// A rolling upgrade, a rollback, and the upgrade again. The slow groups' backlog has messages of each stage.
+    pub async fn upgrade(&mut self, old_bin_dir: &Path) -> Result<(), StepError> {
+        self.clients.run_groups(Schedule::Always).await?;
+        self.cluster.action("== upgrade");
+        for dir in [None, Some(old_bin_dir.to_owned()), None] {
+            self.cluster.settings.lock().old_bin_dir = dir;
+            self.rolling_restart(0).await?;
+        }
+        for set in &self.sets {
+            let finalize = format!("finalizeUpgrade -b {set} -y");
+            self.cluster.mqadmin(&finalize).await?;
+        }
+        self.heal().await?;
+        self.check_claims(false).await
+    }
+
+    async fn remove_replica(&self, machine: usize) -> Result<(), StepError> {
+        let (cluster, name) = (self.cluster, self.replica_name(machine));
+        for set in &self.sets {
+            let remove = format!("removeReplica -b {set} -r {name} -y");
+            cluster.mqadmin(&remove).await?;
+        }
+        cluster.kill(machine);
+        cluster.wipe(machine)?;
+        self.end_machine_faults().await?;
+        cluster.start(machine)?;
+        for set in &self.sets {
+            self.wait_for_replica(set, &name, false).await?;
+        }
+        // A set that knows how many voters it should have gives the vote by itself.
+        sleep(TRAFFIC).await;
+        for set in self.sets.iter().filter(|_| self.model.master.is_none()) {
+            if !self.wait_for_replica(set, &name, false).await?.voter {
+                let add = format!("addReplica -b {set} -r {name} -y");
+                cluster.mqadmin(&add).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Waits until a replica of the first set has a vote.
     async fn wait_for_voter(&self, name: &str) -> Result<(), StepError> {
+        self.wait_for_replica(self.sets[0], name, true)
+            .await
+            .map(drop)
+    }
+
+    async fn wait_for_replica(
+        &self,
+        set: &str,
+        name: &str,
+        must_vote: bool,
+    ) -> Result<RaftReplica, StepError> {
         let began = Instant::now();
         while began.elapsed() < RECOVERY_LIMIT {
             sleep(POLL).await;
             let status = self.cluster.look_up(async |admin| {
                 let masters = admin.masters(CLUSTER).await?;
-                match masters.iter().find(|(set, _)| set == self.sets[0]) {
+                match masters.iter().find(|(one, _)| one == set) {
                     Some((_, addr)) => Ok(admin.raft_status(addr).await?.replicas),
                     None => Ok(Vec::new()),
                 }
             });
-            let replicas = status.await.unwrap_or_default();
-            if replicas.iter().any(|one| one.voter && one.name == name) {
-                return Ok(());
+            let mut replicas = status.await.unwrap_or_default().into_iter();
+            if let Some(found) = replicas.find(|one| one.name == name && (one.voter || !must_vote))
+            {
+                return Ok(found);
             }
         }
+        let role = if must_vote { "voter" } else { "member" };
         Err(StepError::Product(format!(
-            "{name} does not become a voter"
+            "{name} does not become a {role} of {set}"
         )))
     }
 }

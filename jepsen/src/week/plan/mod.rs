@@ -95,6 +95,8 @@ pub struct Plan {
     pub(crate) setup: Setup,
     /// A `broker.conf` of the user's, for all brokers.
     pub(crate) settings_file: Option<PathBuf>,
+    /// The brokers begin with the binary in this directory, and are upgraded before the first step.
+    pub(crate) old_bin_dir: Option<PathBuf>,
 }
 
 impl Plan {
@@ -145,6 +147,7 @@ impl Plan {
             steps,
             setup,
             settings_file: None,
+            old_bin_dir: None,
         })
     }
 
@@ -166,6 +169,8 @@ impl Plan {
         }
         let file = self.settings_file.iter();
         flags.extend(file.map(|file| format!("--settings={}", file.display())));
+        let old = self.old_bin_dir.iter();
+        flags.extend(old.map(|dir| format!("--old-bin-dir={}", dir.display())));
         flags
     }
 

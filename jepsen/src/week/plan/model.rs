@@ -161,6 +161,14 @@ impl Model {
             }
             Grow => self.machines == 1 && is_healthy,
             ChangeSecret => is_new && self.has_secret && self.machines > 1 && is_healthy,
+            AddSecret => !self.has_secret && is_healthy,
+            RemoveReplica => {
+                let others_are_healthy = self.lasting.is_none_or(|(_, faulty)| faulty == machine);
+                // A set that a command has placed would need that command again.
+                let has_own_sets = self.machines == FOUNDERS && !self.has_done(AddSet);
+                let is_voter = has_replicas && self.master.is_none() && has_own_sets;
+                (is_slave || is_voter) && is_settled && others_are_healthy
+            }
             ReplaceDisks => self.master.is_none() && is_healthy,
             AddBucket => self.bucket == Bucket::None && self.survivor.is_none(),
             FreeBucket => self.bucket != Bucket::None,
@@ -202,6 +210,8 @@ impl Model {
             BucketDown => self.bucket = Bucket::Down,
             Heal | Reboot | Abandon => self.heal(),
             MoveSets | Evict => self.machines += 1,
+            RemoveReplica => self.lasting = None,
+            AddSecret => self.has_secret = true,
             Swap => self.master = Some(machine),
             AddSlave | Grow => {
                 self.machines = FOUNDERS;

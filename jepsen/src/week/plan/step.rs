@@ -109,6 +109,11 @@ pub enum Step {
     Promote,
     /// Fault: while the promoted slave restarts, the old master starts with its old directory.
     OldMaster,
+
+    /// Operation: removeReplica takes a machine out of its sets. It joins again with an empty disk, and addReplica gives it its votes.
+    RemoveReplica,
+    /// Operation: a pair without a secret gets one, in two rolling restarts.
+    AddSecret,
 }
 
 /// A step's kind decides how long it lasts, and whether a fault may interrupt it.
@@ -146,7 +151,7 @@ impl Step {
             | RecreateTopic | Rewind | TransferLeader | Drain | Swap | FreeBucket
             | VerifyBucket | Adopt | Backup => Kind::Command,
             Heal | RollingRestart | BackupRestore | AddSlave | Grow | Evict | ChangeSecret
-            | ReplaceDisks | AddBucket => Kind::Procedure,
+            | ReplaceDisks | AddBucket | RemoveReplica | AddSecret => Kind::Procedure,
             Abandon | Restore | RestoreBucket | EmptyStart | RestoreUntil | RecoverAlone
             | Promote => Kind::Recovery,
         }
@@ -179,6 +184,7 @@ impl Step {
                 | AddBucket
                 | Abandon
                 | Adopt
+                | RemoveReplica
         )
     }
 }
