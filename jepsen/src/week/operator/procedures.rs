@@ -32,14 +32,14 @@ impl Operator<'_> {
                 sleep(TRAFFIC).await;
                 match self.model.is_degraded() {
                     true => Ok(()),
-                    false => self.wait_for_voter("slave2").await,
+                    false => self.wait_for_voter(FOUNDERS - 1).await,
                 }
             }
             Step::Grow => {
                 self.stop(0).await?;
                 cluster.settings.lock().has_grown = true;
                 cluster.start_each(&[0, 1, 2])?;
-                self.wait_for_voter("n2").await
+                self.wait_for_voter(FOUNDERS - 1).await
             }
             Step::Evict => self.evict(machine).await,
             Step::ChangeSecret => self.change_secret(machine).await,
@@ -147,7 +147,7 @@ impl Operator<'_> {
         self.cluster.mqadmin(&update(EVICT_AFTER_MS)).await?;
         self.cluster.kill(machine);
         self.allow_unreplicated_loss();
-        self.wait_for_voter("n3").await?;
+        self.wait_for_voter(FOUNDERS).await?;
         self.cluster.start(machine)?;
         self.wait_until_healthy().await?;
         self.cluster.mqadmin(&update(0)).await.map(drop)
@@ -170,8 +170,9 @@ impl Operator<'_> {
     }
 
     async fn remove_replica(&self, machine: usize) -> Result<(), StepError> {
-        let (cluster, name) = (self.cluster, self.replica_name(machine));
+        let cluster = self.cluster;
         for set in &self.sets {
+            let name = self.wait_for_replica(set, machine, false).await?.name;
             let remove = format!("removeReplica -b {set} -r {name} -y");
             cluster.mqadmin(&remove).await?;
         }
@@ -180,12 +181,14 @@ impl Operator<'_> {
         self.end_machine_faults().await?;
         cluster.start(machine)?;
         for set in &self.sets {
-            self.wait_for_replica(set, &name, false).await?;
+            self.wait_for_replica(set, machine, false).await?;
         }
         // A set that knows how many voters it should have gives the vote by itself.
         sleep(TRAFFIC).await;
         for set in self.sets.iter().filter(|_| self.model.master.is_none()) {
-            if !self.wait_for_replica(set, &name, false).await?.voter {
+            let RaftReplica { name, voter, .. } =
+                self.wait_for_replica(set, machine, false).await?;
+            if !voter {
                 let add = format!("addReplica -b {set} -r {name} -y");
                 cluster.mqadmin(&add).await?;
             }
@@ -193,20 +196,21 @@ impl Operator<'_> {
         Ok(())
     }
 
-    /// Waits until a replica of the first set has a vote.
-    async fn wait_for_voter(&self, name: &str) -> Result<(), StepError> {
-        self.wait_for_replica(self.sets[0], name, true)
+    /// Waits until a machine's replica of the first set has a vote.
+    async fn wait_for_voter(&self, machine: usize) -> Result<(), StepError> {
+        self.wait_for_replica(self.sets[0], machine, true)
             .await
             .map(drop)
     }
 
+    /// Finds it by its address, because a broker without `raftSelfId` gets a new name with each empty disk.
     async fn wait_for_replica(
         &self,
         set: &str,
-        name: &str,
+        machine: usize,
         must_vote: bool,
     ) -> Result<RaftReplica, StepError> {
-        let began = Instant::now();
+        let (began, peer_addr) = (Instant::now(), self.cluster.peer_addr(machine));
         while began.elapsed() < RECOVERY_LIMIT {
             sleep(POLL).await;
             let status = self.cluster.look_up(async |admin| {
@@ -217,14 +221,15 @@ impl Operator<'_> {
                 }
             });
             let mut replicas = status.await.unwrap_or_default().into_iter();
-            if let Some(found) = replicas.find(|one| one.name == name && (one.voter || !must_vote))
+            if let Some(found) =
+                replicas.find(|one| one.peer_addr == peer_addr && (one.voter || !must_vote))
             {
                 return Ok(found);
             }
         }
         let role = if must_vote { "voter" } else { "member" };
         Err(StepError::Product(format!(
-            "{name} does not become a {role} of {set}"
+            "machine {machine} does not become a {role} of {set}"
         )))
     }
 }

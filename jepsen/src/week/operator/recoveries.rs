@@ -161,7 +161,7 @@ impl Operator<'_> {
         self.cluster.mqstore(&args).await
     }
 
-    pub(super) fn replica_name(&self, machine: usize) -> String {
+    fn replica_name(&self, machine: usize) -> String {
         match self.cluster.settings.lock().is_slave(machine) {
             true => format!("slave{machine}"),
             false => format!("n{machine}"),
