@@ -40,6 +40,8 @@ pub struct GrpcClients {
     routes: Mutex<BTreeMap<Topic, BTreeMap<String, Broker>>>,
     /// By address.
     connections: Mutex<BTreeMap<String, GrpcClient>>,
+    /// By set. A gRPC channel goes on to the next address of its endpoints when one fails.
+    failed_sends: Mutex<BTreeMap<String, usize>>,
 }
 
 impl GrpcClients {
@@ -56,6 +58,7 @@ impl GrpcClients {
             has_user,
             routes: Mutex::default(),
             connections: Mutex::default(),
+            failed_sends: Mutex::default(),
         }
     }
 
@@ -257,8 +260,9 @@ impl Transport for GrpcClients {
         let sent = out.message;
         let sets = self.sets(sent.topic);
         let set = sets.get(out.turn % sets.len().max(1));
-        let set = set.and_then(|set| self.set(sent.topic, set, 0));
-        let (_, client) = set.ok_or("there is no route")?;
+        let set = set.ok_or("there is no route")?;
+        let failures = self.failed_sends.lock().get(set).copied().unwrap_or(0);
+        let (_, client) = (self.set(sent.topic, set, failures)).ok_or("there is no route")?;
         let message_type = match sent.topic {
             Topic::Plain => MessageType::Normal,
             Topic::Fifo => MessageType::Fifo,
@@ -282,7 +286,10 @@ impl Transport for GrpcClients {
             body: value::body(sent.id, BODY_BYTES).into(),
             ..Message::default()
         };
-        let entry = client.send_message(message).await.map_err(|e| e.why)?;
+        let entry = client.send_message(message).await.map_err(|error| {
+            self.failed_sends.lock().insert(set.clone(), failures + 1);
+            error.why
+        })?;
         match entry.status.clone().unwrap_or_default() {
             status if status.code() == Code::Ok => Ok((client, entry)),
             status => Err(status.message),
