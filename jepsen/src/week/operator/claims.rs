@@ -34,6 +34,9 @@ fn expected_warnings(cluster: &Cluster, model: &Model) -> Vec<&'static str> {
     if model.has_done(Step::DamageBackup) || model.has_done(Step::LoseObject) {
         parts.push("lost or damaged");
     }
+    if model.is_upgrading {
+        parts.push("the replicas run different versions");
+    }
     parts
 }
 

@@ -157,10 +157,12 @@ impl Operator<'_> {
     pub async fn upgrade(&mut self, old_bin_dir: &Path) -> Result<(), StepError> {
         self.clients.run_groups(Schedule::Always).await?;
         self.cluster.action("== upgrade");
+        self.model.is_upgrading = true;
         for dir in [None, Some(old_bin_dir.to_owned()), None] {
             self.cluster.settings.lock().old_bin_dir = dir;
             self.rolling_restart(0).await?;
         }
+        self.model.is_upgrading = false;
         for set in &self.sets {
             let finalize = format!("finalizeUpgrade -b {set} -y");
             self.cluster.mqadmin(&finalize).await?;

@@ -28,6 +28,8 @@ pub(crate) struct Model {
     pub survivor: Option<usize>,
     /// A machine has lost a part of its log, and the cluster has not been healthy since.
     pub is_catching_up: bool,
+    /// The brokers may run different binaries.
+    pub is_upgrading: bool,
     pub bucket: Bucket,
     /// Messages may exist only in the bucket.
     pub has_cold_messages: bool,
@@ -58,6 +60,7 @@ impl Model {
             lasting: None,
             survivor: None,
             is_catching_up: false,
+            is_upgrading: false,
             bucket: match setup.has(Feature::Bucket) {
                 true => Bucket::Up,
                 false => Bucket::None,
