@@ -42,6 +42,7 @@ final class Journey extends Scenario {
     private final int count;
     private final Sender sender;
     private DefaultMQProducer bridge;
+    private volatile boolean firstPopIsPast;
 
     Journey(Cluster cluster, String kind, String messageType, int count, Sender sender) {
         super(cluster, "message/" + kind);
@@ -125,6 +126,7 @@ final class Journey extends Scenario {
         long firstPop = Long.parseLong(last(popped).getProperty("1ST_POP_TIME"));
         scope.known().time("1ST_POP_TIME", firstPop, firstPop, "time of the first pop");
         Wait.until("a later time than that of the pop", () -> System.currentTimeMillis() > firstPop);
+        firstPopIsPast = true;
         remoting.release(group, last(popped));
         sendOn("pop", last(popped));
         sendOn("pop-retry", last(recordEach("pop-retry", remoting.pop(Remoting.popHeader(name, group)))));
@@ -134,6 +136,8 @@ final class Journey extends Scenario {
         String group = cluster.group(name + "-grpc");
         Grpc consumer = grpc("consumer");
         consumer.startConsumer(ClientType.SIMPLE_CONSUMER, name, group);
+        // A pop in the same millisecond would be recorded with the name of the other group's time.
+        Wait.until("the first pop of the remoting group", () -> firstPopIsPast);
         var received = recordEach("grpc", consumer.receive(name, group));
         received.subList(0, received.size() - 1).forEach(message -> consumer.ack(group, message));
         consumer.release(group, last(received));
