@@ -87,6 +87,14 @@ fn voters_change_during_faults() {
 }
 
 #[test]
+fn one_of_two_voters_loses_power_while_a_third_is_added() {
+    for seed in ["331", "582"] {
+        let (good, printed) = simulate(&["--members", "--from", seed, "--seeds", "1"]);
+        assert!(good, "{printed}");
+    }
+}
+
+#[test]
 fn pairs_lose_their_masters() {
     repeats_with_members("2", "8", &["promotions=", "lost_tails=", "swaps="]);
 }

@@ -8,6 +8,7 @@
 //! A replica whose process an operator empties gives its leadership away, and keeps it while no other voter can lead. It
 //! campaigns only after [`OTHERS_FAIL`] without a leader.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -117,20 +118,14 @@ async fn find_most_complete_log(
     raft: &Raft,
     call: &Call,
 ) {
-    let voters: Vec<(u64, String)> = {
-        let metrics = raft.metrics();
-        let seen = metrics.borrow_watched();
-        let membership = seen.membership_config.membership();
-        let ids: Vec<u64> = membership.voter_ids().collect();
-        membership
-            .nodes()
-            .filter(|(id, _)| ids.contains(id))
-            .map(|(id, node)| (*id, node.peer_addr.clone()))
-            .collect()
-    };
+    let stored = raft.metrics().borrow_watched().membership_config.clone();
+    let membership = stored.membership();
+    let voters: Vec<(u64, String)> = (membership.voter_ids())
+        .filter_map(|id| Some((id, membership.get_node(&id)?.peer_addr.clone())))
+        .collect();
     let own = eligibility.last_entry();
     let mut longest = own;
-    let mut may_vote = 0;
+    let mut may_vote = BTreeSet::new();
     for (id, addr) in voters.iter().filter(|(id, _)| *id != call.from) {
         let connected = dial_patiently(&shared.environment.net, addr, ANSWER).await;
         let answer = ask_standing(connected, *id, call, Default::default()).await;
@@ -142,15 +137,18 @@ async fn find_most_complete_log(
         if standing.has_leader {
             return;
         }
-        may_vote += usize::from(!standing.waits);
+        may_vote.extend((!standing.waits).then_some(*id));
         longest = longest.max(standing.last.map(|id| (id.term, id.index)));
     }
     // A master without a leader may have begun a swap that this slave's log lacks. It needs the vote of the slave then.
     let known = shared.identity.lock().membership.clone();
     let is_only_slave =
         shared.role.borrow().is_slave() && known.is_some_and(|own| own.members.len() == 2);
-    let quorum = voters.len() / 2 + 1 + usize::from(is_only_slave);
-    if voters.is_empty() || may_vote >= quorum {
+    // A candidate needs a majority in each half of a joint membership.
+    let has_quorum = |half: &BTreeSet<u64>| {
+        half.intersection(&may_vote).count() > half.len() / 2 + usize::from(is_only_slave)
+    };
+    if voters.is_empty() || membership.get_joint_config().iter().all(has_quorum) {
         return;
     }
     if eligibility.set_least_log(Some(longest)) {
