@@ -103,8 +103,9 @@ pub async fn run(shared: Arc<Shared>, raft: Raft, call: Call) {
         }
         // It has finished an interrupted swap, and openraft lets a learner go on leading.
         if role.is_slave() {
-            if role.settled && clock::since(unserved) >= NO_MASTER {
-                // The new master can elect itself. A slave that leads could neither serve without it nor be promoted.
+            if clock::since(unserved) >= NO_MASTER {
+                // A slave that leads could neither serve without its master nor be promoted. If the master returns without the
+                // final membership, this replica is still a voter of the committed one, and is elected again.
                 let _one_at_a_time = shared.changing.lock().await;
                 transfer::close_term(&shared, &raft, role.term).await;
             } else if let Err(error) = transfer::transfer(&shared, None).await {

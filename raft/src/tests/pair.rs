@@ -515,6 +515,35 @@ async fn the_old_master_stops_leading_when_the_new_one_dies_before_it_leads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_old_master_stops_leading_when_the_new_one_dies_between_the_halves_of_a_swap() {
+    let mut pair = Pair::start(AckLevel::Majority).await;
+    pair.send_ok(1).await;
+    let shared = pair.master.shared().clone();
+    let no_change = shared.changing.lock().await;
+    let (raft, _) = shared.core.get().expect("a core");
+    let slave = pair.slave.role().me.node_id;
+    for voters in [2, 1] {
+        pair.slave.shutdown().await.expect("closes");
+        let swap = MembershipChange::ReplaceAllVoters([slave].into());
+        tokio::select! {
+            done = raft.change_membership(swap, true) => panic!("ended without the slave: {done:?}"),
+            () = until("it is appended", || pair.master.role().voters.len() == voters) => {}
+        }
+        if voters == 2 {
+            pair.slave = open_with(pair.of_slave.clone()).await;
+            pair.send_ok(1).await;
+        }
+    }
+    drop(no_change);
+    let can_be_promoted = || pair.master.is_slave_without_master();
+    until("it is a slave without a master", can_be_promoted).await;
+    pair.slave = open_with(pair.of_slave.clone()).await;
+    until("the new master serves", || pair.slave.is_serving()).await;
+    pair.has_all(&pair.slave).await;
+    pair.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn in_sync_replicas_two_counts_for_a_bootstrapped_set_once_it_has_had_a_slave() {
     for ack in [AckLevel::Majority, AckLevel::All] {
         let dir = TempDir::new().expect("a directory");
