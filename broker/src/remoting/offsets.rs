@@ -17,6 +17,7 @@ use raftmq_remoting::header::{
     QueryConsumerOffsetResponseHeader, ResetOffsetRequestHeader, SearchOffsetRequestHeader,
     SearchOffsetResponseHeader, UpdateConsumerOffsetRequestHeader,
 };
+use raftmq_remoting::names::is_retry_topic;
 use raftmq_remoting::offset_jump;
 use raftmq_store::OffsetCommit;
 
@@ -65,6 +66,13 @@ fn tell_offset(
     // A new group starts at the beginning of a queue when the queue's first message is still in memory.
     if door.pulls.replicas.starts_in_memory(&h.topic, h.queue_id) {
         return found(call, door.set.queue_range(topic, h.queue_id).0);
+    }
+    // Other groups, and all groups in their retry topics, want an earlier offset.
+    if door.clients.starts_at_end(group)
+        && !is_retry_topic(topic)
+        && let Some(start) = door.set.start_after_recent_jump(topic, h.queue_id)
+    {
+        return found(call, start);
     }
     let remark = "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first";
     call.error(response::QUERY_NOT_FOUND, remark)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ahash::{HashMap, HashMapExt};
 use raftmq_remoting::body::{
-    Connection, ConsumeType, ConsumerConnection, MessageModel, ProducerConnection,
+    Connection, ConsumeFromWhere, ConsumeType, ConsumerConnection, MessageModel, ProducerConnection,
 };
 use raftmq_remoting::command::LanguageCode;
 
@@ -117,6 +117,16 @@ impl Clients {
             .iter()
             .filter(|(_, g)| g.subscriptions.has(topic));
         subscribed.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Whether the group's heartbeats say that it starts at the end of a queue in which it has no offset.
+    pub fn starts_at_end(&self, group: &str) -> bool {
+        let tables = self.tables.read();
+        (tables.consumers.get(group)).is_some_and(|group| {
+            // A pull consumer's application chooses the offsets, whatever its heartbeat says.
+            group.consume_type == ConsumeType::Passively
+                && group.from_where == ConsumeFromWhere::LastOffset
+        })
     }
 
     /// A group's connections and subscriptions; None: no consumer is online.

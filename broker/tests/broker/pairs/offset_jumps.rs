@@ -1,12 +1,14 @@
 //! Clients and tools see as little of a jump of queue offsets as the protocol allows.
 
+use raftmq_raft::Command;
 use raftmq_raft::rescue::OFFSET_GAP;
 use raftmq_remoting::body::{ConsumeStats, OffsetWrapper, TopicStatsTable};
 use raftmq_remoting::codes::{request, response};
-use raftmq_remoting::json;
+use raftmq_remoting::{json, offset_jump};
 
-use crate::harness::{Client, Pull, ResponseExt, Send, TestBroker};
+use crate::harness::{Client, Pull, ResponseExt, Send, TestBroker, got, pop};
 use crate::pairs::lone_slave::{next_offset, send};
+use crate::tiered::cold::ColdSet;
 
 /// Restarts the broker as if its machine had lost power.
 pub async fn cut_power(broker: &mut TestBroker) {
@@ -117,4 +119,51 @@ async fn a_search_by_tag_finds_each_message_around_a_jump_once() {
     let mut found = broker.ask(request::QUERY_MESSAGE, &ext).await.bodies();
     found.sort();
     assert_eq!(found, ["a", "b", "c", "d"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_without_an_offset_skips_nothing_behind_a_recent_jump() {
+    let cold = ColdSet::start(1).await;
+    let (client, set) = (cold.client(0), cold.set(0));
+    send(&client, "T", &["restored"]).await;
+    // A new group gets a whole queue that is in memory.
+    cold.make_cold().await;
+    let start = async |group: &str, from: &str| {
+        let heartbeat = format!(
+            r#"{{"clientID":"c","consumerDataSet":[{{"groupName":"{group}","consumeType":"CONSUME_PASSIVELY",
+                "messageModel":"CLUSTERING","consumeFromWhere":"CONSUME_FROM_{from}","subscriptionDataSet":[]}}]}}"#
+        );
+        client
+            .ask_with_ok(request::HEART_BEAT, &[], heartbeat)
+            .await;
+        let ext = [("consumerGroup", group), ("topic", "T"), ("queueId", "0")];
+        let response = client.ask(request::QUERY_CONSUMER_OFFSET, &ext).await;
+        response
+            .ext
+            .get("offset")
+            .map(|n| n.parse::<i64>().unwrap())
+    };
+    for (hours_ago, is_recent) in [(25, false), (23, true)] {
+        let next = offset_jump::target(0, set.now_ms() - hours_ago * 3_600_000);
+        let (topic, queue_id) = ("T".to_owned(), 0);
+        let jump = vec![Command::StartQueue {
+            topic,
+            queue_id,
+            next,
+        }];
+        let proposal = set.commands(jump, set.own_deadline());
+        set.proposed(proposal).await.unwrap().unwrap();
+        send(&client, "T", &["a", "b", "c"]).await;
+
+        assert_eq!(
+            start("last", "LAST_OFFSET").await,
+            is_recent.then_some(next)
+        );
+        assert_eq!(start("first", "FIRST_OFFSET").await, None);
+        assert_eq!(start("time", "TIMESTAMP").await, None);
+        let group = format!("pop{hours_ago}");
+        let from_end = pop(&[("consumerGroup", &group), ("initMode", "1")]);
+        let popped = got(&client.invoke(from_end).await).len();
+        assert_eq!(popped, if is_recent { 3 } else { 1 });
+    }
 }

@@ -136,7 +136,11 @@ impl QueueReader<'_> {
             {
                 min
             }
-            _ => (self.set.last_before(self.topic, self.queue_id, max)).max(min),
+            _ => {
+                let last = self.set.last_before(self.topic, self.queue_id, max);
+                let after_jump = self.set.start_after_recent_jump(self.topic, self.queue_id);
+                after_jump.map_or(last, |start| start.min(last)).max(min)
+            }
         }
     }
 

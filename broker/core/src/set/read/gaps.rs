@@ -6,7 +6,20 @@ use raftmq_remoting::offset_jump;
 
 use crate::set::BrokerSet;
 
+/// For so long after a jump, a group without an offset may be one whose commits were lost.
+const RECENT_JUMP_MS: i64 = 24 * 60 * 60 * 1000;
+
 impl BrokerSet {
+    /// Where a group without an offset starts instead of the queue's end: behind the first recent jump. Its commits may be lost
+    /// with the messages before the jump, and at the end it would skip what was sent since.
+    pub fn start_after_recent_jump(&self, topic: &str, queue_id: i32) -> Option<i64> {
+        let recent = offset_jump::target(0, self.now_ms().saturating_sub(RECENT_JUMP_MS));
+        let gaps = self.replica.queue_gaps(topic, queue_id).into_iter();
+        let min = self.queue_range(topic, queue_id).0;
+        let mut starts = [min].into_iter().chain(gaps.map(|gap| gap.end));
+        starts.find(|start| *start >= recent)
+    }
+
     /// How many of these offsets of a queue have a message: a queue may have gaps.
     pub fn count_messages(&self, topic: &str, queue_id: i32, offsets: Range<i64>) -> i64 {
         let overlap =
