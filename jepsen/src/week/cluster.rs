@@ -20,8 +20,10 @@ use super::settings::{PASSWORD, Settings, USER};
 use super::{SCRIPT, balancer};
 
 pub const CLUSTER: &str = "DefaultCluster";
-/// The machines of every week. In layouts other than README's, the last one has the name server.
-pub const MACHINES: usize = FOUNDERS + 1;
+/// The machines of every week. In layouts other than README's, the fourth one has the name server.
+pub const MACHINES: usize = FOUNDERS + 2;
+/// One more machine, whose disk has the bucket in a week that fills it.
+pub const FILE_SERVER: usize = MACHINES;
 const PEER_PORT: u16 = 10912;
 const NAME_SERVER_PORT: u16 = 9876;
 /// Lines of a command's output in the transcript and in a finding.
@@ -101,11 +103,14 @@ impl Cluster {
     /// Makes the machines that a plan needs, the secrets and the bucket. No broker runs yet.
     pub async fn prepare(plan: &Plan, bin_dir: &Path, dir: &Path) -> Result<Self, TestbedError> {
         let spare = plan.count(&[Step::NewAddress, Step::Replace]);
-        let mut machines = Machines::make(dir, MACHINES, spare).await?;
+        let mut machines = Machines::make(dir, MACHINES + 1, spare).await?;
         if plan.setup.has(Feature::FewFiles) {
             machines.forbid_more_open_files();
         }
-        let settings = Settings::new(plan, dir.to_owned(), machines.own_host());
+        let mut settings = Settings::new(plan, dir.to_owned(), machines.own_host());
+        if plan.count(&[Step::BucketFull]) > 0 {
+            settings.share = machines.home(FILE_SERVER);
+        }
         let bucket = settings.bucket_dir();
         std::fs::create_dir(&bucket).map_err(TestbedError::io(bucket))?;
         let make_secret = "umask 077; head -c 32 /dev/urandom | base64 > \"$0\"";
@@ -164,7 +169,7 @@ impl Cluster {
     fn name_servers(&self, host: impl Fn(usize) -> String) -> String {
         let machines = match self.layout {
             Layout::Three => 0..FOUNDERS,
-            Layout::Single | Layout::Pair => FOUNDERS..MACHINES,
+            Layout::Single | Layout::Pair => FOUNDERS..FOUNDERS + 1,
         };
         Vec::from_iter(machines.map(|m| format!("{}:{NAME_SERVER_PORT}", host(m)))).join(";")
     }

@@ -15,8 +15,10 @@ const EVERY_HOUR: &str = "00;01;02;03;04;05;06;07;08;09;10;11;12;13;14;15;16;17;
 pub struct Settings {
     pub setup: Setup,
     file: Option<PathBuf>,
-    /// The directory with the secrets and the bucket.
+    /// The directory with the secrets.
     dir: PathBuf,
+    /// The directory with the bucket.
+    pub share: PathBuf,
     balancer: String,
     /// The set does not exist yet.
     pub is_first_start: bool,
@@ -34,6 +36,7 @@ impl Settings {
         Self {
             setup: plan.setup.clone(),
             file: plan.settings_file.clone(),
+            share: dir.clone(),
             dir,
             balancer,
             is_first_start: true,
@@ -53,7 +56,7 @@ impl Settings {
     }
 
     pub fn bucket_dir(&self) -> PathBuf {
-        self.dir.join("bucket")
+        self.share.join("bucket")
     }
 
     pub fn bucket_url(&self) -> String {
@@ -147,7 +150,7 @@ impl Settings {
             Feature::AsyncMaster if !is_slave => &["brokerRole=ASYNC_MASTER"],
             Feature::SyncFlush => &["flushDiskType=SYNC_FLUSH"],
             Feature::MasterFlushes if !is_slave => &["flushDiskType=SYNC_FLUSH"],
-            Feature::MixedTimeouts if machine == 0 => &["electionTimeoutMaxMs=2500"],
+            Feature::MixedTimeouts if machine == 0 => &["electionTimeoutMaxMs=5000"],
             Feature::EarlyPops => &["popAnswerBeforeCommit=true"],
             Feature::ShortIntervals => &[
                 "cleanResourceInterval=1000",

@@ -1,5 +1,6 @@
 //! Verifies what `mqadmin check` says. When it finds nothing wrong, every producer and every group must make progress, and the
-//! reported lags must be true.
+//! reported lags must be true. It must warn while a replica is missing. Clients must also make progress during the faults that the
+//! cluster is meant to tolerate.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +10,7 @@ use tokio::time::sleep;
 use super::{Operator, SETTINGS, TRAFFIC};
 use crate::week::checker::Messages;
 use crate::week::cluster::{CLUSTER, Cluster, Output, POLL, RECOVERY_LIMIT, StepError};
-use crate::week::history::{GROUPS, Schedule, Topic, workloads};
+use crate::week::history::{Event, GROUPS, Schedule, Topic, workloads};
 use crate::week::plan::Step;
 use crate::week::plan::model::Model;
 use crate::week::plan::setup::Feature;
@@ -98,7 +99,13 @@ impl Operator<'_> {
         if self.model.is_degraded() {
             self.clients.run_groups(schedule).await?;
             sleep(TRAFFIC).await;
-            if !self.is_called_healthy().await? {
+            let is_called_healthy = self.is_called_healthy().await?;
+            if is_called_healthy && self.model.lacks_a_replica() {
+                // The week goes on: the cluster itself is as the model expects it.
+                let error = "check has no warning, but a replica is missing".to_owned();
+                self.history.add(Event::FalseClaim { step: None, error });
+            }
+            if !is_called_healthy && !self.must_serve() {
                 return Ok(());
             }
         } else {
@@ -107,6 +114,10 @@ impl Operator<'_> {
             self.clients.run_groups(schedule).await?;
         }
         self.verify_progress(schedule).await
+    }
+
+    fn must_serve(&self) -> bool {
+        (self.model).must_serve(self.cluster.has(Feature::AsyncMaster))
     }
 
     async fn is_called_healthy(&self) -> Result<bool, StepError> {
@@ -190,8 +201,13 @@ impl Operator<'_> {
                 None => return Ok(()),
                 Some(_) if began.elapsed() < RECOVERY_LIMIT => {}
                 // A lasting fault may have got worse meanwhile.
-                Some(_) if self.model.is_degraded() && !self.is_called_healthy().await? => {
-                    return Ok(());
+                Some(why) if self.model.is_degraded() && !self.is_called_healthy().await? => {
+                    return match self.must_serve() {
+                        true => Err(StepError::Product(format!(
+                            "the fault is tolerable, but {why}"
+                        ))),
+                        false => Ok(()),
+                    };
                 }
                 Some(why) => {
                     return Err(StepError::FalseClaim(format!(

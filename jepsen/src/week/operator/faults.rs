@@ -9,7 +9,7 @@ use raftmq_testbed::system::blocking;
 use tokio::time::sleep;
 
 use super::{Operator, TRAFFIC};
-use crate::week::cluster::{MACHINES, POLL, StepError};
+use crate::week::cluster::{FILE_SERVER, MACHINES, POLL, StepError};
 use crate::week::plan::Step;
 use crate::week::plan::setup::Feature;
 
@@ -105,6 +105,10 @@ impl Operator<'_> {
                 cluster.rename(&bucket, &away)?;
                 self.bucket_down_ms = machine_ms();
             }
+            Step::BucketFull => {
+                cluster.action("another program fills the bucket's disk");
+                cluster.machines.lock().disk(FILE_SERVER).fill()?;
+            }
             _ => unreachable!("{step} is no lasting fault"),
         }
         // The machine or the bucket falls behind.
@@ -115,6 +119,9 @@ impl Operator<'_> {
     /// Machines that are down stay down.
     pub(super) async fn end_lasting_faults(&self) -> Result<(), TestbedError> {
         self.end_machine_faults().await?;
+        if self.cluster.machines.lock().disk(FILE_SERVER).is_filled() {
+            self.free_disk(FILE_SERVER).await?;
+        }
         let (bucket, away) = self.bucket_dirs();
         match away.exists() {
             true => self.cluster.rename(&away, &bucket),

@@ -42,6 +42,7 @@ impl Operator<'_> {
                 self.wait_for_voter(FOUNDERS - 1).await
             }
             Step::Evict => self.evict(machine).await,
+            Step::FiveVoters => self.grow_to_five_and_shrink(machine).await,
             Step::ChangeSecret => self.change_secret(machine).await,
             Step::AddSecret => {
                 cluster.settings.lock().has_secret = true;
@@ -151,6 +152,32 @@ impl Operator<'_> {
         self.cluster.start(machine)?;
         self.wait_until_healthy().await?;
         self.cluster.mqadmin(&update(0)).await.map(drop)
+    }
+
+    async fn grow_to_five_and_shrink(&self, machine: usize) -> Result<(), StepError> {
+        let (cluster, set, added) = (self.cluster, self.sets[0], [FOUNDERS, FOUNDERS + 1]);
+        let update = |voters| format!("updateBrokerConfig -b {set} -k raftReplicas -v {voters}");
+        cluster.start_each(&added)?;
+        cluster.mqadmin(&update(5)).await?;
+        for machine in added {
+            self.wait_for_voter(machine).await?;
+        }
+        self.wait_until_healthy().await?;
+
+        cluster.kill_each(&[machine, FOUNDERS]);
+        self.allow_unreplicated_loss();
+        self.send_bulk(set, 1).await?;
+        cluster.start_each(&[machine, FOUNDERS])?;
+        self.wait_until_healthy().await?;
+
+        cluster.mqadmin(&update(3)).await?;
+        for machine in added {
+            let remove = format!("removeReplica -b {set} -r n{machine} -y");
+            cluster.mqadmin(&remove).await?;
+            cluster.kill(machine);
+            cluster.wipe(machine)?;
+        }
+        Ok(())
     }
 
     /// A rolling upgrade, a rollback, and the upgrade again. The slow groups' backlog has messages of each stage.

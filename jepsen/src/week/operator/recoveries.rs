@@ -177,7 +177,7 @@ impl Operator<'_> {
     /// The manual promises that the bucket has the messages up to this time.
     fn in_bucket_until_ms(&self) -> i64 {
         let model = &self.model;
-        let may_have_stopped = model.bucket == Bucket::Down
+        let may_have_stopped = model.bucket.refuses_uploads()
             || model.is_catching_up
             || model.master.is_some() && model.is_degraded();
         match may_have_stopped {
@@ -280,7 +280,7 @@ impl Operator<'_> {
         let cluster = self.cluster;
         let promised_ms = match self.model.bucket {
             Bucket::Up => self.in_bucket_until_ms(),
-            Bucket::None | Bucket::Down => 0,
+            Bucket::None | Bucket::Down | Bucket::Full => 0,
         };
         self.lose_disks(Some(machine)).await?;
         let store = cluster.store(machine);

@@ -12,6 +12,13 @@ pub(crate) enum Bucket {
     None,
     Up,
     Down,
+    Full,
+}
+
+impl Bucket {
+    pub fn refuses_uploads(self) -> bool {
+        matches!(self, Self::Down | Self::Full)
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -76,7 +83,23 @@ impl Model {
     }
 
     pub fn is_degraded(&self) -> bool {
-        self.lasting.is_some() || self.survivor.is_some() || self.bucket == Bucket::Down
+        self.lasting.is_some() || self.survivor.is_some() || self.bucket.refuses_uploads()
+    }
+
+    /// Whether the sets have a replica that is away or gone, so that `mqadmin check` must warn.
+    pub fn lacks_a_replica(&self) -> bool {
+        matches!(self.lasting, Some((Step::Down | Step::Cut, _))) || self.survivor.is_some()
+    }
+
+    /// Whether the manual promises that all clients go on in spite of the lasting faults.
+    pub fn must_serve(&self, is_async: bool) -> bool {
+        let has_quorum = match (self.lasting, self.master) {
+            (Some((Step::Down | Step::Cut, away)), Some(master)) => is_async && away != master,
+            _ => self.survivor.is_none(),
+        };
+        // After a recovery, old messages may be only in the bucket, too.
+        let needs_bucket = self.has_cold_messages || self.generation > 0;
+        has_quorum && !self.is_catching_up && !(self.bucket == Bucket::Down && needs_bucket)
     }
 
     pub fn is_running(&self, machine: usize) -> bool {
@@ -149,12 +172,12 @@ impl Model {
             LoseObject => self.bucket == Bucket::Up && can_damage && !self.has_cold_messages,
             DamageBackup => self.bucket == Bucket::Up && can_damage,
             Down | Cut | ShortDisk => has_replicas && is_settled && self.lasting.is_none(),
-            BucketDown => self.bucket == Bucket::Up,
+            BucketDown | BucketFull => self.bucket == Bucket::Up,
             Heal => !is_healthy,
             MoreQueues | ManyQueues | ChangeSettings | FewerQueues => is_new,
             AddSet => is_new && is_three,
             MoveSets => is_three && has_replicas && self.machines == FOUNDERS,
-            Evict => is_three && is_healthy && self.machines == FOUNDERS,
+            Evict | FiveVoters => is_three && is_healthy && self.machines == FOUNDERS,
             TransferLeader | Drain => has_replicas && self.master.is_none(),
             Swap => is_slave,
             AddSlave => {
@@ -211,6 +234,7 @@ impl Model {
         match step {
             Down | Cut | ShortDisk => self.lasting = Some((step, machine)),
             BucketDown => self.bucket = Bucket::Down,
+            BucketFull => self.bucket = Bucket::Full,
             Heal | Reboot | Abandon => self.heal(),
             MoveSets | Evict => self.machines += 1,
             RemoveReplica => self.lasting = None,
@@ -255,7 +279,7 @@ impl Model {
         if self.is_growing() {
             self.master = None;
         }
-        if self.bucket == Bucket::Down {
+        if self.bucket.refuses_uploads() {
             self.bucket = Bucket::Up;
         }
         (self.lasting, self.survivor, self.old_master) = (None, None, None);

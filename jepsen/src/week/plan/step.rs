@@ -114,6 +114,10 @@ pub enum Step {
     RemoveReplica,
     /// Operation: a pair without a secret gets one, in two rolling restarts.
     AddSecret,
+    /// Operation: a set grows to five voters, serves without two of them, and shrinks to three.
+    FiveVoters,
+    /// Lasting fault: the bucket can be read, and has no room.
+    BucketFull,
 }
 
 /// A step's kind decides how long it lasts, and whether a fault may interrupt it.
@@ -146,12 +150,12 @@ impl Step {
         match self {
             Kill | KillAll | Wipe | NewAddress | Replace | FillDisk | SlowDns | Pause | Power
             | PowerAll | Reboot | LoseObject | DamageBackup | OldMaster => Kind::Fault,
-            Down | Cut | ShortDisk | BucketDown => Kind::LastingFault,
+            Down | Cut | ShortDisk | BucketDown | BucketFull => Kind::LastingFault,
             AddSet | MoveSets | MoreQueues | ManyQueues | ChangeSettings | FewerQueues
             | RecreateTopic | Rewind | TransferLeader | Drain | Swap | FreeBucket
             | VerifyBucket | Adopt | Backup => Kind::Command,
             Heal | RollingRestart | BackupRestore | AddSlave | Grow | Evict | ChangeSecret
-            | ReplaceDisks | AddBucket | RemoveReplica | AddSecret => Kind::Procedure,
+            | ReplaceDisks | AddBucket | RemoveReplica | AddSecret | FiveVoters => Kind::Procedure,
             Abandon | Restore | RestoreBucket | EmptyStart | RestoreUntil | RecoverAlone
             | Promote => Kind::Recovery,
         }
@@ -185,6 +189,7 @@ impl Step {
                 | Abandon
                 | Adopt
                 | RemoveReplica
+                | FiveVoters
         )
     }
 }

@@ -79,3 +79,22 @@ fn a_malformed_step_is_named() {
     assert_eq!(error("drain@0+kill"), "kill is not STEP@MACHINE");
     assert!(error("kil").starts_with("kil is none of kill,kill-all,"));
 }
+
+#[test]
+fn clients_must_go_on_only_during_tolerable_faults() {
+    for (layout, steps, sync_and_async) in [
+        (Layout::Three, "cut@0", [true, true]),
+        (Layout::Three, "cut@0,wipe@1", [false, false]),
+        (Layout::Three, "add-bucket@0,bucket-full@0", [true, true]),
+        (Layout::Three, "add-bucket@0,bucket-down@0", [false, false]),
+        (Layout::Pair, "short-disk@0", [true, true]),
+        (Layout::Pair, "down@1", [false, true]),
+        (Layout::Pair, "down@0", [false, false]),
+    ] {
+        let plan = parse(layout, steps).unwrap();
+        let mut model = Model::new(&plan.setup);
+        plan.steps.iter().for_each(|step| model.apply(step));
+        let serves = [false, true].map(|is_async| model.must_serve(is_async));
+        assert_eq!(serves, sync_and_async, "{steps}");
+    }
+}
