@@ -16,8 +16,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::{Mutex, RwLock};
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, Env, ErrorKind, IteratorMode, Options,
-    ReadOptions, WriteBatch, WriteBufferManager, WriteOptions,
+    BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, Env, ErrorKind, IteratorMode, LogLevel,
+    Options, ReadOptions, WriteBatch, WriteBufferManager, WriteOptions,
 };
 
 use super::memory::MemoryKv;
@@ -38,6 +38,8 @@ const LOG_BYTES: u64 = 32 * 1024 * 1024;
 const REOPEN_BYTES: u64 = 512 * 1024;
 /// Number of RocksDB's own log files.
 const KEPT_INFO_LOGS: usize = 4;
+/// RocksDB starts a new `LOG` or `MANIFEST` at this size, bytes. By default they grow without a limit, and to 1 GiB.
+const ROTATION_BYTES: usize = 256 * 1024;
 /// Up to so many keys and bytes, the content is frozen by a copy in memory. That takes some milliseconds.
 const COPY_KEYS: usize = 4096;
 const COPY_BYTES: usize = 512 * 1024;
@@ -215,6 +217,10 @@ impl RocksKv {
         options.create_if_missing(true);
         options.create_missing_column_families(true);
         options.set_keep_log_file_num(KEPT_INFO_LOGS);
+        options.set_max_log_file_size(ROTATION_BYTES);
+        options.set_max_manifest_file_size(ROTATION_BYTES);
+        // Each checkpoint would log tens of kilobytes, and push the warnings out.
+        options.set_log_level(LogLevel::Warn);
         options.set_max_background_jobs(2);
         options.set_paranoid_checks(true);
         options.set_max_total_wal_size(LOG_BYTES);
@@ -336,6 +342,21 @@ mod tests {
             used.push(shared.read_cache.get_usage() >> 20);
         }
         assert!(used.iter().all(|mib| (3..=8).contains(mib)), "{used:?}");
+    }
+
+    #[test]
+    fn flushes_do_not_grow_the_log_of_rocksdb() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let kv = RocksKv::open(dir.path(), RocksShared::new().expect("RocksDB")).expect("opens");
+        let [before, after] = [1, 2].map(|value| {
+            let mut batch = Batch::default();
+            batch.put(Family::Pops, [0], vec![value]);
+            kv.write(&batch).expect("written");
+            kv.with(|db| db.flush_cf(handle(db, Family::Pops)?).map_err(failed))
+                .expect("flushed");
+            dir.path().join("LOG").metadata().expect("a log").len()
+        });
+        assert_eq!(before, after);
     }
 
     #[test]
