@@ -54,7 +54,11 @@ impl Known {
     pub fn new(keys: Vec<Arc<CertifiedKey>>) -> Arc<Self> {
         Arc::new(Self {
             keys,
-            provider: crypto(),
+            // A caller computes key shares for further groups, too. That of P-384 costs more than the rest of the handshake.
+            provider: Arc::new(CryptoProvider {
+                kx_groups: vec![provider::kx_group::X25519],
+                ..Arc::unwrap_or_clone(crypto())
+            }),
             of_server: OnceLock::new(),
         })
     }
