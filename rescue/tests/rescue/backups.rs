@@ -292,11 +292,12 @@ async fn a_backup_follows_a_log_whose_beginning_expires() {
         .await;
     assert_eq!(asked.code, 0, "{}", remark(&asked));
     let replica = &broker.service().set().replica;
-    patiently("the log's beginning goes", async || {
-        replica.log_range().0 > 3 * 65_536
+    // The deletion takes several rounds, and the queue is trimmed after the log.
+    patiently("only the last segment is left", async || {
+        let (start, end) = replica.log_range();
+        end - start < 65_536 && (1..=7).contains(&kept(broker.service()).await.len())
     })
     .await;
-    tokio::time::sleep(Duration::from_secs(2)).await;
     run(&old).await.unwrap().good();
     run(&fresh).await.unwrap().good();
     let wanted = kept(broker.service()).await;
