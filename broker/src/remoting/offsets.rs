@@ -67,12 +67,16 @@ fn tell_offset(
     if door.pulls.replicas.starts_in_memory(&h.topic, h.queue_id) {
         return found(call, door.set.queue_range(topic, h.queue_id).0);
     }
-    // Other groups, and all groups in their retry topics, want an earlier offset.
-    if door.clients.starts_at_end(group)
-        && !is_retry_topic(topic)
+    // Clients read a retry topic from its beginning by themselves.
+    if !is_retry_topic(topic)
         && let Some(start) = door.set.start_after_recent_jump(topic, h.queue_id)
     {
-        return found(call, start);
+        match door.clients.starts_at_end(group) {
+            Some(true) => return found(call, start),
+            // A rebalance may come before the first heartbeat. Only the beginning skips nothing for any kind of group.
+            None => return found(call, door.set.queue_range(topic, h.queue_id).0),
+            Some(false) => {}
+        }
     }
     let remark = "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first";
     call.error(response::QUERY_NOT_FOUND, remark)

@@ -119,10 +119,10 @@ impl Clients {
         subscribed.map(|(name, _)| name.clone()).collect()
     }
 
-    /// Whether the group's heartbeats say that it starts at the end of a queue in which it has no offset.
-    pub fn starts_at_end(&self, group: &str) -> bool {
+    /// Whether the group's heartbeats say that it starts at the end of a queue in which it has no offset. None: it has sent none.
+    pub fn starts_at_end(&self, group: &str) -> Option<bool> {
         let tables = self.tables.read();
-        (tables.consumers.get(group)).is_some_and(|group| {
+        tables.consumers.get(group).map(|group| {
             // A pull consumer's application chooses the offsets, whatever its heartbeat says.
             group.consume_type == ConsumeType::Passively
                 && group.from_where == ConsumeFromWhere::LastOffset

@@ -161,6 +161,13 @@ async fn a_group_without_an_offset_skips_nothing_behind_a_recent_jump() {
         );
         assert_eq!(start("first", "FIRST_OFFSET").await, None);
         assert_eq!(start("time", "TIMESTAMP").await, None);
+        let ext = [
+            ("consumerGroup", "silent"),
+            ("topic", "T"),
+            ("queueId", "0"),
+        ];
+        let response = client.ask(request::QUERY_CONSUMER_OFFSET, &ext).await;
+        assert_eq!(response.ext.get("offset"), is_recent.then_some("0"));
         let group = format!("pop{hours_ago}");
         let from_end = pop(&[("consumerGroup", &group), ("initMode", "1")]);
         let popped = got(&client.invoke(from_end).await).len();
