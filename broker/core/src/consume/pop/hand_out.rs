@@ -72,8 +72,9 @@ impl Pops {
         // Only plain pops of local messages overlap. The next round needs applied state after a group's first offset, messages
         // that are handed out again or in order, and the turns of cold queues.
         let is_plain = |pop: &Handing| pop.from >= 0 && pop.taken.order.is_none();
-        let overlaps = !takers.is_empty() && backlog_moves.is_empty() && moves.iter().all(is_plain);
-        if overlaps {
+        let are_plain = moves.iter().all(is_plain);
+        let overlaps = are_plain && !takers.is_empty() && backlog_moves.is_empty();
+        if are_plain {
             // Moves over messages that no filter wants were collected apart. Each pop must follow the one it was read behind.
             moves.sort_by_key(|pop| pop.from);
         }
