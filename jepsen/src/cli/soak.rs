@@ -1,14 +1,20 @@
 //! The command `soak`. The run is a process of this program in namespaces of its own, and leaves a journal.
 
 use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::time::Duration;
 
 use clap::Args;
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::system::is_root;
+use tokio::time::timeout;
 
 use super::programs;
 use crate::checker::verdict::{Valid, Verdict};
 use crate::soak::{self, Options, PAGE, PROGRAMS};
+
+/// How often results and page are written.
+const JUDGE_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Args)]
 pub(super) struct SoakArgs {
@@ -50,7 +56,14 @@ pub(super) async fn run(args: SoakArgs) -> Result<Valid, TestbedError> {
     let bin_dir = programs::directory(args.bin_dir.as_deref(), &PROGRAMS)?;
     soak::prepare(&dir, args.options)?;
     println!("The verdict so far is always in {}.", dir.display());
-    let process = programs::run_isolated("soak", &dir, &bin_dir, Vec::new()).await?;
+    // Not in the process of the run: its memory is judged, and the journal grows.
+    let mut run = pin!(programs::run_isolated("soak", &dir, &bin_dir, Vec::new()));
+    let process = loop {
+        match timeout(JUDGE_INTERVAL, &mut run).await {
+            Ok(ended) => break ended?,
+            Err(_) => drop(soak::judge(&dir)?),
+        }
+    };
     let mut verdict = soak::judge(&dir)?;
     if let (Some(status), Err(ended)) = (process.ended(), process.check())
         && !status.success()

@@ -604,6 +604,13 @@ impl Oracle {
             let (first, _) = replica
                 .local_queue_range(TOPIC, queue as i32)
                 .unwrap_or((0, 0));
+            if let Some((offset, hidden)) = values.range(..first).next_back()
+                && hidden.position >= replica.log().start()
+            {
+                return Err(format!(
+                    "queue {queue} of n{host} begins at {first}, although its log has offset {offset}"
+                ));
+            }
             let values: Vec<_> = values.range(first..).map(|(_, message)| message).collect();
             let mut entries: Vec<QueueEntry> = Vec::new();
             // A read may end at a gap.

@@ -53,7 +53,7 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    pub fn new(options: Options) -> Self {
+    fn new(options: Options) -> Self {
         Self {
             options,
             samples: Vec::new(),
@@ -80,12 +80,9 @@ impl Journal {
         Ok(journal)
     }
 
-    /// Adds an event, to the file in `dir` too.
-    pub fn append(&mut self, dir: &Path, event: Event) -> io::Result<()> {
-        let written = File::options().append(true).open(dir.join(FILE));
-        let written = written.and_then(|file| append_line(&file, &event));
-        self.apply(event);
-        written
+    /// Adds an event to the file in `dir`.
+    pub fn append(dir: &Path, event: &Event) -> io::Result<()> {
+        append_line(&File::options().append(true).open(dir.join(FILE))?, event)
     }
 
     fn apply(&mut self, event: Event) {

@@ -38,8 +38,6 @@ use sampler::Sampler;
 pub(crate) const PROGRAMS: [&str; 2] = ["mqbroker", "mqadmin"];
 pub(crate) const PAGE: &str = "report.html";
 const RESULTS: &str = "results.json";
-/// The page is written after this many samples, the results after each.
-const SAMPLES_PER_PAGE: usize = 6;
 
 /// Creates the directory of a run with its journal. It replaces an earlier soak, and refuses a directory with other files.
 pub(crate) fn prepare(dir: &Path, options: Options) -> Result<(), TestbedError> {
@@ -59,7 +57,16 @@ pub(crate) fn prepare(dir: &Path, options: Options) -> Result<(), TestbedError> 
 /// Judges the journal in `dir`, and writes results and page.
 pub(crate) fn judge(dir: &Path) -> Result<Verdict, TestbedError> {
     let journal = Journal::read(dir).map_err(TestbedError::io(dir.join(journal::FILE)))?;
-    publish(&journal, dir, true)
+    // A kill leaves the old file or the new one.
+    let replace = |name: &str, text: String| {
+        let (new, path) = (dir.join(format!("{name}.new")), dir.join(name));
+        let written = std::fs::write(&new, text).and_then(|()| std::fs::rename(&new, &path));
+        written.map_err(TestbedError::io(path))
+    };
+    let verdict = verdict::judge(&journal);
+    replace(RESULTS, format!("{:#}\n", verdict.json()))?;
+    replace(PAGE, page::html(&journal, &verdict))?;
+    Ok(verdict)
 }
 
 /// Deletes the disks and the bucket of a run that has ended.
@@ -70,42 +77,19 @@ pub(crate) fn delete_data(dir: &Path) -> Result<(), TestbedError> {
     deleted.map_err(TestbedError::io(dir))
 }
 
-fn publish(journal: &Journal, dir: &Path, with_page: bool) -> Result<Verdict, TestbedError> {
-    // A kill leaves the old file or the new one.
-    let replace = |name: &str, text: String| {
-        let (new, path) = (dir.join(format!("{name}.new")), dir.join(name));
-        let written = std::fs::write(&new, text).and_then(|()| std::fs::rename(&new, &path));
-        written.map_err(TestbedError::io(path))
-    };
-    let verdict = verdict::judge(journal);
-    replace(RESULTS, format!("{:#}\n", verdict.json()))?;
-    if with_page {
-        replace(PAGE, page::html(journal, &verdict))?;
-    }
-    Ok(verdict)
-}
-
 /// Runs the soak that was [prepared](prepare) in `dir`. This process must be [isolated](raftmq_testbed::machines::isolated).
 pub(crate) async fn run(bin_dir: &Path, dir: &Path) -> Result<(), TestbedError> {
-    let journal = RefCell::new(Journal::read(dir).map_err(TestbedError::io(dir))?);
-    let last = match start_and_run(&journal, bin_dir, dir).await {
+    let options = Journal::read(dir).map_err(TestbedError::io(dir))?.options;
+    let last = match start_and_run(options, bin_dir, dir).await {
         Ok(true) => Event::Completed,
         Ok(false) => return Ok(()),
         Err(error) => Event::Failed(error.to_string()),
     };
-    journal
-        .borrow_mut()
-        .append(dir, last)
-        .map_err(TestbedError::io(dir))
+    Journal::append(dir, &last).map_err(TestbedError::io(dir))
 }
 
 /// Returns whether the run is complete. It ends at the first anomaly, before retention deletes the evidence.
-async fn start_and_run(
-    journal: &RefCell<Journal>,
-    bin_dir: &Path,
-    dir: &Path,
-) -> Result<bool, TestbedError> {
-    let options = journal.borrow().options;
+async fn start_and_run(options: Options, bin_dir: &Path, dir: &Path) -> Result<bool, TestbedError> {
     let cluster = Arc::new(Cluster::prepare(&options, bin_dir, dir).await?);
     (0..MACHINES).try_for_each(|machine| cluster.start(machine))?;
     cluster.wait_until_healthy().await?;
@@ -116,7 +100,6 @@ async fn start_and_run(
         dir,
         cluster,
         ledger,
-        journal,
         sampler: RefCell::default(),
         began: Instant::now(),
         is_draining: Cell::new(false),
@@ -138,7 +121,6 @@ struct Soak<'a> {
     dir: &'a Path,
     cluster: Arc<Cluster>,
     ledger: Arc<Mutex<Ledger>>,
-    journal: &'a RefCell<Journal>,
     sampler: RefCell<Sampler>,
     began: Instant,
     is_draining: Cell<bool>,
@@ -211,19 +193,11 @@ impl Soak<'_> {
                 .borrow_mut()
                 .sample(self.began.elapsed(), &self.cluster, &self.ledger);
         sample.is_draining = self.is_draining.get();
-        self.record(Event::Sample(sample))?;
-        let journal = self.journal.borrow();
-        publish(
-            &journal,
-            self.dir,
-            journal.samples.len().is_multiple_of(SAMPLES_PER_PAGE),
-        )
-        .map(drop)
+        self.record(Event::Sample(sample))
     }
 
     fn record(&self, event: Event) -> Result<(), TestbedError> {
-        let appended = self.journal.borrow_mut().append(self.dir, event);
-        appended.map_err(TestbedError::io(self.dir))
+        Journal::append(self.dir, &event).map_err(TestbedError::io(self.dir))
     }
 
     fn check_processes(&self) {

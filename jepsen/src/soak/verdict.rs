@@ -146,14 +146,13 @@ mod tests {
         };
         let dir = tempfile::tempdir().unwrap();
         Journal::create(dir.path(), options).unwrap();
-        let mut journal = Journal::new(options);
         let fault = FaultRecord {
             fault: Fault::Kill,
             machine: Some(1),
             began: 1.0,
             ended: 2.0,
         };
-        journal.append(dir.path(), Event::Fault(fault)).unwrap();
+        Journal::append(dir.path(), &Event::Fault(fault)).unwrap();
         for seconds in (1..=samples).map(|n| n * 10) {
             let mut sample = Sample {
                 seconds: seconds as f64,
@@ -170,7 +169,7 @@ mod tests {
                 sample.gauges.insert(gauge.name.to_owned(), [value].into());
             }
             change(&mut sample);
-            journal.append(dir.path(), Event::Sample(sample)).unwrap();
+            Journal::append(dir.path(), &Event::Sample(sample)).unwrap();
         }
         let file = std::fs::File::options()
             .append(true)

@@ -79,9 +79,12 @@ pub const GROUPS: [Group; 8] = {
         group("slow-pop", Grpc, &Topic::UNORDERED, Sometimes),
         group("slow-ordered", Grpc, &[Topic::Fifo], Sometimes),
         with_own_offsets("own-offsets", Always),
-        with_own_offsets("audit", AtTheEnd),
+        with_own_offsets(AUDIT, AtTheEnd),
     ]
 };
+
+/// The group that reads all that is stored in the end.
+pub const AUDIT: &str = "audit";
 
 const fn group(
     name: &'static str,
@@ -161,6 +164,8 @@ pub enum Event {
         step: Step,
     },
     MayLose(AllowedLoss),
+    /// The wait for the groups has ended. A message that appears later may reach only some.
+    CaughtUp,
     /// The product has reported something that is not true.
     FalseClaim {
         step: Option<Step>,

@@ -164,8 +164,9 @@ async fn pop_once(load: &Load, kind: Kind, set: &str, acknowledges: bool) -> Res
     }
     let header: PopMessageResponseHeader = response.header().map_err(|e| e.to_string())?;
     let messages = ReceivedMessage::decode_all(&response.body.to_bytes(), set)?;
-    load.receive(Group::Pop, &messages);
+    // The others count only when they are delivered again.
     if acknowledges {
+        load.receive(Group::Pop, &messages);
         let body = BatchAckMessageRequestBody {
             acks: acks(kind, &header).ok_or("the offsets of a pop cannot be read")?,
             broker_name: set.to_owned(),

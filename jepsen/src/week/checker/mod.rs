@@ -22,7 +22,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use serde_json::json;
 
-use super::history::{AllowedLoss, Entry, Event, Group, Protocol, SentMessage, Topic, workloads};
+use super::history::{
+    AUDIT, AllowedLoss, Entry, Event, Group, Protocol, SentMessage, Topic, workloads,
+};
 use super::plan::Step;
 use crate::checker::delay::SKEW_MS;
 use crate::checker::verdict::{Anomalies, Valid, Verdict};
@@ -54,7 +56,7 @@ pub fn check(history: &[Entry], groups: &[Group], steps: &[Step], mut found: Ano
     let exempt = messages
         .acknowledged
         .values()
-        .filter(|(_, ms)| messages.may_lose(*ms));
+        .filter(|(message, ms)| messages.may_lose(message, *ms));
     verdict
         .with("exempt-count", exempt.count())
         .with("acknowledged-count", messages.acknowledged.len())
@@ -76,11 +78,13 @@ pub struct Messages {
     acknowledged: BTreeMap<u64, (SentMessage, i64)>,
     received: HashSet<(&'static str, u64)>,
     allowed_losses: Vec<AllowedLoss>,
+    /// The messages that were still stored in the end. No group may skip one.
+    survived: HashSet<u64>,
 }
 
 impl Messages {
     pub fn of(history: &[Entry]) -> Self {
-        let mut all = Self::default();
+        let (mut all, mut has_caught_up) = (Self::default(), false);
         for entry in history {
             match entry.event {
                 Event::Sent(message) => {
@@ -90,7 +94,12 @@ impl Messages {
                     let message = all.sent.get(&id).map(|message| (id, (*message, entry.ms)));
                     all.acknowledged.extend(message);
                 }
-                Event::Received { group, id, .. } => all.received.extend(id.map(|id| (group, id))),
+                Event::Received { group, id, .. } => {
+                    all.received.extend(id.map(|id| (group, id)));
+                    all.survived
+                        .extend(id.filter(|_| group == AUDIT && !has_caught_up));
+                }
+                Event::CaughtUp => has_caught_up = true,
                 Event::MayLose(loss) => all.allowed_losses.push(loss),
                 _ => {}
             }
@@ -98,15 +107,16 @@ impl Messages {
         all
     }
 
-    fn may_lose(&self, acknowledged_ms: i64) -> bool {
+    fn may_lose(&self, message: &SentMessage, acknowledged_ms: i64) -> bool {
         let mut losses = self.allowed_losses.iter();
         losses.any(|loss| (loss.from_ms..=loss.until_ms).contains(&acknowledged_ms))
+            && !self.survived.contains(&message.id)
     }
 
     /// The messages that must be delivered, with the time of their acknowledgement.
     fn owed(&self) -> impl Iterator<Item = &(SentMessage, i64)> {
         let acknowledged = self.acknowledged.values();
-        acknowledged.filter(|(message, ms)| !message.rolled_back && !self.may_lose(*ms))
+        acknowledged.filter(|(message, ms)| !message.rolled_back && !self.may_lose(message, *ms))
     }
 
     /// Each message that must be delivered and is not, with the groups that lack it.

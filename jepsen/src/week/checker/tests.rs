@@ -110,6 +110,19 @@ fn a_loss_is_allowed_only_for_the_time_of_its_acknowledgement() {
 }
 
 #[test]
+fn an_allowed_loss_does_not_excuse_a_skip_of_a_stored_message() {
+    let skipped = |h: &mut Vec<_>| {
+        h.remove(position(h, "slow-pop", PLAIN));
+        h.push(now(Event::MayLose(AllowedLoss {
+            from_ms: NOW_MS,
+            until_ms: NOW_MS,
+            reason: "",
+        })));
+    };
+    assert_verdict(skipped, Valid::False, &["lost"]);
+}
+
+#[test]
 fn a_false_claim_is_invalid() {
     let claim = now(Event::FalseClaim {
         step: None,

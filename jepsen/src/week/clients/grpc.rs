@@ -26,6 +26,8 @@ use crate::workload::value;
 /// `grpcServerPort`.
 const PORT: i32 = 8081;
 const BATCH: i32 = 32;
+/// One in so many delayed messages is not acknowledged at its first delivery.
+const DROP_EVERY: i64 = 8;
 /// The shortest time that brokers accept.
 const INVISIBLE: Duration = Duration::from_secs(10);
 const LONG_POLL: Duration = Duration::from_secs(10);
@@ -161,7 +163,14 @@ impl GrpcClients {
         };
         let from = (group.name, Some(all_queues));
         let messages = client.receive_from(from, BATCH, INVISIBLE, LONG_POLL).await;
-        let messages = messages.ok()?;
+        let mut messages = messages.ok()?;
+        // Some count only when they are delivered again. No step waits for the messages of this topic.
+        messages.retain(|message| {
+            let is_dropped = |s: &SystemProperties| {
+                s.delivery_attempt() <= 1 && s.queue_offset() % DROP_EVERY == DROP_EVERY - 1
+            };
+            topic != Topic::Delayed || !message.system_properties.as_ref().is_some_and(is_dropped)
+        });
         for message in &messages {
             let system = message.system_properties.as_ref();
             let (queue, offset) = system.map_or((-1, -1), |s| (s.queue_id, s.queue_offset()));

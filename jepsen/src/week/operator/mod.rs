@@ -279,6 +279,7 @@ impl<'a> Operator<'a> {
         while !self.history.read(is_complete) && began.elapsed() < CATCH_UP_LIMIT {
             sleep(POLL).await;
         }
+        self.history.add(Event::CaughtUp);
         Ok(())
     }
 

@@ -18,6 +18,8 @@ use crate::week::plan::{PlannedStep, Step};
 const ACCEPT: &str = "--accept-data-loss";
 /// The greatest age of a working bucket's backup, with an upload every second and an election in between.
 const BACKUP_AGE_MS: i64 = 8000;
+/// The greatest lag of a replica while `mqadmin check` passes.
+const HEALTHY_LAG_MS: i64 = 8000;
 /// The longest time from storing a message to its acknowledgement.
 const RESPONSE_MS: i64 = 3000;
 
@@ -246,7 +248,11 @@ impl Operator<'_> {
     }
 
     fn allow_lost_beginning(&self, text: &str) {
-        if let Some(lost_ms) = statements::lost_until(text) {
+        let model = &self.model;
+        let has_cause = model.bucket != Bucket::None
+            || model.has_done(Step::ShortDisk)
+            || model.has_done(Step::FillDisk);
+        if let Some(lost_ms) = statements::lost_until(text).filter(|_| has_cause) {
             self.allow_loss(
                 0,
                 lost_ms + RESPONSE_MS,
@@ -280,7 +286,7 @@ impl Operator<'_> {
         let cluster = self.cluster;
         let promised_ms = match self.model.bucket {
             Bucket::Up => self.in_bucket_until_ms(),
-            Bucket::None | Bucket::Down | Bucket::Full => 0,
+            Bucket::None | Bucket::Down | Bucket::Full => self.healthy_ms - HEALTHY_LAG_MS,
         };
         self.lose_disks(Some(machine)).await?;
         let store = cluster.store(machine);
@@ -359,7 +365,8 @@ impl Operator<'_> {
         if cluster.has(Feature::AsyncMaster) {
             let kept_ms =
                 statements::kept_until(&text).unwrap_or(self.healthy_ms - UNREPLICATED_MS);
-            self.allow_loss(kept_ms, machine_ms(), "ASYNC_MASTER");
+            let promised_ms = self.healthy_ms - HEALTHY_LAG_MS;
+            self.allow_loss(kept_ms.max(promised_ms), machine_ms(), "ASYNC_MASTER");
         }
         for &other in slaves.iter().filter(|other| **other != slave) {
             cluster.kill(other);
