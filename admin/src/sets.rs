@@ -6,6 +6,7 @@
 use anyhow::{Context, bail};
 use raftmq_client::ClientError;
 pub use raftmq_client::admin::BrokerSet;
+use raftmq_client::admin::health;
 use raftmq_remoting::body::{ClusterInfo, RaftStatus};
 use raftmq_remoting::response_code;
 
@@ -53,7 +54,8 @@ pub fn listed(names: &[&str]) -> String {
     }
 }
 
-/// The state of a set from the first replica that knows a leader, else from the first that answers.
+/// The state of a set from the first replica whose leader has a majority, else from the first that knows a leader, else from the
+/// first that answers.
 ///
 /// # Errors
 /// None of them answers.
@@ -61,16 +63,30 @@ pub async fn status(
     addrs: &[String],
     ask: impl AsyncFn(&str) -> Result<RaftStatus, ClientError>,
 ) -> anyhow::Result<RaftStatus> {
-    let mut leaderless = None;
-    let mut failures = Vec::new();
-    for addr in addrs {
-        match ask(addr).await {
-            Ok(status) if status.leader_id != 0 => return Ok(status),
-            Ok(status) => leaderless = leaderless.or(Some(status)),
+    let (mut addrs, mut next) = (addrs.to_vec(), 0);
+    let (mut best, mut failures) = (None::<RaftStatus>, Vec::new());
+    while let Some(addr) = addrs.get(next).cloned() {
+        next += 1;
+        match ask(&addr).await {
+            // A member's address may belong to another set by now.
+            Ok(status) if best.as_ref().is_some_and(|best| best.set != status.set) => {}
+            Ok(status) if health::spare_voters(&status).is_some() => return Ok(status),
+            Ok(status) if best.is_none() => {
+                // It may be cut off from a working majority, together with the name server that has listed it.
+                let voters = status.replicas.iter().filter(|one| one.voter);
+                for voter in voters.filter(|one| one.name != status.answered_by) {
+                    if !addrs.contains(&voter.client_addr) {
+                        addrs.push(voter.client_addr.clone());
+                    }
+                }
+                best = Some(status);
+            }
+            Ok(status) if status.leader_id == 0 => {}
+            Ok(status) => best = best.filter(|best| best.leader_id != 0).or(Some(status)),
             Err(e) => failures.push(format!("{addr}: {}", told(&e))),
         }
     }
-    leaderless.with_context(|| format!("no replica answers ({})", failures.join("; ")))
+    best.with_context(|| format!("no replica answers ({})", failures.join("; ")))
 }
 
 /// Asks the first address that can be reached. Returns the address, too.
@@ -132,7 +148,7 @@ pub fn told(e: &ClientError) -> String {
 mod tests {
     use std::cell::RefCell;
 
-    use raftmq_remoting::body::BrokerData;
+    use raftmq_remoting::body::{BrokerData, RaftReplica};
 
     use super::*;
 
@@ -203,6 +219,29 @@ mod tests {
             asked(&[None, None]).await.unwrap_err(),
             "no replica answers (0: not sent: dead; 1: not sent: dead)"
         );
+    }
+
+    #[tokio::test]
+    async fn a_cut_off_leader_does_not_hide_the_majority() {
+        let listed = ["1".to_owned()];
+        let found = status(&listed, async |addr| {
+            let replica = |node_id: u64| RaftReplica {
+                node_id,
+                name: node_id.to_string(),
+                client_addr: node_id.to_string(),
+                voter: true,
+                reachable: (node_id == 1) == (addr == "1"),
+                ..Default::default()
+            };
+            Ok(RaftStatus {
+                leader_id: if addr == "1" { 1 } else { 2 },
+                answered_by: addr.to_owned(),
+                voters: vec![1, 2, 3],
+                replicas: (1..=3).map(replica).collect(),
+                ..Default::default()
+            })
+        });
+        assert_eq!(found.await.unwrap().leader_id, 2);
     }
 
     #[tokio::test]

@@ -59,7 +59,9 @@ impl NameServers {
                     answered.get_or_insert((addr.clone(), answer));
                 }
                 Ok(answer) if good(&answer) => {
-                    self.current.store(at, Ordering::Relaxed);
+                    // Only the next request goes elsewhere: the set may really be down, and the other name servers with it.
+                    let is_stale = answer.ext.contains(extra::STALE_SET);
+                    (self.current).store(at + usize::from(is_stale), Ordering::Relaxed);
                     return Ok((addr.clone(), answer));
                 }
                 Ok(answer) => answered = Some((addr.clone(), answer)),

@@ -206,6 +206,11 @@ impl KnownSets {
         }
     }
 
+    /// The time between two registrations of a set's master.
+    pub fn period_of(&self, name: &str) -> Duration {
+        (self.sets.lock().get(name)).map_or(MAX_PERIOD, |set| set.period)
+    }
+
     /// Forgets the sets that have been absent for their period.
     pub fn forget_absent(&self, routes: &RouteTable, now: Instant) {
         self.sets.lock().retain(|name, set| {

@@ -209,3 +209,40 @@ async fn a_binary_header_is_answered_in_kind() {
     let route: TopicRouteData = json::from_slice(&answer.body.to_bytes()).unwrap();
     assert_eq!(route.broker_datas.len(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_move_on_from_a_name_server_that_does_not_hear_a_master() {
+    use raftmq_remoting::header::extra::{REGISTER_PERIOD, STALE_SET};
+
+    let f = start("scanNotActiveBrokerInterval=100").await;
+    let addr = f.server.local_addr().to_string();
+    // The period of the last two has passed at once.
+    let sets = [
+        ("heard", "3", "60000"),
+        ("single", "1", "0"),
+        ("silent", "3", "0"),
+    ];
+    let mut connections = Vec::new();
+    for (set, members, period_ms) in sets {
+        let register = support::registration(set, 0, &format!("{set}:1"))
+            .with_ext("__RAFTMQ_MEMBERS", members)
+            .with_ext(REGISTER_PERIOD, period_ms)
+            .with_body(support::table(1, &[set, "T"]).encode());
+        assert_eq!(f.call(register).await.code, 0);
+        assert!(f.route(set).await.is_some());
+
+        let client = support::client();
+        let route = support::request(105, &[("topic", set)]);
+        let channel = client.channel(&addr).await.unwrap();
+        let response = channel.invoke(route, support::PATIENCE).await.unwrap();
+        let stale = (set == "silent").then_some(set);
+        assert_eq!((response.code, response.ext.get(STALE_SET)), (0, stale));
+        connections.push((client, channel));
+    }
+    let closed = connections[2].1.closed();
+    tokio::time::timeout(support::PATIENCE, closed)
+        .await
+        .unwrap();
+    assert!(!connections[0].1.is_closed() && !connections[1].1.is_closed());
+    assert!(f.route("silent").await.is_some(), "brokers stay connected");
+}

@@ -37,6 +37,8 @@ const MAX_NAMES: usize = 1_024;
 /// Lookups at a time, and how long a call waits for one.
 const MAX_LOOKUPS: usize = 4;
 const LOOKUP: Duration = Duration::from_secs(1);
+/// Longer than a fail-over, in which the first of the other members may be the dead one.
+const CUT_OFF_AFTER: Duration = Duration::from_secs(5);
 
 /// The addresses of a host name, and when they were looked up.
 type Found = (Vec<IpAddr>, Instant);
@@ -187,12 +189,33 @@ impl GrpcDoor {
     ) -> Option<Broker> {
         let endpoints = match only {
             Some(only) => only.clone(),
-            None => replicas(data)?,
+            None => replicas(self.others_first(data).as_ref().unwrap_or(data))?,
         };
         Some(Broker {
             name: data.broker_name.clone(),
             id: 0,
             endpoints: Some(usable_by(endpoints, caller.language, caller.tls)),
+        })
+    }
+
+    /// The members of a set with this process last, if its replica may be cut off from a leader that no name server in its reach
+    /// knows. A client stays with the first address that accepts a connection.
+    fn others_first(&self, data: &BrokerData) -> Option<BrokerData> {
+        let sibling = self.siblings.get(&data.broker_name);
+        let set = sibling.as_ref().map_or(&self.set, |sibling| &sibling.set);
+        let role = set.replica.role();
+        let is_cut_off = match role.serving {
+            true => !set.replica.is_serving(),
+            false => !set.replica.had_leader_within(CUT_OFF_AFTER),
+        };
+        let is_first = data.broker_addrs.values().next() == Some(&set.client_addr);
+        (is_first && is_cut_off && role.voters.len() > 1).then(|| {
+            let mut addrs = Vec::from_iter(role.members.iter().map(|one| one.client_addr.clone()));
+            addrs.sort_by_key(|addr| *addr == set.client_addr);
+            BrokerData {
+                broker_addrs: (0..).zip(addrs).collect(),
+                ..BrokerData::default()
+            }
         })
     }
 }

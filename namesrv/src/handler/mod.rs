@@ -6,6 +6,7 @@
 
 mod brokers;
 mod slow;
+mod stale_routes;
 mod warm_up;
 mod zones;
 
@@ -50,6 +51,7 @@ pub struct NamesrvHandler {
     started: Instant,
     known_sets: KnownSets,
     warm_up: warm_up::WarmUp,
+    stale_connections: stale_routes::StaleConnections,
     /// Open connections by id, for notifications.
     channels: Mutex<AHashMap<u64, Channel>>,
     /// The brokers of replaced sets that still try to register.
@@ -122,6 +124,7 @@ impl NamesrvHandler {
         Self {
             known_sets: KnownSets::open(config.sets_path().as_deref(), Instant::now()),
             warm_up: warm_up::WarmUp::default(),
+            stale_connections: Mutex::default(),
             config: Arc::new(ArcSwap::from_pointee(config.with(&kept))),
             changes,
             routes: RouteTable::default(),
@@ -150,6 +153,15 @@ impl NamesrvHandler {
             .into_iter()
             .for_each(|change| self.notify(change));
         self.known_sets.forget_absent(&self.routes, now);
+        self.close_stale_connections(now);
+    }
+
+    /// Spares a broker: brokers request routes, too, and their registrations end with their connections.
+    fn disconnect_client(&self, connection: u64, why: &'static str) {
+        let channel = self.channels.lock().get(&connection).cloned();
+        if let Some(channel) = channel.filter(|_| !self.routes.has_broker_on(connection)) {
+            channel.close(why);
+        }
     }
 
     /// Ends the writing threads. Blocks for the time of one file write each.
@@ -178,7 +190,7 @@ impl NamesrvHandler {
         use request_code as code;
         let config = self.config.load();
         match cmd.code {
-            code::GET_ROUTEINFO_BY_TOPIC => self.route(cmd, &config),
+            code::GET_ROUTEINFO_BY_TOPIC => self.route(cmd, channel, &config),
             code::REGISTER_BROKER => self.register(cmd, channel, &config),
             code::UNREGISTER_BROKER => self.unregister(cmd),
             code::BROKER_HEARTBEAT => self.heartbeat(cmd),
@@ -238,7 +250,7 @@ impl NamesrvHandler {
         }
     }
 
-    fn route(&self, cmd: &RemotingCommand, config: &NamesrvConfig) -> Answer {
+    fn route(&self, cmd: &RemotingCommand, channel: &Channel, config: &NamesrvConfig) -> Answer {
         if config.need_wait_for_service
             && self.started.elapsed() < Duration::from_secs(config.wait_seconds_for_service)
         {
@@ -262,7 +274,11 @@ impl NamesrvHandler {
             self.routes.use_external_addresses(&mut route);
         }
         zones::keep_near(&mut route, cmd);
-        Ok(success().with_body(
+        let response = match self.note_route(channel.id(), &route) {
+            Some(set) => success().with_ext(extra::STALE_SET, set),
+            None => success(),
+        };
+        Ok(response.with_body(
             route.to_json_for(cmd.version, h.accept_standard_json_only.unwrap_or(false)),
         ))
     }

@@ -128,16 +128,9 @@ impl NamesrvHandler {
                 .extract_if(|_, at| now >= *at + CLOSE_AFTER)
                 .collect()
         };
-        // Brokers ask for routes, too, and their registrations end with their connections.
-        for (id, _) in due
-            .into_iter()
-            .filter(|(id, _)| !self.routes.has_broker_on(*id))
-        {
-            let channel = self.channels.lock().get(&id).cloned();
-            if let Some(channel) = channel {
-                channel
-                    .close("the name server is not ready, and the client should ask another one");
-            }
+        for (id, _) in due {
+            let why = "the name server is not ready, and the client should ask another one";
+            self.disconnect_client(id, why);
         }
     }
 }

@@ -36,8 +36,12 @@ impl BrokerSet {
 
     /// Whether routes lead to this set although it cannot take a message.
     pub(super) fn has_long_outage(&self) -> bool {
+        self.has_missed_fail_over() && self.has_external_address()
+    }
+
+    pub(super) fn has_missed_fail_over(&self) -> bool {
         let is_long = |outage: &Outage| outage.until - outage.since >= LONGEST_FAIL_OVER;
-        self.outage.as_ref().is_some_and(is_long) && self.has_external_address()
+        self.outage.as_ref().is_some_and(is_long)
     }
 
     /// The master has the newest state. Without one, a follower may still have the claim that the others know to be confirmed.

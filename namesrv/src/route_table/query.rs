@@ -1,6 +1,7 @@
 //! Reads the table: routes, the cluster, lists of topics.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use raftmq_remoting::body::{BrokerMemberGroup, ClusterInfo, QueueData, TopicList, TopicRouteData};
 use raftmq_remoting::header::SetClaimHeader;
@@ -22,6 +23,17 @@ pub enum UnitTopics {
 }
 
 impl RouteTable {
+    /// Whether a replicated set should have registered a master by now, which does so every `period`.
+    pub(crate) fn is_master_overdue(&self, set: &str, period: Duration, now: Instant) -> bool {
+        self.state.read().sets.get(set).is_some_and(|set| {
+            let is_overdue = match set.members.get(&MASTER_ID) {
+                Some(master) => now > master.seen + period + period / 5,
+                None => set.has_missed_fail_over(),
+            };
+            is_overdue && set.members.values().any(|member| member.claim.members > 1)
+        })
+    }
+
     /// The brokers and queues of a topic. None: no broker has it. With `acting_master`, the lowest id of a set without master appears as id 0, if
     /// the set has asked for it and its queues are not writable.
     pub fn route(&self, topic: &str, acting_master: bool) -> Option<TopicRouteData> {

@@ -14,7 +14,7 @@ use crate::words::counted;
 /// The answer of one name server, or its error.
 type Answer = Result<ClusterInfo, String>;
 
-/// Also the clusters, from the first name server that knows any, with the replacements that any reports. They are `None` if no
+/// Also the clusters, from the first name server that knows the most sets, with the replacements that any reports. They are `None` if no
 /// name server responds.
 pub async fn look(admin: &Admin) -> (Vec<Finding>, Option<ClusterInfo>) {
     let mut answers = Vec::new();
@@ -26,7 +26,8 @@ pub async fn look(admin: &Admin) -> (Vec<Finding>, Option<ClusterInfo>) {
     let mut findings = judge(&answers);
     findings.extend(second_sets(&answers));
     let infos = Vec::from_iter(answers.into_iter().filter_map(|(_, answer)| answer.ok()));
-    let info = infos.iter().find(|info| !info.broker_addr_table.is_empty());
+    let sets = |info: &&ClusterInfo| info.broker_addr_table.len();
+    let info = (infos.iter().rev().max_by_key(sets)).filter(|info| sets(info) > 0);
     if info.is_none() {
         findings.push(Finding::new(Level::Fail, "leader", nobody(admin)));
     }

@@ -325,6 +325,30 @@ async fn any_replica_serves_a_client() {
     cluster.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_without_a_majority_lists_itself_last_in_routes() {
+    let mut cluster = Cluster::start().await;
+    let leader = cluster.wait_for_leader().await;
+    let addr = cluster.addr(leader);
+    cluster.client(leader).invoke_ok(Send::to("T")).await;
+    for n in (0..3).filter(|n| *n != leader) {
+        cluster.stop_one(n).await;
+    }
+    eventually("the others come first", async || {
+        let mut client = Client::new(&addr, "c").await;
+        let route = client.ask(QueryRouteRequest {
+            topic: Some(named("T")),
+            endpoints: None,
+        });
+        let route = client.stub.query_route(route).await.unwrap().into_inner();
+        let queue = route.message_queues.into_iter().next();
+        let last = queue.and_then(|queue| queue.broker?.endpoints?.addresses.get(2).cloned());
+        last.is_some_and(|last| format!("{}:{}", last.host, last.port) == addr)
+    })
+    .await;
+    cluster.stop().await;
+}
+
 /// Without a limit for calls of gRPC their messages could fill the memory while nobody leads.
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_of_both_protocols_wait_for_a_leader_in_one_bounded_room() {

@@ -37,7 +37,10 @@ const GATHER: Duration = Duration::from_millis(10);
 /// How long a former leader waits until a name server has the new one.
 const DEMOTION_WAIT: Duration = Duration::from_secs(5);
 
-/// How often it asks.
+/// A name server forgets a broker after 120 s. A leader that has had no lease for so long registers with its own id instead.
+const MAX_SILENCE: Duration = Duration::from_secs(90);
+
+/// How often a former leader asks for the new one.
 const DEMOTION_LOOK: Duration = Duration::from_millis(200);
 
 /// Pause after a registration that a name server has refused or not answered; grows to this. Also the shortest time between two
@@ -73,6 +76,8 @@ struct NameServer {
     client: RemotingClient,
     /// The id this broker is registered with here.
     registered: Option<i64>,
+    /// When it last registered here.
+    registered_at: Instant,
     /// The connection on which a step has registered, or tried to.
     connection: Option<Channel>,
     /// When this replica lost leadership while it was registered as the leader.
@@ -143,6 +148,8 @@ impl Registrations {
 enum Step {
     /// Register with this id.
     Register(i64),
+    /// Register with this id, and check again soon.
+    StayListed(i64),
     /// Check again soon.
     Wait,
     /// There is nothing to register yet.
@@ -164,6 +171,7 @@ pub async fn run(
         set: set.clone(),
         client,
         registered: None,
+        registered_at: Instant::now(),
         connection: None,
         deposed: None,
         followed: false,
@@ -191,7 +199,7 @@ pub async fn run(
                     false => period,
                 }
             }
-            Ok(Step::Wait) => DEMOTION_LOOK,
+            Ok(Step::Wait | Step::StayListed(_)) => DEMOTION_LOOK,
             Ok(Step::Idle) => period.min(MAX_PAUSE),
             Err(why) => {
                 let holder = server.name_held_by.take();
@@ -233,7 +241,7 @@ pub async fn run(
 impl NameServer {
     async fn step(&mut self) -> Result<Step, String> {
         let step = self.decide().await;
-        if let Step::Register(id) = step {
+        if let Step::Register(id) | Step::StayListed(id) = step {
             let connected = self.client.channel(&self.addr).await;
             self.connection = Some(connected.map_err(|e| e.to_string())?);
             let counter = self.set.state().topic_version().counter;
@@ -242,7 +250,7 @@ impl NameServer {
             if self.registered != Some(id) {
                 tracing::info!(name_server = %self.addr, id, "registered");
             }
-            self.registered = Some(id);
+            (self.registered, self.registered_at) = (Some(id), Instant::now());
             if id != MASTER_ID {
                 self.deposed = None;
             }
@@ -277,6 +285,8 @@ impl NameServer {
             // Without its lease another replica may lead already.
             return if set.replica.is_serving() {
                 Step::Register(MASTER_ID)
+            } else if role.me.broker_id != 0 && self.registered_at.elapsed() > MAX_SILENCE {
+                Step::StayListed(role.me.broker_id as i64)
             } else {
                 Step::Wait
             };

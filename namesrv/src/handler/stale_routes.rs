@@ -1,0 +1,41 @@
+//! Moves clients to another name server when this one does not hear a master.
+//!
+//! A name server can be cut off from the brokers while clients still reach it. It then never learns of the next master, and a Java
+//! client stays with it as long as its connection is open. The name server cannot tell this from a set that is really down. So it
+//! still gives its route, and closes the connection afterwards, which does no harm if the others know no more.
+
+use std::time::{Duration, Instant};
+
+use ahash::AHashMap;
+use parking_lot::Mutex;
+use raftmq_remoting::body::TopicRouteData;
+
+use super::NamesrvHandler;
+
+/// Clients request the routes of all their topics in a row, and a close in between would fail one request.
+const QUIET_TIME: Duration = Duration::from_millis(500);
+
+/// The connections that have got a stale route, with the time of their last request for a route.
+pub(super) type StaleConnections = Mutex<AHashMap<u64, Instant>>;
+
+impl NamesrvHandler {
+    /// Returns a set of the route whose master is overdue, and notes that the connection is to be closed.
+    pub(super) fn note_route(&self, connection: u64, route: &TopicRouteData) -> Option<String> {
+        let now = Instant::now();
+        let stale = (route.broker_datas.iter().map(|set| &set.broker_name))
+            .find(|set| (self.routes).is_master_overdue(set, self.known_sets.period_of(set), now));
+        let mut connections = self.stale_connections.lock();
+        if stale.is_some() || connections.contains_key(&connection) {
+            connections.insert(connection, now);
+        }
+        stale.cloned()
+    }
+
+    pub(super) fn close_stale_connections(&self, now: Instant) {
+        let is_quiet = |_: &u64, last: &mut Instant| now >= *last + QUIET_TIME;
+        let due = Vec::from_iter(self.stale_connections.lock().extract_if(is_quiet));
+        for (id, _) in due {
+            self.disconnect_client(id, "another name server may have a newer route");
+        }
+    }
+}
