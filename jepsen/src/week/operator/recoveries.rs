@@ -81,15 +81,30 @@ impl Operator<'_> {
         )
     }
 
-    /// Copies one machine after the other, until each set is reported complete.
+    /// Starts a new directory if the log no longer has the end of the old backup.
     async fn back_up(&self, first: usize) -> Result<(), StepError> {
-        let (dir, mut open) = (self.backup_dir(), BTreeSet::from_iter(&self.sets));
+        let dir = self.backup_dir();
+        match self.back_up_into(&dir, first).await {
+            Err(StepError::Product(why)) if why.contains("and this backup ends at") => {
+                let new = format!("{dir}.new");
+                self.cluster.remove(first, new.as_ref())?;
+                self.back_up_into(&new, first).await?;
+                self.cluster.remove(first, dir.as_ref())?;
+                Ok(self.cluster.rename(new.as_ref(), dir.as_ref())?)
+            }
+            done => done,
+        }
+    }
+
+    /// Copies one machine after the other, until each set is reported complete.
+    async fn back_up_into(&self, dir: &str, first: usize) -> Result<(), StepError> {
+        let mut open = BTreeSet::from_iter(&self.sets);
         let mut failure = StepError::Product("the backup lacks some sets".to_owned());
         for machine in self.in_turn(first) {
             let source = self.cluster.peer_addr(machine);
             match self
                 .cluster
-                .mqstore(&["backup", &source, &dir])
+                .mqstore(&["backup", &source, dir])
                 .await?
                 .required()
             {
@@ -274,10 +289,12 @@ impl Operator<'_> {
         self.restore_sets(machine, &self.sets, &backups, None, promised_ms)
             .await?;
         self.cluster.start(machine)?;
-        match check.status.success() {
-            false => Ok(()),
-            true => Err(StepError::FalseClaim(
-                "check exits 0 for empty sets whose messages are in the bucket".to_owned(),
+        // Another warning, such as one about missing topics, would not make the operator restore.
+        match names_the_bucket(&check) {
+            true => Ok(()),
+            false => Err(StepError::FalseClaim(
+                "check advises no restore for empty sets whose messages are in the bucket"
+                    .to_owned(),
             )),
         }
     }
@@ -400,7 +417,7 @@ impl Operator<'_> {
     }
 }
 
-/// Whether a recovery was refused because the backup in the bucket has more.
+/// Whether a command has failed because the backup in the bucket has more.
 fn names_the_bucket(output: &Output) -> bool {
     !output.status.success() && output.text.contains("mqstore restore")
 }
