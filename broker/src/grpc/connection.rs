@@ -34,6 +34,9 @@ const MAX_METADATA: u32 = 64 << 10;
 /// An idle connection gets a ping after the first time, and is closed if the second passes without an answer.
 const PING: Duration = Duration::from_secs(60);
 const PONG: Duration = Duration::from_secs(20);
+/// A process that has heard no leader for so long beyond `waitingRoomMs` disconnects its clients.
+const LEADERLESS_LIMIT: Duration = Duration::from_secs(3);
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Serves connections until `stop`. Then clients are told to use another replica, and running calls are finished.
 pub async fn run(
@@ -43,6 +46,7 @@ pub async fn run(
 ) {
     let calls = Calls::new(&door);
     let mut served = JoinSet::new();
+    let mut cut_off = pin!(wait_until_cut_off(&door));
     loop {
         tokio::select! {
             next = connections.recv() => match next {
@@ -53,11 +57,31 @@ pub async fn run(
                 None => break,
             },
             Some(_) = served.join_next() => {}
+            // The other replicas may have a leader, and only the end of its connection moves a client there.
+            () = &mut cut_off => {
+                served.abort_all();
+                cut_off.set(wait_until_cut_off(&door));
+            }
             _ = stop.wait_for(|stop| *stop) => break,
         }
     }
     door.closing.send_replace(true);
     while served.join_next().await.is_some() {}
+}
+
+/// All sets of the process count, because a connection carries calls for each of them.
+async fn wait_until_cut_off(own: &GrpcDoor) {
+    let is_leaderless = |one: &GrpcDoor| {
+        !one.set.replica.hears_leader() && one.set.replica.role().members.len() > 1
+    };
+    let mut leaderless = Duration::ZERO;
+    while leaderless < LEADERLESS_LIMIT + Duration::from_millis(own.set.config().waiting_room_ms) {
+        tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
+        leaderless += LEADER_CHECK_INTERVAL;
+        if !is_leaderless(own) || !own.siblings.doors().iter().all(|one| is_leaderless(one)) {
+            leaderless = Duration::ZERO;
+        }
+    }
 }
 
 async fn serve(connection: GrpcConnection, calls: Calls, mut closing: watch::Receiver<bool>) {

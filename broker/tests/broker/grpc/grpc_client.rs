@@ -199,6 +199,11 @@ impl Presented {
         self.say.send(command).unwrap();
     }
 
+    pub async fn wait_until_closed(&mut self) {
+        let closed = async { while let Ok(Some(_)) = self.hears.message().await {} };
+        tokio::time::timeout(TIMEOUT * 3, closed).await.unwrap();
+    }
+
     pub async fn hear(&mut self) -> Command {
         let heard = tokio::time::timeout(TIMEOUT, self.hears.message());
         heard.await.unwrap().unwrap().unwrap().command.unwrap()

@@ -326,22 +326,27 @@ async fn any_replica_serves_a_client() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_without_a_majority_lists_itself_last_in_routes() {
+async fn a_leader_without_a_majority_sends_its_clients_to_the_others() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.wait_for_leader().await;
     let addr = cluster.addr(leader);
     cluster.client(leader).invoke_ok(Send::to("T")).await;
+    cluster.client(leader).create_group("G").await;
+    let mut connected = Client::new(&addr, "c").await;
+    let mut stream = connected.present(consumer("T")).await;
+    assert!(matches!(stream.hear().await, Command::Settings(_)));
     for n in (0..3).filter(|n| *n != leader) {
         cluster.stop_one(n).await;
     }
+    stream.wait_until_closed().await;
     eventually("the others come first", async || {
         let mut client = Client::new(&addr, "c").await;
         let route = client.ask(QueryRouteRequest {
             topic: Some(named("T")),
             endpoints: None,
         });
-        let route = client.stub.query_route(route).await.unwrap().into_inner();
-        let queue = route.message_queues.into_iter().next();
+        let route = client.stub.query_route(route).await.ok();
+        let queue = route.and_then(|route| route.into_inner().message_queues.pop());
         let last = queue.and_then(|queue| queue.broker?.endpoints?.addresses.get(2).cloned());
         last.is_some_and(|last| format!("{}:{}", last.host, last.port) == addr)
     })
