@@ -231,17 +231,22 @@ impl Snapshots {
     }
 
     /// The newest snapshot without entries after `index` whose file is undamaged.
-    pub fn newest_sound(&self, index: u64) -> Option<Snapshot> {
+    ///
+    /// # Errors
+    /// I/O that says nothing about the file, such as too many open files.
+    pub fn newest_sound(&self, index: u64) -> Result<Option<Snapshot>> {
         let mut all = self.list.lock().all.clone();
         all.retain(|s| s.header.mark.index <= index);
-        let is_sound = |snapshot: &Snapshot| match check(self.fs.as_ref(), &snapshot.path) {
-            Ok(_) => true,
-            Err(error) => {
-                tracing::error!(%error, path = %snapshot.path.display(), "a snapshot is damaged: it is not used");
-                false
+        for snapshot in all.into_iter().rev() {
+            match check(self.fs.as_ref(), &snapshot.path) {
+                Ok(_) => return Ok(Some(snapshot)),
+                Err(error @ StoreError::Io { .. }) if !is_damage(&error) => return Err(error),
+                Err(error) => {
+                    tracing::error!(%error, path = %snapshot.path.display(), "a snapshot is damaged: it is not used");
+                }
             }
-        };
-        all.into_iter().rev().find(is_sound)
+        }
+        Ok(None)
     }
 
     /// Makes the newest snapshot at or before `position` the base. `None` when the present base is not older.

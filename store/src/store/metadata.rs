@@ -82,7 +82,7 @@ pub(super) fn restore_state(
     if !ahead && !missing {
         return Ok(());
     }
-    let from = last_index.and_then(|last| snapshots.newest_sound(last));
+    let from = last_index.map_or(Ok(None), |last| snapshots.newest_sound(last))?;
     tracing::warn!(
         applied = machine.applied().map(|a| a.index),
         log_ends = last_index,
