@@ -174,13 +174,7 @@ impl Builder {
     async fn of_present_state(&self) -> Result<Snapshot, io::Error> {
         let (machine, snapshots) = (self.machine.clone(), self.snapshots.clone());
         let built = crate::environment::blocking::run(move || -> raftmq_store::Result<Stored> {
-            let pending = {
-                let mut machine = machine.lock();
-                let applied = machine.applied().unwrap_or_default();
-                machine.freeze(applied)?
-            };
-            let position = pending.header.mark.position;
-            snapshots.write(&pending)?;
+            let position = Machine::write_snapshot(&machine)?.position;
             let written = snapshots.newest_until(u64::MAX);
             let written = written.filter(|s| s.header.mark.position == position);
             written

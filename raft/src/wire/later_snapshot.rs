@@ -181,13 +181,7 @@ impl LaterSnapshots {
     async fn write_present(&self) -> Result<Stored, StoreError> {
         let (machine, snapshots) = (self.machine.clone(), self.snapshots.clone());
         let written = blocking::run(move || {
-            let pending = {
-                let mut machine = machine.lock();
-                let applied = machine.applied().unwrap_or_default();
-                machine.freeze(applied)?
-            };
-            let index = pending.header.mark.index;
-            snapshots.write(&pending)?;
+            let index = Machine::write_snapshot(&machine)?.index;
             let written = snapshots.newest_until(index);
             written
                 .filter(|stored| stored.header.mark.index == index)

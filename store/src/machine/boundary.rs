@@ -1,5 +1,7 @@
 //! Freezing the state between two segments for a snapshot. The log can only be purged up to such a boundary.
 
+use parking_lot::Mutex;
+
 use super::Machine;
 use crate::commitlog::marks::Mark;
 use crate::error::Result;
@@ -80,6 +82,23 @@ impl Machine {
             kv: self.parts.kv.freeze(&dir)?,
             dir,
         })
+    }
+
+    /// Writes a snapshot of the present state and returns its mark. The machine is locked only while it is frozen.
+    ///
+    /// # Errors
+    /// I/O.
+    pub fn write_snapshot(machine: &Mutex<Self>) -> Result<Mark> {
+        let mut machine = machine.lock();
+        let mark = machine.applied.unwrap_or_default();
+        let (frozen, snapshots) = (machine.freeze(mark), machine.parts.snapshots.clone());
+        drop(machine);
+        let written = frozen.and_then(|frozen| snapshots.write(&frozen));
+        if written.as_ref().is_err_and(is_no_space) {
+            // The next attempt freezes the state again, which fails if the directory exists.
+            snapshots.remove_frozen(mark.position);
+        }
+        written.map(|()| mark)
     }
 
     /// The oldest frozen state that is still to be written.
