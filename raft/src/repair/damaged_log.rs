@@ -88,7 +88,7 @@ impl LogRepair {
             match written {
                 Ok(Ok(())) => return true,
                 Ok(Err(error)) => {
-                    tracing::warn!(%error, from = %member.name, "a member sent entries that do not fit the damaged part of the log")
+                    tracing::warn!(%error, from = %member.name, "a member sent entries that do not fit the damaged part of the log, or that cannot be written")
                 }
                 Err(error) => tracing::warn!(%error, "the repair of the log failed"),
             }
@@ -216,7 +216,7 @@ pub fn repair_whole(
                     break;
                 }
                 Ok(Err(error)) => {
-                    tracing::warn!(%error, from = %name, "a replica sent entries that do not fit the damaged part of the log");
+                    tracing::warn!(%error, from = %name, "a replica sent entries that do not fit the damaged part of the log, or that cannot be written");
                 }
                 Err(status) => {
                     tracing::debug!(%status, from = %name, "a replica does not send the damaged part of the log")

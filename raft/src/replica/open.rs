@@ -1,5 +1,6 @@
 //! From a directory to a running replica.
 
+use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
@@ -145,14 +146,17 @@ fn open_store(
     let log = log_options(environment, options);
     let (env, fs) = (&environment.storage, environment.storage.fs.as_ref());
     succession::before_start(environment, options)?;
-    let store = match Store::open_on(env, &options.store_dir, &log) {
-        // The start has to read a damaged part of the log: the other replicas may have it.
-        Err(error @ StoreError::Corrupt { .. }) => {
-            tracing::error!(%error, "the store is damaged and cannot be opened");
-            damaged_log::before_start(environment, options, &log, error)?;
-            Store::open_on(env, &options.store_dir, &log)?
+    let mut repaired = HashSet::new();
+    let store = loop {
+        match Store::open_on(env, &options.store_dir, &log) {
+            // The start has to read a damaged part of the log: the other replicas may have it. Each attempt finds only the
+            // first such part. Damage that is back after its repair ends the start.
+            Err(error @ StoreError::Corrupt { .. }) if repaired.insert(error.to_string()) => {
+                tracing::error!(%error, "the store is damaged and cannot be opened");
+                damaged_log::before_start(environment, options, &log, error)?;
+            }
+            opened => break opened?,
         }
-        opened => opened?,
     };
     let unusable = |why: &str| {
         store.log.close();
