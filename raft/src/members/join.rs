@@ -348,36 +348,46 @@ pub fn removed(options: &ReplicaOptions) -> String {
 /// Saves the members in `identity`: a start that cannot read the metadata yet finds the other replicas there.
 pub fn note_members(shared: &Arc<Shared>) {
     let noted = shared.clone();
-    let note = crate::environment::blocking::run(move || {
-        let shared = noted;
-        // The present members: the last of several tasks writes the newest ones.
-        let role = shared.role.borrow().clone();
-        let node = |m: &Member| Node {
-            name: m.name.clone(),
-            peer_addr: m.peer_addr.clone(),
-            client_addr: m.client_addr.clone(),
-            broker_id: m.broker_id,
-            incarnation: String::new(),
-            slave: m.slave,
-        };
-        let members: Vec<_> = role.members.iter().map(|m| (m.node_id, node(m))).collect();
-        if members.is_empty() {
-            return;
-        }
-        let mut identity = shared.identity.lock();
-        if shared.is_closed() {
-            return;
-        }
-        match &mut identity.membership {
-            Some(belongs) if belongs.members != members => belongs.members = members,
-            _ => return,
-        }
-        if let Err(error) = identity.save(
-            shared.environment.storage.fs.as_ref(),
-            &shared.options.store_dir,
-        ) {
-            tracing::warn!(%error, "the file identity cannot be written: it has an old list of members");
+    shared.tasks.spawn(async move {
+        let mut is_retry = false;
+        loop {
+            let shared = noted.clone();
+            let save = crate::environment::blocking::run(move || save_members(&shared, is_retry));
+            let Ok(Err(error)) = save.await else {
+                return;
+            };
+            if !is_retry {
+                tracing::warn!(%error, "the file identity cannot be written yet: it has an old list of members");
+            }
+            is_retry = true;
+            tokio::time::sleep(LOOK).await;
         }
     });
-    shared.tasks.spawn(async move { drop(note.await) });
+}
+
+/// `is_retry`: the list in memory may be newer than the file.
+fn save_members(shared: &Shared, is_retry: bool) -> raftmq_store::Result<()> {
+    // The present members: the last of several tasks writes the newest ones.
+    let role = shared.role.borrow().clone();
+    let node = |m: &Member| Node {
+        name: m.name.clone(),
+        peer_addr: m.peer_addr.clone(),
+        client_addr: m.client_addr.clone(),
+        broker_id: m.broker_id,
+        incarnation: String::new(),
+        slave: m.slave,
+    };
+    let members: Vec<_> = role.members.iter().map(|m| (m.node_id, node(m))).collect();
+    let mut identity = shared.identity.lock();
+    if members.is_empty() || shared.is_closed() {
+        return Ok(());
+    }
+    match &mut identity.membership {
+        Some(belongs) if is_retry || belongs.members != members => belongs.members = members,
+        _ => return Ok(()),
+    }
+    identity.save(
+        shared.environment.storage.fs.as_ref(),
+        &shared.options.store_dir,
+    )
 }
