@@ -8,6 +8,7 @@
 mod crash;
 mod disk;
 mod earlier_log;
+mod failing_files;
 mod full;
 mod imports;
 mod inner_batches;

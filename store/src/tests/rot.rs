@@ -55,7 +55,7 @@ fn history(seed: u64) -> World {
 }
 
 /// Checks that every message is right or an error.
-fn nothing_wrong_is_served(world: &World) -> usize {
+pub fn nothing_wrong_is_served(world: &World) -> usize {
     let store = world.store();
     let mut unreadable = 0;
     let committed = store.machine.lock().applied().map_or(0, |a| a.position);
@@ -86,7 +86,7 @@ fn nothing_wrong_is_served(world: &World) -> usize {
 }
 
 /// Repairs the log like another replica: with the same entries.
-fn repair(world: &World) {
+pub fn repair(world: &World) {
     repair_log(world, &world.store().log);
 }
 

@@ -110,7 +110,7 @@ impl World {
         }
     }
 
-    fn options(&self) -> LogOptions {
+    pub fn options(&self) -> LogOptions {
         let mut options = LogOptions::new(SEGMENT, self.policy);
         options.drive = Drive::Caller;
         options.tail_bytes = 100_000;
@@ -124,13 +124,18 @@ impl World {
 
     /// Opens the store without checking it.
     pub fn open(&mut self) -> crate::Result<()> {
+        self.open_on(&self.env())
+    }
+
+    /// As [`World::open`], through another file system or metadata store.
+    pub fn open_on(&mut self, env: &Env) -> crate::Result<()> {
         let options = self.options();
-        let store = Store::open_on(&self.env(), dir(), &options)?;
+        let store = Store::open_on(env, dir(), &options)?;
         if self.rng.0 & 1 == 1 {
             // After every other start, queues are written after a few entries; otherwise only by checkpoints.
             store.queues.set_limits(3, 10);
         }
-        Store::settle(&self.env(), dir(), &options)?;
+        Store::settle(env, dir(), &options)?;
         self.housekeeper = Some(Housekeeper::new(
             &store,
             1 << 30,
