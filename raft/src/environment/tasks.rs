@@ -67,6 +67,20 @@ mod tests {
 
     use super::*;
 
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_task_that_blocks_does_not_keep_the_replica_from_ending() {
+        let tasks = Tasks::on(Handle::current());
+        let (started, has_started) = tokio::sync::oneshot::channel();
+        let (release, released) = std::sync::mpsc::channel();
+        tasks.spawn(async move {
+            let _ = started.send(());
+            let _ = tokio::task::block_in_place(|| released.recv_timeout(END * 30));
+        });
+        has_started.await.expect("runs");
+        tasks.end().await;
+        release.send(()).expect("the task still blocks");
+    }
+
     #[tokio::test]
     async fn nothing_of_a_replica_runs_after_its_end() {
         let (tasks, used) = (Tasks::on(Handle::current()), Arc::new(()));

@@ -88,3 +88,19 @@ async fn a_set_is_reached_at_its_former_peer_port_until_every_member_knows_the_n
         replica.shutdown().await.expect("closes");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_set_whose_former_peer_port_is_taken_moves_to_the_new_one() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (process, new) = (Environment::real(), peers(1));
+    let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let former = taken.local_addr().expect("an address").to_string();
+    let options = ReplicaOptions {
+        former_peer: Some(former),
+        ..moved(dir.path(), &new, 0)
+    };
+    let replica = open(&process, options).await;
+    assert_eq!(*replica.shared().told_peer_addr.lock(), new[0].addr);
+    until("it serves", || replica.is_serving()).await;
+    replica.shutdown().await.expect("closes");
+}

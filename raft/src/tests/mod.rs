@@ -4,6 +4,7 @@ mod cluster;
 mod conformance;
 mod earlier_log;
 mod emptied;
+mod failing_files;
 mod former_port;
 mod free_port;
 mod full_disk;

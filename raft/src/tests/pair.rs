@@ -565,3 +565,20 @@ async fn in_sync_replicas_two_counts_for_a_bootstrapped_set_once_it_has_had_a_sl
         master.shutdown().await.expect("closes");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slave_that_is_restarted_with_a_masters_settings_stays_a_slave() {
+    let mut pair = Pair::start(AckLevel::Majority).await;
+    pair.send_ok(1).await;
+    pair.has_all(&pair.slave).await;
+    pair.slave.shutdown().await.expect("closes");
+    pair.master.shutdown().await.expect("closes");
+    pair.of_slave.policy = Policy::default();
+    let slave = open_with(pair.of_slave.clone()).await;
+    until("it knows its role", || slave.role().is_slave()).await;
+    // A voter would have campaigned by then.
+    tokio::time::sleep(pair.of_slave.election_max * 3).await;
+    assert!(slave.role().is_slave() && !slave.is_serving());
+    pair.has_all(&slave).await;
+    slave.shutdown().await.expect("closes");
+}

@@ -65,7 +65,7 @@ async fn close(replica: &mut Option<Replica>) {
     }
 }
 
-fn flip(path: &Path, at: usize) {
+pub fn flip(path: &Path, at: usize) {
     let mut bytes = std::fs::read(path).expect("reads");
     bytes[at] ^= 0x20;
     std::fs::write(path, bytes).expect("writes");

@@ -5,14 +5,27 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftmq_proto::raft::ReadLogRequest;
 use raftmq_remoting::message::{NewMessage, inner_batch, sysflag};
+use raftmq_store::commitlog::format::{
+    COMMAND_HEADER_LEN, COMMAND_MAGIC, EntryHeader, EntryKind, HEADER_LEN,
+};
+use raftmq_store::commitlog::tail::RawEntry;
+use raftmq_store::commitlog::{EntryId, FlushPolicy, LogOptions};
 use raftmq_store::version::{INNER_BATCHES, NEWEST};
+use raftmq_store::{Env, Store};
 
-use super::support::{Counter, bodies, message, options, peers, send, serving, transfer, until};
+use super::support::{
+    Counter, PATIENCE, bodies, founded, message, options, peers, send, send_somewhere, serving,
+    transfer, until,
+};
 use crate::environment::Environment;
 use crate::options::{Peer, ReplicaOptions};
 use crate::replica::Replica;
-use crate::{ChangeError, ProposeError, RaftError};
+use crate::rescue::alone::drafts;
+use crate::wire::Call;
+use crate::wire::dial::dial;
+use crate::{ChangeError, Command, ProposeError, RaftError};
 
 /// Opens a replica whose program knows set versions up to `newest`.
 async fn open_as(newest: u32, options: ReplicaOptions) -> Result<Replica, RaftError> {
@@ -303,4 +316,121 @@ async fn a_batch_is_one_message_as_soon_as_every_member_can_read_it() {
         }
         assert_eq!(entries.len(), 3);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_missed_the_raise_gets_no_entries_until_it_has_the_newer_program() {
+    let (dir, peers) = (tempfile::tempdir().expect("temp dir"), peers(3));
+    let mut replicas = set_of(dir.path(), &peers, [NEWEST, NEWEST, NEWEST - 1]).await;
+    until("the founders' version", || {
+        replicas.iter().flatten().all(|r| version(r) == NEWEST - 1)
+    })
+    .await;
+    replicas[2]
+        .take()
+        .expect("runs")
+        .shutdown()
+        .await
+        .expect("closes");
+    // As if it had agreed with the newer program, and was then stopped and downgraded.
+    let led = replicas[serving(&replicas).await].clone().expect("runs");
+    let raise = Command::SetVersion { version: NEWEST };
+    led.propose_commands(vec![raise]).await.expect("applied");
+    send_somewhere(&replicas, "x").await;
+
+    let old = open_as(NEWEST - 1, options(dir.path(), &peers, 2)).await;
+    let old = old.expect("opens");
+    let (shared, leader) = (old.shared(), led.role().me.clone());
+    let call = Call {
+        to: leader.node_id,
+        ..shared.core.get().expect("a member").1.clone()
+    };
+    let client = dial(&shared.environment.net, &leader.peer_addr, PATIENCE).await;
+    let request = call.sign(ReadLogRequest::default()).expect("signed");
+    let answer = client.expect("connects").read_log(request).await;
+    let refusal = answer.expect_err("refused");
+    assert!(
+        refusal.message().contains("n2 needs a newer program"),
+        "{refusal}"
+    );
+    // The leader tries several times meanwhile.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!((version(&old), bodies(&old, 0).len()), (NEWEST - 1, 0));
+    old.shutdown().await.expect("closes");
+
+    let upgraded = super::support::open(dir.path(), &peers, 2).await;
+    until("it catches up", || !bodies(&upgraded, 0).is_empty()).await;
+}
+
+/// Appends an entry that only a newer program could have proposed to the log of a stopped replica.
+fn append_unknown_command(options: &ReplicaOptions) {
+    let log_options = LogOptions::new(options.segment_size, FlushPolicy::Sync);
+    let log = Store::open_log(&Env::real(), &options.store_dir, &log_options).expect("opens");
+    let EntryId { term, index } = log.bounds().1.expect("entries");
+    let last = log.read_entries(index, index + 1, 1).expect("reads")[0].header;
+    let command = Command::SetVersion {
+        version: NEWEST + 1,
+    }
+    .encode();
+    let mut bytes = vec![0; HEADER_LEN];
+    bytes.extend(((COMMAND_HEADER_LEN + command.len()) as u32).to_be_bytes());
+    bytes.extend(COMMAND_MAGIC.to_be_bytes());
+    bytes.extend(command);
+    let index = index + 1;
+    let header = EntryHeader {
+        size: bytes.len() as u32,
+        index,
+        position: log.end(),
+        previous: last.position,
+        previous_crc: last.crc,
+        records: 1,
+        kind: EntryKind::Normal,
+        ..last
+    };
+    let (header, bytes) = (header.seal(&mut bytes), bytes.into());
+    let written = log.wait(|done| {
+        let mut batch = log.append();
+        batch.push_encoded(EntryId { term, index }, RawEntry { header, bytes })?;
+        batch.submit(done);
+        Ok(())
+    });
+    written.expect("written");
+    log.close();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_applied_from_an_unknown_command_on_even_after_a_restart() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let options = options(dir.path(), &peers(1), 0);
+    let first = open_as(NEWEST, options.clone()).await.expect("opens");
+    founded(&[Some(first.clone())]).await;
+    send(&first, vec![message(0, "before")], None)
+        .await
+        .expect("acknowledged");
+    first.shutdown().await.expect("closes");
+    append_unknown_command(&options);
+    for _ in 0..2 {
+        let replica = open_as(NEWEST, options.clone()).await.expect("opens");
+        until("it says why it does not serve", || {
+            replica.shared().applied.newer().is_some() && !replica.is_serving()
+        })
+        .await;
+        assert_eq!(version(&replica), NEWEST);
+        assert_eq!(bodies(&replica, 0), ["before"]);
+        replica.shutdown().await.expect("closes");
+    }
+}
+
+#[test]
+fn a_recovery_leaves_out_only_the_queues_whose_names_cannot_be_stored_any_more() {
+    let bytes = |topics: &[&str]| {
+        let start = |topic: &&str| Command::StartQueue {
+            topic: (*topic).to_owned(),
+            queue_id: 0,
+            next: 7,
+        };
+        let commands: Vec<_> = topics.iter().map(start).collect();
+        drafts(&commands, NEWEST).expect("an entry")[0].len()
+    };
+    assert_eq!(bytes(&["A", ".old", "B"]), bytes(&["A", "B"]));
 }
