@@ -109,6 +109,8 @@ impl Host {
     /// Waits until a failed write has stopped the replica, and starts it again on a healthy disk.
     async fn restart_after_failure(&self, replica: Replica) -> Replica {
         stopped(&replica).await;
+        let changes = timeout(PATIENCE, replica.shared().changing.lock()).await;
+        drop(changes.expect("a change of the membership ends with the core"));
         assert!(replica.shutdown().await.is_err());
         drop(replica);
         self.heal().await;
@@ -355,7 +357,8 @@ async fn a_repair_of_the_log_is_repeated_until_it_can_be_written() {
     // After a restart the messages are read from the files.
     let learner = host.open().await;
     follows(&learner, &leader).await;
-    host.disk.fail_on(FaultOp::Write, &segment(1), StorageFull);
+    host.disk
+        .fail_on(FaultOp::Write, &(segment(1) + "$"), StorageFull);
     let file = RealFs.open(&host.path(&segment(1)), false).expect("opens");
     file.write_all_vectored_at(&["damage".into()], 30_000)
         .expect("written");
@@ -380,7 +383,8 @@ async fn a_start_that_must_read_damaged_segments_waits_until_all_are_repaired() 
         flip(&host.path(&segment(nth)), 30_000);
     }
     std::fs::remove_dir_all(host.path("consumequeue")).expect("removed");
-    host.disk.fail_on(FaultOp::Write, &segment(0), StorageFull);
+    host.disk
+        .fail_on(FaultOp::Write, &(segment(0) + "$"), StorageFull);
     let (learner, ()) = tokio::join!(host.open(), host.heal());
     follows(&learner, &leader).await;
     assert!(bodies(&learner, 0) == bodies(&leader, 0));

@@ -40,7 +40,7 @@ struct PathFaults {
 impl PathFaults {
     fn check(&mut self, op: FaultOp, path: &Path) -> io::Result<()> {
         for (failing, part, kind) in &self.rules {
-            if *failing == op && path.to_string_lossy().contains(part) {
+            if *failing == op && format!("{}$", path.display()).contains(part) {
                 self.failures += 1;
                 return Err(io::Error::new(*kind, "injected fault"));
             }
@@ -72,7 +72,8 @@ impl FaultyFs {
     }
 
     /// Makes `op` fail on every path that contains `part`, until [`FaultyFs::heal`]. Unlike a counted fault, it does not
-    /// depend on what other threads do. An open file keeps the path with which it was opened.
+    /// depend on what other threads do. An open file keeps the path with which it was opened. In `part`, `$` stands for the
+    /// end of the path.
     pub fn fail_on(&self, op: FaultOp, part: &str, kind: io::ErrorKind) {
         self.by_path.lock().rules.push((op, part.to_owned(), kind));
     }

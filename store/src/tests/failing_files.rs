@@ -292,9 +292,15 @@ fn metadata_with_an_unreadable_applied_entry_is_rebuilt() {
     for mut world in [unpurged, purged().0] {
         let mut batch = Batch::default();
         batch.put(Family::Meta, b"applied".to_vec(), b"{".to_vec());
+        batch.put(Family::Meta, b"not in the log".to_vec(), Vec::new());
         let kv = world.kv.open().expect("opens");
         kv.write(&batch).expect("written");
         world.open().expect("opens");
+        let kv = world.store().machine.lock().kv();
+        assert_eq!(
+            kv.get(Family::Meta, b"not in the log").expect("reads"),
+            None
+        );
         assert_whole(&mut world);
     }
 }
