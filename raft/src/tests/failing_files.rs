@@ -106,14 +106,18 @@ impl Host {
         self.disk.heal();
     }
 
-    /// Waits until a failed write has stopped the replica, and starts it again on a healthy disk.
-    async fn restart_after_failure(&self, replica: Replica) -> Replica {
+    /// Waits until a failed write has stopped the replica, and heals the disk.
+    async fn until_stopped_by_failure(&self, replica: Replica) {
         stopped(&replica).await;
         let changes = timeout(PATIENCE, replica.shared().changing.lock()).await;
         drop(changes.expect("a change of the membership ends with the core"));
         assert!(replica.shutdown().await.is_err());
         drop(replica);
         self.heal().await;
+    }
+
+    async fn restart_after_failure(&self, replica: Replica) -> Replica {
+        self.until_stopped_by_failure(replica).await;
         self.lead().await
     }
 }
@@ -247,14 +251,14 @@ async fn a_promotion_that_the_log_could_not_store_is_repeated_after_the_restart(
     host.disk.fail_on(FaultOp::Write, "segments/", Other);
     host.options.policy.voters = 3;
     leader.shared().policy.write().voters = 3;
-    let leader = host.restart_after_failure(leader).await;
-    until("all vote", || {
-        [&leader, &second, &third]
-            .iter()
-            .all(|r| r.role().voters.len() == 3)
+    host.until_stopped_by_failure(leader).await;
+    // The learners may have got the entry, and then one of them can win the election.
+    let all = [host.open().await, second, third];
+    until("all vote, and one serves", || {
+        all.iter().all(|r| r.role().voters.len() == 3) && all.iter().any(Replica::is_serving)
     })
     .await;
-    close([second, third, leader]).await;
+    close(all).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
