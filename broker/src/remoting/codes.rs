@@ -69,7 +69,8 @@ impl Door {
         match error {
             // Nothing was stored. Starting again forwards the request to the new leader, or lets it wait for one.
             ProposeError::NotLeader(_) | ProposeError::WrongTerm => self.again(call),
-            ProposeError::NoLeader | ProposeError::Stopped => call.refuse(NO_LEADER),
+            ProposeError::NoLeader => forward::refuse_without_leader(self, call, NO_LEADER),
+            ProposeError::Stopped => call.refuse(NO_LEADER),
             ProposeError::Busy => {
                 self.set.stats.send_busy.increment(1);
                 call.error(response::SYSTEM_BUSY, OVERLOAD)

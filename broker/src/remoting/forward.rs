@@ -188,17 +188,10 @@ pub fn wait_for_leader(door: &Arc<Door>, call: Call) {
     // A waiting request must not keep the services of a stopped broker alive.
     let owner = Arc::downgrade(door);
     room.enter(call.bytes(), until, move |outcome| match outcome {
-        Err(refused) => {
-            let channel = call.channel().clone();
-            call.refuse(refused.remark());
-            // This replica may be cut off from a set that has a leader.
-            if let Some(door) = owner.upgrade()
-                && door.is_external(&channel)
-                && !door.set.replica.hears_leader()
-            {
-                super::external::disconnect(&door, &channel, NO_LEADER);
-            }
-        }
+        Err(refused) => match owner.upgrade() {
+            Some(door) => refuse_without_leader(&door, call, refused.remark()),
+            None => call.refuse(refused.remark()),
+        },
         Ok(()) if call.left().is_zero() => call.refuse(NO_LEADER),
         Ok(()) => {
             if let Some(door) = owner.upgrade() {
@@ -206,6 +199,15 @@ pub fn wait_for_leader(door: &Arc<Door>, call: Call) {
             }
         }
     });
+}
+
+/// Also disconnects a client of the external port, because this replica may be cut off from a set that has a leader.
+pub(super) fn refuse_without_leader(door: &Door, call: Call, remark: &'static str) {
+    let channel = call.channel().clone();
+    call.refuse(remark);
+    if door.is_external(&channel) && !door.set.replica.hears_leader() {
+        super::external::disconnect(door, &channel, NO_LEADER);
+    }
 }
 
 /// Forwards a request to the leader, or lets it wait when there is none.

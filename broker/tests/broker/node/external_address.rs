@@ -385,23 +385,34 @@ async fn clients_inside_can_keep_the_own_addresses() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_without_a_leader_sends_its_clients_back_to_the_load_balancer() {
+    assert_survivor_disconnects(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_without_a_majority_sends_its_clients_back_to_the_load_balancer() {
+    assert_survivor_disconnects(true).await;
+}
+
+async fn assert_survivor_disconnects(was_leader: bool) {
     let mut cluster = Cluster::start_with(|config| {
         config.external_address = "mq.example:7000".to_owned();
         config.external_listen_port = free_port();
         config.waiting_room_ms = 100;
     })
     .await;
-    let follower = (cluster.wait_for_leader().await + 1) % 3;
-    let port = cluster.set(follower).config().external_listen_port;
+    let leader = cluster.wait_for_leader().await;
+    cluster.client(leader).invoke_ok(Send::to("T")).await;
+    let survivor = (leader + usize::from(!was_leader)) % 3;
+    let port = cluster.set(survivor).config().external_listen_port;
     let addr = format!("127.0.0.1:{port}");
-    eventually("the follower serves", async || {
+    eventually("the survivor serves", async || {
         set_at(&addr).await.is_some()
     })
     .await;
-    for other in (0..3).filter(|n| *n != follower) {
+    for other in (0..3).filter(|n| *n != survivor) {
         cluster.stop_one(other).await;
     }
-    let (outside, inside) = (Client::new(&addr), cluster.client(follower));
+    let (outside, inside) = (Client::new(&addr), cluster.client(survivor));
     let channels = (outside.channel().await, inside.channel().await);
     eventually("the connection ends", async || {
         inside.invoke(Send::to("T")).await;
