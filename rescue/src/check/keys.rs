@@ -56,6 +56,11 @@ impl Keys {
         let (start, size) = (directory.start(), directory.log.segment_size);
         let mut files: Vec<File> = Vec::new();
         for (base, mut paths) in segments {
+            // A killed process leaves unfinished files, and the next start deletes them.
+            paths.retain(|path| {
+                path.extension()
+                    .is_none_or(|end| end != "tmp" && end != "spill")
+            });
             // A sealed file replaces the runs that it was merged from. A killed process may have left them behind.
             paths.sort_by_key(|path| !is_sealed(path));
             for path in paths {

@@ -187,3 +187,13 @@ fn what_is_no_store_of_ours_is_refused_untouched() {
     }
     assert!(tree(dir.path()) == before);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unfinished_files_of_the_key_index_are_no_damage() {
+    let (_broker, dir) = filled().await;
+    let segment = dir.join(format!("index/{:020}", 0));
+    for name in ["1-0.spill", "00000000000000000000.sealed.tmp"] {
+        std::fs::write(segment.join(name), "half").unwrap();
+    }
+    mqstore(&[&"check", &dir]).good();
+}
