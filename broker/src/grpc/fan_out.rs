@@ -20,7 +20,7 @@ use tonic_prost::ProstCodec;
 use super::GrpcDoor;
 use super::call::stub;
 use super::caller::{Answers, has_hopped, passed_on};
-use super::telemetry::{MAX_WAITING, PATH, ToClient, serve};
+use super::telemetry::{MAX_READ_WAIT, MAX_WAITING, PATH, ToClient, serve};
 use crate::listener::entrance::ConnectionOrigin;
 
 /// How often the streams to other sets are completed: after a set has ended one, or when the client has learned by now
@@ -131,7 +131,7 @@ impl OtherSets {
                     Some(command) => self.tell(command),
                     None => return,
                 },
-                Some(command) = self.answered.recv() => self.pass_on(command),
+                Some(command) = self.answered.recv() => self.pass_on(command).await,
                 _ = changes.changed() => self.complete(),
                 _ = complete.tick() => self.complete(),
             }
@@ -149,13 +149,18 @@ impl OtherSets {
     }
 
     /// Passes questions to the client.
-    fn pass_on(&self, command: Result<TelemetryCommand, Status>) {
+    async fn pass_on(&self, command: Result<TelemetryCommand, Status>) {
         match command {
             Ok(TelemetryCommand {
                 command: Some(Command::Settings(_) | Command::ReconnectEndpointsCommand(_)),
                 ..
             }) => {}
-            Ok(command) => drop(self.client.to_client.try_send(Ok(command))),
+            Ok(command) => drop(
+                self.client
+                    .to_client
+                    .send_timeout(Ok(command), MAX_READ_WAIT)
+                    .await,
+            ),
             Err(status) => tracing::debug!(%status, "a set does not keep the stream of a client"),
         }
     }

@@ -127,6 +127,13 @@ impl Line for GrpcLine {
         self.out.lock().as_ref().is_none_or(mpsc::Sender::is_closed)
     }
 
+    fn is_congested(&self) -> bool {
+        // The rest is for settings, and for the other sets that write to this stream at the same moment.
+        let out = self.out.lock();
+        (out.as_ref())
+            .is_some_and(|out| !out.is_closed() && out.capacity() <= out.max_capacity() / 2)
+    }
+
     fn opened_ms(&self) -> i64 {
         self.opened_ms
     }

@@ -32,6 +32,8 @@ use super::settings::merged;
 pub const PATH: &str = "/apache.rocketmq.v2.MessagingService/Telemetry";
 /// Commands that wait for a client to read them.
 pub const MAX_WAITING: usize = 64;
+/// How long a relayed command waits for room among them.
+pub const MAX_READ_WAIT: Duration = Duration::from_secs(5);
 /// Pause before a stream looks for the next leader.
 const LOOK: Duration = Duration::from_millis(100);
 /// How long a stream waits for a leader. After that it is closed, and the client tries another replica.
@@ -274,7 +276,7 @@ impl Stream {
                 }
                 command = from_master.message() => match command {
                     Ok(Some(command)) => {
-                        if self.to_client.try_send(Ok(command)).is_err() {
+                        if self.to_client.send_timeout(Ok(command), MAX_READ_WAIT).await.is_err() {
                             return End::Over;
                         }
                     }

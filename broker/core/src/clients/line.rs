@@ -77,6 +77,10 @@ pub trait Line: Send + Sync {
         false
     }
     fn is_closed(&self) -> bool;
+    /// Whether a further notice might be dropped, because the client has not read the earlier ones.
+    fn is_congested(&self) -> bool {
+        false
+    }
     /// When it was opened, ms since 1970; 0 where that is not needed.
     fn opened_ms(&self) -> i64 {
         0

@@ -24,6 +24,10 @@ use crate::set::{BrokerSet, blocking, settings};
 /// Longest sleep, because the interval may be made shorter meanwhile.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
 
+/// How long a batch of checks waits for its producers to read, and the pause between two attempts.
+const MAX_CONGESTION: Duration = Duration::from_secs(5);
+const CONGESTION_POLL: Duration = Duration::from_millis(5);
+
 /// The sets of a cluster begin their rounds in turn, within a tenth of the interval. Java's gRPC client blocks a thread for each
 /// set that asks, and hangs for good when all its threads are blocked.
 const TURNS: u64 = 8;
@@ -302,9 +306,7 @@ async fn check(of: &Arc<Transactions>, term: u64, batch: CheckBatch) -> bool {
     match outcome {
         Some(Ok(_)) => {
             drop(claims);
-            for (line, question) in questions {
-                line.tell(&question);
-            }
+            send_checks(questions).await;
             true
         }
         Some(Err(ProposeError::Unknown)) | None => {
@@ -315,6 +317,25 @@ async fn check(of: &Arc<Transactions>, term: u64, batch: CheckBatch) -> bool {
             tracing::debug!(error = %e, "transactions were not checked, trying again");
             false
         }
+    }
+}
+
+/// Waits for congested connections. The checks are counted, so dropping them would give transactions up unasked.
+async fn send_checks(mut checks: Vec<(Arc<dyn Line>, Notice)>) {
+    let began = Instant::now();
+    loop {
+        for (line, check) in checks.extract_if(.., |(line, _)| !line.is_congested()) {
+            line.tell(&check);
+        }
+        if checks.is_empty() {
+            return;
+        }
+        if began.elapsed() > MAX_CONGESTION {
+            let count = checks.len();
+            tracing::warn!(count, "producers do not read their transaction checks");
+            return;
+        }
+        tokio::time::sleep(CONGESTION_POLL).await;
     }
 }
 

@@ -240,6 +240,37 @@ async fn a_transaction_is_ended_or_asked_about() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn more_checks_than_a_stream_buffers_reach_the_producer() {
+    const OPEN: usize = 300;
+    let broker = TestBroker::start_with(|config| {
+        config.transaction_timeout_ms = 100;
+        config.transaction_check_interval_ms = 3_000;
+        config.transaction_check_max = 1;
+    })
+    .await;
+    topic(&broker.client, "Tx", "TRANSACTION").await.assert_ok();
+    let mut client = Client::new(&broker.addr(), "p").await;
+    let publishing = Publishing {
+        topics: vec![named("Tx")],
+        ..Default::default()
+    };
+    let producer = settings(ClientType::Producer, PubSub::Publishing(publishing));
+    let mut stream = client.present(producer).await;
+    assert!(matches!(stream.hear().await, Command::Settings(_)));
+    for n in 0..OPEN {
+        let mut half = message("Tx", &format!("{n:04}"), "open");
+        half.system_properties.as_mut().unwrap().message_type = MessageType::Transaction.into();
+        assert_eq!(client.send(half).await.status.unwrap().code(), Code::Ok);
+    }
+    let mut checked = std::collections::HashSet::new();
+    while checked.len() < OPEN {
+        if let Command::RecoverOrphanedTransactionCommand(check) = stream.hear().await {
+            checked.insert(check.transaction_id);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_client_hears_when_its_group_changes() {
     let mut broker = TestBroker::start().await;
     broker.create_group("G").await;
