@@ -45,7 +45,8 @@
 //! Derived from the log, and rebuilt when damaged:
 //!
 //! - `consumequeue/table` says which entries every queue has, as of one applied entry.
-//!   `consumequeue/<topic>/<queue>/<position>` has 20 bytes for each queue offset, as in RocketMQ.
+//!   `consumequeue/<topic>/<queue>/<position>` has 20 bytes for each queue offset, as in RocketMQ. With many queues,
+//!   `table.changes` has the rows that are newer than the table, and `queues.packed` the entries of the quiet queues.
 //! - `index/start` says where the key index begins. `index/<segment>/<position>.run` has the keys of a part of a
 //!   segment, `.sealed` those of the whole segment.
 //! - `snapshots/<position>.snap` is a snapshot at a boundary ([`snapshots`]). `….frozen/` and `….tmp` are unfinished; a

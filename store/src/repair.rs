@@ -7,7 +7,7 @@ use raftmq_remoting::message::{StoredRecord, properties};
 
 use crate::commitlog::CommitLog;
 use crate::commitlog::format::Record;
-use crate::consume_queue::{ConsumeQueue, QueueEntry, QueueTable};
+use crate::consume_queue::{ConsumeQueue, MAX_IN_MEMORY, QueueEntry, QueueTable};
 use crate::error::Result;
 use crate::key_index::KeyIndex;
 use crate::stored::{has_keys, queued_view};
@@ -52,6 +52,8 @@ pub fn repair_queues(
         entries.clear();
         Ok(())
     };
+    // A damaged packed file damages very many queues at once.
+    let mut collected = 0;
     log.visit_records(0, applied, |entry, record| {
         let Record::Message { at, bytes } = record else {
             return Ok(ControlFlow::Continue(()));
@@ -65,6 +67,13 @@ pub fn repair_queues(
             entries.extend(QueueEntry::all_of(&view, physical_offset));
             if entries.len() >= REPAIR_BATCH {
                 write(&key, entries)?;
+            }
+            collected += view.queue_offsets().count();
+            if collected >= MAX_IN_MEMORY {
+                collected = 0;
+                for (key, mut entries) in std::mem::take(&mut found) {
+                    write(&key, &mut entries)?;
+                }
             }
         }
         Ok(ControlFlow::Continue(()))

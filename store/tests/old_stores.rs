@@ -7,6 +7,7 @@ use std::process::Command;
 
 use raftmq_remoting::message::{StoredRecord, properties};
 use raftmq_store::commitlog::{FlushPolicy, LogOptions};
+use raftmq_store::consume_queue::QueueTable;
 use raftmq_store::{DirectoryLock, Effects, Env, Store};
 use serde::Serialize;
 use serde_json::Value;
@@ -295,6 +296,15 @@ fn a_set_of_one_that_was_killed() {
 fn a_set_whose_committed_messages_keep_their_mark() {
     let (store, ..) = serves("v7/one-killed");
     assert_eq!(store.state.set_version(), 7);
+}
+
+#[test]
+fn packed_queues_open_without_a_rebuild() {
+    let (_temp, dir, _) = old("v7/many-queues");
+    let opened = QueueTable::open(Env::real().fs, dir.join("consumequeue")).expect("opens");
+    let queue = opened.table.get("wide", 7).expect("is there");
+    assert_eq!(queue.read(0, 99).expect("reads").len(), 10);
+    serves("v7/many-queues");
 }
 
 #[test]

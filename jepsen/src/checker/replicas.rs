@@ -4,11 +4,13 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use raftmq_remoting::message::{StoredRecord, properties, sysflag, tags_code};
 use raftmq_remoting::names::{SCHEDULE_TOPIC, TIMER_TOPIC};
 use raftmq_store::commitlog::format::{EntryHeader, EntryKind, Record, records};
-use raftmq_store::consume_queue::{ENTRIES_PER_FILE, ENTRY_LEN};
+use raftmq_store::consume_queue::{ENTRIES_PER_FILE, ENTRY_LEN, QueueTable};
+use raftmq_store::vfs::ReadOnlyFs;
 use raftmq_store::{Command, DecodedCommand};
 use serde_json::json;
 
@@ -155,11 +157,22 @@ type Slot = (i64, u32, i64);
 struct QueueFiles {
     dir: PathBuf,
     files: HashMap<(String, i32, u64), Vec<u8>>,
+    /// Of a store with packed queues: only its table knows where their entries are.
+    table: Option<QueueTable>,
 }
 
 impl QueueFiles {
     /// The entry at an offset; None where none was written.
     fn entry(&mut self, topic: &str, queue: i32, offset: u64) -> Option<Slot> {
+        if let Some(table) = &self.table {
+            let entry = table
+                .get(topic, queue)?
+                .read(offset as i64, 1)
+                .ok()?
+                .pop()?;
+            let slot = (entry.physical_offset, entry.size, entry.tags_code);
+            return (entry.queue_offset == offset as i64).then_some(slot);
+        }
         let first_byte = offset / ENTRIES_PER_FILE * ENTRIES_PER_FILE * ENTRY_LEN as u64;
         let dir = &self.dir;
         let file = self
@@ -219,8 +232,12 @@ fn queues(
 ) -> std::io::Result<u64> {
     let deleted = deletions(store)?;
     let mut walk = LogWalker::new(store)?;
+    let dir = store.join("consumequeue");
+    let open = || QueueTable::open(Arc::new(ReadOnlyFs), dir.clone()).ok();
+    let opened = dir.join("queues.packed").exists().then(open).flatten();
     let mut files = QueueFiles {
-        dir: store.join("consumequeue"),
+        dir,
+        table: opened.map(|opened| opened.table),
         files: HashMap::new(),
     };
     let clean = !store.join("abort").exists();

@@ -1,4 +1,4 @@
-//! Checks the consume queues. They have no checksums, so each entry is compared with its message in the log.
+//! Checks the consume queues. Their own files have no checksums, so each entry is compared with its message in the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

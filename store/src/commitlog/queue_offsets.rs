@@ -65,6 +65,11 @@ impl QueueOffsets {
         *self.slot(topic, queue_id) = next;
     }
 
+    /// Sets the next offsets of all queues of a topic.
+    pub(crate) fn set_topic(&mut self, topic: &str, next: Vec<i64>) {
+        self.next.insert(topic.to_owned(), next);
+    }
+
     /// The next offset; 0 for a queue without messages.
     pub fn get(&self, topic: &str, queue_id: i32) -> i64 {
         self.next

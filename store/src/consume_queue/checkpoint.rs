@@ -7,11 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::file_of;
-use super::gaps::within;
 use super::queue::ConsumeQueue;
 use super::shared::QueueFile;
 use super::table::QueueTable;
-use super::table_file::{QueueRow, TableImage};
 use super::unsynced::UnsyncedFiles;
 use crate::error::{Result, StoreError};
 
@@ -19,8 +17,9 @@ use crate::error::{Result, StoreError};
 pub struct TableCut {
     index: u64,
     position: u64,
-    /// Number of times that the directory had been cleared.
-    epoch: u64,
+    /// Number of earlier cuts.
+    number: u64,
+    /// The other queues end where the last checkpoint left them.
     queues: Vec<(Arc<ConsumeQueue>, i64)>,
 }
 
@@ -40,18 +39,15 @@ impl QueueTable {
     /// The ends of the queues now. The entry at `index`, which ends at the log position `position`, must be the last
     /// applied one. For the apply thread, with nothing staged.
     pub fn cut(&self, index: u64, position: u64) -> TableCut {
-        let epoch = self.epoch.load(Ordering::Acquire);
-        let topics = self.topics.read();
-        // Counting first costs less than growing the list.
-        let mut queues = Vec::with_capacity(topics.values().map(Vec::len).sum());
-        for queue in topics.values().flatten().flatten() {
-            queues.push((queue.clone(), queue.max()));
-        }
+        let with_end = |queue: Arc<ConsumeQueue>| {
+            let max = queue.max();
+            (queue, max)
+        };
         TableCut {
             index,
             position,
-            epoch,
-            queues,
+            number: self.cuts.fetch_add(1, Ordering::AcqRel),
+            queues: self.changed_queues().into_iter().map(with_end).collect(),
         }
     }
 
@@ -59,9 +55,9 @@ impl QueueTable {
     /// checkpoint at a time.
     ///
     /// # Errors
-    /// [`StoreError::Refused`] when the queues were cleared after the cut; the table does not change then. I/O. After a
-    /// failed fsync every later checkpoint fails with [`StoreError::WriteFailed`]; after other errors the caller can try
-    /// again.
+    /// [`StoreError::Refused`] when the queues were cleared after the cut, or a later cut is saved; the table does not
+    /// change then. I/O. After a failed fsync every later checkpoint fails with [`StoreError::WriteFailed`]; after other
+    /// errors the caller can try again.
     pub fn checkpoint(&self, cut: TableCut) -> Result<()> {
         let mut write_failure = self.write_failure.lock();
         if let Some(why) = &*write_failure {
@@ -75,42 +71,23 @@ impl QueueTable {
         let dirty = self.shared.dirty.lock().take();
         self.sync(dirty, &mut write_failure)?;
         // Excludes a trim that has raised `min` and is about to delete files, and `clear`.
-        let _table = self.table_file.lock();
-        if cut.epoch != self.epoch.load(Ordering::Acquire) {
+        let mut saved = self.saved.lock();
+        if cut.number < saved.first_valid_cut {
             return Err(StoreError::Refused(
-                "the consume queues were cleared after the cut".to_owned(),
+                "the consume queues were cleared or saved after the cut".to_owned(),
             ));
         }
-        let image = TableImage {
-            index: cut.index,
-            position: cut.position,
-            log_start: self.trimmed_to(),
-            one_offset_each: false,
-            // Leaves out queues that were deleted after the cut. Their files are gone. The entry that deleted them
-            // comes after `index` and is applied again.
-            rows: cut
-                .queues
-                .iter()
-                .filter(|(queue, _)| !queue.is_gone())
-                .map(|(queue, max)| {
-                    // The present value: files before it may be deleted already.
-                    let min = queue.min().min(*max);
-                    let gaps = self.shared.gaps.of(&queue.topic, queue.id);
-                    let gaps = gaps.iter().map(|gap| within(gap, &(min..*max)));
-                    QueueRow {
-                        topic: queue.topic.clone(),
-                        id: queue.id,
-                        min,
-                        max: *max,
-                        gaps: gaps.filter(|gap| !gap.is_empty()).collect(),
-                    }
-                })
-                .collect(),
-        };
-        image.write(&*self.shared.fs, &self.shared.table_path())
+        saved.first_valid_cut = cut.number;
+        for (queue, max) in cut.queues {
+            queue.saved_max.store(max, Ordering::Release);
+            // The checkpoint of an earlier cut may have taken it off the list.
+            queue.note_changed();
+        }
+        let save = || self.save(&mut saved, cut.index, cut.position);
+        self.shared.packed.free_after(save)
     }
 
-    fn sync(&self, dirty: UnsyncedFiles, write_failure: &mut Option<String>) -> Result<()> {
+    fn sync(&self, mut dirty: UnsyncedFiles, write_failure: &mut Option<String>) -> Result<()> {
         let fs = &self.shared.fs;
         let mut fail_writes = |what: String, error: io::Error| {
             let error = StoreError::io(what, error);
@@ -122,6 +99,11 @@ impl QueueTable {
             return fs
                 .sync_all(dir)
                 .map_err(|e| fail_writes(format!("sync all of {}", dir.display()), e));
+        }
+        if dirty.packed {
+            let synced = self.shared.packed.sync();
+            synced.map_err(|e| fail_writes("sync the packed consume queues".to_owned(), e))?;
+            dirty.dirs.insert(self.shared.dir.clone());
         }
         for ((uid, number), (topic, id)) in &dirty.files {
             let place = QueueFile {
@@ -162,29 +144,5 @@ impl QueueTable {
         {
             queue.note_damaged();
         }
-    }
-
-    /// Updates the first offsets in the table on disk. Everything else in the table stays.
-    ///
-    /// # Errors
-    /// I/O.
-    pub(super) fn save_mins(&self) -> Result<()> {
-        let _table = self.table_file.lock();
-        let path = self.shared.table_path();
-        let mut image = match TableImage::read(&*self.shared.fs, &path) {
-            Ok(Some(image)) => image,
-            // Without a table all queues are rebuilt.
-            Ok(None) | Err(StoreError::Corrupt { .. }) => return Ok(()),
-            Err(error) => return Err(error),
-        };
-        for row in &mut image.rows {
-            // The name may belong to a newer queue. That is harmless: the deletion of the old one is applied again
-            // first.
-            if let Some(queue) = self.get(&row.topic, row.id) {
-                row.min = queue.min().clamp(row.min, row.max);
-            }
-        }
-        image.log_start = image.log_start.max(self.trimmed_to());
-        image.write(&*self.shared.fs, &path)
     }
 }

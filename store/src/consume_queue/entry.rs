@@ -35,6 +35,16 @@ impl QueueEntry {
         view.queue_offsets().contains(&self.queue_offset) && first.at(self.queue_offset) == *self
     }
 
+    /// What reads as a slot that was never written.
+    pub(super) fn empty(queue_offset: i64) -> Self {
+        Self {
+            queue_offset,
+            physical_offset: 0,
+            size: 0,
+            tags_code: 0,
+        }
+    }
+
     /// The same at another queue offset.
     pub(crate) fn at(self, queue_offset: i64) -> Self {
         Self {

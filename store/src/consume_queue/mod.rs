@@ -1,7 +1,8 @@
 //! Consume queues: they list the messages of the log that belong to a topic and queue id. They are derived from
 //! committed entries. Only apply adds to them; any thread reads them. The layout is RocketMQ's: 20 bytes for an entry
 //! (physical offset i64, size u32, tags code i64), 300 000 entries in a file, and files named by the position of their
-//! first byte. A batch that is one message has the same entry at each of its queue offsets.
+//! first byte. A batch that is one message has the same entry at each of its queue offsets. In a large table the
+//! quiet queues share one file instead ([`placement`]).
 //!
 //! The table file says which entries every queue has, as of one applied entry. Entries applied later are rebuilt from
 //! the log. The newest entries are in memory and are written later. All queues share a limited number of open files.
@@ -12,10 +13,14 @@
 mod checkpoint;
 mod descriptors;
 mod entry;
+mod free_space;
 mod gaps;
 mod moves;
+mod packed_file;
+mod placement;
 mod prepend;
 mod queue;
+mod saved_table;
 mod shared;
 mod table;
 mod table_file;
@@ -31,6 +36,7 @@ pub use checkpoint::TableCut;
 pub use descriptors::MAX_OPEN_FILES;
 pub use entry::QueueEntry;
 pub(crate) use moves::QueueMove;
+pub use placement::PackingLimits;
 pub use prepend::EarlierEntries;
 pub use queue::ConsumeQueue;
 pub use table::{OpenedTable, QueueTable};

@@ -98,6 +98,7 @@ impl ConsumeQueue {
             self.max.store(next, Ordering::Release);
             gaps.keep(&self.topic, self.id, min..next);
         }
+        self.note_changed();
     }
 
     /// The offsets within the queue that have no message, in order.

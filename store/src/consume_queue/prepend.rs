@@ -98,6 +98,8 @@ impl EarlierEntries {
     /// I/O; [`StoreError::Refused`] when a queue has lost entries at its front meanwhile, or lacks some of its log.
     pub fn publish(&mut self, log_start: u64, may_have_gaps: bool) -> Result<()> {
         self.write()?;
+        // If a file of changes with the lower first offsets got lost, nothing would show that the queues are too short.
+        self.table.saved.lock().row_budget = 0;
         self.table.log_start.store(log_start, Ordering::Release);
         let mut fronts = self.topics.values().flat_map(HashMap::values);
         fronts.try_for_each(|front| front.publish(may_have_gaps))

@@ -1,18 +1,20 @@
-//! One queue of one topic: two numbers and the newest entries. Everything about its files is shared by the whole table,
+//! One queue of one topic: its offsets, its blocks and the newest entries. Open files are shared by the whole table,
 //! so that a hundred thousand queues need little memory and few descriptors.
 //!
 //! Architecture invariant: only apply raises `max`, after the entries are in memory or in a file. Only trimming raises
 //! `min`, before it deletes files. Slots outside of `[min, written)` are garbage and never read. `[written, max)` is in
 //! memory, see `write_behind`.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::entry::QueueEntry;
 use super::gaps;
+use super::placement::Placement;
+use super::saved_table::NOT_SAVED;
 use super::shared::{QueueFile, TableShared};
 use super::tail::QueueTail;
 use super::{ENTRY_LEN, file_end, file_of, position_of};
@@ -38,6 +40,14 @@ pub struct ConsumeQueue {
     pub(super) tail: Mutex<QueueTail>,
     /// Locked while files are written or deleted.
     files: Mutex<()>,
+    pub(super) placement: Mutex<Placement>,
+    /// No message of the queue lies before this position of the log. It saves most trims a read.
+    pub(super) first_position: AtomicU64,
+    /// `max` at the cut of the last checkpoint.
+    pub(super) saved_max: AtomicI64,
+    /// Whether the queue is in the table's list of changes.
+    pub(super) changed: AtomicBool,
+    pub(super) this: Weak<Self>,
 }
 
 impl ConsumeQueue {
@@ -48,9 +58,9 @@ impl ConsumeQueue {
         id: i32,
         min: i64,
         max: i64,
-    ) -> Self {
+    ) -> Arc<Self> {
         let uid = shared.new_uid();
-        Self {
+        Arc::new_cyclic(|this| Self {
             shared,
             topic,
             id,
@@ -60,7 +70,12 @@ impl ConsumeQueue {
             max: AtomicI64::new(max),
             tail: Mutex::default(),
             files: Mutex::default(),
-        }
+            placement: Mutex::default(),
+            first_position: AtomicU64::new(0),
+            saved_max: AtomicI64::new(NOT_SAVED),
+            changed: AtomicBool::new(false),
+            this: this.clone(),
+        })
     }
 
     /// First offset that the queue still has.
@@ -84,11 +99,14 @@ impl ConsumeQueue {
     /// Raises `min`; never lowers it.
     pub(super) fn raise_min(&self, min: i64) {
         self.min.fetch_max(min, Ordering::AcqRel);
+        self.note_changed();
     }
 
     /// Lowers `min`: the queue was cut back to before its first entry, or has got earlier entries.
     pub(super) fn lower_min(&self, min: i64) {
         self.min.fetch_min(min, Ordering::AcqRel);
+        self.first_position.store(0, Ordering::Release);
+        self.note_changed();
     }
 
     /// Takes the queue out of use: nothing of it is read, written or deleted any more.
@@ -96,6 +114,7 @@ impl ConsumeQueue {
         let _files = self.files.lock();
         self.gone.store(true, Ordering::Release);
         self.drop_tail();
+        self.keep_places(0..0);
     }
 
     /// Locks the files for writing or deleting. `None` when they no longer belong to this queue.
@@ -139,17 +158,30 @@ impl ConsumeQueue {
         let Some(_files) = self.own_files() else {
             return Ok(());
         };
-        // Readers may still return a descriptor of an old file. Under the new uid nothing finds it.
-        let old = self.uid.swap(self.shared.new_uid(), Ordering::AcqRel);
         self.drop_tail();
         self.min.store(next, Ordering::Release);
         self.max.store(next, Ordering::Release);
+        self.first_position.store(0, Ordering::Release);
         self.shared.gaps.keep(&self.topic, self.id, next..next);
+        self.keep_places(0..0);
+        self.delete_files()
+    }
+
+    /// Deletes the queue's directory.
+    pub(super) fn delete_files(&self) -> Result<()> {
         let dir = self.shared.queue_dir(&self.topic, self.id);
-        self.shared.remove_dir(&dir)?;
+        // Before, so that a checkpoint does not take the missing files for damage.
+        self.close_files();
+        let removed = self.shared.remove_dir(&dir);
+        self.close_files();
+        removed
+    }
+
+    /// Readers may still put the descriptor of a deleted file back. Under a new uid nothing finds it.
+    fn close_files(&self) {
+        let old = self.uid.swap(self.shared.new_uid(), Ordering::AcqRel);
         let closed = self.shared.descriptors.lock().remove(|(uid, _)| uid == old);
         drop(closed);
-        Ok(())
     }
 
     fn check_offset(&self, offset: i64) -> Result<()> {
@@ -183,9 +215,10 @@ impl ConsumeQueue {
                 self.cut_gap(first)?;
             }
             let (run, after) = rest.split_at(run_len(rest));
-            self.write_run(run)?;
+            self.write_runs(run)?;
             self.max
                 .fetch_max(first + run.len() as i64, Ordering::AcqRel);
+            self.note_changed();
             rest = after;
         }
         Ok(())
@@ -194,6 +227,7 @@ impl ConsumeQueue {
     /// Clears the slots between `max` and an entry that leaves a gap, so that garbage does not look like entries.
     fn cut_gap(&self, next: i64) -> Result<()> {
         let max = self.max();
+        self.clear_packed(max..next)?;
         let mut cuts = vec![(file_of(max), position_of(max))];
         if file_of(next) != file_of(max) {
             cuts.push((file_of(next), 0));
@@ -213,6 +247,15 @@ impl ConsumeQueue {
 
     /// Writes entries in any order, whatever `min` and `max` are.
     pub(super) fn write_runs(&self, entries: &[QueueEntry]) -> Result<()> {
+        let mut rest = entries;
+        while !rest.is_empty() {
+            rest = &rest[self.write_some(&rest[..run_len(rest)])?..];
+        }
+        Ok(())
+    }
+
+    /// As [`ConsumeQueue::write_runs`], to the queue's own files.
+    pub(super) fn write_to_files(&self, entries: &[QueueEntry]) -> Result<()> {
         let mut rest = entries;
         while !rest.is_empty() {
             let (run, after) = rest.split_at(run_len(rest));
@@ -271,10 +314,7 @@ impl ConsumeQueue {
         }
         let dir = self.shared.queue_dir(&self.topic, self.id);
         self.shared.dirty.lock().dir(dir);
-        // Readers in flight may put the old descriptor back; under a new uid nothing finds it.
-        let old = self.uid.swap(self.shared.new_uid(), Ordering::AcqRel);
-        let closed = self.shared.descriptors.lock().remove(|(uid, _)| uid == old);
-        drop(closed);
+        self.close_files();
         let file = self.shared.made(self.place(self.uid(), number))?;
         for (at, part) in kept {
             file.write_all_vectored_at(&part, at).map_err(failed)?;
@@ -314,6 +354,7 @@ impl ConsumeQueue {
     /// # Errors
     /// I/O.
     pub fn give_up_unreadable(&self) -> Result<()> {
+        self.unpack_unreadable()?;
         let (gaps, last) = (self.gaps(), file_of(self.written()));
         // A jump of the offsets passes hundreds of millions of files.
         let next = |at: &i64| Some(gaps::behind(&gaps, file_end(*at)));
@@ -345,6 +386,7 @@ impl ConsumeQueue {
         let Some(_files) = self.own_files() else {
             return Ok(());
         };
+        self.first_position.store(0, Ordering::Release);
         let kept = self.min()..self.written();
         let wanted = entries.iter().filter(|e| kept.contains(&e.queue_offset));
         let wanted: Vec<QueueEntry> = wanted.copied().collect();
@@ -411,10 +453,19 @@ impl ConsumeQueue {
         let mut out = Vec::new();
         let mut at = from;
         while at < filed {
-            let stop = filed.min(file_end(at));
+            let (block, place_end) = self.placement.lock().find(at);
+            let stop = filed.min(file_end(at)).min(place_end);
             let missing = |detail: &str| {
                 StoreError::corrupt(self.name(), format!("entries {at} to {stop}: {detail}"))
             };
+            if let Some(block) = block {
+                out.extend(self.read_block(block, at..stop)?);
+                if out.len() as i64 != stop - from {
+                    return Err(missing("a packed slot is missing or has a wrong checksum"));
+                }
+                at = stop;
+                continue;
+            }
             let file = self.shared.existing(self.place(uid, file_of(at)))?;
             let file = file.ok_or_else(|| missing("no file"))?;
             let mut bytes = vec![0; (stop - at) as usize * ENTRY_LEN];
@@ -438,12 +489,11 @@ impl ConsumeQueue {
         Ok(out)
     }
 
-    /// Whether the file of the last entry is long enough, for a queue that was just opened. Does not read the slot.
+    /// Whether its last file is long enough, for a queue that was just opened. Does not read the slot.
     pub(super) fn reaches_its_end(&self) -> Result<bool> {
-        let last = self.end_before(self.max()) - 1;
-        if last < self.min() {
+        let Some(last) = self.placement.lock().in_files().next_back() else {
             return Ok(true);
-        }
+        };
         let path = self.shared.path(&self.topic, self.id, file_of(last));
         let needed = position_of(last) + ENTRY_LEN as u64;
         match self.shared.fs.open(&path, false).and_then(|f| f.len()) {

@@ -12,7 +12,11 @@ use raftmq_remoting::open_files::{self, FileCache};
 use sha2::Digest;
 
 use super::descriptors::Descriptors;
+use super::free_space::FreeSpace;
 use super::gaps::Gaps;
+use super::packed_file::PackedFile;
+use super::placement::PackingLimits;
+use super::saved_table::TableChanges;
 use super::unsynced::UnsyncedFiles;
 use super::{ENTRIES_PER_FILE, ENTRY_LEN};
 use crate::error::{Result, StoreError};
@@ -20,6 +24,8 @@ use crate::vfs::{File, FileSystem};
 
 /// Name of the table file. It lies beside the topics' directories.
 pub(super) const TABLE_FILE: &str = "table";
+const CHANGES_FILE: &str = "table.changes";
+const PACKED_FILE: &str = "queues.packed";
 /// Longest name of a directory, bytes.
 const LONGEST_DIR: usize = 255;
 /// Directory of a topic with the name of the table file.
@@ -44,6 +50,10 @@ pub(super) struct TableShared {
     pub in_memory: AtomicUsize,
     pub damaged: Mutex<BTreeSet<(Arc<str>, i32)>>,
     pub gaps: Gaps,
+    pub packed: PackedFile,
+    pub packing_limits: Mutex<PackingLimits>,
+    pub queue_count: AtomicUsize,
+    pub changes: Mutex<TableChanges>,
     next_uid: AtomicU64,
 }
 
@@ -51,6 +61,10 @@ impl TableShared {
     /// Opens nothing.
     pub fn new(fs: Arc<dyn FileSystem>, dir: PathBuf) -> Arc<Self> {
         let shared = Arc::new(Self {
+            packed: PackedFile::new(fs.clone(), dir.join(PACKED_FILE)),
+            packing_limits: Mutex::default(),
+            queue_count: AtomicUsize::new(0),
+            changes: Mutex::default(),
             fs,
             dir,
             descriptors: Mutex::default(),
@@ -95,6 +109,17 @@ impl TableShared {
     /// The table file.
     pub fn table_path(&self) -> PathBuf {
         self.dir.join(TABLE_FILE)
+    }
+
+    /// The file with the changes since the table file was written.
+    pub fn changes_path(&self) -> PathBuf {
+        self.dir.join(CHANGES_FILE)
+    }
+
+    /// The limits, while the table has so many queues that it packs the quiet ones.
+    pub fn packing(&self) -> Option<PackingLimits> {
+        let limits = *self.packing_limits.lock();
+        (self.queue_count.load(Ordering::Relaxed) > limits.unpacked_queues).then_some(limits)
     }
 
     /// Opens a file for reading; `None` when it does not exist.
@@ -174,6 +199,8 @@ impl TableShared {
             }
             fs.remove_dir_all(&self.dir).map_err(failed)?;
         }
+        // After the deletion: a late reader may have opened the old file.
+        self.packed.reset(FreeSpace::default());
         fs.create_dir_all(&self.dir).map_err(failed)?;
         match self.dir.parent() {
             Some(parent) => fs.sync_dir(parent).map_err(failed),
@@ -191,7 +218,7 @@ impl FileCache for TableShared {
 
 fn names_a_directory(topic: &str) -> bool {
     (1..=LONGEST_DIR).contains(&topic.len())
-        && topic != TABLE_TOPIC_DIR
+        && ![TABLE_TOPIC_DIR, CHANGES_FILE, PACKED_FILE].contains(&topic)
         && !topic.starts_with('.')
         && !topic.bytes().any(|b| matches!(b, b'/' | 0))
 }

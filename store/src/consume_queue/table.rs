@@ -7,9 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 
+use super::placement::{PackingLimits, Placement};
 use super::queue::ConsumeQueue;
+use super::saved_table::SavedTable;
 use super::shared::TableShared;
-use super::table_file::{QueueRow, TableImage};
 use super::write_behind::MemoryLimits;
 use crate::commitlog::queue_offsets::QueueOffsets;
 use crate::error::{Result, StoreError};
@@ -27,14 +28,14 @@ pub struct QueueTable {
     /// Queues with entries in memory; the one that has waited longest comes first. Some may have been written since.
     pub(super) waiting: Mutex<VecDeque<Arc<ConsumeQueue>>>,
     pub(super) limits: Mutex<MemoryLimits>,
-    /// Counts calls of [`QueueTable::clear`].
-    pub(super) epoch: AtomicU64,
+    /// Counts calls of [`QueueTable::cut`].
+    pub(super) cuts: AtomicU64,
     /// The log start that the queues were trimmed to.
     pub(super) log_start: AtomicU64,
     /// Locked for a whole checkpoint. Names the fsync that failed.
     pub(super) write_failure: Mutex<Option<String>>,
     /// Locked while the table file is read or written.
-    pub(super) table_file: Mutex<()>,
+    pub(super) saved: Mutex<SavedTable>,
 }
 
 /// A table as found on disk.
@@ -61,13 +62,14 @@ impl QueueTable {
             topics: RwLock::default(),
             waiting: Mutex::default(),
             limits: Mutex::default(),
-            epoch: AtomicU64::new(0),
+            cuts: AtomicU64::new(0),
             log_start: AtomicU64::new(0),
             write_failure: Mutex::default(),
-            table_file: Mutex::default(),
+            saved: Mutex::default(),
         };
         let shared = &table.shared;
-        let image = match TableImage::read(&*shared.fs, &shared.table_path()) {
+        let image = table.saved.lock().load(shared);
+        let image = match image {
             Err(error) if matches!(error, StoreError::Corrupt { .. }) || is_damage(&error) => {
                 tracing::warn!(%error, "the table of consume queues is damaged: all queues are rebuilt from the log");
                 None
@@ -86,13 +88,14 @@ impl QueueTable {
         // Writes after the last checkpoint may never have been synced.
         shared.dirty.lock().everything();
         table.log_start.store(image.log_start, Ordering::Release);
-        for mut row in image.rows {
-            let gaps = std::mem::take(&mut row.gaps);
-            let queue = table.insert(row);
-            for gap in gaps {
+        let packed_len = shared.packed.len()?;
+        for row in image.rows {
+            let queue = table.insert(row.topic, row.id, row.min, row.max);
+            *queue.placement.lock() = Placement::stored(row.blocks, row.min..row.max, &row.gaps);
+            for gap in row.gaps {
                 shared.gaps.push(&queue.topic, queue.id, gap);
             }
-            if !queue.reaches_its_end()? {
+            if !queue.reaches_its_end()? || !queue.fits_packed_file(packed_len) {
                 queue.note_damaged();
             }
         }
@@ -106,21 +109,30 @@ impl QueueTable {
         })
     }
 
-    /// Adds the queue of a row, unless it exists. Returns the queue.
-    fn insert(&self, row: QueueRow) -> Arc<ConsumeQueue> {
+    /// Sets other limits for packing. With low ones, tests with few queues use the packed file.
+    pub fn set_packing_limits(&self, limits: PackingLimits) {
+        *self.shared.packing_limits.lock() = limits;
+    }
+
+    /// Adds a queue with the entries `[min, max)`, unless it exists. Returns the queue.
+    fn insert(&self, topic: Arc<str>, id: i32, min: i64, max: i64) -> Arc<ConsumeQueue> {
         let mut topics = self.topics.write();
-        let topic = match topics.get_key_value(&row.topic) {
+        let topic = match topics.get_key_value(&topic) {
             Some((topic, _)) => topic.clone(),
-            None => row.topic,
+            None => topic,
         };
         let queues = topics.entry(topic.clone()).or_default();
-        let nth = row.id as usize;
+        let nth = id as usize;
         if queues.len() <= nth {
             queues.resize(nth + 1, None);
         }
-        let shared = self.shared.clone();
-        let made = || Arc::new(ConsumeQueue::new(shared, topic, row.id, row.min, row.max));
-        queues[nth].get_or_insert_with(made).clone()
+        let create = || {
+            self.shared.queue_count.fetch_add(1, Ordering::Relaxed);
+            let queue = ConsumeQueue::new(self.shared.clone(), topic, id, min, max);
+            queue.note_changed();
+            queue
+        };
+        queues[nth].get_or_insert_with(create).clone()
     }
 
     /// The queue, if it has ever had a message.
@@ -143,13 +155,7 @@ impl QueueTable {
                 format!("queue id {queue_id}"),
             ));
         }
-        Ok(self.insert(QueueRow {
-            topic: topic.into(),
-            id: queue_id,
-            min: 0,
-            max: 0,
-            gaps: Vec::new(),
-        }))
+        Ok(self.insert(topic.into(), queue_id, 0, 0))
     }
 
     /// Deletes a topic's queues and their files, also those of an earlier process. Waits for a trim that works on one
@@ -159,6 +165,10 @@ impl QueueTable {
     /// I/O.
     pub fn remove_topic(&self, topic: &str) -> Result<()> {
         let removed = self.topics.write().remove(topic).unwrap_or_default();
+        if !removed.is_empty() {
+            let mut changes = self.shared.changes.lock();
+            changes.removed_topics.insert(topic.into());
+        }
         self.retire(&removed);
         let mut damaged = self.shared.damaged.lock();
         damaged.retain(|(name, _)| **name != *topic);
@@ -174,6 +184,9 @@ impl QueueTable {
             queue.retire();
             uids.push(queue.uid());
         }
+        self.shared
+            .queue_count
+            .fetch_sub(uids.len(), Ordering::Relaxed);
         uids.sort_unstable();
         let doomed = |(uid, _)| uids.binary_search(&uid).is_ok();
         let closed = self.shared.descriptors.lock().remove(doomed);
@@ -185,8 +198,9 @@ impl QueueTable {
     /// # Errors
     /// I/O.
     pub fn clear(&self) -> Result<()> {
-        let _table = self.table_file.lock();
-        self.epoch.fetch_add(1, Ordering::AcqRel);
+        let mut saved = self.saved.lock();
+        saved.first_valid_cut = self.cuts.load(Ordering::Acquire);
+        saved.row_budget = 0;
         let removed = std::mem::take(&mut *self.topics.write());
         removed.values().for_each(|queues| self.retire(queues));
         self.shared.damaged.lock().clear();
@@ -197,8 +211,9 @@ impl QueueTable {
     /// Next offset of every queue.
     pub fn offsets(&self) -> QueueOffsets {
         let mut offsets = QueueOffsets::default();
-        for queue in self.topics.read().values().flatten().flatten() {
-            offsets.set(&queue.topic, queue.id, queue.max());
+        let next = |queue: &Option<Arc<ConsumeQueue>>| queue.as_ref().map_or(0, |q| q.max());
+        for (topic, queues) in self.topics.read().iter() {
+            offsets.set_topic(topic, queues.iter().map(next).collect());
         }
         offsets
     }
@@ -213,7 +228,7 @@ impl QueueTable {
 
     /// Number of queues.
     pub fn len(&self) -> usize {
-        self.topics.read().values().flatten().flatten().count()
+        self.shared.queue_count.load(Ordering::Relaxed)
     }
 
     /// Whether there are no queues.

@@ -1,14 +1,19 @@
 //! The table file: the entries that every queue has, as of one applied entry of the log.
 //!
 //! ```text
-//! table = magic u32 | crc u32 | index u64 | position u64 | log start u64 | topics                (big-endian)
-//! topic = name length u16 | name | queues u32 | queues x (id u32 | min i64 | max i64 | gaps)
-//! gaps  = count u32 | count x (from i64 | to i64)
+//! table  = magic u32 | crc u32 | index u64 | position u64 | log start u64 | generation u64 | topics   (big-endian)
+//! topic  = name length u16 | name | queues u32 | queues x (id u32 | min i64 | max i64 | gaps | blocks)
+//! gaps   = count u32 | count x (from i64 | to i64)
+//! blocks = count u32 | count x (first offset i64 | first slot u64 | slots u32)
 //! ```
 //!
-//! Only a table of queues with gaps has `gaps`, and another magic number. `crc` is CRC32C of everything after it. The file is replaced as a whole. A damaged one counts as missing, because
-//! the queues can be rebuilt from the log, while a wrong next offset could not be corrected.
+//! The magic number says whether there are `gaps`, and whether there are `generation` and `blocks`. A table gets the
+//! oldest form that can hold it. The file of changes has the same format: a topic without queues was deleted.
+//!
+//! `crc` is CRC32C of everything after it. The file is replaced as a whole. A damaged one counts as missing, because the
+//! queues can be rebuilt from the log, while a wrong next offset could not be corrected.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -16,6 +21,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
 
+use super::packed_file::{Block, MAX_BLOCK, MAX_SLOT};
 use crate::crc::crc32c;
 use crate::error::{Result, StoreError};
 use crate::stored::{MAX_QUEUE_ID, MAX_QUEUE_OFFSET};
@@ -25,10 +31,13 @@ use crate::vfs::FileSystem;
 const MAGIC: u32 = 0x4351_5432;
 /// "CQT3": with gaps.
 const WITH_GAPS: u32 = 0x4351_5433;
+/// "CQT4": with gaps, blocks and a generation.
+const WITH_BLOCKS: u32 = 0x4351_5434;
 /// "CQT1". Programs that wrote it gave every message one queue offset.
 const ONE_OFFSET_EACH: u32 = 0x4351_5431;
 const PREFIX_LEN: usize = 8;
-/// Largest table file, bytes: about fifty million queues.
+const BLOCK_LEN: usize = 20;
+/// Largest table file, bytes: twenty million queues with one block each.
 const MAX_LEN: u64 = 1024 * 1024 * 1024;
 
 /// One queue.
@@ -40,9 +49,25 @@ pub(super) struct QueueRow {
     pub max: i64,
     /// Offsets without a message, in order.
     pub gaps: Vec<Range<i64>>,
+    /// Its blocks in the packed file, in order.
+    pub blocks: Vec<Block>,
 }
 
 impl QueueRow {
+    pub fn name(&self) -> (Arc<str>, i32) {
+        (self.topic.clone(), self.id)
+    }
+
+    fn has_sound_blocks(&self) -> bool {
+        let is_sound = |block: &Block| {
+            (0..=MAX_QUEUE_OFFSET).contains(&block.first)
+                && (1..=MAX_BLOCK).contains(&block.len)
+                && block.slot <= MAX_SLOT
+        };
+        self.blocks.iter().all(is_sound)
+            && self.blocks.is_sorted_by(|a, b| a.offsets().end <= b.first)
+    }
+
     fn is_sound(&self) -> bool {
         let mut end = 0;
         let gaps = self.gaps.iter().all(|gap| {
@@ -54,12 +79,13 @@ impl QueueRow {
             && (0..=self.max).contains(&self.min)
             && self.max <= MAX_QUEUE_OFFSET
             && gaps
+            && self.has_sound_blocks()
             && end <= self.max
     }
 }
 
 /// Content of the file.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct TableImage {
     /// The last entry whose messages are in the queues.
     pub index: u64,
@@ -69,21 +95,35 @@ pub(super) struct TableImage {
     pub log_start: u64,
     /// Whether a program wrote it that gave every message one queue offset, also those that take several.
     pub one_offset_each: bool,
-    /// The queues, grouped by topic.
+    /// Ties a file of changes to its table. 0 in a table that can have neither blocks nor changes.
+    pub generation: u64,
+    /// In a file of changes: the topics whose rows in the table no longer count.
+    pub removed_topics: BTreeSet<Arc<str>>,
+    /// The queues.
     pub rows: Vec<QueueRow>,
 }
 
 impl TableImage {
     fn encode(&self) -> Vec<u8> {
-        let with_gaps = self.rows.iter().any(|row| !row.gaps.is_empty());
+        let with_blocks = self.generation > 0;
+        let with_gaps = with_blocks || self.rows.iter().any(|row| !row.gaps.is_empty());
         let mut out = Vec::with_capacity(64 + self.rows.len() * 32);
-        out.put_u32(if with_gaps { WITH_GAPS } else { MAGIC });
+        out.put_u32(match (with_blocks, with_gaps) {
+            (true, _) => WITH_BLOCKS,
+            (false, true) => WITH_GAPS,
+            (false, false) => MAGIC,
+        });
         out.put_u32(0);
         out.put_u64(self.index);
         out.put_u64(self.position);
         out.put_u64(self.log_start);
-        for rows in self.rows.chunk_by(|a, b| a.topic == b.topic) {
-            let name = rows[0].topic.as_bytes();
+        if with_blocks {
+            out.put_u64(self.generation);
+        }
+        let removed = self.removed_topics.iter().map(|topic| (topic, &[][..]));
+        let topics = self.rows.chunk_by(|a, b| a.topic == b.topic);
+        for (topic, rows) in removed.chain(topics.map(|rows| (&rows[0].topic, rows))) {
+            let name = topic.as_bytes();
             out.put_u16(name.len() as u16);
             out.put_slice(name);
             out.put_u32(rows.len() as u32);
@@ -98,6 +138,14 @@ impl TableImage {
                         out.put_i64(gap.end);
                     }
                 }
+                if with_blocks {
+                    out.put_u32(row.blocks.len() as u32);
+                    for block in &row.blocks {
+                        out.put_i64(block.first);
+                        out.put_u64(block.slot);
+                        out.put_u32(block.len);
+                    }
+                }
             }
         }
         let crc = crc32c(&out[PREFIX_LEN..]);
@@ -110,7 +158,7 @@ impl TableImage {
         let magic = bytes.try_get_u32().ok()?;
         let crc = bytes.try_get_u32().ok()?;
         let one_offset_each = magic == ONE_OFFSET_EACH;
-        let known = [MAGIC, ONE_OFFSET_EACH, WITH_GAPS];
+        let known = [MAGIC, ONE_OFFSET_EACH, WITH_GAPS, WITH_BLOCKS];
         if !known.contains(&magic) || crc != crc32c(bytes) {
             return None;
         }
@@ -119,25 +167,44 @@ impl TableImage {
             position: bytes.try_get_u64().ok()?,
             log_start: bytes.try_get_u64().ok()?,
             one_offset_each,
-            rows: Vec::new(),
+            ..TableImage::default()
         };
+        if magic == WITH_BLOCKS {
+            image.generation = u64::try_from(bytes.try_get_i64().ok()?).ok()?;
+        }
         while !bytes.is_empty() {
             let len = usize::from(bytes.try_get_u16().ok()?);
             let (name, rest) = bytes.split_at_checked(len)?;
             let topic: Arc<str> = Arc::from(std::str::from_utf8(name).ok()?);
             bytes = rest;
-            for _ in 0..bytes.try_get_u32().ok()? {
+            let queues = bytes.try_get_u32().ok()?;
+            if queues == 0 {
+                image.removed_topics.insert(topic.clone());
+            }
+            for _ in 0..queues {
                 let mut row = QueueRow {
                     topic: topic.clone(),
                     id: i32::try_from(bytes.try_get_u32().ok()?).ok()?,
                     min: bytes.try_get_i64().ok()?,
                     max: bytes.try_get_i64().ok()?,
                     gaps: Vec::new(),
+                    blocks: Vec::new(),
                 };
-                if magic == WITH_GAPS {
+                if matches!(magic, WITH_GAPS | WITH_BLOCKS) {
                     for _ in 0..bytes.try_get_u32().ok()? {
                         let (from, to) = (bytes.try_get_i64().ok()?, bytes.try_get_i64().ok()?);
                         row.gaps.push(from..to);
+                    }
+                }
+                if magic == WITH_BLOCKS {
+                    let count = bytes.try_get_u32().ok()? as usize;
+                    row.blocks.reserve_exact(count.min(bytes.len() / BLOCK_LEN));
+                    for _ in 0..count {
+                        row.blocks.push(Block {
+                            first: bytes.try_get_i64().ok()?,
+                            slot: bytes.try_get_u64().ok()?,
+                            len: bytes.try_get_u32().ok()?,
+                        });
                     }
                 }
                 if !row.is_sound() {
@@ -208,15 +275,22 @@ mod tests {
             min,
             max,
             gaps: Vec::new(),
+            blocks: Vec::new(),
         };
         let mut image = TableImage {
             index: 7,
             position: 4096,
             log_start: 1024,
-            one_offset_each: false,
             rows: vec![row("a", 0, 0, 0), row("a", 9, 3, 5), row("b", 1, 0, 9)],
+            ..TableImage::default()
         };
-        for gaps in [vec![], vec![0..2, 4..5]] {
+        for (gaps, generation) in [(vec![], 0), (vec![0..2, 4..5], 0), (vec![], 3)] {
+            image.generation = generation;
+            if generation > 0 {
+                let (first, slot, len) = (2, 16, 4);
+                image.rows[1].blocks.push(Block { first, slot, len });
+                image.removed_topics.insert("a".into());
+            }
             image.rows[2].gaps = gaps;
             let bytes = image.encode();
             assert_eq!(TableImage::decode(&bytes).as_ref(), Some(&image));

@@ -40,7 +40,7 @@ impl QueueTable {
             self.log_start.fetch_max(log_start, Ordering::AcqRel);
         }
         if !shortened.is_empty() {
-            self.save_mins()?;
+            self.save_mins(&shortened)?;
             for queue in shortened {
                 queue.delete_trimmed()?;
             }
@@ -72,19 +72,22 @@ impl ConsumeQueue {
             return Ok(false);
         };
         let (min, max) = (self.min(), self.max());
-        let goes = |offset: i64| -> Result<bool> {
+        if min >= max || log_start <= self.first_position.load(Ordering::Acquire) {
+            return Ok(false);
+        }
+        let position = |offset: i64| -> Result<Option<u64>> {
             let read = self.read_behind_gaps(self.uid(), offset, 1)?;
-            Ok(read
-                .first()
-                .is_some_and(|e| (e.physical_offset as u64) < log_start))
+            Ok(read.first().map(|e| e.physical_offset as u64))
         };
-        if min >= max || !goes(min)? {
+        let first = position(min)?.unwrap_or(log_start);
+        if first >= log_start {
+            self.first_position.store(first, Ordering::Release);
             return Ok(false);
         }
         let (mut low, mut high) = (min + 1, max);
         while low < high {
             let middle = low + (high - low) / 2;
-            if goes(middle)? {
+            if position(middle)?.is_some_and(|at| at < log_start) {
                 low = middle + 1;
             } else {
                 high = middle;
@@ -94,7 +97,13 @@ impl ConsumeQueue {
         low = gaps::behind(&gaps.of(&self.topic, self.id), low);
         self.raise_min(low);
         gaps.keep(&self.topic, self.id, low..i64::MAX);
-        Ok(file_of(low) > file_of(min))
+        let was_packed = self.needs_no_files();
+        self.keep_places(low..self.written());
+        Ok(file_of(low) > file_of(min) || (!was_packed && self.needs_no_files()))
+    }
+
+    fn needs_no_files(&self) -> bool {
+        self.shared.packing().is_some() && self.placement.lock().in_files().is_empty()
     }
 
     /// Deletes the files before the one that contains `min`, also those of an interrupted trim.
@@ -102,6 +111,10 @@ impl ConsumeQueue {
         let Some(_files) = self.own_files() else {
             return Ok(());
         };
+        self.keep_places(self.min()..self.written());
+        if self.needs_no_files() {
+            return self.delete_files();
+        }
         let dir = self.shared.queue_dir(&self.topic, self.id);
         let failed = |e| StoreError::io(format!("trim {}", dir.display()), e);
         let kept = self.min();
@@ -133,6 +146,17 @@ impl ConsumeQueue {
         let failed = |e| StoreError::io(format!("read {}", self.name()), e);
         let (mut at, gaps) = (min, self.gaps());
         while at < max {
+            let (block, place_end) = self.placement.lock().find(at);
+            let stop = max.min(file_end(at)).min(place_end);
+            if let Some(block) = block {
+                let mut entries = self.read_block(block, at..stop)?.into_iter();
+                if let Some(kept) = entries.find(|e| e.physical_offset as u64 >= log_start) {
+                    at = kept.queue_offset;
+                    break;
+                }
+                at = gaps::behind(&gaps, stop).min(max);
+                continue;
+            }
             let place = self.place(self.uid(), file_of(at));
             let file = self.shared.existing(place)?;
             let len = match &file {
@@ -140,9 +164,9 @@ impl ConsumeQueue {
                 None => 0,
             };
             let slots = len.saturating_sub(position_of(at)) / ENTRY_LEN as u64;
-            let count = (slots as i64).min(CHUNK).min(max.min(file_end(at)) - at);
+            let count = (slots as i64).min(CHUNK).min(stop - at);
             let (Some(file), true) = (file, count > 0) else {
-                at = gaps::behind(&gaps, file_end(at)).min(max);
+                at = gaps::behind(&gaps, stop).min(max);
                 continue;
             };
             let mut bytes = vec![0; count as usize * ENTRY_LEN];
@@ -163,6 +187,7 @@ impl ConsumeQueue {
             tracing::warn!(queue = %self.name(), min, first = at, "the first entries of a consume queue are lost, and the log no longer has their messages");
             self.raise_min(at);
             self.shared.gaps.keep(&self.topic, self.id, at..i64::MAX);
+            self.keep_places(at..max);
         }
         Ok(())
     }

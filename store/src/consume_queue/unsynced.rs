@@ -20,6 +20,8 @@ pub(super) struct UnsyncedFiles {
     pub files: HashMap<FileKey, (Arc<str>, i32), ahash::RandomState>,
     /// Directories with new or deleted names.
     pub dirs: HashSet<PathBuf, ahash::RandomState>,
+    /// The packed file was written, and perhaps created.
+    pub packed: bool,
     /// Too many changes, or unknown ones: the whole file system must be synced.
     pub all: bool,
 }

@@ -155,6 +155,8 @@ impl ConsumeQueue {
             tail.publish();
             self.shared.in_memory.fetch_add(added, Ordering::AcqRel);
             self.max.store(max + added as i64, Ordering::Release);
+            drop(tail);
+            self.note_changed();
             return Ok(added);
         }
         let staged = staged.to_vec();

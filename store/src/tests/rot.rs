@@ -26,6 +26,8 @@ fn kind(path: &Path) -> &'static str {
         "log_start" => "log_start",
         "anchor" => "anchor",
         "table" => "queue table",
+        "table.changes" => "changes of the queue table",
+        "queues.packed" => "packed queues",
         "damage" | "abort" => "small",
         _ if name.ends_with(".idx") => "sparse index",
         _ if name.ends_with(".snap") => "snapshot",

@@ -15,6 +15,7 @@ use super::reference::{Reference, dir};
 use crate::command::{Command, OffsetCommit};
 use crate::commitlog::draft::Draft;
 use crate::commitlog::{Drive, EntryId, FlushPolicy, LogOptions};
+use crate::consume_queue::PackingLimits;
 use crate::housekeeping::Housekeeper;
 use crate::io_error::is_no_space;
 use crate::machine::Effects;
@@ -134,6 +135,13 @@ impl World {
         if self.rng.0 & 1 == 1 {
             // After every other start, queues are written after a few entries; otherwise only by checkpoints.
             store.queues.set_limits(3, 10);
+        }
+        if self.rng.0 & 6 != 0 {
+            // After most starts, queues change between the packed file and their own files.
+            store.queues.set_packing_limits(PackingLimits {
+                unpacked_queues: 0,
+                busy_entries: 24,
+            });
         }
         Store::settle(env, dir(), &options)?;
         self.housekeeper = Some(Housekeeper::new(

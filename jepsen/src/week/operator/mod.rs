@@ -102,7 +102,7 @@ impl<'a> Operator<'a> {
             cluster.mqadmin(&update).await?;
         }
         let config = cluster.client_config();
-        Ok(Self {
+        let operator = Self {
             clients: Clients::start(config, &plan.setup, history.clone()).await?,
             cluster,
             history,
@@ -112,7 +112,11 @@ impl<'a> Operator<'a> {
             healthy_ms: machine_ms(),
             bucket_down_ms: 0,
             backup_ms: None,
-        })
+        };
+        if plan.setup.has(Feature::LargeTable) {
+            operator.command(Step::ManyQueues, 0).await?;
+        }
+        Ok(operator)
     }
 
     /// Starts the producers, and waits until each group has received from every topic and set. Before that they are new

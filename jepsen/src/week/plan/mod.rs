@@ -117,7 +117,7 @@ impl Plan {
     ) -> Result<Self, TestbedError> {
         let mut random = Random::new(seed);
         let setup = setup.unwrap_or_else(|| match chosen {
-            [] => Setup::draw(&mut random),
+            [] => Setup::draw(seed, &mut random),
             _ => Setup::default(),
         });
         for &feature in &setup.features {

@@ -53,6 +53,8 @@ pub(crate) enum Feature {
     Idle,
     /// Each producer sends up to 30 messages a second, beside bursts at the highest rate.
     FullLoad,
+    /// Each set has so many queues from the start that they share one file.
+    LargeTable,
 }
 
 impl Feature {
@@ -60,7 +62,7 @@ impl Feature {
     fn probability(self) -> f64 {
         match self {
             Self::SmallSegments | Self::ShortIntervals => 0.8,
-            Self::Bucket | Self::ColdReads => 0.5,
+            Self::Bucket | Self::ColdReads | Self::LargeTable => 0.5,
             Self::MasterFlushes | Self::FastBucket | Self::DuplicateWindow => 0.3,
             Self::Idle | Self::FullLoad => 0.1,
             _ => 0.2,
@@ -75,7 +77,7 @@ pub(crate) struct Setup {
 }
 
 impl Setup {
-    pub fn draw(random: &mut Random) -> Self {
+    pub fn draw(seed: u64, random: &mut Random) -> Self {
         let layout = match random.below(10) {
             0 => Layout::Single,
             1..=4 => Layout::Pair,
@@ -86,6 +88,11 @@ impl Setup {
             features: BTreeSet::new(),
         };
         for &feature in Feature::value_variants() {
+            // Numbers of its own, so that every seed keeps the steps that it has in released versions.
+            let random = match feature {
+                Feature::LargeTable => &mut Random::new(!seed),
+                _ => &mut *random,
+            };
             if random.chance(feature.probability()) && setup.obstacle(feature).is_none() {
                 setup.features.insert(feature);
             }

@@ -5,6 +5,7 @@ mod behind;
 mod checkpoints;
 mod damage;
 mod gaps;
+mod packed;
 mod queues;
 mod trims;
 
