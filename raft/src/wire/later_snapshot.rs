@@ -242,7 +242,7 @@ impl LaterSnapshots {
         let state = self.state.clone();
         let found = blocking::run(move || {
             let half = state.transactions(0, 1)?.into_iter().map(|h| h.position);
-            let timers = state.timers().before(limit)?.into_iter();
+            let timers = state.timers().first_before(limit, 1)?.into_iter();
             let positions = half.chain(timers.map(|key| key.physical_offset));
             Ok::<_, StoreError>(positions.map(|at| at as u64).fold(limit, u64::min))
         });

@@ -98,12 +98,39 @@ impl Batch {
 /// A key and its value.
 pub type Pair = (Vec<u8>, Vec<u8>);
 
+/// Pairs in one buffer.
+#[derive(Default)]
+pub struct Pairs {
+    bytes: Vec<u8>,
+    /// Where each key begins, where its value begins, and where that ends.
+    bounds: Vec<[usize; 3]>,
+}
+
+impl Pairs {
+    fn push(&mut self, key: &[u8], value: &[u8]) {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(key);
+        self.bytes.extend_from_slice(value);
+        self.bounds
+            .push([start, start + key.len(), self.bytes.len()]);
+    }
+
+    fn extend(&mut self, pairs: Vec<Pair>) {
+        pairs.iter().for_each(|(key, value)| self.push(key, value));
+    }
+}
+
 /// An ordered key-value store with atomic batches.
 pub trait Kv: Send + Sync {
     /// One value.
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Vec<u8>>>;
     /// Up to `limit` pairs with keys ≥ `from`, in key order.
     fn scan(&self, family: Family, from: &[u8], limit: usize) -> Result<Vec<Pair>>;
+    /// As [`Kv::scan`], for a reader of a whole family: without an allocation for each pair, and past the cache.
+    fn scan_into(&self, family: Family, from: &[u8], limit: usize, out: &mut Pairs) -> Result<()> {
+        out.extend(self.scan(family, from, limit)?);
+        Ok(())
+    }
     /// Applies a batch. If the disk is full (an I/O error), nothing has changed and the caller can try again.
     fn write(&self, batch: &Batch) -> Result<()>;
     /// Writes changes that wait for disk space, if there are any ([`WaitingKv`]).
@@ -131,19 +158,29 @@ pub fn for_each(
     family: Family,
     mut visit: impl FnMut(&[u8], &[u8]) -> Result<()>,
 ) -> Result<()> {
-    let mut from = Vec::new();
+    for_each_while(kv, family, |key, value| visit(key, value).map(|()| true))
+}
+
+/// As [`for_each`], until `visit` returns false.
+pub(crate) fn for_each_while(
+    kv: &dyn Kv,
+    family: Family,
+    mut visit: impl FnMut(&[u8], &[u8]) -> Result<bool>,
+) -> Result<()> {
+    let (mut from, mut pairs) = (Vec::new(), Pairs::default());
     loop {
-        let pairs = kv.scan(family, &from, CHUNK)?;
-        for (key, value) in &pairs {
-            visit(key, value)?;
-        }
-        match pairs.last() {
-            Some((key, _)) if pairs.len() == CHUNK => {
-                from.clone_from(key);
-                from.push(0);
+        kv.scan_into(family, &from, CHUNK, &mut pairs)?;
+        for &[key, value, end] in &pairs.bounds {
+            if !visit(&pairs.bytes[key..value], &pairs.bytes[value..end])? {
+                return Ok(());
             }
-            _ => return Ok(()),
         }
+        let Some(&[key, value, _]) = pairs.bounds.get(CHUNK - 1) else {
+            return Ok(());
+        };
+        from = [&pairs.bytes[key..value], &[0]].concat();
+        pairs.bytes.clear();
+        pairs.bounds.clear();
     }
 }
 

@@ -21,7 +21,7 @@ use rocksdb::{
 };
 
 use super::memory::MemoryKv;
-use super::{Batch, Family, FrozenKv, Kv, Pair};
+use super::{Batch, Family, FrozenKv, Kv, Pair, Pairs};
 use crate::error::{Result, StoreError};
 use crate::io_error::{ErrorMeaning, is_no_space, meaning_of_text};
 use crate::vfs::{FileSystem, RealFs};
@@ -259,6 +259,23 @@ impl Kv for RocksKv {
                         .map_err(failed)
                 })
                 .collect()
+        })
+    }
+
+    fn scan_into(&self, family: Family, from: &[u8], limit: usize, out: &mut Pairs) -> Result<()> {
+        self.with(|db| {
+            let mut options = ReadOptions::default();
+            options.fill_cache(false);
+            let mut cursor = db.raw_iterator_cf_opt(handle(db, family)?, options);
+            cursor.seek(from);
+            for _ in 0..limit {
+                let Some((key, value)) = cursor.item() else {
+                    break;
+                };
+                out.push(key, value);
+                cursor.next();
+            }
+            cursor.status().map_err(failed)
         })
     }
 

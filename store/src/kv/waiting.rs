@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 
-use super::{Batch, Family, FrozenKv, Kv, Pair};
+use super::{Batch, Family, FrozenKv, Kv, Pair, Pairs};
 use crate::error::Result;
 use crate::io_error::is_no_space;
 
@@ -104,6 +104,15 @@ impl Kv for WaitingKv {
         }
         found.truncate(limit);
         Ok(found)
+    }
+
+    fn scan_into(&self, family: Family, from: &[u8], limit: usize, out: &mut Pairs) -> Result<()> {
+        // The lock is not held during the read, because apply would wait. Changes that begin to wait meanwhile are later.
+        if self.changes.read().last.is_empty() {
+            return self.kv.scan_into(family, from, limit, out);
+        }
+        out.extend(self.scan(family, from, limit)?);
+        Ok(())
     }
 
     fn write(&self, batch: &Batch) -> Result<()> {

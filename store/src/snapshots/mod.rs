@@ -2,7 +2,9 @@
 //! messages; those stay in the log.
 //!
 //! The log is purged by whole segments. Each boundary between two segments has a snapshot, so that the log can begin
-//! there. The apply path only freezes RocksDB (a copy if it is small, else a flush and hard links) and copies the offsets.
+//! there. With a large state only some have one ([`Snapshots::is_due`]).
+//!
+//! The apply path only freezes RocksDB (a copy if it is small, else a flush and hard links) and copies the offsets.
 //! The housekeeping thread writes the file later. A few frozen states may wait for it; further boundaries get no
 //! snapshot. There are at most [`KEPT`] files with [`KEPT_BYTES`]; where they lie closest, some are deleted.
 //!
@@ -46,6 +48,11 @@ pub const KEPT: usize = 64;
 const KEPT_BYTES: u64 = 4 << 30;
 /// See [`KEPT_BYTES`].
 const PART_OF_DISK: u64 = 32;
+
+/// A snapshot of up to so many bytes is written at every boundary.
+const SMALL_BYTES: u64 = 4 << 20;
+/// Between larger ones lies up to this multiple of their size of log, and more than half of that.
+const LOG_PER_SNAPSHOT: u64 = 4;
 
 /// A snapshot on disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -277,6 +284,20 @@ impl Snapshots {
     /// Held while a snapshot is installed, and while the log gets earlier entries.
     pub(crate) fn lock_start(&self) -> MutexGuard<'_, ()> {
         self.start.lock()
+    }
+
+    /// Whether the boundary at `position` gets a snapshot. Each copies the whole state, so their distance grows with it.
+    /// The distance is a power of two of segments, so that replicas choose the same boundaries. It stays a small part of
+    /// the disk, because a trim can only end at a snapshot.
+    pub(crate) fn is_due(&self, position: u64, segment_size: u64) -> bool {
+        let bytes = self.list.lock().all.last().map_or(0, |newest| newest.len);
+        if bytes <= SMALL_BYTES {
+            return true;
+        }
+        let disk = self.fs.space(&self.dir).map_or(0, |space| space.total);
+        let distance = (bytes * LOG_PER_SNAPSHOT).min(disk / PART_OF_DISK);
+        let segments = 1 << (distance / segment_size).max(1).ilog2();
+        (position / segment_size).is_multiple_of(segments)
     }
 
     /// Writes a frozen state to a file, durably, unless that boundary has a snapshot already.

@@ -51,7 +51,7 @@ impl AppliedState {
     ) -> Result<()> {
         self.delete(batch, Family::Groups, group.as_bytes());
         self.groups.write().remove(group);
-        self.popped.forget(|id| id.group == group, batch);
+        self.popped.forget(|name, _| name == group, batch);
         if clean_offset {
             self.forget_offsets_of_group(group, batch);
         }

@@ -28,7 +28,7 @@ pub use self::import::{Import, Rewind};
 pub use self::last_deletion::DeletionCount;
 use self::last_deletion::LastDeletion;
 use self::manifest::Manifest;
-use self::offsets::{Offsets, count, read_offsets};
+use self::offsets::{Offsets, TopicGroups, count, read_offsets};
 use self::pops::Popped;
 use self::rows::{SetAside, for_each, from_json};
 use self::timers::Timers;
@@ -68,6 +68,7 @@ pub struct AppliedState {
     groups: RwLock<Map<String, Arc<SubscriptionGroupConfig>>>,
     group_version: RwLock<DataVersion>,
     offsets: RwLock<Offsets>,
+    topic_groups: RwLock<TopicGroups>,
     last_deletion: LastDeletion,
     resets: RwLock<Offsets>,
     /// Number of queues in `resets`. Most readers need only this.
@@ -120,6 +121,7 @@ impl AppliedState {
             groups: RwLock::default(),
             group_version: RwLock::default(),
             offsets: RwLock::default(),
+            topic_groups: RwLock::default(),
             last_deletion: LastDeletion::default(),
             resets: RwLock::default(),
             reset_count: AtomicUsize::new(0),
@@ -184,13 +186,13 @@ impl AppliedState {
         self.manifest.reload(kv, &mut aside)?;
         *self.topics.write() = topics;
         *self.groups.write() = groups;
+        *self.topic_groups.write() = TopicGroups::of(&offsets);
         *self.offsets.write() = offsets;
         self.reset_count.store(count(&resets), Ordering::Release);
         *self.resets.write() = resets;
         *self.kv_config.write() = kv_config;
         *self.set_aside.write() = aside;
-        self.timers.reset();
-        Ok(())
+        self.timers.reload()
     }
 
     /// The set version: it decides what may be proposed ([`crate::version`]).

@@ -1,6 +1,7 @@
 //! Consumer offsets, and the offsets to which administrators reset queues. A reset counts until the queue's consumer
 //! continues from it.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use parking_lot::RwLock;
@@ -18,6 +19,31 @@ type GroupOffsets = Map<String, Map<i32, i64>>;
 
 /// Offsets of all groups.
 pub(super) type Offsets = Map<String, GroupOffsets>;
+
+/// Each topic with each group that has offsets in it. Its lock is taken after that of the offsets.
+#[derive(Default)]
+pub(super) struct TopicGroups(BTreeSet<(Box<str>, Box<str>)>);
+
+impl TopicGroups {
+    pub fn of(offsets: &Offsets) -> Self {
+        let pairs = offsets
+            .iter()
+            .flat_map(|(group, topics)| topics.keys().map(move |topic| pair(topic, group)));
+        Self(pairs.collect())
+    }
+
+    fn groups(&self, topic: &str) -> Vec<String> {
+        let of_topic = self
+            .0
+            .range(pair(topic, "")..)
+            .take_while(|pair| *pair.0 == *topic);
+        of_topic.map(|(_, group)| group.to_string()).collect()
+    }
+}
+
+fn pair(topic: &str, group: &str) -> (Box<str>, Box<str>) {
+    (topic.into(), group.into())
+}
 
 fn offset_key(group: &str, topic: &str, queue_id: i32) -> Vec<u8> {
     format!("{group}\0{topic}\0{queue_id}").into_bytes()
@@ -97,14 +123,25 @@ fn remove(offsets: &mut Offsets, one: &OffsetCommit) -> bool {
     removed
 }
 
-/// Removes a topic from every group, in memory and in `batch`.
-fn remove_topic(offsets: &mut Offsets, family: Family, topic: &str, batch: &mut Batch) {
-    offsets.retain(|group, topics| {
+/// Removes a topic from these groups, in memory and in `batch`.
+fn remove_topic(
+    offsets: &mut Offsets,
+    family: Family,
+    topic: &str,
+    groups: &[String],
+    batch: &mut Batch,
+) {
+    for group in groups {
+        let Some(topics) = offsets.get_mut(group) else {
+            continue;
+        };
         for queue_id in topics.remove(topic).unwrap_or_default().keys() {
             batch.delete(family, offset_key(group, topic, *queue_id));
         }
-        !topics.is_empty()
-    });
+        if topics.is_empty() {
+            offsets.remove(group);
+        }
+    }
 }
 
 /// Removes a group, in memory and in `batch`.
@@ -161,12 +198,7 @@ impl AppliedState {
 
     /// Groups that have consumed from a topic.
     pub fn groups_with_offsets(&self, topic: &str) -> Vec<String> {
-        let offsets = self.offsets.read();
-        offsets
-            .iter()
-            .filter(|(_, topics)| topics.contains_key(topic))
-            .map(|(group, _)| group.clone())
-            .collect()
+        self.topic_groups.read().groups(topic)
     }
 
     /// Visits each group with each topic from which it has consumed. Apply waits meanwhile.
@@ -245,12 +277,34 @@ impl AppliedState {
     /// Removes all offsets of a topic.
     pub(super) fn forget_offsets_of_topic(&self, topic: &str, batch: &mut Batch) {
         self.forget_unreadable(topic, batch);
-        remove_topic(&mut self.offsets.write(), Family::Offsets, topic, batch);
-        self.forget_resets(|resets| remove_topic(resets, Family::Resets, topic, batch));
+        let groups = self.groups_with_offsets(topic);
+        remove_topic(
+            &mut self.offsets.write(),
+            Family::Offsets,
+            topic,
+            &groups,
+            batch,
+        );
+        for group in &groups {
+            self.topic_groups.write().0.remove(&pair(topic, group));
+        }
+        self.forget_resets(|resets| {
+            let groups = Vec::from_iter(resets.keys().cloned());
+            remove_topic(resets, Family::Resets, topic, &groups, batch);
+        });
     }
 
     /// Removes all offsets of a group.
     pub(super) fn forget_offsets_of_group(&self, group: &str, batch: &mut Batch) {
+        for topic in self
+            .offsets
+            .read()
+            .get(group)
+            .into_iter()
+            .flat_map(Map::keys)
+        {
+            self.topic_groups.write().0.remove(&pair(topic, group));
+        }
         remove_group(&mut self.offsets.write(), Family::Offsets, group, batch);
         self.forget_resets(|resets| remove_group(resets, Family::Resets, group, batch));
     }
@@ -279,6 +333,15 @@ impl AppliedState {
             if is_readable(&one) {
                 batch.put(Family::Offsets, key, one.offset.to_be_bytes());
                 self.last_deletion.keep(&table, &one);
+                if !table
+                    .get(&one.group)
+                    .is_some_and(|topics| topics.contains_key(&one.topic))
+                {
+                    self.topic_groups
+                        .write()
+                        .0
+                        .insert(pair(&one.topic, &one.group));
+                }
                 insert(&mut table, one);
             } else {
                 self.put_aside(batch, Family::Offsets, key, one.offset);
@@ -317,6 +380,36 @@ impl AppliedState {
             let mut resets = self.resets.write();
             forget(&mut resets);
             self.reset_count.store(count(&resets), Ordering::Release);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::kv::MemoryKv;
+
+    #[test]
+    fn the_groups_of_a_topic_follow_commits_deletions_and_restarts() {
+        let kv = Arc::new(MemoryKv::default());
+        let (state, mut batch) = (AppliedState::load(kv.clone()).unwrap(), Batch::default());
+        let commits = [("a", "T"), ("b", "T"), ("c", "T"), ("b", "T2"), ("c", "U")];
+        let commits = commits.map(|(group, topic)| OffsetCommit {
+            group: group.into(),
+            topic: topic.into(),
+            queue_id: 0,
+            offset: 1,
+        });
+        state.store_offsets(commits.into_iter(), &mut batch);
+        state.forget_offsets_of_group("a", &mut batch);
+        state.forget_offsets_of_topic("U", &mut batch);
+        kv.write(&batch).unwrap();
+        for state in [state, AppliedState::load(kv).unwrap()] {
+            let groups = ["T", "T2", "U"].map(|topic| state.groups_with_offsets(topic).concat());
+            assert_eq!(groups, ["bc", "b", ""]);
+            assert_eq!(state.all_offsets().len(), 3);
         }
     }
 }

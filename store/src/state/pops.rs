@@ -209,15 +209,21 @@ impl Popped {
         self.set(id, Some(one), batch);
     }
 
-    /// Removes the records for which `gone` holds: those of a deleted group or topic.
-    pub(crate) fn forget(&self, gone: impl Fn(&PopId) -> bool, batch: &mut Batch) {
+    /// Removes the records of the queues for whose group and topic `gone` holds.
+    pub(crate) fn forget(&self, gone: impl Fn(&str, &str) -> bool, batch: &mut Batch) {
         if self.messages() == 0 {
             return;
         }
         let mut all = Vec::new();
         for (name, queue) in &self.tables.read().queues {
-            let ids = queue.pops.keys().filter_map(|place| id_of(name, *place));
-            all.extend(ids.filter(&gone));
+            let mut parts = name.split('\0');
+            if parts
+                .next()
+                .zip(parts.next())
+                .is_some_and(|(group, topic)| gone(group, topic))
+            {
+                all.extend(queue.pops.keys().filter_map(|place| id_of(name, *place)));
+            }
         }
         all.iter().for_each(|id| self.set(id, None, batch));
     }
@@ -483,7 +489,7 @@ mod tests {
         assert_eq!(popped.find(&id(103, 1), 103), None);
         check(&popped, &kv, std::mem::take(&mut batch));
         assert_eq!(popped.first("G", "T", 3), Some(104));
-        popped.forget(|id| id.group == "G", &mut batch);
+        popped.forget(|group, _| group == "G", &mut batch);
         check(&popped, &kv, batch);
         assert_eq!((popped.messages(), popped.first("G", "T", 3)), (0, None));
     }

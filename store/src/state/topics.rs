@@ -52,7 +52,7 @@ impl AppliedState {
         self.delete(batch, Family::Topics, topic.as_bytes());
         self.topics.write().remove(topic);
         self.forget_offsets_of_topic(topic, batch);
-        self.popped.forget(|id| id.topic == topic, batch);
+        self.popped.forget(|_, name| name == topic, batch);
         self.topics_moved(now_ms, batch, touched)
     }
 

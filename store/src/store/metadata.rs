@@ -39,7 +39,8 @@ pub(super) fn open_metadata(
 fn load_metadata(env: &Env, dir: &Path, stop: Stop) -> Result<(Arc<dyn Kv>, Arc<AppliedState>)> {
     let kv: Arc<dyn Kv> = Arc::new(WaitingKv::new((env.open_kv)(dir)?));
     // Finds damage that opening does not detect. After a crash, which damage may have caused, it reads everything.
-    for family in Family::ALL {
+    // Loading the state reads all rows of the other families.
+    for family in [Family::Meta, Family::Transactions] {
         match stop {
             Stop::Clean => kv.scan(family, &[], 1).map(|_| ())?,
             Stop::Killed | Stop::PowerLoss => {

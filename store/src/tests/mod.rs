@@ -13,6 +13,7 @@ mod full;
 mod imports;
 mod inner_batches;
 mod install;
+mod many_timers;
 mod reference;
 mod repair;
 mod rot;

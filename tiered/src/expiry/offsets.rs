@@ -24,6 +24,8 @@ const TOLERANCE_PART: i64 = 100;
 const MAX_TOLERANCE_MS: i64 = 3_600_000;
 /// A round searches so many queues in the local log, and as many in the bucket.
 const MAX_QUEUES: usize = 1024;
+/// Or one in so many of the due queues, if that is more: each round lists all queues.
+const DUE_PART: usize = 4;
 /// A round reads the indexes of so many ranges.
 const MAX_INDEXES: usize = 16;
 /// A round reads so many blocks.
@@ -184,10 +186,11 @@ fn time_before_local_log(replica: &Replica) -> Option<(u64, i64)> {
 
 /// Keeps the most overdue queues. Returns whether others have to wait.
 fn keep_oldest(queues: &mut Vec<DueQueue>) -> bool {
-    let has_more = queues.len() > MAX_QUEUES;
+    let limit = MAX_QUEUES.max(queues.len() / DUE_PART);
+    let has_more = queues.len() > limit;
     // The names make the choice repeatable in a simulation.
     queues.sort_by_cached_key(|q| (q.oldest_ms - q.overdue_ms, q.topic.clone(), q.id));
-    queues.truncate(MAX_QUEUES);
+    queues.truncate(limit);
     has_more
 }
 

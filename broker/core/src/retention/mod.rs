@@ -350,7 +350,7 @@ impl Retention {
         if deletes_lost {
             lost::delete(&self.timers, &self.set, term, wanted).await;
         }
-        let pending = schedule::moves::pending_before(&self.set, wanted).await?;
+        let pending = schedule::moves::first_before(&self.set, wanted).await?;
         let half = transaction::moves::first_before(&self.set, wanted).await?;
         let timers = pending.iter().map(|key| key.physical_offset as u64);
         let first = timers.chain(half).min();
@@ -370,7 +370,7 @@ impl Retention {
         };
         // This replica may become the leader. Then it has to deliver the pending messages.
         let half = transaction::moves::first_before(set, position).await;
-        let Some(pending) = schedule::moves::pending_before(set, position).await else {
+        let Some(pending) = schedule::moves::first_before(set, position).await else {
             return;
         };
         let mut is_clear = pending.is_empty() && half == Some(None);

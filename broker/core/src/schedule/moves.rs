@@ -22,28 +22,45 @@ use crate::set::{BrokerSet, blocking};
 /// How long deliveries wait while timers are moved, at most.
 const HOLD: Duration = Duration::from_millis(40);
 
+/// Timers that are listed at once.
+const MAX_LISTED: usize = 65_536;
+
 /// Moves every pending timer before `position`. False: some are left, and have to be moved later.
 pub async fn move_all(timers: &Timers, term: u64, position: u64) -> bool {
-    loop {
-        let Some(pending) = pending_before(&timers.set, position).await else {
-            return false;
+    let mut moved = 0;
+    let is_done = loop {
+        let Some(first) = first_before(&timers.set, position).await else {
+            break false;
         };
-        if pending.is_empty() {
-            return true;
+        let Some(last) = first.last().map(|key| key.physical_offset) else {
+            break true;
+        };
+        let expected = moved + first.len();
+        moved += move_these(timers, term, first).await;
+        if moved < expected {
+            // Unreadable messages must not hold back those behind them.
+            let mut rest = pending_before(&timers.set, position)
+                .await
+                .unwrap_or_default();
+            rest.retain(|key| key.physical_offset > last);
+            moved += move_these(timers, term, rest).await;
+            break false;
         }
-        let count = pending.len();
-        let moved = move_these(timers, term, pending).await;
-        if moved > 0 {
-            tracing::info!(
-                moved,
-                position,
-                "delayed messages were copied to the end of the log, so that its oldest part can be deleted"
-            );
-        }
-        if moved < count {
-            return false;
-        }
+    };
+    if moved > 0 {
+        tracing::info!(
+            moved,
+            position,
+            "delayed messages were copied to the end of the log, so that its oldest part can be deleted"
+        );
     }
+    is_done
+}
+
+/// The beginning of [`pending_before`], which is empty only if that is.
+pub async fn first_before(set: &Arc<BrokerSet>, position: u64) -> Option<Vec<TimerKey>> {
+    let state = set.state().clone();
+    logged(blocking(move || state.timers().first_before(position, MAX_LISTED)).await?)
 }
 
 /// Pending timers with messages before `position`, in the order of the log. Messages before this replica's own log count, too:
@@ -55,7 +72,11 @@ pub async fn pending_before(set: &Arc<BrokerSet>, position: u64) -> Option<Vec<T
         keys.sort_unstable_by_key(|key| key.physical_offset);
         Ok::<_, raftmq_store::StoreError>(keys)
     });
-    match found.await? {
+    logged(found.await?)
+}
+
+fn logged(keys: raftmq_store::Result<Vec<TimerKey>>) -> Option<Vec<TimerKey>> {
+    match keys {
         Ok(keys) => Some(keys),
         Err(e) => {
             tracing::error!(error = %e, "pending timers cannot be read");

@@ -4,6 +4,9 @@
 //! which slow down every scan until RocksDB compacts them. So the earliest timers are kept in memory, and the store is
 //! read from there on. Apply updates the memory after it has written a change.
 
+mod oldest;
+mod window;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -11,6 +14,8 @@ use parking_lot::Mutex;
 use raftmq_remoting::message::{StoredRecord, properties};
 use raftmq_remoting::names::TIMER_TOPIC;
 
+use self::oldest::OldestTimers;
+use self::window::Window;
 use crate::command::TimerKey;
 use crate::error::{Result, StoreError};
 use crate::key_index::key_hash;
@@ -25,66 +30,24 @@ const START: TimerKey = TimerKey {
     physical_offset: 0,
 };
 
-/// The earliest timers.
-struct Window {
-    keys: BTreeSet<TimerKey>,
-    /// All pending timers before this one are in `keys`; `None` when all timers are.
-    end: Option<TimerKey>,
-    /// Changes that apply wrote while the store is read: added (true) or removed.
-    meanwhile: Option<Vec<(TimerKey, bool)>>,
+/// Up to so many timers are counted one by one.
+const COUNTED_EXACTLY: u64 = 4 * LOAD as u64;
+
+/// What statistics need to know about all timers.
+#[derive(Default)]
+struct Summary {
+    /// Additions less removals. It is off if a command names a timer twice.
+    count: u64,
+    /// No timer with a delay level is due later.
+    last_level_ms: Option<i64>,
 }
 
-impl Window {
-    fn new() -> Self {
-        Self {
-            keys: BTreeSet::new(),
-            end: Some(START),
-            meanwhile: None,
-        }
-    }
-
-    fn holds(&self, key: &TimerKey) -> bool {
-        self.end.is_none_or(|end| *key < end)
-    }
-
-    /// Whether all timers due until `now_ms` are in `keys`.
-    fn covers(&self, now_ms: i64) -> bool {
-        self.end.is_none_or(|end| end.deliver_at_ms > now_ms)
-    }
-
-    fn change(&mut self, key: TimerKey, pends: bool) {
-        match pends {
-            true if self.holds(&key) => drop(self.keys.insert(key)),
-            true => {}
-            false => drop(self.keys.remove(&key)),
-        }
-    }
-
-    /// Adds the timers read from `end` on, and then the changes that were made meanwhile.
-    fn loaded(&mut self, keys: Vec<TimerKey>) {
-        let Some(meanwhile) = self.meanwhile.take() else {
-            // Everything was replaced meanwhile.
-            return;
-        };
-        self.end = keys
-            .last()
-            .filter(|_| keys.len() == LOAD)
-            .map(|last| TimerKey {
-                physical_offset: last.physical_offset.saturating_add(1),
-                ..*last
-            });
-        self.keys.extend(keys);
-        for (key, pends) in meanwhile {
-            self.change(key, pends);
-        }
-    }
-
-    fn keep_bound(&mut self) {
-        if self.keys.len() > 2 * LOAD
-            && let Some(end) = self.keys.iter().nth(LOAD).copied()
-        {
-            self.keys.split_off(&end);
-            self.end = Some(end);
+impl Summary {
+    /// `value` is `None` for a removal.
+    fn follow(&mut self, key: TimerKey, value: Option<&[u8]>) {
+        self.count = self.count.saturating_add_signed(value.map_or(-1, |_| 1));
+        if value.is_some_and(<[u8]>::is_empty) {
+            self.last_level_ms = self.last_level_ms.max(Some(key.deliver_at_ms));
         }
     }
 }
@@ -92,7 +55,10 @@ impl Window {
 /// See the module's text.
 pub struct Timers {
     kv: Arc<dyn Kv>,
-    window: Mutex<Window>,
+    summary: Mutex<Summary>,
+    oldest: OldestTimers,
+    /// The earliest timers.
+    window: Mutex<Window<TimerKey>>,
     /// Locked while the store is read. Apply never waits for it.
     loading: Mutex<()>,
 }
@@ -101,36 +67,45 @@ impl Timers {
     pub(crate) fn new(kv: Arc<dyn Kv>) -> Self {
         Self {
             kv,
-            window: Mutex::new(Window::new()),
+            summary: Mutex::default(),
+            oldest: OldestTimers::new(),
+            window: Mutex::new(Window::new(START)),
             loading: Mutex::new(()),
         }
     }
 
-    /// Starts again, after the content of the store was replaced.
-    pub(crate) fn reset(&self) {
-        *self.window.lock() = Window::new();
+    /// Reads every timer: at a start, and after the content of the store was replaced.
+    pub(crate) fn reload(&self) -> Result<()> {
+        *self.window.lock() = Window::new(START);
+        self.oldest.reset();
+        let mut summary = Summary::default();
+        kv::for_each(self.kv.as_ref(), Family::Timers, |key, value| {
+            if let Some(key) = TimerKey::decode(key) {
+                summary.follow(key, Some(value));
+            }
+            Ok(())
+        })?;
+        *self.summary.lock() = summary;
+        Ok(())
     }
 
     /// Follows a batch that apply has written.
     pub(crate) fn written(&self, batch: &Batch) {
-        let of_timers = |(family, key, value): &(Family, Vec<u8>, Option<Vec<u8>>)| {
-            let key = (*family == Family::Timers).then(|| TimerKey::decode(key));
-            Some((key??, value.is_some()))
-        };
-        let mut changes = batch.changes.iter().filter_map(of_timers).peekable();
-        if changes.peek().is_none() {
+        let rows = batch.changes.iter().filter(|row| row.0 == Family::Timers);
+        let rows =
+            rows.filter_map(|(_, key, value)| Some((TimerKey::decode(key)?, value.as_deref())));
+        if rows.clone().next().is_none() {
             return;
         }
-        let mut window = self.window.lock();
-        for (key, pends) in changes {
-            window.change(key, pends);
-            if let Some(meanwhile) = &mut window.meanwhile {
-                meanwhile.push((key, pends));
-            }
-        }
-        if window.meanwhile.is_none() {
-            window.keep_bound();
-        }
+        let count = {
+            let mut summary = self.summary.lock();
+            rows.clone()
+                .for_each(|(key, value)| summary.follow(key, value));
+            summary.count
+        };
+        let changes = rows.map(|(key, value)| (key, value.is_some()));
+        self.window.lock().follow(changes.clone(), 2 * LOAD);
+        self.oldest.follow(changes, count);
     }
 
     fn load_more(&self) -> Result<()> {
@@ -144,12 +119,19 @@ impl Timers {
         let pairs = self.kv.scan(Family::Timers, &end.encode(), LOAD);
         let keys = pairs.map(|pairs| {
             let keys = pairs.iter().map(|(key, _)| TimerKey::decode(key));
-            keys.collect::<Option<Vec<_>>>()
+            keys.collect::<Option<BTreeSet<_>>>()
         });
         let mut window = self.window.lock();
         match keys {
             Ok(Some(keys)) => {
-                window.loaded(keys);
+                let end = keys
+                    .last()
+                    .filter(|_| keys.len() == LOAD)
+                    .map(|last| TimerKey {
+                        physical_offset: last.physical_offset.saturating_add(1),
+                        ..*last
+                    });
+                window.loaded(keys, end);
                 Ok(())
             }
             Ok(None) => {
@@ -174,7 +156,8 @@ impl Timers {
                 let window = self.window.lock();
                 let due = window.keys.iter().take_while(|k| k.deliver_at_ms <= now_ms);
                 let due: Vec<TimerKey> = due.take(limit).copied().collect();
-                if due.len() >= limit || window.covers(now_ms) {
+                let has_all = window.end.is_none_or(|end| end.deliver_at_ms > now_ms);
+                if due.len() >= limit || has_all {
                     return Ok(due);
                 }
             }
@@ -216,11 +199,29 @@ impl Timers {
         }
     }
 
-    /// Pending timers whose message lies before a position, unsorted. Reads every timer: not for async threads.
+    /// The first pending timers whose message lies before a position, in the order of the log. It may return fewer than
+    /// `limit`, and none only if there is none. Seldom reads every timer: not for async threads.
+    ///
+    /// # Errors
+    /// [`StoreError::Metadata`].
+    pub fn first_before(&self, position: u64, limit: usize) -> Result<Vec<TimerKey>> {
+        Ok(self.oldest_before(position, limit)?.0)
+    }
+
+    fn oldest_before(&self, position: u64, limit: usize) -> Result<(Vec<TimerKey>, bool)> {
+        let count = self.summary.lock().count;
+        self.oldest.before(self.kv.as_ref(), count, position, limit)
+    }
+
+    /// All pending timers whose message lies before a position, unsorted. If they are many, it reads every timer: not for
+    /// async threads.
     ///
     /// # Errors
     /// [`StoreError::Metadata`].
     pub fn before(&self, position: u64) -> Result<Vec<TimerKey>> {
+        if let (all, true) = self.oldest_before(position, usize::MAX)? {
+            return Ok(all);
+        }
         let mut found = Vec::new();
         kv::for_each(self.kv.as_ref(), Family::Timers, |key, _| {
             let key = TimerKey::decode(key);
@@ -230,26 +231,37 @@ impl Timers {
         Ok(found)
     }
 
-    /// The positions of the pending messages with a delay level, sorted. Reads every timer: not for async threads.
+    /// The positions of the pending messages with a delay level, sorted. Reads the timers up to the last of them: not
+    /// for async threads.
     ///
     /// # Errors
     /// [`StoreError::Metadata`].
     pub fn with_delay_level(&self) -> Result<Vec<i64>> {
         let mut found = Vec::new();
-        kv::for_each(self.kv.as_ref(), Family::Timers, |key, value| {
-            let key = TimerKey::decode(key).filter(|_| value.is_empty());
-            found.extend(key.map(|key| key.physical_offset));
-            Ok(())
+        let Some(last_ms) = self.summary.lock().last_level_ms else {
+            return Ok(found);
+        };
+        kv::for_each_while(self.kv.as_ref(), Family::Timers, |key, value| {
+            let key = TimerKey::decode(key);
+            found.extend(
+                key.filter(|_| value.is_empty())
+                    .map(|key| key.physical_offset),
+            );
+            Ok(key.is_none_or(|key| key.deliver_at_ms <= last_ms))
         })?;
         found.sort_unstable();
         Ok(found)
     }
 
-    /// Number of pending timers. Reads every timer: not for async threads.
+    /// Number of pending timers, for statistics. May read the metadata store: not for async threads.
     ///
     /// # Errors
     /// [`StoreError::Metadata`].
     pub fn count(&self) -> Result<u64> {
+        let running = self.summary.lock().count;
+        if running > COUNTED_EXACTLY {
+            return Ok(running);
+        }
         let mut count = 0;
         kv::for_each(self.kv.as_ref(), Family::Timers, |_, _| {
             count += 1;
@@ -416,7 +428,7 @@ mod tests {
             assert!(world.timers.window.lock().keys.len() <= 2 * LOAD + 24);
         }
         assert!(pending.len() > 2 * LOAD, "the window was the smaller one");
-        world.timers.reset();
+        world.timers.reload().unwrap();
         let all = world.timers.due(i64::MAX, usize::MAX).unwrap();
         assert!(all.iter().eq(pending.iter()));
     }
