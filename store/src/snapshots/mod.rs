@@ -434,6 +434,11 @@ impl Snapshots {
         self.remove(|mark| mark.index > index)
     }
 
+    /// Deletes the snapshots after a position.
+    pub(crate) fn remove_after(&self, position: u64) -> Result<()> {
+        self.remove(|mark| mark.position > position)
+    }
+
     fn remove(&self, doomed: impl Fn(&Mark) -> bool) -> Result<()> {
         let gone: Vec<PathBuf> = {
             let mut list = self.list.lock();

@@ -75,6 +75,10 @@ pub(super) fn restore_state(
     if let Some(last) = last_index {
         snapshots.remove_beyond(last)?;
     }
+    // The log may have lost just the first entry of a segment. Smaller entries then go to the segment before, and a trim
+    // to the snapshot between the two would delete them. The snapshot that a purged log begins with has to stay.
+    let base = purged.and_then(|purged| snapshots.oldest_from(purged.index));
+    snapshots.remove_after(log.end().max(base.map_or(0, |s| s.header.mark.position)))?;
     let missing = match machine.applied() {
         None => purged.is_some() || !is_empty(kv)?,
         // A power cut lost applied entries, and the log that had them is purged.

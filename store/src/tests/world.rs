@@ -496,6 +496,10 @@ impl World {
         if store.log.cut_short() {
             return Err("takes a torn tail for damage".to_owned());
         }
+        let newest = store.snapshots.marks().pop();
+        if newest.is_some_and(|mark| mark.position > store.log.end()) {
+            return Err(format!("a trim to {newest:?} would delete later entries"));
+        }
         if !store.log.damage().is_empty() {
             return Err(format!("damage out of nothing: {:?}", store.log.damage()));
         }
