@@ -4,7 +4,7 @@ use std::fs::File;
 use std::sync::Arc;
 
 use raftmq_remoting::open_files;
-use raftmq_store::consume_queue::{QueueEntry, QueueTable};
+use raftmq_store::consume_queue::{PackingLimits, QueueEntry, QueueTable};
 use raftmq_store::vfs::{FileSystem, RealFs};
 use rustix::process::{Resource, getrlimit, setrlimit};
 
@@ -28,6 +28,10 @@ fn the_queues_of_three_sets_leave_room_for_clients_and_give_way() {
     let open = |set| QueueTable::open(Arc::new(RealFs), dir.path().join(set));
     let tables = ["a", "b", "c"].map(|set| open(set).unwrap().table);
     for table in &tables {
+        table.set_packing_limits(PackingLimits {
+            unpacked_queues: usize::MAX,
+            ..PackingLimits::default()
+        });
         for id in 0..QUEUES {
             let queue = table.get_or_create("T", id).unwrap();
             queue.stage(QueueEntry {

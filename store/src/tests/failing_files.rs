@@ -341,8 +341,10 @@ fn an_unfinished_snapshot_that_cannot_be_deleted_goes_at_the_next_start() {
 fn a_store_opens_without_room_to_rebuild_its_queues_and_does_it_later() {
     let (mut world, disk) = filled();
     close(&mut world);
-    for file in files(&world, "/00000000000000000000") {
-        if file.starts_with(dir().join("consumequeue")) {
+    for file in world.fs.files() {
+        if file.starts_with(dir().join("consumequeue"))
+            && !file.with_extension("").ends_with("table")
+        {
             world.fs.truncate_file(file, 0).expect("cut");
         }
     }

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use super::{QueueFile, entries};
+use crate::consume_queue::PackingLimits;
 use crate::error::StoreError;
 
 const FIRST: &str = "00000000000000000000";
@@ -41,6 +42,10 @@ fn files_and_directories_are_synced_before_the_table_is_replaced() {
 fn many_files_and_what_an_earlier_process_left_are_synced_at_once() {
     let place = QueueFile::new();
     let table = place.open().table;
+    table.set_packing_limits(PackingLimits {
+        unpacked_queues: usize::MAX,
+        ..PackingLimits::default()
+    });
     for id in 0..300 {
         let queue = table.get_or_create("t", id).expect("makes");
         queue.write(&entries(0..1)).expect("writes");

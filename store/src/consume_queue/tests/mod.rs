@@ -168,7 +168,7 @@ impl File for TestFile {
         if self.fs.full.load(Ordering::Relaxed) {
             return Err(io::Error::from_raw_os_error(28));
         }
-        if self.path.extension().is_none() {
+        if self.path.extension().is_none_or(|end| end == "packed") {
             self.fs.writes.fetch_add(1, Ordering::Relaxed);
         }
         self.inner.write_all_vectored_at(bufs, offset)

@@ -1,7 +1,7 @@
 //! Creating, writing, reading and deleting queues.
 
 use super::{QueueFile, entries, is_corrupt};
-use crate::consume_queue::{ENTRIES_PER_FILE, MAX_OPEN_FILES};
+use crate::consume_queue::{ENTRIES_PER_FILE, MAX_OPEN_FILES, PackingLimits};
 use crate::stored::MAX_QUEUE_OFFSET;
 
 #[test]
@@ -81,6 +81,10 @@ fn a_queue_starts_where_a_snapshot_says() {
 #[test]
 fn few_descriptors_serve_many_queues() {
     let table = QueueFile::new().open().table;
+    table.set_packing_limits(PackingLimits {
+        unpacked_queues: usize::MAX,
+        ..PackingLimits::default()
+    });
     for id in 0..MAX_OPEN_FILES as i32 + 50 {
         let queue = table.get_or_create("t", id).expect("makes");
         queue.write(&entries(0..1)).expect("writes");
