@@ -3,6 +3,7 @@
 //! - [`local`] opens and fills a store without a broker; [`feed`] makes its messages.
 //! - [`page_cache`] drops files from memory, so that the next reader reads the disk.
 //! - [`alarm`] is a timer exact to some ten microseconds; [`samples`] computes percentiles of a few dozen times.
+//! - [`scale`] is the format of the results of `mqscale`.
 //!
 //! Clusters of real processes and their load are in `raftmq-testbed`.
 
@@ -12,5 +13,6 @@ pub mod feed;
 pub mod local;
 pub mod page_cache;
 pub mod samples;
+pub mod scale;
 
 pub use error::BenchError;

@@ -21,7 +21,7 @@ impl ProcessUsage {
         let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
         Some(Self {
             cpu: cpu_of(&stat)?,
-            rss: rss_of(&status)?,
+            rss: bytes_of(&status, "VmRSS:")?,
         })
     }
 
@@ -74,8 +74,14 @@ pub fn own_descriptors() -> usize {
     std::fs::read_dir("/proc/self/fd").map_or(0, |dir| dir.count().saturating_sub(1))
 }
 
-fn rss_of(status: &str) -> Option<u64> {
-    let line = status.lines().find_map(|l| l.strip_prefix("VmRSS:"))?;
+/// The resident memory of a process without mapped files, bytes; None when there is no such process.
+pub fn anonymous_memory(pid: u32) -> Option<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    bytes_of(&status, "RssAnon:")
+}
+
+fn bytes_of(status: &str, field: &str) -> Option<u64> {
+    let line = status.lines().find_map(|l| l.strip_prefix(field))?;
     let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     Some(kib * 1024)
 }

@@ -14,7 +14,7 @@ use crate::programs::CONSOLE_PORT;
 use crate::system::free_port::{free_port, free_ports_at};
 
 /// `--cluster` puts the name server so far below the port for clients.
-const NAME_SERVER_BELOW: u16 = 1035;
+pub const NAME_SERVER_BELOW: u16 = 1035;
 /// The distance of a set's external port above its port for clients.
 const EXTERNAL_PORT: u16 = 4;
 /// Ports are reserved for so many sets of a process.

@@ -30,7 +30,7 @@ const FIRST_USER: &str = "initAuthenticationUser";
 /// The address of all servers that have no network namespace.
 const LOOPBACK: &str = "127.0.0.1";
 /// Distance of the client ports of two brokers. Each broker also uses the port two below and the one above.
-const PORT_STEP: u16 = 10;
+pub const PORT_STEP: u16 = 10;
 /// Distance of the second client port below the first.
 const SECOND_PORT: u16 = 2;
 /// File with the secret that replicas prove to each other.

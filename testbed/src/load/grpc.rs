@@ -96,14 +96,27 @@ impl GrpcClient {
     pub fn new(addr: &str, id: &str, timeout: Duration) -> Result<Self, TestbedError> {
         let usage = |what: &dyn std::fmt::Display| TestbedError::Failed(format!("{addr}: {what}"));
         let endpoint = Endpoint::from_shared(format!("http://{addr}")).map_err(|e| usage(&e))?;
-        let channel = endpoint
+        let endpoint = endpoint
             .connect_timeout(CONNECT)
             .http2_keep_alive_interval(PING)
-            .keep_alive_timeout(PING)
-            .connect_lazy();
+            .keep_alive_timeout(PING);
+        Self::with_endpoint(&endpoint, id, timeout)
+    }
+
+    /// As [`Self::new`], without its frequent pings and its short time to connect, unless `endpoint` has them.
+    ///
+    /// # Errors
+    /// `id` is not allowed in a header.
+    pub fn with_endpoint(
+        endpoint: &Endpoint,
+        id: &str,
+        timeout: Duration,
+    ) -> Result<Self, TestbedError> {
+        let channel = endpoint.connect_lazy();
+        let usage = |_| TestbedError::Failed(format!("{id:?} is not a valid client id"));
         Ok(Self {
             stub: MessagingServiceClient::new(channel).max_decoding_message_size(usize::MAX),
-            id: id.parse().map_err(|_| usage(&"the client id is none"))?,
+            id: id.parse().map_err(usage)?,
             authorization: None,
             timeout,
         })
@@ -190,9 +203,22 @@ impl GrpcClient {
     /// # Errors
     /// The call failed.
     pub async fn producer_heartbeat(&self) -> Result<(), GrpcFailure> {
+        self.heartbeat(None, ClientType::Producer).await
+    }
+
+    /// Keeps a simple consumer registered.
+    ///
+    /// # Errors
+    /// The call failed.
+    pub async fn consumer_heartbeat(&self, group: &str) -> Result<(), GrpcFailure> {
+        self.heartbeat(Some(group), ClientType::SimpleConsumer)
+            .await
+    }
+
+    async fn heartbeat(&self, group: Option<&str>, kind: ClientType) -> Result<(), GrpcFailure> {
         let heartbeat = HeartbeatRequest {
-            group: None,
-            client_type: ClientType::Producer.into(),
+            group: group.map(resource),
+            client_type: kind.into(),
         };
         let request = self.ask(heartbeat, Duration::ZERO);
         let answer = self.stub.clone().heartbeat(request).await;

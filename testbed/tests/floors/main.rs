@@ -167,7 +167,10 @@ const HOUSES: &[House] = &[
             "chart error proc_stat random s3_mock",
         ],
     ),
-    ("benches", &["alarm error feed local page_cache samples"]),
+    (
+        "benches",
+        &["alarm error feed local page_cache samples scale"],
+    ),
     (
         "jepsen",
         &[

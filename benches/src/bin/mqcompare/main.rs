@@ -2,7 +2,7 @@
 //!
 //! [`works`] lists what is measured, [`case`] the clusters, and [`plan`] chooses among them. [`servers`] starts one cluster,
 //! [`clusters`] keeps them all, and [`run`] loads them in turn, with mqbench or a [`driver`]. [`results`] stores the reports,
-//! [`table`] and [`page`] show them, and [`goals`] judges them.
+//! [`table`] and [`page`] show them, and [`goals`] judges them. [`scale_tables`] adds the figures of `mqscale` to the page.
 
 mod case;
 mod clusters;
@@ -14,6 +14,7 @@ mod plan;
 mod results;
 mod rivals;
 mod run;
+mod scale_tables;
 mod servers;
 mod table;
 mod works;
@@ -22,6 +23,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
+use raftmq_benches::scale;
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::cluster::own_bin_dir;
 use raftmq_testbed::stop::StopSignal;
@@ -191,7 +193,14 @@ async fn run(args: Args) -> Result<ExitCode, TestbedError> {
     println!("{table}");
     let page = args.results.with_extension("html");
     if page != args.results {
-        std::fs::write(&page, page::html(&results, &facts)).map_err(TestbedError::io(&page))?;
+        let scale_file = args.results.with_file_name(scale::FILE_NAME);
+        // The file may be something else, even these results.
+        let figures = scale::read(&scale_file).unwrap_or_else(|error| {
+            eprintln!("mqcompare: the page has no figures of mqscale: {error}");
+            Vec::new()
+        });
+        let html = page::html(&results, &facts, &scale_tables::html(&figures));
+        std::fs::write(&page, html).map_err(TestbedError::io(&page))?;
         println!("The page with charts: {}", page.display());
     }
     if let Some(document) = &args.write {

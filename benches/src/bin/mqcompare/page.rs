@@ -62,8 +62,8 @@ const RIVALS: [&str; 5] = [
     "RaftMQ flushes every 0.5 s during a load. Kafka and NATS may leave all of a short load unwritten.",
 ];
 
-/// The whole page. `facts` describe the machine and the build.
-pub fn html(results: &Results, facts: &[String]) -> String {
+/// The whole page. `facts` describe the machine and the build, and `appendix` is HTML for its end.
+pub fn html(results: &Results, facts: &[String], appendix: &str) -> String {
     let table = Table::of(results);
     let mut html = format!(
         "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\n<meta name=\"viewport\" content=\"width=device-width\">\n\
@@ -126,7 +126,7 @@ pub fn html(results: &Results, facts: &[String]) -> String {
     if table.columns.iter().any(|case| case.driver().is_some()) {
         html += &each("li", &RIVALS);
     }
-    html + "</ul>\n</body></html>\n"
+    html + "</ul>\n" + appendix + "</body></html>\n"
 }
 
 fn figures(row: &Row, columns: &[Case]) -> String {
@@ -144,7 +144,7 @@ fn figures(row: &Row, columns: &[Case]) -> String {
     html.replace(" ×", "<br>×") + &each("td", &[&row.rounds.replace("; ", "\n")])
 }
 
-fn html_table(class: &str, titles: &[&str], rows: impl Iterator<Item = String>) -> String {
+pub fn html_table(class: &str, titles: &[&str], rows: impl Iterator<Item = String>) -> String {
     let rows: String = rows.map(|row| format!("<tr>{row}</tr>\n")).collect();
     let titles = each("th", titles);
     format!(
@@ -153,7 +153,7 @@ fn html_table(class: &str, titles: &[&str], rows: impl Iterator<Item = String>) 
 }
 
 /// An element around each text.
-fn each(tag: &str, texts: &[impl AsRef<str>]) -> String {
+pub fn each(tag: &str, texts: &[impl AsRef<str>]) -> String {
     let element = |text: &str| format!("<{tag}>{}</{tag}>", escaped(text));
     texts.iter().map(|text| element(text.as_ref())).collect()
 }
@@ -167,7 +167,7 @@ mod tests {
     fn the_page_shows_what_was_measured_and_needs_no_other_file() {
         let dir = tempfile::tempdir().unwrap();
         let mut results = Results::open(&dir.path().join("l"), "c", false, |_| false).unwrap();
-        assert!(!html(&results, &[]).contains("<svg"));
+        assert!(!html(&results, &[], "").contains("<svg"));
         for (work, rate) in [(SINGLE, 900.0), (BASE, 20_000.0), (DEEP, 70_000.0)] {
             results.add_sends(work, Case::RaftmqPair, 2, &[rate, rate * 2.0]);
         }
@@ -178,7 +178,7 @@ mod tests {
             .push(&WORKS[0], Case::Nats, 1, None, failed)
             .unwrap();
 
-        let page = html(&results, &["2 processors".to_owned()]);
+        let page = html(&results, &["2 processors".to_owned()], "");
         assert_eq!(page.matches("<svg").count(), 2);
         assert_eq!(page.matches("class=\"curve\"").count(), 2 * 2);
         assert_eq!(page.matches("<title>raftmq-pair, ").count(), 2 * 3);
