@@ -21,6 +21,11 @@ impl AppliedState {
         self.groups.read().values().cloned().collect()
     }
 
+    /// Number of subscription groups.
+    pub fn group_count(&self) -> usize {
+        self.groups.read().len()
+    }
+
     /// Version of the group table.
     pub fn group_version(&self) -> DataVersion {
         *self.group_version.read()
@@ -59,7 +64,7 @@ impl AppliedState {
     }
 
     fn groups_moved(&self, now_ms: i64, batch: &mut Batch, touched: &mut Touched) -> Result<()> {
-        let next = Self::next_version(&self.group_version, now_ms);
+        let next = Self::next_version(self.group_version(), now_ms);
         self.put(batch, Family::Meta, GROUP_VERSION, json(&next)?);
         *self.group_version.write() = next;
         touched.groups = true;

@@ -64,7 +64,7 @@ pub struct AppliedState {
     kv: Arc<dyn Kv>,
     recent_sends: RecentSends,
     topics: RwLock<Map<String, Arc<TopicConfig>>>,
-    topic_version: RwLock<DataVersion>,
+    topic_version: RwLock<topics::TopicVersion>,
     groups: RwLock<Map<String, Arc<SubscriptionGroupConfig>>>,
     group_version: RwLock<DataVersion>,
     offsets: RwLock<Offsets>,
@@ -177,8 +177,7 @@ impl AppliedState {
             }
             Ok::<DataVersion, StoreError>(read.flatten().unwrap_or_default())
         };
-        *self.topic_version.write() = version(TOPIC_VERSION)?;
-        *self.group_version.write() = version(GROUP_VERSION)?;
+        let versions = (version(TOPIC_VERSION)?, version(GROUP_VERSION)?);
         self.trim_to.store(stored_trim(kv)?, Ordering::Release);
         self.set_version
             .store(stored_version(kv)?, Ordering::Release);
@@ -187,6 +186,9 @@ impl AppliedState {
         *self.topics.write() = topics;
         *self.groups.write() = groups;
         *self.topic_groups.write() = TopicGroups::of(&offsets);
+        // After the tables, because readers cache a table under the version that they read before it.
+        *self.topic_version.write() = versions.0.into();
+        *self.group_version.write() = versions.1;
         *self.offsets.write() = offsets;
         self.reset_count.store(count(&resets), Ordering::Release);
         *self.resets.write() = resets;
@@ -226,8 +228,7 @@ impl AppliedState {
         &self.popped
     }
 
-    fn next_version(version: &RwLock<DataVersion>, now_ms: i64) -> DataVersion {
-        let mut next = *version.read();
+    fn next_version(mut next: DataVersion, now_ms: i64) -> DataVersion {
         next.timestamp = now_ms;
         next.counter = next.counter.saturating_add(1);
         next
