@@ -4,6 +4,7 @@ mod support;
 
 use std::time::Duration;
 
+use raftmq_remoting::header::extra::PARTIAL_TOPICS;
 use raftmq_remoting::message::body_crc;
 use raftmq_remoting::{ClientOptions, RemotingClient, RemotingCommand, json};
 use support::{client, field, registration, request, send, start, table};
@@ -297,4 +298,32 @@ async fn members_are_told_of_a_new_lowest_id() {
         ),
         (Some("2"), Some("m:1"))
     );
+}
+
+#[tokio::test]
+async fn a_partial_registration_adds_to_the_last_one_of_its_connection() {
+    for deletes in [false, true] {
+        let f = start(&format!("deleteTopicWithBrokerRegistration={deletes}")).await;
+        let partial = registration("b", 0, "m:1").with_ext(PARTIAL_TOPICS, "true");
+        let partial = partial.with_body(table(1, &["T3", "T4"]).encode());
+        assert_eq!(f.call(partial.clone()).await.code, 1);
+        let whole = f.register("b", 0, "m:1", 1).await;
+        assert_eq!(whole.ext.contains(PARTIAL_TOPICS), !deletes);
+        assert_eq!(
+            send(&client(), f.server.local_addr(), partial.clone())
+                .await
+                .code,
+            1
+        );
+        assert_eq!(f.call(partial).await.code, 0);
+        assert!(f.route("T1").await.is_some() && f.route("T3").await.is_some());
+
+        // A new leader's table has the version of the partial registration before it.
+        let mut body = table(1, &["T1", "T2"]);
+        let topics = &mut body.topic_config_serialize_wrapper.topic_config_table;
+        topics.get_mut("T1").unwrap().perm = 4;
+        f.call(registration("b", 0, "m:1").with_body(body.encode()))
+            .await;
+        assert_eq!(f.route("T1").await.unwrap().queue_datas[0].perm, 4);
+    }
 }

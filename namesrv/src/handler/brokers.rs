@@ -95,7 +95,9 @@ impl NamesrvHandler {
         // Older brokers and RocketMQ's do not say it. Their registered members are counted.
         let members = Some(claim.members).filter(|members| *members > 0);
         let cluster = h.cluster_name.clone();
+        let is_partial = cmd.ext.contains(extra::PARTIAL_TOPICS);
         let registration = Registration {
+            is_partial,
             cluster: h.cluster_name,
             broker_name: h.broker_name.clone(),
             addr: h.broker_addr,
@@ -124,7 +126,7 @@ impl NamesrvHandler {
             channel.close("another set has the name of its broker now");
         }
         // The topics of a set come with its master.
-        if h.broker_id == MASTER_ID && !stale {
+        if h.broker_id == MASTER_ID && !stale && !is_partial {
             let period_ms = cmd.ext.get(extra::REGISTER_PERIOD);
             self.known_sets.registered(&h.broker_name, period_ms);
         }
@@ -147,6 +149,10 @@ impl NamesrvHandler {
             ha_server_addr,
             master_addr,
         });
+        // A partial registration cannot say that a topic is gone.
+        if !stale && !config.delete_topic_with_broker_registration {
+            response = response.with_ext(extra::PARTIAL_TOPICS, "true");
+        }
         if config.return_order_topic_config_to_broker
             && let Some(table) = self.kv.namespace(ORDER_TOPIC_CONFIG)
         {

@@ -110,18 +110,17 @@ impl Registrations {
 
     /// Removes the queues at a set from the topics that `is_dropped` selects.
     pub(super) fn drop_queues(&mut self, broker_name: &str, is_dropped: impl Fn(&str) -> bool) {
-        let mut bytes = 0;
         self.topics.retain(|topic, brokers| {
-            if is_dropped(topic) {
-                brokers.remove(broker_name);
+            if is_dropped(topic)
+                && let Some(dropped) = brokers.remove(broker_name)
+            {
+                self.bytes -= dropped.bytes();
             }
-            let stays = !brokers.is_empty();
-            if stays {
-                bytes += topic_bytes(topic) + brokers.bytes();
+            if brokers.is_empty() {
+                self.bytes -= topic_bytes(topic);
             }
-            stays
+            !brokers.is_empty()
         });
-        self.bytes = bytes;
     }
 
     /// Changes the permission of every topic at a set; returns how many topics the set has.
@@ -134,8 +133,6 @@ impl Registrations {
             .topics
             .values_mut()
             .filter_map(|brokers| brokers.get_mut(broker_name));
-        at_set
-            .map(|at| at.queues.perm = edit(at.queues.perm))
-            .count()
+        at_set.map(|at| at.perm = edit(at.perm)).count()
     }
 }

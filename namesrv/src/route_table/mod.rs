@@ -20,6 +20,7 @@ mod topics;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
@@ -60,6 +61,7 @@ struct Registrations {
 /// The brokers that share a name: a master and its followers.
 #[derive(Default)]
 struct BrokerSet {
+    name: Arc<str>,
     cluster: String,
     zone: Option<String>,
     /// The lowest id of the set acts as master when there is none.
@@ -83,6 +85,8 @@ struct Member {
     addr: String,
     ha_addr: String,
     data_version: DataVersion,
+    /// The last registration had only some topics, so the next whole table counts as a change.
+    was_partial: bool,
     /// The last registration, heartbeat or version query.
     seen: Instant,
     timeout: Duration,
@@ -184,7 +188,7 @@ impl Registrations {
             assert!(!brokers.is_empty(), "topic {topic} has no queues");
             bytes += queues::topic_bytes(topic) + brokers.bytes();
             for at in brokers.iter() {
-                let broker = &at.queues.broker_name;
+                let broker = &*at.broker_name;
                 assert!(
                     self.sets.contains_key(broker),
                     "topic {topic} at the unknown set {broker}"

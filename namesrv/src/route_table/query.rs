@@ -42,11 +42,11 @@ impl RouteTable {
         let mut route = TopicRouteData::default();
         let mut mappings = BTreeMap::new();
         for at in brokers.iter() {
-            let name = &at.queues.broker_name;
+            let name = &*at.broker_name;
             let Some(set) = state.sets.get(name) else {
                 continue;
             };
-            let (mut data, mut queues) = (set.data(name), at.queues.clone());
+            let (mut data, mut queues) = (set.data(name), at.data());
             if set.has_long_outage() {
                 queues.perm &= !perm::WRITE;
             }
@@ -67,7 +67,7 @@ impl RouteTable {
                     .insert(member.addr.clone(), member.filter_servers.clone());
             }
             if let Some(mapping) = &at.mapping {
-                mappings.insert(name.clone(), Value::clone(mapping));
+                mappings.insert(name.to_owned(), Value::clone(mapping));
             }
             route.broker_datas.push(data);
             route.queue_datas.push(queues);
@@ -155,7 +155,7 @@ impl RouteTable {
     pub fn topics_of_cluster(&self, cluster: &str) -> TopicList {
         let state = self.state.read();
         let in_cluster = |at: &TopicQueues| {
-            let set = state.sets.get(&at.queues.broker_name);
+            let set = state.sets.get(&*at.broker_name);
             set.is_some_and(|s| s.cluster == cluster)
         };
         let topics = state
@@ -185,8 +185,8 @@ impl RouteTable {
 
     pub fn unit_topics(&self, which: UnitTopics) -> TopicList {
         let wanted = |at: &TopicQueues| {
-            let unit = at.queues.topic_sys_flag & sysflag::unit::UNIT != 0;
-            let subscribed = at.queues.topic_sys_flag & sysflag::unit::UNIT_SUB != 0;
+            let unit = at.topic_sys_flag & sysflag::unit::UNIT != 0;
+            let subscribed = at.topic_sys_flag & sysflag::unit::UNIT_SUB != 0;
             match which {
                 UnitTopics::Unit => unit,
                 UnitTopics::Subscribed => subscribed,

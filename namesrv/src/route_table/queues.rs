@@ -1,21 +1,39 @@
 //! The queues of a topic at each broker set, and their memory.
 //!
-//! There may be a million topics, and most of them are at few sets. So each topic has a sorted list and not a map.
+//! There may be a million topics, and most of them are at few sets. So each topic has a sorted list and not a map. There may also be
+//! hundreds of sets with the same topics, so a change at one set must not visit the entries of the others.
+
+use std::sync::Arc;
 
 use raftmq_remoting::body::QueueData;
 use serde_json::Value;
 
 /// A topic's queues at one set.
 pub(super) struct TopicQueues {
-    pub queues: QueueData,
+    /// Shared by all topics of the set.
+    pub broker_name: Arc<str>,
+    pub perm: i32,
+    pub read_queue_nums: i32,
+    pub write_queue_nums: i32,
+    pub topic_sys_flag: i32,
     /// The static topic's mapping at this broker, as it was registered.
     pub mapping: Option<Box<Value>>,
 }
 
 impl TopicQueues {
-    fn bytes(&self) -> usize {
+    pub fn data(&self) -> QueueData {
+        QueueData {
+            broker_name: (*self.broker_name).to_owned(),
+            perm: self.perm,
+            read_queue_nums: self.read_queue_nums,
+            topic_sys_flag: self.topic_sys_flag,
+            write_queue_nums: self.write_queue_nums,
+        }
+    }
+
+    pub fn bytes(&self) -> usize {
         let mapping = self.mapping.as_deref().map_or(0, value_bytes);
-        size_of::<Self>() + self.queues.broker_name.len() + mapping
+        size_of::<Self>() + mapping
     }
 }
 
@@ -26,7 +44,7 @@ pub(super) struct Queues(Vec<TopicQueues>);
 impl Queues {
     fn place(&self, broker_name: &str) -> Result<usize, usize> {
         self.0
-            .binary_search_by(|at| at.queues.broker_name.as_str().cmp(broker_name))
+            .binary_search_by(|at| (*at.broker_name).cmp(broker_name))
     }
 
     pub fn is_empty(&self) -> bool {
@@ -46,21 +64,21 @@ impl Queues {
         self.place(broker_name).is_ok()
     }
 
-    /// Sets the topic's queues at a set, and replaces older ones.
-    pub fn put(&mut self, at: TopicQueues) {
-        match self.place(&at.queues.broker_name) {
-            Ok(place) => self.0[place] = at,
+    /// Sets the topic's queues at a set, and returns those that they replace.
+    pub fn put(&mut self, at: TopicQueues) -> Option<TopicQueues> {
+        match self.place(&at.broker_name) {
+            Ok(place) => Some(std::mem::replace(&mut self.0[place], at)),
             Err(place) => {
                 self.0.reserve_exact(1);
                 self.0.insert(place, at);
+                None
             }
         }
     }
 
-    pub fn remove(&mut self, broker_name: &str) {
-        if let Ok(place) = self.place(broker_name) {
-            self.0.remove(place);
-        }
+    pub fn remove(&mut self, broker_name: &str) -> Option<TopicQueues> {
+        let place = self.place(broker_name).ok()?;
+        Some(self.0.remove(place))
     }
 
     pub fn retain(&mut self, keep: impl FnMut(&TopicQueues) -> bool) {

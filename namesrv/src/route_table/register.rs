@@ -1,10 +1,10 @@
 //! REGISTER_BROKER: a broker registers itself and the topics of its set.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raftmq_remoting::body::{
-    DataVersion, ExternalPort, QueueData, RegisterBrokerBody, TopicConfig,
-    TopicConfigSerializeWrapper,
+    DataVersion, ExternalPort, RegisterBrokerBody, TopicConfig, TopicConfigSerializeWrapper,
 };
 use raftmq_remoting::header::SetClaimHeader;
 use raftmq_remoting::message::perm;
@@ -29,6 +29,8 @@ pub struct Registration {
     pub enable_acting_master: Option<bool>,
     /// Topics of the set that are absent from `body` lose their queues.
     pub delete_absent_topics: bool,
+    /// `body` has only the topics that changed since the last registration on this connection.
+    pub is_partial: bool,
     /// The connection of the registration. When it closes, the broker is removed.
     pub connection: u64,
     /// Which set of this name the broker belongs to.
@@ -61,6 +63,8 @@ pub enum RegistrationError {
     /// The first registration of a broker must have its whole topic table. A single topic is an update that has overtaken it.
     #[error("register broker failed")]
     SingleTopicFirst,
+    #[error("register broker failed: the first registration must have all topics")]
+    PartialFirst,
     #[error("register broker failed: {0} is blank")]
     Blank(&'static str),
     #[error("register broker failed: {0} is longer than {MAX_TEXT} bytes")]
@@ -147,6 +151,14 @@ impl Registrations {
     ) -> Result<Registered, RegistrationError> {
         let wrapper = std::mem::take(&mut r.body.topic_config_serialize_wrapper);
         let version = wrapper.data_version;
+        let mut members = self
+            .sets
+            .get(&r.broker_name)
+            .into_iter()
+            .flat_map(|set| set.members.values());
+        if r.is_partial && !members.any(|m| m.addr == r.addr && m.connection == r.connection) {
+            return Err(RegistrationError::PartialFirst);
+        }
         if !self.has_room_for(&r.broker_name, &wrapper) {
             return Err(RegistrationError::TooManyTopics);
         }
@@ -154,6 +166,7 @@ impl Registrations {
             addr: r.addr.clone(),
             ha_addr: std::mem::take(&mut r.ha_addr),
             data_version: version,
+            was_partial: r.is_partial,
             seen: now,
             timeout: r.timeout.unwrap_or(DEFAULT_HEARTBEAT_TIMEOUT),
             connection: r.connection,
@@ -170,6 +183,7 @@ impl Registrations {
         let holds_id = set.is_some_and(|s| s.members.contains_key(&r.broker_id));
         let old_version = old_id
             .and_then(|id| set?.members.get(&id))
+            .filter(|m| !m.was_partial)
             .map(|m| m.data_version);
         let claim = set.map_or(Claim::Granted, |s| claim(s, &r, &version));
         if !holds_id && wrapper.topic_config_table.len() == 1 {
@@ -192,7 +206,14 @@ impl Registrations {
             });
         }
 
-        let set = self.sets.entry(r.broker_name.clone()).or_default();
+        let set = self
+            .sets
+            .entry(r.broker_name.clone())
+            .or_insert_with(|| BrokerSet {
+                name: r.broker_name.as_str().into(),
+                ..BrokerSet::default()
+            });
+        let name = set.name.clone();
         if let Some(id) = old_id.filter(|id| *id != r.broker_id) {
             set.members.remove(&id);
         }
@@ -230,7 +251,10 @@ impl Registrations {
         if is_master || is_prime_slave {
             // The Java name server compares only versions. Here a broker that replaces another one is a change, too.
             let changed = old_id != Some(r.broker_id) || old_version != Some(version);
-            if r.delete_absent_topics && wrapper.topic_queue_mapping_info_map.is_empty() {
+            if r.delete_absent_topics
+                && !r.is_partial
+                && wrapper.topic_queue_mapping_info_map.is_empty()
+            {
                 self.drop_queues(&r.broker_name, |topic| {
                     !wrapper.topic_config_table.contains_key(topic)
                 });
@@ -239,7 +263,7 @@ impl Registrations {
                 if without_write {
                     config.perm &= !perm::WRITE;
                 }
-                self.set_queues(&r.broker_name, topic, &config, changed);
+                self.set_queues(&name, topic, &config, changed);
             }
             if changed {
                 for (topic, mapping) in wrapper.topic_queue_mapping_info_map {
@@ -257,7 +281,7 @@ impl Registrations {
 
     /// Whether the topics fit into [`MAX_BYTES`] after this registration.
     fn has_room_for(&self, broker_name: &str, wrapper: &TopicConfigSerializeWrapper) -> bool {
-        let one = size_of::<TopicQueues>() + broker_name.len();
+        let one = size_of::<TopicQueues>();
         let mappings = wrapper.topic_queue_mapping_info_map.values();
         let mappings: usize = mappings.map(queues::value_bytes).sum();
         let topics = || wrapper.topic_config_table.keys();
@@ -277,13 +301,14 @@ impl Registrations {
     /// Sets the queues of a topic at a set. Existing ones are replaced only if the data has `changed`.
     fn set_queues(
         &mut self,
-        broker_name: &str,
+        broker_name: &Arc<str>,
         topic: String,
         config: &TopicConfig,
         changed: bool,
     ) {
-        let queues = QueueData {
-            broker_name: broker_name.to_owned(),
+        let queues = |mapping| TopicQueues {
+            broker_name: broker_name.clone(),
+            mapping,
             perm: config.perm,
             read_queue_nums: config.read_queue_nums,
             topic_sys_flag: config.topic_sys_flag,
@@ -291,15 +316,9 @@ impl Registrations {
         };
         let known = self.topics.get_mut(&topic);
         match known.and_then(|brokers| brokers.get_mut(broker_name)) {
-            Some(at) if changed => at.queues = queues,
+            Some(at) if changed => *at = queues(at.mapping.take()),
             Some(_) => {}
-            None => self.put(
-                topic,
-                TopicQueues {
-                    queues,
-                    mapping: None,
-                },
-            ),
+            None => self.put(topic, queues(None)),
         }
     }
 
@@ -307,11 +326,11 @@ impl Registrations {
     pub(super) fn put(&mut self, topic: String, at: TopicQueues) {
         let own = queues::topic_bytes(&topic);
         let brokers = self.topics.entry(topic).or_default();
-        if !brokers.is_empty() {
-            self.bytes -= own + brokers.bytes();
+        if brokers.is_empty() {
+            self.bytes += own;
         }
-        brokers.put(at);
-        self.bytes += own + brokers.bytes();
+        self.bytes += at.bytes();
+        self.bytes -= brokers.put(at).map_or(0, |replaced| replaced.bytes());
     }
 
     /// Sets the mapping of a static topic at a set that has the topic.
@@ -319,11 +338,11 @@ impl Registrations {
         let Some(brokers) = self.topics.get_mut(topic) else {
             return;
         };
-        self.bytes -= brokers.bytes();
         if let Some(at) = brokers.get_mut(broker_name) {
+            self.bytes -= at.bytes();
             at.mapping = Some(Box::new(mapping));
+            self.bytes += at.bytes();
         }
-        self.bytes += brokers.bytes();
     }
 }
 

@@ -17,7 +17,7 @@ impl RouteTable {
         state.bytes -= topic_bytes(topic) + brokers.bytes();
         if let Some(cluster) = cluster {
             brokers.retain(|at| {
-                let set = state.sets.get(&at.queues.broker_name);
+                let set = state.sets.get(&*at.broker_name);
                 set.is_none_or(|s| s.cluster != cluster)
             });
             if !brokers.is_empty() {
@@ -31,24 +31,22 @@ impl RouteTable {
     pub fn register_topic(&self, topic: &str, queues: Vec<QueueData>) -> bool {
         let mut state = self.state.write();
         let state = &mut *state;
-        let known = queues
-            .into_iter()
-            .filter(|q| state.sets.contains_key(&q.broker_name));
-        let known: Vec<_> = known
-            .map(|mut q| {
-                if state
-                    .sets
-                    .get(&q.broker_name)
-                    .is_some_and(|s| s.write_wiped)
-                {
-                    q.perm &= !perm::WRITE;
-                }
-                TopicQueues {
-                    queues: q,
-                    mapping: None,
-                }
+        let known = queues.into_iter().filter_map(|q| {
+            let set = state.sets.get(&q.broker_name)?;
+            Some(TopicQueues {
+                broker_name: set.name.clone(),
+                perm: if set.write_wiped {
+                    q.perm & !perm::WRITE
+                } else {
+                    q.perm
+                },
+                read_queue_nums: q.read_queue_nums,
+                write_queue_nums: q.write_queue_nums,
+                topic_sys_flag: q.topic_sys_flag,
+                mapping: None,
             })
-            .collect();
+        });
+        let known = Vec::from_iter(known);
         if known.is_empty() {
             return true;
         }

@@ -53,6 +53,8 @@ pub mod extra {
     pub const ZONE_MODE: &str = "__ZONE_MODE";
     /// REGISTER_BROKER of a RaftMQ broker: its `registerNameServerPeriod`, ms.
     pub const REGISTER_PERIOD: &str = "__RAFTMQ_PERIOD_MS";
+    /// REGISTER_BROKER has only the topics that changed since the last one on its connection. In the response: the next one may.
+    pub const PARTIAL_TOPICS: &str = "__RAFTMQ_PARTIAL_TOPICS";
     /// The response that refuses a REGISTER_BROKER because another set has the name: the address of one of its brokers.
     pub const NAME_HELD_BY: &str = "__RAFTMQ_NAME_HELD_BY";
     /// The ids of sets that an operator has replaced, separated by commas. REGISTER_BROKER has those that its set replaces. The
