@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use raftmq_broker_core::names::is_retry_topic;
 use raftmq_broker_core::set::BrokerSet;
 use raftmq_broker_core::set::duplicates::home_sets::{ById, HomeSets};
 use raftmq_broker_core::set::topics::fifo_sets::{self, FifoSets};
@@ -93,7 +94,7 @@ fn not_stored(here: &GrpcDoor, siblings: &[Arc<BrokerSet>], topic: &str) -> Fifo
 
 /// Keeps the stored sets of FIFO topics and of topics with home sets up to date while this replica leads; for the life of the set.
 pub async fn store_fifo_sets(here: Arc<GrpcDoor>) {
-    let mut stored_for = None;
+    let (mut stored_for, mut counters) = (None, Vec::new());
     loop {
         tokio::time::sleep(LOOK).await;
         here.set.homes.look_for_leaders(&here.set);
@@ -105,15 +106,21 @@ pub async fn store_fifo_sets(here: Arc<GrpcDoor>) {
         let complete = siblings.len() == here.siblings.all().len()
             && siblings.iter().all(|set| set.replica.has_caught_up());
         let versions = siblings.iter().map(|set| {
-            let topics = set.state().topic_version().counter;
             let stored = set.changes.kv_configs.load(Ordering::Acquire);
             let is_open = (set.writable(), ById::is_open(set));
-            (topics, stored, is_open, set.replica.has_caught_up())
+            (stored, is_open, set.replica.has_caught_up())
         });
         let seen = Some((role.term, complete, versions.collect::<Vec<_>>()));
-        if seen == stored_for {
+        let now = siblings
+            .iter()
+            .map(|set| set.state().topic_version().counter);
+        let before = std::mem::replace(&mut counters, now.collect());
+        let mut since = siblings.iter().zip(before);
+        if seen == stored_for && since.all(|(set, counter)| only_retry_topics_changed(set, counter))
+        {
             continue;
         }
+        stored_for = None;
         let updates = fifo_sets::updates(&here.set, &siblings, complete);
         let updates = updates.chain(HomeSets::updates(&here.set, &siblings, complete));
         let commands: Vec<_> = updates.take(MAX_UPDATES).collect();
@@ -126,6 +133,19 @@ pub async fn store_fifo_sets(here: Arc<GrpcDoor>) {
             tracing::debug!(%error, "the sets of topics are not stored yet");
         }
     }
+}
+
+/// Each new consumer group adds a retry topic, which is no reason to visit all topics.
+fn only_retry_topics_changed(set: &BrokerSet, since: i64) -> bool {
+    let is_plain_retry = |name: &String| {
+        is_retry_topic(name)
+            && set
+                .state()
+                .topic(name)
+                .is_some_and(|topic| topic.attributes.is_empty())
+    };
+    let changed = set.state().topics_changed_since(since);
+    changed.is_some_and(|names| names.iter().all(is_plain_retry))
 }
 
 /// The one of these sets that a group belongs to.

@@ -67,7 +67,8 @@ impl RegisterBrokerBody {
                 put(&mut raw, &json::to_bytes(mapping));
             }
         }
-        let mut zlib = ZlibEncoder::new(Vec::with_capacity(raw.len() / 4), Compression::best());
+        // The best level takes many times as long, and saves few bytes.
+        let mut zlib = ZlibEncoder::new(Vec::with_capacity(raw.len() / 4), Compression::new(2));
         // Writing to memory cannot fail.
         let _ = zlib.write_all(&raw);
         zlib.finish().unwrap_or_default().into()

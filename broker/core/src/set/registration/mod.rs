@@ -1,5 +1,6 @@
 //! What a set registers at the name servers, and what it learns from them.
 
+mod body;
 pub mod external;
 pub mod find_set;
 pub mod member_name_servers;

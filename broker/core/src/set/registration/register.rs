@@ -1,7 +1,7 @@
 //! Registration at the name servers.
 //!
-//! Each name server has a task of its own, so that a slow one does not delay the others. A registration holds the full
-//! topic table. It is sent every [`registerNameServerPeriod`](crate::config::Config), and at once when topics change
+//! Each name server has a task of its own, so that a slow one does not delay the others. A registration
+//! is sent every [`registerNameServerPeriod`](crate::config::Config), and at once when topics change
 //! (gathered for [`GATHER`]). A name server forgets a broker whose connection has closed, so the broker connects and registers
 //! again at once then.
 //!
@@ -10,6 +10,10 @@
 //! - A follower registers with its own id. A former leader first waits until the name server has the new one, for
 //!   [`DEMOTION_WAIT`] at most. A name server drops an address's old id before it compares versions, and without an id 0
 //!   producers lose queues.
+//!
+//! Name servers ignore the topics of a follower, so it sends none. The leader and the slave of a pair send the whole table once in
+//! each period. In between, a name server that offers it gets only the changes of a large table. The others get the whole table,
+//! less often the larger it is: with `deleteTopicWithBrokerRegistration` they would delete the topics that are left out.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -17,19 +21,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use raftmq_remoting::body::RegisterBrokerBody;
 use raftmq_remoting::channel::{Channel, RemotingError};
 use raftmq_remoting::client::RemotingClient;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{RegisterBrokerRequestHeader, UnRegisterBrokerRequestHeader, extra};
 use raftmq_remoting::json;
-use raftmq_remoting::message::body_crc;
 use tokio::sync::{Notify, watch};
 
+use super::body::{Body, TableState, WholeTable};
 use super::name_claim::{self, NameConflicts};
 use super::queries;
-use crate::set::BrokerSet;
+use crate::set::{BrokerSet, blocking};
 
 /// Topic changes that come within this time make one registration.
 const GATHER: Duration = Duration::from_millis(10);
@@ -66,8 +69,18 @@ const REGISTRATION_WAIT: Duration = Duration::from_secs(1);
 /// The leader's id.
 const MASTER_ID: i64 = 0;
 
-/// Bytes of a registration beyond which it is deflated.
-const MAX_PLAIN: usize = 1 << 20;
+/// A table of so many topics is always sent whole, which also repairs routes that were changed at the name server.
+const SMALL_TABLE: usize = 500;
+
+/// After a registration, a change that needs the whole table waits this long for each topic.
+const PAUSE_PER_TOPIC: Duration = Duration::from_micros(15);
+
+/// The last registration at a name server that accepts a partial one after it.
+#[derive(Clone, Copy)]
+struct Base {
+    connection: u64,
+    state: TableState,
+}
 
 /// One name server.
 struct NameServer {
@@ -78,6 +91,9 @@ struct NameServer {
     registered: Option<i64>,
     /// When it last registered here.
     registered_at: Instant,
+    /// When it last sent the whole table. None: it has registered without topics since.
+    whole_at: Option<Instant>,
+    base: Option<Base>,
     /// The connection on which a step has registered, or tried to.
     connection: Option<Channel>,
     /// When this replica lost leadership while it was registered as the leader.
@@ -95,6 +111,7 @@ struct NameServer {
 pub struct Registrations {
     versions: Mutex<HashMap<String, i64>>,
     changed: Notify,
+    table: WholeTable,
     pub conflicts: NameConflicts,
 }
 
@@ -172,6 +189,8 @@ pub async fn run(
         client,
         registered: None,
         registered_at: Instant::now(),
+        whole_at: None,
+        base: None,
         connection: None,
         deposed: None,
         followed: false,
@@ -195,7 +214,7 @@ pub async fn run(
                 pause = MIN_PAUSE;
                 let took_over = server.took_over.map(|at| at.elapsed());
                 match took_over.is_some_and(|ago| ago < TAKE_OVER) {
-                    true => TAKE_OVER_PERIOD,
+                    true => TAKE_OVER_PERIOD.max(server.pause_after_change()),
                     false => period,
                 }
             }
@@ -215,23 +234,25 @@ pub async fn run(
                 pause
             }
         };
+        let connection = server.connection.take();
         let disconnected = async {
-            match server.connection.take() {
+            match connection {
                 Some(connection) => connection.closed().await,
                 None => std::future::pending().await,
             }
             tokio::time::sleep(MIN_PAUSE).await;
         };
-        let gather = tokio::select! {
-            () = tokio::time::sleep(wait) => false,
-            () = disconnected => false,
-            () = &mut changed => true,
-            _ = external.changed() => false,
-            done = role.changed() => if done.is_err() { break } else { false },
-            _ = stop.changed() => break,
+        let gathered = async {
+            changed.await;
+            tokio::time::sleep(server.pause_after_change()).await;
         };
-        if gather {
-            tokio::time::sleep(GATHER).await;
+        tokio::select! {
+            () = tokio::time::sleep(wait) => {}
+            () = disconnected => {}
+            () = gathered => {}
+            _ = external.changed() => {}
+            done = role.changed() => if done.is_err() { break },
+            _ = stop.changed() => break,
         }
     }
     set.registrations.forget(&server.addr);
@@ -239,14 +260,29 @@ pub async fn run(
 }
 
 impl NameServer {
+    fn pause_after_change(&self) -> Duration {
+        if self.base.is_some() && self.whole_at.is_some() {
+            return GATHER;
+        }
+        let pause = (PAUSE_PER_TOPIC * self.set.state().topic_count() as u32).min(MAX_PAUSE);
+        pause
+            .saturating_sub(self.registered_at.elapsed())
+            .max(GATHER)
+    }
+
     async fn step(&mut self) -> Result<Step, String> {
+        // Read first: a leader that is deposed during this step must not register with the term of its successor.
+        let term = self.set.replica.role().term;
         let step = self.decide().await;
         if let Step::Register(id) | Step::StayListed(id) = step {
             let connected = self.client.channel(&self.addr).await;
-            self.connection = Some(connected.map_err(|e| e.to_string())?);
-            let counter = self.set.state().topic_version().counter;
-            self.register(id).await?;
-            self.set.registrations.set(&self.addr, counter);
+            let channel = connected.map_err(|e| e.to_string())?;
+            self.connection = Some(channel.clone());
+            let state = TableState::of(&self.set, term);
+            self.register(&channel, id, state).await?;
+            self.set
+                .registrations
+                .set(&self.addr, state.version.counter);
             if self.registered != Some(id) {
                 tracing::info!(name_server = %self.addr, id, "registered");
             }
@@ -279,7 +315,7 @@ impl NameServer {
         if role.serving {
             self.deposed = None;
             // The system topics are being created.
-            if set.state().topics().len() < MIN_TOPICS {
+            if set.state().topic_count() < MIN_TOPICS {
                 return Step::Wait;
             }
             // Without its lease another replica may lead already.
@@ -297,7 +333,7 @@ impl NameServer {
             return Step::Idle;
         }
         // Not a member yet, or nothing replicated yet.
-        if role.me.broker_id == 0 || set.state().topics().len() < MIN_TOPICS {
+        if role.me.broker_id == 0 || set.state().topic_count() < MIN_TOPICS {
             return Step::Idle;
         }
         if self.registered == Some(MASTER_ID) {
@@ -319,51 +355,74 @@ impl NameServer {
         leader.is_some_and(|addr| addr != self.set.client_addr)
     }
 
-    async fn register(&mut self, id: i64) -> Result<(), String> {
-        let config = self.set.config();
-        let mut table = self.set.topic_table();
-        // A permission of the broker is registered with each topic.
-        if !(self.set.writable() && self.set.readable()) {
-            for topic in table.topic_config_table.values_mut() {
-                topic.perm &= config.permission;
-            }
+    async fn register(
+        &mut self,
+        channel: &Channel,
+        id: i64,
+        state: TableState,
+    ) -> Result<(), String> {
+        let set = self.set.clone();
+        let is_large = set.state().topic_count() > SMALL_TABLE;
+        let base = self
+            .base
+            .take()
+            .filter(|base| is_large && base.connection == channel.id());
+        let is_slave = set.replica.role().is_slave();
+        let whole = |body| request(&set, id, is_slave, body);
+        let partial = |body| whole(body).with_ext(extra::PARTIAL_TOPICS, "true");
+        if id != MASTER_ID && !is_slave {
+            self.whole_at = None;
+            return self.send(channel, state, whole(Body::empty(state))).await;
         }
-        let mut request = RemotingCommand::request(request::REGISTER_BROKER);
-        let said = RegisterBrokerBody {
-            topic_config_serialize_wrapper: table,
-            filter_server_list: Vec::new(),
+        // If a partial registration fails, the whole table follows, and reports an error that lasts.
+        if base.is_some() && self.registered != Some(id) {
+            // Clients find a new leader before its table is encoded and read.
+            let _ = self.send(channel, state, partial(Body::empty(state))).await;
+        } else if let Some(base) = base
+            && let Some(changes) = self.changes(base.state, state).await
+            && self.send(channel, state, partial(changes)).await.is_ok()
+        {
+            return Ok(());
+        }
+        self.whole_at = Some(Instant::now());
+        let body = set.registrations.table.body(&set, state).await;
+        self.send(channel, state, whole(body.ok_or("the broker stops")?))
+            .await
+    }
+
+    /// The topics that have changed between two states. None: the whole table is needed, or due.
+    async fn changes(&self, before: TableState, now: TableState) -> Option<Body> {
+        let period = Duration::from_millis(self.set.config().register_period_ms);
+        if self.whole_at?.elapsed() >= period
+            || before.permission != now.permission
+            || before.version.state_version != now.version.state_version
+        {
+            return None;
+        }
+        let applied = self.set.state().clone();
+        let encode = move || {
+            let names = applied.topics_changed_since(before.version.counter)?;
+            let topics = names.iter().filter_map(|name| applied.topic(name));
+            let topics = topics.map(|topic| (topic.topic_name.clone(), (*topic).clone()));
+            Some(Body::of(now, topics.collect()))
         };
-        let mut body = said.encode();
-        // Some ten thousand topics would not fit into a frame.
-        let compressed = body.len() > MAX_PLAIN;
-        if compressed {
-            body = said.encode_compressed(request.version);
-        }
-        let header = RegisterBrokerRequestHeader {
-            broker_name: config.name.clone(),
-            broker_addr: crate::set::settings::registered_addr(&self.set),
-            cluster_name: config.cluster.clone(),
-            ha_server_addr: ha_addr(self.set.store_host).to_string(),
-            broker_id: id,
-            heartbeat_timeout_millis: None,
-            // Without it a name server takes topics from the master only, and has no route after a restart without one.
-            enable_acting_master: self.set.replica.role().is_slave().then_some(true),
-            compressed,
-            body_crc32: body_crc(&body) as i32,
-        };
-        request = request.with_header(&header).with_body(body);
-        request = name_claim::add_to(request, &self.set);
-        request = request.with_ext(
-            extra::REGISTER_PERIOD,
-            config.register_period_ms.to_string(),
-        );
-        if let Some(port) = self.set.external.port() {
-            let text = json::to_bytes(&port);
-            request = request.with_ext(extra::EXTERNAL_PORT, String::from_utf8_lossy(&text));
-        }
-        let timeout = Duration::from_millis(config.register_timeout_ms);
+        blocking(encode).await?
+    }
+
+    async fn send(
+        &mut self,
+        channel: &Channel,
+        state: TableState,
+        request: RemotingCommand,
+    ) -> Result<(), String> {
+        let timeout = Duration::from_millis(self.set.config().register_timeout_ms);
         let answer = self.client.invoke(&self.addr, request, timeout).await;
         let ext = answer.as_ref().ok().map(|answer| &answer.ext);
+        let takes_partial = ext.is_some_and(|ext| ext.contains(extra::PARTIAL_TOPICS));
+        self.base = takes_partial.then(|| Base {
+            connection: channel.id(),
+            state,
+        });
         self.name_held_by = ext.and_then(|ext| Some(ext.get(extra::NAME_HELD_BY)?.to_owned()));
         if let Some(ext) = ext {
             let successor =
@@ -389,6 +448,34 @@ impl NameServer {
             Err(why) => tracing::warn!(name_server = %self.addr, %why, "cannot unregister"),
         }
     }
+}
+
+fn request(set: &BrokerSet, id: i64, is_slave: bool, body: Body) -> RemotingCommand {
+    let config = set.config();
+    let header = RegisterBrokerRequestHeader {
+        broker_name: config.name.clone(),
+        broker_addr: crate::set::settings::registered_addr(set),
+        cluster_name: config.cluster.clone(),
+        ha_server_addr: ha_addr(set.store_host).to_string(),
+        broker_id: id,
+        heartbeat_timeout_millis: None,
+        // Without it a name server takes topics from the master only, and has no route after a restart without one.
+        enable_acting_master: is_slave.then_some(true),
+        compressed: body.is_compressed,
+        body_crc32: body.crc as i32,
+    };
+    let mut request =
+        RemotingCommand::request_with(request::REGISTER_BROKER, &header).with_body(body.bytes);
+    request = name_claim::add_to(request, set);
+    request = request.with_ext(
+        extra::REGISTER_PERIOD,
+        config.register_period_ms.to_string(),
+    );
+    if let Some(port) = set.external.port() {
+        let text = json::to_bytes(&port);
+        request = request.with_ext(extra::EXTERNAL_PORT, String::from_utf8_lossy(&text));
+    }
+    request
 }
 
 /// A registration has to name an address for replication. Nothing listens there.
