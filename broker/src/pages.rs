@@ -122,7 +122,9 @@ fn metrics_are_explained() {
         tags. Beyond 5 000 messages in a queue that is an estimate.\n\
         - The metrics of timers include delay levels. With more than 1 000 delayed or half messages, the shares of the topics are estimates. A scrape\n  \
         looks at the next 100 000 of each; only `rocketmq_timing_messages` counts beyond that.\n\
-        - A metric has at most 10 000 series. Counters add further ones up under the topic `*`.\n\
+        - A metric has at most 10 000 series. Counters add further ones up under the topic `*`. The gauges of a group's backlog keep\n  \
+        the largest lags of each set, so an alert on lag sees the worst groups. `raftmq_omitted_series` and `raftmq_omitted_lag_messages` count\n  \
+        the rest.\n\
         - Parts that RaftMQ does not have, have no metrics: `rocketmq_timer_enqueue_lag` and `_latency`, `rocketmq_pop_revive_in_message_total` and\n  \
         `_out_`, the three of the POP buffer, and `rocketmq_processor_watermark` of other thread pools than `send`. Nor are there `rocketmq_rocksdb_…`\n  \
         and the proxy's metrics.\n";

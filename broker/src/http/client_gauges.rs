@@ -14,8 +14,8 @@ pub fn observe(services: &Services) {
     let set = &services.set;
     let state = set.state();
     gauge!("rocketmq_broker_permission").set(f64::from(set.config().permission));
-    gauge!("rocketmq_topic_number").set(state.topics().len() as f64);
-    gauge!("rocketmq_consumer_group_number").set(state.groups().len() as f64);
+    gauge!("rocketmq_topic_number").set(state.topic_count() as f64);
+    gauge!("rocketmq_consumer_group_number").set(state.group_count() as f64);
     let waiting = services.waiting_room.len() as f64;
     gauge!("rocketmq_processor_watermark", "processor" => "send").set(waiting);
     connections(&services.clients);
@@ -41,6 +41,16 @@ fn memory(services: &Services) {
 
 fn connections(clients: &Clients) {
     let (producers, consumers) = clients.count_connections();
+    for (metric, series) in [
+        ("rocketmq_producer_connections", producers.len()),
+        ("rocketmq_consumer_connections", consumers.len()),
+    ] {
+        gauge!("raftmq_omitted_series", "metric" => metric)
+            .set(series.saturating_sub(MAX_SERIES) as f64);
+    }
+    // Sorted, so that each scrape omits the same groups.
+    let mut consumers = Vec::from_iter(consumers);
+    consumers.sort_unstable_by(|(a, _), (b, _)| a.0.cmp(&b.0));
     for ((language, version), count) in producers.into_iter().take(MAX_SERIES) {
         let labels = [
             ("language", language.name().to_lowercase()),

@@ -1,6 +1,7 @@
 //! How far each group is behind in each topic, with RocketMQ's names, and what it has lost. Only the leader reports the lag, so that a sum over the
 //! replicas of a set is right. Reads the disk, and never waits for the bucket.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 
 use metrics::gauge;
@@ -39,10 +40,27 @@ enum Oldest {
 struct Backlog {
     in_flight: i64,
     ready: i64,
-    /// The oldest message that is not consumed.
-    first_unconsumed: Option<Oldest>,
-    /// The oldest message that is not handed out.
-    first_ready: Option<Oldest>,
+    /// The queues with unconsumed messages, and their first offsets that are not consumed and not handed out.
+    queues: Vec<(String, i32, [i64; 2])>,
+}
+
+/// The labels of a series, and its values.
+struct Row {
+    group: String,
+    topic: String,
+    is_retry: bool,
+    backlog: Backlog,
+}
+
+impl Row {
+    fn lag(&self) -> i64 {
+        self.backlog.in_flight + self.backlog.ready
+    }
+
+    /// The names keep the choice among equal lags the same from scrape to scrape.
+    fn rank(&self) -> impl Ord {
+        (Reverse(self.lag()), self.is_retry, &self.group, &self.topic)
+    }
 }
 
 struct Scrape<'a> {
@@ -50,14 +68,15 @@ struct Scrape<'a> {
     sampled: usize,
 }
 
-/// Sets the gauges in the recorder of this scrape. A queue without a committed offset of the group does not count.
+/// Sets the gauges in the recorder of this scrape. A queue without a committed offset of the group does not count. Beyond
+/// [`MAX_SERIES`] the largest lags are kept, because alerts need those.
 pub fn observe(services: &Services) {
     let set = &services.set;
     let mut scrape = Scrape {
         services,
         sampled: 0,
     };
-    let mut left = MAX_SERIES;
+    let mut rows = Vec::new();
     for group in set.state().groups() {
         let group = &group.group_name;
         let commits = lag::queues_of_all_topics(set, group);
@@ -75,13 +94,23 @@ pub fn observe(services: &Services) {
             scrape.add_queue(commit, filter.as_ref(), backlog);
         }
         for ((topic, is_retry), (_, backlog)) in topics {
-            let Some(rest) = left.checked_sub(1) else {
-                return;
-            };
-            left = rest;
-            show(set, topic, group, is_retry, &backlog);
+            rows.push(Row {
+                group: group.clone(),
+                topic: topic.to_owned(),
+                is_retry,
+                backlog,
+            });
         }
     }
+    if rows.len() > MAX_SERIES {
+        rows.select_nth_unstable_by(MAX_SERIES, |a, b| a.rank().cmp(&b.rank()));
+    }
+    let (kept, omitted) = rows.split_at(rows.len().min(MAX_SERIES));
+    kept.iter().for_each(|row| show(set, row));
+    gauge!("raftmq_omitted_series", "metric" => "rocketmq_consumer_lag_messages")
+        .set(omitted.len() as f64);
+    let omitted_lag = omitted.iter().map(Row::lag).fold(0, i64::saturating_add);
+    gauge!("raftmq_omitted_lag_messages").set(omitted_lag as f64);
 }
 
 /// Sets the gauge of recent losses. Every replica has it, because each one forgets at a restart.
@@ -92,28 +121,55 @@ pub fn observe_losses(services: &Services) {
     }
 }
 
-fn show(set: &BrokerSet, topic: &str, group: &str, is_retry: bool, backlog: &Backlog) {
+fn show(set: &BrokerSet, row: &Row) {
+    let (topic, group, is_retry, backlog) = (&row.topic, &row.group, row.is_retry, &row.backlog);
     let labels = consumer_labels(&set.config(), topic, group, is_retry);
+    let age_at = |stage: usize| {
+        let watcher = format!("{group} {}", ["consumed", "handed out"][stage]);
+        let queues = backlog.queues.iter();
+        let firsts = queues
+            .filter_map(|(topic, id, offsets)| locate(set, &watcher, topic, *id, offsets[stage]));
+        age_ms(set, firsts.min()).unwrap_or(0)
+    };
+    let unconsumed_ms = age_at(0);
+    let ready_ms = match backlog.queues.iter().all(|(_, _, [a, b])| a == b) {
+        true => unconsumed_ms,
+        false => age_at(1),
+    };
     for (name, value) in [
-        (
-            "rocketmq_consumer_lag_messages",
-            backlog.in_flight + backlog.ready,
-        ),
+        ("rocketmq_consumer_lag_messages", row.lag()),
         ("rocketmq_consumer_inflight_messages", backlog.in_flight),
         ("rocketmq_consumer_ready_messages", backlog.ready),
-        (
-            "rocketmq_consumer_lag_latency_milliseconds",
-            age_ms(set, backlog.first_unconsumed).unwrap_or(0),
-        ),
-        (
-            "rocketmq_consumer_queueing_latency_milliseconds",
-            age_ms(set, backlog.first_ready).unwrap_or(0),
-        ),
+        ("rocketmq_consumer_lag_latency_milliseconds", unconsumed_ms),
+        ("rocketmq_consumer_queueing_latency_milliseconds", ready_ms),
     ] {
         gauge!(name, labels.clone()).set(value as f64);
     }
     if let Some(exporter) = set.stats.exporter.as_ref().filter(|_| !is_retry) {
         exporter.dead_letters(topic, group, 0);
+    }
+}
+
+/// None: the queue ends before this offset.
+fn locate(
+    set: &BrokerSet,
+    watcher: &str,
+    topic: &str,
+    queue_id: i32,
+    offset: i64,
+) -> Option<Oldest> {
+    let (local_first, max) = set.local_queue_range(topic, queue_id);
+    if offset < local_first {
+        let time = set
+            .cold()
+            .ok()
+            .and_then(|cold| cold.watch_store_time(watcher, topic, queue_id, offset));
+        Some(time.map_or(Oldest::ColdUnread, Oldest::Cold))
+    } else if offset < max {
+        let entry = set.local_entry(topic, queue_id, offset);
+        entry.map(|entry| Oldest::Local(entry.physical_offset))
+    } else {
+        None
     }
 }
 
@@ -159,22 +215,10 @@ impl Scrape<'_> {
         // Only another member has these, so their tags are not known.
         let next = lag::next_offset(set, topic, queue_id, commit.offset);
         backlog.ready += offset_jump::count_at_least(next..min);
-        let local_first = set.local_queue_range(topic, queue_id).0;
-        for (stage, offset, first) in [
-            ("consumed", consumed, &mut backlog.first_unconsumed),
-            ("handed out", handed_out, &mut backlog.first_ready),
-        ] {
-            let own = if offset < local_first {
-                let (cold, watcher) = (set.cold().ok(), format!("{group} {stage}"));
-                let time = cold.and_then(|c| c.watch_store_time(&watcher, topic, queue_id, offset));
-                Some(time.map_or(Oldest::ColdUnread, Oldest::Cold))
-            } else if offset < max {
-                let entry = set.local_entry(topic, queue_id, offset);
-                entry.map(|entry| Oldest::Local(entry.physical_offset))
-            } else {
-                None
-            };
-            *first = own.into_iter().chain(*first).min();
+        if consumed < max {
+            backlog
+                .queues
+                .push((topic.clone(), queue_id, [consumed, handed_out]));
         }
     }
 

@@ -102,6 +102,14 @@ pub const METRICS: &[(&str, &str)] = &[
         "Messages that were deleted before an active group had consumed them, by topic and group, until a day after the last one. Every replica counts them, so take the maximum within a set",
     ),
     (
+        "raftmq_omitted_series",
+        "Series that a gauge leaves out because it has too many, by metric. The number for the lag also holds for the other gauges of a group's backlog",
+    ),
+    (
+        "raftmq_omitted_lag_messages",
+        "The sum of the lags that have no series. Each of them is at most the smallest lag that has one",
+    ),
+    (
         "raftmq_pending_messages_lost_total",
         "Delayed and half messages given up because no replica can read them",
     ),
