@@ -5,9 +5,10 @@
 
 /// Replaces std's macro in the whole program: errors quote text from clients, which a terminal must get escaped.
 macro_rules! eprintln {
-    ($($argument:tt)*) => {
+    ($($argument:tt)*) => {{
+        $crate::status_line::erase();
         raftmq_remoting::printable::to_stderr(&format!($($argument)*))
-    };
+    }};
 }
 
 mod brokers;
@@ -19,6 +20,7 @@ mod output;
 mod progress;
 mod sets;
 mod spelling;
+mod status_line;
 mod table;
 mod times;
 mod words;

@@ -18,7 +18,7 @@ use raftmq_remoting::{json_file, printable};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::times;
+use crate::{status_line, times};
 
 /// `--json`. Set once, before the command runs.
 static JSON: AtomicBool = AtomicBool::new(false);
@@ -123,6 +123,7 @@ fn write(text: &str) -> anyhow::Result<()> {
 }
 
 fn write_unchanged(text: &str) -> anyhow::Result<()> {
+    status_line::erase();
     let time = match TIME_IS_DUE.swap(false, Ordering::Relaxed) && !is_json() {
         true => format!("{}\n", times::to_the_second(machine_ms())),
         false => String::new(),
@@ -181,7 +182,11 @@ pub async fn every<T>(
 ) -> anyhow::Result<T> {
     loop {
         TIME_IS_DUE.store(pause.is_some(), Ordering::Relaxed);
+        if !is_json() {
+            status_line::start();
+        }
         let done = round().await;
+        status_line::erase();
         let Some(pause) = pause else {
             return done;
         };

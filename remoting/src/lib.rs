@@ -40,6 +40,8 @@ pub mod names;
 pub mod offset_jump;
 pub mod open_files;
 mod outbound;
+pub mod pages;
+pub mod parts;
 pub mod printable;
 pub mod random;
 mod scan;

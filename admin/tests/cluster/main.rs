@@ -10,6 +10,7 @@ mod harness;
 mod messages;
 mod names;
 mod pseudo_terminal;
+mod reports;
 mod terminal;
 mod tiered_store;
 mod topics;

@@ -131,7 +131,8 @@ impl Console {
         }
         let is_restricted = &AtomicBool::new(true);
         let ask = |line: Arc<SetLine>| async move {
-            let board = line.ask_led(viewer, &AskBoard {}).await;
+            let board = line.ask_in_parts(viewer, &AskBoard {}).await;
+            let board = board.map(Board::join);
             let answer = board.as_ref();
             let restricts = answer.map_or_else(Problem::is_forbidden, |board| board.is_filtered);
             is_restricted.fetch_and(restricts, Ordering::Relaxed);

@@ -20,6 +20,7 @@ use raftmq_remoting::body::RaftReplica;
 use raftmq_remoting::client::{ClientOptions, RemotingClient};
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
+use raftmq_remoting::parts::Part;
 use raftmq_remoting::server::Adopter;
 use raftmq_remoting::stream::{Connector, Stream};
 
@@ -286,6 +287,38 @@ impl SetLine {
             }
             answer => answer,
         }
+    }
+
+    /// As [`Self::ask_led`], for a report that may have several parts.
+    ///
+    /// # Errors
+    /// As [`Self::invoke`].
+    pub async fn ask_in_parts<Q: Question>(
+        &self,
+        viewer: &Viewer,
+        question: &Q,
+    ) -> Result<Vec<Q::Answer>, Problem> {
+        let (mut all, mut next) = (Vec::new(), Some(Part::WHOLE));
+        let (mut at, mut time) = (At::Leader, ANSWER);
+        while let Some(part) = next {
+            match self
+                .invoke(viewer, part.add_to(asked(at, question)), time)
+                .await
+            {
+                Ok(response) => {
+                    if Part::is_whole(&response) {
+                        all.clear();
+                    }
+                    all.push(answer::<Q>(&response)?);
+                    next = part.next(&response);
+                }
+                Err(problem) if problem.is_silence() && at == At::Leader => {
+                    (at, time) = (At::Here, SLOW_ANSWER)
+                }
+                Err(problem) => return Err(problem),
+            }
+        }
+        Ok(all)
     }
 
     /// Reads what a change builds on. Only a leader with its lease may answer: by the old state of another replica, a

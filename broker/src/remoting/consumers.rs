@@ -21,11 +21,11 @@ use raftmq_remoting::header::{
 };
 use raftmq_store::OffsetCommit;
 
-use super::Door;
 use super::call::{Call, found};
 use super::reads::{look_up, with_lease};
 use super::response;
 use super::send::max_tries;
+use super::{Door, lists};
 
 /// CONSUMER_SEND_MSG_BACK.
 pub fn give_back(door: &Arc<Door>, call: Call) {
@@ -158,9 +158,12 @@ pub fn broker_stats(door: &Arc<Door>, mut call: Call, local: LocalState) {
         call.cmd.ext.set("isOrder", "false");
     }
     let header: GetBrokerConsumeStatsRequestHeader = header!(call);
+    let Some((call, part)) = lists::part(door, call) else {
+        return;
+    };
     look_up(door, call, move |door, lookup| {
         let (offsets, clients) = (&door.offsets, &door.clients);
-        let stats = consumption::of_all_groups(lookup, offsets, clients, header.is_order)?;
-        Ok(found(local, &stats))
+        let stats = consumption::of_all_groups(lookup, offsets, clients, header.is_order, part)?;
+        Ok(lists::with_part(found(local, &stats), part))
     });
 }

@@ -1,4 +1,4 @@
-//! Subscription groups, for administrators: create, change, delete and list them (200, 225, 207, 5003, 201, 352).
+//! Subscription groups, for administrators: create, change, delete and read them (200, 225, 207, 5003, 352).
 
 use std::sync::Arc;
 
@@ -6,8 +6,7 @@ use raftmq_broker_core::access::policy::{Action, Resource};
 use raftmq_broker_core::admin::groups;
 use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_remoting::body::{
-    DataVersion, DeleteSubscriptionGroupListRequestBody, SubscriptionGroupConfig,
-    SubscriptionGroupList, SubscriptionGroupWrapper,
+    DeleteSubscriptionGroupListRequestBody, SubscriptionGroupConfig, SubscriptionGroupList,
 };
 use raftmq_remoting::header::{
     DeleteSubscriptionGroupRequestHeader, GetSubscriptionGroupConfigRequestHeader,
@@ -75,26 +74,6 @@ fn delete_all(door: &Arc<Door>, call: Call, all: Vec<String>, clean_offset: bool
     groups::delete(&door.set, all, clean_offset, deadline, move |deleted| {
         shared.finish(call, deleted)
     });
-}
-
-/// GET_ALL_SUBSCRIPTIONGROUP_CONFIG. The answer has all groups, so it needs no `totalGroupNum`.
-pub fn get_all(door: &Arc<Door>, call: Call, local: LocalState) {
-    let state = door.set.state();
-    let groups = state.groups();
-    call.found(
-        local,
-        &SubscriptionGroupWrapper {
-            data_version: DataVersion {
-                state_version: door.set.replica.role().term as i64,
-                ..state.group_version()
-            },
-            subscription_group_table: groups
-                .iter()
-                .map(|g| (g.group_name.clone(), SubscriptionGroupConfig::clone(g)))
-                .collect(),
-            ..Default::default()
-        },
-    );
 }
 
 /// GET_SUBSCRIPTIONGROUP_CONFIG. Creates the group when `autoCreateSubscriptionGroup` allows it.

@@ -40,6 +40,7 @@ mod ha_status;
 mod home_set;
 mod large_answers;
 mod lines;
+mod lists;
 mod locks;
 mod members;
 mod messages;

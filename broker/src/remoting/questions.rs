@@ -22,17 +22,19 @@ use raftmq_broker_core::admin::views::pending::{
     self, AskFlying, AskHalves, AskPending, AskTimers,
 };
 use raftmq_broker_core::admin::views::question::{self, Question};
+use raftmq_broker_core::admin::views::reports::{self, AskGroupProgress, AskTopicUsage};
 use raftmq_broker_core::admin::views::settings_view::{self, AskSettings};
 use raftmq_broker_core::admin::views::topic_view::{self, AskProducers, AskTopic};
 use raftmq_broker_core::admin::visible::Visible;
 use raftmq_broker_core::failure::{Failure, Reason, Refusal};
 use raftmq_broker_core::set::read::lookup::Lookup;
 use raftmq_broker_core::set::write::evidence::LocalState;
+use raftmq_remoting::parts::Part;
 
 use super::call::Call;
 use super::reads::in_passes;
 use super::response::{self, Response};
-use super::{Door, forward};
+use super::{Door, forward, lists};
 
 /// What a user must be allowed to read.
 enum Reads<'a> {
@@ -65,7 +67,8 @@ pub fn ask(door: &Arc<Door>, call: Call, local: LocalState) {
 fn pass(door: &Arc<Door>, call: Call, local: LocalState, lookup: &Lookup) -> Option<Call> {
     let request = RequestName::Code(call.cmd.code);
     let rights = &door.access.rights_in(request, &call.requester);
-    let call = (call, local, lookup);
+    let (call, part) = lists::part(door, call)?;
+    let call = (call, local, lookup, part);
     let name = call.0.cmd.ext.get(question::NAME).unwrap_or_default();
     match name {
         AskReplica::NAME => answer::<AskReplica>(
@@ -93,9 +96,28 @@ fn pass(door: &Arc<Door>, call: Call, local: LocalState, lookup: &Lookup) -> Opt
             call,
             |_| Reads::ByAnswer,
             |door, _| {
-                let whole = door.boards.answer(&door.set, &door.clients);
-                let part = Visible::to(&door.set, rights).map(|visible| visible.board(&whole));
-                Ok(part.unwrap_or(whole))
+                door.lags.note_viewer();
+                let whole = door.boards.answer(&door.set, &door.clients, part);
+                let visible = Visible::to(&door.set, rights).map(|visible| visible.board(&whole));
+                Ok(visible.unwrap_or(whole))
+            },
+        ),
+        AskGroupProgress::NAME => answer::<AskGroupProgress>(
+            door,
+            call,
+            |_| Reads::Cluster,
+            |door, _| {
+                let rows = reports::group_progress(&door.offsets, &door.clients, part);
+                Ok(written(&rows))
+            },
+        ),
+        AskTopicUsage::NAME => answer::<AskTopicUsage>(
+            door,
+            call,
+            |_| Reads::Cluster,
+            |door, _| {
+                let rows = reports::topic_usage(&door.offsets, &door.clients, part);
+                Ok(written(&rows))
             },
         ),
         AskDetails::NAME => answer::<AskDetails>(
@@ -269,7 +291,7 @@ fn pass(door: &Arc<Door>, call: Call, local: LocalState, lookup: &Lookup) -> Opt
 /// Checks the permission, computes the answer and sends it. Runs on a thread that may block.
 fn answer<Q: Question>(
     door: &Arc<Door>,
-    (call, local, lookup): (Call, LocalState, &Lookup),
+    (call, local, lookup, part): (Call, LocalState, &Lookup, Part),
     reads: impl FnOnce(&Q) -> Reads<'_>,
     compute: impl FnOnce(&Arc<Door>, Q) -> Result<Bytes, Failure>,
 ) -> Option<Call> {
@@ -287,7 +309,7 @@ fn answer<Q: Question>(
     }
     match compute(door, asked) {
         _ if lookup.needs_bucket() => return Some(call),
-        Ok(body) => call.reply(Response::success(local).with_body(body)),
+        Ok(body) => call.reply(lists::with_part(Response::success(local), part).with_body(body)),
         Err(Failure::Refused(refusal)) if refusal.reason == Reason::NoPermission => {
             door.deny(call, refusal);
         }

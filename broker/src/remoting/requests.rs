@@ -14,8 +14,8 @@ use super::call::Call;
 use super::permission::{Field, Permission};
 use super::{
     Door, assignment, attach, client_calls, clients, consumers, free_bucket, groups, ha_status,
-    locks, members, messages, offsets, pop, process, pull, questions, queues, reply, resend, route,
-    runtime_info, send, settings, sharing, stats, topics, transactions, users,
+    lists, locks, members, messages, offsets, pop, process, pull, questions, queues, reply, resend,
+    route, runtime_info, send, settings, sharing, stats, topics, transactions, users,
 };
 
 /// Reads the request, asks a service and answers.
@@ -115,7 +115,7 @@ pub const REQUESTS: &[RequestRow] = &[
     row(UPDATE_CONSUMER_OFFSET,                   offsets::update,            Acting, Once,   Small, Named(&[GROUP, TOPIC], &[Sub, Update])),
     row(UPDATE_AND_CREATE_TOPIC,                  topics::put,                Leader, Once,   Small, Named(&[TOPIC], &[Create])),
     row(UPDATE_AND_CREATE_TOPIC_LIST,             topics::put_list,           Leader, Once,   Small, ByHandler(&[Create], "each topic of the body")),
-    local!(GET_ALL_TOPIC_CONFIG,                  topics::get_all,            Any,    Once,   Large, Cluster(&[Get])),
+    local!(GET_ALL_TOPIC_CONFIG,                  lists::topics,              Any,    Once,   Large, Cluster(&[Get])),
     row(UPDATE_BROKER_CONFIG,                     settings::update,           Leader, Once,   Small, Cluster(&[Update])),
     local!(GET_BROKER_CONFIG,                     settings::get,              Any,    Once,   Small, Cluster(&[Get])),
     local!(GET_BROKER_RUNTIME_INFO,               runtime_info::get,          Any,    Once,   Small, Cluster(&[Get])),
@@ -136,7 +136,7 @@ pub const REQUESTS: &[RequestRow] = &[
     local!(CHECK_CLIENT_CONFIG,                   clients::check_config,      Any,    Once,   Small, AnyUser),
     local!(GET_ROUTEINFO_BY_TOPIC,                route::topic,               Any,    Once,   Small, Named(&[TOPIC], &[Pub, Sub, Get])),
     row(UPDATE_AND_CREATE_SUBSCRIPTIONGROUP,      groups::put,                Leader, Once,   Small, ByHandler(&[Create, Update], "each group of the body")),
-    local!(GET_ALL_SUBSCRIPTIONGROUP_CONFIG,      groups::get_all,            Any,    Once,   Large, Cluster(&[Get])),
+    local!(GET_ALL_SUBSCRIPTIONGROUP_CONFIG,      lists::groups,              Any,    Once,   Large, Cluster(&[Get])),
     local!(GET_TOPIC_STATS_INFO,                  stats::topic_stats,         Leader, Repeat, Large, Named(&[TOPIC], &[Get])),
     local!(GET_CONSUMER_CONNECTION_LIST,          clients::consumers,         Any,    Once,   Large, Named(&[GROUP], &[Get])),
     local!(GET_PRODUCER_CONNECTION_LIST,          clients::producers,         Any,    Once,   Large, Cluster(&[Get])),

@@ -1,4 +1,4 @@
-//! Topics, for administrators: create, change, delete and list them (17, 18, 215, 5002, 21, 351, 305).
+//! Topics, for administrators: create, change, delete and read them (17, 18, 215, 5002, 351, 305).
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -113,11 +113,6 @@ fn delete_all(door: &Arc<Door>, call: Call, all: BTreeSet<String>) {
     topics::delete(&door.set, all, deadline, move |deleted| {
         shared.finish(call, deleted)
     });
-}
-
-/// GET_ALL_TOPIC_CONFIG. The answer has all topics, so it needs no `totalTopicNum`.
-pub fn get_all(door: &Arc<Door>, call: Call, local: LocalState) {
-    call.found(local, &door.set.topic_table());
 }
 
 /// GET_TOPIC_CONFIG.

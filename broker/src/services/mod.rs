@@ -11,6 +11,7 @@ use std::sync::Arc;
 use raftmq_broker_core::access::Access;
 use raftmq_broker_core::admin::replica::OldestMessage;
 use raftmq_broker_core::admin::resend::Resends;
+use raftmq_broker_core::admin::tables::Tables;
 use raftmq_broker_core::admin::views::board::Boards;
 use raftmq_broker_core::admin::views::lags::Lags;
 use raftmq_broker_core::attach::Attach;
@@ -49,6 +50,7 @@ pub struct Services {
     /// For the console.
     pub boards: Arc<Boards>,
     pub lags: Arc<Lags>,
+    pub tables: Arc<Tables>,
     pub oldest: Arc<OldestMessage>,
     pub waiting_room: Arc<WaitingRoom>,
     /// Memory that the requests on all client connections share.
@@ -87,6 +89,7 @@ impl Services {
             resends: Arc::new(Resends::new(set.clone(), clients.clone())),
             boards: Arc::default(),
             lags: Arc::default(),
+            tables: Arc::default(),
             oldest: Arc::default(),
             waiting_room: Arc::new(WaitingRoom::new(set.clone())),
             request_memory,

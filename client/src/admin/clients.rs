@@ -1,15 +1,13 @@
 //! Connected producers and consumers: their state, consume mode and offsets.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use raftmq_remoting::body::{
-    ConsumeStatsList, ConsumerRunningInfo, ProducerConnection, ResetOffsetBody,
-    SetMessageRequestModeRequestBody,
+    ConsumerRunningInfo, ProducerConnection, ResetOffsetBody, SetMessageRequestModeRequestBody,
 };
 use raftmq_remoting::header::{
-    GetBrokerConsumeStatsRequestHeader, GetConsumerRunningInfoRequestHeader,
-    GetProducerConnectionListRequestHeader, ResetOffsetRequestHeader,
+    GetConsumerRunningInfoRequestHeader, GetProducerConnectionListRequestHeader,
+    ResetOffsetRequestHeader,
 };
 use raftmq_remoting::{RemotingCommand, json, request_code};
 
@@ -47,19 +45,6 @@ impl Admin {
         };
         let cmd = RemotingCommand::request_with(request_code::GET_CONSUMER_RUNNING_INFO, &header);
         let answer = self.instance.call_within(addr, cmd, RELAY_TIMEOUT).await?;
-        json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))
-    }
-
-    /// The lag of every group at one broker; with `is_order` in ordered topics only. Takes long if there are many groups.
-    pub async fn all_consume_stats_at(
-        &self,
-        addr: &str,
-        is_order: bool,
-        timeout: Duration,
-    ) -> Result<ConsumeStatsList, ClientError> {
-        let header = GetBrokerConsumeStatsRequestHeader { is_order };
-        let cmd = RemotingCommand::request_with(request_code::GET_BROKER_CONSUME_STATS, &header);
-        let answer = self.instance.call_within(addr, cmd, timeout).await?;
         json::from_slice(&answer.body.to_bytes()).map_err(ClientError::json(addr))
     }
 

@@ -88,8 +88,7 @@ impl Admin {
         &self,
         addr: &str,
     ) -> Result<SubscriptionGroupWrapper, ClientError> {
-        let cmd = RemotingCommand::request(request_code::GET_ALL_SUBSCRIPTIONGROUP_CONFIG);
-        self.fetch(addr, cmd).await
+        self.fetch_table(addr).await
     }
 
     /// Copies the offsets that a group has in a topic of one broker to another group.

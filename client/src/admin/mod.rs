@@ -16,6 +16,7 @@ mod messages;
 mod name_servers;
 mod process;
 mod raft;
+mod reports;
 mod routes;
 mod survey;
 mod tiered;
@@ -26,6 +27,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use raftmq_remoting::body::{ClusterInfo, UnconsumedReport};
+use raftmq_remoting::pages::{Table, TableReader};
 use raftmq_remoting::{RemotingCommand, json, request_code};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -101,6 +103,17 @@ impl Admin {
         cmd: RemotingCommand,
     ) -> Result<T, ClientError> {
         body_of(addr, &self.call(addr, cmd).await?)
+    }
+
+    /// Reads all pages of a broker's topics or groups.
+    async fn fetch_table<T: Table>(&self, addr: &str) -> Result<T, ClientError> {
+        let mut reader = TableReader::<T>::default();
+        loop {
+            let response = self.call(addr, reader.request()).await?;
+            if let Some(table) = reader.add(&response).map_err(ClientError::json(addr))? {
+                return Ok(table);
+            }
+        }
     }
 
     /// Asks the leader of the set of `addr` one of the questions of the console's API. Parameters and answer are JSON.

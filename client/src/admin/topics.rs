@@ -122,8 +122,7 @@ impl Admin {
         &self,
         addr: &str,
     ) -> Result<TopicConfigSerializeWrapper, ClientError> {
-        let cmd = RemotingCommand::request(request_code::GET_ALL_TOPIC_CONFIG);
-        self.fetch(addr, cmd).await
+        self.fetch_table(addr).await
     }
 
     /// The groups that consume a topic, or have consumed it, at one broker.

@@ -22,7 +22,7 @@ const HOUSES: &[House] = &[
             "handler sweeper",
             "channel",
             "outbound",
-            "frame signature unread",
+            "frame pages parts signature unread",
             "command",
             "body header survey",
             "ext json_file logging message",
@@ -142,7 +142,7 @@ const HOUSES: &[House] = &[
             "brokers progress",
             "java_text table",
             "output",
-            "elsewhere lag sets spelling times words",
+            "elsewhere lag sets spelling status_line times words",
         ],
     ),
     (

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use raftmq_client::{Admin, ClientError};
-use raftmq_remoting::body::BrokerStatsData;
+use raftmq_remoting::body::{Flow, TopicUsage};
 use serde::Serialize;
 
-use crate::command::topic::list::is_of_users;
+use crate::command::topic::list::{is_of_users, topic_by_topic};
 use crate::output;
-use crate::{brokers, lag, table};
+use crate::{brokers, lag, status_line, table};
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -18,27 +18,6 @@ pub struct Args {
     /// Only this topic
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: Option<String>,
-}
-
-/// Messages a second in the last minute, and in 24 hours.
-#[derive(Clone, Copy, Default)]
-struct Flow {
-    tps: f64,
-    day: i64,
-}
-
-impl Flow {
-    fn add(&mut self, data: &BrokerStatsData) {
-        self.tps += data.stats_minute.tps;
-        self.day += of_day(data);
-    }
-}
-
-/// A broker that runs for less than an hour has only the shorter sums.
-pub fn of_day(data: &BrokerStatsData) -> i64 {
-    let sums = [&data.stats_day, &data.stats_hour, &data.stats_minute];
-    let known = sums.iter().map(|item| item.sum).find(|sum| *sum != 0);
-    known.unwrap_or_default()
 }
 
 #[derive(Default)]
@@ -72,17 +51,10 @@ struct Row<'a> {
 /// A set does not answer; the others are printed first.
 pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let sets = brokers::registered(admin, None).await?;
-    let answers = brokers::ask_each(&sets, async |addr| admin.topics_at(addr).await).await;
+    let answers = brokers::ask_each(&sets, async |addr| of_set(admin, addr, args).await).await;
     let mut topics: BTreeMap<&str, Topic> = BTreeMap::new();
-    for answer in &answers.found {
-        let wanted = |name: &&String| match &args.topic {
-            Some(topic) => topic == *name,
-            None => is_of_users(name),
-        };
-        for name in answer.found.keys().filter(wanted) {
-            let topic = topics.entry(name).or_default();
-            count(admin, answer.addr, name, topic).await?;
-        }
+    for row in answers.found.iter().flat_map(|answer| &answer.found) {
+        topics.entry(&row.topic).or_default().add(row);
     }
     let mut rows: Vec<_> = topics.iter().flat_map(|(name, t)| t.rows(name)).collect();
     rows.retain(|row| !args.active || row.in_day > 0 || row.out_day > 0);
@@ -90,28 +62,50 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     answers.complete()
 }
 
-/// Adds the figures of one set for a topic.
-async fn count(
-    admin: &Admin,
-    addr: &str,
-    name: &str,
-    topic: &mut Topic,
-) -> Result<(), ClientError> {
-    topic
-        .sent
-        .add(&admin.counted_at(addr, "TOPIC_PUT_NUMS", name).await?);
-    for group in admin.groups_of_topic_at(addr, name).await? {
-        let key = format!("{name}@{group}");
-        let got = admin.counted_at(addr, "GROUP_GET_NUMS", &key).await?;
-        let stats = admin.consume_stats_at(addr, &group, Some(name)).await?;
-        let of_group = topic.groups.entry(group).or_default();
-        of_group.got.add(&got);
-        of_group.behind = of_group.behind.saturating_add(lag::of_queues(&stats));
+async fn of_set(admin: &Admin, addr: &str, args: &Args) -> Result<Vec<TopicUsage>, ClientError> {
+    let progress = status_line::reading_parts("statistics", addr);
+    if args.topic.is_none()
+        && let Some(rows) = admin.topic_usage_at(addr, progress).await?
+    {
+        return Ok(rows);
     }
-    Ok(())
+    let is_wanted = |name: &str| match &args.topic {
+        Some(topic) => topic == name,
+        None => is_of_users(name),
+    };
+    let mut rows = topic_by_topic(admin, addr, is_wanted).await?;
+    let total = rows.len();
+    for (done, row) in rows.iter_mut().enumerate() {
+        status_line::reading("statistics", addr, done, total);
+        let (name, key) = match &row.group {
+            Some(group) => {
+                let stats = admin
+                    .consume_stats_at(addr, group, Some(&row.topic))
+                    .await?;
+                row.diff = lag::of_queues(&stats);
+                ("GROUP_GET_NUMS", format!("{}@{group}", row.topic))
+            }
+            None => ("TOPIC_PUT_NUMS", row.topic.clone()),
+        };
+        row.flow = Flow::from(&admin.counted_at(addr, name, &key).await?);
+    }
+    Ok(rows)
 }
 
 impl Topic {
+    fn add(&mut self, row: &TopicUsage) {
+        let flow = match &row.group {
+            Some(name) => {
+                let group = self.groups.entry(name.clone()).or_default();
+                group.behind = group.behind.saturating_add(row.diff);
+                &mut group.got
+            }
+            None => &mut self.sent,
+        };
+        flow.tps += row.flow.tps;
+        flow.day += row.flow.day;
+    }
+
     fn rows<'a>(&'a self, topic: &'a str) -> Vec<Row<'a>> {
         let row = |consumer_group, group: &Group| Row {
             topic,
@@ -168,7 +162,7 @@ fn render(rows: &[Row]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use raftmq_remoting::body::BrokerStatsItem;
+    use raftmq_remoting::body::{BrokerStatsData, BrokerStatsItem};
 
     use super::*;
 
@@ -179,8 +173,7 @@ mod tests {
             sum,
             tps,
         };
-        let mut sent = Flow::default();
-        sent.add(&BrokerStatsData {
+        let sent = Flow::from(&BrokerStatsData {
             stats_day: item(0, 0.0),
             stats_hour: item(70, 0.1),
             stats_minute: item(6, 1.5),

@@ -15,6 +15,7 @@ use super::{Finding, Level};
 use crate::command::process::fill_set::{create_command, is_of_users, keeps_order};
 use crate::command::process::set_settings::{self, Settings};
 use crate::sets::told;
+use crate::status_line;
 use crate::words::counted;
 
 /// Names in one finding.
@@ -52,11 +53,13 @@ pub async fn look(
     let mut findings = Vec::new();
     for (cluster, names) in &info.cluster_addr_table {
         let leaders = leaders.iter().filter(|(set, _)| names.contains(set));
-        if leaders.clone().count() < 2 {
+        let count = leaders.clone().count();
+        if count < 2 {
             continue;
         }
         let mut sets = Vec::new();
-        for (set, addr) in leaders {
+        for (done, (set, addr)) in leaders.enumerate() {
+            status_line::reading("topics and groups", cluster, done, count);
             match contents(admin, info, set, addr).await {
                 Ok(contents) => sets.push(Contents {
                     has_bucket: with_bucket.contains(&set.as_str()),

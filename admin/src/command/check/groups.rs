@@ -3,39 +3,30 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raftmq_client::Admin;
-use raftmq_remoting::body::ConsumeStatsList;
+use raftmq_client::{Admin, ClientError};
+use raftmq_remoting::body::{ConsumeStatsList, GroupProgress};
 
 use super::{Finding, Level};
 use crate::command::broker::consume_stats::TIMEOUT_MS;
 use crate::command::group::progress_of_all::is_of_users;
-use crate::lag;
 use crate::sets::told;
+use crate::status_line::reading_parts;
 use crate::words::counted;
 
 /// Asks the leaders, which are named with their sets.
 pub async fn look(admin: &Admin, leaders: &[(String, String)], most: i64) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let mut behind = BTreeMap::new();
+    let mut lags = Lags::default();
     let timeout = Duration::from_millis(TIMEOUT_MS);
     for (set, addr) in leaders {
-        match admin.all_consume_stats_at(addr, false, timeout).await {
-            Ok(stats) => add(&mut behind, stats),
-            Err(e) => {
-                let text = format!("{set} does not report its consumer lag: {}", told(&e));
-                findings.push(Finding::new(Level::Warn, "lag", text));
-            }
+        if let Err(e) = lags.read(admin, addr, timeout).await {
+            let text = format!("{set} does not report its consumer lag: {}", told(&e));
+            findings.push(Finding::new(Level::Warn, "lag", text));
         }
     }
-    let (far, near): (Vec<_>, Vec<_>) = behind.into_iter().partition(|(_, lag)| *lag > most);
+    let (far, near): (Vec<_>, Vec<_>) = lags.behind.iter().partition(|(_, lag)| **lag > most);
     for (group, lag) in far {
-        let mut consumers = 0;
-        for (_, addr) in leaders {
-            // The broker answers with an error if no consumer is connected.
-            let connected = admin.consumer_connection_at(addr, &group).await;
-            consumers = consumers.max(connected.map_or(0, |c| c.connection_set.len()));
-        }
-        findings.push(judge(&group, lag, consumers));
+        findings.push(judge(group, *lag, lags.consumers(admin, group).await));
     }
     if !leaders.is_empty() {
         let (groups, most) = (
@@ -48,16 +39,72 @@ pub async fn look(admin: &Admin, leaders: &[(String, String)], most: i64) -> Vec
     findings
 }
 
-/// Adds the lag of each group at one set.
-pub fn add(behind: &mut BTreeMap<String, i64>, stats: ConsumeStatsList) {
-    let groups = stats.consume_stats_list.into_iter().flatten();
-    for (group, of_topics) in groups.filter(|(group, _)| is_of_users(group)) {
-        let queues = of_topics.iter().flat_map(|one| one.offset_table.values());
-        // An offset beyond the end of a queue does not reduce the lag of the others.
-        let of_set = queues.map(|at| lag::of_queue(at).max(0));
-        let all = behind.entry(group).or_default();
-        *all = of_set.fold(*all, i64::saturating_add);
+/// The groups of users in several sets.
+#[derive(Default)]
+pub struct Lags {
+    pub behind: BTreeMap<String, i64>,
+    /// The most connections that a set has of each group.
+    connections: BTreeMap<String, usize>,
+    /// The leaders that have reported lags without clients.
+    older: Vec<String>,
+}
+
+impl Lags {
+    /// Adds one set. An older broker gets `timeout` for all its groups.
+    pub async fn read(
+        &mut self,
+        admin: &Admin,
+        addr: &str,
+        timeout: Duration,
+    ) -> Result<(), ClientError> {
+        match admin
+            .group_progress_at(addr, reading_parts("lags", addr))
+            .await?
+        {
+            Some(groups) => self.add(groups),
+            None => {
+                self.add(summed(
+                    admin.all_consume_stats_at(addr, false, timeout).await?,
+                ));
+                self.older.push(addr.to_owned());
+            }
+        }
+        Ok(())
     }
+
+    fn add(&mut self, groups: Vec<GroupProgress>) {
+        for one in groups.into_iter().filter(|one| is_of_users(&one.group)) {
+            if let Some(clients) = one.clients {
+                let most = self.connections.entry(one.group.clone()).or_default();
+                *most = clients.connections.max(*most);
+            }
+            let sum = self.behind.entry(one.group).or_default();
+            *sum = sum.saturating_add(one.lag.messages);
+        }
+    }
+
+    async fn consumers(&self, admin: &Admin, group: &str) -> usize {
+        let mut most = self.connections.get(group).copied().unwrap_or(0);
+        for addr in &self.older {
+            // The broker answers with an error if no consumer is connected.
+            let connected = admin.consumer_connection_at(addr, group).await;
+            most = most.max(connected.map_or(0, |c| c.connection_set.len()));
+        }
+        most
+    }
+}
+
+fn summed(stats: ConsumeStatsList) -> Vec<GroupProgress> {
+    let groups = stats.consume_stats_list.into_iter().flatten();
+    let rows = groups.map(|(group, topics)| {
+        let queues = topics.iter().flat_map(|one| one.offset_table.values());
+        GroupProgress {
+            group,
+            lag: queues.copied().collect(),
+            ..GroupProgress::default()
+        }
+    });
+    rows.collect()
 }
 
 fn judge(group: &str, lag: i64, consumers: usize) -> Finding {
@@ -98,10 +145,10 @@ mod tests {
             consume_stats_list: vec![stats("billing"), stats("CID_RMQ_SYS_TRANS")],
             ..Default::default()
         };
-        let mut behind = BTreeMap::new();
-        add(&mut behind, list());
-        add(&mut behind, list());
-        assert_eq!(behind, BTreeMap::from([("billing".to_owned(), 12)]));
+        let mut lags = Lags::default();
+        lags.add(summed(list()));
+        lags.add(summed(list()));
+        assert_eq!(lags.behind, BTreeMap::from([("billing".to_owned(), 12)]));
         assert_eq!(
             judge("billing", 12, 0).text,
             "the consumer group billing has a lag of 12 messages, and no consumer is connected"

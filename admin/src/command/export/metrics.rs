@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
 use raftmq_client::{Admin, ClientError};
+use raftmq_remoting::body::Flow;
 use raftmq_remoting::names::{HALF_TOPIC, SCHEDULE_TOPIC};
 use raftmq_remoting::version;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{FOLDER, write};
-use crate::command::broker::stats_all::of_day;
 use crate::command::group::progress_of_all::is_of_users;
 use crate::command::topic::list;
 use crate::sets::BrokerSet;
@@ -125,8 +125,8 @@ async fn of_set(admin: &Admin, set: &BrokerSet) -> Result<Found, ClientError> {
     let day = Day {
         normal_one_day_in_num: between("msgPutTotalYesterdayMorning", "msgPutTotalTodayMorning"),
         normal_one_day_out_num: between("msgGetTotalYesterdayMorning", "msgGetTotalTodayMorning"),
-        trans_one_day_in_num: of_day(&half),
-        schedule_one_day_in_num: of_day(&delayed),
+        trans_one_day_in_num: Flow::from(&half).day,
+        schedule_one_day_in_num: Flow::from(&delayed).day,
     };
     let system = admin.system_topics_at(addr).await?;
     let topics = admin.topics_at(addr).await?;

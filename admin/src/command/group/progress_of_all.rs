@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use raftmq_client::Admin;
-use raftmq_remoting::body::{ConsumeType, ConsumerConnection};
+use raftmq_client::{Admin, ClientError};
+use raftmq_remoting::body::{ConsumeType, GroupClients, GroupProgress};
 use raftmq_remoting::{names, version};
 use serde::Serialize;
 
 use crate::sets::BrokerSet;
-use crate::{brokers, lag, output, table};
+use crate::{brokers, output, status_line, table};
 
 /// A group and its clients.
 #[derive(Default, Serialize)]
@@ -29,21 +29,18 @@ struct Group {
 /// # Errors
 /// A set does not answer; the others are printed first.
 pub async fn run(admin: &Admin, sets: &[BrokerSet]) -> anyhow::Result<()> {
-    let answers = brokers::ask_each(sets, async |addr| admin.groups_at(addr).await).await;
+    let answers = brokers::ask_each(sets, async |addr| of_set(admin, addr).await).await;
     let mut all: BTreeMap<&str, Group> = BTreeMap::new();
-    for answer in &answers.found {
-        let names = answer.found.keys().filter(|name| is_of_users(name));
-        for name in names {
-            let stats = admin.consume_stats_at(answer.addr, name, None).await?;
-            let group = all.entry(name).or_default();
-            group.consume_tps += stats.consume_tps;
-            group.diff_total = group.diff_total.saturating_add(lag::of_queues(&stats));
-            // Every broker with queues of the group knows its clients.
-            if group.count == 0
-                && let Ok(connected) = admin.consumer_connection_at(answer.addr, name).await
-            {
-                group.meet(&connected);
-            }
+    let rows = answers.found.iter().flat_map(|answer| &answer.found);
+    for row in rows.filter(|row| is_of_users(&row.group)) {
+        let group = all.entry(&row.group).or_default();
+        group.consume_tps += row.consume_tps;
+        group.diff_total = group.diff_total.saturating_add(row.lag.diff);
+        // Every broker with queues of the group knows its clients.
+        if group.count == 0
+            && let Some(clients) = &row.clients
+        {
+            group.meet(clients);
         }
     }
     let all: Vec<_> = all
@@ -57,16 +54,41 @@ pub async fn run(admin: &Admin, sets: &[BrokerSet]) -> anyhow::Result<()> {
     answers.complete()
 }
 
+/// RocketMQ and older brokers get two requests for each group.
+async fn of_set(admin: &Admin, addr: &str) -> Result<Vec<GroupProgress>, ClientError> {
+    let progress = status_line::reading_parts("lags", addr);
+    if let Some(rows) = admin.group_progress_at(addr, progress).await? {
+        return Ok(rows);
+    }
+    let mut groups = admin.groups_at(addr).await?;
+    groups.retain(|name, _| is_of_users(name));
+    let mut rows = Vec::new();
+    for group in groups.keys() {
+        status_line::reading("lags", addr, rows.len(), groups.len());
+        let stats = admin.consume_stats_at(addr, group, None).await?;
+        let clients = admin.consumer_connection_at(addr, group).await;
+        rows.push(GroupProgress {
+            group: group.clone(),
+            lag: stats.offset_table.values().copied().collect(),
+            consume_tps: stats.consume_tps,
+            clients: clients.ok().map(Into::into),
+        });
+    }
+    Ok(rows)
+}
+
 /// Whether users own a group, and not brokers or tools.
 pub fn is_of_users(group: &str) -> bool {
     !names::is_system_group(group) && !names::is_client_group(group)
 }
 
 impl Group {
-    fn meet(&mut self, connected: &ConsumerConnection) {
-        self.count = connected.connection_set.len();
-        let versions = connected.connection_set.iter().map(|one| one.version);
-        self.version = versions.min().map(version::describe).unwrap_or_default();
+    fn meet(&mut self, connected: &GroupClients) {
+        self.count = connected.connections;
+        self.version = connected
+            .oldest_version
+            .map(version::describe)
+            .unwrap_or_default();
         (self.consume_type, self.message_model) = match connected.consume_type {
             ConsumeType::Actively => ("PULL".to_owned(), String::new()),
             _ => ("PUSH".to_owned(), connected.message_model.to_string()),
@@ -107,6 +129,8 @@ fn render(all: &[Group]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use raftmq_remoting::body::ConsumerConnection;
+
     use super::*;
 
     #[test]
@@ -117,7 +141,7 @@ mod tests {
             diff_total: 3,
             ..Group::default()
         };
-        online.meet(&ConsumerConnection {
+        online.meet(&GroupClients::from(ConsumerConnection {
             connection_set: [479, 317]
                 .map(|version| raftmq_remoting::body::Connection {
                     version,
@@ -126,7 +150,7 @@ mod tests {
                 .into(),
             consume_type: ConsumeType::Passively,
             ..Default::default()
-        });
+        }));
         let offline = Group {
             group: "old".into(),
             ..Group::default()

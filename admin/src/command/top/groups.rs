@@ -8,7 +8,7 @@ use raftmq_client::admin::health::duration;
 use serde::Serialize;
 
 use super::sets::OfSet;
-use crate::command::check::groups;
+use crate::command::check::groups::Lags;
 
 pub const HEADINGS: [&str; 4] = ["#Group", "#Behind", "#Change/s", "#Consumed in"];
 
@@ -35,14 +35,12 @@ pub struct Behind {
 
 /// The lag of each group over all sets with a leader. None: none of them says.
 pub async fn look(admin: &Admin, sets: &[OfSet]) -> Option<BTreeMap<String, i64>> {
-    let mut behind = None;
+    let (mut lags, mut is_known) = (Lags::default(), false);
     for addr in sets.iter().filter_map(|set| set.leader_addr.as_ref()) {
         // `check` says that it does not answer.
-        if let Ok(stats) = admin.all_consume_stats_at(addr, false, PATIENCE).await {
-            groups::add(behind.get_or_insert_default(), stats);
-        }
+        is_known |= lags.read(admin, addr, PATIENCE).await.is_ok();
     }
-    behind
+    is_known.then_some(lags.behind)
 }
 
 /// The groups that are most behind, the furthest first.

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raftmq_client::Admin;
+use raftmq_client::{Admin, ClientError};
+use raftmq_remoting::body::TopicUsage;
 use raftmq_remoting::names::{is_dlq_topic, is_retry_topic};
 use serde::Serialize;
 
 use crate::output;
-use crate::{brokers, sets, table};
+use crate::{brokers, sets, status_line, table};
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -55,14 +56,14 @@ async fn with_groups(admin: &Admin) -> anyhow::Result<()> {
     let mut incomplete = None;
     for cluster in info.cluster_addr_table.keys() {
         let sets = sets::of_cluster(&info, Some(cluster))?;
-        let answers = brokers::ask_each(&sets, async |addr| admin.topics_at(addr).await).await;
+        let answers = brokers::ask_each(&sets, async |addr| of_set(admin, addr).await).await;
         incomplete = incomplete.or(answers.complete().err());
         let mut topics: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
-        for answer in &answers.found {
-            for topic in answer.found.keys().filter(|topic| is_of_users(topic)) {
-                let groups = admin.groups_of_topic_at(answer.addr, topic).await?;
-                topics.entry(topic).or_default().extend(groups);
-            }
+        for row in answers.found.iter().flat_map(|answer| &answer.found) {
+            topics
+                .entry(&row.topic)
+                .or_default()
+                .extend(row.group.clone());
         }
         for (topic, groups) in topics {
             // A topic without groups has a line, too.
@@ -77,6 +78,35 @@ async fn with_groups(admin: &Admin) -> anyhow::Result<()> {
     }
     output::show(&rows, |rows| render(rows))?;
     incomplete.map_or(Ok(()), Err)
+}
+
+async fn of_set(admin: &Admin, addr: &str) -> Result<Vec<TopicUsage>, ClientError> {
+    let progress = status_line::reading_parts("topics", addr);
+    match admin.topic_usage_at(addr, progress).await? {
+        Some(rows) => Ok(rows),
+        None => topic_by_topic(admin, addr, is_of_users).await,
+    }
+}
+
+/// The names in the rows of [`Admin::topic_usage_at`], from a request for each wanted topic. Every broker knows that request.
+pub async fn topic_by_topic(
+    admin: &Admin,
+    addr: &str,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Result<Vec<TopicUsage>, ClientError> {
+    let mut topics = admin.topics_at(addr).await?;
+    topics.retain(|name, _| is_wanted(name));
+    let mut rows = Vec::new();
+    for (done, topic) in topics.keys().enumerate() {
+        status_line::reading("topics", addr, done, topics.len());
+        let groups = admin.groups_of_topic_at(addr, topic).await?.into_iter();
+        rows.extend(groups.map(Some).chain([None]).map(|group| TopicUsage {
+            topic: topic.clone(),
+            group,
+            ..TopicUsage::default()
+        }));
+    }
+    Ok(rows)
 }
 
 /// Whether users own a topic, and not a consumer group.

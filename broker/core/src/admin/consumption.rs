@@ -9,6 +9,7 @@ use raftmq_remoting::body::{
     TopicOffset, TopicStatsTable,
 };
 use raftmq_remoting::message::StoredRecord;
+use raftmq_remoting::parts::Part;
 use raftmq_store::stored::MAX_QUEUE_OFFSET;
 
 use crate::clients::Clients;
@@ -130,6 +131,36 @@ pub enum ShownOffset {
     Real,
 }
 
+/// A group's offsets in a queue, without a time, and the offset behind the last message that it has consumed, if that is in the queue.
+pub(super) fn queue_offsets(
+    offsets: &Offsets,
+    group: &str,
+    (topic, queue_id): (&str, i32),
+    shown: ShownOffset,
+) -> (OffsetWrapper, Option<i64>) {
+    let set = offsets.set();
+    let max = set.queue_range(topic, queue_id).1;
+    let progress = offsets.progress(group, topic, queue_id);
+    let (consumed, handed_out) = progress.map_or((0, 0), |p| (p.consumed, p.handed_out));
+    let popped = set.state().popped().in_flight(group, topic, queue_id) as i64;
+    let next = |offset| lag::next_offset(set, topic, queue_id, offset);
+    let (consumed, handed_out, popped) = match shown {
+        ShownOffset::Real => (consumed, handed_out, 0),
+        ShownOffset::ForLag if popped > 0 => (next(handed_out), next(handed_out), popped),
+        ShownOffset::ForLag => (next(consumed), next(handed_out), 0),
+    };
+    let behind_last = (consumed <= max).then_some(consumed - popped);
+    let (consumed, [handed_out, max]) =
+        set.without_gaps((topic, queue_id), consumed, [handed_out, max]);
+    let wrapper = OffsetWrapper {
+        broker_offset: max,
+        consumer_offset: (consumed - popped).max(0),
+        last_timestamp: 0,
+        pull_offset: handed_out,
+    };
+    (wrapper, behind_last)
+}
+
 /// Adds a group's progress in the queues of a topic.
 fn add_queues(
     lookup: &Lookup,
@@ -141,29 +172,11 @@ fn add_queues(
 ) -> Result<(), Failure> {
     let (set, topic) = (offsets.set(), config.topic_name.as_str());
     for queue_id in lag::queue_ids(set, group, config) {
-        let (min, max) = set.queue_range(topic, queue_id);
-        let progress = offsets.progress(group, topic, queue_id);
-        let (consumed, handed_out) = progress.map_or((0, 0), |p| (p.consumed, p.handed_out));
-        let popped = set.state().popped().in_flight(group, topic, queue_id) as i64;
-        let next = |offset| lag::next_offset(set, topic, queue_id, offset);
-        let (consumed, handed_out, popped) = match shown {
-            ShownOffset::Real => (consumed, handed_out, 0),
-            ShownOffset::ForLag if popped > 0 => (next(handed_out), next(handed_out), popped),
-            ShownOffset::ForLag => (next(consumed), next(handed_out), 0),
-        };
-        let last_consumed = set.last_before(topic, queue_id, consumed - popped);
-        let last = match last_consumed >= min && consumed <= max {
-            true => shown_time(lookup, topic, queue_id, last_consumed)?,
-            false => 0,
-        };
-        let (consumed, [handed_out, max]) =
-            set.without_gaps((topic, queue_id), consumed, [handed_out, max]);
-        let wrapper = OffsetWrapper {
-            broker_offset: max,
-            consumer_offset: (consumed - popped).max(0),
-            last_timestamp: last,
-            pull_offset: handed_out,
-        };
+        let (mut wrapper, behind_last) = queue_offsets(offsets, group, (topic, queue_id), shown);
+        let last = behind_last.map(|offset| set.last_before(topic, queue_id, offset));
+        if let Some(last) = last.filter(|last| *last >= set.queue_range(topic, queue_id).0) {
+            wrapper.last_timestamp = shown_time(lookup, topic, queue_id, last)?;
+        }
         let queue = MessageQueue::new(topic, &set.config().name, queue_id);
         stats.offset_table.insert(queue, wrapper);
     }
@@ -208,6 +221,7 @@ pub fn of_all_groups(
     offsets: &Offsets,
     clients: &Clients,
     ordered: bool,
+    part: Part,
 ) -> Result<ConsumeStatsList, Failure> {
     let set = offsets.set();
     let mut all = ConsumeStatsList {
@@ -215,6 +229,7 @@ pub fn of_all_groups(
         ..Default::default()
     };
     let mut groups = set.state().groups();
+    groups.retain(|group| part.has(&group.group_name));
     groups.sort_by(|a, b| a.group_name.cmp(&b.group_name));
     for group in groups {
         let group = &group.group_name;

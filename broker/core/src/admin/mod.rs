@@ -12,6 +12,7 @@ pub mod resend;
 pub mod reserve_time;
 pub mod runtime;
 pub mod stored;
+pub mod tables;
 pub mod tiered;
 pub mod topics;
 pub mod views;

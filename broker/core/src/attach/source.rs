@@ -13,6 +13,7 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::GetTopicStatsInfoRequestHeader;
 use raftmq_remoting::json;
+use raftmq_remoting::pages::{Table, TableReader};
 use raftmq_remoting::settings_text::{self, host_and_port};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -128,9 +129,13 @@ impl Source {
     }
 
     async fn ask(&self, command: RemotingCommand) -> Result<Bytes, String> {
+        Ok(self.call(command).await?.body.to_bytes())
+    }
+
+    async fn call(&self, command: RemotingCommand) -> Result<RemotingCommand, String> {
         let (addr, code) = (&self.addr, command.code);
         match self.client.invoke(addr, command, ANSWER).await {
-            Ok(answer) if answer.code == response::SUCCESS => Ok(answer.body.to_bytes()),
+            Ok(answer) if answer.code == response::SUCCESS => Ok(answer),
             Ok(answer) => Err(format!(
                 "{addr} answers request {code} with code {}: {}",
                 answer.code,
@@ -144,6 +149,19 @@ impl Source {
         let code = command.code;
         let body = self.ask(command).await?;
         json::from_slice(&body).map_err(|e| format!("{}, request {code}: {e}", self.addr))
+    }
+
+    async fn table<T: Table>(&self) -> Result<T, String> {
+        let mut reader = TableReader::<T>::default();
+        loop {
+            let response = self.call(reader.request()).await?;
+            let table = reader.add(&response);
+            if let Some(table) =
+                table.map_err(|e| format!("{}, request {}: {e}", self.addr, T::CODE))?
+            {
+                return Ok(table);
+            }
+        }
     }
 
     /// Whether it answers at all.
@@ -188,13 +206,11 @@ impl Source {
     }
 
     pub async fn topics(&self) -> Result<TopicConfigSerializeWrapper, String> {
-        self.body(RemotingCommand::request(request::GET_ALL_TOPIC_CONFIG))
-            .await
+        self.table().await
     }
 
     pub async fn groups(&self) -> Result<SubscriptionGroupWrapper, String> {
-        let code = request::GET_ALL_SUBSCRIPTIONGROUP_CONFIG;
-        self.body(RemotingCommand::request(code)).await
+        self.table().await
     }
 
     /// Which groups pop, and do not pull. RocketMQ 4 has no such groups.

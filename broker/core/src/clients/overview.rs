@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use ahash::{HashMap, HashSet};
 use raftmq_remoting::body::{ConsumeType, MessageModel};
+use raftmq_remoting::parts::Part;
 
 use super::Clients;
 
@@ -21,8 +22,14 @@ pub struct GroupOnline {
 impl Clients {
     /// All consumer groups that are online.
     pub fn groups_online(&self) -> HashMap<String, GroupOnline> {
+        self.groups_online_in(Part::WHOLE)
+    }
+
+    /// Those of them that belong to a part of a report.
+    pub fn groups_online_in(&self, part: Part) -> HashMap<String, GroupOnline> {
         let tables = self.tables.read();
-        let groups = tables.consumers.iter().map(|(name, group)| {
+        let groups = tables.consumers.iter().filter(|(name, _)| part.has(name));
+        let groups = groups.map(|(name, group)| {
             let clients = group.clients.values().filter(|client| client.is_named());
             let ids: HashSet<&str> = clients.clone().map(|client| &*client.client_id).collect();
             let online = GroupOnline {

@@ -89,12 +89,17 @@ pub async fn samples(set: Arc<BrokerSet>) {
     for number in 0_u64.. {
         tick.tick().await;
         set.count_timers();
-        let state = set.state();
-        let topic = |name: &str| state.topic(name).is_some();
-        // A group may be used while it is being created.
-        let group =
-            |name: &str| state.group(name).is_some() || set.creations.is_creating_group(name);
-        set.stats.sample(topic, group);
+        let shared = set.clone();
+        // It visits every topic and group that had traffic.
+        super::blocking(move || {
+            let (state, creations) = (shared.state(), &shared.creations);
+            let topic = |name: &str| state.topic(name).is_some();
+            // A group may be used while it is being created.
+            let group =
+                |name: &str| state.group(name).is_some() || creations.is_creating_group(name);
+            shared.stats.sample(topic, group);
+        })
+        .await;
         if number.is_multiple_of(MINUTE) {
             set.stats.put_latency.next_minute();
             set.stats.get_latency.next_minute();

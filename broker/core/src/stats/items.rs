@@ -16,8 +16,11 @@ use raftmq_remoting::clock::machine_ms;
 
 use crate::names::has_system_name;
 
-/// Items of one kind, and as many of their queues. Further names are counted only in the totals.
-pub const MAX_ITEMS: usize = 10_000;
+/// Items of one kind. Further names are counted only in the totals.
+pub const MAX_ITEMS: usize = 20_000;
+
+/// Queues of the items of one kind. Further ones are counted only in their topics.
+const MAX_QUEUES: usize = 10_000;
 
 /// Queues with higher ids are counted only in their topics.
 const MAX_QUEUE_ID: usize = 1_023;
@@ -157,7 +160,7 @@ impl Items {
         let queue_id = queue_id.and_then(|id| usize::try_from(id).ok());
         let queue_id = queue_id.filter(|id| *id <= MAX_QUEUE_ID);
         let is_new = |item: &Item, id: &usize| {
-            item.queue(*id).is_none() && self.queues.load(Ordering::Relaxed) < MAX_ITEMS
+            item.queue(*id).is_none() && self.queues.load(Ordering::Relaxed) < MAX_QUEUES
         };
         {
             let items = self.by_key.read();

@@ -10,6 +10,7 @@ use ahash::{HashMap, HashMapExt};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use raftmq_remoting::body::{ConsumeType, MessageModel, TopicConfig};
+use raftmq_remoting::parts::Part;
 use serde::{Deserialize, Serialize};
 
 use super::question::question;
@@ -46,6 +47,24 @@ pub struct Board {
     pub topics: Vec<TopicNumbers>,
     #[serde(rename = "g")]
     pub groups: Vec<GroupNumbers>,
+}
+
+impl Board {
+    /// Puts the parts of a board together.
+    pub fn join(parts: Vec<Self>) -> Self {
+        let mut whole = Self {
+            leads: true,
+            ..Self::default()
+        };
+        for part in parts {
+            whole.leads &= part.leads;
+            whole.is_filtered |= part.is_filtered;
+            whole.topics.extend(part.topics);
+            whole.groups.extend(part.groups);
+        }
+        whole.groups.sort_by(|a, b| a.name.cmp(&b.name));
+        whole
+    }
 }
 
 /// The kind of a topic.
@@ -199,21 +218,23 @@ struct LastBoard {
     speeds: Speeds,
 }
 
-/// Answers [`AskBoard`].
+/// Answers [`AskBoard`]. It keeps the parts of one board.
 #[derive(Default)]
-pub struct Boards(Mutex<LastBoard>);
+pub struct Boards(Mutex<HashMap<Part, LastBoard>>);
 
 impl Boards {
     /// The answer as JSON. It takes milliseconds for thousands of groups: not for async threads.
-    pub fn answer(&self, set: &Arc<BrokerSet>, clients: &Clients) -> Bytes {
+    pub fn answer(&self, set: &Arc<BrokerSet>, clients: &Clients, part: Part) -> Bytes {
         // Others wait for the same answer.
-        let mut kept = self.0.lock();
+        let mut parts = self.0.lock();
+        parts.retain(|kept, _| kept.count() == part.count());
+        let kept = parts.entry(part).or_default();
         if let Some((at, answer)) = &kept.answer
             && at.elapsed() < FRESH
         {
             return answer.clone();
         }
-        let board = kept.board(set, clients);
+        let board = kept.board(set, clients, part);
         // Names and numbers can always be written.
         let answer = Bytes::from(serde_json::to_vec(&board).unwrap_or_default());
         kept.answer = Some((Instant::now(), answer.clone()));
@@ -222,10 +243,10 @@ impl Boards {
 }
 
 impl LastBoard {
-    fn board(&mut self, set: &Arc<BrokerSet>, clients: &Clients) -> Board {
+    fn board(&mut self, set: &Arc<BrokerSet>, clients: &Clients, part: Part) -> Board {
         let leads = set.leads();
         let now = Instant::now();
-        let (mut groups, marks) = groups(set, clients);
+        let (mut groups, marks) = groups(set, clients, part);
         if let Some(before) = self.speeds.before(now).filter(|_| leads) {
             let seconds = now.duration_since(before.at).as_secs_f64();
             let speed = |after: i64, before: i64| Some((after - before) as f64 / seconds);
@@ -238,7 +259,8 @@ impl LastBoard {
             }
         }
         self.speeds.keep(now, marks);
-        let topics = set.state().topics();
+        let mut topics = set.state().topics();
+        topics.retain(|topic| part.has(&topic.topic_name));
         let rates = set.stats.items.out_rates();
         let out = |topic: &TopicConfig| rates.get(&topic.topic_name).copied();
         Board {
@@ -278,21 +300,35 @@ fn numbers(set: &BrokerSet, topic: &TopicConfig, out_per_second: f64) -> TopicNu
 }
 
 /// All groups that exist, have an offset, or are online.
-pub fn groups(set: &BrokerSet, clients: &Clients) -> (Vec<GroupNumbers>, HashMap<String, Mark>) {
+pub fn groups(
+    set: &BrokerSet,
+    clients: &Clients,
+    part: Part,
+) -> (Vec<GroupNumbers>, HashMap<String, Mark>) {
     let state = set.state();
-    let mut online = clients.groups_online();
+    let mut online = clients.groups_online_in(part);
     let mut in_flight: HashMap<String, i64> = HashMap::new();
     state.popped().each(|group, _, _, messages| {
-        *in_flight.entry(group.to_owned()).or_default() += messages as i64;
+        if part.has(group) {
+            *in_flight.entry(group.to_owned()).or_default() += messages as i64;
+        }
     });
     // Most groups have one topic: a list is smaller and faster than a map.
     let mut all: BTreeMap<String, Vec<(String, Option<i64>)>> = BTreeMap::new();
     let mut marks: HashMap<String, Mark> = HashMap::new();
-    for config in state.groups() {
+    for config in state
+        .groups()
+        .into_iter()
+        .filter(|g| part.has(&g.group_name))
+    {
         all.entry(config.group_name.clone()).or_default();
     }
-    let with_offsets = state.all_offsets().into_iter().map(|one| one.group);
-    let with_offsets = BTreeSet::from_iter(with_offsets);
+    let mut with_offsets = BTreeSet::new();
+    state.each_consumed_topic(|group, _| {
+        if part.has(group) {
+            with_offsets.insert(group.to_owned());
+        }
+    });
     for one in (with_offsets.iter()).flat_map(|group| lag::queues(set, clients, group)) {
         let lag = lag::of_queue(set, &one.group, (&one.topic, one.queue_id), one.offset);
         let mark = marks.entry(one.group.clone()).or_default();
@@ -300,7 +336,8 @@ pub fn groups(set: &BrokerSet, clients: &Clients) -> (Vec<GroupNumbers>, HashMap
         mark.consumed += one.offset;
         mark.lag += lag;
         let topics = all.entry(one.group).or_default();
-        match topics.iter_mut().find(|(topic, _)| *topic == one.topic) {
+        // From the end, because the queues of a topic come together.
+        match topics.iter_mut().rfind(|(topic, _)| *topic == one.topic) {
             Some((_, sum)) => *sum.get_or_insert(0) += lag,
             None => topics.push((one.topic, Some(lag))),
         }

@@ -1,20 +1,23 @@
 //! How far groups were behind in the last three hours, for each group and topic.
 //!
 //! Every replica takes a sample at each full minute, so the course goes on when another one leads. Only groups that were behind
-//! have a row, which bounds the memory.
+//! have a row, which bounds the memory. A sample visits every consumed queue, so a set whose reports have several parts takes
+//! samples only while somebody uses the console.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ahash::HashMap;
 use parking_lot::Mutex;
 use raftmq_remoting::body::UnconsumedReport;
 use raftmq_remoting::clock::machine_ms;
+use raftmq_remoting::parts::Part;
 use serde::{Deserialize, Serialize};
 
 use super::board::{self, GroupNumbers};
 use super::question::question;
+use super::reports::part_count;
 use crate::clients::Clients;
 use crate::set::BrokerSet;
 
@@ -24,6 +27,8 @@ pub const STEP: i64 = 60_000;
 pub const POINTS: usize = 180;
 /// Rows that are kept: 3 MB of numbers.
 const MAX_ROWS: usize = 4_000;
+/// A large set takes samples for so long after the last request of a console.
+const VIEWED: Duration = Duration::from_secs(15 * 60);
 
 question! {
     /// The course of a group's lag, or of a topic's: the sum over its groups.
@@ -58,6 +63,7 @@ struct LagSamples {
     moments: VecDeque<Moment>,
     /// The lag at each moment; not a number: it was not known.
     rows: HashMap<Name, VecDeque<f32>>,
+    viewed: Option<Instant>,
 }
 
 /// See the module's text.
@@ -115,7 +121,22 @@ impl LagSamples {
 impl Lags {
     /// See [`AskLags`].
     pub fn course(&self, asked: &AskLags) -> Vec<LagPoint> {
+        self.note_viewer();
         self.0.lock().course(asked)
+    }
+
+    /// Somebody uses the console.
+    pub fn note_viewer(&self) {
+        self.0.lock().viewed = Some(Instant::now());
+    }
+
+    /// Takes a sample, unless the set is large and nobody looks. Not for async threads.
+    pub fn sample(&self, set: &BrokerSet, clients: &Clients) {
+        let is_viewed = self.0.lock().viewed.is_some_and(|at| at.elapsed() < VIEWED);
+        if is_viewed || part_count(set) == 1 {
+            let found = behind(set, board::groups(set, clients, Part::WHOLE).0);
+            self.0.lock().add(machine_ms(), found);
+        }
     }
 }
 
@@ -150,11 +171,7 @@ pub async fn run(set: Arc<BrokerSet>, clients: Arc<Clients>, lags: Arc<Lags>) {
         let left = STEP - machine_ms().rem_euclid(STEP);
         tokio::time::sleep(Duration::from_millis(left as u64)).await;
         let (set, clients, lags) = (set.clone(), clients.clone(), lags.clone());
-        // It takes milliseconds for thousands of groups.
-        let sampled = tokio::task::spawn_blocking(move || {
-            let found = behind(&set, board::groups(&set, &clients).0);
-            lags.0.lock().add(machine_ms(), found);
-        });
+        let sampled = tokio::task::spawn_blocking(move || lags.sample(&set, &clients));
         if let Err(error) = sampled.await {
             tracing::error!(%error, "the lag of groups could not be sampled");
         }

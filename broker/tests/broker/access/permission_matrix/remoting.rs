@@ -187,6 +187,8 @@ impl Rows<'_> {
             "settings",
             "lags",
             "unconsumed",
+            "groupProgress",
+            "topicUsage",
         ] {
             self.question(name, json!({}), Refusal, Succeeds);
         }
