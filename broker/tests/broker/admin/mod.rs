@@ -2,6 +2,7 @@ mod consumer_admin;
 mod fewer_queues;
 pub mod findings;
 mod groups;
+pub mod large_tables;
 pub mod new_queues;
 mod queries;
 mod resend;

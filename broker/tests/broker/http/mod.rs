@@ -12,6 +12,7 @@ use raftmq_remoting::codes::request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::admin::large_tables::add_groups;
 use crate::free_port::free_port;
 use crate::harness::{Client, Cluster, Send, TestBroker, eventually, offset_commit, with_metrics};
 
@@ -229,4 +230,24 @@ async fn replicas_are_ready_as_long_as_there_is_a_leader() {
     })
     .await;
     cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_largest_lags_of_too_many_groups_have_series_and_the_rest_is_counted() {
+    let broker = TestBroker::start_with(with_metrics).await;
+    for _ in 0..3 {
+        broker.send("T", "x").await;
+    }
+    add_groups(broker.service().set(), 16_000, 2).await;
+    // These are the last by name.
+    for n in 9_980..10_000 {
+        broker.commit(&format!("g{n}"), "T", 0).await;
+    }
+    let (_, text) = get(broker.service(), "/metrics").await;
+    let name = "rocketmq_consumer_lag_messages";
+    let lags = series(&text, name, &[r#"is_system="false""#]);
+    assert_eq!(lags.len(), 10_000);
+    assert_eq!(lags.iter().filter(|(_, lag)| *lag == 3.0).count(), 20);
+    assert_eq!(value(&text, "raftmq_omitted_series", &[name]), 6_000.0);
+    assert_eq!(value(&text, "raftmq_omitted_lag_messages", &[]), 6_000.0);
 }

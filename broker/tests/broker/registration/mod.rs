@@ -1,3 +1,4 @@
+mod large_tables;
 mod member_name_servers;
 mod name_server_restarts;
 mod name_servers;
