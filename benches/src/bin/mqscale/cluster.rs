@@ -202,6 +202,11 @@ impl Cluster {
         mut settings: Vec<(String, String)>,
     ) -> Result<Program> {
         settings.insert(0, ("storeType".to_owned(), "defaultRocksDB".to_owned()));
+        // It would refuse the pipelined sends that fill it, after 200 ms in its queue.
+        settings.insert(
+            0,
+            ("brokerFastFailureEnable".to_owned(), "false".to_owned()),
+        );
         let place = BrokerPlace {
             name,
             sets: &[name.to_owned()],

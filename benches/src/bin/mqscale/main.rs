@@ -139,7 +139,8 @@ impl Dimension {
         };
         settings.extend(args.set.clone());
         let start = Cluster::start(args, system, settings, self == Self::NameServer);
-        let cluster = &mut report.step("starting the cluster", start).await?;
+        let mut running = report.step("starting the cluster", start).await?;
+        let cluster = &mut running;
         let outcome = match self {
             Self::Topics => topics::measure(cluster, size, report).await,
             Self::Timers => timers::measure(cluster, size, report).await,
@@ -163,7 +164,15 @@ impl Dimension {
             Ok(cluster.peak_memory_mib()),
         );
         // A server that has died explains any other error.
-        cluster.check().and(outcome)
+        let outcome = cluster.check().and(outcome);
+        // Very many files can take longer than the measurement.
+        report
+            .time("removing the cluster", Goal::NoGoal, async {
+                drop(running);
+                Ok(())
+            })
+            .await;
+        outcome
     }
 }
 
