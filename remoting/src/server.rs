@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,11 @@ pub const DEFAULT_MAX_CONNECTIONS: usize = 65_536;
 const BACKLOG: u32 = 4096;
 /// Pause after a failed accept (no file descriptors left), so that the loop does not spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Clients cannot take one part in so many of the process's open files, up to [`MAX_RESERVED_FILES`]. A replica stops when it
+/// cannot create a segment, and needs new connections to its peers.
+const RESERVED_FILES_PART: RawFd = 8;
+const MAX_RESERVED_FILES: RawFd = 1024;
+const EMFILE: i32 = 24;
 /// How long a shutdown waits for connections to end.
 const SHUTDOWN_WAIT: Duration = Duration::from_secs(5);
 
@@ -197,6 +203,14 @@ impl Drop for Server {
     }
 }
 
+/// The system always assigns the lowest free descriptor. So refusing the highest ones keeps them free, without counting files.
+fn first_reserved_descriptor() -> Option<RawFd> {
+    let limits = std::fs::read_to_string("/proc/self/limits").ok()?;
+    let (_, values) = limits.split_once("Max open files")?;
+    let limit: RawFd = values.split_whitespace().next()?.parse().ok()?;
+    Some(limit - (limit / RESERVED_FILES_PART).min(MAX_RESERVED_FILES))
+}
+
 async fn accept_loop(
     listener: TcpListener,
     adopter: Adopter,
@@ -204,12 +218,20 @@ async fn accept_loop(
     stop: CancellationToken,
 ) {
     static LIMIT: LogLimit = LogLimit::new();
+    let reserved = first_reserved_descriptor().unwrap_or(RawFd::MAX);
     loop {
         let accepted = tokio::select! {
             () = stop.cancelled() => return,
             accepted = listener.accept() => accepted,
         };
         match accepted {
+            Ok((tcp, peer)) if tcp.as_raw_fd() >= reserved => {
+                // Not for each connection: clients that keep trying would keep the caches empty.
+                if let Some(more) = LIMIT.allow() {
+                    crate::open_files::make_room_after(&io::Error::from_raw_os_error(EMFILE));
+                    tracing::warn!(%peer, open_files = reserved, not_logged = more, "near the limit of open files, this connection is closed: raise the hard limit (ulimit -Hn, LimitNOFILE)");
+                }
+            }
             Ok((tcp, _)) => match &entrance {
                 Some(entrance) => entrance.enter(tcp, &adopter),
                 None => adopter.adopt_tcp(tcp),
