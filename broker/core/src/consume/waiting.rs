@@ -17,7 +17,7 @@
 //!   starts one.
 
 use std::collections::{HashMap, HashSet, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use ahash::RandomState;
@@ -43,6 +43,11 @@ const MAX_CODES: usize = 16;
 const TICK: Duration = Duration::from_millis(50);
 /// The same while no consumer waits; below [`LEASE_GRACE`].
 const IDLE_TICK: Duration = Duration::from_millis(100);
+
+/// Visiting all of very many consumers at each tick would keep a processor busy. So each one makes the time between two sweeps
+/// longer by this, up to [`MAX_SWEEP_PAUSE`]. The ticks between them visit only [`WaitingConsumers::due_soon`].
+const SWEEP_PAUSE_EACH: Duration = Duration::from_micros(100);
+const MAX_SWEEP_PAUSE: Duration = Duration::from_secs(1);
 
 /// How often every group is served although no message arrived for it, as in RocketMQ.
 const RECHECK: Duration = Duration::from_secs(5);
@@ -130,6 +135,7 @@ pub struct WaitingGroup<C> {
     /// Where their messages arrive. The first source is that of the topic itself.
     sources: Vec<Source>,
     state: Mutex<GroupState<C>>,
+    due_soon: Weak<Mutex<Groups<C>>>,
 }
 
 /// `new` is not None only while the group is in [`WaitingConsumers::woken`] or in a round.
@@ -140,11 +146,13 @@ struct GroupState<C> {
     in_round: bool,
     /// When to serve the group although no message arrives, ms since 1970.
     serve_at_ms: Option<i64>,
+    /// The group is in [`WaitingConsumers::due_soon`].
+    is_due_soon: bool,
 }
 
 impl<C: WaitingConsumer> WaitingGroup<C> {
     /// With its first consumer. The names are copies, which keep no request's memory alive.
-    fn new(consumer: C) -> Self {
+    fn new(consumer: C, due_soon: Weak<Mutex<Groups<C>>>) -> Self {
         let owned = |text: &ByteStr| ByteStr::from(text.as_str());
         let (name, topic) = (owned(consumer.group()), owned(consumer.topic()));
         let own = (topic.clone(), source(&consumer).1);
@@ -159,7 +167,27 @@ impl<C: WaitingConsumer> WaitingGroup<C> {
                 new: NewMessages::None,
                 in_round: false,
                 serve_at_ms: None,
+                is_due_soon: false,
             }),
+            due_soon,
+        }
+    }
+
+    /// Has the next tick visit this group.
+    fn mark_due_soon(self: &Arc<Self>, state: &mut GroupState<C>) {
+        if !std::mem::replace(&mut state.is_due_soon, true)
+            && let Some(groups) = self.due_soon.upgrade()
+        {
+            groups.lock().push(self.clone());
+        }
+    }
+
+    /// The same, unless nothing can be due before the next sweep.
+    fn mark_if_due_soon(self: &Arc<Self>, state: &mut GroupState<C>, now: Instant) {
+        let mut consumers = state.consumers.iter();
+        if consumers.any(|one| state.serve_at_ms.is_some() || one.until() <= now + MAX_SWEEP_PAUSE)
+        {
+            self.mark_due_soon(state);
         }
     }
 
@@ -204,12 +232,13 @@ impl<C: WaitingConsumer> WaitingGroup<C> {
     }
 
     /// Ends a round. `rest` waits on, before the consumers that came meanwhile. True: another round has to follow.
-    pub fn end_round(&self, mut rest: Vec<C>, serve_at_ms: Option<i64>) -> bool {
+    pub fn end_round(self: &Arc<Self>, mut rest: Vec<C>, serve_at_ms: Option<i64>) -> bool {
         let mut state = self.state.lock();
         rest.append(&mut state.consumers);
         state.consumers = rest;
         state.in_round = false;
         state.serve_at_ms = serve_at_ms;
+        self.mark_due_soon(&mut state);
         !matches!(state.new, NewMessages::None)
     }
 }
@@ -241,6 +270,8 @@ pub struct WaitingConsumers<C> {
     max_in_group: usize,
     woken: Mutex<VecDeque<Arc<WaitingGroup<C>>>>,
     wake: Notify,
+    /// Groups with a wait that may end, or a time to be served, before the next sweep.
+    due_soon: Arc<Mutex<Groups<C>>>,
 }
 
 impl<C: WaitingConsumer> WaitingConsumers<C> {
@@ -252,6 +283,7 @@ impl<C: WaitingConsumer> WaitingConsumers<C> {
             max_in_group,
             woken: Mutex::default(),
             wake: Notify::new(),
+            due_soon: Arc::default(),
         }
     }
 
@@ -277,10 +309,12 @@ impl<C: WaitingConsumer> WaitingConsumers<C> {
                 return Err(consumer);
             }
             state.consumers.push(consumer);
+            group.mark_due_soon(&mut state);
             drop(state);
             return Ok(group);
         }
-        let group = Arc::new(WaitingGroup::new(consumer));
+        let group = Arc::new(WaitingGroup::new(consumer, Arc::downgrade(&self.due_soon)));
+        group.mark_due_soon(&mut group.state.lock());
         add(&mut shard, &group.sources[0], &group);
         drop(shard);
         for source in &group.sources[1..] {
@@ -383,6 +417,9 @@ impl<C: WaitingConsumer> WaitingConsumers<C> {
         are_due: impl Fn(Option<i64>) -> bool,
     ) -> (Vec<C>, Groups<C>) {
         let (mut ended, mut due, mut empty) = (Vec::new(), Vec::new(), Vec::new());
+        // Otherwise the list would keep forgotten groups alive.
+        self.take_due_soon();
+        let now = Instant::now();
         for shard in &self.shards {
             shard.lock().retain(|source, groups| {
                 groups.retain(|group| {
@@ -392,6 +429,7 @@ impl<C: WaitingConsumer> WaitingConsumers<C> {
                     let mut state = group.state.lock();
                     state.consumers.retain(|one| !one.is_gone());
                     ended.extend(state.consumers.extract_if(.., |one| ends(one)));
+                    group.mark_if_due_soon(&mut state, now);
                     let is_used = state.in_round || !state.consumers.is_empty();
                     if !is_used && group.sources.len() > 1 {
                         empty.push(group.clone());
@@ -409,6 +447,32 @@ impl<C: WaitingConsumer> WaitingConsumers<C> {
             }
         }
         (ended, due)
+    }
+
+    /// Finds the same ended waits and due groups as [`Self::sweep`], for [`MAX_SWEEP_PAUSE`] after it.
+    fn sweep_due_soon(
+        &self,
+        now: Instant,
+        are_due: impl Fn(Option<i64>) -> bool,
+    ) -> (Vec<C>, Groups<C>) {
+        let (mut ended, mut due) = (Vec::new(), Vec::new());
+        for group in self.take_due_soon() {
+            let mut state = group.state.lock();
+            ended.extend(state.consumers.extract_if(.., |one| one.until() <= now));
+            group.mark_if_due_soon(&mut state, now);
+            if !state.consumers.is_empty() && are_due(state.serve_at_ms) {
+                due.push(group.clone());
+            }
+        }
+        (ended, due)
+    }
+
+    fn take_due_soon(&self) -> Groups<C> {
+        let groups = std::mem::take(&mut *self.due_soon.lock());
+        for group in &groups {
+            group.state.lock().is_due_soon = false;
+        }
+        groups
     }
 }
 
@@ -454,6 +518,7 @@ pub async fn watch<S: LongPolling>(service: Arc<S>) {
     let (set, waiting) = (service.set(), service.waiting());
     let mut role = set.replica.watch_role();
     let (mut last_recheck, mut last_lease) = (Instant::now(), Instant::now());
+    let mut last_sweep = Instant::now();
     loop {
         let tick = match waiting.account.is_empty() {
             true => IDLE_TICK,
@@ -481,7 +546,13 @@ pub async fn watch<S: LongPolling>(service: Arc<S>) {
         }
         let now_ms = set.now_ms();
         let is_due = |at: Option<i64>| rechecks || at.is_some_and(|at| at <= now_ms);
-        let (over, due) = waiting.sweep(|one| one.until() <= now, is_due);
+        let pause = MAX_SWEEP_PAUSE.min(SWEEP_PAUSE_EACH * waiting.account.len() as u32);
+        let (over, due) = if rechecks || now.duration_since(last_sweep) >= pause {
+            last_sweep = now;
+            waiting.sweep(|one| one.until() <= now, is_due)
+        } else {
+            waiting.sweep_due_soon(now, is_due)
+        };
         over.into_iter().for_each(|one| service.time_out(one));
         due.iter().for_each(|group| service.serve(group));
     }

@@ -5,6 +5,7 @@ struct Fake<const ONE_QUEUE: bool> {
     group: ByteStr,
     topic: ByteStr,
     is_gone: bool,
+    until: Instant,
 }
 
 impl<const ONE_QUEUE: bool> WaitingConsumer for Fake<ONE_QUEUE> {
@@ -30,7 +31,7 @@ impl<const ONE_QUEUE: bool> WaitingConsumer for Fake<ONE_QUEUE> {
     }
 
     fn until(&self) -> Instant {
-        Instant::now()
+        self.until
     }
 
     fn is_gone(&self) -> bool {
@@ -44,6 +45,7 @@ fn fake<const ONE_QUEUE: bool>(group: &str, name: &'static str) -> Fake<ONE_QUEU
         group: ByteStr::from(group),
         topic: ByteStr::from("T"),
         is_gone: false,
+        until: Instant::now(),
     }
 }
 
@@ -170,4 +172,34 @@ fn an_empty_group_is_forgotten_and_a_new_one_hears_of_all_topics() {
     assert_eq!(waiting.take_woken().len(), 1);
     let (over, _) = waiting.sweep(|_| true, |_| true);
     assert_eq!(names(&over), ["new"]);
+}
+
+#[test]
+fn ticks_between_sweeps_end_waits_on_time_and_skip_distant_ones() {
+    let ((waiting, _seat), now) = (waiting::<false>(), Instant::now());
+    let enter = |group, name, wait| {
+        let until = now + wait;
+        waiting
+            .enter(Fake {
+                until,
+                ..fake(group, name)
+            })
+            .ok()
+            .unwrap()
+    };
+    let tick = |after| names(&waiting.sweep_due_soon(now + after, |_| false).0);
+    let distant = enter("G", "distant", MAX_SWEEP_PAUSE * 3600);
+    enter("H", "near", TICK * 2);
+    waiting.sweep(|_| false, |_| false);
+    assert!(tick(TICK).is_empty());
+    assert_eq!(tick(TICK * 2), ["near"]);
+    assert!(waiting.due_soon.lock().is_empty());
+
+    enter("G", "joins", TICK * 3);
+    enter("I", "new", TICK * 3);
+    assert_eq!(tick(TICK * 3), ["joins", "new"]);
+
+    distant.end_round(distant.begin_round(), Some(5));
+    assert!(tick(TICK * 4).is_empty());
+    assert_eq!(waiting.sweep_due_soon(now, |at| at == Some(5)).1.len(), 1);
 }
