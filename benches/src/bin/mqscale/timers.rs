@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use raftmq_benches::scale::Goal::{AtLeast, AtMost, NoGoal};
+use raftmq_remoting::body::{RaftReplica, RaftRole};
 use raftmq_remoting::clock::machine_ms;
 use tokio::time::sleep;
 
@@ -15,7 +16,7 @@ use crate::steady::SteadySends;
 
 const DAY_MS: i64 = 86_400_000;
 const DAYS: i64 = 40;
-const SEGMENT: u64 = 64 << 20;
+const SEGMENT: i64 = 64 << 20;
 /// Three rounds of the cleaner.
 const OBSERVED: Duration = Duration::from_secs(30);
 
@@ -65,24 +66,37 @@ pub async fn measure(cluster: &mut Cluster, size: usize, report: &Report) -> Res
     Ok(())
 }
 
+/// From the Raft status: a request for the runtime information may count all timers, which would be a load of its own.
+async fn leaders(cluster: &Cluster) -> Result<Vec<RaftReplica>> {
+    retry(TIMEOUT, || async {
+        let replicas = cluster
+            .statuses()
+            .await?
+            .into_iter()
+            .flat_map(|set| set.replicas);
+        let leaders = Vec::from_iter(replicas.filter(|r| r.role == RaftRole::Leader));
+        ensure(leaders.len() == SETS, "a set has no leader").map(|()| leaders)
+    })
+    .await
+}
+
 async fn trim(cluster: &Cluster, report: &Report) -> Result {
     let client = &cluster.client;
     // Only full segments are trimmed, and a small load fills none.
-    while client
-        .runtime_numbers("commitLogMaxOffset")
+    while leaders(cluster)
         .await?
         .iter()
-        .any(|end| *end <= SEGMENT)
+        .any(|r| r.last_position <= SEGMENT)
     {
         let filler = |n| requests::send(&requests::topic(0), 0, n, vec![0; 1 << 20], None);
         client.pipeline(SETS * 4, filler).await?;
     }
     let written = async || {
-        Result::<u64>::Ok(
-            client
-                .runtime_numbers("commitLogMaxOffset")
+        Result::<i64>::Ok(
+            leaders(cluster)
                 .await?
                 .iter()
+                .map(|r| r.last_position)
                 .sum(),
         )
     };
@@ -103,10 +117,7 @@ async fn trim(cluster: &Cluster, report: &Report) -> Result {
     let trimmed = retry(Duration::MAX, || async {
         sleep(Duration::from_secs(1)).await;
         ensure(
-            !client
-                .runtime_numbers("commitLogMinOffset")
-                .await?
-                .contains(&0),
+            leaders(cluster).await?.iter().all(|r| r.log_start > 0),
             "no trim",
         )
     });
