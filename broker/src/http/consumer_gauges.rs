@@ -10,13 +10,22 @@ use raftmq_broker_core::filter::MessageFilter;
 use raftmq_broker_core::names;
 use raftmq_broker_core::set::BrokerSet;
 use raftmq_broker_core::set::read::expiring::newest_cold_time;
-use raftmq_broker_core::stats::exporter::consumer_labels;
+use raftmq_broker_core::stats::exporter::consumer_gauges;
 use raftmq_broker_core::stats::series::MAX_SERIES;
 use raftmq_remoting::message::StoredRecord;
 use raftmq_remoting::offset_jump;
 use raftmq_store::{OffsetCommit, StoreError};
 
 use crate::services::Services;
+
+/// In the order of [`values`].
+const GAUGES: [&str; 5] = [
+    "rocketmq_consumer_lag_messages",
+    "rocketmq_consumer_inflight_messages",
+    "rocketmq_consumer_ready_messages",
+    "rocketmq_consumer_lag_latency_milliseconds",
+    "rocketmq_consumer_queueing_latency_milliseconds",
+];
 
 /// Queue entries that are read to estimate how many messages of a range a filter wants.
 const MAX_SAMPLE: usize = 5_000;
@@ -68,9 +77,9 @@ struct Scrape<'a> {
     sampled: usize,
 }
 
-/// Sets the gauges in the recorder of this scrape. A queue without a committed offset of the group does not count. Beyond
-/// [`MAX_SERIES`] the largest lags are kept, because alerts need those.
-pub fn observe(services: &Services) {
+/// Returns the gauges as text. A queue without a committed offset of the group does not count. Beyond [`MAX_SERIES`] the largest
+/// lags are kept, because alerts need those, and the others are counted in the recorder of this scrape.
+pub fn render(services: &Services) -> String {
     let set = &services.set;
     let mut scrape = Scrape {
         services,
@@ -106,11 +115,18 @@ pub fn observe(services: &Services) {
         rows.select_nth_unstable_by(MAX_SERIES, |a, b| a.rank().cmp(&b.rank()));
     }
     let (kept, omitted) = rows.split_at(rows.len().min(MAX_SERIES));
-    kept.iter().for_each(|row| show(set, row));
-    gauge!("raftmq_omitted_series", "metric" => "rocketmq_consumer_lag_messages")
-        .set(omitted.len() as f64);
+    gauge!("raftmq_omitted_series", "metric" => GAUGES[0]).set(omitted.len() as f64);
     let omitted_lag = omitted.iter().map(Row::lag).fold(0, i64::saturating_add);
     gauge!("raftmq_omitted_lag_messages").set(omitted_lag as f64);
+    if let Some(exporter) = &set.stats.exporter {
+        for row in kept.iter().filter(|row| !row.is_retry) {
+            exporter.dead_letters(&row.topic, &row.group, 0);
+        }
+    }
+    let rows = kept
+        .iter()
+        .map(|row| ((&*row.topic, &*row.group, row.is_retry), values(set, row)));
+    consumer_gauges(&set.config(), GAUGES, rows)
 }
 
 /// Sets the gauge of recent losses. Every replica has it, because each one forgets at a restart.
@@ -121,9 +137,8 @@ pub fn observe_losses(services: &Services) {
     }
 }
 
-fn show(set: &BrokerSet, row: &Row) {
-    let (topic, group, is_retry, backlog) = (&row.topic, &row.group, row.is_retry, &row.backlog);
-    let labels = consumer_labels(&set.config(), topic, group, is_retry);
+fn values(set: &BrokerSet, row: &Row) -> [i64; GAUGES.len()] {
+    let Row { group, backlog, .. } = row;
     let age_at = |stage: usize| {
         let watcher = format!("{group} {}", ["consumed", "handed out"][stage]);
         let queues = backlog.queues.iter();
@@ -136,18 +151,13 @@ fn show(set: &BrokerSet, row: &Row) {
         true => unconsumed_ms,
         false => age_at(1),
     };
-    for (name, value) in [
-        ("rocketmq_consumer_lag_messages", row.lag()),
-        ("rocketmq_consumer_inflight_messages", backlog.in_flight),
-        ("rocketmq_consumer_ready_messages", backlog.ready),
-        ("rocketmq_consumer_lag_latency_milliseconds", unconsumed_ms),
-        ("rocketmq_consumer_queueing_latency_milliseconds", ready_ms),
-    ] {
-        gauge!(name, labels.clone()).set(value as f64);
-    }
-    if let Some(exporter) = set.stats.exporter.as_ref().filter(|_| !is_retry) {
-        exporter.dead_letters(topic, group, 0);
-    }
+    [
+        row.lag(),
+        backlog.in_flight,
+        backlog.ready,
+        unconsumed_ms,
+        ready_ms,
+    ]
 }
 
 /// None: the queue ends before this offset.

@@ -21,9 +21,10 @@ pub async fn render(services: &Arc<Services>) -> Option<String> {
     let gauges = blocking(move || {
         let set = &shared.set;
         let gauges = recorder(&set.config());
+        let mut backlogs = String::new();
         with_local_recorder(&gauges, || {
             if set.leads() {
-                consumer_gauges::observe(&shared);
+                backlogs = consumer_gauges::render(&shared);
                 pending_gauges::observe(set);
             }
             consumer_gauges::observe_losses(&shared);
@@ -33,7 +34,7 @@ pub async fn render(services: &Arc<Services>) -> Option<String> {
             attach_gauges::observe(&shared);
             tiered_gauges::observe(&shared);
         });
-        counters.render() + &gauges.handle().render()
+        counters.render() + &gauges.handle().render() + &backlogs
     });
     let (config, stats) = (services.set.config(), &services.set.stats);
     let sends = histogram(&config, "raftmq_send_seconds", &stats.put_latency);

@@ -5,7 +5,7 @@
 use std::fmt::Write;
 use std::time::Duration;
 
-use metrics::{Label, with_local_recorder};
+use metrics::with_local_recorder;
 use metrics_exporter_prometheus::formatting::sanitize_label_value;
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 use raftmq_remoting::codes::{request, response};
@@ -330,13 +330,27 @@ pub fn histogram(config: &Config, name: &str, times: &Latency) -> String {
     text + &format!("{name}_sum{{{labels}}} {sum}\n{name}_count{{{labels}}} {count}\n\n")
 }
 
-/// `topic`, `consumer_group`, `is_retry`, `is_system`
-pub fn consumer_labels(config: &Config, topic: &str, group: &str, is_retry: bool) -> Vec<Label> {
-    let system = names::is_system_topic(config, topic) || names::is_system_group(group);
-    vec![
-        Label::new(TOPIC, topic.to_owned()),
-        Label::new(GROUP, group.to_owned()),
-        Label::new("is_retry", bool_label(is_retry)),
-        Label::new("is_system", bool_label(system)),
-    ]
+/// Gauges by topic and group in Prometheus' text format. The recorder would build and escape the labels again for each gauge, which
+/// takes too long with thousands of groups. A row has topic, group and `is_retry`, and a value for each name.
+pub fn consumer_gauges<'a, const N: usize>(
+    config: &Config,
+    names: [&str; N],
+    rows: impl Iterator<Item = ((&'a str, &'a str, bool), [i64; N])>,
+) -> String {
+    let common = common_label_text(config);
+    let mut texts = names.map(|_| String::new());
+    for ((topic, group, is_retry), values) in rows {
+        let is_system = names::is_system_topic(config, topic) || names::is_system_group(group);
+        let [topic, group] = [topic, group].map(sanitize_label_value);
+        let labels = format!(
+            r#"{common},{TOPIC}="{topic}",{GROUP}="{group}",is_retry="{is_retry}",is_system="{is_system}""#
+        );
+        for ((text, name), value) in texts.iter_mut().zip(names).zip(values) {
+            if text.is_empty() {
+                header(text, name, "gauge");
+            }
+            let _ = writeln!(text, "{name}{{{labels}}} {value}");
+        }
+    }
+    texts.concat()
 }

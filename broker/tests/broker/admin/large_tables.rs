@@ -12,7 +12,7 @@ use raftmq_store::{Command, OffsetCommit};
 use serde_json::Value;
 
 use crate::console::get;
-use crate::harness::{ResponseExt, TestBroker, with_console};
+use crate::harness::{ResponseExt, TestBroker, eventually, with_console};
 
 async fn apply(set: &Arc<BrokerSet>, commands: impl Iterator<Item = Command>) {
     let mut commands = commands.peekable();
@@ -155,7 +155,7 @@ async fn the_console_joins_the_parts_of_a_large_set_which_samples_only_for_a_vie
     let (lags, clients) = (&service.door().lags, &service.door().clients);
     lags.sample(set, clients);
     broker.send("T", "x").await;
-    broker.bodies("T", 0, 2).await;
+    eventually("both are applied", async || set.queue_range("T", 0).1 == 2).await;
     assert_eq!(get(service, "/groups").await["total"], 70);
     assert_eq!(get(service, "/topics").await["items"][0]["lag"], "140");
     lags.sample(set, clients);
