@@ -147,11 +147,12 @@ impl<T: Table> TableReader<T> {
             self.table = page;
         } else if page.version() == self.table.version() {
             self.table.append(page);
-        } else {
-            (self.table, self.restarts) = (T::default(), self.restarts + 1);
-            return Ok(None);
         }
-        let is_complete = self.table.rows() >= total || self.table.rows() == before;
+        let is_complete = self.table.rows() >= total && (before == 0 || self.table.rows() > before);
+        if !is_complete && self.table.rows() == before {
+            // The table has changed, with or without a new version.
+            (self.table, self.restarts) = (T::default(), self.restarts + 1);
+        }
         Ok(is_complete.then(|| std::mem::take(&mut self.table)))
     }
 }
@@ -185,6 +186,18 @@ mod tests {
             }
         }
         panic!("the reader does not end");
+    }
+
+    #[test]
+    fn a_page_without_new_rows_does_not_complete_a_table() {
+        let mut page = Topics::default();
+        page.topic_config_table
+            .insert("a".into(), Default::default());
+        let response = RemotingCommand::response(0)
+            .with_ext(Topics::TOTAL, "2")
+            .with_body(json::to_bytes(&page));
+        let mut reader = TableReader::<Topics>::default();
+        assert!((0..3).all(|_| reader.add(&response).unwrap().is_none()));
     }
 
     #[test]

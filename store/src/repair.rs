@@ -10,6 +10,7 @@ use crate::commitlog::format::Record;
 use crate::consume_queue::{ConsumeQueue, MAX_IN_MEMORY, QueueEntry, QueueTable};
 use crate::error::Result;
 use crate::key_index::KeyIndex;
+use crate::queue_change::QueueChange;
 use crate::stored::{has_keys, queued_view};
 
 /// Entries of one queue written at once by a repair.
@@ -52,6 +53,7 @@ pub fn repair_queues(
         entries.clear();
         Ok(())
     };
+    let deleted = last_deletions(log, damaged, applied)?;
     // A damaged packed file damages very many queues at once.
     let mut collected = 0;
     log.visit_records(0, applied, |entry, record| {
@@ -60,8 +62,9 @@ pub fn repair_queues(
         };
         let view = queued_view(bytes);
         let view = view.filter(|view| wanted.contains(&(view.topic(), view.queue_id())));
-        if let Some(view) = view {
-            let physical_offset = (entry.header.position + at as u64) as i64;
+        let position = entry.header.position + at as u64;
+        if let Some(view) = view.filter(|view| deleted.get(view.topic()) < Some(&position)) {
+            let physical_offset = position as i64;
             let key = (view.topic().to_owned(), view.queue_id());
             let entries = found.entry(key.clone()).or_default();
             entries.extend(QueueEntry::all_of(&view, physical_offset));
@@ -85,6 +88,31 @@ pub fn repair_queues(
         queues.mark_repaired(topic, *id, log_start);
     }
     Ok(())
+}
+
+/// For each of these topics, the position of the last message before its last deletion. Its messages up to there have the
+/// same queue offsets as later ones. If a repair wrote them, readers would get them meanwhile, and for good after a crash.
+fn last_deletions<'a>(
+    log: &CommitLog,
+    queues: &'a [(String, i32)],
+    applied: u64,
+) -> Result<BTreeMap<&'a str, u64>> {
+    let mut last = BTreeMap::from_iter(queues.iter().map(|(topic, _)| (topic.as_str(), 0)));
+    let mut message = 0;
+    log.visit_records(0, applied, |entry, record| {
+        match record {
+            Record::Message { at, .. } => message = entry.header.position + at as u64,
+            Record::Command(bytes) => {
+                if let Some(QueueChange::Delete(topic)) = QueueChange::read(bytes)
+                    && let Some(position) = last.get_mut(topic.as_str())
+                {
+                    *position = message;
+                }
+            }
+        }
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(last)
 }
 
 /// Removes entries for which the queue has newer ones. The offsets of a topic that was created again begin at 0, and

@@ -97,9 +97,10 @@ impl ConsumeQueue {
         low = gaps::behind(&gaps.of(&self.topic, self.id), low);
         self.raise_min(low);
         gaps.keep(&self.topic, self.id, low..i64::MAX);
-        let was_packed = self.needs_no_files();
         self.keep_places(low..self.written());
-        Ok(file_of(low) > file_of(min) || (!was_packed && self.needs_no_files()))
+        // The directory may also be left from an interrupted trim.
+        let dir = self.shared.queue_dir(&self.topic, self.id);
+        Ok(file_of(low) > file_of(min) || (self.needs_no_files() && self.shared.fs.exists(&dir)))
     }
 
     fn needs_no_files(&self) -> bool {

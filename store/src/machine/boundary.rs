@@ -24,7 +24,13 @@ impl Machine {
         // After a crash the queues may have later messages than the metadata. Their ends do not belong to this boundary
         // then.
         let ahead = self.queued.is_some_and(|queued| queued > applied.index);
-        if !crosses || ahead || !self.parts.snapshots.is_due(base, size) {
+        if !crosses
+            || ahead
+            || !self
+                .parts
+                .snapshots
+                .is_due(base, applied.store_timestamp, size)
+        {
             return Ok(());
         }
         let mark = Mark {

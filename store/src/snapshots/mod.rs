@@ -53,6 +53,8 @@ const PART_OF_DISK: u64 = 32;
 const SMALL_BYTES: u64 = 4 << 20;
 /// Between larger ones lies up to this multiple of their size of log, and more than half of that.
 const LOG_PER_SNAPSHOT: u64 = 4;
+/// A boundary gets a snapshot in any case when the newest one is so much older.
+const LONGEST_PAUSE_MS: u64 = 10 * 60 * 1000;
 
 /// A snapshot on disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -286,16 +288,17 @@ impl Snapshots {
         self.start.lock()
     }
 
-    /// Whether the boundary at `position` gets a snapshot. Each copies the whole state, so their distance grows with it.
-    /// The distance is a power of two of segments, so that replicas choose the same boundaries. It stays a small part of
-    /// the disk, because a trim can only end at a snapshot.
-    pub(crate) fn is_due(&self, position: u64, segment_size: u64) -> bool {
-        let bytes = self.list.lock().all.last().map_or(0, |newest| newest.len);
-        if bytes <= SMALL_BYTES {
+    /// Whether a boundary gets a snapshot. Each copies the whole state, so their distance grows with it. The distance is
+    /// a power of two of segments, so that replicas choose the same boundaries. A trim can only end at a snapshot, so the
+    /// distance stays short in time, and a small part of the free space.
+    pub(crate) fn is_due(&self, position: u64, log_ms: i64, segment_size: u64) -> bool {
+        let size_and_time = |newest: &Snapshot| (newest.len, newest.header.mark.store_timestamp);
+        let (bytes, newest_ms) = self.list.lock().all.last().map_or((0, 0), size_and_time);
+        if bytes <= SMALL_BYTES || log_ms.abs_diff(newest_ms) >= LONGEST_PAUSE_MS {
             return true;
         }
-        let disk = self.fs.space(&self.dir).map_or(0, |space| space.total);
-        let distance = (bytes * LOG_PER_SNAPSHOT).min(disk / PART_OF_DISK);
+        let free = self.fs.space(&self.dir).map_or(0, |space| space.available);
+        let distance = (bytes * LOG_PER_SNAPSHOT).min(free / PART_OF_DISK);
         let segments = 1 << (distance / segment_size).max(1).ilog2();
         (position / segment_size).is_multiple_of(segments)
     }

@@ -96,14 +96,15 @@ fn two_transfers_do_not_write_over_each_other() {
 }
 
 #[test]
-fn the_distance_between_snapshots_grows_with_the_state_up_to_a_part_of_the_disk() {
+fn the_distance_between_snapshots_grows_with_the_state_within_free_space_and_time() {
     const MIB: u64 = 1 << 20;
-    for (disk, state, distance) in [(4096, 3, 1), (4096, 5, 16), (4096, 9, 32), (128, 9, 4)] {
+    for (disk, state, distance) in [(4096, 3, 1), (4096, 5, 16), (4096, 9, 32), (128, 9, 2)] {
         let snapshots = on_a_disk_of(disk * MIB);
         snapshots
             .write(&pending(&snapshots, MIB, state << 20))
             .unwrap();
-        let due = (1..=64).filter(|nth| snapshots.is_due(nth * MIB, MIB));
+        let due = (1..=64).filter(|nth| snapshots.is_due(nth * MIB, 0, MIB));
         assert_eq!(due.count(), 64 / distance, "{state} MiB on {disk}");
+        assert!(snapshots.is_due(3 * MIB, LONGEST_PAUSE_MS as i64, MIB));
     }
 }

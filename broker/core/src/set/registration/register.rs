@@ -11,8 +11,8 @@
 //!   [`DEMOTION_WAIT`] at most. A name server drops an address's old id before it compares versions, and without an id 0
 //!   producers lose queues.
 //!
-//! Name servers ignore the topics of a follower, so it sends none. The leader and the slave of a pair send the whole table once in
-//! each period. In between, a name server that offers it gets only the changes of a large table. The others get the whole table,
+//! Name servers ignore the topics of a follower, so it sends none. The leader and the slave of a pair send the whole table after one
+//! or two periods. In between, a name server that offers it gets only the changes of a large table. The others get the whole table,
 //! less often the larger it is: with `deleteTopicWithBrokerRegistration` they would delete the topics that are left out.
 
 use std::collections::HashMap;
