@@ -150,7 +150,7 @@ fn the_slots_of_another_queue_are_damage() {
     queue.repair(&entries(1..4)).expect("repairs");
     table.mark_repaired("b", 0, 100);
     assert_has(&table, "b", 0, 1..4);
-    fs.delete_file(&path(PACKED)).expect("deletes");
+    fs.delete_file(path(PACKED)).expect("deletes");
     assert_eq!(open(&fs).damaged, [("b".to_owned(), 0)]);
 }
 
