@@ -10,16 +10,19 @@
 //! Architecture invariant: nothing here is fsynced on the path that acknowledges messages. A checkpoint first makes the
 //! files durable and then the table that refers to them.
 
+mod blocks;
 mod checkpoint;
 mod descriptors;
 mod entry;
 mod free_space;
 mod gaps;
+mod memory_limits;
 mod moves;
 mod packed_file;
 mod placement;
 mod prepend;
 mod queue;
+mod save;
 mod saved_table;
 mod shared;
 mod table;
@@ -35,12 +38,12 @@ mod tests;
 pub use checkpoint::TableCut;
 pub use descriptors::MAX_OPEN_FILES;
 pub use entry::QueueEntry;
+pub use memory_limits::{MAX_IN_MEMORY, MAX_TAIL};
 pub(crate) use moves::QueueMove;
 pub use placement::PackingLimits;
 pub use prepend::EarlierEntries;
 pub use queue::ConsumeQueue;
 pub use table::{OpenedTable, QueueTable};
-pub use write_behind::{MAX_IN_MEMORY, MAX_TAIL};
 
 use crate::stored::MAX_QUEUE_OFFSET;
 

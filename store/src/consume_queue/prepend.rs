@@ -10,9 +10,9 @@ use std::sync::atomic::Ordering;
 use raftmq_remoting::offset_jump::is_jump;
 
 use super::entry::QueueEntry;
+use super::memory_limits::MAX_IN_MEMORY;
 use super::queue::ConsumeQueue;
 use super::table::QueueTable;
-use super::write_behind::MAX_IN_MEMORY;
 use crate::error::{Result, StoreError};
 
 /// The entries that come before those of the queues.

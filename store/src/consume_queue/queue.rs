@@ -14,7 +14,6 @@ use parking_lot::{Mutex, MutexGuard};
 use super::entry::QueueEntry;
 use super::gaps;
 use super::placement::Placement;
-use super::saved_table::NOT_SAVED;
 use super::shared::{QueueFile, TableShared};
 use super::tail::QueueTail;
 use super::{ENTRY_LEN, file_end, file_of, position_of};
@@ -25,6 +24,9 @@ use crate::vfs::File;
 
 /// Unit for testing whether a file is readable, bytes: whole pages and whole entries.
 const PART: usize = 5 << 12;
+
+/// The `saved_max` of a queue that no checkpoint has covered yet.
+pub(super) const NOT_SAVED: i64 = -1;
 
 /// One queue of one topic.
 pub struct ConsumeQueue {

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use raftmq_remoting::open_files::{self, FileCache};
@@ -16,7 +16,7 @@ use super::free_space::FreeSpace;
 use super::gaps::Gaps;
 use super::packed_file::PackedFile;
 use super::placement::PackingLimits;
-use super::saved_table::TableChanges;
+use super::queue::ConsumeQueue;
 use super::unsynced::UnsyncedFiles;
 use super::{ENTRIES_PER_FILE, ENTRY_LEN};
 use crate::error::{Result, StoreError};
@@ -38,6 +38,13 @@ pub(super) struct QueueFile<'a> {
     pub topic: &'a Arc<str>,
     pub id: i32,
     pub number: u64,
+}
+
+/// How the queues differ from the file `table`.
+#[derive(Default)]
+pub(super) struct TableChanges {
+    pub queues: Vec<Weak<ConsumeQueue>>,
+    pub removed_topics: BTreeSet<Arc<str>>,
 }
 
 /// See the module's text.

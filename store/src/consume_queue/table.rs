@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 
+use super::memory_limits::MemoryLimits;
 use super::placement::{PackingLimits, Placement};
 use super::queue::ConsumeQueue;
 use super::saved_table::SavedTable;
 use super::shared::TableShared;
-use super::write_behind::MemoryLimits;
 use crate::commitlog::queue_offsets::QueueOffsets;
 use crate::error::{Result, StoreError};
 use crate::io_error::is_damage;

@@ -1,5 +1,5 @@
 //! Write-behind. Apply only publishes entries in memory, which touches no file. A queue's newest entries are written
-//! when it has many ([`MAX_TAIL`]), when all queues together have too many ([`MAX_IN_MEMORY`]), and before every
+//! when it has many (`MAX_TAIL`), when all queues together have too many (`MAX_IN_MEMORY`), and before every
 //! checkpoint.
 //!
 //! Architecture invariant: an entry below `max` is always in memory or in its file. It leaves memory after the write,
@@ -16,29 +16,8 @@ use crate::error::Result;
 use crate::io_error::is_no_space;
 use crate::stored::MAX_QUEUE_OFFSET;
 
-/// Apply writes a queue's entries when it has this many in memory.
-pub const MAX_TAIL: usize = 512;
-/// Entries of all queues in memory, 32 bytes each. Beyond this [`QueueTable::relieve`] writes the oldest ones. Apply
-/// itself enforces twice as many ([`QueueTable::keep_bound`]).
-pub const MAX_IN_MEMORY: usize = 256 * 1024;
 /// Entries copied and written at once.
 const CHUNK: usize = 4096;
-
-/// When files are written: [`MAX_TAIL`] and [`MAX_IN_MEMORY`], except in tests.
-#[derive(Clone, Copy)]
-pub(super) struct MemoryLimits {
-    tail: usize,
-    in_memory: usize,
-}
-
-impl Default for MemoryLimits {
-    fn default() -> Self {
-        Self {
-            tail: MAX_TAIL,
-            in_memory: MAX_IN_MEMORY,
-        }
-    }
-}
 
 impl QueueTable {
     /// Makes the staged entries of these queues visible. Removes a queue from `staged` when that is done. For the apply
@@ -134,7 +113,7 @@ impl QueueTable {
     /// Sets lower limits, so that short tests reach them.
     #[cfg(test)]
     pub(crate) fn set_limits(&self, tail: usize, in_memory: usize) {
-        *self.limits.lock() = MemoryLimits { tail, in_memory };
+        *self.limits.lock() = super::memory_limits::MemoryLimits { tail, in_memory };
     }
 }
 
