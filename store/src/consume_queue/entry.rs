@@ -35,7 +35,7 @@ impl QueueEntry {
         view.queue_offsets().contains(&self.queue_offset) && first.at(self.queue_offset) == *self
     }
 
-    /// What reads as a slot that was never written.
+    /// An entry of zeros. Readers take its slot for one that was never written.
     pub(super) fn empty(queue_offset: i64) -> Self {
         Self {
             queue_offset,

@@ -56,7 +56,7 @@ impl Block {
     }
 }
 
-/// What a queue's name adds to the checksums of its slots.
+/// A hash of the topic, and the queue id. The checksum of each slot covers both.
 #[derive(Clone, Copy)]
 pub(super) struct SlotOwner(u64);
 

@@ -1,4 +1,4 @@
-//! What trims and statistics read of many timers.
+//! Tests that trims and statistics seldom read all timers.
 
 use std::collections::BTreeSet;
 use std::path::Path;

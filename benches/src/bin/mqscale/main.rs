@@ -42,7 +42,7 @@ const INTERRUPTED: u8 = 130;
 #[derive(Parser)]
 #[command(name = "mqscale", version, args_override_self = true)]
 struct Args {
-    /// What to measure [default: all].
+    /// The dimensions to measure [default: all].
     #[arg(value_enum)]
     dimensions: Vec<Dimension>,
 
@@ -82,7 +82,7 @@ struct Args {
     #[arg(long, default_value = FILE_NAME)]
     results: PathBuf,
 
-    /// What is measured and when, for the results.
+    /// The commit and the date that label the results.
     #[arg(long, default_value = "unknown")]
     commit: String,
 

@@ -1,4 +1,4 @@
-//! What a set with many topics sends to a name server.
+//! Tests the registrations of a set with many topics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

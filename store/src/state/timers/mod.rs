@@ -33,7 +33,7 @@ const START: TimerKey = TimerKey {
 /// Up to so many timers are counted one by one.
 const COUNTED_EXACTLY: u64 = 4 * LOAD as u64;
 
-/// What statistics need to know about all timers.
+/// Totals of the pending timers, so that statistics need not read them all.
 #[derive(Default)]
 struct Summary {
     /// Additions less removals. It is off if a command names a timer twice.
