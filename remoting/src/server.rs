@@ -32,6 +32,7 @@ const MAX_RESERVED_FILES: RawFd = 1024;
 const EMFILE: i32 = 24;
 /// How long a shutdown waits for connections to end.
 const SHUTDOWN_WAIT: Duration = Duration::from_secs(5);
+const SHUTS_DOWN: &str = "the server shuts down";
 
 /// Decides what to do with each new connection of a port that serves more than this protocol.
 pub trait Entrance: Send + Sync + 'static {
@@ -83,6 +84,7 @@ pub struct Adopter {
     connections: Arc<OpenConnections>,
     options: ServerOptions,
     handler: Arc<dyn Handler>,
+    stop: CancellationToken,
 }
 
 impl Adopter {
@@ -105,13 +107,17 @@ impl Adopter {
             }
             return;
         }
-        connection::start(
+        let channel = connection::start(
             stream,
             &self.connections,
             Some(self.handler.clone()),
             options.max_inflight_bytes,
             options.budget.clone(),
         );
+        // Checked after the connection is listed: a server that stops meanwhile closes either here or from its list.
+        if self.stop.is_cancelled() {
+            channel.close(SHUTS_DOWN);
+        }
     }
 }
 
@@ -147,8 +153,9 @@ impl Server {
             connections: connections.clone(),
             options: options.clone(),
             handler,
+            stop: stop.clone(),
         };
-        let accepting = tokio::spawn(accept_loop(listener, adopter, entrance, stop.clone()));
+        let accepting = tokio::spawn(accept_loop(listener, adopter, entrance));
         Ok(Self {
             local,
             connections,
@@ -168,6 +175,7 @@ impl Server {
             connections: self.connections.clone(),
             options: self.options.clone(),
             handler,
+            stop: self.stop.clone(),
         }
     }
 
@@ -182,8 +190,8 @@ impl Server {
         self.stop.cancel();
         let ended = async {
             let _ = (&mut self.accepting).await;
+            self.connections.close_all(SHUTS_DOWN);
             while self.connections.len() > 0 {
-                self.connections.close_all("the server shuts down");
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
@@ -199,7 +207,7 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.stop.cancel();
-        self.connections.close_all("the server shuts down");
+        self.connections.close_all(SHUTS_DOWN);
     }
 }
 
@@ -211,17 +219,12 @@ fn first_reserved_descriptor() -> Option<RawFd> {
     Some(limit - (limit / RESERVED_FILES_PART).min(MAX_RESERVED_FILES))
 }
 
-async fn accept_loop(
-    listener: TcpListener,
-    adopter: Adopter,
-    entrance: Option<Arc<dyn Entrance>>,
-    stop: CancellationToken,
-) {
+async fn accept_loop(listener: TcpListener, adopter: Adopter, entrance: Option<Arc<dyn Entrance>>) {
     static LIMIT: LogLimit = LogLimit::new();
     let reserved = first_reserved_descriptor().unwrap_or(RawFd::MAX);
     loop {
         let accepted = tokio::select! {
-            () = stop.cancelled() => return,
+            () = adopter.stop.cancelled() => return,
             accepted = listener.accept() => accepted,
         };
         match accepted {

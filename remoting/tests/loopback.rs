@@ -475,6 +475,23 @@ async fn a_thousand_idle_connections() {
     server.shutdown().await;
 }
 
+/// Otherwise a stopped server would go on responding over that connection.
+#[tokio::test]
+async fn a_connection_that_is_accepted_while_the_server_stops_is_closed() {
+    let (server, service, _) = serve(|_| {}).await;
+    let adopter = server.adopter(service.clone());
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let addr = listener.local_addr().unwrap().to_string();
+    let client = client();
+    let channel = client.channel(&addr).await.unwrap();
+    let (accepted, _) = listener.accept().await.unwrap();
+    drop(server);
+    adopter.adopt_tcp(accepted);
+    let response = channel.invoke(RemotingCommand::request(ECHO), LONG).await;
+    assert!(response.is_err(), "{response:?}");
+    assert_eq!(service.seen.load(Ordering::SeqCst), 0);
+}
+
 #[tokio::test]
 async fn connections_beyond_the_limit_are_closed() {
     let (server, _, addr) = serve(|o| o.max_connections = 2).await;

@@ -43,6 +43,19 @@ impl Follower {
         .await;
     }
 
+    /// Repeats the take-over until the other broker has gone. A failed test shows the refusals.
+    pub async fn takes_over(&self) {
+        eventually("it takes over", async || {
+            let take_over = [("action", "takeOver")];
+            let response = self.client.ask(request::ATTACH, &take_over).await;
+            if response.code != response::SUCCESS {
+                println!("refused: {:?}", response.remark);
+            }
+            response.code == response::SUCCESS
+        })
+        .await;
+    }
+
     async fn bodies(&self, topic: &str, from: i64) -> Vec<(i64, String)> {
         let answer = self.client.pull(topic, from);
         let found = records(&answer.await).into_iter();
@@ -104,11 +117,7 @@ async fn a_set_copies_a_broker_and_takes_over_when_that_has_stopped() {
     })
     .await;
     drop(master);
-    eventually("it takes over", async || {
-        let answer = follower.client.ask(request::ATTACH, &take_over).await;
-        answer.code == response::SUCCESS
-    })
-    .await;
+    follower.takes_over().await;
     assert_eq!(follower.status().await.source, addr);
     eventually("it is the master", async || {
         asker.route("T").await.is_some()
@@ -180,12 +189,7 @@ async fn a_message_is_found_by_the_id_that_the_other_broker_gave() {
     assert_eq!(elsewhere, None, "the id of a third broker");
 
     drop(master);
-    eventually("it takes over", async || {
-        let take_over = [("action", "takeOver")];
-        let answer = follower.client.ask(request::ATTACH, &take_over).await;
-        answer.code == response::SUCCESS
-    })
-    .await;
+    follower.takes_over().await;
     // Only its position tells which message this is.
     let (id, offset) = (
         offset_msg_id(host(STORE_PORT), nameless),
