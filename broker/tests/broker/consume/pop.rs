@@ -5,16 +5,16 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use raftmq_proto::rocketmq::Code;
-use raftmq_remoting::RemotingCommand;
 use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::{ChangeInvisibleTimeResponseHeader, PopMessageResponseHeader};
+use raftmq_remoting::{ClientOptions, RemotingClient, RemotingCommand};
 use tokio::task::JoinHandle;
 
 use crate::grpc::grpc_client;
 use crate::harness::{
-    Client, Cluster, Got, LONG_HOLD_MS, ResponseExt, SMALL, Send, TestBroker, command, eventually,
-    fast_at_least_once, got, header, pop, pop_all, remark, small, text,
+    Client, Cluster, Got, LONG_HOLD_MS, ResponseExt, SMALL, Send, TIMEOUT, TestBroker, command,
+    eventually, fast_at_least_once, got, header, pop, pop_all, remark, small, text,
 };
 use crate::retention;
 
@@ -104,6 +104,37 @@ async fn a_pop_waits_for_a_message() {
     let late = (machine_ms() - 10_000).to_string();
     let answer = broker.invoke(pop(&[("bornTime", &late)])).await;
     assert_eq!(answer.code, response::POLLING_TIMEOUT, "given up already");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_that_has_disconnected_gets_no_message() {
+    let broker = TestBroker::start().await;
+    send(&broker.client, ["a"]).await;
+    assert_eq!(pop_all(&broker.client, 1).await.len(), 1);
+    let (service, hold) = (broker.service(), LONG_HOLD_MS.to_string());
+    let account = &service.door().pops.waiting.account;
+    let heartbeat = r#"{"clientID":"gone","consumerDataSet":[{"groupName":"G"}]}"#;
+    let heartbeat = RemotingCommand::request(request::HEART_BEAT).with_body(heartbeat);
+    // The sweep of waiting pops would hide the fault in some rounds.
+    for _ in 0..10 {
+        let remoting = RemotingClient::new(ClientOptions::default(), None);
+        let channel = remoting.channel(&service.addr().to_string()).await.unwrap();
+        channel.invoke(heartbeat.clone(), TIMEOUT).await.unwrap();
+        channel.invoke_with(pop(&[("pollTime", &hold)]), TIMEOUT, drop);
+        eventually("the pop waits", async || account.len() == 1).await;
+        remoting.close();
+        eventually("the broker has noticed", async || {
+            let (code, group) = (
+                request::GET_CONSUMER_CONNECTION_LIST,
+                ("consumerGroup", "G"),
+            );
+            broker.client.ask(code, &[group]).await.code == response::CONSUMER_NOT_ONLINE
+        })
+        .await;
+        send(&broker.client, ["b"]).await;
+        assert_eq!(bodies(&pop_all(&broker.client, 1).await), ["b"]);
+        eventually("no pop waits", async || account.is_empty()).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -101,6 +101,10 @@ impl Pops {
         };
         let mut waiting = waiting.into_iter();
         while let Some(pop) = waiting.next() {
+            // Its messages would stay invisible, and the sweep may come a second later.
+            if pop.requester.is_gone() {
+                continue;
+            }
             let request = &pop.request;
             let any = pop.filter.wants_all() && request.queue_id < 0 && request.in_order.is_none();
             if any && round.empty {
