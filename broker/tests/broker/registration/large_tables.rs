@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use raftmq_broker::Config;
@@ -28,6 +29,7 @@ struct Registration {
 #[derive(Default)]
 struct Recorder {
     takes_partial: AtomicBool,
+    is_busy: AtomicBool,
     seen: Mutex<Vec<Registration>>,
 }
 
@@ -55,6 +57,7 @@ impl Handler for Recorder {
                 .collect(),
         });
         request.reply(match (takes_partial, is_partial) {
+            _ if self.is_busy.load(Relaxed) => RemotingCommand::response(response::SYSTEM_BUSY),
             (true, _) => {
                 RemotingCommand::response(response::SUCCESS).with_ext(PARTIAL_TOPICS, "true")
             }
@@ -150,4 +153,24 @@ async fn a_follower_registers_no_topics_and_a_new_leader_its_address_first() {
         .first(|one| one.addr == addr && one.topics.len() > TOPICS)
         .await;
     cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_name_server_that_refuses_does_not_get_the_table_again_for_each_change() {
+    let (_server, names, settings) = Recorder::start(3_600_000).await;
+    let broker = TestBroker::start_with(settings).await;
+    add_topics(broker.service().set(), 20_000).await;
+    names.first_with("t19999").await;
+    names.is_busy.store(true, Relaxed);
+    names.seen.lock().clear();
+    let began = Instant::now();
+    for number in (0..).take_while(|_| began.elapsed() < Duration::from_secs(3)) {
+        broker.put_topic(&format!("new{number}"), &[]).await;
+    }
+    let whole = names.seen.lock().iter().filter(|r| !r.is_partial).count();
+    // Such a table pauses for 300 ms.
+    assert!(
+        whole as u128 <= began.elapsed().as_millis() / 300 + 2,
+        "{whole}"
+    );
 }

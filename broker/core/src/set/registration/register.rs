@@ -91,6 +91,8 @@ struct NameServer {
     registered: Option<i64>,
     /// When it last registered here.
     registered_at: Instant,
+    /// When the last registration here ended, also a failed one.
+    tried_at: Instant,
     /// When it last sent the whole table. None: it has registered without topics since.
     whole_at: Option<Instant>,
     base: Option<Base>,
@@ -189,6 +191,7 @@ pub async fn run(
         client,
         registered: None,
         registered_at: Instant::now(),
+        tried_at: Instant::now(),
         whole_at: None,
         base: None,
         connection: None,
@@ -265,9 +268,7 @@ impl NameServer {
             return GATHER;
         }
         let pause = (PAUSE_PER_TOPIC * self.set.state().topic_count() as u32).min(MAX_PAUSE);
-        pause
-            .saturating_sub(self.registered_at.elapsed())
-            .max(GATHER)
+        pause.saturating_sub(self.tried_at.elapsed()).max(GATHER)
     }
 
     async fn step(&mut self) -> Result<Step, String> {
@@ -279,7 +280,9 @@ impl NameServer {
             let channel = connected.map_err(|e| e.to_string())?;
             self.connection = Some(channel.clone());
             let state = TableState::of(&self.set, term);
-            self.register(&channel, id, state).await?;
+            let registered = self.register(&channel, id, state).await;
+            self.tried_at = Instant::now();
+            registered?;
             self.set
                 .registrations
                 .set(&self.addr, state.version.counter);
