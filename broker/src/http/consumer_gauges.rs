@@ -59,16 +59,25 @@ struct Row {
     topic: String,
     is_retry: bool,
     backlog: Backlog,
+    /// The group's lag in all topics, which the alert compares.
+    group_lag: i64,
+}
+
+impl Backlog {
+    fn lag(&self) -> i64 {
+        self.in_flight + self.ready
+    }
 }
 
 impl Row {
     fn lag(&self) -> i64 {
-        self.backlog.in_flight + self.backlog.ready
+        self.backlog.lag()
     }
 
     /// The names keep the choice among equal lags the same from scrape to scrape.
     fn rank(&self) -> impl Ord {
-        (Reverse(self.lag()), self.is_retry, &self.group, &self.topic)
+        let lags = Reverse((self.lag() > 0, self.group_lag, self.lag()));
+        (lags, self.is_retry, &self.group, &self.topic)
     }
 }
 
@@ -77,8 +86,8 @@ struct Scrape<'a> {
     sampled: usize,
 }
 
-/// Returns the gauges as text. A queue without a committed offset of the group does not count. Beyond [`MAX_SERIES`] the largest
-/// lags are kept, because alerts need those, and the others are counted in the recorder of this scrape.
+/// Returns the gauges as text. A queue without a committed offset of the group does not count. Beyond [`MAX_SERIES`] the groups
+/// with the largest lags are kept, because alerts need those, and the others are counted in the recorder of this scrape.
 pub fn render(services: &Services) -> String {
     let set = &services.set;
     let mut scrape = Scrape {
@@ -102,12 +111,15 @@ pub fn render(services: &Services) -> String {
             let (filter, backlog) = topics.entry(key).or_insert_with(new);
             scrape.add_queue(commit, filter.as_ref(), backlog);
         }
+        let lags = topics.values().map(|(_, backlog)| backlog.lag());
+        let group_lag = lags.fold(0, i64::saturating_add);
         for ((topic, is_retry), (_, backlog)) in topics {
             rows.push(Row {
                 group: group.clone(),
                 topic: topic.to_owned(),
                 is_retry,
                 backlog,
+                group_lag,
             });
         }
     }

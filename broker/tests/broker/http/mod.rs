@@ -243,11 +243,17 @@ async fn the_largest_lags_of_too_many_groups_have_series_and_the_rest_is_counted
     for n in 9_980..10_000 {
         broker.commit(&format!("g{n}"), "T", 0).await;
     }
+    // No lag of this group is above the others, but their sum is.
+    for topic in ["U", "V", "W"] {
+        broker.send(topic, "x").await;
+        broker.commit("g9000", topic, 0).await;
+    }
     let (_, text) = get(broker.service(), "/metrics").await;
     let name = "rocketmq_consumer_lag_messages";
+    assert_eq!(series(&text, name, &[r#"consumer_group="g9000""#]).len(), 4);
     let lags = series(&text, name, &[r#"is_system="false""#]);
     assert_eq!(lags.len(), 10_000);
     assert_eq!(lags.iter().filter(|(_, lag)| *lag == 3.0).count(), 20);
-    assert_eq!(value(&text, "raftmq_omitted_series", &[name]), 6_000.0);
-    assert_eq!(value(&text, "raftmq_omitted_lag_messages", &[]), 6_000.0);
+    assert_eq!(value(&text, "raftmq_omitted_series", &[name]), 6_003.0);
+    assert_eq!(value(&text, "raftmq_omitted_lag_messages", &[]), 6_003.0);
 }
