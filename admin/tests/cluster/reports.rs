@@ -21,6 +21,7 @@ const GROUPS: usize = 32;
 struct Switches {
     is_old: AtomicBool,
     is_slow: AtomicBool,
+    is_busy: AtomicBool,
     requests: AtomicUsize,
     addr: OnceLock<String>,
 }
@@ -53,6 +54,9 @@ impl Relay {
         self.switches.requests.fetch_add(1, Relaxed);
         if self.switches.is_slow.swap(false, Relaxed) {
             tokio::time::sleep(Duration::from_millis(1_100)).await;
+        }
+        if cmd.code == request_code::ADMIN_QUESTION && self.switches.is_busy.load(Relaxed) {
+            return RemotingCommand::response(response_code::SYSTEM_BUSY).with_remark("too busy");
         }
         if self.switches.is_old.load(Relaxed) {
             if cmd.code == request_code::ADMIN_QUESTION {
@@ -146,6 +150,9 @@ async fn a_few_requests_give_what_an_older_broker_gives_group_by_group() {
             run(true)
         );
     }
+    switches.is_busy.store(true, Relaxed);
+    let busy = cluster.run(&format!("consumerProgress -n {}", relay.local_addr()));
+    assert!(busy.err.contains("too busy"), "it is no older broker");
     cluster.stop().await;
 }
 

@@ -5,11 +5,15 @@ use std::time::Duration;
 use raftmq_remoting::body::{ConsumeStatsList, GroupProgress, TopicUsage};
 use raftmq_remoting::header::GetBrokerConsumeStatsRequestHeader;
 use raftmq_remoting::parts::Part;
+use raftmq_remoting::response_code::{SERVICE_NOT_AVAILABLE, SYSTEM_BUSY};
 use raftmq_remoting::{RemotingCommand, request_code};
 use serde::de::DeserializeOwned;
 
 use super::{Admin, body_of};
 use crate::error::ClientError;
+
+/// Large responses wait for each other. The first part gets the usual timeout, because an older broker may never respond.
+const LATER_PART_TIMEOUT: Duration = Duration::from_secs(50);
 
 impl Admin {
     /// The lag and the clients of every group of a set, unsorted. `progress` is called before each request but the first.
@@ -43,7 +47,7 @@ impl Admin {
     ) -> Result<ConsumeStatsList, ClientError> {
         let header = GetBrokerConsumeStatsRequestHeader { is_order };
         let cmd = RemotingCommand::request_with(request_code::GET_BROKER_CONSUME_STATS, &header);
-        let mut parts: Vec<ConsumeStatsList> = self.parts(addr, cmd, timeout, |_| {}).await?;
+        let mut parts: Vec<ConsumeStatsList> = self.parts(addr, cmd, [timeout; 2], |_| {}).await?;
         let mut all = parts.pop().unwrap_or_default();
         for part in &mut parts {
             all.consume_stats_list.append(&mut part.consume_stats_list);
@@ -70,12 +74,20 @@ impl Admin {
             .with_ext("at", "leader")
             .with_body(b"{}".to_vec());
         let mut has_begun = false;
-        let parts = self.parts::<Vec<T>>(addr, cmd, self.instance.config.request_timeout, |part| {
+        let timeouts = [self.instance.config.request_timeout, LATER_PART_TIMEOUT];
+        let parts = self.parts::<Vec<T>>(addr, cmd, timeouts, |part| {
             has_begun = true;
             progress(part);
         });
         match parts.await {
             Ok(parts) => Ok(Some(parts.into_iter().flatten().collect())),
+            // A request for each group would load this broker even more.
+            Err(
+                error @ ClientError::Broker {
+                    code: SYSTEM_BUSY | SERVICE_NOT_AVAILABLE,
+                    ..
+                },
+            ) => Err(error),
             // Brokers differ in how they refuse an unknown request, and some of RocketMQ 4 do not respond to it.
             Err(ClientError::Broker { .. } | ClientError::Unknown { .. }) if !has_begun => Ok(None),
             Err(error) => Err(error),
@@ -86,13 +98,14 @@ impl Admin {
         &self,
         addr: &str,
         cmd: RemotingCommand,
-        timeout: Duration,
+        [mut timeout, later_timeout]: [Duration; 2],
         mut progress: impl FnMut(Part),
     ) -> Result<Vec<T>, ClientError> {
         let (mut all, mut next) = (Vec::new(), Some(Part::WHOLE));
         while let Some(part) = next {
             let request = part.add_to(cmd.clone());
             let response = self.instance.call_within(addr, request, timeout).await?;
+            timeout = later_timeout;
             if Part::is_whole(&response) {
                 all.clear();
             }

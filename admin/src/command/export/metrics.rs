@@ -135,8 +135,14 @@ async fn of_set(admin: &Admin, set: &BrokerSet) -> Result<Found, ClientError> {
         .filter(|name| !system.contains(*name) && list::is_of_users(name));
     let mut groups = admin.groups_at(addr).await?;
     groups.retain(|name, _| is_of_users(name));
+    let online = admin.group_progress_at(addr, crate::status_line::reading_parts("groups", addr));
+    let online = online.await?.map(|rows| {
+        let rows = rows.into_iter().filter(|row| row.clients.is_some());
+        BTreeSet::from_iter(rows.map(|row| row.group))
+    });
+    let may_be_online = |group: &&String| online.as_ref().is_none_or(|all| all.contains(*group));
     let mut clients = BTreeSet::new();
-    for group in groups.keys() {
+    for group in groups.keys().filter(may_be_online) {
         // A group without consumers is no error.
         let connected = admin.consumer_connection_at(addr, group).await;
         let connected = connected.unwrap_or_default().connection_set;
