@@ -105,6 +105,11 @@ pub fn put(
         let remark = format!("no consumer group can have the name {group:?}");
         return done(Err(Refusal::new(Reason::InvalidParameter, remark).into()));
     }
+    let is_new = |name: &&String| set.state().topic(name).is_none();
+    let names = topics.iter().map(|(config, _)| &config.topic_name);
+    if let Err(refusal) = set.check_room_for_topics(names.filter(is_new).count()) {
+        return done(Err(refusal.into()));
+    }
     let (mut commands, mut queues) = (Vec::new(), Vec::new());
     let checked = topics.into_iter().try_for_each(|(mut config, attributes)| {
         check(set, &config)?;

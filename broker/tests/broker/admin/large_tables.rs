@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use raftmq_broker_core::admin::views::lags::AskLags;
 use raftmq_broker_core::set::BrokerSet;
-use raftmq_broker_core::set::topics::creation::{default_group, plain_topic};
+use raftmq_broker_core::set::topics::creation::{MAX_TOPICS_OF_SET, default_group, plain_topic};
 use raftmq_client::Admin;
 use raftmq_remoting::codes::{request, response};
 use raftmq_store::{Command, OffsetCommit};
 use serde_json::Value;
 
 use crate::console::get;
-use crate::harness::{ResponseExt, TestBroker, eventually, with_console};
+use crate::harness::{ResponseExt, Send, TestBroker, eventually, with_console};
 
 async fn apply(set: &Arc<BrokerSet>, commands: impl Iterator<Item = Command>) {
     let mut commands = commands.peekable();
@@ -168,4 +168,23 @@ async fn the_console_joins_the_parts_of_a_large_set_which_samples_only_for_a_vie
         !sampled.contains(&70) && sampled.contains(&140),
         "{sampled:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_table_refuses_new_topics_and_serves_the_others() {
+    let broker = TestBroker::start().await;
+    let set = broker.service().set();
+    broker.send("T", "before").await;
+    add_topics(set, MAX_TOPICS_OF_SET - set.state().topic_count()).await;
+    let addr = broker.service().addr().to_string();
+    let admin = Admin::new(&addr).unwrap();
+    let put = async |name| admin.create_topic_at(&addr, &plain_topic(name, 2, 6)).await;
+    let refusal = "at most 390000 topics";
+    assert!(put("new").await.unwrap_err().to_string().contains(refusal));
+    broker
+        .invoke(Send::to("new"))
+        .await
+        .assert_remark_has(refusal);
+    put("t0").await.unwrap();
+    broker.send("T", "after").await;
 }

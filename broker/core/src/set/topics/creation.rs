@@ -9,6 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use raftmq_raft::ProposeError;
 use raftmq_remoting::body::{SubscriptionGroupConfig, TopicConfig};
+use raftmq_remoting::json::Limits;
 use raftmq_store::Command;
 
 use super::new_queues::{self, NewQueues};
@@ -21,6 +22,10 @@ const MAX_CREATIONS: usize = 4_096;
 
 /// Requests that wait for one creation.
 const MAX_WAITERS: usize = 8_192;
+
+/// A name server refuses a larger table, and then drops the whole set from its routes. The difference is for creations under way, and
+/// for the topics that the set makes for itself.
+pub const MAX_TOPICS_OF_SET: usize = Limits::REGISTRATION.objects - 10_000;
 
 /// A request that needs a topic. It gets [`Failure::Again`] when the topic exists.
 type Waiter = Box<dyn FnOnce(Failure) + Send>;
@@ -40,12 +45,27 @@ impl Creations {
 }
 
 impl BrokerSet {
+    /// # Errors
+    /// The set cannot take so many further topics.
+    pub fn check_room_for_topics(&self, new: usize) -> Result<(), Refusal> {
+        if new == 0 || self.state().topic_count() + new <= MAX_TOPICS_OF_SET {
+            return Ok(());
+        }
+        let remark = format!(
+            "a set has at most {MAX_TOPICS_OF_SET} topics, retry topics included: delete unused topics and groups, or use another set"
+        );
+        Err(Refusal::new(Reason::Other, remark))
+    }
+
     /// Creates a topic. `told` gets [`Failure::Again`] when it exists, or why it does not.
     pub fn create_topic(
         self: &Arc<Self>,
         config: TopicConfig,
         told: impl FnOnce(Failure) + Send + 'static,
     ) {
+        if let Err(refusal) = self.check_room_for_topics(1) {
+            return told(refusal.into());
+        }
         let name = config.topic_name.clone();
         {
             let mut topics = self.creations.topics.lock();
@@ -71,7 +91,8 @@ impl BrokerSet {
         let name = config.topic_name.clone();
         {
             let mut topics = self.creations.topics.lock();
-            if topics.contains_key(&name) || topics.len() >= MAX_CREATIONS {
+            let has_room = topics.len() < MAX_CREATIONS && self.check_room_for_topics(1).is_ok();
+            if topics.contains_key(&name) || !has_room {
                 return;
             }
             topics.insert(name.clone(), Vec::new());
