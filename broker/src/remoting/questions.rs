@@ -76,6 +76,8 @@ fn pass(door: &Arc<Door>, call: Call, local: LocalState, lookup: &Lookup) -> Opt
             call,
             |_| Reads::Cluster,
             |door, _| {
+                // Only this question reaches followers, which need the history when one of them leads.
+                door.lags.note_viewer();
                 Ok(written(&replica::facts(
                     &door.set,
                     &door.clients,

@@ -218,7 +218,7 @@ struct LastBoard {
     speeds: Speeds,
 }
 
-/// Answers [`AskBoard`]. It keeps the parts of one board.
+/// Answers [`AskBoard`]. It keeps the whole board, and the parts of one division.
 #[derive(Default)]
 pub struct Boards(Mutex<HashMap<Part, LastBoard>>);
 
@@ -227,7 +227,9 @@ impl Boards {
     pub fn answer(&self, set: &Arc<BrokerSet>, clients: &Clients, part: Part) -> Bytes {
         // Others wait for the same answer.
         let mut parts = self.0.lock();
-        parts.retain(|kept, _| kept.count() == part.count());
+        // During an upgrade older consoles request the whole board, and newer ones its parts.
+        let is_whole = |part: &Part| part.count() == 1;
+        parts.retain(|kept, _| kept.count() == part.count() || is_whole(kept) || is_whole(&part));
         let kept = parts.entry(part).or_default();
         if let Some((at, answer)) = &kept.answer
             && at.elapsed() < FRESH
