@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use raftmq_client::MessageQueue;
-use raftmq_remoting::body::TieredStatus;
+use raftmq_remoting::body::{TieredStatus, TopicConfig};
 use tokio::time::sleep;
 
 use super::{ADDED_SET, Operator, QUEUES, SETTINGS, TRAFFIC, claims, update_topic};
@@ -14,6 +14,8 @@ use crate::week::plan::{FOUNDERS, Step};
 
 /// With three sets, more queue files than a login shell lets a process open.
 const MANY_QUEUES: i32 = 400;
+/// More than a set registers as a whole after each change.
+const MANY_TOPICS: usize = 520;
 /// More than the end of a log that a broker keeps in memory. A group without an offset skips what is older.
 const BURST_BYTES: usize = 70 << 20;
 /// How long the other machines get to start a recovered set that came from `addSet`.
@@ -144,6 +146,24 @@ impl Operator<'_> {
             }
         }
         Ok(())
+    }
+
+    pub(super) async fn many_topics(&self) -> Result<(), StepError> {
+        let topics = Vec::from_iter((0..MANY_TOPICS).map(|number| TopicConfig {
+            topic_name: format!("quiet-{number}"),
+            read_queue_nums: 1,
+            write_queue_nums: 1,
+            ..TopicConfig::default()
+        }));
+        let cluster = self.cluster;
+        cluster.action(&format!("create {MANY_TOPICS} topics in each set"));
+        let create = cluster.look_up(async |admin| {
+            for (_, addr) in admin.masters(CLUSTER).await? {
+                admin.put_topics_at(&addr, topics.clone()).await?;
+            }
+            Ok(())
+        });
+        create.await
     }
 
     /// Sets what the leaders offer. They offer nothing until they have listed the bucket.

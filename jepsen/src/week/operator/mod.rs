@@ -114,6 +114,7 @@ impl<'a> Operator<'a> {
             backup_ms: None,
         };
         if plan.setup.has(Feature::LargeTable) {
+            operator.many_topics().await?;
             operator.command(Step::ManyQueues, 0).await?;
         }
         Ok(operator)

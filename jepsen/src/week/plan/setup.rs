@@ -53,7 +53,7 @@ pub(crate) enum Feature {
     Idle,
     /// Each producer sends up to 30 messages a second, beside bursts at the highest rate.
     FullLoad,
-    /// Each set has so many queues from the start that they share one file.
+    /// Each set has so many queues that they share one file, and so many topics that it registers only their changes.
     LargeTable,
 }
 
