@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use raftmq_broker_core::admin::{runtime, tiered};
+use raftmq_broker_core::config::Config;
 use raftmq_broker_core::schedule::levels;
+use raftmq_broker_core::set::settings;
 use raftmq_broker_core::set::write::disk::used_percent;
 use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_remoting::body::{KVTable, TieredStatus};
@@ -74,6 +76,10 @@ fn runtime_table(door: &Door) -> Vec<(String, String)> {
     put("earliestMessageTimeStamp", told.oldest_ms.to_string());
     put("storeDamagedRanges", told.damaged_ranges.to_string());
     put("diskFull", told.is_full.to_string());
+    // GET_BROKER_CONFIG does not show whether a value comes from the file. A tool needs that to undo its change.
+    let mut overridden = Config::LIVE.to_vec();
+    overridden.retain(|key| settings::is_overridden(&door.set, key));
+    put("overriddenSettings", format!("[{}]", overridden.join(",")));
     if let Some(space) = told.space {
         // From 0 to 1, as in RocketMQ. Consume queues and log are on one disk.
         let ratio = format!("{:.4}", used_percent(space) / 100.0);
