@@ -3,6 +3,7 @@
 //! - [`local`] opens and fills a store without a broker; [`feed`] makes its messages.
 //! - [`page_cache`] drops files from memory, so that the next reader reads the disk.
 //! - [`alarm`] is a timer exact to some ten microseconds; [`samples`] computes percentiles of a few dozen times.
+//! - [`interval`] computes confidence intervals; [`page`] has the tables and charts of the HTML pages.
 //! - [`scale`] is the format of the results of `mqscale`.
 //!
 //! Clusters of real processes and their load are in `raftmq-testbed`.
@@ -10,7 +11,9 @@
 pub mod alarm;
 mod error;
 pub mod feed;
+pub mod interval;
 pub mod local;
+pub mod page;
 pub mod page_cache;
 pub mod samples;
 pub mod scale;

@@ -10,10 +10,10 @@ WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
     cargo build --profile shipped --workspace --locked \
-    --bin mqbroker --bin mqnamesrv --bin mqadmin --bin mqstore \
+    --bin mqbroker --bin mqnamesrv --bin mqadmin --bin mqstore --bin mqbench \
  && mkdir /out \
  && cp target/shipped/mqbroker target/shipped/mqnamesrv target/shipped/mqadmin \
-    target/shipped/mqstore /out/ \
+    target/shipped/mqstore target/shipped/mqbench /out/ \
  && strip --strip-debug /out/* \
  && cp /etc/ssl/certs/ca-certificates.crt /out/
 

@@ -169,7 +169,7 @@ const HOUSES: &[House] = &[
     ),
     (
         "benches",
-        &["alarm error feed local page_cache samples scale"],
+        &["alarm error feed interval local page page_cache samples scale"],
     ),
     (
         "jepsen",

@@ -1,6 +1,7 @@
 //! `mqbench`: load for any RocketMQ broker over the remoting protocol, and what it costs.
 
 mod answer;
+mod compare;
 mod connection;
 mod consume;
 mod due_time;
@@ -47,8 +48,13 @@ struct Args {
     #[arg(short = 'n', long, default_value_t = namesrv(), hide_default_value = true)]
     namesrv: String,
 
-    /// Topic. It is created on every master if it is missing.
-    #[arg(short = 't', long, default_value = "mqbench")]
+    /// Topic. It is created on every master if it is missing. --mode compare needs a new one, by default mqbench-compare.
+    #[arg(
+        short = 't',
+        long,
+        default_value = "mqbench",
+        default_value_if("mode", "compare", "mqbench-compare")
+    )]
     topic: String,
 
     /// Number of topics. Further ones get -1, -2, … after the name.
@@ -100,12 +106,12 @@ struct Args {
     #[arg(short = 'c', long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=4_096))]
     connections: u32,
 
-    /// Measured time, seconds. In other modes: the longest time.
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    /// Measured time, seconds. In other modes: the longest time. With --mode compare: of each load, by default 2.
+    #[arg(long, default_value_t = 10, default_value_if("mode", "compare", "2"), value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
 
-    /// Time before the measurement, seconds; also a fraction.
-    #[arg(long, default_value_t = 2.0, value_parser = warm_up_seconds)]
+    /// Time before the measurement, seconds; also a fraction. With --mode compare: by default 0.5.
+    #[arg(long, default_value_t = 2.0, default_value_if("mode", "compare", "0.5"), value_parser = warm_up_seconds)]
     warm_up: f64,
 
     /// Longest wait for an answer, ms.
@@ -161,7 +167,7 @@ struct Args {
     /// With --mode report: files of --timeline.
     files: Vec<PathBuf>,
 
-    /// With --mode report: the HTML page.
+    /// With --mode report and --mode compare: the HTML page.
     #[arg(short = 'o', long, value_name = "FILE", default_value = "mqbench.html")]
     output: PathBuf,
 
@@ -172,6 +178,13 @@ struct Args {
     /// Prints one line of JSON instead of text.
     #[arg(long)]
     json: bool,
+
+    /// Messages have the property WAIT=false, so the leader responds without waiting for its followers.
+    #[arg(skip)]
+    no_wait: bool,
+
+    #[command(flatten)]
+    compare: compare::Options,
 }
 
 impl Args {
@@ -205,6 +218,8 @@ enum Mode {
     Masters,
     /// Makes an HTML page of --timeline files.
     Report,
+    /// Measures what each acknowledgement level costs on a running RaftMQ cluster.
+    Compare,
 }
 
 fn main() -> ExitCode {
@@ -237,6 +252,10 @@ fn main() -> ExitCode {
 }
 
 async fn run(args: &Args) -> Result<ExitCode, TestbedError> {
+    // It has changes to undo after a signal.
+    if matches!(args.mode, Mode::Compare) {
+        return compare::run(args).await;
+    }
     let mut stop = StopSignal::new()?;
     let measured = async {
         Ok(match args.mode {
@@ -254,6 +273,7 @@ async fn run(args: &Args) -> Result<ExitCode, TestbedError> {
                 page::write(&args.files, &args.output)?;
                 None
             }
+            Mode::Compare => None,
             Mode::Probe => {
                 probe::run(args).await?;
                 None

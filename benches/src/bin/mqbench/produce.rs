@@ -23,7 +23,7 @@ use super::{Args, open_loop};
 /// Most bytes of all request templates.
 const MAX_TEMPLATES: usize = 512 << 20;
 /// Time for the last bytes before the connections are closed. Otherwise the servers would see resets.
-const LINGER: Duration = Duration::from_millis(100);
+pub const LINGER: Duration = Duration::from_millis(100);
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
 /// Warms up, measures and stops.
@@ -93,6 +93,7 @@ pub fn start(
         batch: args.send_batch,
         oneway: args.oneway,
         keys: args.keys,
+        no_wait: args.no_wait,
         run_id: shared.run_id,
     };
     let sets = requests(args, plan, &shape)?;

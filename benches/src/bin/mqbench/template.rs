@@ -33,6 +33,7 @@ pub struct Shape {
     pub batch: u32,
     pub oneway: bool,
     pub keys: bool,
+    pub no_wait: bool,
     pub run_id: u64,
 }
 
@@ -97,7 +98,7 @@ impl Template {
         let mut encoded = properties::Builder::with_capacity(128);
         encoded
             .push(properties::UNIQ_KEY, &unique)
-            .push("WAIT", "true");
+            .push("WAIT", if shape.no_wait { "false" } else { "true" });
         if shape.keys {
             encoded.push(properties::KEYS, &key);
         }
@@ -287,6 +288,7 @@ mod tests {
 
     fn shape(serialize: SerializeType, size: usize, batch: u32) -> Shape {
         Shape {
+            no_wait: false,
             body: vec![b'x'; size].into(),
             serialize,
             batch,

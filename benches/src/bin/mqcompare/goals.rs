@@ -1,8 +1,10 @@
 //! The ratios that the project has set itself as goals. `--only goals` measures exactly their cells.
 
+use raftmq_benches::page::number;
+
 use super::case::Case;
 use super::results::Results;
-use super::table::{number, rounds_of};
+use super::table::rounds_of;
 use super::works::{BATCHES, DEEP, FAN_OUT, Figure, LARGE, POPPED};
 
 /// A bound for our figure divided by the best of theirs: an upper one if less is better, otherwise a lower one.

@@ -1,11 +1,12 @@
 //! The HTML page of a run. It needs no other file, and has no script.
 
-use raftmq_testbed::chart::{STYLE, escaped};
+use raftmq_benches::page::{self, each, html_table, number};
+use raftmq_testbed::chart::escaped;
 
 use super::case::Case;
 use super::curves;
 use super::results::Results;
-use super::table::{self, Entry, LEGEND, Row, Table, number};
+use super::table::{self, Entry, LEGEND, Row, Table};
 use super::works::Figure;
 
 const SURVIVAL_TITLES: [&str; 7] = [
@@ -65,13 +66,8 @@ const RIVALS: [&str; 5] = [
 /// The whole page. `facts` describe the machine and the build, and `appendix` is HTML for its end.
 pub fn html(results: &Results, facts: &[String], appendix: &str) -> String {
     let table = Table::of(results);
-    let mut html = format!(
-        "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\n<meta name=\"viewport\" content=\"width=device-width\">\n\
-         <title>RaftMQ: which mode, and against whom</title><style>\n{STYLE}{}</style></head><body>\n\
-         <h1>RaftMQ: which mode, and against whom</h1>\n<p>{}</p>\n<dl>",
-        include_str!("page.css"),
-        escaped(&facts.join(" ")),
-    );
+    let mut html = page::begin("RaftMQ: which mode, and against whom");
+    html += &format!("<p>{}</p>\n<dl>", escaped(&facts.join(" ")));
     for case in &table.columns {
         html += &format!(
             "<dt>{}</dt><dd>{}</dd>\n",
@@ -142,20 +138,6 @@ fn figures(row: &Row, columns: &[Case]) -> String {
     }
     // A ratio goes below its value, so that all columns fit.
     html.replace(" ×", "<br>×") + &each("td", &[&row.rounds.replace("; ", "\n")])
-}
-
-pub fn html_table(class: &str, titles: &[&str], rows: impl Iterator<Item = String>) -> String {
-    let rows: String = rows.map(|row| format!("<tr>{row}</tr>\n")).collect();
-    let titles = each("th", titles);
-    format!(
-        "<div class=\"table\"><table class=\"{class}\"><thead><tr>{titles}</tr></thead><tbody>\n{rows}</tbody></table></div>\n"
-    )
-}
-
-/// An element around each text.
-pub fn each(tag: &str, texts: &[impl AsRef<str>]) -> String {
-    let element = |text: &str| format!("<{tag}>{}</{tag}>", escaped(text));
-    texts.iter().map(|text| element(text.as_ref())).collect()
 }
 
 #[cfg(test)]

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use raftmq_benches::page::{each, html_table};
 use raftmq_benches::scale::Figure;
 use raftmq_testbed::chart::escaped;
-
-use super::page::{each, html_table};
 
 const NOTE: &str = "From benches/scale, with 1000 steady sends a second beside each load. Each of RaftMQ's three machines holds \
     a replica of three sets. RocketMQ has three masters with RocksDB consume queues and no slaves, so each holds a third of that. \

@@ -6,6 +6,8 @@ use std::path::Path;
 
 use raftmq_testbed::TestbedError;
 
+use raftmq_benches::page::number;
+
 use super::case::Case;
 use super::goals;
 use super::results::{Cell, Results};
@@ -186,25 +188,6 @@ fn failures(results: &Results) -> Vec<String> {
         format!("{work}, {subject}, round {}: {why}", rounds.join(", "))
     });
     lines.collect()
-}
-
-/// Three significant digits, with blanks between thousands.
-pub fn number(f: f64) -> String {
-    match f.abs() {
-        a if a >= 100.0 => {
-            let digits = format!("{f:.0}");
-            let mut text = String::new();
-            for (i, digit) in digits.chars().enumerate() {
-                if i > 0 && (digits.len() - i).is_multiple_of(3) && !text.ends_with('-') {
-                    text.push(' ');
-                }
-                text.push(digit);
-            }
-            text
-        }
-        a if a >= 10.0 => format!("{f:.1}"),
-        _ => format!("{f:.2}"),
-    }
 }
 
 /// `sync3_vs_dledger=… sync3_vs_java_async=… one_vs_java_async=… cpu_us_sync3=…`: ratios of medians, and a dash for
