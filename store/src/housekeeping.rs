@@ -269,7 +269,11 @@ impl Housekeeper {
         let Some(applied) = applied.filter(|applied| Some(*applied) >= self.queued) else {
             return Ok(());
         };
-        let damaged = self.queues.damaged();
+        // No repair succeeds while the log is damaged, and it is tried at every tick.
+        let damaged = match self.log.damage().is_empty() {
+            true => self.queues.damaged_with_neighbours(),
+            false => self.queues.damaged(),
+        };
         if !damaged.is_empty() {
             repair::repair_queues(&self.log, &self.queues, &damaged, applied)?;
             let count = damaged.len() as u64;

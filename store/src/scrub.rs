@@ -160,12 +160,9 @@ fn check_queues(expected: &Expected<'_>, log: &CommitLog, queues: &QueueTable) -
         for run in expected.chunk_by(|a, b| a.queue_offset + 1 == b.queue_offset) {
             // Trimmed entries, and those of an earlier topic with the same name, are not read.
             let wrong = match queue.read(run[0].queue_offset, run.len()) {
-                // A different entry may belong to a later topic of the same name.
-                Ok(found) => found.into_iter().find(|found| {
-                    let nth = usize::try_from(found.queue_offset - run[0].queue_offset);
-                    let good = nth.ok().and_then(|nth| run.get(nth)) == Some(found);
-                    !good && !is_backed(log, (topic, id), found)
-                }),
+                Ok(found) => found
+                    .into_iter()
+                    .find(|found| found.contradicts(run, || is_backed(log, (topic, id), found))),
                 Err(error) if is_damage(&error) => Some(run[0]),
                 Err(error) => return Err(error),
             };

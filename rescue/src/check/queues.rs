@@ -97,12 +97,7 @@ impl Queues {
                     Ok(found) => {
                         self.compared += found.len() as u64;
                         let mut found = found.into_iter();
-                        // The entry may belong to a later topic of the same name.
-                        found.find(|found| {
-                            let nth = usize::try_from(found.queue_offset - first).ok();
-                            nth.and_then(|nth| run.get(nth)) != Some(found)
-                                && !is_backed(log, found)
-                        })
+                        found.find(|found| found.contradicts(run, || is_backed(log, found)))
                     }
                     Err(StoreError::Corrupt { .. }) => Some(run[0]),
                     Err(error) => return Err(error.into()),

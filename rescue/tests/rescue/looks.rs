@@ -109,6 +109,29 @@ async fn missing_queue_files_are_damage_unless_their_topic_was_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_entries_of_a_deleted_topic_in_its_successor_are_damage_and_get_repaired() {
+    let (mut broker, dir) = filled().await;
+    let queue = dir.join("consumequeue/T/0/00000000000000000000");
+    let of_deleted = std::fs::read(&queue).unwrap();
+    broker.start_again().await;
+    let deleted = (broker.client).ask(request::DELETE_TOPIC_IN_BROKER, &[("topic", "T")]);
+    assert_eq!(deleted.await.code, 0);
+    broker.send("T", "new").await;
+    broker.stop().await;
+    mqstore(&[&"check", &dir]).good();
+
+    let right = std::fs::read(&queue).unwrap();
+    std::fs::write(&queue, &of_deleted[..right.len()]).unwrap();
+    let ran = mqstore(&[&"check", &dir]);
+    assert!(ran.out.contains("offset 0 contradicts the log"), "{ran:#?}");
+    broker.start_again().await;
+    patiently("the scrubber has had it repaired", async || {
+        std::fs::read(&queue).unwrap() == right
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn dump_goes_on_behind_damage() {
     let (_broker, dir) = filled().await;
     let messages = |out: &str| {

@@ -86,6 +86,20 @@ impl ConsumeQueue {
         self.shared.packed.release(unused);
     }
 
+    /// Reads all its packed entries, so that it counts as damaged if one is wrong.
+    pub(super) fn check_blocks(&self) {
+        let offsets = self.min()..self.written();
+        let parts = Vec::from_iter(self.placement.lock().parts(offsets));
+        for (_, part) in parts {
+            // Other errors say nothing about the entries.
+            let _ = self.read(part.start, (part.end - part.start) as usize);
+        }
+    }
+
+    pub(super) fn has_blocks(&self) -> bool {
+        !self.placement.lock().blocks.is_empty()
+    }
+
     /// Moves the blocks that the disk cannot read to the queue's own files.
     pub(super) fn unpack_unreadable(&self) -> Result<()> {
         let offsets = self.min()..self.written();

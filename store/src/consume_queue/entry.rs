@@ -35,6 +35,20 @@ impl QueueEntry {
         view.queue_offsets().contains(&self.queue_offset) && first.at(self.queue_offset) == *self
     }
 
+    /// Whether this entry of a queue contradicts the consecutive entries that a part of the log gives for that queue. `is_backed`
+    /// says whether the log has its message.
+    ///
+    /// A topic that is created again begins at the same offsets. So a later message may have replaced the expected one. An earlier one
+    /// is the deleted topic's, which a lost write has left in a reused slot.
+    pub fn contradicts(&self, expected: &[Self], is_backed: impl FnOnce() -> bool) -> bool {
+        let nth = expected.first().map(|e| self.queue_offset - e.queue_offset);
+        match nth.and_then(|nth| expected.get(usize::try_from(nth).ok()?)) {
+            Some(expected) if expected == self => false,
+            Some(expected) if expected.physical_offset > self.physical_offset => true,
+            _ => !is_backed(),
+        }
+    }
+
     /// An entry of zeros. Readers take its slot for one that was never written.
     pub(super) fn empty(queue_offset: i64) -> Self {
         Self {

@@ -5,7 +5,8 @@
 //! ```
 //!
 //! Slots are used again by other queues. So `crc` also covers the topic, the queue id and the queue offset: after a lost
-//! write a reader finds damage, and never the message of another queue.
+//! write a reader finds damage, and never the message of another queue. Only a deleted topic of the same name passes the checksum;
+//! the scrubber finds that.
 //!
 //! Architecture invariant: a block is used again only after a table without it is durable.
 

@@ -248,6 +248,19 @@ impl QueueTable {
         named.collect()
     }
 
+    /// As [`QueueTable::damaged`], after a search of the packed file if one of them uses it. A bad page there damages dozens of queues,
+    /// and each repair reads the whole log.
+    pub fn damaged_with_neighbours(&self) -> Vec<(String, i32)> {
+        let is_packed =
+            |(topic, id): &(String, i32)| self.get(topic, *id).is_some_and(|q| q.has_blocks());
+        if self.damaged().iter().any(is_packed) {
+            self.queues()
+                .iter()
+                .for_each(|(.., queue)| queue.check_blocks());
+        }
+        self.damaged()
+    }
+
     /// Marks a queue as damaged. Does nothing when it does not exist.
     pub fn mark_damaged(&self, topic: &str, queue_id: i32) {
         if let Some(queue) = self.get(topic, queue_id) {

@@ -155,6 +155,25 @@ fn the_slots_of_another_queue_are_damage() {
 }
 
 #[test]
+fn one_damaged_queue_reveals_the_others_of_its_page() {
+    let fs = SimFs::new(1);
+    let table = open(&fs).table;
+    (0..20).for_each(|id| add(&table, "t", id, 0..4).expect("adds"));
+    checkpoint(&table);
+    let mut bytes = fs.read(&path(PACKED)).expect("reads");
+    let half = bytes.len() / 2;
+    bytes[..half].fill(0);
+    fs.replace(&path(PACKED), &bytes).expect("replaces");
+    let table = open(&fs).table;
+    assert_eq!(table.damaged_with_neighbours(), []);
+    let is_damaged = |id: &i32| table.get("t", *id).expect("is there").read(0, 4).is_err();
+    (0..20).find(is_damaged).expect("a damaged one");
+    let found = table.damaged_with_neighbours().len();
+    assert!(found > 1 && found < 20, "{found}");
+    assert_eq!(found, (0..20).filter(is_damaged).count());
+}
+
+#[test]
 fn queues_on_a_bad_sector_get_files() {
     let fs = SimFs::new(1);
     let table = open(&fs).table;
