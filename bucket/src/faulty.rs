@@ -15,6 +15,9 @@ use crate::memory::Memory;
 /// A request that hangs fails after this time, as it would by the timeout of a real bucket.
 const HANG: Duration = Duration::from_secs(30);
 
+/// The names that are kept for [`Counts::overwrites`]. A soak writes new ones for hours, and its memory must not grow.
+const MAX_NAMES: usize = 8192;
+
 /// The faults of a [`Faulty`] bucket. The numbers are probabilities for each request, from 0 to 1.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Faults {
@@ -52,7 +55,7 @@ pub struct Counts {
     /// Bytes that reads have returned.
     pub bytes_read: u64,
     /// Writes to a name that was written before. A correct caller causes none, but the S3 client repeats a write whose
-    /// response is lost, with the same bytes.
+    /// response is lost, with the same bytes. After thousands of names, some are forgotten.
     pub overwrites: u64,
 }
 
@@ -207,6 +210,9 @@ impl<B: ?Sized> Faulty<B> {
         }
         let mut state = self.state.lock();
         let is_new = state.written.insert(name.to_owned());
+        if state.written.len() > MAX_NAMES {
+            state.written.pop_first();
+        }
         state.counts.overwrites += u64::from(!is_new);
         state.counts.bytes_written += bytes;
         state.after_effect()

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use raftmq_remoting::clock::machine_ms;
 use tokio::time::sleep;
 
-use super::{Operator, SETTINGS, TRAFFIC};
+use super::{ASYNC_FLUSH, Operator, SETTINGS, TRAFFIC};
 use crate::week::checker::Messages;
 use crate::week::cluster::{CLUSTER, Cluster, Output, POLL, RECOVERY_LIMIT, StepError};
-use crate::week::history::{Event, GROUPS, Schedule, Topic, workloads};
+use crate::week::history::{Entry, Event, GROUPS, Schedule, Topic, workloads};
 use crate::week::plan::Step;
 use crate::week::plan::model::Model;
 use crate::week::plan::setup::Feature;
@@ -126,7 +126,35 @@ impl Operator<'_> {
             .is_none())
     }
 
+    /// A change of settings is an entry of the log, so a loss that may take a message may take it, too.
+    fn may_have_lost_settings(&self) -> bool {
+        self.history.read(|all| {
+            let is_change = |entry: &&Entry| {
+                matches!(
+                    entry.event,
+                    Event::StepBegan {
+                        step: Step::ChangeSettings,
+                        ..
+                    }
+                )
+            };
+            let Some(change) = all.iter().rfind(is_change) else {
+                return false;
+            };
+            all.iter().any(|entry| match &entry.event {
+                Event::MayLose(loss) => {
+                    loss.reason == ASYNC_FLUSH
+                        && (loss.from_ms..=loss.until_ms).contains(&change.ms)
+                }
+                _ => false,
+            })
+        })
+    }
+
     async fn verify_settings(&self) -> Result<(), StepError> {
+        if self.may_have_lost_settings() {
+            return Ok(());
+        }
         for set in self
             .sets
             .iter()

@@ -178,7 +178,11 @@ impl Operator<'_> {
             || self.model.master.is_some() && cluster.has(Feature::AsyncMaster);
         let flushes = cluster.settings.lock().setup.flushes() && !cluster.has(Feature::AsyncMaster);
         if !flushes && (is_only_copy || machines.len() > 1) {
-            self.allow_loss(began_ms - UNFLUSHED_MS, machine_ms() + 500, "ASYNC_FLUSH");
+            self.allow_loss(
+                began_ms - UNFLUSHED_MS,
+                machine_ms() + 500,
+                super::ASYNC_FLUSH,
+            );
         }
         sleep(DOWNTIME).await;
         Ok(cluster.start_each(machines)?)

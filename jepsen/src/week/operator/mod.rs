@@ -37,6 +37,8 @@ const SETTINGS: [(&str, &str); 2] = [
     ("fileReservedTime", "720"),
     ("enablePropertyFilter", "true"),
 ];
+/// The reason for a loss in a power cut.
+const ASYNC_FLUSH: &str = "ASYNC_FLUSH";
 /// The body of a bulk message. It fits into the smallest segment.
 const BULK_BYTES: usize = 256 << 10;
 /// Enough for clients to read new routes, and to use each queue.
