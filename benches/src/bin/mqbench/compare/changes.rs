@@ -2,7 +2,7 @@
 //!
 //! A change is noted before it is requested, because a request that fails or is cancelled may still take effect.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use raftmq_client::ClientError;
 use raftmq_remoting::body::TopicConfig;
@@ -12,6 +12,9 @@ use tokio::time::sleep;
 use super::cluster::{ACK_QUORUM, Cluster, PATIENCE, RETRY_PAUSE, Set, failed};
 use super::level::Level;
 use crate::{Args, topics};
+
+/// A send of an interrupted load may arrive after the topic's deletion, and create it again.
+const LATE_SENDS: Duration = Duration::from_millis(500);
 
 pub struct Changes<'a> {
     args: &'a Args,
@@ -144,7 +147,15 @@ impl<'a> Changes<'a> {
                 left.push(format!("ackQuorum of {} ({error})", set.name));
             }
         }
-        let delete = async || Ok(cluster.admin.delete_topic(&cluster.name, topic).await?);
+        let delete = async || {
+            cluster.admin.delete_topic(&cluster.name, topic).await?;
+            sleep(LATE_SENDS).await;
+            match cluster.admin.topic_route(topic).await {
+                Err(ClientError::NoRoute { .. }) => Ok(()),
+                Err(error) => Err(error.into()),
+                Ok(_) => Err(failed("it still has a route")),
+            }
+        };
         if self.has_topic
             && let Err(error) = retry(delete).await
         {
