@@ -86,12 +86,21 @@ fn voters_change_during_faults() {
     repeats_with_members("3", "4", &counts);
 }
 
-#[test]
-fn one_of_two_voters_loses_power_while_a_third_is_added() {
-    for seed in ["331", "582"] {
+fn pass_with_members(seeds: &[&str]) {
+    for seed in seeds {
         let (good, printed) = simulate(&["--members", "--from", seed, "--seeds", "1"]);
         assert!(good, "{printed}");
     }
+}
+
+#[test]
+fn one_of_two_voters_loses_power_while_a_third_is_added() {
+    pass_with_members(&["331", "582"]);
+}
+
+#[test]
+fn the_old_master_of_an_interrupted_swap_does_not_serve_beside_the_new_one() {
+    pass_with_members(&["608", "1220"]);
 }
 
 #[test]

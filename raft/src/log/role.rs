@@ -89,6 +89,12 @@ impl Role {
         self.is_pair() && self.voters == [self.me.node_id]
     }
 
+    /// Whether another replica is the only voter, as after an interrupted swap. That one may elect itself at any moment, so its responses
+    /// give no lease.
+    pub(crate) fn other_votes_alone(&self) -> bool {
+        self.voters.len() == 1 && self.voters != [self.me.node_id]
+    }
+
     /// In a set with slaves, the member with the master's settings.
     pub fn configured_master(&self) -> Option<&Member> {
         let others = self.members.iter().filter(|m| !m.slave);
@@ -311,6 +317,7 @@ pub async fn follow(
         match acknowledged {
             _ if !role.leads() || stuck >= lease.length() => lease.drop_now(),
             _ if role.voters == [me.node_id] => lease.alone(),
+            _ if role.other_votes_alone() => lease.drop_now(),
             Some(at) => lease.renew(at),
             None => lease.drop_now(),
         }

@@ -76,6 +76,24 @@ pub async fn run(shared: Arc<Shared>, raft: Raft, call: Call) {
             preferred = Preferred::default();
             lagging.clear();
         }
+        // It has finished an interrupted swap, and openraft lets a learner go on leading.
+        if led && role.other_votes_alone() {
+            match transfer::transfer(&shared, None).await {
+                Ok(_) => {}
+                Err(ChangeError::Refused(_) | ChangeError::NoLeader)
+                    if shared.lag.led_for().min(clock::since(unserved)) >= NO_MASTER =>
+                {
+                    // A slave that leads could neither serve without its master nor be promoted. If the master returns without the
+                    // final membership, this replica is still a voter of the committed one, and is elected again.
+                    let _one_at_a_time = shared.changing.lock().await;
+                    transfer::close_term(&shared, &raft, role.term).await;
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "leadership is not transferred to the new master yet");
+                }
+            }
+            continue;
+        }
         if !role.serving {
             continue;
         }
@@ -100,18 +118,6 @@ pub async fn run(shared: Arc<Shared>, raft: Raft, call: Call) {
                 tracing::info!(name = member.name, "the replica has caught up");
                 lagging.retain(|id| *id != member.node_id);
             }
-        }
-        // It has finished an interrupted swap, and openraft lets a learner go on leading.
-        if role.is_slave() {
-            if clock::since(unserved) >= NO_MASTER {
-                // A slave that leads could neither serve without its master nor be promoted. If the master returns without the
-                // final membership, this replica is still a voter of the committed one, and is elected again.
-                let _one_at_a_time = shared.changing.lock().await;
-                transfer::close_term(&shared, &raft, role.term).await;
-            } else if let Err(error) = transfer::transfer(&shared, None).await {
-                tracing::warn!(%error, "leadership is not transferred to the new master yet");
-            }
-            continue;
         }
         automatic_changes::next(&shared).await;
         let wanted = voter_count::wanted(&shared);

@@ -61,8 +61,14 @@ impl Drop for Paused<'_> {
 /// campaign, and this replica did not see it elected. The term has ended, and an election follows.
 pub async fn transfer(shared: &Arc<Shared>, to: Option<&str>) -> Result<Member, ChangeError> {
     let _one_at_a_time = shared.changing.lock().await;
-    let (raft, call) = shared.leading()?;
     let role = shared.role.borrow().clone();
+    let (raft, call) = match shared.core.get() {
+        // Such a leader never has a lease, and needs none to hand over.
+        Some((raft, call)) if role.serving && role.other_votes_alone() => {
+            (raft.clone(), call.clone())
+        }
+        _ => shared.leading()?,
+    };
     let others = role.members.iter().filter(|m| m.node_id != role.me.node_id);
     let mut candidates: Vec<Member> = match to {
         Some(wanted) => {
