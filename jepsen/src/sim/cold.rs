@@ -103,6 +103,13 @@ impl ColdOracle {
                     "lost: queue {queue} begins at {next}, {early} ms too early"
                 ));
             }
+            // An expired object with an unreadable index is dropped before the first offset has passed it.
+            while oracle
+                .message(queue, next)
+                .is_some_and(|m| m.stored_ms <= expired_ms)
+            {
+                next += 1;
+            }
             for range in ranges.iter() {
                 let key = (range.index.name.clone(), queue);
                 if !self.verified.contains_key(&key) {

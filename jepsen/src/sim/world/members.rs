@@ -269,7 +269,10 @@ impl World {
 
     /// Whether every member except this host's runs, and is sure of its log. A pair also needs both of its members.
     fn others_are_whole(&self, operator: &Operator, victim: usize) -> bool {
-        let is_whole = |host| self.look(host).is_some_and(|l| l.restriction.is_none());
+        // An fsync that is going to fail takes the end of the log with it.
+        let is_whole = |host: usize| {
+            !self.failing[host] && self.look(host).is_some_and(|l| l.restriction.is_none())
+        };
         let is_there = |id: &u64| {
             operator
                 .host_of(*id)
