@@ -173,6 +173,7 @@ async fn nothing_is_changed_without_a_confirmation_or_with_a_replica_down() {
     refusal(&cluster, "--rounds 2", "nothing was changed");
     refusal(&cluster, "-y --budget-mib 1", "is too small");
     refusal(&cluster, "-y --send-batch 8", "does not apply");
+    refusal(&cluster, "-y -t orders", "does not apply");
     cluster.machines.stop(2);
     eventually("the comparison is refused", async || {
         let (_, err) = ends_with(1, cluster.compare("--rounds 2"));

@@ -48,12 +48,12 @@ struct Args {
     #[arg(short = 'n', long, default_value_t = namesrv(), hide_default_value = true)]
     namesrv: String,
 
-    /// Topic. It is created on every master if it is missing. --mode compare needs a new one, by default mqbench-compare.
+    /// Topic. It is created on every master if it is missing. --mode compare always uses mqbench-compare.
     #[arg(
         short = 't',
         long,
         default_value = "mqbench",
-        default_value_if("mode", "compare", "mqbench-compare")
+        default_value_if("mode", "compare", compare::TOPIC)
     )]
     topic: String,
 

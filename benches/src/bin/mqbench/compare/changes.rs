@@ -31,8 +31,18 @@ fn needed(set: &Set, level: Level) -> Option<Level> {
 
 impl<'a> Changes<'a> {
     /// # Errors
-    /// The topic exists. It may have somebody's messages, or belong to a comparison that runs.
+    /// The topic exists. It may have somebody's messages, or belong to a comparison that runs. A change could not be undone.
     pub async fn new(args: &'a Args, cluster: &'a Cluster) -> Result<Self, TestbedError> {
+        let mut with_slaves = cluster.sets.iter().filter(|set| set.has_slaves);
+        let levels = &args.compare.levels;
+        if let Some(set) = with_slaves.find(|set| levels.iter().any(|l| needed(set, *l).is_some()))
+        {
+            return Err(failed(format!(
+                "{} has slaves, which could keep a changed ackQuorum. Its level is {}: give --levels only that one and leader",
+                set.name,
+                set.level.name()
+            )));
+        }
         let topic = &args.topic;
         match cluster.admin.topic_route(topic).await {
             Err(ClientError::NoRoute { .. }) => Ok(Self {
@@ -43,7 +53,7 @@ impl<'a> Changes<'a> {
             }),
             Err(error) => Err(error.into()),
             Ok(_) => Err(failed(format!(
-                "the topic {topic} exists, and a comparison needs a new one. If an earlier comparison was killed, run the \
+                "the topic {topic} exists, so another comparison may be running. If one was killed, run the \
                  commands that it printed: they undo its change of ackQuorum and delete its topic"
             ))),
         }
@@ -121,6 +131,14 @@ impl<'a> Changes<'a> {
             self.change(number, needed(set, level)).await?;
         }
         Ok(())
+    }
+
+    /// Gives each set its own level back.
+    ///
+    /// # Errors
+    /// A set does not accept the change.
+    pub async fn pause(&mut self) -> Result<(), TestbedError> {
+        self.prepare(Level::Leader).await
     }
 
     async fn change(&mut self, number: usize, to: Option<Level>) -> Result<(), TestbedError> {

@@ -24,6 +24,8 @@ pub struct Set {
     pub replicas: Vec<String>,
     pub layout: Layout,
     pub is_sync_flush: bool,
+    /// A replica has `brokerRole=SLAVE`. When it leads, it takes its level from the log, where a temporary one would stay.
+    pub has_slaves: bool,
     /// The level of its clients.
     pub level: Level,
     /// The value of `ackQuorum` that undoes a change. An empty one puts the settings files in force again.
@@ -106,8 +108,13 @@ impl Set {
             return Err(failed(format!("{name} {why}")));
         }
         let level = Level::from_str(setting(ACK_QUORUM), true);
+        if setting("brokerRole") == "SLAVE" && level.is_err() {
+            let why = "is led by a former slave, whose level is not known: set its ackQuorum first";
+            return Err(failed(format!("{name} {why}")));
+        }
         Ok(Self {
             name: name.to_owned(),
+            has_slaves: status.replicas.iter().any(|replica| replica.slave),
             replicas: Vec::from_iter(status.replicas.iter().map(|r| r.client_addr.clone())),
             layout: match (status.replicas.len(), status.voters.len()) {
                 (1, _) => Layout::Single,

@@ -1,4 +1,4 @@
-//! How many bytes may still be sent before a replica reaches `diskMaxUsedSpaceRatio`.
+//! How many bytes may still be sent before a replica reaches one of its disk ratios.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,7 +15,7 @@ pub struct Disk {
     pub addr: String,
     pub total: u64,
     pub used: u64,
-    /// `diskMaxUsedSpaceRatio`, in bytes.
+    /// The use at which the broker begins to delete or refuse messages, bytes.
     pub limit: u64,
     pub segment: u64,
 }
@@ -36,13 +36,16 @@ impl Disk {
         let power = units.iter().position(|known| *known == unit)?;
         let total = amount.parse::<f64>().ok()? * 1024_f64.powi(power as i32);
         let used: f64 = runtime.get("commitLogDiskRatio")?.parse().ok()?;
-        let percent: f64 = settings.get("diskMaxUsedSpaceRatio")?.parse().ok()?;
+        let ratio = |key: &str| settings.get(key)?.parse::<f64>().ok();
+        let percent = (ratio("diskMaxUsedSpaceRatio")?.clamp(10.0, 95.0))
+            .min(ratio("diskSpaceCleanForciblyRatio")?)
+            .min(ratio("diskSpaceWarningLevelRatio")?);
         Some(Self {
             set: set.to_owned(),
             addr: addr.to_owned(),
             total: total as u64,
             used: (total * used) as u64,
-            limit: (total * percent.clamp(10.0, 95.0) / 100.0) as u64,
+            limit: (total * percent / 100.0) as u64,
             segment: settings.get("mappedFileSizeCommitLog")?.parse().ok()?,
         })
     }
@@ -79,12 +82,16 @@ mod tests {
     const GIB: u64 = 1 << 30;
 
     fn disk(set: &str, addr: &str, used: &str) -> Disk {
-        let table = |pairs: [(&str, &str); 2]| pairs.map(|(k, v)| (k.into(), v.into())).into();
-        let settings = table([
-            ("diskMaxUsedSpaceRatio", "75"),
+        let table =
+            |pairs: &[(&str, &str)]| pairs.iter().map(|&(k, v)| (k.into(), v.into())).collect();
+        // The lowest ratio counts.
+        let settings = table(&[
+            ("diskMaxUsedSpaceRatio", "88"),
+            ("diskSpaceCleanForciblyRatio", "75"),
+            ("diskSpaceWarningLevelRatio", "95"),
             ("mappedFileSizeCommitLog", "1073741824"),
         ]);
-        let runtime = table([
+        let runtime = table(&[
             ("commitLogDirCapacity", "Total : 128.0 GiB, Free : 1 B."),
             ("commitLogDiskRatio", used),
         ]);

@@ -76,14 +76,17 @@ pub async fn run(
     let (shared, mut tasks) = (Arc::new(Shared::new(args.timeout())), JoinSet::new());
     let plan = topics::find(&args, &mut tasks).await?;
     let connections = produce::start(&args, &shared, &plan, &mut tasks)?;
-    measure::connected(&shared, connections.count).await;
-    connections.begin(&args, &shared, &mut tasks);
-
     // These counts stay until the measurement begins.
     let is_warm = || {
         let stats = shared.stats.lock();
         stats.sent >= max_messages / WARM_UP_PART || !stats.errors.is_empty()
     };
+    // The senders of a closed loop do not wait for the other connections.
+    tokio::select! {
+        () = measure::connected(&shared, connections.count) => {}
+        () = until(is_warm) => {}
+    }
+    connections.begin(&args, &shared, &mut tasks);
     let _ = tokio::time::timeout(Duration::from_secs_f64(args.warm_up), until(is_warm)).await;
     let (warm_up, mut errors) = {
         let stats = shared.stats.lock();

@@ -29,6 +29,8 @@ use level::Level;
 use plan::Plan;
 use report::Report;
 
+pub const TOPIC: &str = "mqbench-compare";
+
 #[derive(clap::Args, Clone)]
 #[command(next_help_heading = "With --mode compare")]
 pub struct Options {
@@ -70,13 +72,21 @@ fn milliseconds(text: &str) -> Result<f64, &'static str> {
 /// The cluster is not fit for a comparison, it failed, or a change could not be undone.
 pub async fn run(args: &Args) -> Result<ExitCode, TestbedError> {
     check_flags(args)?;
-    let admin = Admin::with_config(ClientConfig::of_tool(&args.namesrv)?)?;
-    let cluster = Cluster::read(admin, args.compare.cluster.as_deref()).await?;
+    let read_cluster = async || {
+        let admin = Admin::with_config(ClientConfig::of_tool(&args.namesrv)?)?;
+        Cluster::read(admin, args.compare.cluster.as_deref()).await
+    };
+    let cluster = read_cluster().await?;
     let mut changes = Changes::new(args, &cluster).await?;
     let (plan, announcement) = Plan::new(args, &cluster.disks_when_healthy().await?)?;
     inform(&format!("{announcement}\n{}", changes.announcement()));
     if !args.compare.yes && !is_confirmed() {
         return Err(failed("nothing was changed; -y confirms"));
+    }
+    // The prompt may have waited for long.
+    let present = read_cluster().await?;
+    if Changes::new(args, &present).await?.announcement() != changes.announcement() {
+        return Err(failed("the cluster has changed meanwhile: start again"));
     }
 
     // From here on no signal but SIGKILL and SIGQUIT ends the program before it has undone its changes.
@@ -109,6 +119,8 @@ pub async fn run(args: &Args) -> Result<ExitCode, TestbedError> {
 /// These flags would let the loads send more than is planned, or elsewhere.
 fn check_flags(args: &Args) -> Result<(), TestbedError> {
     let flags = [
+        // Its topic keeps a second comparison from taking a temporary level for the set's own.
+        ("--topic", args.topic != TOPIC),
         ("--rate", args.rate.is_some()),
         ("--messages", args.messages.is_some()),
         ("--topics", args.topics > 1),
@@ -145,6 +157,8 @@ async fn measure(
                 let share = plan.share_for_next_load(sent, &cluster.disks_when_healthy().await?)?;
                 changes.prepare(all[turn].level).await?;
                 let sample = load::run(args, all[turn].level, *load, share).await?;
+                // A replica may have failed, and other clients must not wait for it during the next check.
+                changes.pause().await?;
                 if sent == 0 && sample.p99_ms == 0.0 && !sample.errors.is_empty() {
                     let errors = Vec::from_iter(sample.errors.into_keys()).join(", ");
                     return Err(failed(format!("the first sends failed: {errors}")));

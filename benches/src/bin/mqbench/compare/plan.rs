@@ -40,7 +40,7 @@ impl Plan {
         let bytes = room.min(options.budget_mib * MIB);
         let budget = bytes / message_bytes;
         let space = format!(
-            "The fullest disk is that of {}: {} MiB are free, and {} MiB of messages fit below diskMaxUsedSpaceRatio.",
+            "The fullest disk is that of {}: {} MiB are free, and {} MiB of messages fit before a disk counts as full.",
             disk.addr,
             disk.total.saturating_sub(disk.used) / MIB,
             room / MIB,
@@ -77,7 +77,7 @@ impl Plan {
         let needed = self.share + u64::from(MAX_IN_FLIGHT);
         match least_room(disks) {
             Some((disk, room)) if room < needed * self.message_bytes => Err(failed(format!(
-                "stopped: the next load could bring {} to diskMaxUsedSpaceRatio",
+                "stopped: the next load could fill the disk of {}",
                 disk.addr
             ))),
             _ if sent + needed > self.budget => Err(failed("stopped: the budget is used up")),
