@@ -76,15 +76,10 @@ async fn a_killed_leader_is_replaced_and_nothing_acknowledged_is_lost() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
-    // An entry of a late election must reach all replicas before they are compared.
-    until("the logs have one end", || {
-        let ends: Vec<_> = replicas.iter().flatten().map(|r| r.log_range().1).collect();
-        ends.iter().all(|end| *end == ends[0])
-    })
-    .await;
-    // The leader last, so that the others elect nobody.
-    let leader = serving(&replicas).await;
-    replicas.swap(leader, 2);
+    // A late election may add entries that not all replicas get. So only the part that all have applied is compared.
+    let applied = |replica: &Replica| replica.applied().map_or(0, |mark| mark.position) as usize;
+    let end = replicas.iter().flatten().map(applied).min().expect("three");
+    assert!(end > sent.iter().map(String::len).sum());
     close_all(replicas).await;
 
     let log = |nth: usize| {
@@ -93,7 +88,7 @@ async fn a_killed_leader_is_replaced_and_nothing_acknowledged_is_lost() {
             .join(&peers[nth].name)
             .join("commitlog/segments")
             .join(format!("{:020}", 0));
-        std::fs::read(path).expect("a segment")
+        std::fs::read(path).expect("a segment")[..end].to_vec()
     };
     assert!(
         log(0) == log(1) && log(1) == log(2),
