@@ -48,6 +48,8 @@ pub struct Role {
     /// This replica was removed from the set.
     pub removed: bool,
     pub(crate) state_is_leader: bool,
+    /// This replica is not one of the voters, or will not be when the joint membership is finished.
+    pub(crate) lacks_final_vote: bool,
 }
 
 impl Role {
@@ -89,10 +91,10 @@ impl Role {
         self.is_pair() && self.voters == [self.me.node_id]
     }
 
-    /// Whether another replica is the only voter, as after an interrupted swap. That one may elect itself at any moment, so its responses
-    /// give no lease.
-    pub(crate) fn other_votes_alone(&self) -> bool {
-        self.voters.len() == 1 && self.voters != [self.me.node_id]
+    /// Whether this replica leads only to finish a change that takes its vote, as after an interrupted swap or removal. It has no lease,
+    /// because its successor waits for no promise: an only voter elects itself, and openraft tells one of several to campaign.
+    pub(crate) fn is_leaving_leader(&self) -> bool {
+        self.state_is_leader && self.lacks_final_vote
     }
 
     /// In a set with slaves, the member with the master's settings.
@@ -142,7 +144,9 @@ impl Role {
             .find(|m| m.node_id == me.node_id)
             .unwrap_or(me)
             .clone();
+        let final_voters = membership.get_joint_config().last();
         Role {
+            lacks_final_vote: !final_voters.is_some_and(|voters| voters.contains(&me.node_id)),
             term: metrics.current_term,
             me,
             leader,
@@ -317,7 +321,7 @@ pub async fn follow(
         match acknowledged {
             _ if !role.leads() || stuck >= lease.length() => lease.drop_now(),
             _ if role.voters == [me.node_id] => lease.alone(),
-            _ if role.other_votes_alone() => lease.drop_now(),
+            _ if role.is_leaving_leader() => lease.drop_now(),
             Some(at) => lease.renew(at),
             None => lease.drop_now(),
         }

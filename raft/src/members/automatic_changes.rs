@@ -13,13 +13,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::async_runtime::watch::WatchReceiver;
 use raftmq_store::sabotage::{self, Sabotage};
 
 use crate::environment::clock;
+use crate::error::ChangeError;
+use crate::log::Raft;
 use crate::log::lag::FollowerProgress;
 use crate::members::log_ranges::progress_of_learners;
 use crate::members::membership::{
-    MembershipChange, SILENT, applied_membership, commit, has_caught_up,
+    AppliedMembership, MembershipChange, SILENT, applied_membership, commit, has_caught_up,
 };
 use crate::members::{pair, voter_count};
 use crate::shared::Shared;
@@ -151,25 +154,7 @@ pub async fn next(shared: &Arc<Shared>) {
     };
     let began = clock::now();
     let done = match step {
-        Step::Finish => {
-            // The leaving voter may be evicted or removed: only the earlier leader knew. Where voters are evicted, it
-            // stays as a learner. A removal can be repeated, and an evicted voter that was removed could never come
-            // back.
-            let is_swap = pair::is_swap(&settled.membership);
-            let retain = is_swap || policy.evict_after.is_some();
-            if retain && !is_swap {
-                tracing::warn!(
-                    "if a replica was being removed, it stays as a standby: remove it once more"
-                );
-            }
-            commit(
-                &raft,
-                settled,
-                MembershipChange::AddVoterIds(BTreeSet::new()),
-                retain,
-            )
-            .await
-        }
+        Step::Finish => commit_final(shared, &raft, settled).await,
         Step::Replace { old, new } => commit(&raft, settled, replace(new, old), false).await,
         Step::Forget(id) => {
             commit(
@@ -192,6 +177,47 @@ pub async fn next(shared: &Arc<Shared>) {
         ),
         Err(error) => tracing::warn!(%error, "the membership has not changed"),
     }
+}
+
+/// The only step of a leader that a joint membership takes the vote from, and that has no lease. Returns whether the membership is final
+/// now, and no other change is under way.
+pub async fn finish(shared: &Shared, raft: &Raft) -> bool {
+    let Ok(_one_at_a_time) = shared.changing.try_lock() else {
+        return false;
+    };
+    let is_joint = || {
+        let metrics = raft.metrics();
+        let seen = metrics.borrow_watched();
+        seen.membership_config.membership().get_joint_config().len() > 1
+    };
+    if !is_joint() {
+        return true;
+    }
+    let is_serving = shared.role.borrow().serving;
+    let (true, Ok(joint)) = (is_serving, applied_membership(shared, raft)) else {
+        return false;
+    };
+    tracing::warn!("the leader finishes a change of the membership that takes its vote");
+    commit_final(shared, raft, joint).await.is_ok()
+}
+
+async fn commit_final(
+    shared: &Shared,
+    raft: &Raft,
+    joint: AppliedMembership,
+) -> Result<(), ChangeError> {
+    // The leaving voter may be evicted or removed: only the earlier leader knew. Where voters are evicted, it
+    // stays as a learner. A removal can be repeated, and an evicted voter that was removed could never come
+    // back.
+    let is_swap = pair::is_swap(&joint.membership);
+    let retain = is_swap || shared.policy.read().evict_after.is_some();
+    if retain && !is_swap {
+        tracing::warn!(
+            "if a replica was being removed, it stays as a standby: remove it once more"
+        );
+    }
+    let nothing = MembershipChange::AddVoterIds(BTreeSet::new());
+    commit(raft, joint, nothing, retain).await
 }
 
 #[cfg(test)]

@@ -32,6 +32,23 @@ const NO_MASTER: Duration = Duration::from_secs(3);
 /// Longest wait for the replica that should lead.
 const ANSWER: Duration = Duration::from_millis(300);
 
+/// Finishes the change that takes this leader's vote, and hands over: openraft would let a learner go on leading.
+async fn leave(shared: &Arc<Shared>, raft: &Raft, term: u64, is_overdue: bool) {
+    if !automatic_changes::finish(shared, raft).await {
+        return;
+    }
+    match transfer::transfer(shared, None).await {
+        Ok(_) => {}
+        Err(ChangeError::Refused(_) | ChangeError::NoLeader) if is_overdue => {
+            // A slave that leads could neither serve without its master nor be promoted. If the master returns without the
+            // final membership, this replica is still a voter of the committed one, and is elected again.
+            let _one_at_a_time = shared.changing.lock().await;
+            transfer::close_term(shared, raft, term).await;
+        }
+        Err(error) => tracing::warn!(%error, "leadership is not transferred to the new master yet"),
+    }
+}
+
 /// Runs for the life of the replica.
 pub async fn run(shared: Arc<Shared>, raft: Raft, call: Call) {
     let own = call.from;
@@ -76,22 +93,9 @@ pub async fn run(shared: Arc<Shared>, raft: Raft, call: Call) {
             preferred = Preferred::default();
             lagging.clear();
         }
-        // It has finished an interrupted swap, and openraft lets a learner go on leading.
-        if led && role.other_votes_alone() {
-            match transfer::transfer(&shared, None).await {
-                Ok(_) => {}
-                Err(ChangeError::Refused(_) | ChangeError::NoLeader)
-                    if shared.lag.led_for().min(clock::since(unserved)) >= NO_MASTER =>
-                {
-                    // A slave that leads could neither serve without its master nor be promoted. If the master returns without the
-                    // final membership, this replica is still a voter of the committed one, and is elected again.
-                    let _one_at_a_time = shared.changing.lock().await;
-                    transfer::close_term(&shared, &raft, role.term).await;
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "leadership is not transferred to the new master yet");
-                }
-            }
+        if role.is_leaving_leader() {
+            let is_overdue = shared.lag.led_for().min(clock::since(unserved)) >= NO_MASTER;
+            leave(&shared, &raft, role.term, is_overdue).await;
             continue;
         }
         if !role.serving {

@@ -64,7 +64,7 @@ pub async fn transfer(shared: &Arc<Shared>, to: Option<&str>) -> Result<Member, 
     let role = shared.role.borrow().clone();
     let (raft, call) = match shared.core.get() {
         // Such a leader never has a lease, and needs none to hand over.
-        Some((raft, call)) if role.serving && role.other_votes_alone() => {
+        Some((raft, call)) if role.serving && role.is_leaving_leader() => {
             (raft.clone(), call.clone())
         }
         _ => shared.leading()?,
