@@ -104,6 +104,16 @@ fn the_old_master_of_an_interrupted_swap_does_not_serve_beside_the_new_one() {
 }
 
 #[test]
+fn a_quarantined_voter_lacks_the_membership_in_which_its_vote_is_needed() {
+    pass_with_members(&["3795", "3860", "3985"]);
+}
+
+#[test]
+fn a_leader_that_finishes_its_own_removal_hands_over() {
+    pass_with_members(&["4167", "4285"]);
+}
+
+#[test]
 fn pairs_lose_their_masters() {
     repeats_with_members("2", "8", &["promotions=", "lost_tails=", "swaps="]);
 }

@@ -160,6 +160,7 @@ pub fn own_status(shared: &Shared, raft: &Raft, caller: u64) -> pb::StandingResp
         }),
         waits: eligibility.is_quarantined(),
         has_leader: heard,
+        voters: role.voters.clone(),
         term: role.term,
         leader,
         serving: role.serving && shared.lease.is_valid(),

@@ -5,12 +5,16 @@
 //! most complete log is elected, and the log says that acknowledged messages may be lost. An operator can end the wait
 //! earlier (`--accept-data-loss`).
 //!
+//! A quarantined replica counts the votes by its own membership. The others may have a newer one, in which they need its
+//! vote, as when a removal is interrupted. So the most complete log is also elected when all voters answer, and have no
+//! leader for [`NO_ELECTION`].
+//!
 //! A replica whose process an operator empties gives its leadership away, and keeps it while no other voter can lead. It
 //! campaigns only after [`OTHERS_FAIL`] without a leader.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use openraft::async_runtime::watch::WatchReceiver;
 
@@ -31,6 +35,9 @@ const REMIND: Duration = Duration::from_secs(30);
 
 /// After so many election timeouts without a leader, no other voter can lead.
 const OTHERS_FAIL: u32 = 4;
+/// Voters that all answer and elect nobody for so long need the vote of a quarantined replica. It is far longer than an
+/// election, because such a vote makes queue offsets jump.
+const NO_ELECTION: Duration = Duration::from_secs(10);
 /// Pause after a transfer that failed.
 const TRANSFER_AGAIN: Duration = Duration::from_secs(1);
 
@@ -40,6 +47,7 @@ pub async fn watch(shared: Arc<Shared>, raft: Raft, call: Call, quiet: Duration)
     let eligibility = &shared.eligibility;
     let mut reminded = clock::now();
     let mut leaderless = clock::now();
+    let mut all_answer_since = None;
     let mut told = None;
     loop {
         let applied = shared.applied.applied().map(|mark| mark.index);
@@ -56,6 +64,7 @@ pub async fn watch(shared: Arc<Shared>, raft: Raft, call: Call, quiet: Duration)
             !is_free && raft.metrics().borrow_watched().state == openraft::ServerState::Leader;
         if is_free || leads || eligibility.has_heard_leader(shared.options.election_max) {
             leaderless = clock::now();
+            all_answer_since = None;
         }
         let others_fail = clock::since(leaderless) >= shared.options.election_max * OTHERS_FAIL;
         let may_campaign = !eligibility.is_stopping()
@@ -78,7 +87,8 @@ pub async fn watch(shared: Arc<Shared>, raft: Raft, call: Call, quiet: Duration)
                 continue;
             }
             if clock::since(leaderless) >= shared.options.election_max * 2 {
-                find_most_complete_log(&shared, eligibility, &raft, &call).await;
+                let since = &mut all_answer_since;
+                find_most_complete_log(&shared, eligibility, &raft, &call, since).await;
             }
             if clock::since(reminded) >= REMIND {
                 reminded = clock::now();
@@ -111,13 +121,15 @@ pub async fn watch(shared: Arc<Shared>, raft: Raft, call: Call, quiet: Duration)
 }
 
 /// Asks all voters for their state. When all answer, none knows a leader, and too few may vote, then the replica with
-/// the most complete log may be elected.
+/// the most complete log may be elected. `all_answer_since`: since when all have answered, and none has known a leader.
 async fn find_most_complete_log(
     shared: &Shared,
     eligibility: &Eligibility,
     raft: &Raft,
     call: &Call,
+    all_answer_since: &mut Option<Instant>,
 ) {
+    let since = all_answer_since.take();
     let stored = raft.metrics().borrow_watched().membership_config.clone();
     let membership = stored.membership();
     let voters: Vec<(u64, String)> = (membership.voter_ids())
@@ -126,6 +138,7 @@ async fn find_most_complete_log(
     let own = eligibility.last_entry();
     let mut longest = own;
     let mut may_vote = BTreeSet::new();
+    let mut knows_all_voters = true;
     for (id, addr) in voters.iter().filter(|(id, _)| *id != call.from) {
         let connected = dial_patiently(&shared.environment.net, addr, ANSWER).await;
         let answer = ask_standing(connected, *id, call, Default::default()).await;
@@ -137,9 +150,15 @@ async fn find_most_complete_log(
         if standing.has_leader {
             return;
         }
+        // A voter that this replica does not know, or has forgotten with a damaged log, may have the most complete log.
+        let is_known = |id: &u64| voters.iter().any(|(known, _)| known == id);
+        knows_all_voters &= !standing.voters.is_empty() && standing.voters.iter().all(is_known);
         may_vote.extend((!standing.waits).then_some(*id));
         longest = longest.max(standing.last.map(|id| (id.term, id.index)));
     }
+    let since = *all_answer_since.insert(since.unwrap_or_else(clock::now));
+    let patience = NO_ELECTION.max(shared.options.election_max * OTHERS_FAIL);
+    let is_overdue = knows_all_voters && clock::since(since) >= patience;
     // A master without a leader may have begun a swap that this slave's log lacks. It needs the vote of the slave then.
     let known = shared.identity.lock().membership.clone();
     let is_only_slave =
@@ -148,7 +167,8 @@ async fn find_most_complete_log(
     let has_quorum = |half: &BTreeSet<u64>| {
         half.intersection(&may_vote).count() > half.len() / 2 + usize::from(is_only_slave)
     };
-    if voters.is_empty() || membership.get_joint_config().iter().all(has_quorum) {
+    let others_can_elect = !is_overdue && membership.get_joint_config().iter().all(has_quorum);
+    if voters.is_empty() || others_can_elect {
         return;
     }
     if eligibility.set_least_log(Some(longest)) {
