@@ -144,7 +144,13 @@ async fn admit(
     if was_member && known.is_none() {
         return Ok(Admission::Removed);
     }
-    check_address(shared, request, known.as_ref().map(|(_, node)| node)).await?;
+    // The only member needs no peer port, and without a secret that port may be closed at its advertised address.
+    let is_only_member = known.is_some()
+        && shared.role.borrow().members.len() == 1
+        && request.peer_addr == *shared.told_peer_addr.lock();
+    if !is_only_member {
+        check_address(shared, request, known.as_ref().map(|(_, node)| node)).await?;
+    }
 
     let _one_at_a_time = shared.changing.lock().await;
     let before = final_membership(shared, raft)?;

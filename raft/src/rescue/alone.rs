@@ -40,7 +40,7 @@ use crate::log::pending_jump;
 use crate::log::role::TERMS_A_SECOND;
 use crate::log::types::{LeaderId, LogEntry, Membership, Vote, encode_membership, encode_stored};
 use crate::log::vote::{decode_vote, encode_vote};
-use crate::members::voter_count;
+use crate::members::{promises, voter_count};
 use crate::options::{Member, Node};
 use crate::wire::compatibility::refuse_newer;
 
@@ -211,8 +211,12 @@ fn change(
     let old_members = [&old.voters[..], &old.learners].concat();
     let name = name(&old_members);
     let has_slaves = old_members.iter().any(|member| member.slave);
+    // A backup has no identity. So only the log tells of slaves that have not joined again since an earlier recovery.
+    let ancestors = generation::ancestors(&store.state);
+    let lost_slaves = promises::had_slave(&store.state) && ancestors.iter().any(|a| a.members > 1);
     // Slaves without a secret must be able to join the new set, too.
-    let founded_by_itself = has_slaves || before.as_ref().is_some_and(|own| own.founded_by_itself);
+    let founded_by_itself =
+        has_slaves || lost_slaves || before.as_ref().is_some_and(|own| own.founded_by_itself);
     let mut commands = vec![voter_count::note(voters)];
     let parent = match origin {
         Origin::Recovery => before.as_ref().map(|own| (own.cluster_id.as_str(), true)),
@@ -318,7 +322,7 @@ fn change(
         last_index,
         voters,
         old_members,
-        notes: crate::members::promises::notes_for_successor(&store.state, set),
+        notes: promises::notes_for_successor(&store.state, set),
     })
 }
 
