@@ -11,7 +11,7 @@ use crate::commitlog::damage::Damage;
 use crate::commitlog::format::{EntryKind, Record, records};
 use crate::commitlog::tail::RawEntry;
 use crate::consume_queue::{QueueEntry, QueueTable};
-use crate::error::Result;
+use crate::error::{Result, StoreError};
 use crate::io_error::is_damage;
 use crate::key_index::KeyIndex;
 use crate::repair::is_backed;
@@ -96,6 +96,12 @@ impl Scrubber {
                     let is_here =
                         |d: &Damage| at < d.to && (d.from <= at || d.from == next_segment);
                     let behind = log.damage().into_iter().find(is_here);
+                    // A state from a snapshot ends behind the pad of its segment, where no entry is committed yet.
+                    let is_pad = matches!(error, StoreError::NotCommitted { .. });
+                    if behind.is_none() && is_pad && applied == next_segment {
+                        self.at = Some(applied);
+                        continue;
+                    }
                     self.at = behind.map(|d| d.to);
                     return match behind {
                         Some(_) => Ok(()),

@@ -13,6 +13,7 @@ use super::world::World;
 use crate::commitlog::FlushPolicy;
 use crate::commitlog::format::EntryHeader;
 use crate::housekeeping::Housekeeper;
+use crate::scrub::{HousekeepingCounters, Scrubber};
 use crate::snapshots::Snapshots;
 use crate::testing::{Crash, FaultOp};
 use crate::vfs::FileSystem;
@@ -80,6 +81,34 @@ fn a_short_log_is_not_checked_all_the_time() {
         progress.scrub_passes.load(Ordering::Relaxed)
     };
     assert_eq!([passes_until(1..60), passes_until(60..100)], [1, 2]);
+}
+
+#[test]
+fn a_pass_ends_at_a_state_that_ends_between_two_segments() {
+    let boundary = super::world::SEGMENT;
+    let mut world = World::new(1, FlushPolicy::Sync);
+    world.open().expect("opens");
+    while world.store().log.end() <= boundary {
+        world.append().expect("appends");
+        world.step();
+    }
+    // As after a start that has restored the metadata from a snapshot.
+    let store = world.store();
+    store.log.set_committed(boundary, 0);
+    let progress = HousekeepingCounters::default();
+    let scrubbed = Scrubber::new(8 << 20).run(
+        Duration::from_secs(1),
+        &store.log,
+        &store.queues,
+        &store.keys,
+        boundary,
+        &progress,
+    );
+    scrubbed.expect("the pad is no error");
+    let end_of_entries = progress.scrub_position.load(Ordering::Relaxed);
+    assert!((1..boundary).contains(&end_of_entries), "there is a pad");
+    assert_eq!(progress.scrub_passes.load(Ordering::Relaxed), 1);
+    assert!(store.log.damage().is_empty());
 }
 
 #[test]
