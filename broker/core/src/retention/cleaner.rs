@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use raftmq_raft::Space;
 use tokio::sync::watch;
 
 use super::policy::{LogOnDisk, make_room};
@@ -17,6 +18,12 @@ use crate::set::{BrokerSet, blocking};
 /// A set that has not made room for so long is stuck: younger messages of other sets are deleted before its own. It may have
 /// no leader, or pending messages that cannot be copied.
 const STUCK: Duration = Duration::from_secs(30);
+
+/// How often the cleaner checks whether a round has to begin early.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// The most growth that the cleaner makes up for, in segments of each set. A deletion cannot be undone, and the disk may have room again
+/// by the next round.
+const MAX_GROWTH_SEGMENTS: u64 = 4;
 
 /// The cleaner's report to a set in each round.
 #[derive(Clone, Copy, Default)]
@@ -48,6 +55,32 @@ struct CleanedSet {
     rounds: watch::Sender<Round>,
     /// Since when it should make room, and where its log began then.
     asked: Mutex<Option<(Instant, u64)>>,
+    /// The length of its log at the last check, bytes.
+    length: Mutex<u64>,
+}
+
+fn log_length(set: &BrokerSet) -> u64 {
+    let (written, _) = set.replica.write_progress();
+    written.saturating_sub(set.replica.log_range().0 as u64)
+}
+
+/// By how many bytes the logs on a disk have grown together since it last had room. A deletion in any of them counts against it.
+#[derive(Default)]
+struct Growth(u64);
+
+impl Growth {
+    /// `change`: of all logs since the last check. `segments`: the bytes of one segment of each log, which is what a round deletes
+    /// without growth. Returns whether a round has to begin early, because they grow faster than that.
+    fn note(&mut self, change: i64, is_short: bool, segments: u64) -> bool {
+        let limit = if is_short {
+            segments * MAX_GROWTH_SEGMENTS
+        } else {
+            0
+        };
+        self.0 = self.0.saturating_add_signed(change).min(limit);
+        // Right after a deletion the measured use of the disk may still include it.
+        change > 0 && self.0 >= segments
+    }
 }
 
 /// Takes a set from its cleaner when it is dropped.
@@ -67,6 +100,7 @@ impl Cleaners {
         let device = device.await.flatten();
         let cleaner = self.by_disk.lock().entry(device).or_default().clone();
         let own = Arc::new(CleanedSet {
+            length: Mutex::new(log_length(&set)),
             set,
             rounds,
             asked: Mutex::default(),
@@ -74,10 +108,28 @@ impl Cleaners {
         cleaner.sets.lock().push(own.clone());
         let _entered = Entered(&cleaner, own);
         let _running = cleaner.running.lock().await;
+        let (mut waited, mut growth) = (Duration::ZERO, Growth::default());
         loop {
-            tokio::time::sleep(cleaner.interval()).await;
-            let sets = cleaner.sets.lock().clone();
-            round(&sets, Instant::now());
+            let pause = cleaner.interval().saturating_sub(waited).min(CHECK_EVERY);
+            tokio::time::sleep(pause).await;
+            waited += pause;
+            let cleaned = cleaner.sets.lock().clone();
+            let sets: Vec<&BrokerSet> = cleaned.iter().map(|one| one.set.as_ref()).collect();
+            let space = disk::space_after_cleaning(&sets);
+            let is_short = |set: &&BrokerSet| {
+                disk::forcibly_percent(&set.config())
+                    .is_some_and(|from| disk::used_percent(space) >= from)
+            };
+            let change = cleaned.iter().map(|one| {
+                let length = log_length(&one.set);
+                length as i64 - std::mem::replace(&mut *one.length.lock(), length) as i64
+            });
+            let segments = sets.iter().map(|set| set.config().segment_size).sum();
+            let is_early = growth.note(change.sum(), sets.iter().any(is_short), segments);
+            if is_early || waited >= cleaner.interval() {
+                waited = Duration::ZERO;
+                round(&cleaned, space, growth.0, Instant::now());
+            }
         }
     }
 }
@@ -91,11 +143,12 @@ impl Cleaner {
     }
 }
 
-fn round(cleaned: &[Arc<CleanedSet>], now: Instant) {
-    let sets: Vec<&BrokerSet> = cleaned.iter().map(|one| one.set.as_ref()).collect();
-    let space = disk::space_after_cleaning(&sets);
+fn round(cleaned: &[Arc<CleanedSet>], space: Space, grown: u64, now: Instant) {
     let used = disk::used_percent(space);
-    let boundaries: Vec<_> = sets.iter().map(|set| set.replica.boundaries()).collect();
+    let boundaries: Vec<_> = cleaned
+        .iter()
+        .map(|one| one.set.replica.boundaries())
+        .collect();
     let logs = cleaned.iter().zip(&boundaries).map(|(one, boundaries)| {
         let situation = situation(&one.set, boundaries, used);
         let mut asked = one.asked.lock();
@@ -107,7 +160,7 @@ fn round(cleaned: &[Arc<CleanedSet>], now: Instant) {
         }
     });
     let logs: Vec<_> = logs.collect();
-    let room = make_room(&logs, space.total);
+    let room = make_room(&logs, space.total, grown);
     for ((one, log), wanted_start) in cleaned.iter().zip(&logs).zip(room.starts) {
         if log.policy.forces(used) {
             disk::note_shortage(&one.set, room.unexpired_bytes);
@@ -116,5 +169,24 @@ fn round(cleaned: &[Arc<CleanedSet>], now: Instant) {
         *asked = wanted_start.map(|_| asked.unwrap_or((now, log.now.log_start)));
         one.set.replica.set_wanted_start(wanted_start.unwrap_or(0));
         one.rounds.send_replace(Round { used, wanted_start });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_growth_on_a_short_disk_that_is_not_deleted_yet_begins_a_round() {
+        let mut growth = Growth::default();
+        let mut note = |change, is_short| (growth.note(change, is_short, 100), growth.0);
+        assert_eq!(note(500, false), (false, 0), "there is room");
+        assert_eq!(note(0, true), (false, 0), "another program fills the disk");
+        assert_eq!(note(60, true), (false, 60));
+        assert_eq!(note(60, true), (true, 120));
+        assert_eq!(note(-200, true), (false, 0), "any of the logs is trimmed");
+        assert_eq!(note(9_000, true), (true, 400));
+        assert_eq!(note(-100, true), (false, 300), "the disk is measured first");
+        assert_eq!(note(1, false), (false, 0));
     }
 }

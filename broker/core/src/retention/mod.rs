@@ -1,7 +1,7 @@
 //! Deleting the oldest part of the log.
 //!
-//! Every `cleanResourceInterval` the [`cleaner`] of a disk starts a round of each set on it. The rules are in [`policy`], and
-//! nothing is deleted without a [`proof`]. [`unconsumed`] shows the groups that lose messages by it.
+//! Every `cleanResourceInterval`, or sooner while the logs fill a disk, its [`cleaner`] starts a round of each set on it. The rules
+//! are in [`policy`], and nothing is deleted without a [`proof`]. [`unconsumed`] shows the groups that lose messages by it.
 //!
 //! **The set deletes** expired messages, and others only while a majority of its voters is short of space:
 //!
@@ -82,6 +82,7 @@ pub struct Retention {
     damaged: Mutex<DamagedLeader>,
     /// A majority of the voters was short of space in the last round.
     majority_was_short: AtomicBool,
+    hand_over_failed: Mutex<Option<Instant>>,
     /// Limits the copying of pending messages for a short local log.
     copies: Mutex<pending::Copies>,
     losses: unconsumed::Losses,
@@ -155,6 +156,7 @@ impl Retention {
             manual: AtomicU32::new(0),
             damaged: Mutex::default(),
             majority_was_short: AtomicBool::new(false),
+            hand_over_failed: Mutex::default(),
             copies: Mutex::default(),
             losses: unconsumed::Losses::default(),
         }
@@ -187,7 +189,7 @@ impl Retention {
             .store(by_majority.is_some(), Ordering::Relaxed);
         // When a majority is short, the set makes room for all. Only a leader that refuses messages cannot wait for that.
         let needs_room = is_short && (by_majority.is_none() || replica.is_full());
-        if needs_room && hand_over::attempt(set, &others, true).await == Ok(true) {
+        if needs_room && self.hands_over(&others).await {
             return;
         }
         // The leader's next step counts, too, or it would have to hand over whenever it is the first to take one. Not when it
@@ -216,6 +218,22 @@ impl Retention {
         {
             self.trim_alone(own.at_most(position), round.used).await;
         }
+    }
+
+    /// Hands over to a voter with room. A failure may have delayed sends, so rounds that begin early do not repeat it.
+    async fn hands_over(&self, others: &[MemberLog]) -> bool {
+        let began = Instant::now();
+        let pause = Duration::from_millis(self.set.config().clean_interval_ms) / 2;
+        if self
+            .hand_over_failed
+            .lock()
+            .is_some_and(|at| began - at < pause)
+        {
+            return false;
+        }
+        let outcome = hand_over::attempt(&self.set, others, true).await;
+        *self.hand_over_failed.lock() = outcome.is_err().then_some(began);
+        outcome == Ok(true)
     }
 
     /// Deletes expired messages on all replicas when that is due, and in any case those before `at_least`.

@@ -135,14 +135,17 @@ pub struct LogOnDisk<'a> {
 pub struct Room {
     /// The new beginning of each log; `None`: it stays.
     pub starts: Vec<Option<u64>>,
-    /// Bytes of messages among them that have not expired.
+    /// Bytes of messages among them that have not expired, without those that only make up for growth.
     pub unexpired_bytes: u64,
 }
 
 /// Chooses the deletions for a disk of `total` bytes. Nothing unless it is nearly full. Then the expired messages of all logs, and
-/// when there are none, the oldest messages of all logs: as many boundaries as are needed, and as there are logs at most. Messages
-/// that a tiered store has go before all others.
-pub fn make_room(logs: &[LogOnDisk<'_>], total: u64) -> Room {
+/// when there are none, the oldest messages of all logs: as many boundaries as are needed. Messages that a tiered store has go before
+/// all others.
+///
+/// Another program may fill the disk for a moment only. So a round deletes one boundary for each log at most, unless the logs
+/// themselves have `grown` by more bytes since the disk had room.
+pub fn make_room(logs: &[LogOnDisk<'_>], total: u64, grown: u64) -> Room {
     let forces = |log: &LogOnDisk<'_>| log.policy.forces(log.now.used);
     let is_short = logs.iter().any(forces);
     let expired = |log: &LogOnDisk<'_>| {
@@ -160,10 +163,14 @@ pub fn make_room(logs: &[LogOnDisk<'_>], total: u64) -> Room {
     if logs.iter().zip(&room.starts).any(frees) {
         return room;
     }
-    for _ in logs {
+    let mut freed = 0;
+    for step in 0.. {
+        if step >= logs.len() && freed >= grown {
+            break;
+        }
         let next = logs.iter().enumerate().filter_map(|(nth, log)| {
             let excess = (log.now.used - log.policy.forcibly?) / 100.0 * total as f64;
-            let is_needed = !log.is_stuck && excess >= room.unexpired_bytes as f64;
+            let is_needed = !log.is_stuck && excess >= freed as f64;
             let from = room.starts[nth].unwrap_or(log.now.log_start);
             let point = log.now.candidates().find(|point| point.position > from)?;
             let stored = log.now.stored_ms(point).unwrap_or(i64::MAX);
@@ -174,7 +181,10 @@ pub fn make_room(logs: &[LogOnDisk<'_>], total: u64) -> Room {
             break;
         };
         room.starts[nth] = Some(to);
-        room.unexpired_bytes += to - from;
+        freed += to - from;
+        if step < logs.len() {
+            room.unexpired_bytes = freed;
+        }
     }
     room
 }
@@ -234,7 +244,7 @@ mod tests {
             now,
             is_stuck: false,
         };
-        make_room(&[log], 10_000).starts[0]
+        make_room(&[log], 10_000, 0).starts[0]
     }
 
     #[test]
@@ -324,7 +334,7 @@ mod tests {
             now,
             is_stuck: false,
         });
-        assert_eq!(make_room(&logs, 10_000).starts, [None, Some(400)]);
+        assert_eq!(make_room(&logs, 10_000, 0).starts, [None, Some(400)]);
     }
 
     #[test]
@@ -477,6 +487,30 @@ mod tests {
     }
 
     #[test]
+    fn a_round_deletes_as_much_as_the_logs_have_grown_and_no_more_than_is_needed() {
+        let all = boundaries();
+        let start = |used, grown| {
+            let log = LogOnDisk {
+                policy: RetentionPolicy {
+                    reserved_ms: i64::MAX,
+                    ..POLICY
+                },
+                now: LogSituation {
+                    used,
+                    ..quiet(&all)
+                },
+                is_stuck: false,
+            };
+            // A boundary is one percent of the disk.
+            make_room(&[log], 10_000, grown).starts[0]
+        };
+        assert_eq!(start(94.0, 0), Some(100), "another program");
+        assert_eq!(start(94.0, 250), Some(300));
+        assert_eq!(start(86.5, 1_000), Some(200));
+        assert_eq!(start(84.0, 1_000), None);
+    }
+
+    #[test]
     fn the_logs_on_a_disk_are_deleted_by_age() {
         let old = boundaries();
         let mut young = boundaries();
@@ -495,7 +529,7 @@ mod tests {
             };
             let logs = [log(&young, 0, false), log(&old, old_start, is_stuck)];
             // A boundary is one percent of the disk.
-            make_room(&logs, 10_000).starts
+            make_room(&logs, 10_000, 0).starts
         };
         assert_eq!(starts(99.0, 0, false), [None, Some(200)], "expired first");
         assert_eq!(starts(85.5, 200, false), [None, Some(300)]);

@@ -287,3 +287,43 @@ async fn sets_on_one_disk_delete_the_oldest_messages_of_all_first() {
         service.stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cleaner_keeps_up_with_growing_logs_and_deletes_no_more_than_they_grow() {
+    let disk = Disk::new();
+    let shared = Shared::new(disk.machine());
+    let mut services = Vec::new();
+    for name in ["old", "busy"] {
+        let service = Replica::new(Founding::Bootstrap, move |config| {
+            unexpired(config);
+            (config.name, config.clean_interval_ms) = (name.to_owned(), 3_600_000);
+        });
+        let service = service.in_process(&shared).started().await;
+        let set = service.set();
+        eventually("it serves", async || {
+            set.leads() && set.state().group("CID_RMQ_SYS_TRANS").is_some()
+        })
+        .await;
+        services.push(service);
+    }
+    let (old, busy) = (services[0].set(), services[1].set());
+    for _ in 0..4 {
+        fill(&services[0].client()).await;
+    }
+    eventually("it has its boundaries", async || {
+        old.replica.boundaries().len() >= 16
+    })
+    .await;
+    disk.set_used(SHORT);
+    eventually("it is short", async || busy.replica.is_short_of_space()).await;
+    fill(&services[1].client()).await;
+    eventually("a round begins early", async || start(old) > 0).await;
+    // The disk stays short, as if another program had filled it.
+    super::settled(&[old]).await;
+    let grown = busy.replica.log_range().1 as u64;
+    assert!(start(old) <= grown + 2 * SMALL, "{} of {grown}", start(old));
+    assert_eq!(start(busy), 0);
+    for mut service in services {
+        service.stop().await;
+    }
+}
