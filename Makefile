@@ -1,5 +1,5 @@
 # Names for what a person types. Everything honours CARGO_TARGET_DIR.
-.PHONY: build test lint fmt demo serve memory soak interop failover bench bench-gate bench-compare bench-scale bench-store bench-cold-reads bench-catch-up failover-bench fuzz jepsen-smoke jepsen clean
+.PHONY: build test lint fmt demo serve memory soak interop failover bench bench-gate bench-compare bench-modes bench-scale bench-store bench-cold-reads bench-catch-up failover-bench fuzz jepsen-smoke jepsen clean
 
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p;T;q' Cargo.toml)
 COMMIT := $(shell git describe --always --dirty --exclude '*' 2>/dev/null)
@@ -29,6 +29,8 @@ bench-gate:       ## instructions and allocations of a message against the accep
 	./benches/gate
 bench-compare:    ## every mode beside the Java broker; RIVALS=1: and beside Kafka and NATS; FULL=1: more and longer rounds
 	./benches/compare $(if $(FULL),--full) $(if $(RIVALS),--rivals)
+bench-modes:      ## what sync and async cost, by flush mode and distance, beside the Java broker's modes
+	./benches/compare --modes
 bench-scale:      ## production size: many topics, groups, timers and connections; SYSTEM=raftmq,raftmq-bucket,rocketmq
 	./benches/scale $(if $(SYSTEM),--system $(SYSTEM))
 bench-store:      ## the storage without a broker around it

@@ -4,6 +4,7 @@
 //! - [`page_cache`] drops files from memory, so that the next reader reads the disk.
 //! - [`alarm`] is a timer exact to some ten microseconds; [`samples`] computes percentiles of a few dozen times.
 //! - [`interval`] computes confidence intervals; [`page`] has the tables and charts of the HTML pages.
+//! - [`modes`] has the samples, figures and tables of a comparison of replication modes.
 //! - [`scale`] is the format of the results of `mqscale`.
 //!
 //! Clusters of real processes and their load are in `raftmq-testbed`.
@@ -13,6 +14,7 @@ mod error;
 pub mod feed;
 pub mod interval;
 pub mod local;
+pub mod modes;
 pub mod page;
 pub mod page_cache;
 pub mod samples;

@@ -90,6 +90,49 @@ impl Servers {
         }
     }
 
+    /// The settings with which a broker leaves its replication port to a relay, and listens `distance` above it. None: there is no such
+    /// port.
+    pub fn behind_relay(
+        &self,
+        place: &BrokerPlace<'_>,
+        distance: u16,
+    ) -> Option<Vec<(String, String)>> {
+        let behind = (place.port + self.peer_port()).checked_add(distance)?;
+        let settings = match self {
+            Self::RaftMq(_) => vec![("peerListenPort", behind.to_string())],
+            // From the name server a slave would learn the port on which its master really listens.
+            Self::JavaMaster(_) => {
+                let (host, port) = place.peers.first()?;
+                let master = (
+                    "haMasterAddress",
+                    format!("{host}:{}", port + self.peer_port()),
+                );
+                let mut settings = vec![("haListenPort", behind.to_string())];
+                settings.extend((place.replica > 0).then_some(master));
+                settings
+            }
+            // DLedger listens on the port that its own list gives it.
+            Self::JavaDledger(_) => {
+                let mut peers = self.peers(place);
+                *peers.get_mut(place.replica)? =
+                    format!("n{}-{}:{behind}", place.replica, place.host);
+                vec![("dLegerPeers", peers.join(";"))]
+            }
+        };
+        Some(Vec::from_iter(
+            settings
+                .into_iter()
+                .map(|(key, value)| (key.to_owned(), value)),
+        ))
+    }
+
+    fn peers(&self, place: &BrokerPlace<'_>) -> Vec<String> {
+        (0..)
+            .zip(place.peers)
+            .map(|(r, (host, port))| format!("n{r}-{host}:{}", port + self.peer_port()))
+            .collect()
+    }
+
     /// The name server of the cluster in `dir`.
     pub fn namesrv(&self, dir: &Path, host: &str, port: u16) -> ServerCommand {
         let settings = [
@@ -103,10 +146,7 @@ impl Servers {
     /// A broker process. The settings in `given` replace the defaults.
     pub fn broker(&self, place: &BrokerPlace<'_>, given: &[(String, String)]) -> ServerCommand {
         let store = place.dir.join(place.name).join("store");
-        let peers: Vec<_> = (0..)
-            .zip(place.peers)
-            .map(|(r, (host, port))| format!("n{r}-{host}:{}", port + self.peer_port()))
-            .collect();
+        let peers = self.peers(place);
         let names = place.sets.join(";");
         let mut settings = vec![
             ("brokerClusterName", CLUSTER_NAME.to_owned()),

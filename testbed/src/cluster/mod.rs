@@ -77,7 +77,7 @@ pub struct ClusterOptions {
     pub settings: Vec<(String, String)>,
     /// A namespace for each broker process. Without them all servers use loopback.
     pub namespaces: Option<Arc<NetworkNamespaces>>,
-    /// Distance of the port on which RaftMQ's replicas listen for each other above the one they advertise. A relay sits
+    /// Distance of the port on which the replicas listen for each other above the one they advertise. A relay sits
     /// between the two.
     pub peers_listen_behind: u16,
     /// For each broker process a command that starts it: it gets the broker's program and arguments as its last arguments
@@ -229,9 +229,10 @@ impl ClusterOptions {
             settings.retain(|(key, _)| key != "consolePort");
         }
         if self.peers_listen_behind > 0 {
-            let told = port + self.servers.peer_port();
-            let behind = told.checked_add(self.peers_listen_behind)?;
-            settings.push(("peerListenPort".to_owned(), behind.to_string()));
+            settings.extend(
+                self.servers
+                    .behind_relay(&place, self.peers_listen_behind)?,
+            );
         }
         if self.has_secret() {
             let file = self.dir.join(SECRET).to_string_lossy().into_owned();

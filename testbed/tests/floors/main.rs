@@ -169,7 +169,10 @@ const HOUSES: &[House] = &[
     ),
     (
         "benches",
-        &["alarm error feed interval local page page_cache samples scale"],
+        &[
+            "modes",
+            "alarm error feed interval local page page_cache samples scale",
+        ],
     ),
     (
         "jepsen",

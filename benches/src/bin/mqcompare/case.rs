@@ -1,5 +1,7 @@
 //! The clusters that are compared, with their settings.
 
+use std::time::Duration;
+
 /// A cluster to measure. The order is that of the table's columns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Case {
@@ -18,8 +20,9 @@ pub enum Case {
     Kafka,
     Nats,
     Bare,
-    /// This one is the last, because its relay needs the ports above its own.
     Raftmq3Delayed,
+    /// Only `--modes` has it.
+    JavaAsync2,
 }
 
 /// The programs that a cluster runs.
@@ -34,7 +37,7 @@ pub enum System {
 }
 
 impl Case {
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Raftmq1,
         Self::Raftmq3Sync,
         Self::Raftmq3Async,
@@ -51,6 +54,7 @@ impl Case {
         Self::Nats,
         Self::Bare,
         Self::Raftmq3Delayed,
+        Self::JavaAsync2,
     ];
 
     /// Its name in tables, results and directories.
@@ -75,6 +79,7 @@ impl Case {
             Self::Raftmq3Before => ("raftmq-3-before", "raftmq-3-sync of another build (--before)"),
             Self::Raftmq3JavaClient => ("raftmq-3-java-client", "raftmq-3-sync, loaded by RocketMQ's Java client"),
             Self::JavaAsync => ("java-async", "RocketMQ 5.3.3, one broker"),
+            Self::JavaAsync2 => ("java-async2", "RocketMQ 5.3.3, an ASYNC_MASTER and its SLAVE"),
             Self::JavaSync2 => ("java-sync2", "RocketMQ 5.3.3, a SYNC_MASTER and its SLAVE, inSyncReplicas=2"),
             Self::JavaDledger => ("java-dledger", "RocketMQ 5.3.3, three brokers with DLedger"),
             Self::Kafka => ("kafka", "Kafka 4.4.0, three replicas, acks=all, loaded by its Java client"),
@@ -86,7 +91,9 @@ impl Case {
 
     pub fn system(self) -> System {
         match self {
-            Self::JavaAsync | Self::JavaSync2 | Self::JavaDledger => System::RocketMq,
+            Self::JavaAsync | Self::JavaAsync2 | Self::JavaSync2 | Self::JavaDledger => {
+                System::RocketMq
+            }
             Self::Kafka => System::Kafka,
             Self::Nats => System::Nats,
             Self::Bare => System::Bare,
@@ -113,14 +120,17 @@ impl Case {
     pub fn replicas(self) -> usize {
         match self {
             Self::Raftmq1 | Self::JavaAsync | Self::Bare => 1,
-            Self::RaftmqPair | Self::JavaSync2 => 2,
+            Self::RaftmqPair | Self::JavaAsync2 | Self::JavaSync2 => 2,
             _ => 3,
         }
     }
 
-    /// Delay between replicas, ms.
-    pub fn peer_delay_ms(self) -> Option<u32> {
-        (self == Self::Raftmq3Delayed).then_some(2)
+    /// The delay between its replicas.
+    pub fn peer_delay(self, conditions: Conditions) -> Duration {
+        match self {
+            Self::Raftmq3Delayed => Duration::from_millis(2),
+            _ => conditions.peer_delay,
+        }
     }
 
     /// The settings of a RaftMQ or RocketMQ broker that differ from the testbed's defaults.
@@ -131,6 +141,7 @@ impl Case {
         };
         let own: &[_] = match self {
             Self::Raftmq1 | Self::Raftmq3Async => &[("brokerRole", "ASYNC_MASTER")],
+            Self::JavaAsync2 => &[("brokerRole", "ASYNC_MASTER"), ("inSyncReplicas", "1")],
             Self::Raftmq3All => &[("ackQuorum", "all")],
             // Otherwise the master would count as healthy before its slave has joined.
             Self::RaftmqPair => &[("inSyncReplicas", "2")],
@@ -149,9 +160,18 @@ impl Case {
     }
 }
 
+/// What the clusters that take turns have in common.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Conditions {
+    pub flush: Flush,
+    /// Between two replicas, in each direction.
+    pub peer_delay: Duration,
+}
+
 /// `flushDiskType` of all brokers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Flush {
+    #[default]
     Async,
     Sync,
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use raftmq_testbed::TestbedError;
 use serde_json::Value;
 
-use super::case::{Case, Flush, System};
+use super::case::{Case, Conditions, System};
 use super::driver::Driver;
 use super::servers::{LOOK_EVERY, Paths, Running, TOPIC, words};
 use super::works::Work;
@@ -28,6 +28,17 @@ const MOST_FAILED_STARTS: u32 = 2;
 pub const REHEARSAL_BODY: u32 = 128;
 /// The loads that warm a driver and its servers: requests in flight, messages in a request, seconds.
 const DRIVER_REHEARSALS: [(u32, u32, u64); 4] = [(64, 1, 4), (1024, 1, 3), (64, 256, 2), (1, 1, 4)];
+
+/// The loads after a JVM's first one, until its rate has stopped rising.
+const WARMING_SECONDS: u64 = 3;
+const MAX_WARMING_LOADS: usize = 60;
+
+/// Whether one of the last two rates is more than 5 % above all before them, or there are too few.
+fn is_rising(rates: &[f64]) -> bool {
+    let (earlier, last) = rates.split_at(rates.len().saturating_sub(2));
+    let best = earlier.iter().copied().reduce(f64::max);
+    best.is_none_or(|best| last.iter().any(|rate| *rate > best * 1.05))
+}
 
 /// The length of the load before a cluster's first measurement, seconds.
 #[derive(Clone, Copy)]
@@ -71,11 +82,11 @@ impl Load {
     }
 }
 
-/// The running clusters. All have the same flush mode.
+/// The running clusters. All have the same conditions.
 pub struct RunningCases<'a> {
     paths: &'a Paths,
     first_loads: FirstLoads,
-    flush: Flush,
+    conditions: Conditions,
     running: BTreeMap<Case, Running>,
     /// A driver outlives the restarts of its cluster, so that it stays warm.
     drivers: BTreeMap<Case, Driver>,
@@ -92,7 +103,7 @@ impl<'a> RunningCases<'a> {
         Self {
             paths,
             first_loads,
-            flush: Flush::Async,
+            conditions: Conditions::default(),
             running: BTreeMap::new(),
             drivers: BTreeMap::new(),
             warmed: BTreeSet::new(),
@@ -123,7 +134,7 @@ impl<'a> RunningCases<'a> {
     }
 
     async fn start(&mut self, case: Case) -> Result<(), TestbedError> {
-        let (running, _) = Running::start(self.paths, case, self.flush).await?;
+        let (running, _) = Running::start(self.paths, case, self.conditions).await?;
         self.running.insert(case, running);
         // After a restart, the lead-in of the next load is enough unless there is a new JVM.
         let new_driver = case.driver().is_some() && !self.drivers.contains_key(&case);
@@ -146,10 +157,12 @@ impl<'a> RunningCases<'a> {
             Case::Raftmq3JavaClient => kafka.div_ceil(3),
             _ => {
                 let seconds = if case.is_java() { rocketmq } else { own };
-                return self
-                    .load(case, &Load::sends(REHEARSAL_BODY, 64, seconds))
-                    .await
-                    .map(drop);
+                self.load(case, &Load::sends(REHEARSAL_BODY, 64, seconds))
+                    .await?;
+                return match case.is_java() {
+                    true => self.load_until_steady(case).await,
+                    false => Ok(()),
+                };
             }
         };
         for (in_flight, batch, seconds) in DRIVER_REHEARSALS.into_iter().cycle() {
@@ -164,6 +177,23 @@ impl<'a> RunningCases<'a> {
             left -= load.seconds;
         }
         Ok(())
+    }
+
+    /// How long a JVM compiles depends on the machine, so no fixed time is enough.
+    async fn load_until_steady(&mut self, case: Case) -> Result<(), TestbedError> {
+        let mut rates = Vec::new();
+        while is_rising(&rates) && rates.len() < MAX_WARMING_LOADS {
+            let load = Load::sends(REHEARSAL_BODY, 256, WARMING_SECONDS);
+            let report = self.load(case, &load).await?;
+            rates.push(report["messages_per_second"].as_f64().unwrap_or(0.0));
+        }
+        match is_rising(&rates) {
+            true => Err(TestbedError::Failed(format!(
+                "the rate of {} is still rising: raise --first-load",
+                case.name()
+            ))),
+            false => Ok(()),
+        }
     }
 
     /// Writes all dirty pages, so that no load pays for the one before it.
@@ -268,14 +298,27 @@ impl<'a> RunningCases<'a> {
         self.prepared.retain(|(of, _)| *of != case);
     }
 
-    /// Ends all clusters that are not needed any more, or have another flush mode.
-    pub fn keep_only(&mut self, flush: Flush, needed: &BTreeSet<Case>) {
+    /// Ends all clusters that are not needed any more, or have other conditions.
+    pub fn keep_only(&mut self, conditions: Conditions, needed: &BTreeSet<Case>) {
         for case in Case::ALL {
-            if flush != self.flush || !needed.contains(&case) {
+            if conditions != self.conditions || !needed.contains(&case) {
                 self.end(case);
                 self.drivers.remove(&case);
             }
         }
-        self.flush = flush;
+        self.conditions = conditions;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_jvm_is_warm_when_two_loads_bring_no_gain() {
+        assert!(is_rising(&[]) && is_rising(&[100.0, 100.0]));
+        assert!(is_rising(&[100.0, 120.0, 90.0]));
+        assert!(is_rising(&[100.0, 90.0, 120.0]));
+        assert!(!is_rising(&[100.0, 120.0, 90.0, 124.0]));
     }
 }

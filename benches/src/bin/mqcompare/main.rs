@@ -3,12 +3,14 @@
 //! [`works`] lists what is measured, [`case`] the clusters, and [`plan`] chooses among them. [`servers`] starts one cluster,
 //! [`clusters`] keeps them all, and [`run`] loads them in turn, with mqbench or a [`driver`]. [`results`] stores the reports,
 //! [`table`] and [`page`] show them, and [`goals`] judges them. [`scale_tables`] adds the figures of `mqscale` to the page.
+//! [`modes`] is another comparison on the same clusters.
 
 mod case;
 mod clusters;
 mod curves;
 mod driver;
 mod goals;
+mod modes;
 mod page;
 mod plan;
 mod results;
@@ -29,6 +31,7 @@ use raftmq_testbed::cluster::own_bin_dir;
 use raftmq_testbed::stop::StopSignal;
 
 use case::Case;
+use clusters::FirstLoads;
 use plan::Plan;
 use results::Results;
 use run::Run;
@@ -79,7 +82,7 @@ struct Args {
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: Option<u64>,
 
-    /// How long a Java broker is loaded before it is measured, s.
+    /// How long a Java broker is loaded before it is measured, s. The load goes on while its rate rises.
     #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u64).range(1..=600))]
     first_load: u64,
 
@@ -104,7 +107,11 @@ struct Args {
     table_only: bool,
 
     /// Lines of JSON, one for each load. The page is written beside them, as .html.
-    #[arg(long, default_value = "compare.jsonl")]
+    #[arg(
+        long,
+        default_value = "compare.jsonl",
+        default_value_if("modes", "true", "modes.jsonl")
+    )]
     results: PathBuf,
 
     /// A document whose table is replaced.
@@ -126,11 +133,24 @@ struct Args {
     /// Ports from here on, 1000 of them [default: free ones].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1024..=64_000))]
     port: Option<u16>,
+
+    #[command(flatten)]
+    modes: modes::Options,
+}
+
+impl Args {
+    fn first_loads(&self) -> FirstLoads {
+        FirstLoads {
+            own: self.own_first_load,
+            rocketmq: self.first_load,
+            kafka: self.kafka_first_load,
+        }
+    }
 }
 
 fn known_name(name: &str) -> Result<String, &'static str> {
-    let has = |work: &works::Work| work.name == name || work.cases.iter().any(|c| c.name() == name);
-    match works::WORKS.iter().any(has) {
+    let has = |work: &works::Work| work.name == name;
+    match works::WORKS.iter().any(has) || Case::ALL.iter().any(|case| case.name() == name) {
         true => Ok(name.to_owned()),
         false => Err("no cluster and no work has this name: see --list"),
     }
@@ -178,6 +198,12 @@ async fn run(args: Args) -> Result<ExitCode, TestbedError> {
         work: work.path().to_owned(),
         port: args.port,
     };
+    if args.modes.is_wanted {
+        return tokio::select! {
+            done = modes::run(&args, &paths) => done.map(|()| ExitCode::SUCCESS),
+            () = stop.received() => Ok(ExitCode::from(INTERRUPTED)),
+        };
+    }
     let keep = args.append || args.table_only;
     let mut results = Results::open(&args.results, &args.commit, keep, |line| {
         plan.replaces(line)
@@ -204,7 +230,7 @@ async fn run(args: Args) -> Result<ExitCode, TestbedError> {
         println!("The page with charts: {}", page.display());
     }
     if let Some(document) = &args.write {
-        table::write_into(document, &table)?;
+        table::write_into(document, "make bench-compare", &table)?;
     }
     println!("{}", table::last_line(&results));
     Ok(ExitCode::SUCCESS)

@@ -157,7 +157,7 @@ mod tests {
         results.add_sends(DEEP, Case::Kafka, 2, &[0.0]);
         let failed = serde_json::json!({"failed": "<script>"});
         results
-            .push(&WORKS[0], Case::Nats, 1, None, failed)
+            .push(("depth", WORKS[0].name), Case::Nats, 1, None, failed)
             .unwrap();
 
         let page = html(&results, &["2 processors".to_owned()], "");

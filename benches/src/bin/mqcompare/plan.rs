@@ -49,11 +49,7 @@ impl Plan {
         Self {
             jobs: jobs.filter(|job| !job.cases.is_empty()).collect(),
             seconds,
-            first_loads: FirstLoads {
-                own: args.own_first_load,
-                rocketmq: args.first_load,
-                kafka: args.kafka_first_load,
-            },
+            first_loads: args.first_loads(),
             drained: match (args.full, seconds) {
                 (true, _) => 2_000_000,
                 (false, ..10) => 200_000,
@@ -143,7 +139,7 @@ mod tests {
         assert!(
             Case::ALL
                 .iter()
-                .all(|case| cells(&["--rivals"]).contains(case))
+                .all(|case| cells(&["--rivals"]).contains(case) != (*case == Case::JavaAsync2))
         );
         assert!(cells(&["--table-only"]).is_empty());
         assert_eq!(cells(&["--rivals", "--only", "goals"]).len(), 15);

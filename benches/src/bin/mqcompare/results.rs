@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::case::Case;
-use super::works::{Figure, Work};
+use super::works::Figure;
 
 /// One measurement.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -98,7 +98,7 @@ impl Results {
     /// The file cannot be written.
     pub fn push(
         &mut self,
-        work: &Work,
+        (group, work): (&str, &str),
         case: Case,
         round: u32,
         seconds: Option<u64>,
@@ -106,8 +106,8 @@ impl Results {
     ) -> Result<(), TestbedError> {
         let line = Measurement {
             commit: self.commit.clone(),
-            group: work.group.name().to_owned(),
-            work: work.name.to_owned(),
+            group: group.to_owned(),
+            work: work.to_owned(),
             subject: case.name().to_owned(),
             round,
             run: self.run,
@@ -204,7 +204,9 @@ mod tests {
                     "latency_us": {"p50": rate, "p99": rate},
                     "servers": {"cpu_us_per_message": rate},
                 });
-                self.push(work, case, round, Some(seconds), report).unwrap();
+                let names = (work.group.name(), work.name);
+                self.push(names, case, round, Some(seconds), report)
+                    .unwrap();
             }
         }
     }

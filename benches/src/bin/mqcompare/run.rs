@@ -8,7 +8,7 @@ use raftmq_testbed::TestbedError;
 use raftmq_testbed::proc_stat::ProcessUsage;
 use serde_json::{Value, json};
 
-use super::case::{Case, Flush, System};
+use super::case::{Case, Conditions, System};
 use super::clusters::{Load, REHEARSAL_BODY, RunningCases};
 use super::plan::{Job, Plan};
 use super::results::Results;
@@ -60,7 +60,11 @@ impl<'a> Run<'a> {
             let flush = first.work.flush;
             let alike = left.iter().filter(|job| job.work.flush == flush);
             let needed: BTreeSet<_> = alike.flat_map(|job| job.cases.clone()).collect();
-            self.running.keep_only(flush, &needed);
+            let conditions = Conditions {
+                flush,
+                ..Conditions::default()
+            };
+            self.running.keep_only(conditions, &needed);
             let count = left
                 .iter()
                 .take_while(|job| job.work.group == first.work.group)
@@ -117,7 +121,8 @@ impl<'a> Run<'a> {
             work.name,
             summary(&report)
         );
-        self.results.push(work, case, round, seconds, report)
+        let names = (work.group.name(), work.name);
+        self.results.push(names, case, round, seconds, report)
     }
 
     async fn send(&mut self, work: &'static Work, case: Case) -> Result<Value, TestbedError> {
@@ -280,7 +285,7 @@ fn sum_of(passes: &[Value]) -> Result<Value, TestbedError> {
 
 /// Starts a cluster alone, and measures the start and the idle cluster.
 async fn start_and_idle(paths: &Paths, case: Case) -> Result<Value, TestbedError> {
-    let (running, took) = Running::start(paths, case, Flush::Async).await?;
+    let (running, took) = Running::start(paths, case, Conditions::default()).await?;
     tokio::time::sleep(SETTLE).await;
     let before = ProcessUsage::of_all(&running.pids());
     tokio::time::sleep(WATCH).await;
@@ -297,7 +302,7 @@ fn figure(report: &Value, pointer: &str) -> Result<f64, TestbedError> {
 }
 
 /// A summary for the terminal.
-fn summary(report: &Value) -> String {
+pub fn summary(report: &Value) -> String {
     let one = |(name, pointer, factor): (&str, &str, f64)| {
         let value = report.pointer(pointer)?.as_f64()?;
         Some(format!("{name} {:.2}", value * factor))

@@ -12,7 +12,7 @@ use raftmq_testbed::{Cluster, ClusterOptions, Layout, TestbedError};
 use serde_json::Value;
 use tokio::net::TcpStream;
 
-use super::case::{Case, Flush, System};
+use super::case::{Case, Conditions, Flush, System};
 use super::rivals;
 
 /// From the start of the processes to the first accepted message; JVMs are slow.
@@ -23,8 +23,8 @@ const STOP_LIMIT: Duration = Duration::from_secs(60);
 pub const LOOK_EVERY: Duration = Duration::from_millis(5);
 /// Replicas may elect right after a pause. They count as healthy when so many sends in a row get SEND_OK.
 const HEALTHY_SENDS: u32 = 20;
-/// Distance from a replica's advertised port to the one it listens on behind a relay.
-const BEHIND_RELAY: u16 = 50;
+/// Distance from a replica's advertised port to the one it listens on behind a relay. It lies among the replica's own ten ports.
+const BEHIND_RELAY: u16 = 3;
 /// Distance of the ports of two cases.
 const PORT_STEP: u16 = 40;
 /// The topic of the first message, and of the loads of sends.
@@ -129,14 +129,14 @@ impl Running {
     pub async fn start(
         paths: &Paths,
         case: Case,
-        flush: Flush,
+        conditions: Conditions,
     ) -> Result<(Self, Duration), TestbedError> {
         let dir = DataDir(paths.work.join(case.name()));
         std::fs::create_dir_all(&dir.0).map_err(TestbedError::io(&dir.0))?;
-        let mut options = options(paths, case, flush, &dir.0)?;
-        let relay = case
-            .peer_delay_ms()
-            .map(|ms| relay(paths, &mut options, ms))
+        let mut options = options(paths, case, conditions.flush, &dir.0)?;
+        let relay = Some(case.peer_delay(conditions))
+            .filter(|delay| !delay.is_zero())
+            .map(|delay| relay(paths, &mut options, delay))
             .transpose()?;
         let began = Instant::now();
         let ports = options.peer_ports()?;
@@ -303,7 +303,9 @@ fn options(
     let mut options = ClusterOptions {
         servers: match (case, &paths.before) {
             (Case::JavaDledger, _) => Servers::JavaDledger(paths.java_run.clone()),
-            (Case::JavaAsync | Case::JavaSync2, _) => Servers::JavaMaster(paths.java_run.clone()),
+            (Case::JavaAsync | Case::JavaAsync2 | Case::JavaSync2, _) => {
+                Servers::JavaMaster(paths.java_run.clone())
+            }
             (Case::Raftmq3Before, Some(before)) => Servers::RaftMq(before.clone()),
             _ => Servers::RaftMq(paths.bin_dir.clone()),
         },
@@ -313,7 +315,7 @@ fn options(
         sets: 1,
         replicas: case.replicas(),
         layout: match case {
-            Case::RaftmqPair => Layout::MasterAndSlaves,
+            Case::RaftmqPair | Case::JavaAsync2 => Layout::MasterAndSlaves,
             _ => Layout::Replicas,
         },
         settings: case.settings(flush),
@@ -336,9 +338,9 @@ fn options(
 fn relay(
     paths: &Paths,
     options: &mut ClusterOptions,
-    ms: u32,
+    delay: Duration,
 ) -> Result<ServerProcess, TestbedError> {
-    let mut flags = format!("--delay-ms {ms}");
+    let mut flags = format!("--delay-ms {}", delay.as_secs_f64() * 1e3);
     for port in options.peer_ports()? {
         let behind = port.saturating_add(BEHIND_RELAY);
         flags += &format!(" --listen 127.0.0.1:{port} --to 127.0.0.1:{behind}");

@@ -13,10 +13,6 @@ use super::goals;
 use super::results::{Cell, Results};
 use super::works::{BASE, DEEP, Figure, Pace, WORKS, Work};
 
-/// A document has its table between these lines.
-const BEGIN: &str = "<!-- begin of what `make bench-compare` writes -->";
-const END: &str = "<!-- end of what `make bench-compare` writes -->";
-
 /// These clusters get a ratio to the first of [`BASELINES`] that their work has.
 const WITH_RATIO: [Case; 2] = [Case::Raftmq1, Case::Raftmq3Sync];
 const BASELINES: [Case; 2] = [Case::JavaAsync, Case::Bare];
@@ -157,7 +153,7 @@ pub fn notes(results: &Results) -> impl Iterator<Item = (&'static str, Vec<Strin
 }
 
 /// Loads that failed, and loads with errors. The rounds of a cell that have the same reason share a line.
-fn failures(results: &Results) -> Vec<String> {
+pub fn failures(results: &Results) -> Vec<String> {
     let mut rounds = BTreeMap::<_, Vec<String>>::new();
     for line in &results.all {
         let errors = line.report["errors"].as_object().filter(|e| !e.is_empty());
@@ -221,11 +217,13 @@ pub fn last_line(results: &Results) -> String {
 ///
 /// # Errors
 /// The file cannot be read or written, or has no such marks.
-pub fn write_into(document: &Path, table: &str) -> Result<(), TestbedError> {
+pub fn write_into(document: &Path, command: &str, table: &str) -> Result<(), TestbedError> {
+    let [begin, end] =
+        ["begin", "end"].map(|mark| format!("<!-- {mark} of what `{command}` writes -->"));
     let text = std::fs::read_to_string(document).map_err(TestbedError::io(document))?;
-    let (before, rest) = text.split_once(BEGIN).ok_or_else(|| no_marks(document))?;
-    let (_, after) = rest.split_once(END).ok_or_else(|| no_marks(document))?;
-    let text = format!("{before}{BEGIN}\n\n{table}\n{END}{after}");
+    let (before, rest) = text.split_once(&begin).ok_or_else(|| no_marks(document))?;
+    let (_, after) = rest.split_once(&end).ok_or_else(|| no_marks(document))?;
+    let text = format!("{before}{begin}\n\n{table}\n{end}{after}");
     std::fs::write(document, text).map_err(TestbedError::io(document))
 }
 
@@ -296,7 +294,7 @@ mod tests {
         ];
         for (round, report) in (1..).zip(reports) {
             results
-                .push(&WORKS[0], Case::Nats, round, None, report)
+                .push(("depth", WORKS[0].name), Case::Nats, round, None, report)
                 .unwrap();
         }
         assert_eq!(
@@ -311,11 +309,13 @@ mod tests {
 
     #[test]
     fn only_the_place_between_the_marks_is_written() {
+        const BEGIN: &str = "<!-- begin of what `make it` writes -->";
+        const END: &str = "<!-- end of what `make it` writes -->";
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("d.md");
-        assert!(write_into(&file, "x").is_err());
+        assert!(write_into(&file, "make it", "x").is_err());
         std::fs::write(&file, format!("a\n{BEGIN}\nold\n{END}\nb\n")).unwrap();
-        write_into(&file, "new\n").unwrap();
+        write_into(&file, "make it", "new\n").unwrap();
         let text = std::fs::read_to_string(&file).unwrap();
         assert_eq!(text, format!("a\n{BEGIN}\n\nnew\n\n{END}\nb\n"));
     }

@@ -1,14 +1,11 @@
 //! One load at one level.
 
-use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use raftmq_benches::page::number;
+use raftmq_benches::modes::{Load, Sample};
 use raftmq_testbed::TestbedError;
-use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -22,40 +19,6 @@ pub const MAX_IN_FLIGHT: u32 = 1024;
 /// The warm-up ends early when it has sent one part in so many of the load's messages.
 const WARM_UP_PART: u64 = 5;
 const POLL: Duration = Duration::from_millis(5);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Load {
-    /// Messages a second.
-    Rate(u32),
-    /// Each response starts the next send.
-    InFlight(u32),
-}
-
-impl fmt::Display for Load {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::Rate(rate @ 100..) => write!(f, "{}/s", number(rate.into())),
-            Self::Rate(rate) => write!(f, "{rate}/s"),
-            Self::InFlight(count) => write!(f, "{count} in flight"),
-        }
-    }
-}
-
-/// The result of one load.
-#[derive(Clone, Debug, Serialize)]
-pub struct Sample {
-    pub load: Load,
-    /// The measured time, without the warm-up.
-    pub seconds: f64,
-    pub messages_per_second: f64,
-    pub p50_ms: f64,
-    pub p99_ms: f64,
-    /// Messages that may be stored: also those of the warm-up, and those that failed.
-    pub messages: u64,
-    /// By response code or name. A sample with errors counts for nothing.
-    pub errors: BTreeMap<String, u64>,
-}
 
 /// Sends until the time is over, about `max_messages` are sent, or a send fails.
 ///

@@ -1,12 +1,11 @@
 //! `--mode compare`: measures the acknowledgement levels in turn on a running cluster, which may have data and other clients.
 //!
 //! [`cluster`] and [`disks`] read its state, and [`changes`] makes and undoes every change. Each [`load`] of the [`plan`] gives a
-//! sample, from which [`figures`] and the [`report`] follow.
+//! sample, from which the [`report`] follows.
 
 mod changes;
 mod cluster;
 mod disks;
-mod figures;
 mod level;
 mod load;
 mod plan;
@@ -24,10 +23,12 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::{Args, INTERRUPTED};
 use changes::Changes;
 use cluster::{Cluster, failed};
-use figures::Series;
 use level::Level;
 use plan::Plan;
 use report::Report;
+
+/// The samples of one entry of `--levels`.
+type Series = raftmq_benches::modes::figures::Series<Level>;
 
 pub const TOPIC: &str = "mqbench-compare";
 

@@ -1,10 +1,11 @@
 //! Divides the byte budget among the loads.
 
+use raftmq_benches::modes::Load;
 use raftmq_testbed::TestbedError;
 
 use super::cluster::failed;
 use super::disks::{Disk, MIB, least_room};
-use super::load::{IN_FLIGHT, Load, MAX_IN_FLIGHT};
+use super::load::{IN_FLIGHT, MAX_IN_FLIGHT};
 use crate::Args;
 
 /// The bytes that a replica stores for a message beside its body and its topic's name: header, properties, queue entry and key index.

@@ -2,18 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use raftmq_benches::interval::Interval;
+use raftmq_benches::modes::figures::{Figure, LATENCIES, Value, figures};
+use raftmq_benches::modes::table::{Table, ratio_text, value_text};
 use raftmq_benches::page::curves::{self, CIRCLE, Curve, SQUARE, UP};
-use raftmq_benches::page::{self, each, html_table, number};
+use raftmq_benches::page::{self, each};
 use serde::Serialize;
 
+use super::Series;
 use super::cluster::Cluster;
-use super::figures::{Figure, Series, figures};
 use super::level::{Layout, Level, SURVIVAL_TITLES};
-use super::load::Sample;
 use crate::Args;
-
-const EQUAL: &str = "no measurable difference";
 
 #[derive(Serialize)]
 pub struct Report {
@@ -23,12 +21,6 @@ pub struct Report {
     levels: Vec<Series>,
     #[serde(skip)]
     survival: Vec<[&'static str; 5]>,
-}
-
-struct Table {
-    heading: &'static str,
-    /// The first row has the titles.
-    rows: Vec<Vec<String>>,
 }
 
 impl Report {
@@ -95,16 +87,7 @@ impl Report {
 
     pub fn text(&self) -> String {
         let mut text = format!("{}\n", self.conditions);
-        for Table { heading, rows } in self.tables() {
-            text += &format!("\n{heading}\n");
-            let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
-            for row in &rows {
-                let cells = row.iter().enumerate().map(|(column, cell)| {
-                    format!("  {cell:<width$}", width = width(column).unwrap_or(0))
-                });
-                text += &format!("{}\n", cells.collect::<String>().trim_end());
-            }
-        }
+        text.extend(self.tables().iter().map(Table::text));
         if !self.notes.is_empty() {
             text += &format!("\n{}\n", self.notes.join("\n"));
         }
@@ -114,18 +97,12 @@ impl Report {
     pub fn html(&self) -> String {
         let mut html = page::begin("RaftMQ: what do sync and async replication cost?");
         html += &each("p", &[&self.conditions]);
-        for Table { heading, rows } in self.tables() {
-            let titles = Vec::from_iter(rows[0].iter().map(String::as_str));
-            let row = |row: &Vec<String>| each("th", &row[..1]) + &each("td", &row[1..]);
-            html += &each("h2", &[heading]);
-            html += &html_table("words", &titles, rows[1..].iter().map(row));
-        }
+        html.extend(self.tables().iter().map(Table::html));
         html += &each("p", &self.notes);
-        let latencies: [(&str, Latency); 2] =
-            [("p50, ms", |s| s.p50_ms), ("p99, ms", |s| s.p99_ms)];
-        for (name, latency) in latencies {
+        for (name, latency) in LATENCIES {
+            let name = format!("{name}, ms");
             let curves = Vec::from_iter(self.levels.iter().map(|series| curve(series, latency)));
-            if let Some(svg) = curves::svg(&curves, name) {
+            if let Some(svg) = curves::svg(&curves, &name) {
                 html += &format!("<h2>Throughput against {name}</h2>\n{svg}");
             }
         }
@@ -133,15 +110,7 @@ impl Report {
     }
 }
 
-type Latency = fn(&Sample) -> f64;
-
-fn curve(series: &Series, latency: Latency) -> Curve {
-    let point = |sample: &Sample| {
-        let rate = series.at(sample.load, |s| s.messages_per_second)?;
-        let ms = series.at(sample.load, latency)?;
-        Some((sample.load.to_string(), rate.mean, ms.mean))
-    };
-    let loads = series.rounds.first().into_iter().flatten();
+fn curve(series: &Series, latency: Value) -> Curve {
     let (shape, colour) = match series.level {
         Level::Leader => (UP, "#009e73"),
         Level::Majority => (CIRCLE, "#0072b2"),
@@ -153,22 +122,7 @@ fn curve(series: &Series, latency: Latency) -> Curve {
         shape,
         colour,
         dashes: None,
-        points: loads.filter_map(point).collect(),
-    }
-}
-
-fn value_text(value: Option<Interval>) -> String {
-    value.map_or("-".to_owned(), |Interval { mean, low, high }| {
-        format!("{} ({} to {})", number(mean), number(low), number(high))
-    })
-}
-
-fn ratio_text(ratio: Option<Interval>) -> String {
-    match ratio {
-        Some(ratio) if ratio.includes(1.0) => {
-            format!("{EQUAL} ({} to {})", number(ratio.low), number(ratio.high))
-        }
-        _ => value_text(ratio),
+        points: series.points(latency),
     }
 }
 
@@ -196,23 +150,4 @@ fn notes(args: &Args, levels: &[Series], figures: &[Figure]) -> Vec<String> {
         ));
     }
     notes
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_ratio_is_named_only_if_the_intervals_do_not_overlap() {
-        let ratio = |low| Interval {
-            mean: 1.2,
-            low,
-            high: 1.5,
-        };
-        assert_eq!(ratio_text(Some(ratio(1.01))), "1.20 (1.01 to 1.50)");
-        assert_eq!(
-            ratio_text(Some(ratio(0.99))),
-            "no measurable difference (0.99 to 1.50)"
-        );
-    }
 }

@@ -1,20 +1,23 @@
 //! Computes each level's figures from its samples, and the cost of one level against another.
 
-use raftmq_benches::interval::Interval;
 use serde::Serialize;
 
-use super::level::Level;
-use super::load::{Load, Sample};
+use super::{Load, Sample};
+use crate::interval::Interval;
 
-/// The samples of one entry of `--levels`.
+pub type Value = fn(&Sample) -> f64;
+
+pub const LATENCIES: [(&str, Value); 2] = [("p50", |s| s.p50_ms), ("p99", |s| s.p99_ms)];
+
+/// The samples of one acknowledgement level, or of one cluster.
 #[derive(Serialize)]
-pub struct Series {
-    pub level: Level,
+pub struct Series<L> {
+    pub level: L,
     /// Each round has a sample of every load.
     pub rounds: Vec<Vec<Sample>>,
 }
 
-impl Series {
+impl<L> Series<L> {
     /// None if the value is missing in a round. Leaving that round out would hide the worst one.
     fn interval(&self, value: impl Fn(&[&Sample]) -> Option<f64>) -> Option<Interval> {
         let values = self.rounds.iter().map(|round| {
@@ -24,8 +27,19 @@ impl Series {
         Interval::of(&values.collect::<Option<Vec<f64>>>()?)
     }
 
-    pub fn at(&self, load: Load, value: fn(&Sample) -> f64) -> Option<Interval> {
+    pub fn at(&self, load: Load, value: Value) -> Option<Interval> {
         self.interval(|round| round.iter().find(|s| s.load == load).map(|s| value(s)))
+    }
+
+    /// The points of its curve: each load's name, rate and latency.
+    pub fn points(&self, latency: Value) -> Vec<(String, f64, f64)> {
+        let point = |sample: &Sample| {
+            let rate = self.at(sample.load, |s| s.messages_per_second)?;
+            let ms = self.at(sample.load, latency)?;
+            Some((sample.load.to_string(), rate.mean, ms.mean))
+        };
+        let loads = self.rounds.first().into_iter().flatten();
+        loads.filter_map(point).collect()
     }
 
     fn highest_rate(&self, p99_ms: f64) -> Option<Interval> {
@@ -46,24 +60,39 @@ pub struct Figure {
     pub ratios: Vec<Option<Interval>>,
 }
 
-pub fn figures(all: &[Series], rates: &[u32], p99_ms: f64) -> Vec<Figure> {
-    let figure = |name: String, value: &dyn Fn(&Series) -> Option<Interval>| {
+impl Figure {
+    pub fn new<L>(
+        name: String,
+        all: &[Series<L>],
+        value: impl Fn(&Series<L>) -> Option<Interval>,
+    ) -> Self {
         let values = Vec::from_iter(all.iter().map(value));
         let ratio = |pair: &[Option<Interval>]| Some(pair[1]?.divided_by(pair[0]?));
-        Figure {
+        Self {
             name,
             ratios: values.windows(2).map(ratio).collect(),
             values,
         }
-    };
-    let mut figures = Vec::new();
-    for load in rates.iter().copied().map(Load::Rate) {
-        let (p50, p99) = (format!("p50 at {load}, ms"), format!("p99 at {load}, ms"));
-        figures.push(figure(p50, &|series| series.at(load, |s| s.p50_ms)));
-        figures.push(figure(p99, &|series| series.at(load, |s| s.p99_ms)));
     }
+}
+
+/// The latencies at each of the fixed rates.
+pub fn latencies<L>(all: &[Series<L>], rates: &[u32]) -> Vec<Figure> {
+    let at = |load: Load| {
+        LATENCIES.map(|(name, latency)| {
+            Figure::new(format!("{name} at {load}, ms"), all, |series| {
+                series.at(load, latency)
+            })
+        })
+    };
+    rates.iter().copied().map(Load::Rate).flat_map(at).collect()
+}
+
+/// The latencies, and the highest rate within a latency bound.
+pub fn figures<L>(all: &[Series<L>], rates: &[u32], p99_ms: f64) -> Vec<Figure> {
+    let mut figures = latencies(all, rates);
     let name = format!("highest rate with p99 ≤ {p99_ms} ms, /s");
-    figures.push(figure(name, &|series| series.highest_rate(p99_ms)));
+    figures.push(Figure::new(name, all, |s| s.highest_rate(p99_ms)));
     figures
 }
 
@@ -71,7 +100,7 @@ pub fn figures(all: &[Series], rates: &[u32], p99_ms: f64) -> Vec<Figure> {
 mod tests {
     use super::*;
 
-    fn series(level: Level, slowness: f64) -> Series {
+    fn series(slowness: f64) -> Series<()> {
         let sample = |load, rate: f64, ms: f64| Sample {
             load,
             seconds: 1.0,
@@ -89,14 +118,14 @@ mod tests {
             ]
         };
         Series {
-            level,
+            level: (),
             rounds: [0.95, 1.0, 1.0 / 0.95].map(round).into(),
         }
     }
 
     #[test]
     fn a_load_beyond_the_latency_bound_gives_no_rate() {
-        let all = [series(Level::Leader, 1.0), series(Level::Majority, 2.0)];
+        let all = [series(1.0), series(2.0)];
         let found = figures(&all, &[1000], 10.0);
         let means = found.iter().map(|f| f.ratios[0].unwrap().mean);
         let means = Vec::from_iter(means.map(|mean| format!("{mean:.2}")));
@@ -107,7 +136,7 @@ mod tests {
 
     #[test]
     fn a_failed_round_is_not_left_out() {
-        let mut all = [series(Level::Leader, 1.0), series(Level::All, 1.0)];
+        let mut all = [series(1.0), series(1.0)];
         all[1].rounds[2][0].errors.insert("timeout".to_owned(), 1);
         let found = figures(&all, &[1000], 10.0);
         assert_eq!((found[0].values[1], found[0].ratios[0]), (None, None));
