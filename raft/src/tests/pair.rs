@@ -531,7 +531,10 @@ async fn the_old_master_stops_leading_when_the_new_one_dies_between_the_halves_o
         }
         if voters == 2 {
             pair.slave = open_with(pair.of_slave.clone()).await;
-            pair.send_ok(1).await;
+            let is_applied =
+                || crate::members::membership::applied_membership(&shared, raft).is_ok();
+            until("the first half is applied", is_applied).await;
+            assert!(!pair.master.is_serving(), "it is losing its vote");
         }
     }
     drop(no_change);
