@@ -90,40 +90,22 @@ impl Servers {
         }
     }
 
-    /// The settings with which a broker leaves its replication port to a relay, and listens `distance` above it. None: there is no such
-    /// port.
-    pub fn behind_relay(
-        &self,
-        place: &BrokerPlace<'_>,
-        distance: u16,
-    ) -> Option<Vec<(String, String)>> {
+    /// The setting with which a broker leaves its replication port to a relay, and listens `distance` above it. None: there is no such
+    /// port. RocketMQ's master advertises the port on which it listens, until `haListenPort` is changed at run time.
+    pub fn behind_relay(&self, place: &BrokerPlace<'_>, distance: u16) -> Option<(String, String)> {
         let behind = (place.port + self.peer_port()).checked_add(distance)?;
-        let settings = match self {
-            Self::RaftMq(_) => vec![("peerListenPort", behind.to_string())],
-            // From the name server a slave would learn the port on which its master really listens.
-            Self::JavaMaster(_) => {
-                let (host, port) = place.peers.first()?;
-                let master = (
-                    "haMasterAddress",
-                    format!("{host}:{}", port + self.peer_port()),
-                );
-                let mut settings = vec![("haListenPort", behind.to_string())];
-                settings.extend((place.replica > 0).then_some(master));
-                settings
-            }
+        let (key, value) = match self {
+            Self::RaftMq(_) => ("peerListenPort", behind.to_string()),
+            Self::JavaMaster(_) => ("haListenPort", behind.to_string()),
             // DLedger listens on the port that its own list gives it.
             Self::JavaDledger(_) => {
                 let mut peers = self.peers(place);
                 *peers.get_mut(place.replica)? =
                     format!("n{}-{}:{behind}", place.replica, place.host);
-                vec![("dLegerPeers", peers.join(";"))]
+                ("dLegerPeers", peers.join(";"))
             }
         };
-        Some(Vec::from_iter(
-            settings
-                .into_iter()
-                .map(|(key, value)| (key.to_owned(), value)),
-        ))
+        Some((key.to_owned(), value))
     }
 
     fn peers(&self, place: &BrokerPlace<'_>) -> Vec<String> {

@@ -229,7 +229,7 @@ impl ClusterOptions {
             settings.retain(|(key, _)| key != "consolePort");
         }
         if self.peers_listen_behind > 0 {
-            settings.extend(
+            settings.push(
                 self.servers
                     .behind_relay(&place, self.peers_listen_behind)?,
             );

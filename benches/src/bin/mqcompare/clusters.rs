@@ -183,7 +183,7 @@ impl<'a> RunningCases<'a> {
     async fn load_until_steady(&mut self, case: Case) -> Result<(), TestbedError> {
         let mut rates = Vec::new();
         while is_rising(&rates) && rates.len() < MAX_WARMING_LOADS {
-            let load = Load::sends(REHEARSAL_BODY, 256, WARMING_SECONDS);
+            let load = Load::sends(REHEARSAL_BODY, 64, WARMING_SECONDS);
             let report = self.load(case, &load).await?;
             rates.push(report["messages_per_second"].as_f64().unwrap_or(0.0));
         }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use raftmq_benches::page_cache::evict;
 use raftmq_client::{Message, Producer, ProducerConfig, SendStatus};
 use raftmq_testbed::process::{Program, ServerProcess};
-use raftmq_testbed::programs::Servers;
+use raftmq_testbed::programs::{CLUSTER_NAME, Servers};
 use raftmq_testbed::{Cluster, ClusterOptions, Layout, TestbedError};
 use serde_json::Value;
 use tokio::net::TcpStream;
@@ -134,10 +134,10 @@ impl Running {
         let dir = DataDir(paths.work.join(case.name()));
         std::fs::create_dir_all(&dir.0).map_err(TestbedError::io(&dir.0))?;
         let mut options = options(paths, case, conditions.flush, &dir.0)?;
-        let relay = Some(case.peer_delay(conditions))
-            .filter(|delay| !delay.is_zero())
-            .map(|delay| relay(paths, &mut options, delay))
-            .transpose()?;
+        let delay = Some(case.peer_delay(conditions)).filter(|delay| !delay.is_zero());
+        options.peers_listen_behind = delay.map_or(0, |_| BEHIND_RELAY);
+        let has_java_slave =
+            matches!(options.servers, Servers::JavaMaster(_)) && options.replicas > 1;
         let began = Instant::now();
         let ports = options.peer_ports()?;
         let addr = rivals::client_addresses(&ports);
@@ -159,14 +159,43 @@ impl Running {
             addr,
             servers,
             cluster,
-            _relay: relay,
+            // The cluster has checked that these ports are free, so it starts first.
+            _relay: delay.map(|delay| relay(paths, &ports, delay)).transpose()?,
             paused: false,
             dir,
         };
+        if has_java_slave && delay.is_some() {
+            running.while_alive(running.send_slave_to(ports[0])).await?;
+        }
         running.while_alive(running.first_contact(paths)).await?;
         let took = began.elapsed();
         running.wait_healthy().await?;
         Ok((running, took))
+    }
+
+    /// Lets RocketMQ's master advertise the relay's port, before its slave can learn another one. A slave of 5.3.3 that is given
+    /// `haMasterAddress` instead never connects.
+    async fn send_slave_to(&self, relay_port: u16) -> Result<(), TestbedError> {
+        let (Some(cluster), [_, slave]) = (&self.cluster, self.servers.as_slice()) else {
+            return Ok(());
+        };
+        slave.hold(true);
+        let master = loop {
+            let masters = cluster.admin().masters(CLUSTER_NAME).await;
+            match masters.unwrap_or_default().pop() {
+                Some((_, addr)) => break addr,
+                None => tokio::time::sleep(LOOK_EVERY * 20).await,
+            }
+        };
+        // A change of the permission makes it register at once, and the slave needs seconds to start.
+        let port = relay_port.to_string();
+        let changes = [("haListenPort", port.as_str()), ("brokerPermission", "6")];
+        cluster
+            .admin()
+            .update_broker_config(&master, &changes)
+            .await?;
+        slave.hold(false);
+        Ok(())
     }
 
     async fn first_contact(&self, paths: &Paths) -> Result<(), TestbedError> {
@@ -335,17 +364,12 @@ fn options(
 }
 
 /// Starts a relay in front of every replica's replication port.
-fn relay(
-    paths: &Paths,
-    options: &mut ClusterOptions,
-    delay: Duration,
-) -> Result<ServerProcess, TestbedError> {
+fn relay(paths: &Paths, ports: &[u16], delay: Duration) -> Result<ServerProcess, TestbedError> {
     let mut flags = format!("--delay-ms {}", delay.as_secs_f64() * 1e3);
-    for port in options.peer_ports()? {
+    for port in ports {
         let behind = port.saturating_add(BEHIND_RELAY);
         flags += &format!(" --listen 127.0.0.1:{port} --to 127.0.0.1:{behind}");
     }
-    options.peers_listen_behind = BEHIND_RELAY;
     ServerProcess::start(Program {
         name: "mqdelay".to_owned(),
         path: paths.bin_dir.join("mqdelay"),
