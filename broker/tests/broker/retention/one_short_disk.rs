@@ -315,7 +315,13 @@ async fn the_cleaner_keeps_up_with_growing_logs_and_deletes_no_more_than_they_gr
     })
     .await;
     disk.set_used(SHORT);
-    eventually("it is short", async || busy.replica.is_short_of_space()).await;
+    // Each set measures the disk at its own time.
+    eventually("it is short", async || {
+        [old, busy]
+            .iter()
+            .all(|set| set.replica.is_short_of_space())
+    })
+    .await;
     fill(&services[1].client()).await;
     eventually("a round begins early", async || start(old) > 0).await;
     // The disk stays short, as if another program had filled it.
