@@ -1,5 +1,5 @@
-//! What the two comparisons of replication modes share: `mqbench --mode compare` on a running cluster, and `mqcompare --modes` on local
-//! ones. Each [`Load`] gives a [`Sample`] in each round, from which the [`figures`] and their [`table`]s follow.
+//! `mqbench --mode compare` and `mqcompare --modes` compute and print their results with this module.
+//! Each [`Load`] gives a [`Sample`] in each round, from which the [`figures`] and their [`table`]s follow.
 
 pub mod figures;
 pub mod table;

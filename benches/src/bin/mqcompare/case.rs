@@ -160,7 +160,7 @@ impl Case {
     }
 }
 
-/// What the clusters that take turns have in common.
+/// All clusters that take turns share this flush mode and this delay.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Conditions {
     pub flush: Flush,

@@ -1,4 +1,4 @@
-//! `--modes`: what sync and async replication cost in RaftMQ and in RocketMQ, for each flush mode and each delay between the replicas.
+//! `--modes` measures the cost of sync and async replication in RaftMQ and RocketMQ, for each flush mode and delay between the replicas.
 //!
 //! The clusters take turns under one set of conditions, and then all start again under the next. So the [`report`] compares only
 //! within a set of conditions.
