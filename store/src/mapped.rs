@@ -1,8 +1,9 @@
-//! The only module with `unsafe`: read-only maps of segment files, as [`Bytes`].
+//! The only module with `unsafe`: the page cache of segment files. It gives read-only maps as [`Bytes`], and starts write-back.
 #![allow(unsafe_code)]
 
 use std::fs::File;
 use std::io;
+use std::os::fd::AsRawFd;
 
 use bytes::Bytes;
 use memmap2::{Mmap, MmapOptions};
@@ -61,6 +62,14 @@ pub fn make_resident(bytes: &[u8]) -> io::Result<()> {
         Ok(()) | Err(rustix::io::Errno::INVAL) => Ok(()),
         Err(errno) => Err(errno.into()),
     }
+}
+
+/// Lets the kernel begin to write a range of a file to the disk. It makes nothing durable. Without a flag that waits, the call does not
+/// consume an error of the write-back, so the next fsync still reports it.
+pub fn start_write_back(file: &File, offset: u64, len: u64) {
+    let (fd, flags) = (file.as_raw_fd(), libc::SYNC_FILE_RANGE_WRITE);
+    // SAFETY: The descriptor is open while `file` lives, and the call has no pointer.
+    unsafe { libc::sync_file_range(fd, offset as i64, len as i64, flags) };
 }
 
 #[cfg(test)]

@@ -42,6 +42,7 @@ pub mod tail;
 mod thread;
 mod visit;
 pub mod vote;
+mod write_back;
 mod writer;
 
 #[cfg(test)]

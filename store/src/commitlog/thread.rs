@@ -3,7 +3,8 @@
 //! - `storage` performs writes in call order.
 //! - `flusher` fsyncs with `ASYNC_FLUSH`, and writes the checkpoint. It runs every `flushIntervalCommitLog` (500 ms).
 //!   It fsyncs when `flushCommitLogLeastPages` (4) wait, and in any case after `flushCommitLogThoroughInterval` (10 s).
-//!   Votes and memberships do not wait for it: they are always fsynced at once.
+//!   Votes and memberships do not wait for it: they are always fsynced at once. Between two fsyncs of a busy log it
+//!   starts the write-back in small steps ([`super::write_back`]).
 //! - `segments` creates the next segment when the present one is half full, or earlier under heavy writes. So an append
 //!   neither waits for it nor fails half-way on a full disk. It also deletes purged segments, so that deletions never delay writes.
 //!
@@ -19,6 +20,7 @@ use parking_lot::Mutex;
 use super::ops::{LogOp, Purge, SegmentsOp};
 use super::segment::needs_next;
 use super::short_cut::ShortCut;
+use super::write_back::WriteBack;
 use super::writer::{LOOK_FOR_SPACE, SegmentWriter, replace_log_start};
 use super::{FlushEvery, LogShared};
 use crate::error::{Result, StoreError};
@@ -84,11 +86,9 @@ pub(super) fn flusher_loop(
 ) {
     let mut checkpointed = Instant::now();
     let mut flushed = Instant::now();
+    let mut write_back = WriteBack::default();
     loop {
-        let stopping = !matches!(
-            stop.recv_timeout(every.interval),
-            Err(RecvTimeoutError::Timeout)
-        );
+        let stopping = write_back.wait(shared, stop, every.interval);
         let waiting = shared.unflushed();
         if stopping || waiting >= every.least_bytes || flushed.elapsed() >= every.thorough {
             let flushed_now = match shared.flush_written() {

@@ -24,6 +24,8 @@ pub trait File: Send + Sync {
     fn write_all_vectored_at(&self, bufs: &[Bytes], offset: u64) -> io::Result<()>;
     /// `fdatasync`.
     fn sync_data(&self) -> io::Result<()>;
+    /// A hint that a range will not change again, and may be written to the disk now.
+    fn start_write_back(&self, _offset: u64, _len: u64) {}
     /// Reserves `len` bytes on the disk, so that a full disk is reported here and not by a later write.
     fn allocate(&self, len: u64) -> io::Result<()>;
     /// Disk space that the file takes, bytes. Less than its length where [`File::allocate`] reserves nothing.

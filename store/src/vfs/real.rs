@@ -117,6 +117,10 @@ impl File for RealFile {
         self.file.sync_data()
     }
 
+    fn start_write_back(&self, offset: u64, len: u64) {
+        crate::mapped::start_write_back(&self.file, offset, len);
+    }
+
     fn allocate(&self, len: u64) -> io::Result<()> {
         match rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::empty(), 0, len) {
             Ok(()) => Ok(()),
