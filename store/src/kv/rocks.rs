@@ -150,6 +150,8 @@ fn small_copy(db: &DB) -> Option<MemoryKv> {
     for family in Family::ALL {
         let mut options = ReadOptions::default();
         options.set_max_skippable_internal_keys(COPY_SKIPS);
+        // Each copy reads the newest files. The cache would keep their blocks long after a compaction has deleted them.
+        options.fill_cache(false);
         let handle = handle(db, family).ok()?;
         for pair in snapshot.iterator_cf_opt(handle, options, IteratorMode::Start) {
             let (key, value) = pair.ok()?;
