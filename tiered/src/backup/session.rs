@@ -27,6 +27,10 @@ use crate::store::TieredStore;
 
 /// The longest pause between two checks of the log's end.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// The most that a backup uploads while it keeps up. A full piece takes two thirds of a second then.
+const PACED_BYTES_PER_SECOND: f64 = 100e6;
+/// Timers are not more exact than this, and a smaller upload is no burst.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 /// Uploads are read back for so long after a loss. Otherwise that would double the traffic of a healthy backup.
 const READ_BACK_MS: i64 = 86_400_000;
 
@@ -275,6 +279,10 @@ impl Session {
         let (mut part, mut crc, mut size) = (head, 0, 0);
         while !part.is_empty() {
             size += part.len() as u64;
+            // A snapshot must not delay the next pieces.
+            if matches!(object, Stored::Piece(_)) {
+                self.pace(part.len()).await;
+            }
             let read = blocking(move || {
                 let part = next_part()?;
                 let crc = crc32c_append(crc, &part);
@@ -296,6 +304,20 @@ impl Session {
         let stored =
             Stored::parse(&object).ok_or_else(|| format::damaged(&object, "has an invalid name"));
         Ok(stored?.key())
+    }
+
+    /// Spreads a large upload over time. At full speed it would take a CPU core from the senders in bursts.
+    async fn pace(&self, bytes: usize) {
+        let (backup, replica) = (&self.store.backup, &self.set.replica);
+        // Another set may wait for a permit, and a short disk for this upload.
+        let is_behind = backup.catching_up.try_write().is_err()
+            || backup.uploads.available_permits() == 0
+            || replica.is_short_of_space();
+        let is_ending = self.set.is_stopping.load(Ordering::Relaxed) || !self.goes_on();
+        let pause = Duration::from_secs_f64(bytes as f64 / PACED_BYTES_PER_SECOND);
+        if pause >= SHORTEST_PAUSE && !is_behind && !is_ending {
+            tokio::time::sleep(pause).await;
+        }
     }
 
     /// A bucket that has lost an object may lose its replacement, too. So an upload then counts only when it can be read.

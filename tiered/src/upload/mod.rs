@@ -34,6 +34,8 @@ use crate::upload_status::Backlog;
 const LONGEST_POLL: Duration = Duration::from_secs(1);
 /// The further rest after each step while a backup of the process is behind. It is bounded, so that uploads never stop.
 const YIELD_TO_BACKUP: Duration = Duration::from_millis(250);
+/// While no other segment of its set waits, an upload rests so many times as long as it works.
+const RELAXED_REST: u32 = 3;
 /// The pause after failed attempts grows to so many upload intervals.
 const LONGEST_PAUSE: u32 = 6;
 /// A damaged part of the log is read so many times before it is given up, because a disk may fail only for a moment.
@@ -264,8 +266,8 @@ fn still_writes(set: &TieredSet, writer: &Writer) -> Result<(), UploadError> {
     }
 }
 
-/// Runs work on a blocking thread, and then rests for as long as it took. So uploads use half a processor at most, unless the
-/// disk needs them to hurry.
+/// Runs work on a blocking thread, and then rests. So uploads use a quarter of a CPU core while they keep up, and otherwise half of one,
+/// unless the disk needs them to hurry.
 async fn paced<T: Send + 'static>(
     set: &TieredSet,
     work: impl FnOnce(&Replica) -> Result<T, UploadError> + Send + 'static,
@@ -277,7 +279,10 @@ async fn paced<T: Send + 'static>(
     });
     let (result, took) = timed.await.map_err(|_| UploadError::Outdated)?;
     if !set.replica.is_short_of_space() && !set.replica.is_full() {
-        tokio::time::sleep(took.min(LONGEST_POLL)).await;
+        // A repair, which usually finds no segment waiting, does not rest longer either.
+        let keeps_up = (1..=set.replica.sealed_log().segment_size).contains(&set.untiered_bytes());
+        let rest = took * if keeps_up { RELAXED_REST } else { 1 };
+        tokio::time::sleep(rest.min(LONGEST_POLL)).await;
         let is_behind = |store: &Arc<TieredStore>| store.backup.catching_up.try_write().is_err();
         if set.store.as_ref().is_some_and(is_behind) {
             tokio::time::sleep(YIELD_TO_BACKUP).await;
