@@ -5,6 +5,7 @@
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use raftmq_broker_core::access::Access;
@@ -17,11 +18,15 @@ use raftmq_raft::{Arrived, Observer, PeerStream};
 use raftmq_remoting::channel::corked;
 use raftmq_remoting::server::Adopter;
 use tokio::runtime::Handle;
+use tokio::sync::SetOnce;
 
 use super::bootstrap::namesakes;
 use super::set_list;
 use crate::listener::entrance::Entrance;
 use crate::remoting::Door;
+
+/// The replica opens a moment before its set exists. It waits for so long, because its next attempt comes much later.
+const WAIT_FOR_SET: Duration = Duration::from_millis(100);
 
 /// Serves connections of other replicas that pass requests on.
 pub struct FromPeers {
@@ -40,7 +45,7 @@ pub struct Hooks {
     pub access: OnceLock<Weak<Access>>,
     pub changes: Arc<StateChanges>,
     /// For work that must be done before the next entry is applied. Set when the replica is open.
-    pub set: OnceLock<Weak<BrokerSet>>,
+    pub set: Arc<SetOnce<Weak<BrokerSet>>>,
     /// For requests that other replicas pass on. Weak, because it owns the replica that has these hooks.
     pub from_peers: OnceLock<Weak<FromPeers>>,
     /// The sets of this process.
@@ -106,10 +111,14 @@ impl Observer for Hooks {
     }
 
     fn registered_peers(&self) -> BoxFuture<'static, Option<Vec<String>>> {
-        let set = self.set.get().and_then(Weak::upgrade);
-        // The caller is on a thread of Raft.
-        let asked = set.map(|set| set.runtime.spawn(namesakes::registered_peers(set.clone())));
-        Box::pin(async move { asked?.await.ok()? })
+        let set = self.set.clone();
+        Box::pin(async move {
+            let set = tokio::time::timeout(WAIT_FOR_SET, set.wait()).await.ok()?;
+            let set = set.upgrade()?;
+            // The caller is on a thread of Raft.
+            let runtime = set.runtime.clone();
+            runtime.spawn(namesakes::registered_peers(set)).await.ok()?
+        })
     }
 
     fn timers_changed(&self) {
