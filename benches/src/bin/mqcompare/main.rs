@@ -204,6 +204,11 @@ async fn run(args: Args) -> Result<ExitCode, TestbedError> {
             () = stop.received() => Ok(ExitCode::from(INTERRUPTED)),
         };
     }
+    if plan.jobs.is_empty() && !args.table_only {
+        let why =
+            "these flags leave nothing to measure: see --list, --rivals, --before and --modes";
+        return Err(TestbedError::Failed(why.to_owned()));
+    }
     let keep = args.append || args.table_only;
     let mut results = Results::open(&args.results, &args.commit, keep, |line| {
         plan.replaces(line)
@@ -215,7 +220,7 @@ async fn run(args: Args) -> Result<ExitCode, TestbedError> {
         () = stop.received() => return Ok(ExitCode::from(INTERRUPTED)),
     }
     let facts = facts(&results);
-    let table = table::markdown(&results, &facts);
+    let table = table::markdown(&results, &facts, table::notes(&results));
     println!("{table}");
     let page = args.results.with_extension("html");
     if page != args.results {
@@ -230,6 +235,9 @@ async fn run(args: Args) -> Result<ExitCode, TestbedError> {
         println!("The page with charts: {}", page.display());
     }
     if let Some(document) = &args.write {
+        // The manual says what was measured, and not what the developers aim at.
+        let notes = table::notes(&results).filter(|(title, _)| *title != table::GOALS);
+        let table = table::markdown(&results, &facts, notes);
         table::write_into(document, "make bench-compare", &table)?;
     }
     println!("{}", table::last_line(&results));

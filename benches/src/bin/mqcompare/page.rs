@@ -6,7 +6,7 @@ use raftmq_testbed::chart::escaped;
 use super::case::Case;
 use super::curves;
 use super::results::Results;
-use super::table::{self, Entry, LEGEND, Row, Table};
+use super::table::{self, Entry, Row, Table};
 use super::works::Figure;
 
 const SURVIVAL_TITLES: [&str; 7] = [
@@ -99,7 +99,8 @@ pub fn html(results: &Results, facts: &[String], appendix: &str) -> String {
     html += &html_table("words", &SURVIVAL_TITLES, rows);
 
     html += &format!(
-        "<h2>All figures</h2>\n<p>{LEGEND} Small figures are the least and the most of all rounds.</p>\n"
+        "<h2>All figures</h2>\n<p>{} Small figures are the least and the most of all rounds.</p>\n",
+        table.legend()
     );
     let mut titles = vec!["work", "figure"];
     titles.extend(

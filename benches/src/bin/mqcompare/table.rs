@@ -16,12 +16,16 @@ use super::works::{BASE, DEEP, Figure, Pace, WORKS, Work};
 /// These clusters get a ratio to the first of [`BASELINES`] that their work has.
 const WITH_RATIO: [Case; 2] = [Case::Raftmq1, Case::Raftmq3Sync];
 const BASELINES: [Case; 2] = [Case::JavaAsync, Case::Bare];
+/// The title of the list of goals.
+pub const GOALS: &str = "Goals";
 /// Longest reason of a failure, characters.
 const REASON_CHARS: usize = 240;
 
 /// How to read a cell.
-pub const LEGEND: &str = "Medians of the rounds. CPU is that of all servers of a cluster together. ×: how many times better than \
-    java-async, or than mqfloor, in the same run. †: from another run than the row's unmarked cells, so not to be compared with them.";
+const LEGEND: &str = "Medians of the rounds. CPU is that of all servers of a cluster together. ×: how many times better than \
+    java-async, or than mqfloor, in the same run.";
+const OTHER_RUN_LEGEND: &str =
+    " †: from another run than the row's unmarked cells, so not to be compared with them.";
 
 /// The figures that were measured. Empty rows and columns are left out.
 pub struct Table {
@@ -58,6 +62,11 @@ impl Table {
         let used = |case: &Case| rows.iter().any(|row| row.cells.contains_key(case));
         let columns = Case::ALL.into_iter().filter(used).collect();
         Self { columns, rows }
+    }
+
+    pub fn legend(&self) -> String {
+        let mixes_runs = self.rows.iter().any(|row| row.rounds.contains('†'));
+        [LEGEND, if mixes_runs { OTHER_RUN_LEGEND } else { "" }].concat()
     }
 }
 
@@ -117,8 +126,12 @@ pub fn rounds_of(cell: Cell) -> String {
     }
 }
 
-/// Facts of the run, the table, the goals, and what went wrong.
-pub fn markdown(results: &Results, facts: &[String]) -> String {
+/// Facts of the run, the table, and the lists below it.
+pub fn markdown(
+    results: &Results,
+    facts: &[String],
+    notes: impl IntoIterator<Item = (&'static str, Vec<String>)>,
+) -> String {
     let table = Table::of(results);
     let mut text = facts.iter().fold(String::new(), |text, f| text + f + "\n");
     let titles: String = table
@@ -126,7 +139,8 @@ pub fn markdown(results: &Results, facts: &[String]) -> String {
         .iter()
         .map(|c| format!(" {} |", c.name()))
         .collect();
-    text += &format!("\n{LEGEND}\n\n| work | figure |{titles} rounds |\n");
+    let legend = table.legend();
+    text += &format!("\n{legend}\n\n| work | figure |{titles} rounds |\n");
     text += &format!("|---|---|{}---|\n", "--:|".repeat(table.columns.len()));
     for row in &table.rows {
         text += &format!("| {} | {} |", row.work, row.figure.facts().name);
@@ -136,7 +150,7 @@ pub fn markdown(results: &Results, facts: &[String]) -> String {
         }
         text += &format!(" {} |\n", row.rounds);
     }
-    for (title, lines) in notes(results) {
+    for (title, lines) in notes {
         text += &format!("\n{title}:\n\n");
         lines.iter().for_each(|line| text += &format!("- {line}\n"));
     }
@@ -146,7 +160,7 @@ pub fn markdown(results: &Results, facts: &[String]) -> String {
 /// The lists below the table, with their titles.
 pub fn notes(results: &Results) -> impl Iterator<Item = (&'static str, Vec<String>)> {
     let lists = [
-        ("Goals", goals::verdicts(results)),
+        (GOALS, goals::verdicts(results)),
         ("Failures", failures(results)),
     ];
     lists.into_iter().filter(|(_, lines)| !lines.is_empty())
@@ -245,7 +259,7 @@ mod tests {
     }
 
     fn rows(results: &Results) -> Vec<String> {
-        let text = markdown(results, &[]);
+        let text = markdown(results, &[], []);
         let rows = text.lines().filter(|line| line.starts_with("| "));
         rows.map(str::to_owned).collect()
     }
@@ -280,6 +294,7 @@ mod tests {
             "| 1 KiB, 64 in flight | sends/s | 400 | 100† | 1 × 10 s; † 3 × 2 s |"
         );
         assert!(last_line(&results).contains("sync3_vs_java_async=- "));
+        assert!(Table::of(&results).legend().contains('†'));
     }
 
     #[test]
