@@ -251,6 +251,22 @@ async fn the_leader_copies_pending_messages_for_a_follower_on_a_short_disk() {
     cluster.stop().await;
 }
 
+/// Starts a set of one replica in a process, and waits until it serves.
+async fn serving_set(process: &Shared, name: &'static str, change: fn(&mut Config)) -> Replica {
+    let service = Replica::new(Founding::Bootstrap, move |config| {
+        unexpired(config);
+        config.name = name.to_owned();
+        change(config);
+    });
+    let service = service.in_process(process).started().await;
+    let set = service.set();
+    eventually("it serves", async || {
+        set.leads() && set.state().group("CID_RMQ_SYS_TRANS").is_some()
+    })
+    .await;
+    service
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn sets_on_one_disk_delete_the_oldest_messages_of_all_first() {
     let disk = Disk::new();
@@ -258,16 +274,8 @@ async fn sets_on_one_disk_delete_the_oldest_messages_of_all_first() {
     let mut sets = Vec::new();
     // The older messages are in the set that comes later by name.
     for name in ["old", "new"] {
-        let service = Replica::new(Founding::Bootstrap, move |config| {
-            unexpired(config);
-            config.name = name.to_owned();
-        });
-        let service = service.in_process(&shared).started().await;
+        let service = serving_set(&shared, name, |_| {}).await;
         let set = service.set();
-        eventually("it serves", async || {
-            set.leads() && set.state().group("CID_RMQ_SYS_TRANS").is_some()
-        })
-        .await;
         fill(&service.client()).await;
         eventually("it has its boundaries", async || {
             set.replica.boundaries().len() >= 4
@@ -294,17 +302,8 @@ async fn the_cleaner_keeps_up_with_growing_logs_and_deletes_no_more_than_they_gr
     let shared = Shared::new(disk.machine());
     let mut services = Vec::new();
     for name in ["old", "busy"] {
-        let service = Replica::new(Founding::Bootstrap, move |config| {
-            unexpired(config);
-            (config.name, config.clean_interval_ms) = (name.to_owned(), 3_600_000);
-        });
-        let service = service.in_process(&shared).started().await;
-        let set = service.set();
-        eventually("it serves", async || {
-            set.leads() && set.state().group("CID_RMQ_SYS_TRANS").is_some()
-        })
-        .await;
-        services.push(service);
+        let hourly = |config: &mut Config| config.clean_interval_ms = 3_600_000;
+        services.push(serving_set(&shared, name, hourly).await);
     }
     let (old, busy) = (services[0].set(), services[1].set());
     for _ in 0..4 {
