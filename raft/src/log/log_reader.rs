@@ -207,6 +207,7 @@ impl LogStorage {
                 if throttled {
                     let bytes = entries.iter().map(|e| e.bytes.len() as u64).sum();
                     self.catch_up.pay(bytes).await;
+                    self.pace.pay(bytes).await;
                 }
                 entries
             }

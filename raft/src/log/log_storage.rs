@@ -29,6 +29,7 @@ use tokio::sync::watch;
 
 use crate::lease::Lease;
 use crate::log::applied::AppliedView;
+use crate::log::catch_up_pace::CatchUpPace;
 use crate::log::throttle::Throttle;
 use crate::log::types::{EntryBody, LogEntry, LogId, TypeConfig, Vote, encode_membership, log_id};
 use crate::log::unreadable::UnreadableEntries;
@@ -41,6 +42,7 @@ pub struct LogStorage {
     lease: Arc<Lease>,
     snapshots: Arc<Snapshots>,
     pub(super) catch_up: Arc<Throttle>,
+    pub(super) pace: Arc<CatchUpPace>,
     /// Messages that this replica has stored as leader since its start.
     stamped: Arc<AtomicU64>,
     /// `asyncMaxUncommittedBytes`.
@@ -79,6 +81,7 @@ impl LogStorage {
             snapshots,
             lease,
             catch_up: Arc::new(Throttle::new(catch_up_rate)),
+            pace: Arc::default(),
             stamped,
             async_max_uncommitted,
             now_ms,
@@ -90,6 +93,11 @@ impl LogStorage {
     /// Notes damaged entries that followers need there.
     pub fn noting(self, unreadable: Arc<UnreadableEntries>) -> Self {
         Self { unreadable, ..self }
+    }
+
+    /// Gives entries from the files to followers at this pace.
+    pub fn paced_by(self, pace: Arc<CatchUpPace>) -> Self {
+        Self { pace, ..self }
     }
 
     /// Notes the core's commits there.

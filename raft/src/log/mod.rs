@@ -5,6 +5,7 @@
 pub mod applied;
 pub mod apply;
 pub mod batch_delay;
+pub mod catch_up_pace;
 pub mod full_disk;
 pub mod in_sync;
 pub mod lag;

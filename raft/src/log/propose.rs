@@ -27,6 +27,7 @@ use crate::log::queued_proposal::QueuedProposal;
 use crate::log::role::Role;
 use crate::log::ticket::{Acknowledge, InFlight, Ticket};
 use crate::log::types::{CommittedLeaderId, Proposed};
+use crate::options::AckLevel;
 use crate::options::Member;
 
 /// Another entry is started beside one in flight only with so much in it. Fewer requests wait until that one is answered,
@@ -45,6 +46,15 @@ const LEASE_CHECK: Duration = Duration::from_millis(20);
 
 /// Why a set that imports refuses messages.
 const IMPORTING: &str = "the set follows another broker and takes no other messages yet";
+
+/// How many followers can lag while sends are acknowledged, and are stored twice. 0: any follower may be needed, so none is slowed.
+fn spare_followers(role: &Role, ack: AckLevel) -> usize {
+    let majority = role.voters.len() / 2 + 1;
+    match ack != AckLevel::All && role.voters.len() >= 3 {
+        true => role.members.len().saturating_sub(majority),
+        false => 0,
+    }
+}
 
 /// What the loop needs.
 pub struct ProposeLoop {
@@ -75,10 +85,16 @@ impl ProposeLoop {
                 tokio::time::sleep(REFUSED_PAUSE).await;
             }
             let now = clock::now();
-            if let Some((answered, came)) = in_flight.sweep(now) {
+            let present = role.borrow_and_update().clone();
+            let note = |bytes, took| {
+                let spare = spare_followers(&present, self.proposer.ack_level());
+                if spare > 0 {
+                    (self.proposer.catch_up_pace).note_entry(bytes * spare, took, now);
+                }
+            };
+            if let Some((answered, came)) = in_flight.sweep(now, note) {
                 delay.answered(answered, came, now);
             }
-            let present = role.borrow_and_update().clone();
             let core = self.core.get().filter(|_| present.leads());
             if led && core.is_none() {
                 in_flight.fail_appended();
@@ -264,7 +280,6 @@ mod tests {
     use super::*;
     use crate::log::proposal::Proposal;
     use crate::log::queued_proposal::Limits;
-    use crate::options::AckLevel;
 
     fn propose_loop() -> ProposeLoop {
         let limits = Limits {

@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 
 use crate::environment::clock;
 use crate::error::ProposeError;
+use crate::log::catch_up_pace::CatchUpPace;
 use crate::log::in_sync::InSync;
 use crate::log::proposal::{Done, ForeignMessages, Proposal};
 use crate::log::proposal_queue::{ProposalQueue, Refused};
@@ -41,6 +42,8 @@ pub struct Proposer {
     refused: AtomicBool,
     /// Sends that wait for all in-sync voters.
     pub in_sync: InSync,
+    /// Learns how long entries are in flight.
+    pub catch_up_pace: Arc<CatchUpPace>,
 }
 
 impl Proposer {
@@ -55,6 +58,7 @@ impl Proposer {
             drained: AtomicBool::new(false),
             refused: AtomicBool::new(false),
             in_sync: InSync::default(),
+            catch_up_pace: Arc::default(),
         })
     }
 

@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 
 use crate::environment::clock;
 
-/// After a pause, so many seconds of the rate may be used at once.
-const BURST: f64 = 0.25;
+/// After a pause, so much of the rate may be used at once.
+const BURST: Duration = Duration::from_millis(250);
 
 /// One rate for all callers.
 #[derive(Debug)]
@@ -29,14 +29,18 @@ impl Throttle {
 
     /// Waits until the rate allows `bytes` more.
     pub async fn pay(&self, bytes: u64) {
-        if self.rate <= 0.0 {
-            return;
+        if self.rate > 0.0 {
+            self.pay_at(self.rate, BURST, bytes).await;
         }
+    }
+
+    /// As [`Self::pay`], for a caller whose rate changes.
+    pub async fn pay_at(&self, rate: f64, burst: Duration, bytes: u64) {
         let wait = {
             let now = clock::now();
             let mut until = self.paid_until.lock();
-            *until = (*until).max(now) + Duration::from_secs_f64(bytes as f64 / self.rate);
-            until.saturating_duration_since(now + Duration::from_secs_f64(BURST))
+            *until = (*until).max(now) + Duration::from_secs_f64(bytes as f64 / rate);
+            until.saturating_duration_since(now + burst)
         };
         if !wait.is_zero() {
             tokio::time::sleep(wait).await;

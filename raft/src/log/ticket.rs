@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use raftmq_store::commitlog::draft::PlacedMessage;
 use raftmq_store::sabotage::{self, Sabotage};
 
+use crate::environment::clock;
 use crate::error::ProposeError;
 use crate::log::proposal::{Done, Stored};
 use crate::log::proposer::Proposer;
@@ -42,6 +43,7 @@ struct AppendedProposal {
 /// The requests of one entry.
 pub struct Ticket {
     stage: Mutex<Stage>,
+    created: Instant,
     deadline: Instant,
     proposer: Weak<Proposer>,
     /// Requests that were answered when the entry was applied, and not before.
@@ -63,6 +65,7 @@ impl Ticket {
             answered: AtomicUsize::new(0),
             came: AtomicU64::new(0),
             stage: Mutex::new(Stage::Proposed(proposals)),
+            created: clock::now(),
             deadline,
             proposer,
             bytes,
@@ -269,14 +272,19 @@ impl InFlight {
 
     /// Removes entries whose requests are answered, from the oldest on. Requests beyond their deadline get "outcome
     /// unknown". When the last entry is removed, returns how many requests were answered, and how many proposals had
-    /// ever come by then.
-    pub fn sweep(&mut self, now: Instant) -> Option<(usize, u64)> {
+    /// ever come by then. `settled` gets the bytes of each entry that was answered in time, and its time in flight.
+    pub fn sweep(
+        &mut self,
+        now: Instant,
+        settled: impl Fn(usize, Duration),
+    ) -> Option<(usize, u64)> {
         let mut answered = None;
         while let Some(oldest) = self.tickets.front() {
-            if !oldest.is_settled() {
-                if oldest.deadline() > now {
-                    return None;
-                }
+            if oldest.is_settled() {
+                settled(oldest.bytes, now.saturating_duration_since(oldest.created));
+            } else if oldest.deadline() > now {
+                return None;
+            } else {
                 oldest.unknown();
             }
             self.bytes -= oldest.bytes();

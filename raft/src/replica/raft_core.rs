@@ -194,6 +194,7 @@ async fn core(
             Arc::new(move || time.now_ms()),
         )
         .noting(parts.later_snapshots.unreadable.clone())
+        .paced_by(shared.proposer.catch_up_pace.clone())
         .committing(shared.applied.clone());
         let guesses = only_voter.then(|| log.guess_damaged());
         let network = Network {

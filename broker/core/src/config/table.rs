@@ -255,7 +255,7 @@ raftmq_server::settings! {
     election_min_ms: u64 = "electionTimeoutMinMs", 300, 50..=60_000;
     /// Time after the last heartbeat at which followers elect another leader, ms. The lease of the leader is a tenth shorter. Default 600, from 100 to 120000.
     election_max_ms: u64 = "electionTimeoutMaxMs", 600, 100..=120_000;
-    /// Whether followers with a large lag get the log at a limited rate. Default false.
+    /// Whether followers with a large lag get the log at a fixed highest rate. Without it they are slowed only while senders feel them. Default false.
     catch_up_limited: bool = "haFlowControlEnable", false;
     /// That rate, bytes a second. Default 100 MiB, from 64 KiB to 64 GiB.
     catch_up_rate: u64 = "maxHaTransferByteInSecond", 100 << 20, (64 << 10)..=(64 << 30);
