@@ -26,7 +26,7 @@ const NOT_FELT: Duration = Duration::from_micros(200);
 /// The factors by which the rate changes in a window.
 const FASTER: f64 = 1.2;
 const SLOWER: f64 = 0.7;
-/// Timers are not exact, so this much of the rate may be used at once.
+/// Timers are not exact, so followers may get the bytes of this time in advance.
 const BURST: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     const MB: f64 = 1e6;
-    /// What the follower can take.
+    /// The follower receives at most so many bytes a second.
     const CAPACITY: f64 = 1000.0 * MB;
 
     /// Runs a window with senders that append and a follower that gets so many bytes a second.

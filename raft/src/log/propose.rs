@@ -47,7 +47,7 @@ const LEASE_CHECK: Duration = Duration::from_millis(20);
 /// Why a set that imports refuses messages.
 const IMPORTING: &str = "the set follows another broker and takes no other messages yet";
 
-/// How many followers can lag while sends are acknowledged, and are stored twice. 0: any follower may be needed, so none is slowed.
+/// Returns how many followers may lag while the set still acknowledges sends and stores them twice. With 0, no follower is slowed.
 fn spare_followers(role: &Role, ack: AckLevel) -> usize {
     let majority = role.voters.len() / 2 + 1;
     match ack != AckLevel::All && role.voters.len() >= 3 {

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use crate::environment::clock;
 
-/// After a pause, so much of the rate may be used at once.
+/// After a pause, a caller gets the bytes of this time without waiting.
 const BURST: Duration = Duration::from_millis(250);
 
 /// One rate for all callers.
@@ -34,7 +34,7 @@ impl Throttle {
         }
     }
 
-    /// As [`Self::pay`], for a caller whose rate changes.
+    /// Waits until `rate` allows `bytes` more. It ignores the rate of [`Self::new`], because this caller changes its rate.
     pub async fn pay_at(&self, rate: f64, burst: Duration, bytes: u64) {
         let wait = {
             let now = clock::now();
