@@ -67,6 +67,8 @@ impl Door {
     fn not_logged(self: &Arc<Self>, call: Call, error: ProposeError) {
         let unavailable = response::SERVICE_NOT_AVAILABLE;
         match error {
+            // A new leader serves a moment before its log takes proposals. Restarts without a pause would all fall into that moment.
+            ProposeError::WrongTerm if call.restarts > 0 => forward::wait_for_leader(self, call),
             // Nothing was stored. Starting again forwards the request to the new leader, or lets it wait for one.
             ProposeError::NotLeader(_) | ProposeError::WrongTerm => self.again(call),
             ProposeError::NoLeader => forward::refuse_without_leader(self, call, NO_LEADER),
