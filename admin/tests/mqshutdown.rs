@@ -60,7 +60,7 @@ fn only_what_is_named_is_asked() {
     assert_eq!((code, &text[..]), (255, "No mqnamesrv running.\n"));
     for wrong in [
         &[][..],
-        &["controller"],
+        &["console"],
         &["broker", "-x"],
         &["broker", "-w", "-w"],
     ] {

@@ -2,6 +2,7 @@
 
 mod proxy;
 mod standalone;
+mod witness;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -67,6 +68,10 @@ struct Args {
     /// Found a cluster: HOST,HOST,HOST, the same line on each machine. A host may be HOST:PORT, with its port for clients.
     #[arg(long, value_name = "HOSTS", conflicts_with_all = ["bootstrap", "standalone"])]
     cluster: Option<String>,
+
+    /// With two hosts in --cluster: a third machine that votes and stores no messages, HOST or HOST:PORT.
+    #[arg(long, value_name = "HOST", requires = "cluster")]
+    witness: Option<String>,
 
     /// With --cluster: this machine, as the list names it. Default: its own addresses decide.
     #[arg(long = "self", value_name = "HOST", requires = "cluster")]
@@ -194,7 +199,9 @@ fn settings(args: &Args) -> Result<ProcessSettings, BrokerError> {
     java.extend(of_proxy.iter().flat_map(ProxyFile::for_broker));
     let line = args.cluster.as_ref();
     let line = line
-        .map(|hosts| cluster::read(hosts, args.own.as_deref()))
+        .map(|hosts| {
+            cluster::read_with_witness(hosts, args.witness.as_deref(), args.own.as_deref())
+        })
         .transpose()?;
     if let Some(line) = &line {
         java.extend(line.settings.clone());
@@ -312,16 +319,20 @@ fn run(args: Args) -> Result<(), Arc<BrokerError>> {
             }));
         }
     }
+    let witness_addr = line.as_ref().and_then(|line| line.own_witness_addr.clone());
     if args.print || args.print_important {
         let notes = notes.warnings.iter().chain(&notes.infos);
         notes.for_each(|note| eprintln!("{note}"));
         for (key, value) in settings.entries() {
-            if args.print || is_important(&key) {
+            let is_used = witness_addr.is_none() || witness::SETTINGS.contains(&key.as_str());
+            if is_used && (args.print || is_important(&key)) {
                 print(&format!("{key}={value}"));
             }
         }
         return Ok(());
     }
+    let witness = witness_addr.map(|addr| witness::options(&settings, &addr));
+    let witness = witness.transpose()?;
     if args.check {
         let doubtful = |doubt: &String| print(&format!("doubtful: {doubt}"));
         notes.warnings.iter().for_each(doubtful);
@@ -329,6 +340,11 @@ fn run(args: Args) -> Result<(), Arc<BrokerError>> {
             .infos
             .iter()
             .for_each(|i| print(&format!("note: {i}")));
+        if let Some(witness) = witness {
+            let (addr, dir) = (witness.bind, witness.dir.display());
+            print(&format!("OK: a witness at {addr}, with its file in {dir}"));
+            return Ok(());
+        }
         let founding = founding(&args, &settings);
         let unnamed = first_start::unnamed(&settings, founding);
         for (nth, SetSettings { config, .. }) in settings.sets.iter().enumerate() {
@@ -364,7 +380,10 @@ fn run(args: Args) -> Result<(), Arc<BrokerError>> {
         what: "threads".to_owned(),
         source,
     })?;
-    let served = runtime.block_on(serve(args, settings, line, name_server));
+    let served = match witness {
+        Some(witness) => (runtime.block_on(witness::serve(witness, name_server))).map_err(Arc::new),
+        None => runtime.block_on(serve(args, settings, line, name_server)),
+    };
     if served.is_err() {
         // A disk that hangs must not hold up the end.
         runtime.shutdown_background();

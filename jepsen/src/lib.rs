@@ -7,7 +7,7 @@
 //!
 //! [`sim`] does the same with simulated machines, and repeats a run exactly. [`hostile`] sends servers every request
 //! they know, right and wrong. [`week`] runs README's cluster through faults and an operator's tasks.
-//! `soak` runs it for hours under load.
+//! `soak` runs it for hours under load. `witness_model` searches all states of a model of the witness.
 //! [`cli`] has the commands, [`run`] one run, [`report`] its page.
 
 pub mod checker;
@@ -24,4 +24,5 @@ pub mod sim;
 mod soak;
 pub mod value;
 pub mod week;
+mod witness_model;
 pub mod workload;

@@ -118,6 +118,38 @@ fn pairs_lose_their_masters() {
     repeats_with_members("2", "8", &["promotions=", "lost_tails=", "swaps="]);
 }
 
+#[test]
+fn two_replicas_and_a_witness_go_on_with_either_replica() {
+    let (good, printed) = simulate(&["--members", "--witness", "--seeds", "12"]);
+    assert!(good, "{printed}");
+    for name in ["single_copies=", "witness_wipes=", "wipes=", "removals="] {
+        assert!(figure(&printed, name) > 0, "{name} {printed}");
+    }
+}
+
+#[test]
+fn the_model_of_the_witness_holds_and_its_weaker_forms_do_not() {
+    let mut program = Command::new(env!("CARGO_BIN_EXE_raftmq-jepsen"));
+    let output = program.args(["witness-model", "--quick"]).output();
+    let output = output.expect("runs");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{printed}");
+    assert!(figure(&printed, "states=") > 100_000, "{printed}");
+}
+
+#[cfg(feature = "sabotage")]
+const WITH_WITNESS: [Sabotage; 2] = [Sabotage::SkipWitnessRecord, Sabotage::VoteForStaleReplica];
+
+#[cfg(feature = "sabotage")]
+#[test]
+fn a_weaker_witness_is_noticed() {
+    for name in WITH_WITNESS.map(Sabotage::name) {
+        let args = ["--members", "--witness", "--seeds", "100", "--first"];
+        let (noticed, printed) = simulate(&[&args[..], &["--sabotage", name]].concat());
+        assert!(noticed && printed.contains("FAILED"), "{name}: {printed}");
+    }
+}
+
 /// The controls that need members: the replicas of their set, and what their checker says.
 #[cfg(feature = "sabotage")]
 const WITH_MEMBERS: [(Sabotage, &str, &str); 6] = [
@@ -156,7 +188,8 @@ fn every_promise_that_is_broken_on_purpose_is_noticed() {
         Sabotage::ConstantHash,
     ];
     let needs_members = WITH_MEMBERS.map(|(sabotage, ..)| sabotage);
-    let here = |one: &Sabotage| !elsewhere.contains(one) && !needs_members.contains(one);
+    let others = [&elsewhere[..], &needs_members, &WITH_WITNESS].concat();
+    let here = |one: &Sabotage| !others.contains(one);
     for sabotage in Sabotage::ALL.into_iter().filter(here) {
         let name = sabotage.name();
         let bucket = format!("--bucket={}", sabotage == Sabotage::TrimBeforeUpload);

@@ -1,10 +1,11 @@
-//! `mqnamesrv`: the name server as a process.
+//! `mqnamesrv`: the name server as a process. Under the name `mqcontroller` it runs only a witness.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches, Parser};
 use raftmq_namesrv::{NameServer, NamesrvConfig, server_tls};
+use raftmq_raft::witness::Witness;
 use raftmq_server::arguments;
 use raftmq_server::java_security::JavaSecurity;
 use raftmq_server::logging::{self, Logs};
@@ -35,21 +36,31 @@ struct Args {
     settings: Vec<String>,
 }
 
+const CONTROLLER: &str = "mqcontroller";
 /// Long options that RocketMQ takes with one dash, too.
 const LONG: &[&str] = &["configFile", "help", "namesrvAddr", "printConfigItem"];
 
 fn main() -> ExitCode {
     let given = arguments::with_two_dashes(std::env::args_os(), LONG);
-    match run(&Args::parse_from(given)) {
+    let called = std::env::args_os().next();
+    let is_controller = called.is_some_and(|path| Path::new(&path).ends_with(CONTROLLER));
+    let command = match is_controller {
+        true => (Args::command().name(CONTROLLER))
+            .about("RaftMQ witness, in place of RocketMQ's controller"),
+        false => Args::command(),
+    };
+    let name = command.get_name().to_owned();
+    let args = Args::from_arg_matches(&command.get_matches_from(given));
+    match run(&args.unwrap_or_else(|error| error.exit()), is_controller) {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
-            eprintln!("mqnamesrv: {e:#}");
+            eprintln!("{name}: {e:#}");
             ExitCode::FAILURE
         }
     }
 }
 
-fn run(args: &Args) -> anyhow::Result<()> {
+fn run(args: &Args, is_controller: bool) -> anyhow::Result<()> {
     let (mut given, ignored) = arguments::settings(&args.settings);
     refuse_stray_words(&args.settings).map_err(anyhow::Error::msg)?;
     let java = JavaSecurity::read().map_err(anyhow::Error::msg)?;
@@ -57,13 +68,27 @@ fn run(args: &Args) -> anyhow::Result<()> {
     let demands = java.demands().into_iter();
     given.extend(demands.filter(|(key, _)| key.starts_with("tls.server.")));
     let file = args.config_file.as_deref();
-    let (config, mut doubts) = NamesrvConfig::read_over(&java.settings, file, &given)?;
+    let (mut config, mut doubts) = NamesrvConfig::read_over(&java.settings, file, &given)?;
+    config.enable_controller |= is_controller;
     doubts.extend(ignored);
     doubts.extend(raftmq_server::limits::raise_open_files());
+    let witness = config.witness().map_err(anyhow::Error::msg)?;
+    if let Some(open) = &witness
+        && open.peer_secret.is_none()
+        && !open.bind.ip().is_loopback()
+    {
+        doubts.push(format!(
+            "whoever reaches the witness at {} can make its sets lose messages: set peerSecretFile here and on the brokers",
+            open.bind
+        ));
+    }
     if args.check {
         doubts.iter().for_each(|d| print(&format!("doubtful: {d}")));
         server_tls(&config)?;
-        print(&format!("OK: a name server at {}", config.listen_addr()));
+        print(&match witness.filter(|_| is_controller) {
+            Some(witness) => format!("OK: a witness at {}", witness.bind),
+            None => format!("OK: a name server at {}", config.listen_addr()),
+        });
         return Ok(());
     }
     if args.print_config_item {
@@ -73,7 +98,11 @@ fn run(args: &Args) -> anyhow::Result<()> {
     }
     let _logging = logging::start(&Logs {
         dir: &config.log_dir,
-        file: "namesrv.log",
+        file: if is_controller {
+            "controller.log"
+        } else {
+            "namesrv.log"
+        },
         format: config.log_format,
         level: &config.log_level,
         default_level: "info",
@@ -84,16 +113,29 @@ fn run(args: &Args) -> anyhow::Result<()> {
         .build()?
         .block_on(async {
             let mut signals = StopSignals::catch()?;
-            let server = NameServer::start(config).await?;
-            let started = format!(
-                "The Name Server boot success. serializeType=JSON, address {}",
-                server.local_addr()
-            );
+            let witness = witness.map(Witness::start).transpose()?;
+            if let Some(witness) = &witness {
+                tracing::info!(address = %witness.local_addr(), "witness listens");
+            }
+            let (server, name, addr) = match witness.as_ref().filter(|_| is_controller) {
+                Some(witness) => (None, "Controller", witness.local_addr()),
+                None => {
+                    let server = NameServer::start(config).await?;
+                    let addr = server.local_addr();
+                    (Some(server), "Name Server", addr)
+                }
+            };
+            let started = format!("The {name} boot success. serializeType=JSON, address {addr}");
             print(&started);
             tracing::info!("{started}");
             let signal = signals.next().await;
             tracing::info!("{signal}, shutting down");
-            server.shutdown().await;
+            if let Some(server) = server {
+                server.shutdown().await;
+            }
+            if let Some(witness) = witness {
+                witness.shutdown().await;
+            }
             Ok(())
         })
 }

@@ -1,6 +1,7 @@
 //! `mqnamesrv` as a process: its arguments, its start line, its end.
 
 use std::io::{BufRead, BufReader, Read};
+use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
 fn mqnamesrv() -> Command {
@@ -51,6 +52,33 @@ fn it_says_when_it_listens_and_ends_on_signals() {
             .unwrap();
         assert!(child.wait().unwrap().success(), "{signal}");
     }
+}
+
+#[test]
+fn as_mqcontroller_it_runs_only_a_witness() {
+    let dir = tempfile::tempdir().unwrap();
+    // A name server could not listen there.
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let text = format!(
+        "controllerDLegerGroup = group1\ncontrollerDLegerPeers = n0-127.0.0.1:0\ncontrollerDLegerSelfId = n0\n\
+         controllerStorePath={}\nlistenPort={}\n",
+        dir.path().display(),
+        taken.local_addr().unwrap().port()
+    );
+    let mut command = mqnamesrv();
+    let command = command
+        .arg0("mqcontroller")
+        .arg("-c")
+        .arg(conf(&dir, &text));
+    let mut child = command.spawn().unwrap();
+    let mut line = String::new();
+    let mut out = BufReader::new(child.stdout.as_mut().unwrap());
+    out.read_line(&mut line).unwrap();
+    let listens = std::net::TcpStream::connect(line.trim().rsplit(' ').next().unwrap());
+    child.kill().unwrap();
+    child.wait().unwrap();
+    assert!(line.starts_with("The Controller boot success"), "{line}");
+    assert!(listens.is_ok() && dir.path().join("witness-0/witness.json").exists());
 }
 
 #[test]

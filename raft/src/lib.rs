@@ -6,7 +6,7 @@
 //!
 //! Folders import downwards only: `replica`, `service`, `repair`, `members`, `shared.rs`, `wire`, `eligibility.rs`,
 //! `log`, `lease` and `agreed_time`, `identity.rs` and `error.rs`, `options.rs`, `environment`. `rescue` is for tools
-//! that are no replica.
+//! that are no replica, and [`witness`] is the voter without a log.
 //!
 //! [`Replica::open`] returns a boxed future, and so does the broker's `Service::start`. The code of an `async fn` is
 //! compiled into every program that awaits it, and for a whole broker that took minutes in each.
@@ -28,6 +28,7 @@ pub mod rescue;
 mod service;
 mod shared;
 mod wire;
+pub mod witness;
 
 #[cfg(test)]
 mod tests;
@@ -41,7 +42,10 @@ pub use log::role::{HandOver, Role};
 pub use members::log_ranges::MemberLog;
 pub use members::promises::SETTINGS_NAMESPACE;
 pub use members::status::{ReplicaRole, ReplicaStatus, SetStatus};
-pub use options::{AckLevel, FlushEvery, FlushMode, Member, Node, Peer, Policy, ReplicaOptions};
+pub use members::witness::{WITNESS_NAME, WitnessStatus};
+pub use options::{
+    AckLevel, FlushEvery, FlushMode, Member, Node, Peer, Policy, ReplicaOptions, WitnessNode,
+};
 pub use raftmq_store::commitlog::LogWindow;
 pub use raftmq_store::commitlog::draft::PlacedMessage;
 pub use raftmq_store::consume_queue::QueueEntry;

@@ -45,6 +45,8 @@ pub struct Policy {
     pub evict_after: Option<Duration>,
     /// `raftReplicas`: learners become voters up to this number. 0: they do not.
     pub voters: usize,
+    /// `raftWitness`: the address of the witness that the set should have while it has two replicas.
+    pub witness: Option<String>,
     /// `preferredLeaderId`: the name of the replica that should lead.
     pub preferred_leader: Option<String>,
     /// The number of this set among those of its processes. Without a preferred leader, set number `rank` should be led
@@ -72,6 +74,7 @@ impl Default for Policy {
             async_max_uncommitted: 64 * 1024 * 1024,
             evict_after: None,
             voters: 0,
+            witness: None,
             preferred_leader: None,
             rank: None,
             rack: String::new(),
@@ -208,6 +211,31 @@ pub struct Node {
     /// It runs with `brokerRole=SLAVE`, and `broker_id` is its `brokerId`. Since set version 5.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub slave: bool,
+    /// It is a witness, and has only `peer_addr` and `incarnation`. Since set version 8.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub witness: bool,
+}
+
+/// The witness of a set. It votes and has no log, so it is no [`Member`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WitnessNode {
+    /// Raft node id; never used twice in a set.
+    pub node_id: u64,
+    /// `host:port` of its port.
+    pub addr: String,
+    /// Random id of its directory.
+    pub incarnation: String,
+}
+
+impl WitnessNode {
+    /// `None` if the node is a replica.
+    pub(crate) fn of(node_id: u64, node: &Node) -> Option<Self> {
+        node.witness.then(|| Self {
+            node_id,
+            addr: node.peer_addr.clone(),
+            incarnation: node.incarnation.clone(),
+        })
+    }
 }
 
 /// A replica with its Raft node id.

@@ -27,6 +27,7 @@ use crate::log::role::{HandOver, Role};
 use crate::options::{AckLevel, Policy, ReplicaOptions};
 use crate::wire::Call;
 use crate::wire::compatibility::Compatibility;
+use crate::wire::witness::WitnessLink;
 
 /// Newcomers that the leader examines at once.
 const MAX_JOINS: usize = 4;
@@ -122,6 +123,10 @@ pub struct Shared {
     pub applied: Arc<AppliedView>,
     /// How far the other members are behind, while this replica leads.
     pub lag: Arc<ReplicationLag>,
+    /// The calls to the witness, and the acknowledgements in its name.
+    pub witness: Arc<WitnessLink>,
+    /// What the log said last about why the set lacks the witness of its settings.
+    pub witness_problem: Mutex<Option<String>>,
     /// How much of the log this replica keeps.
     pub log_space: LogSpace,
 

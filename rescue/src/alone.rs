@@ -4,10 +4,10 @@ use std::io::{BufRead, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use raftmq_raft::Member;
 use raftmq_raft::rescue::{
     Identity, OwnMembership, REPLACED, Surveyor, go_alone, members, unqueried,
 };
+use raftmq_raft::{Member, WitnessNode};
 use raftmq_remoting::survey::{CopyState, LogCopy, LogEnd, Step, Survey};
 use raftmq_store::commitlog::marks::Mark;
 use raftmq_store::kv::ReadOnlyKv;
@@ -120,6 +120,7 @@ struct Survivor {
     others: Vec<Member>,
     /// The node ids of the voters.
     voters: Vec<u64>,
+    witness: Option<WitnessNode>,
     metadata: LastApplied,
     /// Everything before this position has expired or is in the bucket. `None`: the metadata cannot be read.
     needed_from: Option<u64>,
@@ -149,6 +150,7 @@ impl Survivor {
             // Without the metadata every member may be a voter.
             None => belongs.members.iter().map(|(id, _)| *id).collect(),
         };
+        let witness = known.as_ref().and_then(|known| known.witness.clone());
         let mut others = known.map_or_else(Vec::new, |known| known.voters);
         // The log may have a newer membership than the last applied one.
         others.extend(
@@ -167,6 +169,7 @@ impl Survivor {
             belongs,
             others,
             voters,
+            witness,
             metadata,
             needed_from,
         })
@@ -217,6 +220,7 @@ impl Survivor {
             own,
             members: members.collect(),
             registered: Vec::new(),
+            witness: self.witness.clone(),
         };
         let url = args.bucket.clone().or_else(|| crate::tiered::url_in(dir));
         let mut survey = (args.reach).survey(surveyor, url.as_deref().zip(Some(&args.s3)))?;

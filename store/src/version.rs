@@ -14,6 +14,7 @@
 //! | 5 | members with `brokerRole=SLAVE`, for which their master waits; the master's acknowledgement level in the log |
 //! | 6 | the commands of the tiered store; the topic attribute `duplicate.window` |
 //! | 7 | committed messages keep `TRAN_MSG`, and every leader knows that one which is sent on begins no transaction |
+//! | 8 | a witness in the membership |
 
 /// The version of replicas that do not tell one.
 pub const FIRST: u32 = 0;
@@ -35,5 +36,7 @@ pub const TIERED_STORE: u32 = 6;
 pub const DUPLICATE_WINDOW: u32 = 6;
 /// From this version on, a committed message keeps `TRAN_MSG`. An older leader would hold it back when it is sent on.
 pub const MARKED_COMMITS: u32 = 7;
+/// From this version on, a set can have a witness.
+pub const WITNESS: u32 = 8;
 /// The newest version that this program supports.
-pub const NEWEST: u32 = 7;
+pub const NEWEST: u32 = 8;

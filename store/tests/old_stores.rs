@@ -347,6 +347,12 @@ fn the_slave_of_a_pair() {
 }
 
 #[test]
+fn the_follower_of_a_set_with_a_witness() {
+    let (store, ..) = serves("v8/witness-follower");
+    assert_eq!(store.state.set_version(), 8);
+}
+
+#[test]
 fn a_set_with_a_tiered_store() {
     let (store, ..) = serves("v6/tiered");
     assert_eq!(store.state.set_version(), 6);

@@ -3,7 +3,7 @@
 use anyhow::bail;
 use raftmq_client::Admin;
 use raftmq_client::admin::health::{self, Level, SetState};
-use raftmq_remoting::body::{RaftReplica, RaftStatus};
+use raftmq_remoting::body::{RaftReplica, RaftStatus, RaftWitness};
 
 use crate::brokers;
 use crate::output;
@@ -63,6 +63,9 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     sets::none_failed(&silent)
 }
 
+/// The name and the role under which a set's witness is shown.
+pub const WITNESS: &str = "witness";
+
 const HEADINGS: [&str; 17] = [
     "#Set",
     "#Id",
@@ -95,7 +98,10 @@ pub fn show(set: &RaftStatus) -> String {
 fn render(sets: &[RaftStatus], columns: Columns) -> String {
     let rows: Vec<_> = sets
         .iter()
-        .flat_map(|set| set.replicas.iter().map(|replica| row(&set.set, replica)))
+        .flat_map(|set| {
+            let replicas = set.replicas.iter().map(|replica| row(&set.set, replica));
+            replicas.chain(set.witness.iter().map(|one| witness_row(&set.set, one)))
+        })
         .collect();
     let mut text = match columns {
         Columns::All => table::render(HEADINGS, &rows),
@@ -119,6 +125,18 @@ fn render(sets: &[RaftStatus], columns: Columns) -> String {
         }
     }
     text
+}
+
+fn witness_row(set: &str, witness: &RaftWitness) -> [String; HEADINGS.len()] {
+    HEADINGS.map(|heading| match heading {
+        "#Set" => set.to_owned(),
+        "#Id" => witness.node_id.to_string(),
+        "#Role" if !witness.reachable => "unreachable".to_owned(),
+        "#Name" | "#Role" => WITNESS.to_owned(),
+        "#Voter" => true.to_string(),
+        "#Addr" => witness.addr.clone(),
+        _ => "-".to_owned(),
+    })
 }
 
 fn row(set: &str, replica: &RaftReplica) -> [String; HEADINGS.len()] {

@@ -3,9 +3,9 @@
 use anyhow::anyhow;
 use raftmq_client::Admin;
 use raftmq_client::admin::members::{Quorum, named, newer_version};
-use raftmq_remoting::body::{RaftReplica, RaftRole, RaftStatus};
+use raftmq_remoting::body::{RaftReplica, RaftRole, RaftStatus, RaftWitness};
 
-use super::raft_status::show;
+use super::raft_status::{WITNESS, show};
 use crate::brokers::Target;
 use crate::output;
 use crate::sets;
@@ -36,7 +36,7 @@ pub struct AddArgs {
 pub struct RemoveArgs {
     #[command(flatten)]
     target: Target,
-    /// Name or node id of the replica
+    /// Name or node id of the replica, or `witness`
     #[arg(short = 'r', long = "replica", value_name = "REPLICA")]
     replica: String,
     /// Even if some of the remaining voters are unreachable
@@ -94,10 +94,26 @@ pub async fn add(admin: &Admin, args: &AddArgs) -> anyhow::Result<()> {
 pub async fn remove(admin: &Admin, args: &RemoveArgs) -> anyhow::Result<()> {
     let addrs = args.target.addrs(admin).await?;
     let status = sets::status(&addrs, async |addr| admin.raft_status(addr).await).await?;
-    let replica = find(&status, &args.replica)?;
-    output::confirm(&question_before_removing(&status, replica)?, args.yes)?;
+    let is_meant = |witness: &&RaftWitness| {
+        args.replica == WITNESS || args.replica.parse() == Ok(witness.node_id)
+    };
+    let witness = status.witness.as_ref().filter(is_meant);
+    let (name, id, question) = match (find(&status, &args.replica), witness) {
+        (Err(_), Some(witness)) => {
+            let set = &status.set;
+            let question =
+                format!("Remove the witness of {set}? Writes then stop when either replica fails.");
+            ("The witness", witness.node_id, question)
+        }
+        (replica, _) => {
+            let replica = replica?;
+            let question = question_before_removing(&status, replica)?;
+            (replica.name.as_str(), replica.node_id, question)
+        }
+    };
+    output::confirm(&question, args.yes)?;
     // Two members may have one name for a while.
-    let (name, id) = (&replica.name, replica.node_id.to_string());
+    let id = id.to_string();
     let after = sets::change(&addrs, async |addr| {
         admin.remove_replica(addr, &id, args.force).await
     });
@@ -147,7 +163,7 @@ fn find<'a>(status: &'a RaftStatus, wanted: &str) -> anyhow::Result<&'a RaftRepl
 fn question_before_adding(status: &RaftStatus, replica: &RaftReplica) -> Option<String> {
     let voters = status.voters.len() + 1;
     let odd = !voters.is_multiple_of(2);
-    if odd || status.voters.contains(&replica.node_id) {
+    if odd || status.witness.is_some() || status.voters.contains(&replica.node_id) {
         return None;
     }
     Some(format!(

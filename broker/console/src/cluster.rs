@@ -242,7 +242,7 @@ pub fn set_view(told: &Told) -> SetView {
         let all = told.facts.iter().filter_map(Known::value).map(of).sum();
         of_leader.clone().map(|_| all)
     };
-    let voters = status.voters.len() as u32;
+    let voters = (status.voters.len() + usize::from(status.witness.is_some())) as u32;
     SetView {
         name: status.set.clone(),
         cluster: status.cluster.clone(),

@@ -2,7 +2,7 @@
 
 use metrics::gauge;
 use raftmq_broker_core::set::BrokerSet;
-use raftmq_raft::{ReplicaRole, SetStatus};
+use raftmq_raft::{ReplicaRole, SetStatus, WITNESS_NAME};
 
 /// Sets the gauges in the recorder of this scrape.
 pub fn observe(set: &BrokerSet, status: &SetStatus) {
@@ -14,7 +14,7 @@ pub fn observe(set: &BrokerSet, status: &SetStatus) {
     gauge!("raftmq_raft_is_leader").set(flag(role.leads()));
     gauge!("raftmq_raft_serving").set(flag(set.replica.is_serving()));
     gauge!("raftmq_raft_has_leader").set(flag(status.leader.is_some()));
-    gauge!("raftmq_raft_voters").set(role.voters.len() as f64);
+    gauge!("raftmq_raft_voters").set(role.voters_with_witness().len() as f64);
     let own = status
         .replicas
         .iter()
@@ -33,6 +33,17 @@ pub fn observe(set: &BrokerSet, status: &SetStatus) {
     }
     if !role.leads() {
         return;
+    }
+    let is_single_copy = set
+        .replica
+        .sync_state_set()
+        .is_some_and(|ids| ids.len() == 1);
+    gauge!("raftmq_raft_single_copy").set(flag(is_single_copy));
+    if let Some(witness) = &status.witness {
+        let labels = [("replica", WITNESS_NAME)];
+        let reachable = witness.sync_state_set.is_ok();
+        gauge!("raftmq_raft_replica_reachable", &labels).set(flag(reachable));
+        gauge!("raftmq_raft_replica_voter", &labels).set(1.0);
     }
     for replica in &status.replicas {
         let labels = [("replica", replica.member.name.clone())];

@@ -2,6 +2,8 @@
 //!
 //! There are as many sets as hosts, and each set has replicas on three hosts. With three hosts every set is on all of them. The line is another way
 //! to write settings: `-p` prints them. A host may be `HOST:PORT`, with its port for clients. Its other ports follow from that one.
+//!
+//! Two hosts need `--witness HOST`. That machine runs a name server, and the witness at its peer port.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -46,6 +48,8 @@ pub struct ClusterLine {
     pub settings: Vec<(String, String)>,
     /// Where this machine's name server listens.
     pub name_server_port: u16,
+    /// If this machine is the witness, the address of that. It holds no set then.
+    pub own_witness_addr: Option<String>,
     hosts: Vec<Host>,
 }
 
@@ -105,7 +109,7 @@ impl ClusterLine {
                 "the list that the cluster was founded with",
             );
         };
-        let own = settings(&self.hosts, new).into_iter();
+        let own = settings(&self.hosts, None, new).into_iter();
         let own = own.filter(|(key, _)| {
             ["brokerIP1", "listenPort", "raftSelfId", "bindAddress"].contains(&key.as_str())
         });
@@ -163,13 +167,30 @@ fn bad(value: &str, expected: impl Into<String>) -> BrokerError {
 /// # Errors
 /// The list cannot be a cluster, or this machine is not in it.
 pub fn read(list: &str, own: Option<&str>) -> Result<ClusterLine, BrokerError> {
+    read_with_witness(list, None, own)
+}
+
+/// As [`read`], for a line that may have `--witness`.
+///
+/// # Errors
+/// As [`read`].
+pub fn read_with_witness(
+    list: &str,
+    witness: Option<&str>,
+    own: Option<&str>,
+) -> Result<ClusterLine, BrokerError> {
     let hosts = hosts(list)?;
+    let witness = match witness {
+        Some(witness) => Some(witness_of(&hosts, witness)?),
+        None => refuse_few(list, &hosts).map(|()| None)?,
+    };
+    let machines = hosts.iter().chain(&witness);
     let own = match own {
         Some(own) => {
             let is_own = |host: &Host| host.name == own || host.at(host.port) == own;
-            only(hosts.iter().filter(|host| is_own(host)))
+            only(machines.filter(|host| is_own(host)))
         }
-        None => only(hosts.iter().filter(|host| is_here(&host.at(host.port)))),
+        None => only(machines.filter(|host| is_here(&host.at(host.port)))),
     };
     let Some(own) = own else {
         return Err(bad(
@@ -178,7 +199,8 @@ pub fn read(list: &str, own: Option<&str>) -> Result<ClusterLine, BrokerError> {
         ));
     };
     Ok(ClusterLine {
-        settings: settings(&hosts, own),
+        settings: settings(&hosts, witness.as_ref(), own),
+        own_witness_addr: (witness.as_ref() == Some(own)).then(|| own.at(own.port + PEER_PORT)),
         name_server_port: own.port - NAME_SERVER_PORT,
         hosts,
     })
@@ -195,7 +217,7 @@ fn hosts(list: &str) -> Result<Vec<Host>, BrokerError> {
             Some((name, port)) => (name.to_owned(), port),
             None => (one.clone(), CLIENT_PORT),
         };
-        if !is_host(&name) || port <= NAME_SERVER_PORT {
+        if !is_host(&name) || port <= NAME_SERVER_PORT || port > u16::MAX - PEER_PORT {
             let least = NAME_SERVER_PORT + 1;
             return Err(bad(
                 &one,
@@ -204,6 +226,23 @@ fn hosts(list: &str) -> Result<Vec<Host>, BrokerError> {
         }
         hosts.push(Host { name, port });
     }
+    Ok(hosts)
+}
+
+fn witness_of(replicas: &[Host], text: &str) -> Result<Host, BrokerError> {
+    let expected = match &hosts(text)?[..] {
+        _ if replicas.len() != 2 => "two hosts in --cluster: three or more need no witness",
+        [witness] if !replicas.contains(witness) => return Ok(witness.clone()),
+        _ => "one host that is not in --cluster",
+    };
+    Err(BrokerError::BadSetting {
+        key: "--witness".to_owned(),
+        value: text.to_owned(),
+        expected: expected.to_owned(),
+    })
+}
+
+fn refuse_few(list: &str, hosts: &[Host]) -> Result<(), BrokerError> {
     match hosts.len() {
         0 | 1 => Err(bad(
             list,
@@ -211,9 +250,10 @@ fn hosts(list: &str) -> Result<Vec<Host>, BrokerError> {
         )),
         2 => Err(bad(
             list,
-            "a third host: of two machines neither can go on when the other one dies. The third may be a small one",
+            "a third host: of two machines neither can go on when the other one dies. The third may be a small one that stores \
+             no messages: --witness HOST",
         )),
-        _ => Ok(hosts),
+        _ => Ok(()),
     }
 }
 
@@ -222,26 +262,21 @@ fn placement(hosts: usize) -> impl Iterator<Item = (String, Vec<usize>)> {
     let count = hosts.min(MAX_SETS);
     (0..count).zip('a'..='z').map(move |(set, letter)| {
         let first = set * hosts / count;
-        let members = (0..REPLICAS).map(|n| (first + n) % hosts);
+        let members = (0..REPLICAS.min(hosts)).map(|n| (first + n) % hosts);
         (format!("broker-{letter}"), members.collect())
     })
 }
 
 /// The settings of one machine, as a file with `brokerNames` has them.
-fn settings(hosts: &[Host], own: &Host) -> Vec<(String, String)> {
+fn settings(hosts: &[Host], witness: Option<&Host>, own: &Host) -> Vec<(String, String)> {
     let names: Vec<String> = (0..hosts.len()).map(|n| format!("n{n}")).collect();
     let peers = |members: &[usize]| {
         let entry =
             |n: &usize| format!("{}-{}", names[*n], hosts[*n].at(hosts[*n].port + PEER_PORT));
         members.iter().map(entry).collect::<Vec<_>>().join(";")
     };
-    let this = hosts
-        .iter()
-        .position(|host| host == own)
-        .unwrap_or_default();
-    let name_servers = hosts
-        .iter()
-        .map(|host| host.at(host.port - NAME_SERVER_PORT));
+    let name_servers =
+        (hosts.iter().chain(witness)).map(|host| host.at(host.port - NAME_SERVER_PORT));
     let mut all = vec![
         ("brokerIP1".to_owned(), own.name.clone()),
         ("listenPort".to_owned(), own.port.to_string()),
@@ -249,7 +284,6 @@ fn settings(hosts: &[Host], own: &Host) -> Vec<(String, String)> {
             "namesrvAddr".to_owned(),
             name_servers.collect::<Vec<_>>().join(";"),
         ),
-        ("raftSelfId".to_owned(), names[this].clone()),
         ("registerAtMemberNameServers".to_owned(), "true".to_owned()),
     ];
     // On one machine the hosts are different loopback addresses.
@@ -257,6 +291,11 @@ fn settings(hosts: &[Host], own: &Host) -> Vec<(String, String)> {
     if ip.is_ok_and(|ip| ip.is_loopback()) {
         all.push(("bindAddress".to_owned(), own.name.clone()));
     }
+    let Some(this) = hosts.iter().position(|host| host == own) else {
+        return all;
+    };
+    all.push(("raftSelfId".to_owned(), names[this].clone()));
+    all.extend(witness.map(|host| ("raftWitness".to_owned(), host.at(host.port + PEER_PORT))));
     let mut held = Vec::new();
     for (name, mut members) in placement(hosts.len()) {
         if !members.contains(&this) {
@@ -272,8 +311,8 @@ fn settings(hosts: &[Host], own: &Host) -> Vec<(String, String)> {
         }
         held.push(name);
     }
-    if hosts.len() == REPLICAS {
-        all.push(("raftPeers".to_owned(), peers(&[0, 1, 2])));
+    if hosts.len() <= REPLICAS {
+        all.push(("raftPeers".to_owned(), peers(&[0, 1, 2][..hosts.len()])));
     }
     all.push(("brokerNames".to_owned(), held.join(";")));
     all
@@ -309,6 +348,22 @@ mod tests {
         ];
         let expected = expected.map(|(key, value)| (key.to_owned(), value.to_owned()));
         assert_eq!(of_b, BTreeMap::from(expected));
+    }
+
+    #[test]
+    fn two_hosts_hold_two_sets_each_and_their_witness_none() {
+        let line = |own| read_with_witness("a,b", Some("c"), Some(own)).unwrap();
+        let of_b = BTreeMap::from_iter(line("b").settings);
+        assert_eq!(of_b["brokerNames"], "broker-a;broker-b");
+        assert_eq!(of_b["raftPeers"], "n0-a:10912;n1-b:10912");
+        assert_eq!(of_b["raftWitness"], "c:10912");
+        assert_eq!(of_b["namesrvAddr"], "a:9876;b:9876;c:9876");
+        assert_eq!(line("b").own_witness_addr, None);
+        assert_eq!(line("c").own_witness_addr.unwrap(), "c:10912");
+        for (list, witness) in [("a,b,c", "d"), ("a", "d"), ("a,b", "b"), ("a,b", "c,d")] {
+            let refused = read_with_witness(list, Some(witness), Some("a")).unwrap_err();
+            assert!(refused.to_string().contains("--witness"), "{refused}");
+        }
     }
 
     #[test]

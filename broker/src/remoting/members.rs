@@ -8,8 +8,8 @@ use std::time::Duration;
 use raftmq_broker_core::set::BrokerSet;
 use raftmq_broker_core::set::write::evidence::{LocalState, MemberChange};
 use raftmq_broker_core::task::boxed;
-use raftmq_raft::{ChangeError, Member, ReplicaRole, ReplicaStatus, SetStatus};
-use raftmq_remoting::body::{RaftReplica, RaftRole, RaftStatus};
+use raftmq_raft::{ChangeError, Member, ReplicaRole, ReplicaStatus, SetStatus, WitnessStatus};
+use raftmq_remoting::body::{RaftReplica, RaftRole, RaftStatus, RaftWitness};
 use raftmq_remoting::header::{
     RaftAddReplicaRequestHeader, RaftDrainRequestHeader, RaftRemoveReplicaRequestHeader,
     RaftTransferLeaderRequestHeader, extra,
@@ -187,6 +187,20 @@ fn shape_of(broker: &BrokerSet, status: &SetStatus) -> RaftStatus {
         promised: status.promised.clone(),
         needs_second_copy: status.needs_second_copy,
         had_slave: status.had_slave,
+        witness: status.witness.as_ref().map(shape_of_witness),
+        configured_witness: status.configured_witness.clone(),
+    }
+}
+
+fn shape_of_witness(witness: &WitnessStatus) -> RaftWitness {
+    let recorded = witness.sync_state_set.clone();
+    RaftWitness {
+        node_id: witness.node.node_id,
+        addr: witness.node.addr.clone(),
+        reachable: recorded.is_ok(),
+        error: recorded.clone().err().unwrap_or_default(),
+        sync_state_set: recorded.unwrap_or_default(),
+        has_leader: witness.has_leader,
     }
 }
 

@@ -31,7 +31,7 @@ pub fn ip(
 ) -> Result<IpAddr, BrokerError> {
     let ip = config.peer_bind_ip(told);
     let dir = Path::new(&config.store_dir);
-    let is_of_pair = config.slave_id().is_some() || has_slaves(dir);
+    let is_of_pair = config.slave_id().is_some() || config.controller_mode || has_slaves(dir);
     if is_of_pair {
         config.check_secret_of_pair()?;
     }

@@ -1,6 +1,6 @@
 //! The members of a set: its quorum, who can lead, and whether a process can be drained.
 
-use raftmq_remoting::body::{ProcessStatus, RaftReplica, RaftStatus};
+use raftmq_remoting::body::{ProcessStatus, RaftReplica, RaftStatus, RaftWitness};
 use raftmq_remoting::{RemotingCommand, request_code};
 
 use super::body_of;
@@ -15,16 +15,20 @@ pub struct Quorum {
 }
 
 impl Quorum {
-    /// The voters, without the one that is to be removed, if there is one.
+    /// The voters and the witness, without the one that is to be removed, if there is one. The witness leaves with a voter.
     pub fn of(status: &RaftStatus, without: Option<u64>) -> Self {
         let reachable = |id: &&u64| {
             let mut replicas = status.replicas.iter();
             replicas.any(|r| r.node_id == **id && r.reachable)
         };
         let voters = status.voters.iter().filter(|id| Some(**id) != without);
+        let stays = |witness: &&RaftWitness| {
+            without.is_none_or(|id| id != witness.node_id && !status.voters.contains(&id))
+        };
+        let witness = status.witness.iter().filter(stays);
         Self {
-            voters: voters.clone().count(),
-            reachable: voters.filter(reachable).count(),
+            voters: voters.clone().count() + witness.clone().count(),
+            reachable: voters.filter(reachable).count() + witness.filter(|w| w.reachable).count(),
         }
     }
 

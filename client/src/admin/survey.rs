@@ -72,6 +72,7 @@ fn of_statuses(own: RaftStatus, mut statuses: Vec<RaftStatus>) -> Survey {
         is_partial: true,
         own: place.map(|place| copies.remove(place)).unwrap_or_default(),
         others: copies,
+        witness: None,
     }
 }
 

@@ -62,6 +62,12 @@ enum What {
     Simulate(SimulateArgs),
     /// Runs a cluster through faults, operations and recoveries, and checks what groups received and what commands said.
     Week(week::WeekArgs),
+    /// Searches all states of a small model of a set with a witness, and of weaker forms that must fail.
+    WitnessModel {
+        /// Searches only the two smallest scenarios, and the controls.
+        #[arg(long)]
+        quick: bool,
+    },
 }
 
 /// How a history is judged.
@@ -99,6 +105,7 @@ pub fn main() -> ExitCode {
     let what = match Cli::parse().what {
         // A simulation needs a process without other threads.
         What::Simulate(args) => return simulate(args),
+        What::WitnessModel { quick } => return crate::witness_model::run(quick),
         what => what,
     };
     let runtime = match what {
@@ -136,7 +143,7 @@ async fn until_stopped(what: What) -> Result<Valid, TestbedError> {
 async fn run(what: What) -> Result<Valid, TestbedError> {
     match what {
         // Handled before the runtime was started.
-        What::Simulate(_) => Ok(Valid::Unknown),
+        What::Simulate(_) | What::WitnessModel { .. } => Ok(Valid::Unknown),
         What::Test(args) => test::run(*args).await,
         What::Check(args) => {
             let valid = check(&args)?;

@@ -12,6 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use raftmq_raft::environment::process::Process as SharedProcess;
 use raftmq_raft::environment::{Environment, Net as ReplicaNet};
+use raftmq_raft::witness::{Witness, WitnessOptions};
 use raftmq_raft::{
     Arrived, ChangeError, Command, FlushEvery, FlushMode, Observer, Peer, Policy, Proposal,
     ProposeError, Replica, ReplicaOptions, Stored,
@@ -105,6 +106,8 @@ pub struct ReplicaView {
     pub node_id: Option<u64>,
     /// It has applied a membership in which it is the master or the slave of a pair.
     pub is_in_pair: bool,
+    /// It leads, and its witness has confirmed these node ids as in sync.
+    pub sync_state_set: Option<Vec<u64>>,
 }
 
 /// A running process.
@@ -113,6 +116,8 @@ struct Process {
     /// By set.
     replicas: Vec<Replica>,
     tiering: Option<Tiering>,
+    /// A process with a witness has no replicas.
+    witness: Option<Witness>,
     /// Age of the process by its own clock, ms.
     age: u64,
     operations: Operations,
@@ -136,6 +141,7 @@ struct OwnReplica {
 /// See the module's text.
 pub struct Host {
     number: usize,
+    is_witness: bool,
     /// By set.
     replicas: Vec<OwnReplica>,
     /// The disk.
@@ -177,6 +183,8 @@ pub struct SetOptions {
     pub standbys: usize,
     /// The two replicas are a master and its slave.
     pub is_pair: bool,
+    /// The last host runs a witness.
+    pub has_witness: bool,
     /// Wall clocks begin at this time.
     pub epoch_ms: i64,
     /// When an entry counts as persisted.
@@ -190,7 +198,12 @@ pub struct SetOptions {
 impl SetOptions {
     /// Number of hosts.
     pub fn hosts(&self) -> usize {
-        self.replicas + self.standbys
+        self.replicas + self.standbys + usize::from(self.has_witness)
+    }
+
+    /// The host of the witness.
+    pub fn witness(&self) -> Option<usize> {
+        self.has_witness.then_some(self.replicas + self.standbys)
     }
 }
 
@@ -229,6 +242,7 @@ fn options(set: usize, number: usize, common: &SetOptions) -> ReplicaOptions {
         policy: Policy {
             slave_id: is_slave.then_some(1),
             takes_masters_ack: is_slave,
+            witness: common.witness().map(|host| address(set, host)),
             ..common.policy.clone()
         },
         heartbeat: HEARTBEAT,
@@ -263,13 +277,14 @@ impl Host {
         let replicas: Vec<_> = replicas.collect();
         Self {
             number,
+            is_witness: common.witness() == Some(number),
             fs: empty_disk(&replicas, seed),
             replicas,
             boot: 1,
             epoch_ms: common.epoch_ms,
             wall: Arc::new(AtomicI64::new(common.epoch_ms)),
-            registered: match common.is_pair || common.standbys > 0 {
-                true => common.hosts(),
+            registered: match common.is_pair || common.has_witness || common.standbys > 0 {
+                true => common.replicas + common.standbys,
                 false => 0,
             },
             wall_error: 0,
@@ -341,6 +356,11 @@ impl Host {
         self.process.as_ref()?.replicas.get(set)
     }
 
+    /// The witness, when the process runs and has one.
+    pub fn witness(&self) -> Option<&Witness> {
+        self.process.as_ref()?.witness.as_ref()
+    }
+
     /// The tiered store, when the process runs and has one.
     pub fn tiering(&self) -> Option<&Tiering> {
         self.process.as_ref()?.tiering.as_ref()
@@ -379,9 +399,20 @@ impl Host {
             .map_err(|e| e.to_string())?;
         self.net.up(self.number);
         let shared = SharedProcess::for_sets(self.replicas.len());
+        let mut witness = None;
         let opened = runtime.block_on(async {
             let began = tokio::time::Instant::now();
             let mut replicas = Vec::new();
+            if self.is_witness {
+                let options = WitnessOptions {
+                    dir: self.replicas[0].options.store_dir.clone(),
+                    bind: self.replicas[0].options.peer_bind,
+                    peer_secret: None,
+                };
+                let started = Witness::simulate(&self.environment(0, shared.clone()), options);
+                let started = started.map(|started| witness = Some(started));
+                return (started.map(|()| replicas), began.elapsed());
+            }
             for (set, own) in self.replicas.iter().enumerate() {
                 let environment = self.environment(set, shared.clone());
                 let lock = format!("{}/disk-{}/{set}", environment.boot, self.number);
@@ -400,7 +431,8 @@ impl Host {
         });
         match opened {
             (Ok(replicas), took) if took.is_zero() => {
-                let tiering = self.tiering_options.as_ref().map(|options| {
+                let options = self.tiering_options.as_ref().filter(|_| !self.is_witness);
+                let tiering = options.map(|options| {
                     let _runtime = runtime.enter();
                     let sets = replicas.iter().enumerate().map(|(set, replica)| {
                         let name = self.replicas[set].options.set.clone();
@@ -410,6 +442,7 @@ impl Host {
                 });
                 self.process = Some(Process {
                     tiering,
+                    witness,
                     runtime,
                     replicas,
                     age: 0,
@@ -645,6 +678,7 @@ fn look(replica: &Replica) -> ReplicaView {
     ReplicaView {
         node_id: Some(role.me.node_id).filter(|id| *id > 0),
         is_in_pair: role.settled && (role.is_slave() || role.is_pair_master()),
+        sync_state_set: replica.sync_state_set(),
         leads_in: replica.leads_in(),
         serving: replica.is_serving(),
         applied: replica.applied(),

@@ -36,9 +36,20 @@ impl Membership {
         self.configs.iter().any(|voters| voters.contains(&id))
     }
 
-    /// The number of voters; of the smaller group while they change.
+    /// The node ids of the members that have a log.
+    pub fn replicas(&self) -> impl Iterator<Item = u64> {
+        let nodes = self.nodes.iter();
+        nodes.filter_map(|(id, node)| (!node.witness).then_some(*id))
+    }
+
+    pub fn witness(&self) -> Option<&Node> {
+        self.nodes.values().find(|node| node.witness)
+    }
+
+    /// The number of voting replicas; of the smaller group while they change.
     pub fn voters(&self) -> usize {
-        self.configs.iter().map(BTreeSet::len).min().unwrap_or(0)
+        let count = |half: &BTreeSet<u64>| self.replicas().filter(|id| half.contains(id)).count();
+        self.configs.iter().map(count).min().unwrap_or(0)
     }
 
     pub fn is_joint(&self) -> bool {

@@ -50,6 +50,8 @@ pub struct Options {
     pub bucket: Option<bool>,
     /// An operator changes the members of one set, and clients use timers and transactions. Two replicas are a pair then.
     pub members: bool,
+    /// With `members`: the set begins as two replicas and a witness.
+    pub witness: bool,
 }
 
 impl Default for Options {
@@ -61,6 +63,7 @@ impl Default for Options {
             only: None,
             bucket: None,
             members: false,
+            witness: false,
         }
     }
 }
@@ -128,6 +131,10 @@ pub struct MemberCounts {
     pub lost_tails: u64,
     /// Timers and transactions that have ended.
     pub pending_ended: u64,
+    /// Times that a leader began to commit with a single copy.
+    pub single_copies: u64,
+    /// Witnesses that lost their directory.
+    pub witness_wipes: u64,
 }
 
 /// Does one run on a new thread. The result is the same each time, if the process has done no run before.

@@ -44,6 +44,9 @@ pub struct SimulateArgs {
     /// the set is a master and its slave.
     #[arg(long, conflicts_with = "sets")]
     pub members: bool,
+    /// With `--members`: the set begins as two replicas and a witness, and may grow to three and shrink again.
+    #[arg(long, requires = "members", conflicts_with = "replicas")]
+    pub witness: bool,
     /// Length of the time with faults, simulated seconds; 20 with `--members`.
     #[arg(long, default_value_t = 8, default_value_if("members", "true", "20"))]
     pub seconds: u64,
@@ -127,7 +130,7 @@ pub fn simulate(args: SimulateArgs) -> ExitCode {
     );
     if args.members {
         println!(
-            "voter_changes={} wipes={} removals={} evictions={} swaps={} promotions={} lost_tails={} pending_ended={}",
+            "voter_changes={} wipes={} removals={} evictions={} swaps={} promotions={} lost_tails={} pending_ended={} single_copies={} witness_wipes={}",
             sum(|o| o.members.voter_changes),
             sum(|o| o.members.wipes),
             sum(|o| o.members.removals),
@@ -136,6 +139,8 @@ pub fn simulate(args: SimulateArgs) -> ExitCode {
             sum(|o| o.members.promotions),
             sum(|o| o.members.lost_tails),
             sum(|o| o.members.pending_ended),
+            sum(|o| o.members.single_copies),
+            sum(|o| o.members.witness_wipes),
         );
     }
     println!(
@@ -214,6 +219,7 @@ fn child(seed: u64, args: &SimulateArgs) -> ExitCode {
         replicas: args.replicas,
         bucket: args.bucket,
         members: args.members,
+        witness: args.witness,
         chaos_ms: args.seconds * 1_000,
         ..Options::default()
     };

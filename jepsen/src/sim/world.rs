@@ -10,6 +10,7 @@ mod members;
 mod set;
 #[cfg(test)]
 mod spread;
+mod witness;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -137,6 +138,7 @@ impl World {
             replicas,
             standbys: 0,
             is_pair: false,
+            has_witness: options.witness,
             epoch_ms: EPOCH_MS,
             flush,
             policy: Policy {
@@ -488,7 +490,8 @@ impl World {
     }
 
     fn start(&mut self, host: usize) -> Check {
-        match self.is_off(host) {
+        // The witness's host counts as off, because it has no replica.
+        match self.is_off(host) && self.common.witness() != Some(host) {
             true => Ok(()),
             false => self.start_process(host),
         }

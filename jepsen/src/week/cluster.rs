@@ -167,11 +167,13 @@ impl Cluster {
 
     /// `NAMESRV_ADDR`, with each machine as `host` names it.
     fn name_servers(&self, host: impl Fn(usize) -> String) -> String {
-        let machines = match self.layout {
-            Layout::Three => 0..FOUNDERS,
-            Layout::Single | Layout::Pair => FOUNDERS..FOUNDERS + 1,
+        let machines: &[usize] = match self.layout {
+            Layout::Three => &[0, 1, 2],
+            Layout::Single | Layout::Pair => &[FOUNDERS],
+            Layout::Witness => &[0, 1, FOUNDERS],
         };
-        Vec::from_iter(machines.map(|m| format!("{}:{NAME_SERVER_PORT}", host(m)))).join(";")
+        let address = |machine: &usize| format!("{}:{NAME_SERVER_PORT}", host(*machine));
+        Vec::from_iter(machines.iter().map(address)).join(";")
     }
 
     /// Returns the applications' configuration: DNS names and a user.
@@ -216,6 +218,7 @@ impl Cluster {
         match self.layout {
             Layout::Three => Ok(()),
             Layout::Single | Layout::Pair => self.start_program(FOUNDERS, "mqnamesrv", &[]),
+            Layout::Witness => self.start(FOUNDERS),
         }
     }
 

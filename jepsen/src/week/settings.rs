@@ -86,6 +86,10 @@ impl Settings {
         if layout == Layout::Three && machine < FOUNDERS {
             let list = hosts[..FOUNDERS].join(",");
             line.extend(["--cluster".to_owned(), list, "--secret".to_owned(), secret]);
+        } else if layout == Layout::Witness {
+            let (list, witness) = (hosts[..2].join(","), hosts[FOUNDERS].clone());
+            line.extend(["--cluster".to_owned(), list, "--secret".to_owned(), secret]);
+            line.extend(["--witness".to_owned(), witness]);
         } else {
             line.extend(["-n".to_owned(), name_servers.to_owned()]);
             // With a secret, an empty broker waits for its set.
@@ -105,7 +109,7 @@ impl Settings {
                 Layout::Pair if machine > 0 => {
                     vec![format!("brokerId={machine}"), "brokerRole=SLAVE".to_owned()]
                 }
-                Layout::Single | Layout::Pair => Vec::new(),
+                Layout::Single | Layout::Pair | Layout::Witness => Vec::new(),
             });
         }
         line.push(format!("mappedFileSizeCommitLog={}", self.segment_bytes()));

@@ -16,10 +16,7 @@ pub const JAVA_ONLY: &[&str] = &[
     "clientWorkerThreads",
     "connectTimeoutMillis",
     "controllerDLegerGroup",
-    "controllerDLegerPeers",
-    "controllerDLegerSelfId",
     "controllerRequestThreadPoolQueueCapacity",
-    "controllerStorePath",
     "controllerThreadPoolNums",
     "controllerType",
     "defaultThreadPoolNums",
@@ -76,13 +73,15 @@ pub const JAVA_ONLY: &[&str] = &[
 ];
 
 /// Keys that ask for something that this name server does not do, and an explanation.
-pub const ASKED: &[(&str, &str)] = &[
-    (
-        "clusterTest",
-        "routes that are not known here are not asked for elsewhere",
-    ),
-    (
-        "enableControllerInNamesrv",
-        "no controller is needed: the replicas of a broker set elect their master",
-    ),
+pub const ASKED: &[(&str, &str)] = &[(
+    "clusterTest",
+    "routes that are not known here are not asked for elsewhere",
+)];
+
+/// Keys that `updateNamesrvConfig` accepts without an effect, so that scripts for RocketMQ do not fail.
+pub const ONLY_AT_START: &[&str] = &[
+    "controllerDLegerPeers",
+    "controllerDLegerSelfId",
+    "controllerStorePath",
+    "enableControllerInNamesrv",
 ];

@@ -4,6 +4,7 @@
 //! properties file then. This name server does not touch that file: it stores the changes beside the key-value configuration, and applies
 //! them again at every start.
 
+mod controller;
 mod known;
 mod table;
 
@@ -16,7 +17,7 @@ use raftmq_remoting::tls::{ClientCertificates, TlsMode};
 use raftmq_server::settings::{Row, asks_for_security};
 
 use crate::error::ConfigError;
-use known::{ASKED, JAVA_ONLY};
+use known::{ASKED, JAVA_ONLY, ONLY_AT_START};
 pub use table::NamesrvConfig;
 
 /// Where the key-value configuration is kept.
@@ -175,6 +176,12 @@ impl NamesrvConfig {
                     changes.push((name, value.trim().to_owned()));
                 }
                 Some(row) if row.value(self) == value.trim() => {}
+                Some(row) if ONLY_AT_START.contains(&row.key) => {
+                    tracing::info!(
+                        key = name,
+                        "this key has an effect only in the settings file"
+                    );
+                }
                 Some(row) => return Err(ConfigError::Fixed(row.key)),
                 None if JAVA_ONLY.contains(&name.as_str())
                     || ASKED.iter().any(|(known, _)| *known == name) =>

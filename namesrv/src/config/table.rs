@@ -18,10 +18,18 @@ raftmq_server::settings! {
     config_black_list: String = "configBlackList", "configBlackList;configStorePath;kvConfigPath".to_owned();
     /// The settings file. Only shown.
     config_store_path: PathBuf = "configStorePath", home().join("namesrv/namesrv.properties");
+    /// With `enableControllerInNamesrv`: entries `ID-host:port` separated by `;`. The witness listens at the port of its own entry, or at 9878.
+    controller_peers: String = "controllerDLegerPeers", String::new();
+    /// The id of that entry.
+    controller_self_id: String = "controllerDLegerSelfId", "n0".to_owned();
+    /// The witness keeps its file in a directory `witness-PORT` below this one.
+    controller_store_path: PathBuf = "controllerStorePath", home().join("controller");
     /// Whether a topic loses its queues at a set when the master no longer registers it.
     @live delete_topic_with_broker_registration: bool = "deleteTopicWithBrokerRegistration", false;
     /// Whether GET_ALL_TOPIC_LIST_FROM_NAMESERVER is answered.
     @live enable_all_topic_list: bool = "enableAllTopicList", true;
+    /// Whether this process also runs a [witness](layouts.md#two-replicas-and-a-witness).
+    enable_controller: bool = "enableControllerInNamesrv", false;
     /// Whether the lists of topics by cluster, of system topics and of unit topics are answered.
     @live enable_topic_list: bool = "enableTopicList", true;
     /// The user that signs the requests of brokers and administrators that change something here: `{"accessKey":"…","secretKey":"…"}`. Empty:
@@ -43,6 +51,8 @@ raftmq_server::settings! {
     @live notify_min_broker_id_changed: bool = "notifyMinBrokerIdChanged", false;
     /// Whether routes carry the order configuration of their topic.
     @live order_message_enable: bool = "orderMessageEnable", false;
+    /// File with the secret of the replicas that use the witness. Empty: they have none.
+    peer_secret_file: String = "peerSecretFile", String::new();
     /// Whether registrations are answered with the order configuration.
     @live return_order_topic_config_to_broker: bool = "returnOrderTopicConfigToBroker", true;
     /// Time between two checks for silent brokers, ms.

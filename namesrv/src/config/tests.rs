@@ -77,11 +77,11 @@ fn what_was_kept_under_the_older_reading_of_a_path_is_used() {
 fn a_command_line_goes_before_the_file() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "listenPort=1\nserverWorkerThreads=8 # two\n").unwrap();
-    let given = [("listenPort", "2"), ("enableControllerInNamesrv", "true")];
+    let given = [("listenPort", "2"), ("clusterTest", "true")];
     let given = given.map(|(key, value)| (key.to_owned(), value.to_owned()));
     let (config, doubts) = NamesrvConfig::read_with(Some(file.path()), &given).unwrap();
     assert_eq!(config.listen_port, 2);
-    assert!(doubts[1].contains("elect their master"), "{doubts:?}");
+    assert!(doubts[1].contains("not asked for elsewhere"), "{doubts:?}");
 }
 
 #[test]

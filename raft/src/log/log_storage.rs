@@ -30,6 +30,7 @@ use tokio::sync::watch;
 use crate::lease::Lease;
 use crate::log::applied::AppliedView;
 use crate::log::catch_up_pace::CatchUpPace;
+use crate::log::single_copy::SingleCopy;
 use crate::log::throttle::Throttle;
 use crate::log::types::{EntryBody, LogEntry, LogId, TypeConfig, Vote, encode_membership, log_id};
 use crate::log::unreadable::UnreadableEntries;
@@ -59,6 +60,8 @@ pub struct LogStorage {
     pub(super) guesses: Arc<AtomicBool>,
     /// Learns how far entries may be applied.
     applied: Arc<AppliedView>,
+    /// Learns which entries are persisted.
+    single_copy: Arc<SingleCopy>,
 }
 
 impl LogStorage {
@@ -87,6 +90,7 @@ impl LogStorage {
             now_ms,
             guesses: Arc::default(),
             applied: Arc::default(),
+            single_copy: Arc::default(),
         }
     }
 
@@ -103,6 +107,14 @@ impl LogStorage {
     /// Notes the core's commits there.
     pub fn committing(self, applied: Arc<AppliedView>) -> Self {
         Self { applied, ..self }
+    }
+
+    /// Notes persisted entries there.
+    pub fn persisting(self, single_copy: Arc<SingleCopy>) -> Self {
+        Self {
+            single_copy,
+            ..self
+        }
     }
 
     /// For the start of an only voter. openraft reads the first and the last entry of each term, and one of them may be
@@ -189,7 +201,7 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
                 term: entry.log_id.leader_id.term,
                 index: entry.log_id.index,
             };
-            newest = Some(id.index);
+            newest = Some(entry.log_id);
             match entry.body {
                 EntryBody::Stored(raw, _) => batch.push_encoded(id, raw)?,
                 EntryBody::Blank => {
@@ -212,10 +224,13 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
             }
         }
         let (lease, log) = (self.lease.clone(), self.log.clone());
-        let most = self.async_max_uncommitted.clone();
+        let (most, single_copy) = (self.async_max_uncommitted.clone(), self.single_copy.clone());
         let persisted = Box::new(move |result: Result<(), String>| {
             let persisted = result.is_ok();
             callback.io_completed(result.map_err(io::Error::other));
+            if let Some(newest) = newest.filter(|_| persisted) {
+                single_copy.note_persisted(newest, log.progress().written.load(Ordering::Acquire));
+            }
             // With too many uncommitted bytes, sends of the leader level wait for the commit, too.
             let bounded = || log.uncommitted() <= most.load(Ordering::Relaxed);
             let may = || bounded() && lease.is_valid() || sabotage::on(Sabotage::AckBeforeCommit);
@@ -231,7 +246,7 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
             false => batch.submit(persisted),
         }
         if let Some(newest) = newest {
-            self.appended.send_replace(newest);
+            self.appended.send_replace(newest.index);
         }
         Ok(())
     }

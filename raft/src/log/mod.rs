@@ -18,6 +18,7 @@ pub mod propose;
 pub mod proposer;
 pub mod queued_proposal;
 pub mod role;
+pub mod single_copy;
 pub mod snapshot;
 pub mod state_machine;
 pub mod throttle;

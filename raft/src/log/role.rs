@@ -20,8 +20,8 @@ use crate::lease::Lease;
 use crate::log::Raft;
 use crate::log::applied::AppliedView;
 use crate::log::pending_jump::PendingJump;
-use crate::log::types::TypeConfig;
-use crate::options::Member;
+use crate::log::types::{TypeConfig, replicas, voting_replicas, witness};
+use crate::options::{Member, WitnessNode};
 
 /// A term made from the clock grows by so much each second: more elections a second are impossible.
 pub const TERMS_A_SECOND: u64 = 1 << 20;
@@ -38,10 +38,12 @@ pub struct Role {
     /// This replica leads, and the first entry of its term is applied: its reads are up to date. No jump of queue offsets is
     /// pending.
     pub serving: bool,
-    /// All members, learners included, by node id.
+    /// All replicas, learners included, by node id.
     pub members: Vec<Member>,
-    /// Node ids of the voters. While the membership changes: of the old and the new ones.
+    /// Node ids of the replicas that vote. While the membership changes: of the old and the new ones.
     pub voters: Vec<u64>,
+    /// The further voter of a set with two replicas. With it, a committed entry may be on one of them only.
+    pub witness: Option<WitnessNode>,
     /// The membership is final, committed, and applied here. While it changes, the set needs a majority of the old
     /// voters, too. Then `voters` alone does not tell whether a replica may be stopped.
     pub settled: bool,
@@ -62,6 +64,12 @@ impl Role {
     /// its predecessor, because its first term comes from the clock (`rescue/alone.rs`).
     pub fn generation(&self) -> u64 {
         self.term / TERMS_A_SECOND
+    }
+
+    /// The node ids of all voters, the witness included.
+    pub fn voters_with_witness(&self) -> Vec<u64> {
+        let witness = self.witness.iter().map(|witness| witness.node_id);
+        self.voters.iter().copied().chain(witness).collect()
     }
 
     /// Whether a member runs with `brokerRole=SLAVE`.
@@ -128,8 +136,7 @@ impl Role {
         jump: &PendingJump,
     ) -> Self {
         let membership = metrics.membership_config.membership();
-        let members: Vec<Member> = membership
-            .nodes()
+        let members: Vec<Member> = replicas(membership)
             .map(|(id, node)| Member::new(*id, node))
             .collect();
         let leader = metrics
@@ -151,7 +158,8 @@ impl Role {
             me,
             leader,
             serving: leads && may_serve && applied.is_some_and(|a| a.term == metrics.current_term),
-            voters: membership.voter_ids().collect(),
+            voters: voting_replicas(membership).collect(),
+            witness: witness(membership),
             settled: membership.get_joint_config().len() <= 1
                 && applied.map(|a| a.index)
                     >= metrics.membership_config.log_id().map(|id| id.index),
@@ -338,13 +346,16 @@ pub async fn follow(
         };
         if *before != role {
             log_change(&before, &role);
-            let news = before.members != role.members || before.voters != role.voters;
+            let news = before.members != role.members
+                || before.voters != role.voters
+                || before.witness != role.witness;
             publish.send_modify(|published| {
                 let removed = published.removed;
                 *published = Arc::new(Role { removed, ..role });
             });
             if news {
-                seen_members(&publish.borrow().clone());
+                let role = publish.borrow().clone();
+                seen_members(&role);
             }
         }
         tokio::select! {
@@ -399,6 +410,10 @@ fn log_change(before: &Role, now: &Role) {
     };
     if (&before.members, &before.voters) != (&now.members, &now.voters) {
         tracing::info!(voters = ?names(now, true), learners = ?names(now, false), "members of the set");
+    }
+    if before.witness != now.witness {
+        let addr = now.witness.as_ref().map_or("none", |witness| &witness.addr);
+        tracing::info!(addr, "witness of the set");
     }
     if before.is_pair() && now.voters.len() >= 3 {
         tracing::info!(

@@ -16,7 +16,7 @@ use raftmq_store::{Result, StoreError};
 use serde::{Deserialize, Serialize};
 
 use crate::log::ticket::{Acknowledge, Ticket};
-use crate::options::Node;
+use crate::options::{Node, WitnessNode};
 
 /// Term and node. A term has one leader: openraft's default allows several, ordered by node.
 pub type LeaderId = leader_id_std::LeaderId<u64, u64>;
@@ -156,6 +156,23 @@ impl fmt::Display for LogEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self, f)
     }
+}
+
+/// The members that have a log, by node id.
+pub fn replicas(membership: &Membership) -> impl Iterator<Item = (&u64, &Node)> {
+    membership.nodes().filter(|(_, node)| !node.witness)
+}
+
+/// The node ids of the voters that have a log. While the membership changes: of the old and the new ones.
+pub fn voting_replicas(membership: &Membership) -> impl Iterator<Item = u64> {
+    let has_log = |id: &u64| membership.get_node(id).is_some_and(|node| !node.witness);
+    membership.voter_ids().filter(has_log)
+}
+
+/// The witness. A membership has one at most.
+pub fn witness(membership: &Membership) -> Option<WitnessNode> {
+    let mut nodes = membership.nodes();
+    nodes.find_map(|(id, node)| WitnessNode::of(*id, node))
 }
 
 /// Node ids are below this.

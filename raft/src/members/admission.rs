@@ -17,7 +17,7 @@ use tonic::Status;
 
 use crate::error::ChangeError;
 use crate::log::Raft;
-use crate::log::types::Membership;
+use crate::log::types::{Membership, replicas};
 use crate::members::founding::hello_request;
 use crate::members::membership::{
     AppliedMembership, MembershipChange, SILENT, answers, applied_membership, commit,
@@ -209,7 +209,7 @@ async fn put_node(
 
 /// The member with the incarnation of this request.
 fn member_of(request: &pb::JoinRequest, membership: &Membership) -> Option<(u64, Node)> {
-    let mut nodes = membership.nodes();
+    let mut nodes = replicas(membership);
     let own = nodes.find(|(_, n)| n.incarnation == request.incarnation);
     own.map(|(id, node)| (*id, node.clone()))
 }
@@ -275,10 +275,13 @@ async fn add_learner(
     let own = shared.role.borrow().me.node_id;
     let progress = shared.lag.progress(raft, own);
     let name = match request.name.as_str() {
-        "" => lost_master(shared, &before.membership).await,
+        "" => match former_self(shared, &before.membership, request) {
+            None => lost_master(shared, &before.membership).await,
+            name => name,
+        },
         name => Some(name.to_owned()),
     };
-    let named = (before.membership.nodes())
+    let named = replicas(&before.membership)
         .find(|(id, n)| Some(&n.name) == name.as_ref() && (**id == own || answers(&progress, id)))
         .map(|(id, node)| (*id, node.clone()));
     if let Some((id, node)) = named {
@@ -320,6 +323,19 @@ async fn add_learner(
     );
     put_node(shared, raft, before, id, node).await?;
     Ok(Admission::Member(id, name))
+}
+
+/// In a set with a witness, the name of the replica that had the newcomer's peer address. The files of controller mode name no
+/// replica, and the newcomer has shown that it responds at that address now.
+fn former_self(
+    shared: &Shared,
+    membership: &Membership,
+    request: &pb::JoinRequest,
+) -> Option<String> {
+    shared.policy.read().witness.as_ref()?;
+    let mut nodes = replicas(membership).map(|(_, node)| node);
+    let former = nodes.find(|node| node.peer_addr == request.peer_addr)?;
+    Some(former.name.clone())
 }
 
 /// The name of the configured master of a set with slaves, if its directory does not answer. A master's file names no replica,

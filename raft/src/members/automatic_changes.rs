@@ -8,6 +8,8 @@
 //!    the number is odd.
 //! 4. With `replicaEvictAfterMs`, a learner takes the place of a voter that was silent for so long, while a majority
 //!    answers. The old voter becomes a learner if it comes back.
+//!
+//! Before these it adds or replaces the set's [`witness`]. A third voter takes the place of the witness.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,11 +22,12 @@ use crate::environment::clock;
 use crate::error::ChangeError;
 use crate::log::Raft;
 use crate::log::lag::FollowerProgress;
+use crate::log::types::{replicas, voting_replicas};
 use crate::members::log_ranges::progress_of_learners;
 use crate::members::membership::{
     AppliedMembership, MembershipChange, SILENT, applied_membership, commit, has_caught_up,
 };
-use crate::members::{pair, voter_count};
+use crate::members::{pair, voter_count, witness};
 use crate::shared::Shared;
 
 /// A change that the leader makes by itself.
@@ -45,7 +48,7 @@ enum Step {
 /// The most urgent step, if there is one.
 fn next_step(
     members: &BTreeMap<u64, String>,
-    voters: &BTreeSet<u64>,
+    (voters, witness): (&BTreeSet<u64>, Option<u64>),
     joint: bool,
     own: u64,
     progress: &BTreeMap<u64, FollowerProgress>,
@@ -83,7 +86,9 @@ fn next_step(
             !voters.iter().any(|v| members.get(v) == name)
         })
         .collect();
-    if wanted > voters.len() {
+    // A witness is not given up for a set in which one of three voters is down already.
+    let keeps_witness = witness.is_some() && voters.iter().any(|id| silent(id, SILENT));
+    if wanted > voters.len() && !keeps_witness {
         let mut take = (wanted - voters.len()).min(standbys.len());
         // An even number of voters survives no more failures than the odd number below it.
         if (voters.len() + take).is_multiple_of(2) && voters.len() + take < wanted {
@@ -95,11 +100,9 @@ fn next_step(
     }
     let evict_after = evict_after?;
     let dead = voters.iter().find(|id| silent(id, evict_after))?;
-    let alive = voters
-        .iter()
-        .filter(|id| **id == own || !silent(id, SILENT))
-        .count();
-    (alive > voters.len() / 2).then_some(())?;
+    let all = voters.iter().chain(&witness);
+    let alive = all.clone().filter(|id| !silent(id, SILENT)).count();
+    (alive > all.count() / 2).then_some(())?;
     standbys.first().map(|standby| Step::Evict {
         dead: *dead,
         standby: *standby,
@@ -115,17 +118,19 @@ pub async fn next(shared: &Arc<Shared>) {
         return;
     };
     let policy = shared.policy.read().clone();
+    let progress = progress_of_learners(shared, &raft, &call).await;
+    if witness::adjust(shared, &raft, &progress).await {
+        return;
+    }
     let Ok(settled) = applied_membership(shared, &raft) else {
         return;
     };
-    let members: BTreeMap<u64, String> = settled
-        .membership
-        .nodes()
+    let members: BTreeMap<u64, String> = replicas(&settled.membership)
         .map(|(id, n)| (*id, n.name.clone()))
         .collect();
-    let voters: BTreeSet<u64> = settled.membership.voter_ids().collect();
+    let voters: BTreeSet<u64> = voting_replicas(&settled.membership).collect();
+    let witness = crate::log::types::witness(&settled.membership).map(|node| node.node_id);
     let joint = settled.membership.get_joint_config().len() > 1;
-    let progress = progress_of_learners(shared, &raft, &call).await;
     // A new leader has not heard from every member yet.
     let evict_after = policy
         .evict_after
@@ -135,7 +140,7 @@ pub async fn next(shared: &Arc<Shared>) {
     }
     let step = next_step(
         &members,
-        &voters,
+        (&voters, witness),
         joint,
         call.from,
         &progress,
@@ -165,9 +170,7 @@ pub async fn next(shared: &Arc<Shared>) {
             )
             .await
         }
-        Step::Promote(ids) => {
-            commit(&raft, settled, MembershipChange::AddVoterIds(ids), true).await
-        }
+        Step::Promote(ids) => witness::add_voters(&raft, settled, ids).await,
         Step::Evict { dead, standby } => commit(&raft, settled, replace(standby, dead), true).await,
     };
     match done {
@@ -236,6 +239,7 @@ mod tests {
     struct Set {
         members: BTreeMap<u64, String>,
         voters: BTreeSet<u64>,
+        witness: Option<u64>,
         progress: BTreeMap<u64, FollowerProgress>,
     }
 
@@ -245,6 +249,7 @@ mod tests {
         Set {
             members: all.clone().map(|id| (id, format!("n{}", id - 1))).collect(),
             voters: (1..=voters).collect(),
+            witness: None,
             progress: all.skip(1).map(|id| (id, progress(0, 50))).collect(),
         }
     }
@@ -253,7 +258,7 @@ mod tests {
         let after = evict_after.map(Duration::from_secs);
         next_step(
             &set.members,
-            &set.voters,
+            (&set.voters, set.witness),
             false,
             1,
             &set.progress,
@@ -329,9 +334,22 @@ mod tests {
     }
 
     #[test]
+    fn a_witness_counts_for_an_eviction_and_stays_while_a_voter_is_down() {
+        let mut set = set(2, 1);
+        set.witness = Some(9);
+        set.progress.insert(9, progress(0, 50));
+        assert_eq!(step(&set, 3, None), Some(Step::Promote([3].into())));
+        set.progress.insert(2, progress(20_000, 20_000));
+        assert_eq!(step(&set, 3, None), None);
+        let (dead, standby) = (2, 3);
+        assert_eq!(step(&set, 3, Some(10)), Some(Step::Evict { dead, standby }));
+    }
+
+    #[test]
     fn a_joint_membership_is_finished_first() {
         let set = set(3, 2);
-        let step = next_step(&set.members, &set.voters, true, 1, &set.progress, 5, None);
+        let voters = (&set.voters, None);
+        let step = next_step(&set.members, voters, true, 1, &set.progress, 5, None);
         assert_eq!(step, Some(Step::Finish));
     }
 }

@@ -344,7 +344,7 @@ async fn convince_once(
                 client_addr: answer.client_addr,
                 broker_id: *node_id,
                 incarnation: answer.incarnation,
-                slave: false,
+                ..Node::default()
             },
         );
     }

@@ -374,8 +374,8 @@ fn save_members(shared: &Shared, is_retry: bool) -> raftmq_store::Result<()> {
         peer_addr: m.peer_addr.clone(),
         client_addr: m.client_addr.clone(),
         broker_id: m.broker_id,
-        incarnation: String::new(),
         slave: m.slave,
+        ..Node::default()
     };
     let members: Vec<_> = role.members.iter().map(|m| (m.node_id, node(m))).collect();
     let mut identity = shared.identity.lock();

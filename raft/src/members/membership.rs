@@ -19,7 +19,7 @@ use crate::error::ChangeError;
 use crate::log::Raft;
 use crate::log::lag::FollowerProgress;
 use crate::log::role::Role;
-use crate::log::types::{Membership, TypeConfig};
+use crate::log::types::{Membership, TypeConfig, replicas};
 use crate::options::Node;
 use crate::shared::Shared;
 
@@ -83,7 +83,7 @@ pub fn final_membership(shared: &Shared, raft: &Raft) -> Result<AppliedMembershi
 /// Whether a role shows the final membership.
 pub fn is_final(shared: &Shared, raft: &Raft, role: &Role) -> bool {
     final_membership(shared, raft).is_ok_and(|applied| {
-        let ids: Vec<u64> = applied.membership.nodes().map(|(id, _)| *id).collect();
+        let ids: Vec<u64> = replicas(&applied.membership).map(|(id, _)| *id).collect();
         ids.into_iter().eq(role.members.iter().map(|m| m.node_id))
     })
 }

@@ -21,6 +21,8 @@ pub mod pair;
 pub mod promises;
 pub mod secret_comments;
 pub mod status;
+pub mod sync_state;
 pub mod transfer;
 pub mod upgrade;
 pub mod voter_count;
+pub mod witness;

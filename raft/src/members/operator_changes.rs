@@ -8,7 +8,7 @@ use crate::members::log_ranges::progress_of_learners;
 use crate::members::membership::{
     MembershipChange, SILENT, answers, commit, final_membership, has_caught_up,
 };
-use crate::members::{transfer, voter_count};
+use crate::members::{transfer, voter_count, witness};
 use crate::shared::Shared;
 
 /// Makes a learner, by name or id, a voter.
@@ -41,22 +41,19 @@ pub async fn promote(shared: &Arc<Shared>, replica: &str) -> Result<(), ChangeEr
     }
     let settled = final_membership(shared, &raft)?;
     tracing::info!(name = member.name, "a learner becomes a voter");
-    commit(
-        &raft,
-        settled,
-        MembershipChange::AddVoterIds([member.node_id].into()),
-        true,
-    )
-    .await
+    witness::add_voters(&raft, settled, [member.node_id].into()).await
 }
 
-/// Removes a replica, by id or name, for good. Refused when too few of the remaining voters answer for a majority. With
+/// Removes a replica or the witness, by id or name, for good. Refused when too few of the remaining voters answer for a majority. With
 /// some of them silent it needs `force`.
 ///
 /// # Errors
 /// As [`ChangeError`] says.
 pub async fn remove(shared: &Arc<Shared>, replica: &str, force: bool) -> Result<(), ChangeError> {
     let role = shared.role.borrow().clone();
+    if witness::is_meant(&role, replica) {
+        return witness::remove(shared).await;
+    }
     let member = role.find(replica)?.clone();
     if role.leads() && member.node_id == role.me.node_id {
         // Another leader has to remove this replica.
@@ -102,7 +99,10 @@ pub async fn remove(shared: &Arc<Shared>, replica: &str, force: bool) -> Result<
         id = member.node_id,
         "a replica is removed"
     );
-    let ids: BTreeSet<u64> = [member.node_id].into();
+    // One replica needs no witness. The leader adds it again with the next replica.
+    let witness = crate::log::types::witness(&settled.membership).filter(|_| is_voter);
+    let witness = witness.map(|witness| witness.node_id);
+    let ids: BTreeSet<u64> = witness.into_iter().chain([member.node_id]).collect();
     let (change_to, retain) = match is_voter {
         true => (MembershipChange::RemoveVoters(ids), false),
         false => (MembershipChange::RemoveNodes(ids), true),

@@ -12,6 +12,7 @@ use raftmq_proto::raft as pb;
 use crate::log::Raft;
 use crate::members::in_sync::{copies, left_out};
 use crate::members::voter_count::wanted;
+use crate::members::witness::{self, WitnessStatus};
 use crate::members::{log_ranges, promises};
 use crate::options::{AckLevel, Member};
 use crate::shared::Shared;
@@ -110,6 +111,10 @@ pub struct SetStatus {
     pub needs_second_copy: bool,
     /// The set, or one from which it was made, has had a slave.
     pub had_slave: bool,
+    /// The witness, if the set has one.
+    pub witness: Option<WitnessStatus>,
+    /// The address of the witness in this replica's settings.
+    pub configured_witness: Option<String>,
 }
 
 /// Whether this replica leads, or has heard from a leader lately. openraft still names a leader that has died.
@@ -223,6 +228,8 @@ pub fn without_set(shared: &Shared) -> SetStatus {
         promised: BTreeMap::new(),
         needs_second_copy: false,
         had_slave: false,
+        witness: None,
+        configured_witness: None,
     }
 }
 
@@ -263,7 +270,10 @@ pub async fn of_set(shared: &Shared) -> SetStatus {
         .await
         .ok()
     });
-    let answers = join_all(asked).await;
+    let (answers, witness) = tokio::join!(join_all(asked), witness::status(shared, call, &role));
+    let recorded = witness
+        .as_ref()
+        .and_then(|w| w.sync_state_set.as_ref().ok());
     let leads = |a: &pb::StandingResponse, m: &Member| a.leader == m.node_id;
     let leading = answers
         .iter()
@@ -316,9 +326,12 @@ pub async fn of_set(shared: &Shared) -> SetStatus {
             },
             voter,
             in_sync: copies.contains(&id)
-                && match waits_for_all {
-                    true => leading.is_some() && !left_out.contains(&id),
-                    false => is_leader || keeps_up,
+                && match (recorded, waits_for_all) {
+                    (Some(ids), _) => {
+                        is_leader || ids.contains(&id) && (keeps_up || leading.is_none())
+                    }
+                    (None, true) => leading.is_some() && !left_out.contains(&id),
+                    (None, false) => is_leader || keeps_up,
                 },
             term: answer.map_or(0, |a| a.term),
             last: answer.and_then(|a| index(&a.last)),
@@ -365,5 +378,7 @@ pub async fn of_set(shared: &Shared) -> SetStatus {
         promised: promises::promised(&shared.store.state),
         needs_second_copy: ack != AckLevel::Leader && promises::needs_second_copy(shared, &policy),
         had_slave: promises::had_slave(&shared.store.state),
+        witness: witness.clone(),
+        configured_witness: policy.witness.clone(),
     }
 }

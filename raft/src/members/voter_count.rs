@@ -1,5 +1,5 @@
 //! How many voters the set should have: `raftReplicas`, or else as many as the set had before it was restored. A set with
-//! slaves grows by itself when it has three members.
+//! slaves or a witness grows by itself when it has three replicas.
 //!
 //! `mqstore restore` and `recover-alone` make a set of one voter, whose messages are on one disk only. They note in its
 //! log how many voters there were before. The leader promotes replicas that join until there are as many again. Then it
@@ -40,11 +40,18 @@ pub fn note(voters: usize) -> Command {
 
 /// Number of voters that the set should have; 0: the present number.
 pub fn wanted(shared: &Shared) -> usize {
-    let configured = shared.policy.read().voters;
-    match configured {
-        0 => noted(&shared.store.state).max(with_slaves(&shared.role.borrow())),
-        _ => configured,
+    let (configured, names_witness) = {
+        let policy = shared.policy.read();
+        (policy.voters, policy.witness.is_some())
+    };
+    if configured > 0 {
+        return configured;
     }
+    let role = shared.role.borrow().clone();
+    let names: BTreeSet<&str> = role.members.iter().map(|m| m.name.as_str()).collect();
+    let outgrows_witness = (names_witness || role.witness.is_some()) && names.len() >= 3;
+    let least = if outgrows_witness { 3 } else { 0 };
+    (noted(&shared.store.state).max(with_slaves(&role))).max(least)
 }
 
 /// The odd number of voters of a set with slaves; 0 for a pair, and for a set without slaves. Beyond three, standbys stay

@@ -24,7 +24,7 @@ use crate::eligibility::LastEntry;
 use crate::environment::blocking;
 use crate::error::RaftError;
 use crate::identity::OwnMembership;
-use crate::log::types::{LeaderId, LogEntry, Membership, Vote, decode_stored};
+use crate::log::types::{LeaderId, LogEntry, Membership, Vote, decode_stored, replicas};
 use crate::log::vote::{decode_vote, encode_vote};
 use crate::members::pair::TERMS_AFTER_LOSS;
 use crate::options::Node;
@@ -73,7 +73,7 @@ pub fn slaves(store: &Store, belongs: &OwnMembership) -> Vec<(u64, Node)> {
     let mut nodes = BTreeMap::new();
     match newest_membership(store) {
         Some(membership) if leads_alone(&membership, own) => {
-            nodes.extend(membership.nodes().map(|(id, node)| (*id, node.clone())));
+            nodes.extend(replicas(&membership).map(|(id, node)| (*id, node.clone())));
         }
         None if belongs.founders.len() == 1 => {}
         _ => return Vec::new(),

@@ -9,6 +9,8 @@
 //! vote, as when a removal is interrupted. So the most complete log is also elected when all voters answer, and have no
 //! leader for [`NO_ELECTION`].
 //!
+//! A witness has no log, so nobody waits for it. Its vote counts for the others only if it would give it to one of them.
+//!
 //! A replica whose process an operator empties gives its leadership away, and keeps it while no other voter can lead. It
 //! campaigns only after [`OTHERS_FAIL`] without a leader.
 
@@ -21,6 +23,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use crate::eligibility::Eligibility;
 use crate::environment::clock;
 use crate::log::Raft;
+use crate::log::types::{voting_replicas, witness};
 use crate::members::transfer;
 use crate::shared::Shared;
 use crate::wire::Call;
@@ -132,7 +135,7 @@ async fn find_most_complete_log(
     let since = all_answer_since.take();
     let stored = raft.metrics().borrow_watched().membership_config.clone();
     let membership = stored.membership();
-    let voters: Vec<(u64, String)> = (membership.voter_ids())
+    let voters: Vec<(u64, String)> = voting_replicas(membership)
         .filter_map(|id| Some((id, membership.get_node(&id)?.peer_addr.clone())))
         .collect();
     let own = eligibility.last_entry();
@@ -155,6 +158,17 @@ async fn find_most_complete_log(
         knows_all_voters &= !standing.voters.is_empty() && standing.voters.iter().all(is_known);
         may_vote.extend((!standing.waits).then_some(*id));
         longest = longest.max(standing.last.map(|id| (id.term, id.index)));
+    }
+    if let Some(witness) = witness(membership)
+        && let Ok(record) = shared.witness.read_record(call, &witness).await
+    {
+        if record.has_leader {
+            return;
+        }
+        let in_sync = record.sync_state_set.unwrap_or_default().replicas;
+        if in_sync.iter().any(|id| may_vote.contains(id)) {
+            may_vote.insert(witness.node_id);
+        }
     }
     let since = *all_answer_since.insert(since.unwrap_or_else(clock::now));
     let patience = NO_ELECTION.max(shared.options.election_max * OTHERS_FAIL);

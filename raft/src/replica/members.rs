@@ -190,6 +190,21 @@ impl Replica {
         (copies.len() - out, copies.len())
     }
 
+    /// The node ids of the replicas that the witness has recorded as in sync. `None`: this replica does not lead a set with a witness,
+    /// or is changing the record.
+    pub fn sync_state_set(&self) -> Option<Vec<u64>> {
+        self.shared.witness.single_copy.recorded()
+    }
+
+    /// Asks the witness of the settings whether this empty replica may create its set. Of two that start together, one may.
+    ///
+    /// # Errors
+    /// [`ChangeError::Refused`]: the witness does not respond, or another replica has asked first.
+    pub fn claim_creation(&self) -> BoxFuture<'static, Result<(), ChangeError>> {
+        let shared = self.shared.clone();
+        self.on_raft(async move { crate::members::witness::claim_creation(&shared).await })
+    }
+
     /// Runs `work` on the Raft runtime, which has the connections. It runs to its end even if the caller drops the
     /// result.
     pub(super) fn on_raft<T: Send + 'static>(

@@ -35,6 +35,7 @@ use crate::rescue::succession;
 use crate::shared::{LogSpace, Shared};
 use crate::wire::compatibility::{Compatibility, refuse_newer};
 use crate::wire::later_snapshot::LaterSnapshots;
+use crate::wire::witness::WitnessLink;
 
 /// Opens a replica on the Raft runtime of this process. A simulated replica lives on the runtime that opens it.
 ///
@@ -313,6 +314,8 @@ async fn run(
         promises: Default::default(),
         replaced_by: Default::default(),
         key_file: OnceLock::new(),
+        witness: Arc::new(WitnessLink::new(environment.net.clone(), &options)),
+        witness_problem: Mutex::default(),
         options,
         environment,
         store,

@@ -30,7 +30,7 @@ use crate::log::log_storage::LogStorage;
 use crate::log::role::{self, Followed, OwnHeartbeats, Role};
 use crate::log::state_machine::StateMachine;
 use crate::log::types::decode_stored;
-use crate::members::{campaign, in_sync, join, leader_tasks, promises};
+use crate::members::{campaign, in_sync, join, leader_tasks, promises, sync_state};
 use crate::options::{Member, ReplicaOptions};
 use crate::repair::base_snapshot::BaseSnapshotRepair;
 use crate::repair::damaged_log::{self, LogRepair};
@@ -195,6 +195,7 @@ async fn core(
         )
         .noting(parts.later_snapshots.unreadable.clone())
         .paced_by(shared.proposer.catch_up_pace.clone())
+        .persisting(shared.witness.single_copy.clone())
         .committing(shared.applied.clone());
         let guesses = only_voter.then(|| log.guess_damaged());
         let network = Network {
@@ -223,6 +224,7 @@ async fn core(
             own_run: own_run.clone(),
             later_snapshots: parts.later_snapshots.clone(),
             time: shared.time.clone(),
+            witness: shared.witness.clone(),
         };
         let machine = StateMachine::new(
             store.machine.clone(),
@@ -291,7 +293,7 @@ fn follow_role(shared: &Arc<Shared>, raft: &Raft, me: Member, book: Arc<AddressB
 fn members_changed(shared: &Arc<Shared>, role: &Role) {
     let me = role.me.node_id;
     shared.eligibility.set_only_voter(role.voters == [me]);
-    shared.time.set_voters(me, &role.voters);
+    shared.time.set_voters(me, &role.voters_with_witness());
     (shared.is_pair_master).store(role.is_pair_master(), Ordering::Release);
     promises::apply(shared);
     join::note_members(shared);
@@ -324,6 +326,7 @@ fn spawn_tasks(shared: &Arc<Shared>, parts: &CoreParts, raft: &Raft, call: &Call
     tasks.spawn(join::stay(shared.clone(), raft.clone(), call.clone()));
     tasks.spawn(offset_jump::run(shared.clone(), raft.clone()));
     tasks.spawn(in_sync::run(shared.clone(), raft.clone()));
+    tasks.spawn(sync_state::run(shared.clone(), raft.clone(), call.clone()));
     tasks.spawn(leader_tasks::run(
         shared.clone(),
         raft.clone(),

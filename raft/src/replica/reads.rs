@@ -334,7 +334,8 @@ impl Replica {
             .iter()
             .filter(|(id, member)| {
                 let gone = long_led && member.silent_for() >= LEARNER_HOLDS;
-                (role.voters.contains(id) || !gone) && !stopped(member.matched)
+                let has_log = role.witness.as_ref().is_none_or(|w| w.node_id != **id);
+                has_log && (role.voters.contains(id) || !gone) && !stopped(member.matched)
             })
             .map(|(_, member)| member.matched);
         Some(holding.min().unwrap_or(u64::MAX))

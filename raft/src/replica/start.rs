@@ -253,7 +253,7 @@ fn only_member(shared: &Shared, founder: &(u64, String, String)) -> founding::Me
         client_addr: shared.options.client_advertise.clone(),
         broker_id: node_id,
         incarnation,
-        slave: false,
+        ..Node::default()
     };
     [(node_id, node)].into()
 }

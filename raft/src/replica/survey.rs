@@ -82,5 +82,6 @@ fn surveyor(
         own: own.copy,
         members: own.members,
         registered: registered.to_vec(),
+        witness: shared.role.borrow().witness.clone(),
     })
 }

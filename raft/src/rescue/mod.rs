@@ -24,9 +24,9 @@ pub use source::{Source, list_sets, running_sets, who_answers};
 pub use survey::{Registered, Surveyor, unqueried};
 pub use tally::Tally;
 
-use crate::log::types::{decode_stored, highest_id};
+use crate::log::types::{decode_stored, highest_id, replicas, voting_replicas, witness};
 use crate::log::vote::decode_vote;
-use crate::options::Member;
+use crate::options::{Member, WitnessNode};
 
 /// The members of a set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -37,6 +37,8 @@ pub struct Members {
     pub learners: Vec<Member>,
     /// The highest node id that was ever given.
     pub highest_id: u64,
+    /// The further voter of two replicas.
+    pub witness: Option<WitnessNode>,
 }
 
 /// The members in an encoded membership of the metadata.
@@ -47,20 +49,22 @@ pub fn members(stored: &[u8]) -> Result<Members> {
     let decoded = decode_stored(stored)?;
     let membership = decoded.membership();
     let voters: Vec<u64> = membership.voter_ids().collect();
-    let all = membership.nodes().map(|(id, node)| Member::new(*id, node));
+    let all = replicas(membership).map(|(id, node)| Member::new(*id, node));
     let (voters, learners) = all.partition(|m| voters.contains(&m.node_id));
     Ok(Members {
         voters,
         learners,
         highest_id: highest_id(stored),
+        witness: witness(membership),
     })
 }
 
-/// The number of voters in an encoded membership. While it changes: after the change.
+/// The number of voting replicas in an encoded membership. While it changes: after the change.
 fn voters_to_be(stored: &[u8]) -> Result<usize> {
     let decoded = decode_stored(stored)?;
     let newest = decoded.membership().get_joint_config().last();
-    Ok(newest.map_or(0, |voters| voters.len()))
+    let stays = |id: &u64| newest.is_some_and(|voters| voters.contains(id));
+    Ok(voting_replicas(decoded.membership()).filter(stays).count())
 }
 
 /// The term of the last vote in a directory. `None`: it never voted. Changes nothing.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{OptionFuture, join_all};
 use raftmq_proto::raft as pb;
 use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::survey::{CopyState, LogCopy, LogEnd, Surplus, Survey};
@@ -22,10 +22,11 @@ use super::tally::Tally;
 use crate::environment::peer_secret::PeerSecret;
 use crate::environment::{Net, PeerClient};
 use crate::log::role::TERMS_A_SECOND;
-use crate::options::Member;
+use crate::options::{Member, WitnessNode};
 use crate::wire::Call;
 use crate::wire::compatibility::Compatibility;
 use crate::wire::dial::{ask_standing, dial_patiently};
+use crate::wire::witness::WitnessLink;
 
 /// The longest wait for each step of a query: the greeting, the facts, and the count.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -62,6 +63,8 @@ pub struct Surveyor {
     pub members: Vec<LogCopy>,
     /// The brokers that the name servers list.
     pub registered: Vec<Registered>,
+    /// The witness that this copy knows.
+    pub witness: Option<WitnessNode>,
 }
 
 /// A member before it is queried.
@@ -201,6 +204,12 @@ impl Surveyor {
             responses.extend(addrs.into_iter().zip(found));
         }
         let (own, others) = self.merge(&responses, &known);
+        let (link, set) = (
+            WitnessLink::for_reading(net.clone()),
+            (&*self.group, &*self.cluster_id),
+        );
+        let witness =
+            OptionFuture::from(self.witness.as_ref().map(|node| link.survey(set, node))).await;
         Survey {
             set: self.set.clone(),
             cluster_id: self.cluster_id.clone(),
@@ -209,6 +218,7 @@ impl Surveyor {
             is_partial: false,
             own,
             others,
+            witness,
         }
     }
 

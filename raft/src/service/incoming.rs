@@ -28,11 +28,41 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Failed handshakes are logged so often at most.
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
-/// The accepted connections for calls, and the task that accepts. Connections with requests of clients and those for
-/// entries go to their set. The task ends when `closing` says so, and the connections with it.
-pub fn incoming(
+/// What listens at a peer port: the sets of a process, or a witness.
+pub trait PortOwner: Clone + Send + Sync + 'static {
+    /// The secret for a new connection.
+    fn secret(&self) -> Option<PeerSecret>;
+    /// Serves a connection that is not for calls.
+    fn serve(self, accepted: Accepted) -> impl Future<Output = ()> + Send;
+}
+
+impl PortOwner for Port {
+    fn secret(&self) -> Option<PeerSecret> {
+        Port::secret(self)
+    }
+
+    async fn serve(self, accepted: Accepted) {
+        if accepted.purpose == Purpose::Entries {
+            let find = |set: &str| Ok(self.find(Some(&in_ascii(set)))?.peers.clone());
+            return entries::serve(accepted.stream, find).await;
+        }
+        let set = accepted.set.as_deref().map(in_ascii);
+        match self.find(set.as_deref()) {
+            Ok(set) => set.observer.forwarding(accepted.stream),
+            Err(status) => tracing::warn!(
+                set = accepted.set,
+                why = status.message(),
+                "another replica forwards requests of clients"
+            ),
+        }
+    }
+}
+
+/// The accepted connections for calls, and the task that accepts. Other connections go to the port's owner. The task ends
+/// when `closing` says so, and the connections with it.
+pub fn incoming<P: PortOwner>(
     listener: TcpListener,
-    port: Port,
+    port: P,
     closing: watch::Receiver<bool>,
 ) -> (
     JoinHandle<()>,
@@ -49,7 +79,7 @@ pub fn incoming(
 
 async fn accept(
     listener: TcpListener,
-    port: Port,
+    port: impl PortOwner,
     mut closing: watch::Receiver<bool>,
     ready: mpsc::Sender<PeerStream>,
 ) {
@@ -79,31 +109,13 @@ async fn accept(
                 _ = given_up => Err(io::Error::other("given up, because too many other connections came meanwhile")),
             };
             match settled {
-                Ok(accepted) => serve(accepted, port, ready).await,
+                Ok(accepted) if accepted.purpose == Purpose::Calls => {
+                    drop(ready.send(accepted.stream).await);
+                }
+                Ok(accepted) => port.serve(accepted).await,
                 Err(error) => turned_away(caller, &error),
             }
         });
-    }
-}
-
-async fn serve(accepted: Accepted, port: Port, ready: mpsc::Sender<PeerStream>) {
-    match accepted.purpose {
-        Purpose::Calls => drop(ready.send(accepted.stream).await),
-        Purpose::Entries => {
-            let find = |set: &str| Ok(port.find(Some(&in_ascii(set)))?.peers.clone());
-            entries::serve(accepted.stream, find).await;
-        }
-        Purpose::Clients => {
-            let set = accepted.set.as_deref().map(in_ascii);
-            match port.find(set.as_deref()) {
-                Ok(set) => set.observer.forwarding(accepted.stream),
-                Err(status) => tracing::warn!(
-                    set = accepted.set,
-                    why = status.message(),
-                    "another replica forwards requests of clients"
-                ),
-            }
-        }
     }
 }
 

@@ -57,7 +57,8 @@ pub fn open(port: Port) -> io::Result<Listener> {
     Ok(Listener { close, accepting })
 }
 
-fn bind(addr: SocketAddr) -> io::Result<TcpListener> {
+/// Listens at an address that a former run may have just left.
+pub fn bind(addr: SocketAddr) -> io::Result<TcpListener> {
     let socket = match addr {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
         SocketAddr::V6(_) => TcpSocket::new_v6()?,

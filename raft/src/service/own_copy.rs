@@ -24,6 +24,12 @@ fn is_slave(shared: &Shared) -> bool {
     shared.role.borrow().voters.len() <= 1 && may_be_slave(shared)
 }
 
+/// As in a pair, no third replica has the messages that the leader lacks.
+fn votes_beside_witness(shared: &Shared) -> bool {
+    let role = shared.role.borrow();
+    role.witness.is_some() && role.voters.contains(&role.me.node_id)
+}
+
 /// The index at which a request contradicts entries that must stay. Only those that the master may never have written can go.
 fn contradiction(shared: &Shared, request: &AppendEntriesRequest<TypeConfig>) -> Option<u64> {
     let log = &shared.store.log;
@@ -82,11 +88,16 @@ pub fn check_snapshot(shared: &Shared, last: &LogId, trim_to: u64) -> Result<(),
     let log = &shared.store.log;
     let applied = shared.applied.applied();
     let replaces = applied.is_some_and(|a| *last > log_id(a.term, a.index));
-    if !replaces || log.end() <= log.start().max(trim_to) || !is_slave(shared) {
+    if !replaces || log.end() <= log.start().max(trim_to) {
         return Ok(());
     }
-    let what =
-        "the master cannot continue the log of this slave, and the messages here have not expired";
+    let what = if is_slave(shared) {
+        "the master cannot continue the log of this slave, and the messages here have not expired"
+    } else if votes_beside_witness(shared) {
+        "the leader cannot continue the log of this replica, and the messages here have not expired"
+    } else {
+        return Ok(());
+    };
     Err(stop(shared, what))
 }
 

@@ -26,3 +26,4 @@ mod storage;
 mod support;
 mod versions;
 mod waiting_room;
+mod witness;

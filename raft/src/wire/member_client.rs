@@ -17,7 +17,7 @@ use crate::environment::{Net, PeerChannel, PeerClient, clock};
 use crate::lease::Lease;
 use crate::log::snapshot::{self, Snapshot};
 use crate::log::types::{LogId, TypeConfig, Vote, encode_stored};
-use crate::options::{Node, Peer as Configured};
+use crate::options::{Node, Peer as Configured, WitnessNode};
 use crate::wire::address_book::AddressBook;
 use crate::wire::compatibility::Compatibility;
 use crate::wire::dial::{MAX_MESSAGE, ask_status, endpoint};
@@ -27,6 +27,7 @@ use crate::wire::log_ends::LogEnds;
 use crate::wire::own_run::OwnRun;
 use crate::wire::pace::Pacing;
 use crate::wire::vote_connections::VoteConnections;
+use crate::wire::witness::{WitnessClient, WitnessLink};
 use crate::wire::{self, AppendStream, Call};
 
 /// Longest wait for a member to say where its log ends.
@@ -67,6 +68,8 @@ pub struct Network {
     pub later_snapshots: Arc<LaterSnapshots>,
     /// Notes the clocks of the other members.
     pub time: Arc<AgreedTime>,
+    /// For the member that is a witness.
+    pub witness: Arc<WitnessLink>,
 }
 
 /// The client for one member.
@@ -86,6 +89,8 @@ pub struct MemberClient {
     client: Option<(String, PeerClient)>,
     /// This client sends heartbeats: each has a stream of its own, over one gRPC connection.
     pub(super) heartbeats: bool,
+    /// Present if the target is a witness. It then handles all of openraft's calls.
+    pub(super) witness: Option<WitnessClient>,
 }
 
 pub(super) type Error = RPCError<TypeConfig>;
@@ -111,6 +116,16 @@ impl MemberClient {
             refused: None,
             client: None,
             heartbeats: false,
+            witness: WitnessNode::of(target, node).map(|node| WitnessClient {
+                link: network.witness.clone(),
+                call: network.call.clone(),
+                node,
+                eligibility: network.eligibility.clone(),
+                lease: network.lease.clone(),
+                pacing: network.pacing.clone(),
+                time: network.time.clone(),
+                acknowledged: None,
+            }),
             network: network.clone(),
         }
     }
@@ -336,6 +351,10 @@ impl MemberClient {
             leadership_transfer: rpc.leadership_transfer,
             pre_vote,
         };
+        if let Some(witness) = &self.witness {
+            let response = witness.request_vote(request, ttl).await;
+            return response.map_err(|s| unreachable(&s));
+        }
         let mut request = self.call.sign(request).map_err(|s| unreachable(&s))?;
         request.set_timeout(ttl);
         let sent = clock::now();

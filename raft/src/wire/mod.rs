@@ -14,6 +14,7 @@ pub mod own_run;
 pub mod pace;
 pub mod replication;
 pub mod vote_connections;
+pub mod witness;
 
 use std::pin::Pin;
 use std::sync::Arc;

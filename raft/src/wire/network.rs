@@ -71,6 +71,17 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
+            if self.witness.is_some() {
+                let heartbeats = self.heartbeats;
+                let witness = self.witness.as_mut();
+                let response = async move {
+                    let response = witness?.respond(input, heartbeats).await?;
+                    Some(response.map_err(|status| unreachable(&status)))
+                };
+                let response = futures_util::stream::once(response).filter_map(std::future::ready);
+                let response: BoxStream<'s, _> = Box::pin(response);
+                return Ok(response);
+            }
             // openraft pauses inside this stream after errors: do not connect to a dead peer before the first request
             // comes.
             let mut input = input;
@@ -145,6 +156,10 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        if self.witness.is_some() {
+            // A snapshot has committed entries only, and to acknowledge those changes nothing.
+            return Ok(SnapshotResponse::new(vote));
+        }
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
             answered = self.send_snapshot(vote, snapshot) => match answered {
@@ -159,6 +174,9 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, Error> {
+        if self.witness.is_some() {
+            return Ok(Ok(()));
+        }
         let message = pb::TransferRequest {
             from: Some(wire::vote_to(request.from_leader())),
             to: self.target,

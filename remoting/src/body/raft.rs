@@ -54,6 +54,26 @@ shapes! {
         needs_second_copy: bool,
         /// The set, or one from which it was made, has had a slave.
         had_slave: bool,
+        /// The further voter of a set with two replicas. It is in neither `voters` nor `replicas`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        witness: Option<RaftWitness>,
+        /// The address of the witness in the settings of the replica that responds.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        configured_witness: Option<String>,
+    }
+
+    /// The witness of a set: it votes, and stores no messages.
+    #[derive(Default)]
+    pub struct RaftWitness {
+        node_id: u64,
+        addr: String,
+        reachable: bool,
+        /// Why it is not reachable.
+        error: String,
+        /// Node ids of the replicas that have every committed entry. It votes for these only.
+        sync_state_set: Vec<u64>,
+        /// It has heard a leader within the election timeout.
+        has_leader: bool,
     }
 
     /// One replica. Indexes count log entries, positions bytes of the log; -1 stands for what is not known.

@@ -27,6 +27,24 @@ pub struct Survey {
     /// The copy that would go on.
     pub own: LogCopy,
     pub others: Vec<LogCopy>,
+    /// The witness in the membership of `own`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub witness: Option<WitnessRecord>,
+}
+
+/// The response of a set's witness, which has no copy of the log.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct WitnessRecord {
+    /// Its address.
+    pub place: String,
+    pub responds: bool,
+    /// The reason why it does not respond.
+    pub why: String,
+    /// It has heard a leader within the election timeout.
+    pub has_leader: bool,
+    /// The node ids of the replicas that have every committed entry.
+    pub sync_state_set: Vec<u64>,
 }
 
 /// The log of a member, or the backup in the bucket.
@@ -182,6 +200,29 @@ impl Survey {
 
     fn is_own(&self, copy: &LogCopy) -> bool {
         std::ptr::eq(copy, &self.own)
+    }
+
+    /// The witness, if it hears a leader although no copy says that it serves.
+    fn witness_of_silent_leader(&self) -> Option<&WitnessRecord> {
+        let serves = self.copies().any(|copy| copy.serves);
+        (self.witness.as_ref()).filter(|witness| witness.has_leader && !serves)
+    }
+
+    /// The replicas that the witness lists as in sync. Empty if it does not respond.
+    fn sync_state_set(&self) -> &[u64] {
+        (self.witness.as_ref()).map_or(&[], |witness| &witness.sync_state_set)
+    }
+
+    /// Whether the witness lists only replicas whose logs could not be measured. They may have acknowledged messages alone.
+    fn misses_replicas_in_sync(&self) -> bool {
+        let listed = self.sync_state_set();
+        !listed.is_empty() && !self.readable().any(|copy| listed.contains(&copy.node_id))
+    }
+
+    /// The witness, if it does not respond and the other voter is not measured. Nobody can say then whether `own` is in sync.
+    fn missed_witness(&self) -> Option<&WitnessRecord> {
+        let has_both = self.readable().filter(|copy| copy.voter).count() > 1;
+        (self.witness.as_ref()).filter(|witness| !witness.responds && !has_both)
     }
 
     /// A member that hears a leader which does not answer the survey. That leader is cut off from here, or has just died.

@@ -53,6 +53,47 @@ fn a_set_that_can_serve_is_never_replaced() {
     }
 }
 
+fn with_witness(own: LogCopy, other: LogCopy, listed: &[u64], has_leader: bool) -> Survey {
+    Survey {
+        witness: Some(WitnessRecord {
+            place: "c".to_owned(),
+            responds: !listed.is_empty(),
+            why: String::new(),
+            has_leader,
+            sync_state_set: listed.to_vec(),
+        }),
+        ..survey(own, [other])
+    }
+}
+
+#[test]
+fn a_leader_that_only_the_witness_hears_is_never_replaced() {
+    let cut_off = with_witness(voter(2, 5), silent(1), &[1], true);
+    let refusal = cut_off.refusal(Step::RecoverAlone, true).unwrap();
+    assert!(refusal.contains("the witness hears a leader"), "{refusal}");
+    assert!(cut_off.leader_may_be_gone());
+}
+
+#[test]
+fn a_replica_that_the_witness_does_not_list_goes_on_only_with_a_stated_loss() {
+    let wiped = changed(silent(1), |c| c.state = CopyState::Empty);
+    for other in [silent(1), wiped] {
+        let stale = with_witness(voter(2, 5), other, &[1], false);
+        let refusal = stale.refusal(Step::RecoverAlone, false).unwrap();
+        assert!(refusal.contains("n1 has acknowledged alone"), "{refusal}");
+        assert_eq!(stale.refusal(Step::RecoverAlone, true), None);
+        assert!(stale.next_step().contains("--accept-data-loss"));
+    }
+    let listed = with_witness(voter(2, 5), silent(1), &[1, 2], false);
+    assert_eq!(listed.refusal(Step::RecoverAlone, false), None);
+    assert!(listed.next_step().contains("enough voters"));
+    let unknown = with_witness(voter(2, 5), silent(1), &[], false);
+    let refusal = unknown.refusal(Step::RecoverAlone, false).unwrap();
+    assert!(refusal.contains("only the witness at c knows"), "{refusal}");
+    let next = unknown.next_step();
+    assert!(next.starts_with("start n1, or the witness at c"), "{next}");
+}
+
 #[test]
 fn going_back_to_a_replaced_set_needs_the_flag_and_nothing_else() {
     let mut replaced = survey(voter(1, 5), [slave(2, 4)]);

@@ -6,6 +6,13 @@ impl Survey {
     /// One line for each copy.
     pub fn lines(&self) -> Vec<String> {
         let mut lines: Vec<String> = self.copies().map(|copy| self.line(copy)).collect();
+        lines.extend(self.witness.as_ref().map(|witness| {
+            let facts = match witness.responds {
+                true => format!("lists {} as in sync", self.names_in_sync()),
+                false => format!("does not answer ({})", witness.why),
+            };
+            format!("the witness at {}: {facts}", witness.place)
+        }));
         if self.is_partial {
             lines.push(format!(
                 "{} has an older program: the beginnings of the logs and the backup were not measured",
@@ -36,6 +43,18 @@ impl Survey {
         "Stop or fence the other members first, and empty their directories before they start again. They accept messages, \
          which are lost later, until they meet a name server that has seen the new set.\n\
          Queue offsets jump, so that no consumer skips a new message.\n"
+    }
+
+    /// A replica that was started again with an empty directory may be listed under a node id that no copy has.
+    fn names_in_sync(&self) -> String {
+        let name = |id: &u64| match self.copies().find(|copy| copy.node_id == *id) {
+            Some(copy) => copy.name.clone(),
+            None => format!("node {id}"),
+        };
+        match self.sync_state_set() {
+            [] => "no replica".to_owned(),
+            ids => Vec::from_iter(ids.iter().map(name)).join(" and "),
+        }
     }
 
     fn line(&self, copy: &LogCopy) -> String {
@@ -75,6 +94,13 @@ impl Survey {
         let mut losses = Vec::new();
         if best.end > own.end {
             losses.push(lost_end(own, best));
+        }
+        if self.misses_replicas_in_sync() {
+            losses.push(format!(
+                "{} is not in sync: it lacks the messages that {} has acknowledged alone",
+                own.name,
+                self.names_in_sync()
+            ));
         }
         if let missing @ 1.. = self.missing_bytes(own) {
             let until = match own.start_stored_ms {

@@ -38,7 +38,9 @@ impl Survey {
         let answering = voters.iter().filter(|voter| voter.answers());
         let (in_doubt, sure): (Vec<&LogCopy>, Vec<&LogCopy>) =
             answering.partition(|voter| voter.in_doubt);
-        let enough = (sure.len() >= majority).then(|| "enough voters answer".to_owned());
+        let is_listed = |voter: &&LogCopy| self.sync_state_set().contains(&voter.node_id);
+        let can_elect = sure.len() >= majority || sure.iter().any(is_listed);
+        let enough = can_elect.then(|| "enough voters answer".to_owned());
         if let Some(why) = self.why_led().or(enough) {
             return format!(
                 "{why}: run this check again, and if it still fails, check the network between the peer ports and read \
@@ -70,7 +72,11 @@ impl Survey {
             1 => names(&silent, "or"),
             _ => format!("{needed} of {}", names(&silent, "and")),
         };
-        format!("start {who}. Only if that is impossible for good, {command}")
+        let witness = self.witness.as_ref().filter(|witness| !witness.responds);
+        let or_witness = witness.map_or_else(String::new, |witness| {
+            format!(", or the witness at {} with its directory", witness.place)
+        });
+        format!("start {who}{or_witness}. Only if that is impossible for good, {command}")
     }
 
     /// Whether the signs of a leader may be left over from a failure a moment ago: it is heard and does not answer, or it holds
@@ -78,8 +84,10 @@ impl Survey {
     pub fn leader_may_be_gone(&self) -> bool {
         let answering = self.copies().filter(|copy| copy.voter && copy.answers());
         let is_minority = answering.count() < self.majority();
+        let has_witness = self.witness.as_ref().is_some_and(|w| w.has_leader);
         self.follower_of_silent_leader().is_some()
-            || is_minority && self.copies().any(|copy| copy.voter && copy.serves)
+            || self.witness_of_silent_leader().is_some()
+            || is_minority && !has_witness && self.copies().any(|copy| copy.voter && copy.serves)
     }
 
     fn voters(&self) -> Vec<&LogCopy> {
@@ -102,10 +110,13 @@ impl Survey {
             let (name, place) = (&leader.name, &leader.place);
             return Some(format!("{name} leads {} and answers at {place}", self.set));
         }
-        let follower = self.follower_of_silent_leader()?;
+        let follower = self
+            .follower_of_silent_leader()
+            .map(|copy| copy.name.as_str());
+        let who = follower.or(self.witness_of_silent_leader().map(|_| "the witness"))?;
         Some(format!(
-            "{} hears a leader of {} that does not answer here",
-            follower.name, self.set
+            "{who} hears a leader of {} that does not answer here",
+            self.set
         ))
     }
 
@@ -166,7 +177,12 @@ impl Survey {
         }
         let loss = self.measured_losses().join(". ");
         match self.best() {
-            _ if loss.is_empty() => None,
+            _ if loss.is_empty() => self.missed_witness().map(|witness| {
+                format!(
+                    "only the witness at {} knows whether {} has all acknowledged messages: start it first",
+                    witness.place, self.own.name
+                )
+            }),
             best if self.is_own(best) => Some(loss),
             best => Some(format!("{loss}. Instead, {}", self.way_on_with(best))),
         }
@@ -182,9 +198,10 @@ impl Survey {
                 copy.place, self.cluster_id
             );
         }
-        let accept = match self.missing_bytes(copy) {
-            0 => String::new(),
-            _ => format!(" {ACCEPT}"),
+        let may_be_stale = self.misses_replicas_in_sync() || self.missed_witness().is_some();
+        let accept = match self.missing_bytes(copy) > 0 || may_be_stale {
+            false => String::new(),
+            true => format!(" {ACCEPT}"),
         };
         if self.is_slave(copy) {
             let id = match copy.broker_id {

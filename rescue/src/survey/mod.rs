@@ -85,6 +85,7 @@ impl Reach {
             own,
             members: old_members.iter().map(|m| unqueried(m, false)).collect(),
             registered: Vec::new(),
+            witness: None,
         };
         // The store is finished by now, so nothing here may make the restore count as failed.
         match self.survey(surveyor, url.zip(Some(&S3Args::default()))) {

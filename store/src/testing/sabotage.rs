@@ -56,11 +56,15 @@ pub enum Sabotage {
     ForgetAncestor,
     /// Apply keeps the timer of a delayed message that was delivered.
     KeepDoneTimer,
+    /// The leader commits with one copy before its witness has recorded that.
+    SkipWitnessRecord,
+    /// A witness votes for a replica that is not in sync.
+    VoteForStaleReplica,
 }
 
 impl Sabotage {
     /// All of them.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 23] = [
         Self::AckBeforeCommit,
         Self::IgnoreFsync,
         Self::ForgetVote,
@@ -82,6 +86,8 @@ impl Sabotage {
         Self::SkipOffsetJump,
         Self::ForgetAncestor,
         Self::KeepDoneTimer,
+        Self::SkipWitnessRecord,
+        Self::VoteForStaleReplica,
     ];
 
     /// Its name on a command line.
@@ -108,6 +114,8 @@ impl Sabotage {
             Self::SkipOffsetJump => "skip-offset-jump",
             Self::ForgetAncestor => "forget-ancestor",
             Self::KeepDoneTimer => "keep-done-timer",
+            Self::SkipWitnessRecord => "skip-witness-record",
+            Self::VoteForStaleReplica => "vote-for-stale-replica",
         }
     }
 }

@@ -49,7 +49,7 @@ const HOUSES: &[House] = &[
     (
         "raft",
         &[
-            "replica",
+            "replica witness",
             "repair rescue service",
             "members",
             "shared",
@@ -85,7 +85,8 @@ const HOUSES: &[House] = &[
     (
         "broker",
         &[
-            "proxy released standalone",
+            "proxy released witness",
+            "standalone",
             "node",
             "replica",
             "grpc http remoting",
@@ -184,7 +185,7 @@ const HOUSES: &[House] = &[
             "checker",
             "ops",
             "edn workload",
-            "history settings sim value",
+            "history settings sim value witness_model",
         ],
     ),
     ("fuzz", &["control targets", "mutations replica seeds"]),

@@ -155,13 +155,6 @@ pub fn instead(key: &str, value: &str) -> Option<&'static str> {
     asks.then_some(*instead)
 }
 
-/// Settings that stop the start with this value, because the broker would not do what they promise.
-pub const REFUSED: &[(&str, &str, &str)] = &[(
-    "enableControllerMode",
-    "true",
-    "false: the set elects its master itself",
-)];
-
 /// The note on a setting that is accepted and has no effect.
 pub fn note(key: &str) -> Option<&'static str> {
     let noted = NOTED.iter().find(|(known, _)| *known == key);

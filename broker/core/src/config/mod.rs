@@ -5,6 +5,7 @@
 //! it only tunes: then the nearest one is used.
 
 pub mod adopt;
+mod controller_mode;
 pub mod delay_levels;
 pub mod delete_when;
 pub mod external;
@@ -46,12 +47,14 @@ const MIN_EVICT_MS: u64 = 5_000;
 const ADDRESSES: &[&str] = &[
     "bindAddress",
     "brokerIP1",
+    "controllerAddr",
     "dLegerPeers",
     "externalAddress",
     "metricsPromExporterHost",
     "namesrvAddr",
     "peerBindAddress",
     "raftPeers",
+    "raftWitness",
     "rmqAddressServerDomain",
 ];
 
@@ -152,6 +155,7 @@ impl Config {
             return bad("brokerIP1", &self.ip1, expected);
         }
         self.check_external()?;
+        self.check_witness()?;
         self.bucket_url()?;
         let wants_secret = matches!(self.peer_auth, PeerAuth::Accept | PeerAuth::Required);
         if wants_secret && self.peer_secret_file.is_empty() {

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use raftmq_remoting::settings_text::{self, Pair};
 use raftmq_server::settings::asks_for_security;
 
-use super::known::{REFUSED, instead, is_unused, meant, note};
+use super::known::{instead, is_unused, meant, note};
 use super::nearest::nearest;
-use super::{Config, Notes, ha_port, older, tiered};
+use super::{Config, Notes, controller_mode, ha_port, older, tiered};
 use crate::error::BrokerError;
 
 /// Messages show so many characters of a line or a value.
@@ -149,6 +149,7 @@ impl Said {
             }
         }
         older::open_what_is_there(&mut config, &self.before, &mut notes);
+        controller_mode::apply(&mut config, &mut notes);
         ha_port::apply(&mut config, &self.pairs, &mut notes);
         tiered::apply_plug_in(
             &mut config,
@@ -267,12 +268,6 @@ impl Config {
                  its settings ask for{}",
                 Self::proposal(key)
             ));
-        }
-        let mut bad = REFUSED.iter();
-        if let Some((.., expected)) =
-            bad.find(|(known, bad, _)| *known == key && bad.eq_ignore_ascii_case(value))
-        {
-            return refused(expected);
         }
         if let Some(instead) = instead(key, value) {
             notes.warnings.push(format!("{at}{key}={value}: {instead}"));

@@ -145,13 +145,13 @@ raftmq_server::settings! {
     @live ack_quorum: AckQuorum = "ackQuorum", AckQuorum::Role;
     /// RocketMQ's key for `ackQuorum=all`. It counts if `ackQuorum` is not set. Default false.
     @live all_ack: bool = "allAckInSyncStateSet", false;
-    /// With `ackQuorum=all`: sends are refused while fewer voters are in sync. Default 1, from 1 to 9.
+    /// With `ackQuorum=all`, or with `SYNC_MASTER` and a witness: sends are refused while fewer replicas are in sync. Default 1, from 1 to 9.
     @live min_in_sync: u32 = "minInSyncReplicas", 1, 1..=9;
     /// Up to the majority of raftPeers, for which `SYNC_MASTER` waits in any case. Without raftPeers up to 2: then a master that has
     /// founded its set by itself, or has had a slave, answers SLAVE_NOT_AVAILABLE without one. So does a promoted slave or a
     /// recovered set, which inherits a value above 1. Default 1, from 1 to 9.
     @live in_sync: u32 = "inSyncReplicas", 1, 1..=9;
-    /// Lag after which sends no longer wait for a slave, or with `ackQuorum=all` for a voter, ms. Default 1000, from 200 to 60000.
+    /// Lag after which sends no longer wait for a slave, for the other replica of a set with a witness, or with `ackQuorum=all` for a voter, ms. Default 1000, from 200 to 60000.
     @live in_sync_timeout_ms: u64 = "inSyncTimeoutMs", 1_000, 200..=60_000;
     /// With more uncommitted log than this, `ASYNC_MASTER` waits for the majority, too, bytes. Default 64 MiB, up to 64 GiB.
     @live async_max_uncommitted: u64 = "asyncMaxUncommittedBytes", 64 << 20, 0..=(64 << 30);
@@ -232,8 +232,15 @@ raftmq_server::settings! {
     dleger: bool = "enableDLegerCommitLog", true;
     /// Name of the replica that should be leader whenever possible. Default none.
     @live preferred_leader: String = "preferredLeaderId", String::new();
-    /// Number of voters that the set should have, up to 9. Default 0: as many as at its start, or three when it has two slaves.
+    /// Number of voters that the set should have, up to 9. Default 0: as many as at its start, or three when it has two slaves, or a witness and a third replica.
     @live replicas: u32 = "raftReplicas", 0, 0..=9;
+    /// `host:port` of the [witness](layouts.md#two-replicas-and-a-witness), with which a set of two replicas elects its master. Default none.
+    @live witness: String = "raftWitness", String::new();
+    /// RocketMQ's controller mode: the brokers with this `brokerName` elect their master, with the first of `controllerAddr` as their
+    /// witness. `brokerId`, `brokerRole` and `allAckInSyncStateSet` have no effect then. Default false.
+    controller_mode: bool = "enableControllerMode", false;
+    /// With `enableControllerMode=true`: the controllers, `host:port` separated by `;`. Default none.
+    controller_addr: String = "controllerAddr", String::new();
     /// Whether the leader raises the set's version when all members know a newer one. Older programs cannot be members afterwards. Default
     /// false: `mqadmin finalizeUpgrade` does it.
     @live auto_finalize: bool = "autoFinalizeUpgrade", false;

@@ -47,7 +47,7 @@ fn what_is_not_there_is_refused_and_not_ignored() {
     assert!(error(&by_certificate).contains("tls.server.need.client.auth"));
     let alone = [("tls.server.certPath", "chain.pem")];
     assert!(error(&alone).contains("both files"));
-    assert!(error(&[("enableControllerMode", "true")]).contains("enableControllerMode"));
+    assert!(error(&[("enableControllerMode", "true")]).contains("controllerAddr"));
 }
 
 #[test]
@@ -278,7 +278,7 @@ fn what_asks_for_something_is_not_passed_over() {
     let (config, notes) = from(&quiet).unwrap();
     assert!(notes.warnings.is_empty(), "{:?}", notes.warnings);
     assert_eq!(config.metrics_exporter, MetricsExporter::Prom);
-    assert!(error(&[("enableControllerMode", "TRUE")]).contains("elects its master"));
+    assert!(error(&[("enableControllerMode", "TRUE")]).contains("controllerAddr"));
 }
 
 #[test]

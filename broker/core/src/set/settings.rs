@@ -59,6 +59,8 @@ const FORBIDDEN: &[&str] = &["brokerConfigPath", "configBlackList"];
 
 /// Settings of the file that older versions took here without effect: requests that hold one go on succeeding.
 const FILE_ONLY: &[&str] = &[
+    "controllerAddr",
+    "enableControllerMode",
     "enableLmq",
     "fetchNameSrvAddrByDnsLookup",
     "fetchNamesrvAddrByAddressServer",
@@ -266,6 +268,7 @@ pub fn policy(config: &Config) -> Policy {
         async_max_uncommitted: config.async_max_uncommitted,
         evict_after: (config.evict_after_ms > 0).then(|| ms(config.evict_after_ms)),
         voters: config.replicas as usize,
+        witness: config.witness_addr(),
         rank: None,
         rack: config.rack.clone(),
         auto_finalize: config.auto_finalize,

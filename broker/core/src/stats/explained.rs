@@ -284,7 +284,14 @@ pub const METRICS: &[(&str, &str)] = &[
         "raftmq_raft_has_leader",
         "1 while this replica knows a leader",
     ),
-    ("raftmq_raft_voters", "Voters of the set"),
+    (
+        "raftmq_raft_voters",
+        "Voters of the set, its witness included",
+    ),
+    (
+        "raftmq_raft_single_copy",
+        "1 while the leader of a set with a witness stores new messages without the other replica",
+    ),
     (
         "raftmq_raft_restricted",
         "1 while this replica may neither vote nor lead",

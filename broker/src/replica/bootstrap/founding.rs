@@ -42,15 +42,20 @@ impl Founding {
 /// A setting that speaks of other replicas, so that the broker founds no set by itself.
 pub fn replica_setting(config: &Config) -> Option<&'static str> {
     let is_set = |value: &str| !value.trim().is_empty();
+    // Both brokers of controller mode have the same settings, and their witness decides which one creates the set.
+    let is_equal = config.controller_mode;
     let all = [
         ("brokerRole=SLAVE", config.role == BrokerRole::Slave),
         ("brokerId", config.broker_id != 0),
         ("raftPeers", is_set(&config.raft_peers)),
         ("raftSelfId", is_set(&config.raft_self_id)),
         ("raftGroup", is_set(&config.raft_group)),
-        ("raftReplicas", config.replicas > 1),
-        ("peerSecretFile", is_set(&config.peer_secret_file)),
-        ("peerAuth", config.peer_auth != PeerAuth::Auto),
+        ("raftReplicas", config.replicas > 1 && !is_equal),
+        (
+            "peerSecretFile",
+            is_set(&config.peer_secret_file) && !is_equal,
+        ),
+        ("peerAuth", config.peer_auth != PeerAuth::Auto && !is_equal),
         ("preferredLeaderId", is_set(&config.preferred_leader)),
         ("importFrom", is_set(&config.import_from)),
         ("brokerNames", is_set(&config.broker_names)),

@@ -56,8 +56,15 @@ pub async fn run(
                     .to_owned(),
             )
         } else if left == Some(Duration::ZERO) && opened.elapsed() >= FIRST_SECONDS {
-            tracing::info!(set = name, "no such set is known: this broker founds it");
-            return set.replica.found_by_itself();
+            let claimed = match inquiry.config.controller_mode {
+                true => set.replica.claim_creation().await,
+                false => Ok(()),
+            };
+            let Err(why) = claimed else {
+                tracing::info!(set = name, "no such set is known: this broker founds it");
+                return set.replica.found_by_itself();
+            };
+            Some(why.to_string())
         } else {
             None
         };

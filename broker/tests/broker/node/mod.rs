@@ -4,3 +4,4 @@ mod external_address;
 mod sets;
 pub mod several_sets;
 mod start;
+mod witness;

@@ -426,7 +426,7 @@ async fn settings_of_the_process_are_changed_at_another_set_when_the_first_is_ta
 }
 
 /// A client port for a process of `--cluster`, with the ports that the process derives from it.
-fn client_port() -> u16 {
+pub fn client_port() -> u16 {
     /// The name server listens so much lower.
     const CLIENT: u16 = 1035;
     // The two client ports of each of three sets, and the peer port.

@@ -3,6 +3,7 @@
 mod copies;
 mod settings;
 mod tiered;
+mod witness;
 
 use std::collections::BTreeMap;
 
@@ -151,7 +152,9 @@ fn of_set(state: &SetState<'_>) -> Vec<Finding> {
         all.push(Finding::new(Level::Ok, "leader", text));
     }
     let voters = set.voters.len();
-    if voters > 0 && voters.is_multiple_of(2) {
+    all.extend(witness::of_set(set));
+    let has_witness = set.witness.is_some() || voters <= 2 && set.configured_witness.is_some();
+    if voters > 0 && voters.is_multiple_of(2) && !has_witness {
         let odd = voters - 1;
         let text = format!(
             "{IT}: {voters} voters survive no more failures than {odd}: add one or remove one"
@@ -163,7 +166,7 @@ fn of_set(state: &SetState<'_>) -> Vec<Finding> {
         copies::one_disk(set),
         set.is_pair() && set.wanted_voters == 0,
     ) {
-        (None, true) if set.leader_id == 0 => {}
+        (None, true) if set.leader_id == 0 || has_witness => {}
         (None, true) => all.push(pair(set)),
         (one_disk, true) => all.extend(one_disk),
         (one_disk, false) => all.extend(one_disk.into_iter().chain(shortfall(set))),
@@ -230,7 +233,7 @@ fn pair(set: &RaftStatus) -> Finding {
 /// Too few voters, with the command that helps. One voter with learners is always too few: a learner makes no message safer.
 /// An operator who wants one voter sets `raftReplicas` to 1.
 fn shortfall(set: &RaftStatus) -> Option<Finding> {
-    let (voters, members) = (set.voters.len(), set.replicas.len());
+    let (voters, members) = (Quorum::of(set, None).voters, set.replicas.len());
     let wanted = match (set.wanted_voters as usize, voters) {
         // The next odd number.
         (0, 1) => members | 1,

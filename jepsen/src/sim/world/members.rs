@@ -19,7 +19,7 @@ use crate::sim::membership::{Membership, MembershipModel};
 use crate::sim::random::SimRandom;
 
 /// A run with members has one set.
-const SET: usize = 0;
+pub(super) const SET: usize = 0;
 /// Pause between two attempts to finish a promotion or to heal, ms.
 const RETRY_EVERY: u64 = 200;
 /// The leader counts a member as silent after this time, ms.
@@ -34,16 +34,19 @@ struct Promotion {
 
 /// See the module's text.
 pub(super) struct Operator {
-    random: SimRandom,
+    pub random: SimRandom,
     next_step: u64,
     /// Runs with members have fewer faults by this factor, because a leader changes nothing in its first seconds.
     pub calm: u64,
     /// By host: the node id under which its directory has run.
-    ids: Vec<Option<u64>>,
+    pub ids: Vec<Option<u64>>,
     /// Node ids whose directory is destroyed or given up.
     lost: BTreeSet<u64>,
     /// The request without a response, and its host.
-    request: Option<(usize, Change)>,
+    pub request: Option<(usize, Change)>,
+    /// The incarnations of witnesses whose directory is destroyed.
+    pub lost_witnesses: BTreeSet<String>,
+    pub had_single_copy: bool,
     promotion: Option<Promotion>,
     /// The cluster ids that promotions have replaced, the newest first.
     replaced: Vec<String>,
@@ -58,10 +61,18 @@ impl Operator {
         if replicas == 0 && random.permille(400) {
             common.replicas = 2;
         }
-        common.is_pair = common.replicas == 2;
+        if common.has_witness {
+            common.replicas = 2;
+        }
+        common.is_pair = common.replicas == 2 && !common.has_witness;
         common.epoch_ms = crate::sim::host::JUMPING_EPOCH_MS;
         if common.is_pair {
             // Only then can a master lose committed entries.
+            if random.permille(500) {
+                common.flush = FlushMode::Async;
+            }
+        } else if common.has_witness {
+            common.standbys = usize::from(random.permille(400));
             if random.permille(500) {
                 common.flush = FlushMode::Async;
             }
@@ -80,6 +91,8 @@ impl Operator {
             ids: vec![None; common.hosts()],
             lost: BTreeSet::new(),
             request: None,
+            lost_witnesses: BTreeSet::new(),
+            had_single_copy: false,
             promotion: None,
             replaced: Vec::new(),
             was_settled: true,
@@ -97,18 +110,18 @@ impl Operator {
     }
 
     /// A member whose directory is gone.
-    fn lost_member(&self, members: &MembershipModel) -> Option<u64> {
+    pub fn lost_member(&self, members: &MembershipModel) -> Option<u64> {
         let mut ids = members.possible().flat_map(|one| one.nodes.keys());
         ids.find(|id| self.lost.contains(id)).copied()
     }
 }
 
 impl World {
-    fn members(&self) -> &MembershipModel {
+    pub(super) fn members(&self) -> &MembershipModel {
         &self.sets[SET].oracle.log.members
     }
 
-    fn look(&self, host: usize) -> Option<&ReplicaView> {
+    pub(super) fn look(&self, host: usize) -> Option<&ReplicaView> {
         self.sets[SET].looks[host].as_ref()
     }
 
@@ -132,6 +145,7 @@ impl World {
                     world.sets[SET].oracle.log.members.runs_as(id);
                 }
             }
+            world.watch_single_copy(operator);
             let is_settled = world.members().is_settled();
             if operator.was_settled && !is_settled && operator.random.permille(400) {
                 // A change takes milliseconds, so chance alone would seldom interrupt one.
@@ -196,6 +210,9 @@ impl World {
 
     /// Does something to a host. Returns false if the drawn step does not fit.
     fn step_on(&mut self, operator: &mut Operator, host: usize) -> bool {
+        if self.common.witness() == Some(host) {
+            return self.wipe_witness(operator, host);
+        }
         let (id, members) = (operator.ids[host], self.members());
         let Some(id) = id.filter(|id| !members.was_removed(*id)) else {
             let joins = id.is_some() || self.sets[SET].off[host];
@@ -221,10 +238,13 @@ impl World {
                     self.wipe(operator, host, down);
                 }
             },
+            // With a witness, a removal may leave one replica, whose failing fsync would lose committed entries.
+            (3..5, _) if self.common.has_witness && self.failing.contains(&true) => return false,
             (3..5, _) if !is_pair || !votes && force => {
                 let id = match operator.lost_member(members) {
                     Some(lost) => lost,
                     None if !votes || self.has_three_voters() => id,
+                    None if self.common.has_witness && force => id,
                     None => return false,
                 };
                 return self.ask_leader(operator, Change::Remove { id, force });
@@ -245,7 +265,7 @@ impl World {
         true
     }
 
-    fn has_three_voters(&self) -> bool {
+    pub(super) fn has_three_voters(&self) -> bool {
         self.members().possible().all(|one| one.voters() >= 3)
     }
 
@@ -268,25 +288,29 @@ impl World {
     }
 
     /// Whether every member except this host's runs, and is sure of its log. A pair also needs both of its members.
-    fn others_are_whole(&self, operator: &Operator, victim: usize) -> bool {
+    pub(super) fn others_are_whole(&self, operator: &Operator, victim: usize) -> bool {
         // An fsync that is going to fail takes the end of the log with it.
         let is_whole = |host: usize| {
             !self.failing[host] && self.look(host).is_some_and(|l| l.restriction.is_none())
         };
-        let is_there = |id: &u64| {
+        let is_there = |id: u64| {
             operator
-                .host_of(*id)
+                .host_of(id)
                 .is_some_and(|h| h == victim || is_whole(h))
         };
         let has_all = |one: &Membership| {
-            one.nodes.keys().all(is_there) && (!self.common.is_pair || one.nodes.len() == 2)
+            one.replicas().all(is_there) && (!self.common.is_pair || one.nodes.len() == 2)
         };
         operator.promotion.is_none() && self.members().possible().all(has_all)
     }
 
     /// Whether a power cut with `ASYNC_FLUSH` can cost no acknowledged message. None without an operator.
     pub(super) fn may_lose_tail(&self, victim: usize) -> Option<bool> {
-        Some(self.others_are_whole(self.operator.as_ref()?, victim))
+        let operator = self.operator.as_ref()?;
+        Some(match self.common.has_witness {
+            true => self.may_lose_tail_with_witness(operator, victim),
+            false => self.others_are_whole(operator, victim),
+        })
     }
 
     fn may_lose_disk(&self, operator: &Operator, victim: usize) -> bool {
@@ -298,7 +322,7 @@ impl World {
                 && self.others_are_whole(operator, victim)
                 && (0..self.hosts.len()).all(knows_pair);
         }
-        self.has_three_voters()
+        (self.has_three_voters() || self.witness_knows_other_copy(operator, victim))
             && operator.lost_member(members).is_none()
             && (self.common.flush == FlushMode::Sync || self.others_are_whole(operator, victim))
     }
@@ -416,10 +440,13 @@ impl World {
         let voters = members.committed.voters();
         let has_voters = match self.common.is_pair {
             true => voters == 1 && nodes.len() == 2,
-            false => voters >= self.common.replicas,
+            false => voters >= self.common.replicas && self.has_right_witness(operator),
         };
         let is_done = operator.request.is_none() && operator.promotion.is_none();
-        let are_equal = running.iter().copied().eq(nodes.keys().copied().map(Some));
+        let are_equal = running
+            .iter()
+            .copied()
+            .eq(members.committed.replicas().map(Some));
         (!(is_done && members.is_settled() && has_voters && are_equal)).then(|| {
             let ids = nodes.keys();
             format!("the members are {ids:?}, the voters {configs:?}, and {running:?} run")

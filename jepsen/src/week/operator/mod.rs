@@ -75,6 +75,7 @@ impl<'a> Operator<'a> {
         let sets = match plan.setup.layout {
             Layout::Three => SETS.to_vec(),
             Layout::Single | Layout::Pair => SETS[..1].to_vec(),
+            Layout::Witness => SETS[..2].to_vec(),
         };
         cluster.start_name_server()?;
         cluster.start_each(&model.running())?;

@@ -58,6 +58,7 @@ impl Model {
             Layout::Three => (FOUNDERS, None),
             Layout::Single => (1, Some(0)),
             Layout::Pair => (2, Some(0)),
+            Layout::Witness => (2, None),
         };
         Self {
             layout: setup.layout,
@@ -161,6 +162,12 @@ impl Model {
             Kill | Pause | Backup => is_running,
             Power => is_running && is_settled,
             PowerAll => is_settled,
+            // The other replica may be the only one that is in sync.
+            Wipe if self.layout == Layout::Witness => {
+                has_replicas && is_running && is_settled && self.lasting.is_none()
+            }
+            // The procedure does not restart the witness.
+            ChangeSecret if self.layout == Layout::Witness => false,
             Wipe if self.master.is_none() => has_replicas && is_running && is_settled,
             Wipe => {
                 let only_copy =

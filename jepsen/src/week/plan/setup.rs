@@ -14,6 +14,8 @@ pub(crate) enum Layout {
     Single,
     /// A master and its slave with RocketMQ's settings, and a name server on another machine.
     Pair,
+    /// Two machines with two sets, and their witness on another machine. No seed chooses it.
+    Witness,
 }
 
 /// A difference from the defaults.

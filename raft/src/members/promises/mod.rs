@@ -112,11 +112,14 @@ pub fn needs_second_copy(shared: &Shared, policy: &Policy) -> bool {
         let identity = shared.identity.lock();
         (identity.membership.as_ref()).is_some_and(|own| own.founded_by_itself)
     };
-    SECOND_COPY.holds(state)
-        || policy.needs_second_copy && (had_slave(state) || founded_by_itself())
+    let has_more = || had_slave(state) || founded_by_itself() || policy.witness.is_some();
+    SECOND_COPY.holds(state) || policy.needs_second_copy && has_more()
 }
 
 fn flush_policy(shared: &Shared) -> FlushPolicy {
+    if shared.witness.single_copy.needs_fsync() {
+        return FlushPolicy::Sync;
+    }
     let state = &shared.store.state;
     let by_default = || shared.options.flush == FlushMode::Sync || SYNC_FLUSH.holds(state);
     match SYNC_FLUSH.overridden(state).unwrap_or_else(by_default) {
@@ -128,10 +131,15 @@ fn flush_policy(shared: &Shared) -> FlushPolicy {
 /// Puts the promises in force, after a change of the settings, the members or the log. It does not wait for the disk, so it
 /// leaves a change of the flush mode to [`record::run`].
 pub fn apply(shared: &Shared) {
+    // With a witness, as in a pair, a commit does not show that there is a second copy.
+    let has_witness = shared.role.borrow().witness.is_some();
     // Exclusive, so that of two callers the later one has the newer facts.
     let (policy, state) = (shared.policy.write(), &shared.store.state);
+    let is_only_voter = shared.eligibility.is_only_voter();
+    let awaits_witness = is_only_voter && policy.witness.is_some();
     let needs_more = shared.is_pair_master.load(Ordering::Acquire)
-        || shared.eligibility.is_only_voter() && needs_second_copy(shared, &policy);
+        || (is_only_voter || has_witness) && needs_second_copy(shared, &policy)
+        || (awaits_witness || has_witness) && policy.min_in_sync > 1;
     let level = match configured_ack(&policy, state) {
         AckLevel::Majority if needs_more => AckLevel::All,
         level => level,

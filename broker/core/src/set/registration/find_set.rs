@@ -59,6 +59,7 @@ pub async fn run(set: Arc<BrokerSet>, client: RemotingClient, unsigned: Remoting
 pub fn joins_only_slaves(set: &BrokerSet) -> bool {
     let config = set.config();
     config.slave_id().is_none()
+        && !config.controller_mode
         && config.peer_auth == PeerAuth::Auto
         && config.peer_port_is_open(&set.replica.peer_addr())
 }
