@@ -59,6 +59,23 @@ tests:
               summary: "broker-a has no voter to spare: one more failure stops writes"
               runbook: docs/troubleshooting.md#a-replica-lags
 
+  # The follower of a set with a witness is down from the second minute on.
+  - interval: 1m
+    input_series:
+      - {series: 'raftmq_raft_single_copy{cluster="C",node_id="broker-a"}', values: "0 0 1x5"}
+      - {series: 'raftmq_raft_single_copy{cluster="C",node_id="broker-b"}', values: "0x7"}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: RaftMQSingleCopy
+        exp_alerts: []
+      - eval_time: 4m
+        alertname: RaftMQSingleCopy
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: C, node_id: broker-a}
+            exp_annotations:
+              summary: "broker-a stores new messages on one disk only"
+              runbook: docs/layouts.md#when-a-machine-fails
+
   # A group loses messages in two sets. One replica has restarted and knows only a part. Later the brokers forget the loss.
   - interval: 1m
     input_series:
@@ -170,3 +187,105 @@ tests:
             exp_annotations:
               summary: "objects in the bucket of C are lost or damaged (read)"
               runbook: docs/troubleshooting.md#cold-messages-cannot-be-read-and-their-consumers-wait
+
+  # Everything is wrong with one replica for half an hour.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="raftmq",instance="a:5557"}', values: "0x30"}
+      - {series: 'raftmq_raft_replica_lag_ms{cluster="C",node_id="a",replica="n0"}', values: "6000x30"}
+      - {series: 'raftmq_raft_voters{cluster="C",node_id="a",replica="n0"}', values: "4x30"}
+      - {series: 'raftmq_raft_restricted{cluster="C",node_id="a",replica="n0"}', values: "1x30"}
+      - {series: 'raftmq_raft_leader_changes_total{cluster="C",node_id="a",replica="n0"}', values: "0+1x30"}
+      - {series: 'raftmq_peer_port_open{cluster="C",node_id="a",replica="n0"}', values: "1x30"}
+      - {series: 'raftmq_disk_full{cluster="C",node_id="a",replica="n0"}', values: "1x30"}
+      - {series: 'raftmq_disk_used_ratio{cluster="C",node_id="a",replica="n0"}', values: "0.9x30"}
+      - {series: 'raftmq_log_damaged_ranges{cluster="C",node_id="a",replica="n0"}', values: "1x30"}
+      - {series: 'raftmq_pending_messages_lost_total{cluster="C",node_id="a",replica="n0"}', values: "0+1x30"}
+      - {series: 'raftmq_send_busy_total{cluster="C",node_id="a",replica="n0"}', values: "0+120x30"}
+      - {series: 'raftmq_send_seconds_bucket{cluster="C",node_id="a",replica="n0",le="2"}', values: "0x30"}
+      - {series: 'raftmq_send_seconds_bucket{cluster="C",node_id="a",replica="n0",le="+Inf"}', values: "0+60x30"}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: RaftMQAllBrokersDown
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: "no broker answers"
+              runbook: docs/troubleshooting.md#no-master-with-a-majority-nothing-can-be-written
+      - eval_time: 30m
+        alertname: RaftMQReplicaLags
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: C, node_id: a, replica: n0}
+            exp_annotations:
+              summary: "n0 of a is 6k ms behind its leader"
+              runbook: docs/troubleshooting.md#a-replica-lags
+      - eval_time: 30m
+        alertname: RaftMQEvenVoters
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: C, node_id: a}
+            exp_annotations:
+              summary: "a has 4 voters, which survive no more failures than one less"
+              runbook: docs/troubleshooting.md#-voters-survive-no-more-failures-than--add-one-or-remove-one
+      - eval_time: 30m
+        alertname: RaftMQReplicaRestricted
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: C, node_id: a, replica: n0}
+            exp_annotations:
+              summary: "n0 of a may neither vote nor lead"
+              runbook: docs/troubleshooting.md#may-neither-vote-nor-lead
+      - eval_time: 30m
+        alertname: RaftMQLeaderChanges
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: C, node_id: a}
+            exp_annotations:
+              summary: "the leader of a has changed 30 times in half an hour"
+              runbook: docs/troubleshooting.md#elected-leader-leader-changed-no-longer-the-leader
+      - eval_time: 30m
+        alertname: RaftMQPeerPortOpen
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: C, node_id: a, replica: n0}
+            exp_annotations:
+              summary: "whoever reaches the peer port of n0 is taken for a replica of a"
+              runbook: docs/troubleshooting.md#whoever-reaches-the-peer-port--could-change-this-sets-log
+      - eval_time: 30m
+        alertname: RaftMQDiskFull
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: C, node_id: a, replica: n0}
+            exp_annotations:
+              summary: "the disk of n0 is full: a refuses messages while it leads"
+              runbook: docs/troubleshooting.md#the-disk-is-too-full-new-messages-are-refused
+      - eval_time: 30m
+        alertname: RaftMQDiskNearlyFull
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: C, node_id: a, replica: n0}
+            exp_annotations:
+              summary: "90% of the disk of n0 are used: soon more is deleted"
+              runbook: docs/troubleshooting.md#the-disk
+      - eval_time: 30m
+        alertname: RaftMQLogDamaged
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: C, node_id: a, replica: n0}
+            exp_annotations:
+              summary: "parts of the log of n0 cannot be read, and are not repaired yet: a bad disk"
+              runbook: docs/troubleshooting.md#damaged-files
+      - eval_time: 30m
+        alertname: RaftMQSlowSends
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: C, node_id: a}
+            exp_annotations:
+              summary: "one of a hundred sends to a takes more than 2s"
+              runbook: docs/troubleshooting.md#the-disk-hangs-a-write-to-the-log-does-not-end
+      - eval_time: 30m
+        alertname: RaftMQPendingMessagesLost
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: C, node_id: a, replica: n0}
+            exp_annotations:
+              summary: "a has lost delayed or half messages"
+              runbook: docs/troubleshooting.md#a-delayed-message-is-lost-a-half-message-is-lost
+      - eval_time: 30m
+        alertname: RaftMQSendsRefused
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: C, node_id: a}
+            exp_annotations:
+              summary: "a has too much to do, and refuses 2 sends a second"
+              runbook: docs/troubleshooting.md#sends-are-refused-with-system_busy

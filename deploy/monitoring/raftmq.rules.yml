@@ -22,7 +22,7 @@ groups:
           runbook: docs/troubleshooting.md#a-replica-lags
 
       - alert: RaftMQAllBrokersDown
-        expr: count(up{job="raftmq"} == 1) == 0 or absent(up{job="raftmq"})
+        expr: absent(up{job="raftmq"} == 1)
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -40,6 +40,14 @@ groups:
         annotations:
           summary: "{{ $labels.node_id }} has no voter to spare: one more failure stops writes"
           runbook: docs/troubleshooting.md#a-replica-lags
+
+      - alert: RaftMQSingleCopy
+        expr: max by (cluster, node_id) (raftmq_raft_single_copy) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node_id }} stores new messages on one disk only"
+          runbook: docs/layouts.md#when-a-machine-fails
 
       - alert: RaftMQReplicaLags
         expr: raftmq_raft_replica_lag_ms > 5000
