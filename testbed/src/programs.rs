@@ -67,6 +67,15 @@ impl ServerCommand {
         self.args.splice(0..0, before);
     }
 
+    /// Makes a name server run a controller at `addr`, too.
+    pub fn add_controller(&mut self, dir: &Path, addr: &str) {
+        self.settings += &format!(
+            "enableControllerInNamesrv=true\ncontrollerDLegerGroup=group1\ncontrollerDLegerPeers=n0-{addr}\n\
+             controllerDLegerSelfId=n0\ncontrollerStorePath={}\n",
+            text(&dir.join("controller")).replace('\\', "\\\\")
+        );
+    }
+
     /// The program to start, with its settings in `file` and its output in `log`.
     pub fn program(self, name: String, file: &Path, log: PathBuf) -> Program {
         let mut args = self.args;
@@ -200,7 +209,38 @@ impl Servers {
             given.retain(|(key, _)| key != "brokerRole");
             given.push(("brokerRole".to_owned(), "SLAVE".to_owned()));
         }
-        let mut command = self.broker(place, &given);
+        self.without_raft_settings(place, &given)
+    }
+
+    /// As [`Self::broker`], with the settings of RocketMQ's quick start for automatic fail-over.
+    pub fn controlled(
+        &self,
+        place: &BrokerPlace<'_>,
+        controller: &str,
+        mut given: Vec<(String, String)>,
+    ) -> ServerCommand {
+        let mode = [
+            ("enableControllerMode", "true"),
+            ("controllerAddr", controller),
+            ("brokerId", "-1"),
+            ("brokerRole", "SLAVE"),
+            ("allAckInSyncStateSet", "true"),
+            ("inSyncReplicas", "1"),
+        ];
+        // Of two lines with one key the later one counts.
+        given.splice(
+            0..0,
+            mode.map(|(key, value)| (key.to_owned(), value.to_owned())),
+        );
+        self.without_raft_settings(place, &given)
+    }
+
+    fn without_raft_settings(
+        &self,
+        place: &BrokerPlace<'_>,
+        given: &[(String, String)],
+    ) -> ServerCommand {
+        let mut command = self.broker(place, given);
         let of_raft =
             |line: &str| line.starts_with("raftPeers=") || line.starts_with("raftSelfId=");
         let kept = command

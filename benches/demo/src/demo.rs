@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use raftmq_testbed::load::MessageTally;
 use raftmq_testbed::load::tally::run_number;
 use raftmq_testbed::load::traffic::{SteadyProducer, TrafficOptions, start_consumer};
-use raftmq_testbed::{Cluster, ClusterOptions, TestbedError};
+use raftmq_testbed::{Cluster, ClusterOptions, Layout, TestbedError};
 
 use crate::run::{BODY, DRAIN_LIMIT, QUEUES, READY_LIMIT, Run, leader};
 use crate::show::{Screen, grouped, millis};
@@ -61,7 +61,8 @@ impl Demo {
     pub async fn run(self, options: ClusterOptions) -> Result<ExitCode, TestbedError> {
         let screen = Screen::new(self.plain);
         let replicas = options.replicas;
-        if replicas < 3 {
+        let has_witness = options.layout == Layout::Controller;
+        if replicas < 3 && !has_witness {
             return Err(TestbedError::Failed(
                 "a set goes on without its leader only when it has 3 replicas or more".to_owned(),
             ));
@@ -72,7 +73,8 @@ impl Demo {
         cluster.wait_ready(READY_LIMIT).await?;
         let set = cluster.sets().into_iter().next().unwrap_or_default();
         screen.line(&format!(
-            "A name server on {} and {replicas} replicas of {set}, ready after {} ms:",
+            "A name server {}on {} and {replicas} replicas of {set}, ready after {} ms:",
+            if has_witness { "with a witness " } else { "" },
             cluster.namesrv_addr(),
             began.elapsed().as_millis()
         ));

@@ -38,6 +38,10 @@ struct Args {
     #[arg(long, value_name = "N", conflicts_with = "serve", value_parser = clap::value_parser!(u32).range(1..=1000))]
     kills: Option<u32>,
 
+    /// Runs two replicas and a witness in place of three replicas. Without --serve, it kills the leader of a single set.
+    #[arg(long, conflicts_with_all = ["replicas", "nodes"])]
+    witness: bool,
+
     /// Leaves the cluster running after the demonstration, until Ctrl-C.
     #[arg(long, conflicts_with_all = ["serve", "check"])]
     stay: bool,
@@ -95,7 +99,7 @@ struct Args {
 impl Args {
     /// Whether the demonstration is that of a single set.
     fn has_one_set(&self) -> bool {
-        self.check || self.kills.is_some() || self.route_poll_ms.is_some()
+        self.check || self.witness || self.kills.is_some() || self.route_poll_ms.is_some()
     }
 }
 
@@ -167,6 +171,7 @@ fn options(args: &Args) -> Result<(ClusterOptions, Option<tempfile::TempDir>), T
         }
     };
     let (layout, sets) = match args.serve {
+        _ if args.witness => (Layout::Controller, args.sets),
         true if args.nodes.is_some() => (Layout::Nodes, args.sets),
         false if !args.has_one_set() => (Layout::Nodes, machines::SETS),
         _ => (Layout::Replicas, args.sets),
@@ -180,7 +185,10 @@ fn options(args: &Args) -> Result<(ClusterOptions, Option<tempfile::TempDir>), T
         namesrv_port: 9876,
         port_base: 10911,
         sets,
-        replicas: args.nodes.unwrap_or(args.replicas),
+        replicas: match args.witness {
+            true => 2,
+            false => args.nodes.unwrap_or(args.replicas),
+        },
         layout,
         settings: args.settings.clone(),
         namespaces: None,

@@ -33,6 +33,8 @@ const LOOPBACK: &str = "127.0.0.1";
 pub const PORT_STEP: u16 = 10;
 /// Distance of the second client port below the first.
 const SECOND_PORT: u16 = 2;
+/// Distance of the controller's port above the name server's, as in RocketMQ's examples.
+const CONTROLLER_PORT: u16 = 2;
 /// File with the secret that replicas prove to each other.
 const SECRET: &str = "peer.secret";
 /// How long the processes may take to stop in order.
@@ -57,6 +59,8 @@ pub enum Layout {
     Nodes,
     /// As [`Layout::Replicas`], with RocketMQ's settings alone: replica 0 is the master, the others are slaves. RaftMQ only.
     MasterAndSlaves,
+    /// As [`Layout::Replicas`], in RocketMQ's controller mode. The name server runs the controller, which for RaftMQ is a witness.
+    Controller,
 }
 
 /// Which cluster to start.
@@ -105,7 +109,7 @@ impl ClusterOptions {
     /// The process of a broker. Brokers are numbered set after set.
     fn process_of(&self, broker: usize) -> usize {
         match self.layout {
-            Layout::Replicas | Layout::MasterAndSlaves => broker,
+            Layout::Replicas | Layout::MasterAndSlaves | Layout::Controller => broker,
             Layout::Nodes => broker % self.replicas,
         }
     }
@@ -113,7 +117,7 @@ impl ClusterOptions {
     /// Client port. The sets of a node follow each other in steps of [`PORT_STEP`].
     fn port(&self, broker: usize) -> Option<u16> {
         let place = match self.layout {
-            Layout::Replicas | Layout::MasterAndSlaves => broker,
+            Layout::Replicas | Layout::MasterAndSlaves | Layout::Controller => broker,
             Layout::Nodes => broker % self.replicas * self.sets + broker / self.replicas,
         };
         u16::try_from(place)
@@ -164,7 +168,8 @@ impl ClusterOptions {
             .skip(2)
             .step_by(3)
             .map(|p| p.saturating_add(CONSOLE_PORT));
-        let ports: Vec<u16> = consoles.chain(ports.iter().copied()).collect();
+        let others = consoles.chain(self.controller_port());
+        let ports: Vec<u16> = others.chain(ports.iter().copied()).collect();
         match ports.into_iter().find(|p| !is_free(*p)) {
             Some(taken) => Err(TestbedError::PortTaken(taken)),
             None => Ok(()),
@@ -192,7 +197,7 @@ impl ClusterOptions {
     /// Name, sets and replica number of every broker process.
     fn processes(&self) -> Vec<(String, Range<usize>, usize)> {
         let sets: Vec<_> = match self.layout {
-            Layout::Replicas | Layout::MasterAndSlaves => {
+            Layout::Replicas | Layout::MasterAndSlaves | Layout::Controller => {
                 (0..self.sets).map(|set| set..set + 1).collect()
             }
             Layout::Nodes => iter::once(0..self.sets).collect(),
@@ -240,6 +245,9 @@ impl ClusterOptions {
         }
         let mut command = match self.layout {
             Layout::MasterAndSlaves => self.servers.master_or_slave(&place, settings),
+            Layout::Controller => {
+                (self.servers).controlled(&place, &self.controller_addr()?, settings)
+            }
             Layout::Replicas | Layout::Nodes => self.servers.broker(&place, &settings),
         };
         let process = self.process_of(first + replica);
@@ -257,7 +265,7 @@ impl ClusterOptions {
     fn has_secret(&self) -> bool {
         self.namespaces.is_some()
             && matches!(self.servers, Servers::RaftMq(_))
-            && self.layout != Layout::MasterAndSlaves
+            && matches!(self.layout, Layout::Replicas | Layout::Nodes)
     }
 
     /// Writes the settings file and starts the program.
@@ -304,6 +312,19 @@ impl ClusterOptions {
     fn namesrv_addr(&self) -> String {
         format!("{}:{}", self.namesrv_host(), self.namesrv_port)
     }
+
+    fn controller_port(&self) -> Option<u16> {
+        let port = self.namesrv_port.saturating_add(CONTROLLER_PORT);
+        (self.layout == Layout::Controller).then_some(port)
+    }
+
+    fn controller_addr(&self) -> Option<String> {
+        Some(format!(
+            "{}:{}",
+            self.namesrv_host(),
+            self.controller_port()?
+        ))
+    }
 }
 
 /// `broker-a`, `broker-b`, …
@@ -315,7 +336,9 @@ pub(crate) fn set_name(set: usize) -> String {
 /// The name of the process with this replica of a set.
 pub(crate) fn process_name(layout: Layout, set: usize, replica: usize) -> String {
     match layout {
-        Layout::Replicas | Layout::MasterAndSlaves => format!("{}-n{replica}", set_name(set)),
+        Layout::Replicas | Layout::MasterAndSlaves | Layout::Controller => {
+            format!("{}-n{replica}", set_name(set))
+        }
         Layout::Nodes => format!("node-{replica}"),
     }
 }
@@ -361,10 +384,13 @@ impl Cluster {
             std::fs::write(&file, "replicas of a cluster for measurements")
                 .map_err(TestbedError::io(&file))?;
         }
-        let command =
+        let mut command =
             options
                 .servers
                 .namesrv(&options.dir, &options.namesrv_host(), options.namesrv_port);
+        if let Some(addr) = options.controller_addr() {
+            command.add_controller(&options.dir, &addr);
+        }
         let namesrv = options.start("namesrv".to_owned(), command)?;
         let mut processes = Vec::new();
         for (name, sets, replica) in options.processes() {
@@ -418,7 +444,7 @@ impl Cluster {
     /// The broker processes. With [`Layout::Replicas`] each broker has one of its own.
     pub fn processes(&self) -> impl Iterator<Item = &ServerProcess> {
         let count = match self.options.layout {
-            Layout::Replicas | Layout::MasterAndSlaves => self.brokers.len(),
+            Layout::Replicas | Layout::MasterAndSlaves | Layout::Controller => self.brokers.len(),
             Layout::Nodes => self.options.replicas,
         };
         self.brokers.iter().take(count).map(|b| &b.process)

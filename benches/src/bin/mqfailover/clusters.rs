@@ -47,10 +47,11 @@ pub async fn start(
         port_base: 0,
         sets: args.sets.unwrap_or(1).into(),
         replicas: match args.peer {
-            Peer::Raftmq | Peer::JavaDledger => REPLICAS,
-            Peer::JavaMaster => 2,
+            Peer::Raftmq | Peer::JavaDledger if !args.controller => REPLICAS,
+            _ => 2,
         },
         layout: match args.nodes {
+            _ if args.controller => Layout::Controller,
             true => Layout::Nodes,
             false => Layout::Replicas,
         },

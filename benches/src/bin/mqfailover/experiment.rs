@@ -63,8 +63,8 @@ impl Experiment {
         args: &ExperimentArgs,
         clients: &ExperimentClients,
     ) -> Result<Self, TestbedError> {
-        if args.peer == Peer::JavaMaster {
-            let why = "only `machine` knows masters with slaves";
+        if args.peer == Peer::JavaMaster && !args.controller {
+            let why = "only `machine` and `kill --controller` know masters with slaves";
             return Err(TestbedError::Failed(why.to_owned()));
         }
         let Running {
@@ -75,7 +75,7 @@ impl Experiment {
         } = clusters::start(args, clients.namespaces.clone()).await?;
         let last = cluster.sets().pop().filter(|_| clients.last_set);
         let set = last.unwrap_or(set);
-        let is_java = args.peer == Peer::JavaDledger;
+        let is_java = args.peer != Peer::Raftmq;
         let load = match (args.load, clients.java_poll.is_some() || is_java) {
             (Some(load), _) => load,
             (None, true) => Load::Idle,

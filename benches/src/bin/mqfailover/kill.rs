@@ -13,7 +13,6 @@ use raftmq_testbed::TestbedError;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::clusters::REPLICAS;
 use crate::experiment::{Experiment, ExperimentClients};
 use crate::outcome::Outcome;
 use crate::sender::{JavaGap, epoch_us};
@@ -25,6 +24,8 @@ const LIMIT: Duration = Duration::from_secs(90);
 const OTHER_MASTER: Duration = Duration::from_secs(5);
 /// Longest random pause before a kill. With a client that reads routes more rarely: its interval.
 const PAUSE: Duration = Duration::from_millis(500);
+/// Longer than a leader's lease, so that a leader which has lost its majority is noticed.
+const DOWN: Duration = Duration::from_secs(1);
 /// A restarted replica does not vote for so long, with the default settings.
 const VOTES_AFTER: Duration = Duration::from_millis(600);
 
@@ -38,12 +39,28 @@ pub struct KillArgs {
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(0..=60_000))]
     restart_after: Option<u64>,
 
+    /// Two brokers in RocketMQ's controller mode. The name server runs the controller, which for RaftMQ is the witness.
+    #[arg(long, conflicts_with = "nodes")]
+    controller: bool,
+
+    /// The process that is killed.
+    #[arg(long, value_enum, default_value_t = Victim::Leader)]
+    victim: Victim,
+
     /// Whose outage the last line reports. The set's own is always measured.
     #[arg(long, value_enum, default_value_t = Client::Probe)]
     client: Client,
 
     #[command(flatten)]
     experiment: ExperimentArgs,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Victim {
+    Leader,
+    Follower,
+    /// The name server, and with --controller the controller in it.
+    Namesrv,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -85,8 +102,13 @@ struct Kill {
 ///
 /// # Errors
 /// The cluster does not start or recover.
-pub async fn run(args: KillArgs) -> Result<Outcome, TestbedError> {
-    let is_java = args.experiment.peer == Peer::JavaDledger;
+pub async fn run(mut args: KillArgs) -> Result<Outcome, TestbedError> {
+    if args.controller && args.experiment.peer == Peer::JavaDledger {
+        let why = "DLedger has no controller: take --peer java-master";
+        return Err(TestbedError::Failed(why.to_owned()));
+    }
+    args.experiment.controller = args.controller;
+    let is_java = args.experiment.peer != Peer::Raftmq;
     let times = args.kills.unwrap_or(if is_java { 10 } else { 50 });
     let clients = ExperimentClients {
         java_poll: args.client.poll(),
@@ -103,7 +125,10 @@ pub async fn run(args: KillArgs) -> Result<Outcome, TestbedError> {
         tokio::time::sleep(VOTES_AFTER).await;
         experiment.settle(pause).await?;
         let restart_after = args.restart_after.map(Duration::from_millis);
-        let kill = one(&mut experiment, restart_after).await?;
+        let kill = match args.victim {
+            Victim::Leader => one(&mut experiment, restart_after).await?,
+            victim => kill_other(&mut experiment, victim).await?,
+        };
         println!(
             "kill {number}: {} dead, acknowledged after {} ms, routed after {} ms{}",
             kill.victim,
@@ -118,8 +143,12 @@ pub async fn run(args: KillArgs) -> Result<Outcome, TestbedError> {
         kills.push(kill);
     }
     experiment.wait_whole().await?;
+    let failed = experiment.failed();
     let totals = experiment.finish().await?;
-    println!("{} acknowledged", totals.acked);
+    println!(
+        "{} acknowledged; {failed} attempts of the load failed",
+        totals.acked
+    );
 
     let set: Samples = kills.iter().map(|k| k.set_ms).collect();
     let java = |of: fn(&JavaGap) -> f64| kills.iter().filter_map(move |k| k.java.as_ref().map(of));
@@ -169,11 +198,38 @@ pub async fn run(args: KillArgs) -> Result<Outcome, TestbedError> {
     })
 }
 
+/// Kills a process that does not lead, and keeps it down for [`DOWN`] after the next acknowledgement.
+async fn kill_other(experiment: &mut Experiment, victim: Victim) -> Result<Kill, TestbedError> {
+    let (leader, cluster) = (experiment.master().await?, &experiment.cluster);
+    let mut brokers = cluster.brokers.iter().enumerate();
+    let follower = brokers.find(|(n, broker)| *n != leader && broker.set == experiment.set);
+    let process = match follower.filter(|_| victim == Victim::Follower) {
+        Some((_, follower)) => &follower.process,
+        None => &cluster.namesrv,
+    };
+    let killed = Instant::now();
+    process.kill();
+    experiment.prober.look_after(Instant::now(), usize::MAX);
+    experiment.forget_gaps();
+    let ack = experiment.first_ack(LIMIT).await?;
+    tokio::time::sleep(DOWN).await;
+    let load_pause_ms = experiment.load_gap().map(ms);
+    process.restart()?;
+    Ok(Kill {
+        victim: process.name().to_owned(),
+        set_ms: ms(ack.acked - killed),
+        route_ms: None,
+        load_pause_ms,
+        java: None,
+    })
+}
+
 async fn one(
     experiment: &mut Experiment,
     restart_after: Option<Duration>,
 ) -> Result<Kill, TestbedError> {
     let victim = experiment.master().await?;
+    let replicas = experiment.cluster.brokers.len() / experiment.cluster.sets().len();
     let broker = &mut experiment.cluster.brokers[victim];
     let (name, addr) = (broker.process.name().to_owned(), broker.addr.clone());
     let (killed, killed_us) = (Instant::now(), epoch_us());
@@ -181,7 +237,7 @@ async fn one(
     broker.process.kill();
     let dead_us = epoch_us();
     // A restarted replica may be elected again.
-    let not_by = restart_after.map_or(victim % REPLICAS, |_| usize::MAX);
+    let not_by = restart_after.map_or(victim % replicas, |_| usize::MAX);
     experiment.prober.look_after(Instant::now(), not_by);
     experiment.forget_gaps();
     let cluster = &experiment.cluster;

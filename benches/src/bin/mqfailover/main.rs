@@ -40,7 +40,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum What {
-    /// Kills the leader (kill -9).
+    /// Kills the leader, or another process of the set (kill -9).
     Kill(kill::KillArgs),
     /// Transfers the leadership.
     Transfer(transfer::TransferArgs),
@@ -82,6 +82,10 @@ pub struct ExperimentArgs {
     /// Three brokers, each with a replica of every set, in place of a broker for each replica. `machine` does so anyway.
     #[arg(long)]
     nodes: bool,
+
+    /// Two replicas in RocketMQ's controller mode, in place of three. Only some sub-commands offer it.
+    #[arg(skip)]
+    controller: bool,
 
     /// Which servers to test.
     #[arg(long, value_enum, default_value_t = Peer::Raftmq)]
@@ -129,7 +133,7 @@ enum Peer {
     Raftmq,
     /// Three Java brokers 5.3.3 with DLedger.
     JavaDledger,
-    /// A Java master 5.3.3 with a slave on the next machine, for each set. Only for `machine`.
+    /// A Java master 5.3.3 with a slave on the next machine, for each set. Only for `machine` and `kill --controller`.
     JavaMaster,
 }
 

@@ -24,6 +24,10 @@ pub struct ThroughputArgs {
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=3600))]
     seconds: u32,
 
+    /// Compares two replicas and a witness with three replicas instead, each in a process of its own.
+    #[arg(long)]
+    controller: bool,
+
     #[command(flatten)]
     experiment: ExperimentArgs,
 }
@@ -38,10 +42,11 @@ pub async fn run(args: ThroughputArgs) -> Result<Outcome, TestbedError> {
     let load = ["-t", "Throughput", "--warm-up", "2", "--seconds", &seconds];
     let (mut together, mut apart) = (Samples::default(), Samples::default());
     for number in 1..=args.times {
-        for (nodes, rates) in [(true, &mut together), (false, &mut apart)] {
+        for (is_first, rates) in [(true, &mut together), (false, &mut apart)] {
             let experiment = ExperimentArgs {
                 sets: Some(sets),
-                nodes,
+                nodes: is_first && !args.controller,
+                controller: is_first && args.controller,
                 ..args.experiment.clone()
             };
             let running = clusters::start(&experiment, None).await?;
@@ -54,15 +59,26 @@ pub async fn run(args: ThroughputArgs) -> Result<Outcome, TestbedError> {
     let median = |rates: &Samples| rates.percentile(50).unwrap_or(f64::NAN);
     let (one, several) = (median(&together), median(&apart));
     let ratio = one / several;
+    let (key, other_key, row, other_row) = match args.controller {
+        true => (
+            "witness",
+            "three",
+            "two replicas and a witness",
+            "three replicas",
+        ),
+        false => (
+            "together",
+            "apart",
+            "replicas of all sets in one process",
+            "a process for each replica",
+        ),
+    };
     Ok(Outcome {
         title: "messages a second".to_owned(),
-        last: format!("sets={sets} together={one:.0} apart={several:.0} ratio={ratio:.2}"),
+        last: format!("sets={sets} {key}={one:.0} {other_key}={several:.0} ratio={ratio:.2}"),
         good: true,
-        raw: json!({"sets": sets, "together": one, "apart": several}),
-        rows: vec![
-            ("replicas of all sets in one process", together),
-            ("a process for each replica", apart),
-        ],
+        raw: json!({"sets": sets, key: one, other_key: several}),
+        rows: vec![(row, together), (other_row, apart)],
         file: args.experiment.json,
     })
 }
