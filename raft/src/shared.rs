@@ -125,7 +125,7 @@ pub struct Shared {
     pub lag: Arc<ReplicationLag>,
     /// The calls to the witness, and the acknowledgements in its name.
     pub witness: Arc<WitnessLink>,
-    /// What the log said last about why the set lacks the witness of its settings.
+    /// The last logged reason why the configured witness is no member. The leader logs a reason only when it changes.
     pub witness_problem: Mutex<Option<String>>,
     /// How much of the log this replica keeps.
     pub log_space: LogSpace,

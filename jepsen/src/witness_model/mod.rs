@@ -17,7 +17,7 @@ use self::state::{
 };
 use self::steps::{Step, Transition, Weakness};
 
-/// What may happen in one search.
+/// A scenario sets the members, the faults and the bounds of one search.
 #[derive(Debug, Clone, Copy)]
 struct Scenario {
     name: &'static str,

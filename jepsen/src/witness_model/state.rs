@@ -78,7 +78,7 @@ impl Log {
     }
 }
 
-/// What a leader knows in its term.
+/// A leader keeps this state in memory, and loses it at the end of its term.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Leader {
     pub matched: [u8; REPLICAS],

@@ -17,7 +17,7 @@ pub struct SingleCopy {
     needs_fsync: AtomicBool,
 }
 
-/// What [`SingleCopy::changes`] watches.
+/// The state of [`SingleCopy`]. It is public because [`SingleCopy::changes`] returns a receiver of it.
 #[derive(Default)]
 pub struct State {
     /// The last persisted entry, and a byte position at or behind its end.

@@ -28,7 +28,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Failed handshakes are logged so often at most.
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
-/// What listens at a peer port: the sets of a process, or a witness.
+/// The owner of a peer port supplies its secret and serves its connections. It is the sets of a process, or a witness.
 pub trait PortOwner: Clone + Send + Sync + 'static {
     /// The secret for a new connection.
     fn secret(&self) -> Option<PeerSecret>;

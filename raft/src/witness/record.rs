@@ -1,4 +1,4 @@
-//! What a witness keeps for one set, and the rules by which it votes. This file reads no clock and no disk.
+//! A witness keeps one record for each set, and decides its votes from that record. This file reads no clock and no disk.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! What the operator of a run with a witness may destroy without a recovery, and what it expects at the end.
+//! In a run with a witness, these rules limit the operator to faults that need no recovery, and check the set at the end.
 
 use super::World;
 use super::members::Operator;
