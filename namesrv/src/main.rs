@@ -37,6 +37,7 @@ struct Args {
 }
 
 const CONTROLLER: &str = "mqcontroller";
+const NO_WITNESS: &str = "the name server runs without a witness";
 /// Long options that RocketMQ takes with one dash, too.
 const LONG: &[&str] = &["configFile", "help", "namesrvAddr", "printConfigItem"];
 
@@ -72,7 +73,14 @@ fn run(args: &Args, is_controller: bool) -> anyhow::Result<()> {
     config.enable_controller |= is_controller;
     doubts.extend(ignored);
     doubts.extend(raftmq_server::limits::raise_open_files());
-    let witness = config.witness().map_err(anyhow::Error::msg)?;
+    // Older versions ignored the controller's settings, so a name server with a wrong one has to start all the same.
+    let witness = match config.witness() {
+        Err(why) if !is_controller => {
+            doubts.push(format!("{NO_WITNESS}: {why}"));
+            None
+        }
+        witness => witness.map_err(anyhow::Error::msg)?,
+    };
     if let Some(open) = &witness
         && open.peer_secret.is_none()
         && !open.bind.ip().is_loopback()
@@ -113,7 +121,13 @@ fn run(args: &Args, is_controller: bool) -> anyhow::Result<()> {
         .build()?
         .block_on(async {
             let mut signals = StopSignals::catch()?;
-            let witness = witness.map(Witness::start).transpose()?;
+            let witness = match witness.map(Witness::start).transpose() {
+                Err(why) if !is_controller => {
+                    tracing::error!("{NO_WITNESS}: {why}");
+                    None
+                }
+                witness => witness?,
+            };
             if let Some(witness) = &witness {
                 tracing::info!(address = %witness.local_addr(), "witness listens");
             }
