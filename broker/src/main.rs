@@ -14,7 +14,7 @@ use clap::Parser;
 use raftmq_broker::config::{IMPORTANT, Notes};
 use raftmq_broker::node::cluster::{self, ClusterLine};
 use raftmq_broker::node::{
-    BLOCKING_THREADS, Node, NodeSettings, SetSettings, Start, first_start, rejoin,
+    BLOCKING_THREADS, Node, NodeSettings, SetSettings, Start, first_start, rejoin, second_site,
 };
 use raftmq_broker::replica::{default_name, prospect};
 use raftmq_broker::{BrokerError, Config, Founding, LostLogEnd, exit};
@@ -73,6 +73,14 @@ struct Args {
     #[arg(long, value_name = "HOST", requires = "cluster")]
     witness: Option<String>,
 
+    /// With --cluster: a machine at a second site that copies every set and never votes, HOST or HOST:PORT.
+    #[arg(long, value_name = "HOST", requires = "cluster")]
+    standby: Option<String>,
+
+    /// With --standby: this empty machine joins the sets of the promoted standby, and creates none.
+    #[arg(long, requires = "standby")]
+    join: bool,
+
     /// With --cluster: this machine, as the list names it. Default: its own addresses decide.
     #[arg(long = "self", value_name = "HOST", requires = "cluster")]
     own: Option<String>,
@@ -126,6 +134,15 @@ fn arguments() -> Vec<OsString> {
                 Some("-bc") => *one = "--configFile".into(),
                 _ => {}
             }
+        }
+    }
+    // These abbreviations also fit `--standby`, and existing scripts mean `--standalone`.
+    for one in &mut all {
+        if ["--st", "--sta", "--stan", "--stand"]
+            .iter()
+            .any(|short| one == short)
+        {
+            *one = "--standalone".into();
         }
     }
     all
@@ -197,11 +214,14 @@ fn settings(args: &Args) -> Result<ProcessSettings, BrokerError> {
     java.extend(security.settings);
     let of_proxy = proxy_file(args)?;
     java.extend(of_proxy.iter().flat_map(ProxyFile::for_broker));
+    let layout = cluster::Layout {
+        witness: args.witness.as_deref(),
+        standby: args.standby.as_deref(),
+        joins: args.join,
+    };
     let line = args.cluster.as_ref();
     let line = line
-        .map(|hosts| {
-            cluster::read_with_witness(hosts, args.witness.as_deref(), args.own.as_deref())
-        })
+        .map(|hosts| cluster::read_layout(hosts, layout, args.own.as_deref()))
         .transpose()?;
     if let Some(line) = &line {
         java.extend(line.settings.clone());
@@ -443,7 +463,11 @@ async fn serve(
         },
         is_first: true,
     };
+    second_site::forbid_creation(&settings, args.join)?;
     let node = Node::start(settings, start, say.clone())?;
+    if let Some(copied) = line.and_then(|line| line.copied) {
+        tokio::spawn(second_site::add_further_sets(Arc::downgrade(&node), copied));
+    }
     let serves = async {
         if let Some(line) = node.serves().await {
             say(&line);

@@ -33,6 +33,8 @@ pub struct Policy {
     pub needs_second_copy: bool,
     /// The `brokerId` of a replica with `brokerRole=SLAVE`. The value at the start counts.
     pub slave_id: Option<u64>,
+    /// `raftStandby`: this replica is a copy at a second site. The value at the start counts.
+    pub standby: bool,
     /// Why no slave may join while this replica leads.
     pub refuses_slaves: Option<String>,
     /// `minInSyncReplicas`: with [`AckLevel::All`] and fewer in-sync voters, sends are refused.
@@ -68,6 +70,7 @@ impl Default for Policy {
             takes_masters_ack: false,
             needs_second_copy: false,
             slave_id: None,
+            standby: false,
             refuses_slaves: None,
             min_in_sync: 1,
             in_sync_timeout: Duration::from_secs(1),
@@ -214,6 +217,9 @@ pub struct Node {
     /// It is a witness, and has only `peer_addr` and `incarnation`. Since set version 8.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub witness: bool,
+    /// It runs with `raftStandby=true`. Since set version 9.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub standby: bool,
 }
 
 /// The witness of a set. It votes and has no log, so it is no [`Member`].
@@ -253,6 +259,8 @@ pub struct Member {
     pub peer_addr: String,
     /// It runs with `brokerRole=SLAVE`.
     pub slave: bool,
+    /// It runs with `raftStandby=true`. Such a member votes only after its promotion.
+    pub standby: bool,
 }
 
 impl Member {
@@ -265,6 +273,7 @@ impl Member {
             client_addr: node.client_addr.clone(),
             peer_addr: node.peer_addr.clone(),
             slave: node.slave,
+            standby: node.standby,
         }
     }
 }

@@ -15,6 +15,7 @@
 //! | 6 | the commands of the tiered store; the topic attribute `duplicate.window` |
 //! | 7 | committed messages keep `TRAN_MSG`, and every leader knows that one which is sent on begins no transaction |
 //! | 8 | a witness in the membership |
+//! | 9 | standbys, which no leader makes voters |
 
 /// The version of replicas that do not tell one.
 pub const FIRST: u32 = 0;
@@ -38,5 +39,7 @@ pub const DUPLICATE_WINDOW: u32 = 6;
 pub const MARKED_COMMITS: u32 = 7;
 /// From this version on, a set can have a witness.
 pub const WITNESS: u32 = 8;
+/// From this version on, a member can be a standby at a second site.
+pub const STANDBY: u32 = 9;
 /// The newest version that this program supports.
-pub const NEWEST: u32 = 8;
+pub const NEWEST: u32 = 9;

@@ -14,6 +14,7 @@ mod message;
 mod name_server;
 mod process;
 mod promote_slave;
+mod promote_standby;
 mod raft_status;
 mod replicas;
 mod top;
@@ -51,6 +52,8 @@ pub enum Command {
     TransferLeader(replicas::TransferArgs),
     /// Transfers the leadership of a set, with the arguments for RocketMQ's controller
     ElectMaster(controller::ElectArgs),
+    /// Makes the standby at a second site the leader of all sets, after the first site is lost
+    PromoteStandby(promote_standby::Args),
     /// Removes lost replicas from their set, with the arguments for RocketMQ's controller
     CleanBrokerMetadata(controller::CleanArgs),
     /// Promotes a learner to voter
@@ -122,6 +125,7 @@ pub async fn run(admin: &Admin, command: &Command) -> anyhow::Result<ExitCode> {
         Command::GetSyncStateSet(args) => controller::sync_state(admin, args).await,
         Command::TransferLeader(args) => replicas::transfer_leader(admin, args).await,
         Command::ElectMaster(args) => controller::elect(admin, args).await,
+        Command::PromoteStandby(args) => promote_standby::run(admin, args).await,
         Command::CleanBrokerMetadata(args) => controller::clean(admin, args).await,
         Command::AddReplica(args) => replicas::add(admin, args).await,
         Command::RemoveReplica(args) => replicas::remove(admin, args).await,

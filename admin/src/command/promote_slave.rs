@@ -53,21 +53,30 @@ pub async fn run(
     let promoted = admin.promote_slave_with(addr, &set.cluster_id, consent.accepts_loss);
     let promoted = promoted.await;
     promoted.map_err(|e| anyhow!("{}", sets::told(&e)))?;
+    let successor = until_serving(admin, addr, &set.cluster_id).await?;
+    if let Some(step) = raftmq_client::admin::health::how_to_accept_one_copy(&successor) {
+        eprintln!("{}", raftmq_remoting::printable::lines(&step));
+    }
+    Ok(successor)
+}
+
+/// Waits until the promoted replica at `addr` leads the successor of the set `old_id`, and returns that.
+///
+/// # Errors
+/// It does not serve in time.
+pub async fn until_serving(admin: &Admin, addr: &str, old_id: &str) -> anyhow::Result<RaftStatus> {
     let began = Instant::now();
     let successor = loop {
         match admin.raft_status(addr).await {
-            Ok(now) if now.cluster_id != set.cluster_id && is_master(&now, addr) => break now,
+            Ok(now) if now.cluster_id != old_id && is_master(&now, addr) => break now,
             _ if began.elapsed() < RESTART => tokio::time::sleep(LOOK).await,
             _ => bail!("{addr} is promoted and does not serve yet: see its log"),
         }
     };
     // The next command of a script needs the route.
     let began = Instant::now();
-    while began.elapsed() < REGISTRATION && !is_registered(admin, &set.set, addr).await {
+    while began.elapsed() < REGISTRATION && !is_registered(admin, &successor.set, addr).await {
         tokio::time::sleep(LOOK).await;
-    }
-    if let Some(step) = raftmq_client::admin::health::how_to_accept_one_copy(&successor) {
-        eprintln!("{}", raftmq_remoting::printable::lines(&step));
     }
     Ok(successor)
 }

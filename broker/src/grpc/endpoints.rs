@@ -210,7 +210,10 @@ impl GrpcDoor {
         };
         let is_first = data.broker_addrs.values().next() == Some(&set.client_addr);
         (is_first && is_cut_off && role.voters.len() > 1).then(|| {
-            let mut addrs = Vec::from_iter(role.members.iter().map(|one| one.client_addr.clone()));
+            let mut addrs = Vec::from_iter(
+                role.members_without_standbys()
+                    .map(|one| one.client_addr.clone()),
+            );
             addrs.sort_by_key(|addr| *addr == set.client_addr);
             BrokerData {
                 broker_addrs: (0..).zip(addrs).collect(),

@@ -51,6 +51,9 @@ pub fn observe(set: &BrokerSet, status: &SetStatus) {
         gauge!("raftmq_raft_replica_reachable", &labels).set(flag(reachable));
         gauge!("raftmq_raft_replica_voter", &labels).set(flag(replica.voter));
         gauge!("raftmq_raft_replica_in_sync", &labels).set(flag(replica.in_sync));
+        if let Some(ms) = replica.lag_ms.filter(|_| role.is_standby(&replica.member)) {
+            gauge!("raftmq_standby_lag_seconds", &labels).set(ms as f64 / 1e3);
+        }
         for (name, value) in [
             ("raftmq_raft_replica_lag_messages", replica.lag_messages),
             ("raftmq_raft_replica_lag_ms", replica.lag_ms),

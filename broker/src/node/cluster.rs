@@ -4,6 +4,8 @@
 //! to write settings: `-p` prints them. A host may be `HOST:PORT`, with its port for clients. Its other ports follow from that one.
 //!
 //! Two hosts need `--witness HOST`. That machine runs a name server, and the witness at its peer port.
+//!
+//! The machine of `--standby HOST` runs a name server, and a replica without a vote of every set.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -14,6 +16,7 @@ use raftmq_namesrv::NamesrvConfig;
 use raftmq_remoting::settings_text::{addresses, host_and_port, is_host};
 
 use super::held::HeldSets;
+use super::second_site::Copied;
 use super::survey::Survey;
 use super::{NodeSettings, directories};
 use crate::replica::is_here;
@@ -22,6 +25,8 @@ use crate::replica::is_here;
 const MAX_SETS: usize = 26;
 /// Replicas of a set.
 const REPLICAS: usize = 3;
+/// The `raftSelfId` of the standby.
+const STANDBY: &str = "standby";
 const CLIENT_PORT: u16 = 10911;
 /// The port for other replicas is so much above the one for clients.
 const PEER_PORT: u16 = 1;
@@ -50,7 +55,20 @@ pub struct ClusterLine {
     pub name_server_port: u16,
     /// If this machine is the witness, the address of that. It holds no set then.
     pub own_witness_addr: Option<String>,
+    /// The further sets that this machine adds by itself.
+    pub copied: Option<Copied>,
     hosts: Vec<Host>,
+}
+
+/// The flags beside `--cluster` that name further machines.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Layout<'a> {
+    /// `--witness`.
+    pub witness: Option<&'a str>,
+    /// `--standby`.
+    pub standby: Option<&'a str>,
+    /// `--join`: the sets exist on the promoted standby.
+    pub joins: bool,
 }
 
 impl ClusterLine {
@@ -93,7 +111,8 @@ impl ClusterLine {
         let mut sets = placement(self.hosts.len());
         let is_other_cluster = sets
             .any(|(set, members)| differs(&set, members.iter().map(|n| format!("n{n}")).collect()));
-        match self.hosts.len() > REPLICAS && is_other_cluster {
+        let is_standby = self.copied == Some(Copied::All);
+        match self.hosts.len() > REPLICAS && is_other_cluster && !is_standby {
             true => Err(self.too_long(|set| survey.sets.contains_key(set))),
             false => Ok(()),
         }
@@ -109,7 +128,7 @@ impl ClusterLine {
                 "the list that the cluster was founded with",
             );
         };
-        let own = settings(&self.hosts, None, new).into_iter();
+        let own = settings(&self.hosts, None, None, new).into_iter();
         let own = own.filter(|(key, _)| {
             ["brokerIP1", "listenPort", "raftSelfId", "bindAddress"].contains(&key.as_str())
         });
@@ -179,12 +198,33 @@ pub fn read_with_witness(
     witness: Option<&str>,
     own: Option<&str>,
 ) -> Result<ClusterLine, BrokerError> {
+    let layout = Layout {
+        witness,
+        ..Layout::default()
+    };
+    read_layout(list, layout, own)
+}
+
+/// As [`read`], for a line with further machines.
+///
+/// # Errors
+/// As [`read`].
+pub fn read_layout(
+    list: &str,
+    layout: Layout<'_>,
+    own: Option<&str>,
+) -> Result<ClusterLine, BrokerError> {
     let hosts = hosts(list)?;
-    let witness = match witness {
+    let witness = match layout.witness {
         Some(witness) => Some(witness_of(&hosts, witness)?),
         None => refuse_few(list, &hosts).map(|()| None)?,
     };
-    let machines = hosts.iter().chain(&witness);
+    let first_site = hosts.iter().chain(&witness);
+    let standby = layout
+        .standby
+        .map(|text| standby_of(first_site.clone(), text));
+    let standby = standby.transpose()?;
+    let machines = first_site.chain(&standby);
     let own = match own {
         Some(own) => {
             let is_own = |host: &Host| host.name == own || host.at(host.port) == own;
@@ -198,8 +238,23 @@ pub fn read_with_witness(
             "one host that is this machine: name it as it stands in the list, with --self HOST",
         ));
     };
+    let copied = match &standby {
+        Some(standby) if standby == own => Some(Copied::All),
+        Some(standby) if layout.joins && hosts.iter().take(REPLICAS).any(|host| host == own) => {
+            Some(Copied::OfPromoted {
+                standby: standby.at(standby.port + PEER_PORT),
+                placed: placement(hosts.len()).map(|(set, _)| set).collect(),
+            })
+        }
+        _ => None,
+    };
+    // The first site learns of the standby from its sets, so that nothing there waits for the link.
+    let standby = standby
+        .as_ref()
+        .filter(|standby| layout.joins || *standby == own);
     Ok(ClusterLine {
-        settings: settings(&hosts, witness.as_ref(), own),
+        copied,
+        settings: settings(&hosts, witness.as_ref(), standby, own),
         own_witness_addr: (witness.as_ref() == Some(own)).then(|| own.at(own.port + PEER_PORT)),
         name_server_port: own.port - NAME_SERVER_PORT,
         hosts,
@@ -242,6 +297,20 @@ fn witness_of(replicas: &[Host], text: &str) -> Result<Host, BrokerError> {
     })
 }
 
+fn standby_of<'a>(
+    mut first_site: impl Iterator<Item = &'a Host>,
+    text: &str,
+) -> Result<Host, BrokerError> {
+    match &hosts(text)?[..] {
+        [standby] if first_site.all(|host| host != standby) => Ok(standby.clone()),
+        _ => Err(BrokerError::BadSetting {
+            key: "--standby".to_owned(),
+            value: text.to_owned(),
+            expected: "one host that is neither in --cluster nor the witness".to_owned(),
+        }),
+    }
+}
+
 fn refuse_few(list: &str, hosts: &[Host]) -> Result<(), BrokerError> {
     match hosts.len() {
         0 | 1 => Err(bad(
@@ -268,15 +337,27 @@ fn placement(hosts: usize) -> impl Iterator<Item = (String, Vec<usize>)> {
 }
 
 /// The settings of one machine, as a file with `brokerNames` has them.
-fn settings(hosts: &[Host], witness: Option<&Host>, own: &Host) -> Vec<(String, String)> {
+fn settings(
+    hosts: &[Host],
+    witness: Option<&Host>,
+    standby: Option<&Host>,
+    own: &Host,
+) -> Vec<(String, String)> {
+    let is_standby = standby == Some(own);
     let names: Vec<String> = (0..hosts.len()).map(|n| format!("n{n}")).collect();
     let peers = |members: &[usize]| {
         let entry =
             |n: &usize| format!("{}-{}", names[*n], hosts[*n].at(hosts[*n].port + PEER_PORT));
-        members.iter().map(entry).collect::<Vec<_>>().join(";")
+        let standby = standby.map(|host| format!("{STANDBY}-{}", host.at(host.port + PEER_PORT)));
+        Vec::from_iter(members.iter().map(entry).chain(standby)).join(";")
     };
-    let name_servers =
-        (hosts.iter().chain(witness)).map(|host| host.at(host.port - NAME_SERVER_PORT));
+    // Brokers query their name servers in this order, so the standby's own one comes first.
+    let machines = standby
+        .filter(|_| is_standby)
+        .into_iter()
+        .chain(hosts)
+        .chain(witness);
+    let name_servers = machines.map(|host| host.at(host.port - NAME_SERVER_PORT));
     let mut all = vec![
         ("brokerIP1".to_owned(), own.name.clone()),
         ("listenPort".to_owned(), own.port.to_string()),
@@ -291,14 +372,19 @@ fn settings(hosts: &[Host], witness: Option<&Host>, own: &Host) -> Vec<(String, 
     if ip.is_ok_and(|ip| ip.is_loopback()) {
         all.push(("bindAddress".to_owned(), own.name.clone()));
     }
-    let Some(this) = hosts.iter().position(|host| host == own) else {
-        return all;
-    };
-    all.push(("raftSelfId".to_owned(), names[this].clone()));
+    let this = hosts.iter().position(|host| host == own);
+    match this {
+        Some(this) => all.push(("raftSelfId".to_owned(), names[this].clone())),
+        None if is_standby => {
+            all.push(("raftSelfId".to_owned(), STANDBY.to_owned()));
+            all.push(("raftStandby".to_owned(), "true".to_owned()));
+        }
+        None => return all,
+    }
     all.extend(witness.map(|host| ("raftWitness".to_owned(), host.at(host.port + PEER_PORT))));
     let mut held = Vec::new();
     for (name, mut members) in placement(hosts.len()) {
-        if !members.contains(&this) {
+        if this.is_some_and(|this| !members.contains(&this)) {
             continue;
         }
         if hosts.len() > REPLICAS {
@@ -364,6 +450,37 @@ mod tests {
             let refused = read_with_witness(list, Some(witness), Some("a")).unwrap_err();
             assert!(refused.to_string().contains("--witness"), "{refused}");
         }
+    }
+
+    #[test]
+    fn a_standby_holds_every_set_and_changes_nothing_at_the_first_site() {
+        let line = |list, own, joins| {
+            let layout = Layout {
+                standby: Some("s"),
+                joins,
+                ..Layout::default()
+            };
+            read_layout(list, layout, Some(own))
+        };
+        assert_eq!(
+            line("a,b,c", "b", false).unwrap(),
+            read("a,b,c", Some("b")).unwrap()
+        );
+        let standby = BTreeMap::from_iter(line("a,b,c,d", "s", false).unwrap().settings);
+        assert_eq!(
+            standby["brokerNames"],
+            "broker-a;broker-b;broker-c;broker-d"
+        );
+        assert_eq!(standby["namesrvAddr"], "s:9876;a:9876;b:9876;c:9876;d:9876");
+        assert_eq!(
+            standby["broker-b.raftPeers"],
+            "n1-b:10912;n2-c:10912;n3-d:10912;standby-s:10912"
+        );
+        assert_eq!(standby["raftStandby"], "true");
+        let joining = BTreeMap::from_iter(line("a,b,c", "b", true).unwrap().settings);
+        assert!(joining["raftPeers"].ends_with(";standby-s:10912"));
+        let refused = line("a,b,s", "a", false).unwrap_err().to_string();
+        assert!(refused.contains("--standby"), "{refused}");
     }
 
     #[test]

@@ -7,6 +7,7 @@
 //! | [`cluster`] | `--cluster`: the settings of a whole cluster from one line |
 //! | [`first_start`] | whether an empty broker may found its set, and its name without `brokerName` |
 //! | [`rejoin`], `survey` | a process with an empty directory asks the others which sets it held |
+//! | [`second_site`] | a standby, and a machine that joins a promoted one, create no set and find further sets |
 //! | `peer_address` | added sets follow the process to another address |
 //! | `changes` | a set is added to the running process, or taken out |
 //! | `life` | one set: it starts, serves, and starts again after a failure |
@@ -22,6 +23,7 @@ mod held;
 mod life;
 mod peer_address;
 pub mod rejoin;
+pub mod second_site;
 pub mod settings;
 mod survey;
 

@@ -26,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 const SURVEYS_AS_MEMBER: u32 = 30;
 
 /// How the sets know this process. A name alone is not enough: it is unique within one set only.
-struct Own {
+pub(super) struct Own {
     name: String,
     /// Its peer address.
     addr: String,
@@ -36,7 +36,7 @@ struct Own {
 
 impl Own {
     /// None: the process has no name or no fixed address, so no set can have kept its place.
-    fn of(settings: &NodeSettings) -> Option<Self> {
+    pub(super) fn of(settings: &NodeSettings) -> Option<Self> {
         let config = &settings.sets.first()?.config;
         let name = Some(config.self_name(false)).filter(|name| !name.is_empty())?;
         let addr = peer_address::of(config)?;
@@ -69,13 +69,8 @@ impl Own {
         let Some(first) = settings.sets.first() else {
             return Vec::new();
         };
-        let is_known = |name: &str| {
-            let mut lists = settings.roots.iter().flat_map(|root| &root.held);
-            lists.any(|held| held.find(name).is_some())
-                || settings.sets.iter().any(|set| set.config.name == name)
-        };
         let unknown = survey.sets.values();
-        let unknown = unknown.filter(|set| !is_known(&set.broker_name));
+        let unknown = unknown.filter(|set| !is_known(settings, &set.broker_name));
         let missing = unknown.filter_map(|set| {
             let port = host_and_port(&self.place_in(set)?.client_addr).map(|(_, port)| port);
             Some(MissingSet {
@@ -90,7 +85,11 @@ impl Own {
     }
 
     /// The settings in which a set differs from the `first` one of this process.
-    fn settings_for(&self, set: &SetMembership, first: &Config) -> Vec<(String, String)> {
+    pub(super) fn settings_for(
+        &self,
+        set: &SetMembership,
+        first: &Config,
+    ) -> Vec<(String, String)> {
         let members = set.members.iter().map(|m| (&m.name, &m.peer_addr));
         let peers: BTreeMap<_, _> = members.chain([(&self.name, &self.addr)]).collect();
         let peers = peers.iter().map(|(name, addr)| format!("{name}-{addr}"));
@@ -111,6 +110,13 @@ impl Own {
         let owned = |(key, value): (&str, String)| (key.to_owned(), value);
         all.into_iter().map(owned).collect()
     }
+}
+
+/// Whether the process holds a set with this name, or an operator has taken it out.
+pub(super) fn is_known(settings: &NodeSettings, name: &str) -> bool {
+    let mut lists = settings.roots.iter().flat_map(|root| &root.held);
+    lists.any(|held| held.find(name).is_some())
+        || settings.sets.iter().any(|set| set.config.name == name)
 }
 
 /// A set that this process held.
@@ -140,7 +146,7 @@ fn has_moved_away(config: &Config, survey: &Survey) -> bool {
     let voters: BTreeSet<_> = voters.map(|member| &member.name).collect();
     let listed = config.peers().unwrap_or_default().len();
     let is_own = |member: &SetMember| member.name == config.self_name(false);
-    listed > 0 && voters.len() >= listed && !members.iter().any(is_own)
+    !config.standby && listed > 0 && voters.len() >= listed && !members.iter().any(is_own)
 }
 
 /// Whether no directory of the process belongs to a set yet.

@@ -25,8 +25,9 @@ use crate::services::waiting_room::NO_LEADER;
 const CHANGE_TIME: Duration = Duration::from_secs(20);
 /// How often a change may start again at the next leader. The change itself can move the leadership.
 const MAX_MOVES: u8 = 2;
-/// The surveys that a process runs at once for clients. Each may read parts of other logs and of the bucket.
-static SURVEYS: Semaphore = Semaphore::const_new(4);
+/// The surveys that a process runs at once for clients. Each may read parts of other logs and of the bucket. The
+/// promotion of a standby needs one for each set that a process can hold.
+static SURVEYS: Semaphore = Semaphore::const_new(32);
 
 /// RAFT_STATUS: the set as this replica sees it.
 pub fn status(door: &Arc<Door>, call: Call, local: LocalState) {
@@ -71,7 +72,7 @@ pub fn transfer(door: &Arc<Door>, call: Call) {
     }
 }
 
-/// Makes this slave the master of a successor set. The response has the old set: the replica starts again after it.
+/// Makes this slave or standby the master of a successor set. The response has the old set: the replica starts again after it.
 fn promote_slave(door: &Arc<Door>, call: Call, cluster_id: String) {
     let (set, routes) = (door.set.clone(), door.routes.clone());
     let accepts_loss = call.cmd.ext.get(extra::ACCEPT_DATA_LOSS) == Some("true");
@@ -80,8 +81,15 @@ fn promote_slave(door: &Arc<Door>, call: Call, cluster_id: String) {
         match set.promote_slave_among(registered, &cluster_id, accepts_loss).await {
             Ok(confirmed) => {
                 tracing::warn!(client = %call.client, "an administrator promotes this slave without its master");
-                let status = set.status.get(&set).await;
-                call.found(confirmed, &shape_of(&set, &status));
+                let status = match set.config().standby {
+                    // The whole status would wait for the lost site once more.
+                    true => RaftStatus { set: set.config().name.clone(), cluster_id, ..RaftStatus::default() },
+                    false => {
+                        let status = set.status.get(&set).await;
+                        shape_of(&set, &status)
+                    }
+                };
+                call.found(confirmed, &status);
                 set.promoted.notify_one();
             }
             Err(error) => call.error(response::SYSTEM_ERROR, error.to_string()),
@@ -212,6 +220,7 @@ fn shape(replica: &ReplicaStatus) -> RaftReplica {
         client_addr,
         peer_addr,
         slave,
+        standby,
     } = replica.member.clone();
     let known = |value: Option<u64>| value.map_or(-1, |v| i64::try_from(v).unwrap_or(i64::MAX));
     RaftReplica {
@@ -245,6 +254,7 @@ fn shape(replica: &ReplicaStatus) -> RaftReplica {
         rack: replica.rack.clone(),
         drained: replica.gives_up_leading,
         slave,
+        standby,
         log_start: known(replica.log_start),
         lacks_oldest_messages: replica.lacks_messages,
         lacks_access_control: replica.lacks_access_control,

@@ -50,6 +50,12 @@ pub fn replica(
             reason: "a broker with brokerRole=SLAVE joins its master".to_owned(),
         });
     }
+    if config.standby && founding == Founding::Bootstrap {
+        return Err(BrokerError::SwitchWithoutEffect {
+            switch: "--bootstrap",
+            reason: "a broker with raftStandby=true joins a set that exists".to_owned(),
+        });
+    }
     // Named after its brokerId, a slave with an empty directory takes its old place.
     let self_name = match config.slave_id() {
         Some(id) if config.raft_self_id.is_empty() => &format!("slave{id}"),

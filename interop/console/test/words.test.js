@@ -55,7 +55,7 @@ test('what the broker says has a Chinese text', async () => {
 });
 
 test('each health finding has a Chinese text', async () => {
-  const files = ['mod', 'copies', 'settings', 'tiered', 'witness'].map(
+  const files = ['mod', 'copies', 'settings', 'standby', 'tiered', 'witness'].map(
     name => new URL(`../../../client/src/admin/health/${name}.rs`, import.meta.url),
   );
   const code = (await Promise.all(files.map(file => readFile(file, 'utf8')))).join('\n');

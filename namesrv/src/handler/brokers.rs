@@ -98,6 +98,7 @@ impl NamesrvHandler {
         let is_partial = cmd.ext.contains(extra::PARTIAL_TOPICS);
         let registration = Registration {
             is_partial,
+            is_standby: cmd.ext.contains(extra::STANDBY),
             cluster: h.cluster_name,
             broker_name: h.broker_name.clone(),
             addr: h.broker_addr,

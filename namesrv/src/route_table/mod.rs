@@ -87,6 +87,7 @@ struct Member {
     data_version: DataVersion,
     /// The last registration had only some topics, so the next whole table counts as a change.
     was_partial: bool,
+    is_standby: bool,
     /// The last registration, heartbeat or version query.
     seen: Instant,
     timeout: Duration,
@@ -120,6 +121,10 @@ impl BrokerSet {
 
     fn member_mut(&mut self, addr: &str) -> Option<&mut Member> {
         self.members.values_mut().find(|m| m.addr == addr)
+    }
+
+    fn standbys(&self) -> impl Iterator<Item = (&i64, &Member)> {
+        self.members.iter().filter(|(_, m)| m.is_standby)
     }
 
     fn min_id(&self) -> Option<i64> {

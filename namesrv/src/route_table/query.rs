@@ -47,6 +47,12 @@ impl RouteTable {
                 continue;
             };
             let (mut data, mut queues) = (set.data(name), at.data());
+            // Clients connect to every address of a route, and would wait for the link to the second site.
+            for (id, _) in set.standbys() {
+                if *id != MASTER_ID && data.broker_addrs.len() > 1 {
+                    data.broker_addrs.remove(id);
+                }
+            }
             if set.has_long_outage() {
                 queues.perm &= !perm::WRITE;
             }
@@ -94,7 +100,12 @@ impl RouteTable {
             let addrs = set.refused.iter().map(|m| m.addr.clone());
             (name.clone(), addrs.collect())
         });
+        let standbys = state.sets.iter().filter_map(|(name, set)| {
+            let addrs = BTreeSet::from_iter(set.standbys().map(|(_, m)| m.addr.clone()));
+            (!addrs.is_empty()).then(|| (name.clone(), addrs))
+        });
         ClusterInfo {
+            standbys: standbys.collect(),
             refused_brokers: refused.collect(),
             replaced_by: BTreeMap::new(),
             external_ports: (state.external_ports())

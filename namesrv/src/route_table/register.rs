@@ -31,6 +31,8 @@ pub struct Registration {
     pub delete_absent_topics: bool,
     /// `body` has only the topics that changed since the last registration on this connection.
     pub is_partial: bool,
+    /// The broker is a standby at a second site.
+    pub is_standby: bool,
     /// The connection of the registration. When it closes, the broker is removed.
     pub connection: u64,
     /// Which set of this name the broker belongs to.
@@ -167,6 +169,7 @@ impl Registrations {
             ha_addr: std::mem::take(&mut r.ha_addr),
             data_version: version,
             was_partial: r.is_partial,
+            is_standby: r.is_standby,
             seen: now,
             timeout: r.timeout.unwrap_or(DEFAULT_HEARTBEAT_TIMEOUT),
             connection: r.connection,

@@ -72,6 +72,16 @@ impl Role {
         self.voters.iter().copied().chain(witness).collect()
     }
 
+    /// Whether a member is a standby that has not been promoted.
+    pub fn is_standby(&self, member: &Member) -> bool {
+        member.standby && !self.voters.contains(&member.node_id)
+    }
+
+    /// The members to which clients may be sent, and which may become voters.
+    pub fn members_without_standbys(&self) -> impl Iterator<Item = &Member> + Clone {
+        self.members.iter().filter(|m| !self.is_standby(m))
+    }
+
     /// Whether a member runs with `brokerRole=SLAVE`.
     pub fn has_slaves(&self) -> bool {
         self.members.iter().any(|m| m.slave)

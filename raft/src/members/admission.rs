@@ -24,7 +24,7 @@ use crate::members::membership::{
     final_membership,
 };
 use crate::members::promises;
-use crate::members::{pair, status};
+use crate::members::{pair, standby, status};
 use crate::options::Node;
 use crate::shared::Shared;
 use crate::wire::compatibility::Compatibility;
@@ -60,6 +60,7 @@ pub async fn join(
     let ids = 1..=i64::MAX.unsigned_abs();
     if texts.iter().any(|text| text.len() > MAX_TEXT)
         || request.incarnation.is_empty()
+        || request.standby && request.slave_id.is_some()
         || request.slave_id.is_some_and(|id| !ids.contains(&id))
     {
         return Err(Status::invalid_argument(
@@ -133,6 +134,9 @@ async fn admit(
     if request.slave_id.is_some() && !was_member {
         pair::check_slave(shared)?;
     }
+    if request.standby && !was_member {
+        standby::check(shared)?;
+    }
     if let Some(why) = conflict(shared, request) {
         return Err(ChangeError::Refused(why));
     }
@@ -181,6 +185,7 @@ fn as_requested(shared: &Shared, mut node: Node, request: &pb::JoinRequest) -> N
     {
         (node.slave, node.broker_id) = (true, id);
     }
+    node.standby = request.standby && (node.standby || standby::check(shared).is_ok());
     node
 }
 
@@ -268,6 +273,9 @@ async fn add_learner(
     // The set's version may have been raised meanwhile.
     if let Some(why) = conflict(shared, request) {
         return refuse(why);
+    }
+    if request.standby {
+        standby::check(shared)?;
     }
     if before.membership.nodes().count() >= MAX_MEMBERS {
         return refuse(format!("the set has {MAX_MEMBERS} members already"));

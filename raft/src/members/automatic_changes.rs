@@ -6,10 +6,12 @@
 //!    caught up. The old self never votes again, because no directory has its incarnation any more.
 //! 3. While there are fewer voters than wanted ([`voter_count`]), learners that have caught up become voters, so that
 //!    the number is odd.
-//! 4. With `replicaEvictAfterMs`, a learner takes the place of a voter that was silent for so long, while a majority
+//! 4. A promoted [standby](super::standby) gives its vote to a learner.
+//! 5. With `replicaEvictAfterMs`, a learner takes the place of a voter that was silent for so long, while a majority
 //!    answers. The old voter becomes a learner if it comes back.
 //!
-//! Before these it adds or replaces the set's [`witness`]. A third voter takes the place of the witness.
+//! Before these it adds or replaces the set's [`witness`]. A third voter takes the place of the witness. No step gives a standby
+//! a vote.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,7 +29,7 @@ use crate::members::log_ranges::progress_of_learners;
 use crate::members::membership::{
     AppliedMembership, MembershipChange, SILENT, applied_membership, commit, has_caught_up,
 };
-use crate::members::{pair, voter_count, witness};
+use crate::members::{pair, transfer, voter_count, witness};
 use crate::shared::Shared;
 
 /// A change that the leader makes by itself.
@@ -42,13 +44,15 @@ enum Step {
     /// Make learners voters.
     Promote(BTreeSet<u64>),
     /// A voter was silent for too long: a learner replaces it. If the voter comes back, it is a learner.
-    Evict { dead: u64, standby: u64 },
+    Evict { dead: u64, learner: u64 },
+    /// A promoted standby becomes a learner again, and another learner gets its vote.
+    Demote { standby: u64, learner: u64 },
 }
 
 /// The most urgent step, if there is one.
 fn next_step(
     members: &BTreeMap<u64, String>,
-    (voters, witness): (&BTreeSet<u64>, Option<u64>),
+    (voters, witness, standbys): (&BTreeSet<u64>, Option<u64>, &BTreeSet<u64>),
     joint: bool,
     own: u64,
     progress: &BTreeMap<u64, FollowerProgress>,
@@ -61,7 +65,7 @@ fn next_step(
     let silent = |id: &u64, time: Duration| {
         *id != own && progress.get(id).is_some_and(|r| r.silent_for() >= time)
     };
-    let ready = |id: &u64| progress.get(id).is_some_and(has_caught_up);
+    let ready = |id: &u64| !standbys.contains(id) && progress.get(id).is_some_and(has_caught_up);
     let successor = |id: &u64| {
         let name = members.get(id)?;
         let newer = members.range(id + 1..).filter(|(_, n)| *n == name);
@@ -76,7 +80,7 @@ fn next_step(
             _ => {}
         }
     }
-    let standbys: Vec<u64> = members
+    let learners: Vec<u64> = members
         .keys()
         .copied()
         .filter(|id| !voters.contains(id) && ready(id) && successor(id).is_none())
@@ -89,29 +93,38 @@ fn next_step(
     // A witness is not given up for a set in which one of three voters is down already.
     let keeps_witness = witness.is_some() && voters.iter().any(|id| silent(id, SILENT));
     if wanted > voters.len() && !keeps_witness {
-        let mut take = (wanted - voters.len()).min(standbys.len());
+        let mut take = (wanted - voters.len()).min(learners.len());
         // An even number of voters survives no more failures than the odd number below it.
         if (voters.len() + take).is_multiple_of(2) && voters.len() + take < wanted {
             take -= 1.min(take);
         }
         if take > 0 {
-            return Some(Step::Promote(standbys.into_iter().take(take).collect()));
+            return Some(Step::Promote(learners.into_iter().take(take).collect()));
         }
+    }
+    // The standby has to transfer its leadership first, and that needs a second voter.
+    if let Some((&standby, &learner)) = standbys.intersection(voters).next().zip(learners.first())
+        && voters.len() > 1
+        && voters
+            .iter()
+            .all(|id| *id == standby || !silent(id, SILENT))
+    {
+        return Some(Step::Demote { standby, learner });
     }
     let evict_after = evict_after?;
     let dead = voters.iter().find(|id| silent(id, evict_after))?;
     let all = voters.iter().chain(&witness);
     let alive = all.clone().filter(|id| !silent(id, SILENT)).count();
     (alive > all.count() / 2).then_some(())?;
-    standbys.first().map(|standby| Step::Evict {
+    learners.first().map(|learner| Step::Evict {
         dead: *dead,
-        standby: *standby,
+        learner: *learner,
     })
 }
 
 /// Takes the next step, if there is one. The leader calls it twice a second.
 pub async fn next(shared: &Arc<Shared>) {
-    let Ok(_one_at_a_time) = shared.changing.try_lock() else {
+    let Ok(one_at_a_time) = shared.changing.try_lock() else {
         return;
     };
     let Ok((raft, call)) = shared.leading() else {
@@ -130,6 +143,9 @@ pub async fn next(shared: &Arc<Shared>) {
         .collect();
     let voters: BTreeSet<u64> = voting_replicas(&settled.membership).collect();
     let witness = crate::log::types::witness(&settled.membership).map(|node| node.node_id);
+    let is_kept_out = !sabotage::on(Sabotage::StandbyGetsVote);
+    let standbys = replicas(&settled.membership).filter(|(_, node)| node.standby && is_kept_out);
+    let standbys: BTreeSet<u64> = standbys.map(|(id, _)| *id).collect();
     let joint = settled.membership.get_joint_config().len() > 1;
     // A new leader has not heard from every member yet.
     let evict_after = policy
@@ -140,7 +156,7 @@ pub async fn next(shared: &Arc<Shared>) {
     }
     let step = next_step(
         &members,
-        (&voters, witness),
+        (&voters, witness, &standbys),
         joint,
         call.from,
         &progress,
@@ -150,6 +166,13 @@ pub async fn next(shared: &Arc<Shared>) {
     let Some(step) = step else {
         return voter_count::settle(shared, voters.len()).await;
     };
+    if matches!(step, Step::Demote { standby, .. } if standby == call.from) {
+        drop(one_at_a_time);
+        if let Err(error) = transfer::transfer(shared, None).await {
+            tracing::debug!(%error, "the promoted standby keeps its leadership for now");
+        }
+        return;
+    }
     tracing::warn!(?step, members = ?members, "the leader changes the membership");
     let replace = |add: u64, drop: u64| {
         MembershipChange::Batch(vec![
@@ -171,7 +194,11 @@ pub async fn next(shared: &Arc<Shared>) {
             .await
         }
         Step::Promote(ids) => witness::add_voters(&raft, settled, ids).await,
-        Step::Evict { dead, standby } => commit(&raft, settled, replace(standby, dead), true).await,
+        Step::Evict { dead: old, learner }
+        | Step::Demote {
+            standby: old,
+            learner,
+        } => commit(&raft, settled, replace(learner, old), true).await,
     };
     match done {
         Ok(()) => tracing::info!(
@@ -213,8 +240,13 @@ async fn commit_final(
     // stays as a learner. A removal can be repeated, and an evicted voter that was removed could never come
     // back.
     let is_swap = pair::is_swap(&joint.membership);
-    let retain = is_swap || shared.policy.read().evict_after.is_some();
-    if retain && !is_swap {
+    let stays =
+        |id: &u64| (joint.membership.get_joint_config().last()).is_some_and(|v| v.contains(id));
+    let is_demotion = replicas(&joint.membership).any(|(id, node)| {
+        node.standby && !stays(id) && joint.membership.voter_ids().any(|voter| voter == *id)
+    });
+    let retain = is_swap || is_demotion || shared.policy.read().evict_after.is_some();
+    if retain && !is_swap && !is_demotion {
         tracing::warn!(
             "if a replica was being removed, it stays as a standby: remove it once more"
         );
@@ -240,6 +272,7 @@ mod tests {
         members: BTreeMap<u64, String>,
         voters: BTreeSet<u64>,
         witness: Option<u64>,
+        standbys: BTreeSet<u64>,
         progress: BTreeMap<u64, FollowerProgress>,
     }
 
@@ -250,6 +283,7 @@ mod tests {
             members: all.clone().map(|id| (id, format!("n{}", id - 1))).collect(),
             voters: (1..=voters).collect(),
             witness: None,
+            standbys: BTreeSet::new(),
             progress: all.skip(1).map(|id| (id, progress(0, 50))).collect(),
         }
     }
@@ -258,7 +292,7 @@ mod tests {
         let after = evict_after.map(Duration::from_secs);
         next_step(
             &set.members,
-            (&set.voters, set.witness),
+            (&set.voters, set.witness, &set.standbys),
             false,
             1,
             &set.progress,
@@ -323,7 +357,7 @@ mod tests {
         assert_eq!(step(&set, 0, Some(30)), None, "not yet");
         let evict = Some(Step::Evict {
             dead: 2,
-            standby: 4,
+            learner: 4,
         });
         assert_eq!(step(&set, 0, Some(10)), evict);
         set.progress.insert(3, progress(20_000, 20_000));
@@ -341,14 +375,40 @@ mod tests {
         assert_eq!(step(&set, 3, None), Some(Step::Promote([3].into())));
         set.progress.insert(2, progress(20_000, 20_000));
         assert_eq!(step(&set, 3, None), None);
-        let (dead, standby) = (2, 3);
-        assert_eq!(step(&set, 3, Some(10)), Some(Step::Evict { dead, standby }));
+        let (dead, learner) = (2, 3);
+        assert_eq!(step(&set, 3, Some(10)), Some(Step::Evict { dead, learner }));
+    }
+
+    #[test]
+    fn a_standby_gets_no_vote_by_growth_eviction_or_its_name() {
+        let mut set = set(3, 1);
+        set.standbys.insert(4);
+        set.progress.insert(2, progress(20_000, 20_000));
+        assert_eq!(step(&set, 4, Some(10)), None);
+        set.members.insert(4, "n1".into());
+        assert_eq!(step(&set, 0, None), None);
+    }
+
+    #[test]
+    fn a_promoted_standby_gives_its_vote_up_once_the_others_can_be_the_voters() {
+        let promoted = |voters, learners| Set {
+            standbys: [1].into(),
+            ..set(voters, learners)
+        };
+        assert_eq!(step(&promoted(1, 1), 3, None), None);
+        let two = Step::Promote([2, 3].into());
+        assert_eq!(step(&promoted(1, 3), 3, None), Some(two));
+        assert_eq!(step(&promoted(3, 0), 3, None), None);
+        let (mut set, standby, learner) = (promoted(3, 1), 1, 4);
+        assert_eq!(step(&set, 3, None), Some(Step::Demote { standby, learner }));
+        set.progress.insert(2, progress(20_000, 20_000));
+        assert_eq!(step(&set, 3, None), None, "a voter is down");
     }
 
     #[test]
     fn a_joint_membership_is_finished_first() {
         let set = set(3, 2);
-        let voters = (&set.voters, None);
+        let voters = (&set.voters, None, &set.standbys);
         let step = next_step(&set.members, voters, true, 1, &set.progress, 5, None);
         assert_eq!(step, Some(Step::Finish));
     }

@@ -47,8 +47,8 @@ pub fn introduction(shared: &Shared) -> pb::HelloResponse {
     let joins_only = identity.membership.is_none() && shared.environment.storage.fs.exists(&marker);
     let will_not_found = joins_only.then(|| {
         format!(
-            "the set existed before a restore: start the broker on which it was restored; if it is lost for good, \
-             delete {}",
+            "the set existed before a restore, or is at another site: start the broker that has it; if it is lost for \
+             good, delete {}",
             marker.display()
         )
     });

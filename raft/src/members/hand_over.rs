@@ -51,6 +51,10 @@ fn wanted(policy: &Policy, role: &Role) -> Result<(Member, bool), String> {
         let rank = policy.rank.ok_or("no replica is preferred")?;
         let is_voter = |m: &&Member| role.voters.contains(&m.node_id);
         let mut voters: Vec<&Member> = role.members.iter().filter(is_voter).collect();
+        // A promoted standby gives leadership back to the first site.
+        if voters.iter().any(|m| !m.standby) {
+            voters.retain(|m| !m.standby);
+        }
         voters.sort_by(|a, b| a.name.cmp(&b.name));
         let nth = rank.checked_rem(voters.len()).ok_or("there is no voter")?;
         (voters[nth].clone(), false)

@@ -20,7 +20,7 @@ use tonic::Status;
 use crate::environment::Net;
 use crate::identity::OwnMembership;
 use crate::log::Raft;
-use crate::members::{admission, master_gone, pair};
+use crate::members::{admission, master_gone, pair, standby};
 use crate::options::{Member, Node, ReplicaOptions};
 use crate::shared::Shared;
 use crate::wire::compatibility::Compatibility;
@@ -74,6 +74,10 @@ fn request(shared: &Shared, cluster_id: String, incarnation: String) -> pb::Join
         // An older leader would accept it as a learner for which no send waits.
         about.lowest_version = version::SLAVES;
     }
+    if options.policy.standby && cluster_id.is_empty() {
+        // An older leader would accept it as a learner that may get a vote.
+        about.lowest_version = version::STANDBY;
+    }
     pb::JoinRequest {
         set: options.set.clone(),
         name: options.self_name.clone(),
@@ -83,6 +87,7 @@ fn request(shared: &Shared, cluster_id: String, incarnation: String) -> pb::Join
         cluster_id,
         about: Some(about),
         slave_id: options.policy.slave_id,
+        standby: options.policy.standby,
     }
 }
 
@@ -119,6 +124,9 @@ pub async fn until_joined(
                     let newest = Compatibility::told(answer.about).newest;
                     let why = match request.slave_id.is_some() && newest < version::SLAVES {
                         true => pair::too_old(&request.set, answer.set_version),
+                        false if request.standby && newest < version::STANDBY => {
+                            standby::too_old(&request.set, answer.set_version)
+                        }
                         false => answer.refused,
                     };
                     refused = Some(format!("{leader} refuses: {why}"))
@@ -215,7 +223,8 @@ pub async fn stay(shared: Arc<Shared>, raft: Raft, call: Call) {
             && role.members.iter().any(|m| m.node_id == call.from)
             && (role.me.peer_addr != *shared.told_peer_addr.lock()
                 || role.me.client_addr != shared.options.client_advertise
-                || has_new_slave_id(&shared, &role.me));
+                || has_new_slave_id(&shared, &role.me)
+                || standby::has_new_setting(&shared, &role.me));
         let lonely = !role.leads()
             && !shared
                 .eligibility
@@ -375,6 +384,7 @@ fn save_members(shared: &Shared, is_retry: bool) -> raftmq_store::Result<()> {
         client_addr: m.client_addr.clone(),
         broker_id: m.broker_id,
         slave: m.slave,
+        standby: m.standby,
         ..Node::default()
     };
     let members: Vec<_> = role.members.iter().map(|m| (m.node_id, node(m))).collect();

@@ -56,7 +56,7 @@ pub struct MemberLog {
 }
 
 impl MemberLog {
-    /// Whether the set relies on its copy of the messages. It does not on that of a standby.
+    /// Whether the set relies on its copy of the messages. It does not on that of another learner.
     pub fn counts(&self) -> bool {
         self.voter || self.slave
     }
@@ -140,7 +140,9 @@ pub fn needed_from(shared: &Shared) -> u64 {
 /// The position from which other members may have a part of the log that this replica needs. `None`: there are no others.
 pub fn set_start(shared: &Shared) -> Option<u64> {
     let deleted = shared.log_space.deleted_everywhere.load(Ordering::Relaxed);
-    let has_others = shared.role.borrow().members.len() > 1;
+    let role = shared.role.borrow().clone();
+    // The snapshot of a new learner may be older than its own admission.
+    let has_others = role.members.iter().any(|m| m.node_id != role.me.node_id);
     has_others.then(|| needed_from(shared).max(deleted))
 }
 

@@ -20,6 +20,7 @@ pub mod operator_changes;
 pub mod pair;
 pub mod promises;
 pub mod secret_comments;
+pub mod standby;
 pub mod status;
 pub mod sync_state;
 pub mod transfer;

@@ -23,6 +23,12 @@ pub async fn promote(shared: &Arc<Shared>, replica: &str) -> Result<(), ChangeEr
     if role.voters.contains(&member.node_id) {
         return Ok(());
     }
+    if member.standby {
+        return Err(ChangeError::Refused(format!(
+            "{} is a standby, which never votes: restart it without raftStandby first",
+            member.name
+        )));
+    }
     let progress = progress_of_learners(shared, &raft, &call).await;
     match progress.get(&member.node_id) {
         Some(progress) if has_caught_up(progress) => {}
@@ -108,6 +114,9 @@ pub async fn remove(shared: &Arc<Shared>, replica: &str, force: bool) -> Result<
         false => (MembershipChange::RemoveNodes(ids), true),
     };
     commit(&raft, settled, change_to, retain).await?;
-    voter_count::lower(shared, role.members.len() - 1).await;
+    if !role.is_standby(&member) {
+        let others = role.members_without_standbys().count() - 1;
+        voter_count::lower(shared, others).await;
+    }
     Ok(())
 }

@@ -12,7 +12,7 @@ use raftmq_store::version;
 
 use crate::error::ChangeError;
 use crate::log::types::Membership;
-use crate::members::upgrade;
+use crate::members::{standby, upgrade};
 use crate::options::Node;
 use crate::shared::Shared;
 
@@ -27,6 +27,9 @@ pub const TERMS_AFTER_LOSS: u64 = 1 << 14;
 pub fn check_slave(shared: &Shared) -> Result<(), ChangeError> {
     if let Some(why) = shared.policy.read().refuses_slaves.clone() {
         return Err(ChangeError::Refused(why));
+    }
+    if shared.role.borrow().members.iter().any(|m| m.standby) {
+        return Err(ChangeError::Refused(standby::NOT_WITH_SLAVES.to_owned()));
     }
     let now = shared.store.state.set_version();
     if now >= version::SLAVES {

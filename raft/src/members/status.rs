@@ -22,6 +22,8 @@ use crate::wire::dial::ask_status;
 
 /// Longest wait for a member's answer.
 const ANSWER: Duration = Duration::from_millis(500);
+/// A shorter silence of a standby is the time between two heartbeats.
+const STANDBY_SILENT_MS: u64 = 1_000;
 /// Settings that are accepted from a member, and bytes of each.
 const MAX_SETTINGS: usize = 32;
 const MAX_SETTING: usize = 128;
@@ -250,6 +252,14 @@ pub fn with_own_peer_addr(shared: &Shared, me: &Member) -> Member {
     me
 }
 
+/// The leader measures a lag for ten minutes only, and an idle set has none. So the silence of a standby counts as its lag, too.
+fn standby_lag_ms(standby: &pb::Follower) -> u64 {
+    let silence = standby
+        .last_contact_ms
+        .filter(|ms| *ms >= STANDBY_SILENT_MS);
+    standby.lag_ms.max(silence.unwrap_or(0))
+}
+
 /// Asks all members for their state. Takes as long as the slowest answer, half a second at most.
 pub async fn of_set(shared: &Shared) -> SetStatus {
     let role = shared.role.borrow().clone();
@@ -340,7 +350,10 @@ pub async fn of_set(shared: &Shared) -> SetStatus {
             last_position: answer.map(|a| a.last_position),
             applied_position: answer.map(|a| a.applied_position),
             lag_messages: of_leader(|f| f.lag_messages),
-            lag_ms: of_leader(|f| f.lag_ms),
+            lag_ms: match role.is_standby(member) {
+                true => seen.map(standby_lag_ms),
+                false => of_leader(|f| f.lag_ms),
+            },
             last_contact_ms: match is_leader {
                 true => Some(0),
                 false => seen.and_then(|f| f.last_contact_ms),

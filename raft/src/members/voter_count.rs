@@ -48,14 +48,15 @@ pub fn wanted(shared: &Shared) -> usize {
         return configured;
     }
     let role = shared.role.borrow().clone();
-    let names: BTreeSet<&str> = role.members.iter().map(|m| m.name.as_str()).collect();
+    let candidates = role.members.iter().filter(|m| !m.standby);
+    let names: BTreeSet<&str> = candidates.map(|m| m.name.as_str()).collect();
     let outgrows_witness = (names_witness || role.witness.is_some()) && names.len() >= 3;
     let least = if outgrows_witness { 3 } else { 0 };
     (noted(&shared.store.state).max(with_slaves(&role))).max(least)
 }
 
-/// The odd number of voters of a set with slaves; 0 for a pair, and for a set without slaves. Beyond three, standbys stay
-/// standbys. A wiped replica and its former self have one name, and count once.
+/// The odd number of voters of a set with slaves; 0 for a pair, and for a set without slaves. Beyond three, learners stay
+/// learners. A wiped replica and its former self have one name, and count once.
 fn with_slaves(role: &Role) -> usize {
     let names = |only_slaves: bool| {
         let members = role.members.iter().filter(|m| m.slave || !only_slaves);
@@ -71,8 +72,8 @@ fn with_slaves(role: &Role) -> usize {
 /// Whether a set has too few voters. A set of one voter with learners has too few, too, unless the settings ask for
 /// one: the learners do not make a message safer. The slave of a pair does.
 pub fn is_short(role: &Role, wanted: usize) -> bool {
-    let voters = role.voters.len();
-    voters < wanted || wanted == 0 && voters == 1 && role.members.len() > 1 && !role.is_pair()
+    let (voters, members) = (role.voters.len(), role.members_without_standbys().count());
+    voters < wanted || wanted == 0 && voters == 1 && members > 1 && !role.is_pair()
 }
 
 /// Deletes the noted number when the set has so many voters, or when `raftReplicas` is set. The caller repeats it until

@@ -131,7 +131,7 @@ async fn next_change(
     let is_ready = |id: &u64| progress.get(id).is_some_and(has_caught_up);
     let Some(present) = present else {
         let mut learners = types::replicas(membership).filter(|(id, _)| !voters.contains(*id));
-        let second = learners.find(|(id, _)| is_ready(id));
+        let second = learners.find(|(id, node)| !node.standby && is_ready(id));
         let mut added = match (voters.len(), second) {
             (1, Some((id, node))) => BTreeMap::from([(*id, node.clone())]),
             (2, _) => BTreeMap::new(),

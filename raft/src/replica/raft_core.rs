@@ -139,6 +139,7 @@ pub async fn start(
         node_id: belongs.node_id,
         broker_id: options.policy.slave_id.unwrap_or(belongs.node_id),
         slave: options.policy.slave_id.is_some(),
+        standby: options.policy.standby,
         name: match belongs.name.as_str() {
             "" => options.self_name.clone(),
             name => name.to_owned(),

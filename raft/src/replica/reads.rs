@@ -22,6 +22,7 @@ use raftmq_store::{AppliedState, StoreError, housekeeping, key_query};
 use crate::environment::clock;
 use crate::members::log_ranges;
 use crate::options::Member;
+use crate::options::Member;
 use crate::repair::earlier_log::{self, FetchLimits, Fetched};
 use crate::replica::Replica;
 
@@ -335,7 +336,11 @@ impl Replica {
             .filter(|(id, member)| {
                 let gone = long_led && member.silent_for() >= LEARNER_HOLDS;
                 let has_log = role.witness.as_ref().is_none_or(|w| w.node_id != **id);
-                has_log && (role.voters.contains(id) || !gone) && !stopped(member.matched)
+                let is_standby = |m: &Member| m.node_id == **id && role.is_standby(m);
+                has_log
+                    && !role.members.iter().any(is_standby)
+                    && (role.voters.contains(id) || !gone)
+                    && !stopped(member.matched)
             })
             .map(|(_, member)| member.matched);
         Some(holding.min().unwrap_or(u64::MAX))

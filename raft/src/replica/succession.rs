@@ -1,5 +1,5 @@
 //! A pair without its master: the slave serves alone or is promoted, and the old master finds its successor
-//! (`rescue/succession.rs`).
+//! (`rescue/succession.rs`). A standby is promoted in the same way.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -39,6 +39,16 @@ impl Replica {
             && self.shared.applied.newer().is_none()
     }
 
+    /// Whether this replica runs as a standby, and has heard no leader for an election timeout. After an earlier promotion it
+    /// may itself be a leader that has lost its majority.
+    fn is_standby_without_leader(&self) -> bool {
+        let (shared, patience) = (&self.shared, self.shared.options.election_max);
+        shared.options.policy.standby
+            && !self.is_serving()
+            && !shared.eligibility.has_heard_leader(patience)
+            && shared.applied.newer().is_none()
+    }
+
     /// The end of the applied entries, byte position.
     pub fn applied_position(&self) -> u64 {
         let applied = self.shared.applied.applied();
@@ -68,7 +78,7 @@ impl Replica {
         })
     }
 
-    /// Decides that this slave becomes the master of a successor set, at its next start. `survey` is its own, of just now.
+    /// Decides that this slave or standby becomes the master of a successor set, at its next start. `survey` is its own, of just now.
     ///
     /// # Errors
     /// [`ChangeError::Refused`]: it is no slave of the set `cluster_id`, or the survey speaks against it.
@@ -82,7 +92,8 @@ impl Replica {
         self.on_raft(async move {
             let refuse = |why: String| Err(ChangeError::Refused(why));
             let (shared, role) = (replica.shared.clone(), replica.role());
-            if !role.is_slave() || role.removed {
+            let is_standby = shared.options.policy.standby;
+            if !(role.is_slave() || is_standby) || role.removed {
                 return refuse(format!("{} is not the slave of a pair", role.me.name));
             }
             if replica.cluster_id().as_ref() != Some(&cluster_id) {
@@ -92,7 +103,7 @@ impl Replica {
                 return refuse(why);
             }
             // The master may have come back while the survey waited for other copies.
-            if !replica.is_slave_without_master() {
+            if !(replica.is_slave_without_master() || replica.is_standby_without_leader()) {
                 return refuse("the master answers: try again, or stop it".to_owned());
             }
             tracing::warn!(
@@ -102,7 +113,7 @@ impl Replica {
             );
             let marked = blocking::run(move || {
                 let (fs, dir) = (&shared.environment.storage.fs, &shared.options.store_dir);
-                let why = "mqadmin electMaster: the next start makes this store a set of its own";
+                let why = "an operator has promoted this replica: the next start makes this store a set of its own";
                 succession::mark(fs.as_ref(), &dir.join(PROMOTED), why)
             });
             match marked.await {

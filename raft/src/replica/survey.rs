@@ -68,6 +68,8 @@ fn surveyor(
         state: CopyState::Answers,
         end: Some(log_end(shared)),
         in_doubt: shared.eligibility.is_quarantined(),
+        standby: shared.options.policy.standby,
+        was_far_behind: shared.lag.was_far_behind(),
         ..LogCopy::default()
     };
     let members = Vec::new();

@@ -77,6 +77,7 @@ pub fn unqueried(member: &Member, voter: bool) -> LogCopy {
         client_addr: member.client_addr.clone(),
         voter,
         slave: member.slave,
+        standby: member.standby,
         ..LogCopy::default()
     }
 }
@@ -100,6 +101,7 @@ impl Response {
             client_addr: member.client_addr,
             voter: member.voter,
             slave: member.slave,
+            standby: member.standby,
             ..LogCopy::default()
         };
         let members = head.members.into_iter().take(MAX_ADDRESSES);
@@ -295,6 +297,7 @@ impl Surveyor {
                 broker_id: member.and_then(|member| member.broker_id),
                 voter: current.is_some_and(|member| member.voter),
                 slave: member.is_some_and(|member| member.slave),
+                standby: copy.standby || member.is_some_and(|member| member.standby),
                 ..copy.clone()
             }
         };

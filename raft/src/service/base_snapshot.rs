@@ -102,6 +102,7 @@ fn members(shared: &Shared, belongs: &OwnMembership) -> Vec<pb::KnownMember> {
         broker_id: member.broker_id,
         voter: voters.contains(&member.node_id),
         slave: member.slave,
+        standby: member.standby,
     };
     members.into_iter().map(known).collect()
 }

@@ -497,6 +497,7 @@ async fn a_live_replica_that_is_removed_does_not_come_back_by_itself() {
         cluster_id: gone.cluster_id().expect("founded"),
         about: Some(gone.shared().compatibility.message()),
         slave_id: None,
+        standby: false,
     };
     let answer = crate::members::admission::join(led.shared(), request).await;
     assert!(answer.expect("answered").removed);

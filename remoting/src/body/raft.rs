@@ -111,6 +111,9 @@ shapes! {
         drained: bool,
         /// It runs with `brokerRole=SLAVE`.
         slave: bool,
+        /// It runs with `raftStandby=true`.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        standby: bool,
         /// The position at which its log begins.
         log_start: i64,
         /// Its log begins after messages that the set keeps, and they have not expired.
@@ -157,6 +160,7 @@ impl Default for RaftReplica {
             rack: String::new(),
             drained: false,
             slave: false,
+            standby: false,
             log_start: -1,
             lacks_oldest_messages: false,
             lacks_access_control: false,

@@ -53,6 +53,9 @@ shapes! {
         /// RaftMQ's name server: by broker name, the ports of the sets that have an `externalAddress`.
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
         external_ports: BTreeMap<String, ExternalPort>,
+        /// RaftMQ's name server: by broker name, the addresses of the replicas with `raftStandby=true`.
+        #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+        standbys: BTreeMap<String, BTreeSet<String>>,
     }
 
     /// The port of a set at the `externalAddress` of its cluster.

@@ -55,6 +55,8 @@ pub mod extra {
     pub const REGISTER_PERIOD: &str = "__RAFTMQ_PERIOD_MS";
     /// REGISTER_BROKER has only the topics that changed since the last one on its connection. In the response: the next one may.
     pub const PARTIAL_TOPICS: &str = "__RAFTMQ_PARTIAL_TOPICS";
+    /// REGISTER_BROKER comes from a standby at a second site, to which routes do not lead clients.
+    pub const STANDBY: &str = "__RAFTMQ_STANDBY";
     /// The response that refuses a REGISTER_BROKER because another set has the name: the address of one of its brokers.
     pub const NAME_HELD_BY: &str = "__RAFTMQ_NAME_HELD_BY";
     /// The ids of sets that an operator has replaced, separated by commas. REGISTER_BROKER has those that its set replaces. The

@@ -62,6 +62,12 @@ pub struct LogCopy {
     pub voter: bool,
     /// It runs with `brokerRole=SLAVE`.
     pub slave: bool,
+    /// It runs with `raftStandby=true`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub standby: bool,
+    /// It was still catching up when it last heard a leader. Only the surveying copy says this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub was_far_behind: bool,
     pub state: CopyState,
     /// The reason why it is silent or unreadable.
     pub why: String,
@@ -222,7 +228,8 @@ impl Survey {
     /// The witness, if it does not respond and the other voter is not measured. Nobody can say then whether `own` is in sync.
     fn missed_witness(&self) -> Option<&WitnessRecord> {
         let has_both = self.readable().filter(|copy| copy.voter).count() > 1;
-        (self.witness.as_ref()).filter(|witness| !witness.responds && !has_both)
+        // A standby is never listed, and loses the witness together with the first site.
+        (self.witness.as_ref()).filter(|w| !w.responds && !has_both && !self.own.standby)
     }
 
     /// A member that hears a leader which does not answer the survey. That leader is cut off from here, or has just died.

@@ -95,6 +95,12 @@ impl Survey {
         if best.end > own.end {
             losses.push(lost_end(own, best));
         }
+        if own.standby && own.was_far_behind {
+            losses.push(format!(
+                "{} was still catching up when it last heard the leader, so it lacks acknowledged messages",
+                own.name
+            ));
+        }
         if self.misses_replicas_in_sync() {
             losses.push(format!(
                 "{} is not in sync: it lacks the messages that {} has acknowledged alone",

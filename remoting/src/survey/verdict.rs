@@ -8,7 +8,7 @@ const ACCEPT: &str = "--accept-data-loss";
 /// A step that makes [`Survey::own`] a new set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// `mqadmin electMaster` for a slave without its master.
+    /// `mqadmin electMaster` for a slave without its master, or `mqadmin promoteStandby`.
     Promote,
     /// `mqstore recover-alone`.
     RecoverAlone,
@@ -198,11 +198,16 @@ impl Survey {
                 copy.place, self.cluster_id
             );
         }
-        let may_be_stale = self.misses_replicas_in_sync() || self.missed_witness().is_some();
+        let may_be_stale = self.misses_replicas_in_sync()
+            || self.missed_witness().is_some()
+            || copy.standby && copy.was_far_behind;
         let accept = match self.missing_bytes(copy) > 0 || may_be_stale {
             false => String::new(),
             true => format!(" {ACCEPT}"),
         };
+        if copy.standby {
+            return format!("run `mqadmin promoteStandby{accept}`");
+        }
         if self.is_slave(copy) {
             let id = match copy.broker_id {
                 Some(id) => id.to_string(),

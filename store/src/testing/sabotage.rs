@@ -60,11 +60,13 @@ pub enum Sabotage {
     SkipWitnessRecord,
     /// A witness votes for a replica that is not in sync.
     VoteForStaleReplica,
+    /// The leader treats a standby as any learner, and may make it a voter.
+    StandbyGetsVote,
 }
 
 impl Sabotage {
     /// All of them.
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 24] = [
         Self::AckBeforeCommit,
         Self::IgnoreFsync,
         Self::ForgetVote,
@@ -88,6 +90,7 @@ impl Sabotage {
         Self::KeepDoneTimer,
         Self::SkipWitnessRecord,
         Self::VoteForStaleReplica,
+        Self::StandbyGetsVote,
     ];
 
     /// Its name on a command line.
@@ -116,6 +119,7 @@ impl Sabotage {
             Self::KeepDoneTimer => "keep-done-timer",
             Self::SkipWitnessRecord => "skip-witness-record",
             Self::VoteForStaleReplica => "vote-for-stale-replica",
+            Self::StandbyGetsVote => "standby-gets-vote",
         }
     }
 }

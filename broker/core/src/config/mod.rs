@@ -121,6 +121,9 @@ impl Config {
                 "a name that is not empty",
             );
         }
+        if self.standby && self.slave_id().is_some() {
+            return bad("raftStandby", &true, "false, because brokerRole=SLAVE");
+        }
         // Topics have these names. The broker creates all of its topics together, or none.
         let names = [
             ("brokerName", &self.name),

@@ -236,6 +236,8 @@ raftmq_server::settings! {
     @live replicas: u32 = "raftReplicas", 0, 0..=9;
     /// `host:port` of the [witness](layouts.md#two-replicas-and-a-witness), with which a set of two replicas elects its master. Default none.
     @live witness: String = "raftWitness", String::new();
+    /// Whether this replica is a [standby at a second site](second-site.md), which never gets a vote. Default false.
+    standby: bool = "raftStandby", false;
     /// RocketMQ's controller mode: the brokers with this `brokerName` elect their master, with the first of `controllerAddr` as their
     /// witness. `brokerId`, `brokerRole` and `allAckInSyncStateSet` have no effect then. Default false.
     controller_mode: bool = "enableControllerMode", false;

@@ -66,7 +66,7 @@ impl ReplicaChoice {
         if !role.serving {
             return role.me.broker_id as i64;
         }
-        let members = role.members.iter();
+        let members = role.members_without_standbys();
         let others = members.filter(|member| member.node_id != role.me.node_id);
         let mut ids = others.map(|member| member.broker_id as i64);
         let first = ids.clone().next();

@@ -116,6 +116,11 @@ impl Routes {
 
     /// The other brokers that the name servers list for this set now, with the peer addresses that each of them names.
     pub async fn registered(&self) -> Vec<Registered> {
+        // A standby would wait for each name server and broker of the lost site. The members name each other, and a successor
+        // is known from its own registrations.
+        if self.set.config().standby {
+            return Vec::new();
+        }
         let name = self.set.config().name.clone();
         let addrs = brokers(&self.set, &name, &self.client).await;
         let query = |client_addr: String| async move {
@@ -199,7 +204,7 @@ impl Routes {
         };
         Some(TopicRouteData {
             broker_datas: vec![BrokerData {
-                broker_addrs: role.members.iter().map(addr).collect(),
+                broker_addrs: role.members_without_standbys().map(addr).collect(),
                 broker_name: config.name.clone(),
                 cluster: config.cluster.clone(),
                 ..Default::default()

@@ -255,8 +255,9 @@ impl Retention {
             .fetch_update(Ordering::AcqRel, Ordering::Acquire, take);
         // Expired messages do not wait for a member that is away then. Each short replica would delete them alone, and its
         // consumers would wait for that member.
-        let any_is_short =
-            set.replica.is_short_of_space() || others.iter().any(|other| other.short_of_space);
+        let is_short =
+            |other: &MemberLog| other.short_of_space && (other.voter || !other.member.standby);
+        let any_is_short = set.replica.is_short_of_space() || others.iter().any(is_short);
         let now = LogSituation {
             manual: manual.is_ok() || any_is_short,
             // This replica's own log may begin later. The part before it expires, too.

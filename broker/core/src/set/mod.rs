@@ -117,6 +117,8 @@ pub struct BrokerSet {
     pub draining: AtomicBool,
     /// This slave was promoted, and has to start again.
     pub promoted: Notify,
+    is_promoted: std::sync::atomic::AtomicBool,
+    last_survey: survey::LastSurvey,
     /// When this replica led the set as it took over from another broker.
     took_over: OnceLock<Instant>,
     /// The client side's runtime.
@@ -178,6 +180,8 @@ impl BrokerSet {
             stamps: Stamps::new(&config),
             draining: AtomicBool::new(false),
             promoted: Notify::new(),
+            is_promoted: Default::default(),
+            last_survey: Default::default(),
             took_over: OnceLock::new(),
             runtime,
             settings: Settings::new(config),
@@ -333,7 +337,8 @@ impl BrokerSet {
         let counter = self.state().topic_version().counter;
         let set = self.clone();
         self.runtime.spawn(boxed(async move {
-            set.registrations.wait(counter).await;
+            let skipped = registration::member_name_servers::of_standbys(&set);
+            set.registrations.wait_except(counter, &skipped).await;
             done();
         }));
     }

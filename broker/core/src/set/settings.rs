@@ -262,6 +262,7 @@ pub fn policy(config: &Config) -> Policy {
             && !config.all_ack,
         needs_second_copy: config.in_sync > 1,
         slave_id: config.slave_id(),
+        standby: config.standby,
         refuses_slaves: config.check_secret_of_pair().err().map(|e| e.to_string()),
         min_in_sync: config.min_in_sync as usize,
         in_sync_timeout: ms(config.in_sync_timeout_ms),

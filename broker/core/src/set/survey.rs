@@ -1,12 +1,27 @@
 //! Surveys the members of the set and its backup at the same time.
 
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 use raftmq_raft::ChangeError;
 use raftmq_raft::rescue::Registered;
 use raftmq_remoting::survey::Survey;
 
 use super::BrokerSet;
 
+/// A promotion that follows a survey within this time does not wait for the silent members again.
+const FRESH: Duration = Duration::from_secs(5);
+
+/// The last survey of a standby, and when it ended.
+pub(super) type LastSurvey = Mutex<Option<(Instant, Survey)>>;
+
 impl BrokerSet {
+    /// Returns the survey that this standby has just taken, once.
+    pub(super) fn take_fresh_survey(&self) -> Option<Survey> {
+        let (ended, survey) = self.last_survey.lock().take()?;
+        (ended.elapsed() < FRESH).then_some(survey)
+    }
+
     /// Finds where each copy of the log begins and ends. `registered` are the other brokers that the name servers list.
     ///
     /// # Errors
@@ -22,6 +37,9 @@ impl BrokerSet {
         let (survey, backup) = tokio::join!(self.replica.survey(&name, registered), backup);
         let mut survey = survey?;
         survey.others.extend(backup);
+        if survey.own.standby {
+            *self.last_survey.lock() = Some((Instant::now(), survey.clone()));
+        }
         Ok(survey)
     }
 }

@@ -293,6 +293,10 @@ pub const METRICS: &[(&str, &str)] = &[
         "1 while the leader of a set with a witness stores new messages without the other replica",
     ),
     (
+        "raftmq_standby_lag_seconds",
+        "On the leader, for each standby: the age of the oldest entry that it lacks, or the length of its silence",
+    ),
+    (
         "raftmq_raft_restricted",
         "1 while this replica may neither vote nor lead",
     ),

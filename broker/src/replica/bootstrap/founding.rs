@@ -49,6 +49,7 @@ pub fn replica_setting(config: &Config) -> Option<&'static str> {
         ("brokerId", config.broker_id != 0),
         ("raftPeers", is_set(&config.raft_peers)),
         ("raftSelfId", is_set(&config.raft_self_id)),
+        ("raftStandby", config.standby),
         ("raftGroup", is_set(&config.raft_group)),
         ("raftReplicas", config.replicas > 1 && !is_equal),
         (

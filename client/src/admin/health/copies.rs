@@ -27,8 +27,8 @@ pub(super) fn lacks_messages(set: &RaftStatus, replica: &RaftReplica) -> Option<
     if !replica.lacks_oldest_messages || sources.is_empty() {
         return None;
     }
-    // The set does not rely on the copy of a standby.
-    let level = match replica.voter || set.is_pair() {
+    // The set does not rely on the copy of an ordinary learner.
+    let level = match replica.voter || replica.standby || set.is_pair() {
         true => Level::Warn,
         false => Level::Note,
     };

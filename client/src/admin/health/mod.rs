@@ -2,6 +2,7 @@
 
 mod copies;
 mod settings;
+mod standby;
 mod tiered;
 mod witness;
 
@@ -109,7 +110,10 @@ pub struct StoreState {
 pub fn judge(sets: &[SetState<'_>]) -> Vec<Finding> {
     let mut all: Vec<Finding> = Vec::new();
     for set in sets {
-        for finding in of_set(set) {
+        for finding in of_set(set)
+            .into_iter()
+            .chain(standby::missing(set.status, sets))
+        {
             let same = all.iter().position(|one| one.has_same_cause(&finding));
             let nth = same.unwrap_or(all.len());
             all.extend(same.is_none().then_some(finding));
@@ -178,7 +182,7 @@ fn of_set(state: &SetState<'_>) -> Vec<Finding> {
         let store = state.stores.get(&one.node_id);
         let damage = store.and_then(|store| damage(store, copies));
         let found = [
-            replica(set, one),
+            standby::lag(set, one).or_else(|| replica(set, one)),
             settings::access_control(set, one),
             copies::lacks_messages(set, one),
             damage,
@@ -233,7 +237,8 @@ fn pair(set: &RaftStatus) -> Finding {
 /// Too few voters, with the command that helps. One voter with learners is always too few: a learner makes no message safer.
 /// An operator who wants one voter sets `raftReplicas` to 1.
 fn shortfall(set: &RaftStatus) -> Option<Finding> {
-    let (voters, members) = (Quorum::of(set, None).voters, set.replicas.len());
+    let members = set.replicas.iter().filter(|r| r.voter || !r.standby);
+    let (voters, members) = (Quorum::of(set, None).voters, members.count());
     let wanted = match (set.wanted_voters as usize, voters) {
         // The next odd number.
         (0, 1) => members | 1,

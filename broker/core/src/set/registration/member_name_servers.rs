@@ -69,6 +69,13 @@ impl MemberNameServers {
     }
 }
 
+/// The name servers of the set's standbys. A send that creates a topic must not wait for the link to them.
+pub(crate) fn of_standbys(set: &BrokerSet) -> Vec<String> {
+    let role = set.replica.role();
+    let standbys = role.members.iter().filter(|member| role.is_standby(member));
+    standbys.filter_map(beside).collect()
+}
+
 fn beside(member: &Member) -> Option<String> {
     let (host, port) = host_and_port(&member.peer_addr)?;
     Some(format!("{host}:{}", port.checked_sub(BELOW_PEER_PORT)?))

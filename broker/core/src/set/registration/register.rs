@@ -18,6 +18,7 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -147,12 +148,19 @@ impl Registrations {
     /// Waits until every name server that answers has this version of the topic table, for [`REGISTRATION_WAIT`] at most. So
     /// a client that has just created a topic finds its route at once.
     pub async fn wait(&self, counter: i64) {
+        self.wait_except(counter, &[]).await;
+    }
+
+    /// As [`Self::wait`], without the name servers at the addresses `skipped`.
+    pub async fn wait_except(&self, counter: i64, skipped: &[String]) {
+        let is_done =
+            |(addr, version): (&String, &i64)| *version >= counter || skipped.contains(addr);
         let registered = async {
             loop {
                 let changed = self.changed.notified();
                 tokio::pin!(changed);
                 changed.as_mut().enable();
-                if self.versions.lock().values().all(|v| *v >= counter) {
+                if self.versions.lock().iter().all(is_done) {
                     return;
                 }
                 changed.await;
@@ -259,7 +267,10 @@ pub async fn run(
         }
     }
     set.registrations.forget(&server.addr);
-    server.unregister().await;
+    // A promoted replica registers again at once, and must not wait for the name servers of a lost site.
+    if !set.is_promoted.load(Ordering::Acquire) {
+        server.unregister().await;
+    }
 }
 
 impl NameServer {
@@ -474,6 +485,9 @@ fn request(set: &BrokerSet, id: i64, is_slave: bool, body: Body) -> RemotingComm
         extra::REGISTER_PERIOD,
         config.register_period_ms.to_string(),
     );
+    if config.standby {
+        request = request.with_ext(extra::STANDBY, "true");
+    }
     if let Some(port) = set.external.port() {
         let text = json::to_bytes(&port);
         request = request.with_ext(extra::EXTERNAL_PORT, String::from_utf8_lossy(&text));

@@ -80,6 +80,9 @@ fn share_processes(one: &Role, other: &Role) -> bool {
 
 /// The rule of older programs.
 fn have_same_members(one: &Role, other: &Role) -> bool {
+    let members = |role: &Role| {
+        BTreeSet::from_iter(role.members_without_standbys().map(|m| m.peer_addr.clone()))
+    };
     let (own, theirs) = (members(one), members(other));
     own == theirs || own.len() == 1 && theirs.len() == 1
 }

@@ -142,11 +142,15 @@ impl BrokerSet {
         cluster_id: &str,
         accepts_loss: bool,
     ) -> Result<Confirmed, ChangeError> {
-        let survey = self.survey(registered).await?;
+        let survey = match self.take_fresh_survey() {
+            Some(survey) => survey,
+            None => self.survey(registered).await?,
+        };
         (self
             .replica
             .promote_slave_after(survey, cluster_id, accepts_loss))
         .await?;
+        (self.is_promoted).store(true, std::sync::atomic::Ordering::Release);
         Ok(Confirmed(()))
     }
 
