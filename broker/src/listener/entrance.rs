@@ -52,11 +52,23 @@ pub struct Entrance {
     mode: TlsMode,
     /// Load balancers that may state a client's address: `proxyProtocolTrusted`.
     proxies: Networks,
+    /// Whether they must state it at the external ports: `proxyProtocolRequired`.
+    is_header_required: bool,
     /// How long a new connection may send nothing.
     idle: Duration,
     places: Arc<Semaphore>,
     set: Arc<BrokerSet>,
     relayed: Arc<OnceLock<Adopter>>,
+}
+
+/// The kind of port that has accepted a connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Port {
+    /// Brokers forward requests to these ports without a PROXY header, and are trusted for the connections that they relay. So
+    /// the header is always optional here.
+    Own,
+    /// Only the load balancer connects to these ports.
+    External,
 }
 
 /// A connection whose client has sent its first byte, which is not read yet.
@@ -110,6 +122,7 @@ impl Entrance {
             tls,
             mode: config.tls_mode,
             proxies: config.trusted_proxies.clone(),
+            is_header_required: config.proxy_header_required,
             idle: Duration::from_secs(config.channel_idle_s),
             places: Arc::new(Semaphore::new(MAX_ENTERING)),
             set,
@@ -122,8 +135,23 @@ impl Entrance {
         let _ = self.relayed.set(adopter);
     }
 
-    async fn look(&self, tcp: TcpStream, adopter: &Adopter) -> io::Result<()> {
-        let Some(arrival) = self.receive(tcp).await? else {
+    /// Serves a new connection in a task of its own.
+    pub(super) fn enter_at(&self, port: Port, tcp: TcpStream, adopter: &Adopter) {
+        let Ok(place) = self.places.clone().try_acquire_owned() else {
+            return;
+        };
+        let (entrance, adopter) = (self.clone(), adopter.clone());
+        tokio::spawn(boxed(async move {
+            let peer = tcp.peer_addr().ok();
+            if let Err(error) = entrance.look(port, tcp, &adopter).await {
+                log_refusal(peer, &error);
+            }
+            drop(place);
+        }));
+    }
+
+    async fn look(&self, port: Port, tcp: TcpStream, adopter: &Adopter) -> io::Result<()> {
+        let Some(arrival) = self.receive(port, tcp).await? else {
             return Ok(());
         };
         let relayed = self.relayed.get().filter(|_| arrival.is_relayed);
@@ -131,13 +159,21 @@ impl Entrance {
     }
 
     /// Finds out who the client is, and waits for its first byte. None: it has left without one.
-    pub(super) async fn receive(&self, mut tcp: TcpStream) -> io::Result<Option<Arrival>> {
+    pub(super) async fn receive(
+        &self,
+        port: Port,
+        mut tcp: TcpStream,
+    ) -> io::Result<Option<Arrival>> {
         let mut addr = tcp.peer_addr()?;
         tcp.set_nodelay(true)?;
         let mut is_relayed = false;
         let is_trusted = self.proxies.contains(addr.ip());
         if is_trusted {
             let header = self.in_time(proxy_protocol::read(&mut tcp)).await?;
+            if header.is_missing && self.is_header_required && port == Port::External {
+                let why = "it is in proxyProtocolTrusted and sends no PROXY header, and proxyProtocolRequired=true";
+                return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+            }
             addr = header.client.unwrap_or(addr);
             is_relayed = self.accept_relayed(&mut tcp, &header).await?;
         }
@@ -295,17 +331,7 @@ impl Entrance {
 
 impl server::Entrance for Entrance {
     fn enter(&self, tcp: TcpStream, adopter: &Adopter) {
-        let Ok(place) = self.places.clone().try_acquire_owned() else {
-            return;
-        };
-        let (entrance, adopter) = (self.clone(), adopter.clone());
-        tokio::spawn(boxed(async move {
-            let peer = tcp.peer_addr().ok();
-            if let Err(error) = entrance.look(tcp, &adopter).await {
-                log_refusal(peer, &error);
-            }
-            drop(place);
-        }));
+        self.enter_at(Port::Own, tcp, adopter);
     }
 }
 

@@ -31,7 +31,7 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::entrance::{Entrance, log_refusal};
+use super::entrance::{Entrance, Port, log_refusal};
 use super::relay::{self, Stop};
 use super::silence::SilenceProbes;
 
@@ -287,7 +287,7 @@ impl server::Entrance for ExternalEntrance {
             .as_ref()
             .and_then(|set| self.process.replicas.get(&set.name));
         if let Some(local) = local.filter(|local| serves(&local.set, self.index)) {
-            return local.entrance.enter(tcp, &local.clients);
+            return local.entrance.enter_at(Port::External, tcp, &local.clients);
         }
         let peer = tcp.peer_addr().ok();
         let Ok(place) = self.process.relayed.clone().try_acquire_owned() else {
@@ -313,7 +313,7 @@ async fn pass_on(
     stop: &Stop,
 ) -> io::Result<()> {
     let arrival = tokio::select! {
-        arrival = any.entrance.receive(tcp) => arrival?,
+        arrival = any.entrance.receive(Port::External, tcp) => arrival?,
         _ = stop.begun() => None,
     };
     let Some(mut arrival) = arrival else {

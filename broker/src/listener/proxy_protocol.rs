@@ -31,6 +31,8 @@ pub struct ProxyHeader {
     pub client: Option<SocketAddr>,
     /// Another broker passes the connection on, for the set with this external port and name.
     pub set: Option<(u16, String)>,
+    /// The connection begins with other bytes than a header. It is false for a connection that ends without any byte.
+    pub is_missing: bool,
 }
 
 /// The header with which a broker passes on a client's connection.
@@ -116,14 +118,23 @@ pub async fn read(tcp: &mut TcpStream) -> io::Result<ProxyHeader> {
         let here = tcp.peek(&mut bytes).await?;
         looks += 1;
         match look(&bytes[..here]) {
-            Start::None => return Ok(ProxyHeader::default()),
+            Start::None => {
+                return Ok(ProxyHeader {
+                    is_missing: true,
+                    ..ProxyHeader::default()
+                });
+            }
             // Load balancers connect and disconnect to check that the port is open.
             _ if here == 0 => return Ok(ProxyHeader::default()),
             Start::Header(length, client) => {
                 tcp.read_exact(&mut bytes[..length]).await?;
                 let header = v2::Header::try_from(&bytes[..length]).ok();
                 let set = header.as_ref().and_then(set_in);
-                return Ok(ProxyHeader { client, set });
+                return Ok(ProxyHeader {
+                    client,
+                    set,
+                    is_missing: false,
+                });
             }
             Start::Part if looks < LOOKS && here < MAX_HEADER => tokio::time::sleep(LOOK).await,
             Start::Part | Start::Bad => {
@@ -179,6 +190,24 @@ mod tests {
             let (mut tcp, _) = listener.accept().await.unwrap();
             let read = tokio::time::timeout(Duration::from_secs(10), read(&mut tcp)).await;
             assert_eq!(read.expect("it ends").is_ok(), good);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_health_check_does_not_lack_its_header() {
+        use tokio::io::AsyncWriteExt;
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addr = listener.local_addr().unwrap();
+        for (sent, is_missing) in [
+            (&b""[..], false),
+            (&b"PROXY UNKNOWN\r\n"[..], false),
+            (&b"PRI * HTTP/2.0\r\n"[..], true),
+        ] {
+            let mut client = TcpStream::connect(addr).await.unwrap();
+            client.write_all(sent).await.unwrap();
+            drop(client);
+            let (mut tcp, _) = listener.accept().await.unwrap();
+            assert_eq!(read(&mut tcp).await.unwrap().is_missing, is_missing);
         }
     }
 

@@ -157,6 +157,11 @@ impl Said {
             &mut notes.warnings,
             &mut notes.infos,
         );
+        if config.proxy_header_required && config.trusted_proxies == super::Networks::default() {
+            let warning =
+                "proxyProtocolRequired=true has no effect, because proxyProtocolTrusted is empty";
+            notes.warnings.push(warning.to_owned());
+        }
         notes.warnings.extend(config.s3_warning());
         notes.warnings.extend(config.backup_warning());
         Ok((config, notes))

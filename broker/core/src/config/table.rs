@@ -71,6 +71,9 @@ raftmq_server::settings! {
     /// Addresses of load balancers, `;` between them, or networks like `10.0.0.0/8`. They may report the client's address with the PROXY
     /// protocol. Default none.
     trusted_proxies: Networks = "proxyProtocolTrusted", Networks::default();
+    /// Whether the external ports (`externalListenPort`) close a connection from an address in `proxyProtocolTrusted` that does not begin with a
+    /// PROXY header. At the other client ports the header stays optional, because brokers connect there without one. Default false.
+    proxy_header_required: bool = "proxyProtocolRequired", false;
     /// Address or name of this broker for clients. The address is part of message ids. Default: this machine's outgoing IPv4 address.
     ip1: String = "brokerIP1", default_ip();
     /// Local address of the client ports. Default `0.0.0.0`.

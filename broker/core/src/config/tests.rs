@@ -491,3 +491,18 @@ fn properties_show_what_is_in_force() {
         assert!(config.entries().iter().any(|(k, _)| k == key), "{key}");
     }
 }
+
+#[test]
+fn a_required_proxy_header_without_trusted_addresses_gets_a_warning() {
+    for (trusted, warns) in [("", true), ("192.0.2.1", false)] {
+        let pairs = [
+            ("proxyProtocolRequired", "true"),
+            ("proxyProtocolTrusted", trusted),
+        ];
+        let pairs = pairs.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let (config, notes) = Config::from_map(pairs.into()).expect("no refusal");
+        assert!(config.proxy_header_required);
+        let is_it = |text: &String| text.starts_with("proxyProtocolRequired=");
+        assert_eq!(notes.warnings.iter().any(is_it), warns, "{trusted:?}");
+    }
+}

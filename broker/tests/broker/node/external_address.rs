@@ -233,6 +233,31 @@ async fn a_connection_that_is_passed_on_keeps_its_tls_and_its_client() {
     assert_eq!(first.store_host(), b.replica.addr());
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn only_external_ports_require_the_proxy_header() {
+    let names = Names::start().await;
+    let requiring = |config: &mut Config| {
+        config.trusted_proxies = "127.0.0.1".parse().unwrap();
+        config.proxy_header_required = true;
+    };
+    let a = Broker::start("a", &names, requiring).await;
+    assert_eq!(a.index().await, 0);
+    let b = Broker::start("b", &names, requiring).await;
+    assert_eq!(b.index().await, 1);
+    // The first port has a local replica, and the second is relayed.
+    for (index, broker) in [(0, &a), (1, &b)] {
+        let port = a.port(index);
+        let client = RemotingClient::through(ClientOptions::default(), None, through_balancer());
+        let send = || client.invoke(&port, Send::to("T").command(), TIMEOUT);
+        eventually("a send with a header", async || {
+            send().await.is_ok_and(|r| r.code == response::SUCCESS)
+        })
+        .await;
+        assert_eq!(set_at(&port).await, None);
+        assert!(set_at(&broker.own_address()).await.is_some());
+    }
+}
+
 /// Connects as a broker that passes a connection on, for `index name`. None: it is refused.
 async fn offer(broker: &Broker, wanted: &str) -> Option<TcpStream> {
     let (version, own) = (v2::Version::Two | v2::Command::Proxy, broker.replica.addr());
