@@ -219,7 +219,8 @@ mod tests {
             let now = begin + STEP * nth;
             let before = waiting;
             waiting += usize::from(nth % every == 0);
-            while asks.pop_front_if(|at| *at <= now).is_some() {
+            while asks.front().is_some_and(|at| *at <= now) {
+                asks.pop_front();
                 waiting += 1;
             }
             came += (waiting - before) as u64;
