@@ -225,6 +225,19 @@ fn named_set(cmd: &RemotingCommand) -> Option<&str> {
     name.or_else(|| field("brokerName"))
 }
 
+/// Whether a request sends messages or requests them.
+fn carries_messages(code: i32) -> bool {
+    matches!(
+        code,
+        request::SEND_MESSAGE
+            | request::SEND_MESSAGE_V2
+            | request::SEND_BATCH_MESSAGE
+            | request::PULL_MESSAGE
+            | request::LITE_PULL_MESSAGE
+            | request::POP_MESSAGE
+    )
+}
+
 impl Handler for ClientPort {
     fn handle(&self, request: Request) {
         let door = self.door_of(&request.cmd);
@@ -235,6 +248,8 @@ impl Handler for ClientPort {
             if call.cmd.code != request::SHARE_CLIENTS {
                 call.channel().mark_peer();
             }
+        } else if carries_messages(call.cmd.code) && call.channel().mark_used() {
+            self.door.clients.note_traffic(call.channel().id());
         }
         // A client that connects again is served.
         let old = call.channel().id() <= self.door.closing.load(Ordering::Relaxed);

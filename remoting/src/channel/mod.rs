@@ -87,6 +87,8 @@ struct Inner {
     /// Frames that are queued at the close are not written.
     aborted: AtomicBool,
     why_closed: Mutex<Option<String>>,
+    /// [`Channel::mark_used`] has been called.
+    used: AtomicBool,
 }
 
 /// One connection. Clones are the same connection.
@@ -126,6 +128,7 @@ impl Channel {
             gone: Notify::new(),
             aborted: AtomicBool::new(false),
             why_closed: Mutex::new(None),
+            used: AtomicBool::new(false),
         }))
     }
 
@@ -165,6 +168,12 @@ impl Channel {
     /// Only a few connections can be marked. Returns whether this one is.
     pub fn mark_peer(&self) -> bool {
         self.0.account.mark_peer()
+    }
+
+    /// Returns true at the first call only. So a handler can count a connection once, without a lock for each request.
+    #[inline]
+    pub fn mark_used(&self) -> bool {
+        !self.0.used.load(Ordering::Relaxed) && !self.0.used.swap(true, Ordering::Relaxed)
     }
 
     // --- closing ---

@@ -31,8 +31,8 @@ pub use connections::{ConsumerKind, Counts, GroupView, ProducerKind};
 pub use lookup::Consumer;
 pub use tables::GroupName;
 
-use ahash::HashMap;
-use parking_lot::RwLock;
+use ahash::{HashMap, HashSet};
+use parking_lot::{Mutex, RwLock};
 
 use crate::set::BrokerSet;
 use client::{Client, Presence, SeenClient, listed};
@@ -53,6 +53,8 @@ pub struct Clients {
     feeds: Feeds,
     /// The tables may have lost clients.
     has_lost: AtomicBool,
+    /// Ids of the open connections that have sent or requested messages.
+    with_traffic: Mutex<HashSet<u64>>,
 }
 
 impl Clients {
@@ -63,6 +65,7 @@ impl Clients {
             events: Events::default(),
             feeds: Feeds::default(),
             has_lost: AtomicBool::new(false),
+            with_traffic: Mutex::default(),
         }
     }
 
@@ -79,6 +82,7 @@ impl Clients {
 
     /// Removes a connection and notifies its groups.
     pub fn line_closed(&self, line: u64) {
+        self.with_traffic.lock().remove(&line);
         if self.expects_cuts() {
             self.cut(line);
         }

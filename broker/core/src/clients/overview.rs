@@ -44,12 +44,21 @@ impl Clients {
         groups.collect()
     }
 
-    /// Number of connections on which producers or consumers have sent heartbeats.
+    /// Counts a connection that sends or requests messages, until [`Self::line_closed`]. Some clients send their first heartbeat
+    /// late, and `mqbench` sends none.
+    pub fn note_traffic(&self, line: u64) {
+        self.with_traffic.lock().insert(line);
+    }
+
+    /// Number of connections on which producers or consumers have sent heartbeats, or have sent or requested messages.
     pub fn connections(&self) -> u32 {
+        let mut all = self.with_traffic.lock().clone();
         let tables = self.tables.read();
-        let first = |line: &u64| tables.memberships(*line).next();
-        let own = tables.lines.keys().filter_map(first);
-        let own = own.filter(|(_, client)| !client.line.is_shared());
-        u32::try_from(own.count()).unwrap_or(u32::MAX)
+        let is_own = |line: &u64| {
+            let first = tables.memberships(*line).next();
+            first.is_some_and(|(_, client)| !client.line.is_shared())
+        };
+        all.extend(tables.lines.keys().copied().filter(is_own));
+        u32::try_from(all.len()).unwrap_or(u32::MAX)
     }
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::clients::answering::{Answering, NEW};
 use crate::console::get;
-use crate::harness::{TestBroker, eventually, with_console};
+use crate::harness::{Client, TestBroker, eventually, with_console};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn consumers_say_which_queues_they_have() {
@@ -30,6 +30,25 @@ async fn consumers_say_which_queues_they_have() {
             found["queues"] == queues && found["unanswered"] == json!(["c2"])
         },
     )
+    .await;
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producer_without_heartbeats_counts_as_a_connection() {
+    let mut broker = TestBroker::start_with(with_console).await;
+    let (producer, administrator) = (Client::new(&broker.addr()), Client::new(&broker.addr()));
+    administrator.runtime_info().await;
+    producer.send("T", "first").await;
+    producer.send("T", "second").await;
+    eventually("one connection", async || {
+        get(broker.service(), "/overview").await["clients"] == 1
+    })
+    .await;
+    producer.close();
+    eventually("no connection", async || {
+        get(broker.service(), "/overview").await["clients"] == 0
+    })
     .await;
     broker.stop().await;
 }
