@@ -58,3 +58,18 @@ test('a chart has a time axis, and marks the time that is incomplete', async () 
     assert.equal(await page.locator('.chart .axis span').count(), 3);
   });
 });
+
+test('the line of a cluster that is a minute old fills the chart', async () => {
+  /** @param {Api.History} real */
+  const history = real => ({
+    ...real,
+    points: real.points.map(({ at }, i) => {
+      const rate = i < real.points.length - 6 ? null : 100;
+      return { at, inPerSecond: rate, outPerSecond: rate, complete: rate !== null };
+    }),
+  });
+  await visit(`${CONSOLE}/`, { scene: page => edit(page, { history }) }, async page => {
+    await page.locator('.chart .time').getByText('Since').waitFor();
+    assert.match((await page.locator('.chart path.line-0').getAttribute('d')) ?? '', /^M0\.0 .*L1000\.0 /);
+  });
+});

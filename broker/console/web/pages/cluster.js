@@ -76,10 +76,13 @@ function summary(overview) {
 function traffic() {
   /** @type {import('../core/ask.js').Answer<Api.History>} */
   const { value } = ask('history', {}, { every: 10_000 });
-  const points = value?.points ?? [];
+  const hour = value?.points ?? [];
+  // The chart begins with the first sample, because a new cluster's line would be a dot at the end of an empty hour.
+  const first = hour.findIndex(point => point.inPerSecond !== null);
+  const points = first < 0 ? [] : hour.slice(first);
   return lines({
     id: 'traffic',
-    title: t('cluster.lastHour'),
+    title: first > 0 ? t('cluster.since', { time: when(points[0].at) }) : t('cluster.lastHour'),
     at: points.map(point => Number(point.at)),
     incomplete: points.map(point => point.inPerSecond !== null && !point.complete),
     lines: [
