@@ -106,3 +106,23 @@ async fn main() -> ExitCode {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pages_name_every_command() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/mqadmin.md");
+        let page = std::fs::read_to_string(path).expect("the page");
+        let words: Vec<&str> = page.split(|c: char| !c.is_ascii_alphanumeric()).collect();
+        let tool = Cli::command();
+        let missing: Vec<&str> = tool
+            .get_subcommands()
+            .filter(|command| !command.is_hide_set())
+            .map(clap::Command::get_name)
+            .filter(|name| !words.contains(name))
+            .collect();
+        assert!(missing.is_empty(), "not in docs/mqadmin.md: {missing:?}");
+    }
+}

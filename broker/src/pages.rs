@@ -67,6 +67,13 @@ const PARTS: &[(&str, &str)] = &[
     ("authenticationEnabled", "Access control"),
 ];
 
+/// The key of a setting and its other names, because a reader may search for any of them.
+fn names<S>(row: &Row<S>) -> String {
+    let all = std::iter::once(&row.key).chain(row.aliases);
+    let quoted: Vec<String> = all.map(|name| format!("`{name}`")).collect();
+    quoted.join(" or ")
+}
+
 #[test]
 fn settings_are_explained() {
     let mut page = "# Settings\n\n\
@@ -76,7 +83,8 @@ fn settings_are_explained() {
         overrides each replica's file. An empty value removes it.\n\n\
         RocketMQ's other keys are accepted. If one of them asks for something that RaftMQ does in another way, or does not do, the log says so.\n"
         .to_owned();
-    for Row { key, meaning, .. } in Config::ROWS {
+    for row in Config::ROWS {
+        let Row { key, meaning, .. } = row;
         if let Some((_, title)) = PARTS.iter().find(|(first, _)| first == key) {
             let _ = write!(
                 page,
@@ -88,7 +96,7 @@ fn settings_are_explained() {
         } else {
             ""
         };
-        let _ = writeln!(page, "| `{key}` | {live} | {} |", meaning.trim());
+        let _ = writeln!(page, "| {} | {live} | {} |", names(row), meaning.trim());
     }
     page.push_str("\n## Name server\n\n| key | live | default | meaning |\n|---|---|---|---|\n");
     let home = std::env::var("HOME").unwrap_or_default();
@@ -100,7 +108,11 @@ fn settings_are_explained() {
             false => "",
         };
         let default = row.value(&defaults).replace(&home, "$HOME");
-        let _ = writeln!(page, "| `{key}` | {live} | `{default}` | {meaning} |");
+        let _ = writeln!(
+            page,
+            "| {} | {live} | `{default}` | {meaning} |",
+            names(row)
+        );
     }
     is_as("configuration.md", &page);
 }
