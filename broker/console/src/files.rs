@@ -79,7 +79,7 @@ pub async fn serve(
     let Some(file) = found else {
         return Err(match name == "index.html" {
             true => Problem::not_found(
-                "this program was built without pages; the JSON API is at /api/v1",
+                "this binary was built without the web pages; the JSON API is at /api/v1",
             ),
             false => Problem::not_found(format!("there is no {path}")),
         });

@@ -96,7 +96,9 @@ async fn ask(asked: &Asked, request: RemotingCommand) -> Result<ConsumerRunningI
         {
             Ok(answer) => {
                 let read = json::from_slice(&answer.body.to_bytes());
-                return read.map_err(|e| Problem::refused(format!("the client's answer: {e}")));
+                return read.map_err(|e| {
+                    Problem::refused(format!("the client's response cannot be read: {e}"))
+                });
             }
             Err(problem) => last = problem,
         }
@@ -204,7 +206,7 @@ pub async fn consume(mut asked: Asked) -> Result<Reply, Problem> {
     let line = line.ok_or_else(|| Problem::not_found("the set is not known"))?;
     let answer = line.invoke(&asked.viewer, request, CHANGE_TIME).await?;
     let told: Value = json::from_slice(&answer.body.to_bytes())
-        .map_err(|e| Problem::refused(format!("the client's answer: {e}")))?;
+        .map_err(|e| Problem::refused(format!("the client's response cannot be read: {e}")))?;
     let text = |name: &str| told[name].as_str().unwrap_or_default().to_owned();
     Reply::json(&Consumed {
         result: text("consumeResult"),

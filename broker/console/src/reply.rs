@@ -129,7 +129,7 @@ impl Problem {
     /// What a broker has answered instead of success.
     pub fn of_code(code: i32, remark: &str) -> Self {
         let message = match remark.is_empty() {
-            true => format!("the broker answers with the code {code}"),
+            true => format!("the broker responded with code {code}"),
             false => remark.to_owned(),
         };
         match code {
@@ -165,7 +165,7 @@ impl From<ClientError> for Problem {
 pub fn json<T: Serialize>(value: &T) -> Result<Bytes, Problem> {
     let written = serde_json::to_vec(value);
     written.map(Bytes::from).map_err(|e| {
-        let message = format!("the answer cannot be written: {e}");
+        let message = format!("the response cannot be written: {e}");
         Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", message)
     })
 }

@@ -402,7 +402,7 @@ fn answer<Q: Question>(answer: &RemotingCommand) -> Result<Q::Answer, Problem> {
     let read = serde_json::from_slice(&answer.body.to_bytes());
     read.map_err(|e| {
         // A replica of another version.
-        Problem::refused(format!("the answer to {} cannot be read: {e}", Q::NAME))
+        Problem::refused(format!("the response to {} cannot be read: {e}", Q::NAME))
     })
 }
 

@@ -244,7 +244,7 @@ impl<'a> Destination<'a> {
             return Ok(names::retry_topic(self.group));
         }
         let Some(origin) = origin.or(popped_from) else {
-            return Err("the dead letter does not say which topic it came from".to_owned());
+            return Err("the dead letter does not record its original topic".to_owned());
         };
         if state.topic(origin).is_none() {
             return Err(format!("its topic {origin} does not exist any more"));

@@ -213,7 +213,7 @@ fn queue(
             None | Some(Ok(-1)) => None.into(),
             Some(Ok(time)) => Some(Big(time)).into(),
             Some(Err(Failure::Unreadable(error))) => Known::unknown(error.to_string()),
-            Some(Err(_)) => Known::unknown("the object store has not answered"),
+            Some(Err(_)) => Known::unknown("the object store has not responded"),
         },
         lost: Big(committed.map_or(0, |offset| offset_jump::count_at_least(offset..first))),
         owner: None.into(),
