@@ -52,7 +52,7 @@ pub struct Target {
     /// Name of the broker set
     #[arg(short = 'b', long = "brokerName", value_name = "SET")]
     broker: Option<String>,
-    /// Address of one of its brokers, instead of asking a name server
+    /// Connects to this broker of the set instead of querying a name server
     #[arg(short = 'a', long = "brokerAddr", value_name = "ADDR")]
     addr: Option<String>,
 }

@@ -47,10 +47,10 @@ struct Cli {
     /// Name servers, host:port separated by ';' [default: $NAMESRV_ADDR, else 127.0.0.1:9876]
     #[arg(short = 'n', long = "namesrvAddr", value_name = "ADDR", global = true)]
     namesrv: Option<String>,
-    /// JSON: a line for each result
+    /// Prints one line of JSON for each result
     #[arg(long, global = true)]
     json: bool,
-    /// Repeat at this interval, with a timestamp; also -i, where a command has no other -i
+    /// Repeats the command at this interval, with a timestamp; -i does the same if the command has no other -i
     #[arg(
         long,
         value_name = "SECONDS",

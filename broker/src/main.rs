@@ -33,61 +33,61 @@ raftmq_server::allocator!();
 /// The log level without a setting. The Raft core logs each of its steps at info, so it has a level of its own.
 const DEFAULT_LOG_LEVEL: &str = "info,openraft=error,openraft::raft=off";
 
-/// An Apache RocketMQ compatible broker whose commitlog is replicated with Raft.
+/// Runs a RocketMQ-compatible broker whose commitlog is replicated with Raft.
 #[derive(Parser)]
 #[command(name = "mqbroker", version = raftmq_remoting::program_version!(), infer_long_args = true)]
 struct Args {
-    /// Settings file, key=value lines with RocketMQ's names. With several, the process holds a set for each.
+    /// Reads this configuration file of key=value lines with RocketMQ's keys. With several files, the process runs one broker set for
+    /// each.
     #[arg(short = 'c', long = "configFile", value_name = "FILE")]
     config: Vec<PathBuf>,
 
-    /// Name servers, host:port separated by ';'; overrides namesrvAddr.
+    /// Uses these name servers, host:port separated by ';', instead of the setting namesrvAddr.
     #[arg(short = 'n', long = "namesrvAddr", value_name = "NAMESRV")]
     namesrv: Option<String>,
 
-    /// Print all settings and exit.
+    /// Prints all settings and exits.
     #[arg(short = 'p', long = "printConfigItem")]
     print: bool,
 
-    /// Print the important settings and exit.
+    /// Prints the important settings and exits.
     #[arg(short = 'm', long = "printImportantConfig")]
     print_important: bool,
 
-    /// Say what is wrong or doubtful about the settings and what would start, and exit.
+    /// Validates the settings, prints errors, warnings and what would be started, and exits.
     #[arg(long)]
     check: bool,
 
-    /// When the store is empty, create a set of one replica at once, without asking the name servers.
+    /// Creates a broker set with one replica if the store is empty, without querying the name servers first.
     #[arg(long)]
     bootstrap: bool,
 
-    /// --bootstrap, and a name server in this process on port 9876.
+    /// Runs a single broker as --bootstrap does, and a name server on port 9876 in the same process.
     #[arg(long)]
     standalone: bool,
 
-    /// Found a cluster: HOST,HOST,HOST, the same line on each machine. A host may be HOST:PORT, with its port for clients.
+    /// Creates or rejoins the cluster of HOST,HOST,HOST. Use the same list on each machine. HOST:PORT sets a machine's client port.
     #[arg(long, value_name = "HOSTS", conflicts_with_all = ["bootstrap", "standalone"])]
     cluster: Option<String>,
 
-    /// With two hosts in --cluster: a third machine that votes and stores no messages, HOST or HOST:PORT.
+    /// Adds a witness, HOST or HOST:PORT, to the two hosts of --cluster. A witness votes and stores no messages.
     #[arg(long, value_name = "HOST", requires = "cluster")]
     witness: Option<String>,
 
-    /// With --cluster: this machine, as the list names it. Default: its own addresses decide.
+    /// Names this machine as it appears in --cluster. By default the local addresses identify it.
     #[arg(long = "self", value_name = "HOST", requires = "cluster")]
     own: Option<String>,
 
-    /// With --cluster: the file with the secret of the replicas, the same on all machines.
+    /// Reads the replicas' shared secret for --cluster from this file. The secret must be the same on all machines.
     #[arg(long, value_name = "FILE", requires = "cluster")]
     secret: Option<PathBuf>,
 
-    /// End the wait of a replica whose log may have lost its end (a power cut with ASYNC_FLUSH, a damaged disk): it goes on
-    /// with what it has, without the other replicas. Acknowledged messages may be lost. For one start, when the others
-    /// will not come back.
+    /// Starts a replica without waiting for the others, although its log may be incomplete after a power failure with ASYNC_FLUSH or
+    /// disk damage. Acknowledged messages may be lost. Use it for one start, and only if the other replicas will not return.
     #[arg(long)]
     accept_data_loss: bool,
 
-    /// Also listen on port 8080, for remoting clients of RocketMQ's proxy. Clients of gRPC are always served.
+    /// Also listens on port 8080, for remoting clients of RocketMQ's proxy. gRPC clients are served with or without this flag.
     #[arg(long)]
     enable_proxy: bool,
 
@@ -99,7 +99,7 @@ struct Args {
     #[arg(long = "proxyMode", value_name = "MODE", hide = true)]
     proxy_mode: Option<String>,
 
-    /// Settings, before those of the file.
+    /// These settings override those of the configuration file.
     #[arg(value_name = "KEY=VALUE")]
     settings: Vec<String>,
 }

@@ -68,7 +68,7 @@ const PARTS: &[(&str, &str)] = &[
 ];
 
 /// The key of a setting and its other names, because a reader may search for any of them.
-fn names<S>(row: &Row<S>) -> String {
+fn names<S: 'static>(row: &Row<S>) -> String {
     let all = std::iter::once(&row.key).chain(row.aliases);
     let quoted: Vec<String> = all.map(|name| format!("`{name}`")).collect();
     quoted.join(" or ")

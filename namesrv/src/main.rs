@@ -15,23 +15,23 @@ use raftmq_server::signals::StopSignals;
 
 raftmq_server::allocator!();
 
-/// RaftMQ name server.
+/// Runs a RocketMQ-compatible name server.
 #[derive(Parser)]
 #[command(name = "mqnamesrv", version = raftmq_remoting::program_version!(), infer_long_args = true)]
 struct Args {
-    /// Name server config properties file
+    /// Reads this configuration file of key=value lines
     #[arg(short = 'c', long = "configFile", value_name = "FILE")]
     config_file: Option<PathBuf>,
-    /// Name server address list; accepted and ignored, as by the Java name server
+    /// This option is accepted and ignored, as in RocketMQ's name server
     #[arg(short = 'n', long = "namesrvAddr", value_name = "ADDR")]
     _namesrv_addr: Option<String>,
-    /// Print all config items and exit
+    /// Prints all settings and exits
     #[arg(short = 'p', long = "printConfigItem")]
     print_config_item: bool,
-    /// Say what is wrong or doubtful about the settings, and exit
+    /// Validates the settings, prints errors and warnings, and exits
     #[arg(long)]
     check: bool,
-    /// Settings, before those of the file
+    /// These settings override those of the configuration file
     #[arg(value_name = "KEY=VALUE")]
     settings: Vec<String>,
 }

@@ -26,12 +26,12 @@ use crate::survey::Reach;
 /// Arguments of `recover-alone`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// Directory of the replica that continues alone (storePathRootDir); no broker may run on it
+    /// The data directory (storePathRootDir) of the surviving replica; its broker must be stopped
     dir: PathBuf,
-    /// Does not ask for confirmation; a store of several sets needs --set with it
+    /// Does not ask for confirmation; a store with several sets then needs --set
     #[arg(long, short = 'y')]
     yes: bool,
-    /// Goes on although another copy has more, or although this log lacks unexpired messages
+    /// Continues even if another replica has more messages, or if this log lacks unexpired messages
     #[arg(long)]
     accept_data_loss: bool,
     #[command(flatten)]

@@ -21,30 +21,30 @@ use crate::writer::stored_at;
 /// Arguments of `dump`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// Directory of the store (storePathRootDir); no broker may run on it
+    /// The data directory (storePathRootDir); its broker must be stopped
     dir: PathBuf,
-    /// The set to print, in a store of several
+    /// Prints this set, if the store has several
     #[arg(long, value_name = "NAME")]
     set: Option<String>,
-    /// First byte position in the log; begins with the next entry
+    /// Starts with the first entry at or after this byte position in the log
     #[arg(long, value_name = "POSITION")]
     from: Option<u64>,
-    /// Entries that begin before this byte position
+    /// Prints only entries that begin before this byte position
     #[arg(long, value_name = "POSITION")]
     to: Option<u64>,
-    /// Messages of this topic only
+    /// Prints only messages of this topic
     #[arg(long)]
     topic: Option<String>,
-    /// Messages of queues with this id only
+    /// Prints only messages of queues with this ID
     #[arg(long, value_name = "ID")]
     queue: Option<i32>,
-    /// Messages stored at this time or later: milliseconds, RFC 3339, or 'yyyy-MM-dd HH:mm:ss'
+    /// Prints only messages stored at or after this time: milliseconds, RFC 3339, or 'yyyy-MM-dd HH:mm:ss'
     #[arg(long, value_name = "TIME", value_parser = time::parse)]
     since: Option<i64>,
-    /// Messages stored before this time
+    /// Prints only messages stored before this time
     #[arg(long, value_name = "TIME", value_parser = time::parse)]
     until: Option<i64>,
-    /// Prints the bodies, too
+    /// Also prints the message bodies
     #[arg(long, value_name = "HOW")]
     bodies: Option<Bodies>,
 }
@@ -52,9 +52,9 @@ pub struct Args {
 /// How bodies are printed.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Bodies {
-    /// As text; invalid UTF-8 is replaced
+    /// Prints text, and replaces invalid UTF-8
     Text,
-    /// As Base64, with every byte
+    /// Prints Base64, which preserves every byte
     Base64,
 }
 

@@ -34,7 +34,7 @@ use anyhow::Context;
 use clap::{Parser, Subcommand};
 use raftmq_remoting::printable;
 
-/// Examines, copies and restores the store of a broker that is not running.
+/// Checks, backs up, restores and imports the store of a broker.
 #[derive(Parser)]
 #[command(name = "mqstore", version = raftmq_remoting::program_version!())]
 struct Cli {
@@ -46,13 +46,13 @@ struct Cli {
 enum Command {
     /// Verifies every checksum and compares derived files with the log; changes nothing
     Check(check::Args),
-    /// Prints the log as lines of JSON, also past damage; changes nothing
+    /// Prints the log as JSON lines, and continues after damaged ranges; changes nothing
     Dump(dump::Args),
-    /// Copies all sets of a store, also of a running broker; a later copy into the same directory adds the new entries
+    /// Backs up all sets of a store, even while its broker runs; a later backup into the same directory is incremental
     Backup(backup::Args),
     /// Creates a store from a backup in a directory or a bucket; each set becomes a new set of one replica
     Restore(restore::Args),
-    /// Lets one replica continue alone when a majority of its set is lost for good
+    /// Recovers a set from one replica after the permanent loss of its majority
     RecoverAlone(alone::Args),
     /// Creates a store from the directory of a stopped Apache RocketMQ broker, with its messages and consumer offsets
     Import(import::Args),

@@ -5,22 +5,22 @@ use raftmq_bucket::S3Options;
 /// They stand for the broker's `tieredStore…` settings.
 #[derive(clap::Args, Default, PartialEq)]
 pub struct S3Args {
-    /// As the broker's tieredStoreEndpoint
+    /// Corresponds to the broker setting tieredStoreEndpoint
     #[arg(long, value_name = "URL")]
     endpoint: Option<String>,
-    /// As tieredStoreRegion
+    /// Corresponds to the broker setting tieredStoreRegion
     #[arg(long, value_name = "NAME")]
     region: Option<String>,
-    /// As tieredStoreAddressStyle
+    /// Corresponds to the broker setting tieredStoreAddressStyle
     #[arg(long, value_name = "STYLE")]
     address_style: Option<String>,
-    /// As tieredStoreCredentialsFile
+    /// Corresponds to the broker setting tieredStoreCredentialsFile
     #[arg(long, value_name = "FILE")]
     credentials_file: Option<String>,
-    /// As tieredStoreRole
+    /// Corresponds to the broker setting tieredStoreRole
     #[arg(long, value_name = "ROLE")]
     role: Option<String>,
-    /// As tieredStoreRoleEndpoint
+    /// Corresponds to the broker setting tieredStoreRoleEndpoint
     #[arg(long, value_name = "URL")]
     role_endpoint: Option<String>,
 }

@@ -7,7 +7,7 @@ use raftmq_raft::PeerSecret;
 /// The option with its file.
 #[derive(clap::Args)]
 pub struct Secret {
-    /// File with the secret of the set (peerSecretFile), when its replicas have one
+    /// Reads the shared secret of the replicas (peerSecretFile) from this file, if they have one
     #[arg(long = "peer-secret-file", value_name = "FILE")]
     file: Option<PathBuf>,
 }

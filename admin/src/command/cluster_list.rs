@@ -15,10 +15,10 @@ pub struct Args {
     /// Only this cluster
     #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER")]
     cluster: Option<String>,
-    /// Messages in and out, yesterday and today, instead of the load
+    /// Shows the messages in and out of yesterday and today instead of the load
     #[arg(short = 'm', long = "moreStats")]
     more: bool,
-    /// All columns, also on a terminal
+    /// Shows all columns, even on a terminal
     #[arg(long)]
     wide: bool,
 }

@@ -13,7 +13,7 @@ use crate::{output, sets};
 
 #[derive(clap::Args)]
 pub struct SyncArgs {
-    /// Ignored, for compatibility: there is no controller
+    /// This option is accepted for compatibility and ignored, because there is no controller
     #[arg(short = 'a', long = "controllerAddress", value_name = "ADDR")]
     controller: Option<String>,
     #[command(flatten)]
@@ -22,7 +22,7 @@ pub struct SyncArgs {
 
 #[derive(clap::Args)]
 pub struct ElectArgs {
-    /// Ignored, for compatibility: there is no controller
+    /// This option is accepted for compatibility and ignored, because there is no controller
     #[arg(short = 'a', long = "controllerAddress", value_name = "ADDR")]
     controller: Option<String>,
     /// Id of the next master, as getSyncStateSet shows it
@@ -40,7 +40,7 @@ pub struct ElectArgs {
 
 #[derive(clap::Args)]
 pub struct CleanArgs {
-    /// Ignored, for compatibility: there is no controller
+    /// This option is accepted for compatibility and ignored, because there is no controller
     #[arg(short = 'a', long = "controllerAddress", value_name = "ADDR")]
     controller: Option<String>,
     /// Ids of the replicas, as getSyncStateSet shows them, separated by ';'
@@ -55,13 +55,13 @@ pub struct CleanArgs {
     /// Their broker set; also -bn
     #[arg(long = "brokerName", alias = "bn", value_name = "SET")]
     set: String,
-    /// Ignored, for compatibility: the name of the set is enough
+    /// This option is accepted for compatibility and ignored, because the name of the set is enough
     #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER")]
     cluster: Option<String>,
-    /// Also remove replicas that are reachable
+    /// Also removes replicas that are reachable
     #[arg(short = 'l', long = "cleanLivingBroker")]
     living: bool,
-    /// Do not ask
+    /// Does not ask for confirmation
     #[arg(short = 'y', long = "yes")]
     yes: bool,
 }

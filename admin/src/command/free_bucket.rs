@@ -12,7 +12,7 @@ use crate::{output, sets, times};
 pub struct Args {
     #[command(flatten)]
     target: Target,
-    /// Do not ask
+    /// Does not ask for confirmation
     #[arg(short = 'y', long)]
     yes: bool,
 }

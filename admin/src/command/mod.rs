@@ -33,7 +33,7 @@ pub enum Command {
     Check(check::Args),
     /// Shows problems, broker sets and consumer lag on one screen
     Top(top::Args),
-    /// Checks repeatedly: `check --watch 60`
+    /// Runs the checks repeatedly, as `check --watch 60` does
     StartMonitoring(check::Args),
 
     /// Writes an archive for a bug report: versions, settings, state, metrics, recent log lines; no messages or passwords
@@ -57,20 +57,20 @@ pub enum Command {
     AddReplica(replicas::AddArgs),
     /// Removes a replica from its set
     RemoveReplica(replicas::RemoveArgs),
-    /// Raises a set's version when all its replicas run the new program: the end of a rolling upgrade
+    /// Completes a rolling upgrade: raises a set's version once all its replicas run the new binary
     FinalizeUpgrade(replicas::FinalizeArgs),
-    /// Makes room in a full bucket: deletes the expired objects that a set keeps for restores, and names those restores first
+    /// Frees space in a full bucket: lists the restore points that would be lost, then deletes the expired objects kept for them
     FreeBucket(free_bucket::Args),
 
     /// Transfers each set's leadership to its preferred replica, one set at a time
     Rebalance(process::rebalance::Args),
-    /// Moves all leaders away from a process, so that it can be stopped without a pause for clients
+    /// Transfers all leaderships away from a process, so that it can be stopped without a pause for clients
     DrainMachine(process::drain::Args),
     /// Creates another broker set on running processes, with the topics that all other sets have
     AddSet(process::add_set::Args),
     /// Moves a replica of a set to another process
     MoveReplica(process::move_replica::Args),
-    /// Starts a broker in a running process, from a settings file on its machine
+    /// Starts a broker in a running process, from a configuration file on its machine
     AddBroker(process::containers::AddArgs),
     /// Stops one broker of a process
     RemoveBroker(process::containers::RemoveArgs),

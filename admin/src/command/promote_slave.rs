@@ -19,10 +19,10 @@ const LOOK: Duration = Duration::from_millis(200);
 /// The operator's answers on the command line.
 #[derive(clap::Args)]
 pub struct Consent {
-    /// Do not ask before a slave is promoted without its master
+    /// Does not ask for confirmation before promoting a slave whose master is unreachable
     #[arg(short = 'y', long = "yes")]
     yes: bool,
-    /// Promote the slave although another copy has more, or although its log lacks unexpired messages
+    /// Promotes the slave even if another replica has more messages, or if its log lacks unexpired messages
     #[arg(long = "accept-data-loss")]
     accepts_loss: bool,
 }

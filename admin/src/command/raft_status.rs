@@ -23,10 +23,10 @@ pub struct Args {
         conflicts_with = "addr"
     )]
     broker: Option<String>,
-    /// The view of this replica, without a name server
+    /// Shows the status as this replica reports it, without a name server
     #[arg(short = 'a', long = "brokerAddr", value_name = "ADDR")]
     addr: Option<String>,
-    /// All columns, also on a terminal
+    /// Shows all columns, even on a terminal
     #[arg(long)]
     wide: bool,
 }

@@ -27,7 +27,7 @@ pub struct AddArgs {
     /// Name or node id of the learner
     #[arg(short = 'r', long = "replica", value_name = "REPLICA")]
     replica: String,
-    /// Do not ask when the number of voters becomes even
+    /// Does not ask for confirmation if the number of voters becomes even
     #[arg(short = 'y', long = "yes")]
     yes: bool,
 }
@@ -39,10 +39,10 @@ pub struct RemoveArgs {
     /// Name or node id of the replica, or `witness`
     #[arg(short = 'r', long = "replica", value_name = "REPLICA")]
     replica: String,
-    /// Even if some of the remaining voters are unreachable
+    /// Removes the replica even if some of the remaining voters are unreachable
     #[arg(long)]
     force: bool,
-    /// Do not ask
+    /// Does not ask for confirmation
     #[arg(short = 'y', long = "yes")]
     yes: bool,
 }
@@ -51,7 +51,7 @@ pub struct RemoveArgs {
 pub struct FinalizeArgs {
     #[command(flatten)]
     target: Target,
-    /// Do not ask
+    /// Does not ask for confirmation
     #[arg(short = 'y', long = "yes")]
     yes: bool,
 }

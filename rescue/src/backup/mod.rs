@@ -41,11 +41,11 @@ use source::{Completeness, RunningReplica, Source, StoppedStore};
 /// Arguments of `backup`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// Directory of a store on which no broker runs, or host:port of a running broker's peer port
+    /// The data directory of a stopped broker, or host:port of a running broker's peer port
     source: PathBuf,
-    /// Directory of the copy: empty, or an earlier copy of the same sets, to which only new entries are added
+    /// The backup directory; it must be empty or hold an earlier backup of the same sets, which is updated incrementally
     target: PathBuf,
-    /// Copies at most this many MiB a second, to leave the disk of a running replica free for its broker
+    /// Copies at most this many MiB per second, to limit the disk load on a running broker
     #[arg(long, value_name = "MIB")]
     rate: Option<u64>,
     #[command(flatten)]

@@ -22,9 +22,9 @@ use report::Report;
 /// Arguments of `check`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// Directory of a store on which no broker runs (storePathRootDir), or host:port of a running broker's peer port
+    /// The data directory (storePathRootDir) of a stopped broker, or host:port of a running broker's peer port
     dir: PathBuf,
-    /// Print the report as JSON
+    /// Prints the report as JSON
     #[arg(long)]
     json: bool,
     #[command(flatten)]

@@ -31,12 +31,12 @@ const IN_AN_ENTRY: usize = 500;
 /// Arguments of `import`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// Directory of the stopped broker (its storePathRootDir)
+    /// The data directory (storePathRootDir) of the stopped RocketMQ broker
     dir: PathBuf,
-    /// Directory of the new store (storePathRootDir): empty or missing
+    /// The new data directory (storePathRootDir); it must be empty or not exist
     #[arg(long, value_name = "DIR", required_unless_present = "dry_run")]
     into: Option<PathBuf>,
-    /// Name of the new set: the brokerName of the stopped broker, so that consumers keep their offsets
+    /// Names the new set; use the brokerName of the stopped broker, so that consumers keep their offsets
     #[arg(long, value_name = "NAME", required_unless_present = "dry_run")]
     set: Option<String>,
     /// Shows what can be imported and what cannot; changes nothing

@@ -41,13 +41,14 @@ const JOIN_ONLY_TEXT: &str = "This set existed before mqstore restore. The broke
 pub struct Args {
     /// Directory of the backup, or the brokers' tieredStoreUrl: s3://bucket/prefix or file:///path
     backup: PathBuf,
-    /// Directory of the new store (storePathRootDir): empty or missing, or a store of several sets without these
+    /// The new data directory (storePathRootDir); it must be empty, not exist, or be a multi-set store that lacks the restored sets
     #[arg(required_unless_present_any = ["list", "verify"])]
     dir: Option<PathBuf>,
-    /// Name of the replica in its new sets [default: that of the one that was copied; from a bucket, the first member's]
+    /// Names the replica in its new sets [default: the name of the backed-up replica; from a bucket, that of the first member]
     #[arg(long, value_name = "NAME")]
     raft_self_id: Option<String>,
-    /// Makes the name servers refuse the old sets for good, also while the restored ones are down; not for a rehearsal
+    /// Makes the name servers reject the old sets permanently, even while the restored ones are down; do not use it for a test
+    /// restore
     #[arg(long)]
     replace: bool,
     #[command(flatten)]

@@ -13,7 +13,7 @@ use crate::secret::Secret;
 /// The option `--set`.
 #[derive(clap::Args)]
 pub struct Choice {
-    /// Only this set; may be repeated
+    /// Selects only this set; may be repeated
     #[arg(long = "set", value_name = "NAME")]
     pub names: Vec<String>,
 }

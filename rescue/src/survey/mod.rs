@@ -18,7 +18,7 @@ use crate::secret::Secret;
 pub struct Reach {
     #[command(flatten)]
     secret: Secret,
-    /// Name servers, separated by ';': they may list members that this copy does not know
+    /// Queries these name servers, separated by ';', for members that this replica does not know
     #[arg(short = 'n', long = "namesrv-addr", value_name = "ADDRS")]
     name_servers: Option<String>,
 }

@@ -25,7 +25,7 @@ pub enum Command {
     CopyUser(users::CopyArgs),
     /// Sets a user's permissions on a resource
     CreateAcl(policies::PutArgs),
-    /// The same as createAcl
+    /// Does the same as createAcl
     UpdateAcl(policies::PutArgs),
     /// Deletes policies of a user
     DeleteAcl(policies::DeleteArgs),

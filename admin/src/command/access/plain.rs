@@ -21,7 +21,7 @@ pub struct Args {
     /// A file of accounts: conf/plain_acl.yml, and those in conf/acl
     #[arg(short = 'f', long = "file", value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
-    /// Only print what would be created
+    /// Prints what would be created; changes nothing
     #[arg(long)]
     dry_run: bool,
 }

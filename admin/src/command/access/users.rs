@@ -17,7 +17,7 @@ pub struct CreateArgs {
     name: String,
     #[arg(short = 'p', long = "password", value_name = "PASSWORD")]
     password: String,
-    /// Super users may do everything
+    /// Sets the user type; a super user has all permissions
     #[arg(short = 't', long = "userType", value_name = "Normal|Super")]
     kind: Option<String>,
 }

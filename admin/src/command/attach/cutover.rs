@@ -47,24 +47,25 @@ const LOOK: Duration = Duration::from_millis(100);
 pub struct Args {
     #[command(flatten)]
     set: FollowingSet,
-    /// Only show the steps
+    /// Shows the steps; changes nothing
     #[arg(long)]
     dry_run: bool,
-    /// Producers stay at the old broker until it is stopped, so that the order of messages holds. For ordered topics and
-    /// single brokers; needs `mqadmin forward` on the old machine
+    /// Keeps producers on the old broker until it is stopped, which preserves message order. Use it for ordered topics and single
+    /// brokers; it needs `mqadmin forward` on the old machine
     #[arg(long, requires = "stop_command")]
     hard: bool,
-    /// Do not ask before each step
+    /// Does not ask for confirmation before each step
     #[arg(short = 'y', long = "yes")]
     yes: bool,
-    /// Stops the old broker, for example `ssh old-1 systemctl stop rocketmq`; without it, you stop it when you are asked
+    /// Runs this command to stop the old broker, for example `ssh old-1 systemctl stop rocketmq`; without it, you are prompted to
+    /// stop the broker
     #[arg(long, value_name = "COMMAND")]
     stop_command: Option<String>,
-    /// Take over although the last messages of the old broker are not copied: they are lost. For a broker that cannot be
-    /// started again
+    /// Takes over even if the last messages of the old broker are not replicated; they are lost. Use it for a broker that cannot be
+    /// restarted
     #[arg(long)]
     accept_data_loss: bool,
-    /// Roll back: the old broker serves all clients again. Possible until it is stopped
+    /// Rolls back, so that the old broker serves all clients again. This is possible until it is stopped
     #[arg(long, conflicts_with_all = ["dry_run", "stop_command", "hard"])]
     undo: bool,
 }

@@ -18,10 +18,10 @@ pub struct Args {
     from: String,
     #[command(flatten)]
     set: FollowingSet,
-    /// Only show what would be imported
+    /// Shows what would be imported; changes nothing
     #[arg(long)]
     dry_run: bool,
-    /// Accept the warnings
+    /// Continues despite the warnings
     #[arg(short = 'y', long = "yes")]
     yes: bool,
 }

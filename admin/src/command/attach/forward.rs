@@ -52,7 +52,7 @@ const NOT_ACCEPTED: Duration = Duration::from_millis(100);
 pub struct Args {
     #[command(flatten)]
     set: FollowingSet,
-    /// Where clients find the old broker on this machine [default: its port, on all addresses]
+    /// Listens at the old broker's address on this machine [default: its port, on all addresses]
     #[arg(long, value_name = "ADDR")]
     listen: Option<SocketAddr>,
 }

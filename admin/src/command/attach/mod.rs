@@ -17,13 +17,13 @@ use crate::{brokers, sets};
 #[derive(clap::Subcommand)]
 #[command(rename_all = "camelCase")]
 pub enum Command {
-    /// Lets a new broker set follow a running RocketMQ broker, to take over from it
+    /// Starts a migration: a new broker set replicates a running RocketMQ broker
     Attach(follow::Args),
-    /// Shows the replication lag of a set behind the broker that it follows
+    /// Shows the replication lag of a set that replicates a RocketMQ broker
     AttachStatus(status::Args),
-    /// Takes over from the followed broker, step by step, while clients keep running
+    /// Completes a migration: the set takes over from the RocketMQ broker, step by step, while clients keep running
     Cutover(cutover::Args),
-    /// On the machine of the old broker: takes its port when it has stopped, and forwards its clients to the new set
+    /// Listens on the old broker's port after it has stopped, and forwards its clients to the new set; run it on the old machine
     Forward(forward::Args),
 }
 

@@ -10,7 +10,7 @@ use crate::output;
 pub struct Args {
     #[command(flatten)]
     set: FollowingSet,
-    /// Also show the offsets of this topic's queues
+    /// Also shows the offsets of this topic's queues
     #[arg(short = 't', long)]
     topic: Option<String>,
 }

@@ -16,7 +16,7 @@ pub const TIMEOUT_MS: u64 = 50_000;
 pub struct Args {
     #[arg(short = 'b', long = "brokerAddr", value_name = "ADDR")]
     addr: String,
-    /// How long to wait for the broker
+    /// Sets the timeout for the broker's response
     #[arg(short = 't', long = "timeoutMillis", value_name = "MS", default_value_t = TIMEOUT_MS)]
     timeout_ms: u64,
     /// Only queues with a lag of at least this many messages

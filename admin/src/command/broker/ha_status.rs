@@ -9,7 +9,7 @@ use crate::{table, times};
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// With -b, a follower reports its own status
+    /// With -b, makes a follower report its own status
     #[command(flatten)]
     brokers: Brokers,
 }

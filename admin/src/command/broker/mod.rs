@@ -26,14 +26,14 @@ pub enum Command {
     StatsAll(stats_all::Args),
     /// Shows the replication lag of followers, with RocketMQ's columns; `raftStatus` shows more
     HaStatus(ha_status::Args),
-    /// Deletes the part of the log that is older than fileReservedTime now, and not at the hour of deleteWhen
+    /// Deletes log segments older than fileReservedTime now, without waiting for the hour of deleteWhen
     DeleteExpiredCommitLog(tidy_up::Args),
-    /// For scripts: consume queues are deleted with the log, without a command
+    /// Exists for compatibility: consume queues are deleted automatically with the log
     #[command(name = "cleanExpiredCQ")]
     CleanExpiredCq(tidy_up::Args),
-    /// For scripts: consume queues are deleted with their topic, without a command
+    /// Exists for compatibility: consume queues are deleted automatically with their topic
     CleanUnusedTopic(tidy_up::Args),
-    /// For scripts: there is one store for messages in flight, so none have to be moved
+    /// Exists for compatibility: POP records have only one store, so none need to be exported
     ExportPopRecord(tidy_up::PopArgs),
 }
 

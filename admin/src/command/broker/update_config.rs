@@ -9,12 +9,12 @@ use crate::brokers::{self, Brokers};
 pub struct Args {
     #[command(flatten)]
     brokers: Brokers,
-    /// Whether to ask every replica and not only the masters; RaftMQ's sets need only one
+    /// Sends the request to every replica and not only to the masters; a RaftMQ set does not need this
     #[arg(short = 'a', long = "updateAllBroker", value_name = "true|false")]
     all: Option<bool>,
     #[arg(short = 'k', long = "key", value_name = "KEY")]
     key: String,
-    /// Empty: the value in the configuration file, or the default
+    /// Sets this value; an empty one restores the value of the configuration file, or the default
     #[arg(
         short = 'v',
         long = "value",

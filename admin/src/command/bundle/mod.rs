@@ -20,7 +20,7 @@ use parts::Parts;
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// The archive [default: raftmq-DATE-TIME.tar.gz in this folder]
+    /// Writes the archive to this file [default: raftmq-DATE-TIME.tar.gz in the current directory]
     #[arg(short = 'f', long = "file", value_name = "FILE")]
     file: Option<PathBuf>,
     /// Only the sets of this cluster

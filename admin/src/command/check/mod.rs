@@ -32,13 +32,13 @@ const MOST_LAG: i64 = 10_000;
     after_help = "Exit status: 0 when all is OK, 1 with a WARN, 2 with a FAIL (and for wrong usage)."
 )]
 pub struct Args {
-    /// The sets of this cluster; of all clusters without it
+    /// Checks only the sets of this cluster; by default all clusters are checked
     #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER")]
     cluster: Option<String>,
-    /// A broker set that must exist, also when no name server lists it any more; may be given several times
+    /// Requires this broker set to exist, even if no name server lists it any more; may be repeated
     #[arg(short = 'b', long = "brokerName", value_name = "SET")]
     expected: Vec<String>,
-    /// Largest lag of a consumer group that is no finding, in messages
+    /// Reports a consumer group whose lag exceeds this many messages
     #[arg(
         short = 'l',
         long = "lag",

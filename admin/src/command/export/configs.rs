@@ -32,7 +32,7 @@ const KEYS: &[&str] = &[
 pub struct Args {
     #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER")]
     cluster: String,
-    /// Folder of the file
+    /// Writes the file to this directory
     #[arg(short = 'f', long = "filePath", value_name = "FOLDER", default_value = FOLDER)]
     folder: String,
 }

@@ -24,7 +24,7 @@ pub struct Args {
     /// metadata.json, topic.json or subscriptionGroup.json
     #[arg(short = 'f', long = "filename", value_name = "FILE")]
     file: String,
-    /// Only show what would be created or changed
+    /// Shows what would be created or changed; changes nothing
     #[arg(long = "dry-run")]
     dry_run: bool,
 }

@@ -21,7 +21,7 @@ use crate::command::group::progress_of_all::is_of_users;
 pub struct Args {
     #[command(flatten)]
     brokers: Brokers,
-    /// Folder of the file
+    /// Writes the file to this directory
     #[arg(short = 'f', long = "filePath", value_name = "FOLDER", default_value = FOLDER)]
     folder: String,
     /// Only topics, in topic.json

@@ -20,7 +20,7 @@ use crate::{brokers, sets};
 pub struct Args {
     #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER")]
     cluster: String,
-    /// Folder of the file
+    /// Writes the file to this directory
     #[arg(short = 'f', long = "filePath", value_name = "FOLDER", default_value = FOLDER)]
     folder: String,
 }

@@ -13,7 +13,7 @@ use crate::{brokers, sets, table};
 pub struct ConsumerArgs {
     #[arg(short = 'g', long = "consumerGroup", value_name = "GROUP")]
     group: String,
-    /// Ask this broker, instead of the first that knows the group
+    /// Queries this broker instead of the first that knows the group
     #[arg(short = 'b', long = "brokerAddr", value_name = "ADDR")]
     addr: Option<String>,
 }
@@ -22,7 +22,7 @@ pub struct ConsumerArgs {
 pub struct ProducerArgs {
     #[arg(short = 'g', long = "producerGroup", value_name = "GROUP")]
     group: String,
-    /// A topic that it sends to
+    /// A topic that the group sends to
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
 }

@@ -38,13 +38,13 @@ pub enum Command {
     UpdateSubGroupList(update_list::Args),
     /// Deletes a consumer group
     DeleteSubGroup(delete::Args),
-    /// Resets the offsets of a group to a time; shows the new offsets and asks first
+    /// Resets the offsets of a group to a point in time, after showing them and asking for confirmation
     ResetOffsetByTime(reset::Args),
     /// Skips a group's backlog: moves its offsets to the end of each queue
     SkipAccumulatedMessage(skip::Args),
     /// Copies a group's offsets in a topic to another group
     CloneGroupOffset(clone_offsets::Args),
-    /// Lets the consumers of a group own queues (PULL) or share them (POP)
+    /// Sets whether the consumers of a group own queues (PULL) or share them (POP)
     SetConsumeMode(consume_mode::Args),
 }
 

@@ -14,7 +14,7 @@ use crate::{brokers, lag, table, times};
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// Show this group's queues; without it, one line for each group
+    /// Shows the queues of this group; by default there is one line for each group
     #[arg(short = 'g', long = "groupName", value_name = "GROUP")]
     group: Option<String>,
     /// Only in this topic
@@ -25,7 +25,7 @@ pub struct Args {
         requires = "group"
     )]
     topic: Option<String>,
-    /// Also show the address of the consumer that each queue is assigned to
+    /// Also shows the address of the consumer that each queue is assigned to
     #[arg(
         short = 's',
         long = "showClientIP",

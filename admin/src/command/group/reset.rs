@@ -35,7 +35,7 @@ pub struct Args {
     /// Only this queue of that broker
     #[arg(short = 'q', long = "queue", value_name = "ID", requires = "addr")]
     pub queue: Option<i32>,
-    /// To this offset, whatever the time
+    /// Resets to this offset and ignores the time
     #[arg(
         short = 'o',
         long = "offset",
@@ -51,10 +51,10 @@ pub struct Args {
         conflicts_with = "addr"
     )]
     pub cluster: Option<String>,
-    /// Whether offsets may also go forwards, where consumers reset them by themselves (useServerSideResetOffset=false)
+    /// Allows offsets to move forward when the consumers reset them (useServerSideResetOffset=false)
     #[arg(short = 'f', long = "force", value_name = "true|false", default_value_t = true, action = clap::ArgAction::Set)]
     pub force: bool,
-    /// Do not ask
+    /// Does not ask for confirmation
     #[arg(short = 'y', long = "yes")]
     pub yes: bool,
 }

@@ -17,7 +17,7 @@ pub struct Args {
     /// As in resetOffsetByTime
     #[arg(short = 'f', long = "force", value_name = "true|false", default_value_t = true, action = clap::ArgAction::Set)]
     force: bool,
-    /// Do not ask
+    /// Does not ask for confirmation
     #[arg(short = 'y', long = "yes")]
     yes: bool,
 }

@@ -22,13 +22,13 @@ const ORDERLY: &str = "PROP_CONSUMEORDERLY";
 pub struct Args {
     #[arg(short = 'g', long = "consumerGroup", value_name = "GROUP")]
     group: String,
-    /// Only this client, and all that it reports; otherwise each report goes to a file below this folder
+    /// Prints the full report of this client; by default each report is written to a file under the current directory
     #[arg(short = 'i', long = "clientId", value_name = "CLIENT")]
     client: Option<String>,
-    /// Ask this broker, instead of the first that knows the group
+    /// Queries this broker instead of the first that knows the group
     #[arg(short = 'b', long = "brokerAddr", value_name = "ADDR")]
     addr: Option<String>,
-    /// Also show the thread stacks
+    /// Also shows the thread stacks
     #[arg(short = 's', long = "jstack")]
     stacks: bool,
 }

@@ -16,10 +16,10 @@ pub struct Args {
     brokers: Brokers,
     #[arg(short = 'g', long = "groupName", value_name = "GROUP")]
     group: String,
-    /// Whether it may consume
+    /// Whether the group may consume
     #[arg(short = 's', long = "consumeEnable", value_name = "true|false")]
     consume: Option<bool>,
-    /// Whether it begins with the oldest message
+    /// Whether the group starts with the oldest message
     #[arg(short = 'm', long = "consumeFromMinEnable", value_name = "true|false")]
     from_min: Option<bool>,
     /// Whether broadcasting is allowed
@@ -29,10 +29,10 @@ pub struct Args {
         value_name = "true|false"
     )]
     broadcast: Option<bool>,
-    /// Whether it consumes in FIFO order
+    /// Whether the group consumes in FIFO order
     #[arg(short = 'o', long = "consumeMessageOrderly", value_name = "true|false")]
     orderly: Option<bool>,
-    /// Queues of its retry topic
+    /// Number of queues of the group's retry topic
     #[arg(short = 'q', long = "retryQueueNums", value_name = "N")]
     retry_queues: Option<i32>,
     /// Retries after the first attempt, before a message goes to the dead letter queue

@@ -34,7 +34,7 @@ pub struct Args {
     /// Maximum number of messages
     #[arg(short = 'c', long = "MessageNumber", value_name = "N", default_value_t = 128, value_parser = clap::value_parser!(u64).range(1..))]
     count: u64,
-    /// Read as this consumer group, with its permissions; its offsets do not change
+    /// Reads as this consumer group, with its permissions; its offsets do not change
     #[arg(short = 'g', long = "consumerGroup", value_name = "GROUP")]
     group: Option<String>,
 }

@@ -9,7 +9,7 @@ use crate::output;
 
 #[derive(clap::Args)]
 pub struct Consumer {
-    /// Let a consumer of this group consume the message now, instead of showing it
+    /// Makes a consumer of this group consume the message now, instead of showing it
     #[arg(
         short = 'g',
         long = "consumerGroup",

@@ -31,7 +31,7 @@ pub struct Args {
     cluster: Option<String>,
     #[command(flatten)]
     consumer: Consumer,
-    /// Whether to resend it, instead of showing it
+    /// Whether to resend the message instead of showing it
     #[arg(
         short = 's',
         long = "sendMessage",

@@ -16,7 +16,7 @@ pub struct Args {
     /// Message ID (the unique key)
     #[arg(short = 'i', long = "msgId", value_name = "ID")]
     id: String,
-    /// Show all copies from retries, not only the oldest
+    /// Shows all copies from retries, not only the oldest
     #[arg(short = 'a', long = "showAll")]
     all: bool,
     /// Only in this cluster

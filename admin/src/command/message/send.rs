@@ -33,7 +33,7 @@ pub struct Args {
     /// To this queue of that set
     #[arg(short = 'i', long = "qid", value_name = "ID", requires = "broker")]
     queue: Option<i32>,
-    /// Only false: brokers trace a message without a client's report
+    /// Accepts only false, because brokers trace a message without a client's report
     #[arg(short = 'm', long = "msgTraceEnable", value_name = "false", value_parser = no_trace)]
     trace: Option<bool>,
 }

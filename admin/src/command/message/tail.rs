@@ -45,10 +45,10 @@ pub struct Args {
     /// Only messages that match this SQL92 filter; needs enablePropertyFilter=true
     #[arg(long = "sql", value_name = "EXPRESSION", conflicts_with = "tags")]
     sql: Option<String>,
-    /// Also older ones, from this time on: milliseconds since 1970, or yyyy-MM-dd#HH:mm:ss:SSS
+    /// Also prints messages stored since this time: milliseconds since 1970, or yyyy-MM-dd#HH:mm:ss:SSS
     #[arg(short = 'b', long = "beginTimestamp", value_name = "TIME", value_parser = times::parse)]
     begin: Option<i64>,
-    /// Exit after this many messages
+    /// Exits after this many messages
     #[arg(short = 'm', long = "maxNum", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     most: Option<u64>,
     /// Character set of the bodies

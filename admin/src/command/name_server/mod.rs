@@ -13,9 +13,9 @@ pub enum Command {
     WipeWritePerm(write_perm::Args),
     /// Restores the write permission of a broker set's topics
     AddWritePerm(write_perm::Args),
-    /// Stores a value under a key at all name servers
+    /// Stores a key and its value on all name servers
     UpdateKvConfig(kv::PutArgs),
-    /// Deletes a key at all name servers
+    /// Deletes a key on all name servers
     DeleteKvConfig(kv::DeleteArgs),
     /// Shows the settings of the name servers
     GetNamesrvConfig(config::Args),

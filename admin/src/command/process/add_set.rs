@@ -23,7 +23,7 @@ pub struct Args {
     /// Name of the new set
     #[arg(value_name = "NAME")]
     name: String,
-    /// A client port of each process that gets a replica, ',' between them
+    /// The client address of each process that gets a replica, comma-separated
     #[arg(
         long = "on",
         value_name = "ADDR,ADDR,ADDR",
@@ -31,7 +31,7 @@ pub struct Args {
         required = true
     )]
     on: Vec<String>,
-    /// Do not ask when two replicas share a rack, or their number is even
+    /// Does not ask for confirmation if two replicas share a rack, or if the number of replicas is even
     #[arg(short = 'y', long = "yes")]
     yes: bool,
 }

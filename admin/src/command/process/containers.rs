@@ -8,17 +8,17 @@ use crate::output;
 
 #[derive(clap::Args)]
 pub struct AddArgs {
-    /// Any client port of the process
+    /// Any client address of the process
     #[arg(short = 'c', long = "brokerContainerAddr", value_name = "ADDR")]
     process: String,
-    /// Settings of the new broker: a file on the machine of the process
+    /// The configuration file of the new broker, on the machine of the process
     #[arg(short = 'b', long = "brokerConfigPath", value_name = "FILE")]
     path: String,
 }
 
 #[derive(clap::Args)]
 pub struct RemoveArgs {
-    /// Any client port of the process
+    /// Any client address of the process
     #[arg(short = 'c', long = "brokerContainerAddr", value_name = "ADDR")]
     process: String,
     /// The broker, as CLUSTER:SET:ID; clusterList shows all three

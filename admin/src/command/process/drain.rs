@@ -18,10 +18,10 @@ const HEARS_OF_IT: Duration = Duration::from_secs(10);
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// Any client port of the process
+    /// Any client address of the process
     #[arg(short = 'b', long = "brokerAddr", value_name = "ADDR")]
     addr: String,
-    /// It may lead again
+    /// Ends the drain, so that the process can lead sets again
     #[arg(long)]
     undo: bool,
 }

@@ -33,13 +33,13 @@ pub struct Args {
     /// Name of the broker set
     #[arg(long = "set", value_name = "SET")]
     set: String,
-    /// A client port of the process that has the replica; if that is dead, the port of this set
+    /// A client address of the source process; if that process is down, its address for this set
     #[arg(long = "from", value_name = "ADDR")]
     from: String,
-    /// A client port of the process that gets it
+    /// A client address of the destination process
     #[arg(long = "to", value_name = "ADDR")]
     to: String,
-    /// Do not ask when two replicas would share a rack
+    /// Does not ask for confirmation if two replicas would share a rack
     #[arg(short = 'y', long = "yes")]
     yes: bool,
 }

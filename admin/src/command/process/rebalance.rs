@@ -26,7 +26,7 @@ pub struct Args {
     /// This broker set
     #[arg(short = 'b', long = "brokerName", value_name = "SET")]
     broker: Option<String>,
-    /// Only says what would happen, and why
+    /// Shows what would happen and why; changes nothing
     #[arg(long = "dry-run")]
     dry_run: bool,
 }

@@ -13,7 +13,7 @@ use crate::output;
 pub struct Args {
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// Addresses of consumers, with commas between them
+    /// Addresses of the consumers, comma-separated
     #[arg(
         short = 'i',
         long = "ipList",

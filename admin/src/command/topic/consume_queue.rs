@@ -21,7 +21,7 @@ pub struct Args {
     /// Address of a broker, or the name of a broker set [default: the first that has the topic]
     #[arg(short = 'b', long = "broker", value_name = "ADDR")]
     addr: Option<String>,
-    /// Also the subscription of this consumer group
+    /// Also shows the subscription of this consumer group
     #[arg(short = 'g', long = "consumer", value_name = "GROUP")]
     group: Option<String>,
 }

@@ -15,7 +15,7 @@ pub struct Args {
     /// On all sets of this cluster
     #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER")]
     cluster: String,
-    /// Do not ask
+    /// Does not ask for confirmation
     #[arg(short = 'y', long = "yes")]
     yes: bool,
 }

@@ -12,7 +12,7 @@ use crate::{brokers, sets, status_line, table};
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// With the cluster and the consumer groups of each topic, without retry and dead letter topics
+    /// Also shows the cluster and the consumer groups of each topic, and omits retry and dead letter topics
     #[arg(short = 'c', long = "clusterModel")]
     groups: bool,
 }

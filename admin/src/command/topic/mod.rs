@@ -23,9 +23,9 @@ use crate::java_text;
 pub enum Command {
     /// Lists the topics
     TopicList(list::Args),
-    /// Shows where a topic is, as clients read it
+    /// Shows the route of a topic, as clients receive it
     TopicRoute(route::Args),
-    /// Shows how far the queues of a topic reach
+    /// Shows the minimum and maximum offsets of a topic's queues
     TopicStatus(status::Args),
     /// Lists the clusters that have a topic
     TopicClusterList(clusters::Args),
@@ -33,16 +33,16 @@ pub enum Command {
     UpdateTopic(update::Args),
     /// Creates or changes the topics of a file
     UpdateTopicList(update_list::Args),
-    /// Changes whether a topic can be written and read
+    /// Changes the read and write permissions of a topic
     UpdateTopicPerm(perm::Args),
     /// Sets, shows or deletes the queues that clients use for an ordered topic
     UpdateOrderConf(order::Args),
     /// Deletes a topic with its messages
     DeleteTopic(delete::Args),
-    /// Shows how so many consumers would share the queues of a topic
+    /// Shows how the queues of a topic would be allocated to the given consumers
     #[command(name = "allocateMQ")]
     AllocateMq(allocate::Args),
-    /// Shows entries of a consume queue: where in the log its messages are
+    /// Shows the entries of a consume queue, with the commitlog offset of each message
     QueryCq(consume_queue::Args),
 }
 

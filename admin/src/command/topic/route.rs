@@ -11,7 +11,7 @@ use crate::{brokers, java_text, output, table};
 pub struct Args {
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// A line for each broker set
+    /// Prints one line for each broker set
     #[arg(short = 'l', long = "list")]
     list: bool,
 }

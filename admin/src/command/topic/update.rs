@@ -23,16 +23,16 @@ pub struct Args {
     brokers: Brokers,
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// Queues to read, at each set; 8 for a new topic
+    /// Number of read queues in each set; a new topic gets 8
     #[arg(short = 'r', long = "readQueueNums", value_name = "N")]
     read_queues: Option<i32>,
-    /// Queues to write, at each set; 8 for a new topic
+    /// Number of write queues in each set; a new topic gets 8
     #[arg(short = 'w', long = "writeQueueNums", value_name = "N")]
     write_queues: Option<i32>,
     /// 2: write, 4: read, 6: both
     #[arg(short = 'p', long = "perm", value_name = "2|4|6")]
     perm: Option<i32>,
-    /// Whether the order holds over all sets: clients keep using the same queues while a set is down
+    /// Whether the topic is ordered across all sets, so that clients keep using the same queues while a set is down
     #[arg(short = 'o', long = "order", value_name = "true|false")]
     order: Option<bool>,
     /// Whether it is a unit topic

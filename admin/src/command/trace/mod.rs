@@ -16,7 +16,7 @@ pub struct Args {
     /// Message ID or offset message ID
     #[arg(value_name = "ID")]
     id: String,
-    /// Its topic; without it all topics are searched
+    /// Searches only this topic; by default all topics are searched
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: Option<String>,
 }

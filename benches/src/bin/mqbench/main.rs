@@ -35,12 +35,12 @@ use raftmq_testbed::stop::StopSignal;
 /// Exit status after Ctrl-C, as shells have it.
 const INTERRUPTED: u8 = 130;
 
-/// Sends with a fixed number of messages in flight or at a fixed rate, consumes, or does both. SIGUSR1 ends the
-/// measurement early.
+/// Measures throughput and latency: it sends with a fixed number of messages in flight or at a fixed rate, consumes, or does both.
+/// SIGUSR1 ends the measurement early.
 #[derive(Parser, Clone)]
 #[command(name = "mqbench", version)]
 struct Args {
-    /// What to do.
+    /// Selects the workload or action.
     #[arg(long, value_enum, default_value_t = Mode::Produce)]
     mode: Mode,
 
@@ -48,7 +48,7 @@ struct Args {
     #[arg(short = 'n', long, default_value_t = namesrv(), hide_default_value = true)]
     namesrv: String,
 
-    /// Topic. It is created on every master if it is missing. --mode compare always uses mqbench-compare.
+    /// Uses this topic, and creates it on every master that lacks it. --mode compare always uses mqbench-compare.
     #[arg(
         short = 't',
         long,
@@ -57,80 +57,82 @@ struct Args {
     )]
     topic: String,
 
-    /// Number of topics. Further ones get -1, -2, … after the name.
+    /// Uses this many topics. Additional topics get the suffixes -1, -2, …
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     topics: u32,
 
-    /// Queues of a topic on each master.
+    /// Creates this many queues per topic on each master.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(i32).range(1..=1024))]
     queues: i32,
 
-    /// Sets the topic attribute duplicate.window, seconds; 0 turns it off. Every message has a unique id in any case.
+    /// Sets the topic attribute duplicate.window in seconds; 0 disables it. Every message has a unique ID in any case.
     #[arg(long, value_name = "SECONDS", conflicts_with = "raw_addr")]
     duplicate_window: Option<u32>,
 
-    /// Sends in flight, as if so many threads sent and waited; with --rate, the most. With --mode pop: consumers.
+    /// Keeps this many sends in flight, like that many synchronous threads. With --rate it is the upper limit, and with --mode pop
+    /// the number of consumers.
     #[arg(short = 'w', long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     inflight: u32,
 
-    /// Starts this many messages a second, whether answers come or not. Latencies count from the time a message was
-    /// due. Failed messages are not sent again.
+    /// Sends this many messages per second without waiting for responses. Latency is measured from the scheduled send time. Failed
+    /// sends are not retried.
     #[arg(long, conflicts_with = "messages", value_parser = clap::value_parser!(u32).range(1..=2_000_000))]
     rate: Option<u32>,
 
-    /// Stops after this many messages; --seconds is then the longest time.
+    /// Stops after this many messages; --seconds is then the time limit.
     #[arg(long)]
     messages: Option<u64>,
 
-    /// Length of a body, bytes.
+    /// Sets the size of a message body in bytes.
     #[arg(short = 's', long, default_value_t = 1024, value_parser = clap::value_parser!(u32).range(1..=4_194_304))]
     size: u32,
 
-    /// Messages in one send; from 2 on with SEND_BATCH_MESSAGE.
+    /// Puts this many messages into each send. Two or more use SEND_BATCH_MESSAGE.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=4_096))]
     send_batch: u32,
 
-    /// Sends need no answer. A message counts when it is written to its connection.
+    /// Sends one-way, without a response. A message is counted when it is written to its connection.
     #[arg(long, requires = "rate")]
     oneway: bool,
 
-    /// Number of tags. Messages get tag0, tag1, … in turn.
+    /// Uses this many tags. Messages get tag0, tag1, … in turn.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     tags: Option<u32>,
 
-    /// Gives each message a key of its own.
+    /// Gives each message a unique key.
     #[arg(long)]
     keys: bool,
 
-    /// Connections to each master. Consumers open as many more.
+    /// Opens this many connections to each master. Consumers open the same number again.
     #[arg(short = 'c', long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=4_096))]
     connections: u32,
 
-    /// Measured time, seconds. In other modes: the longest time. With --mode compare: of each load, by default 2.
+    /// Measures for this many seconds; if the mode can end earlier, it is the time limit. With --mode compare it applies to each load,
+    /// and the default is 2.
     #[arg(long, default_value_t = 10, default_value_if("mode", "compare", "2"), value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
 
-    /// Time before the measurement, seconds; also a fraction. With --mode compare: by default 0.5.
+    /// Warms up for this many seconds, which may be a fraction. With --mode compare the default is 0.5.
     #[arg(long, default_value_t = 2.0, default_value_if("mode", "compare", "0.5"), value_parser = warm_up_seconds)]
     warm_up: f64,
 
-    /// Longest wait for an answer, ms.
+    /// Sets the request timeout in milliseconds.
     #[arg(long, default_value_t = 3000, value_parser = clap::value_parser!(u64).range(1..=600_000))]
     timeout_ms: u64,
 
-    /// Headers in RocketMQ's binary form instead of JSON.
+    /// Encodes headers in RocketMQ's binary format instead of JSON.
     #[arg(long)]
     binary: bool,
 
-    /// Most messages of one pull or pop.
+    /// Requests at most this many messages in one pull or pop.
     #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(i32).range(1..=1024))]
     batch: i32,
 
-    /// With --mode pop: acknowledges each message by a request of its own.
+    /// Acknowledges each message in a separate request, with --mode pop.
     #[arg(long)]
     single_acks: bool,
 
-    /// With --mode pop: acknowledges nothing, so that messages stay in flight.
+    /// Sends no acknowledgements with --mode pop, so that messages stay in flight.
     #[arg(long, conflicts_with = "single_acks")]
     no_acks: bool,
 
@@ -138,12 +140,12 @@ struct Args {
     #[arg(short = 'g', long, default_value = "mqbench")]
     group: String,
 
-    /// With --mode end-to-end: number of consumer groups. Further ones get -1, -2, … after the name. Each group reads
-    /// everything.
+    /// Uses this many consumer groups with --mode end-to-end. Additional groups get the suffixes -1, -2, … Each group reads all
+    /// messages.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=4_096))]
     consumers: u32,
 
-    /// Tags to consume, separated by ||.
+    /// Consumes only these tags, separated by ||.
     #[arg(long, default_value = "*")]
     tag: String,
 
@@ -151,7 +153,7 @@ struct Args {
     #[arg(long)]
     verify: bool,
 
-    /// With --mode produce: sends to this address without a name server.
+    /// Sends to this address without a name server, with --mode produce.
     #[arg(long, value_name = "HOST:PORT")]
     raw_addr: Option<String>,
 
@@ -159,19 +161,18 @@ struct Args {
     #[arg(long, value_name = "FILE")]
     timeline: Option<PathBuf>,
 
-    /// Process ids of the servers, separated by commas. Their processor time for each message and their memory are
-    /// reported.
+    /// Reports the memory and the CPU time per message of the server processes with these IDs, separated by commas.
     #[arg(long, value_delimiter = ',')]
     pids: Vec<u32>,
 
-    /// With --mode report: files of --timeline.
+    /// With --mode report, reads these files that --timeline has written.
     files: Vec<PathBuf>,
 
-    /// With --mode report and --mode compare: the HTML page.
+    /// Writes the HTML page of --mode report or --mode compare to this file.
     #[arg(short = 'o', long, value_name = "FILE", default_value = "mqbench.html")]
     output: PathBuf,
 
-    /// Threads of this program.
+    /// Runs the benchmark on this many threads.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
     threads: u16,
 

@@ -31,19 +31,20 @@ pub use copy::BucketCopy;
 #[derive(clap::Args, Default, PartialEq)]
 #[command(next_help_heading = "For a bucket")]
 pub struct Options {
-    /// Restore nothing that was written after this time: 2026-01-31T03:00:00Z, '2026-01-31 03:00:00', or milliseconds
+    /// Restores to this point in time: 2026-01-31T03:00:00Z, '2026-01-31 03:00:00', or milliseconds
     #[arg(long, value_name = "TIME", value_parser = time::parse)]
     until: Option<i64>,
-    /// Only print the backups in the bucket, and the times to which each can be restored
+    /// Lists the backups in the bucket and the times to which each can be restored; restores nothing
     #[arg(long, conflicts_with_all = ["dir", "until"])]
     pub list: bool,
-    /// Only read every object of the backups and their cold messages, and name those that are missing or damaged
+    /// Reads every object of the backups and of the messages that are only in the bucket, and reports missing or damaged ones;
+    /// restores nothing
     #[arg(long, conflicts_with_all = ["dir", "until", "list", "replace"])]
     pub verify: bool,
-    /// Accept the loss of the entries that no intact object has, and restore those behind them; the loss is printed
+    /// Skips the entries that are in no intact object, restores the later ones, and prints what is lost
     #[arg(long, conflicts_with_all = ["list", "verify"])]
     skip_damaged: bool,
-    /// The backup to use for a set that has several; may be repeated
+    /// Selects the backup for a set that has several; may be repeated
     #[arg(long = "cluster-id", value_name = "ID")]
     cluster_ids: Vec<String>,
     #[command(flatten)]

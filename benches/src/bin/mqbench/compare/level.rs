@@ -7,11 +7,11 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Level {
-    /// As with ASYNC_MASTER.
+    /// The leader has stored the message, as with ASYNC_MASTER.
     Leader,
-    /// As with SYNC_MASTER.
+    /// A majority has stored the message, as with SYNC_MASTER.
     Majority,
-    /// As with ackQuorum=all.
+    /// All in-sync replicas have stored the message, as with ackQuorum=all.
     All,
 }
 

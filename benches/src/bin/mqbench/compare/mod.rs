@@ -35,27 +35,28 @@ pub const TOPIC: &str = "mqbench-compare";
 #[derive(clap::Args, Clone)]
 #[command(next_help_heading = "With --mode compare")]
 pub struct Options {
-    /// The levels to compare; each is compared with the one before it. One level twice is a control: it must come out equal.
+    /// Compares these acknowledgement levels, each with the one before it. A level that is given twice is a control: both results
+    /// must be equal.
     #[arg(long, value_delimiter = ',', default_value = "leader,majority,all")]
     levels: Vec<Level>,
 
-    /// The rates at which latency is measured, messages a second.
+    /// Measures latency at these rates, in messages per second.
     #[arg(long, value_delimiter = ',', default_value = "1000,10000", value_parser = value_parser!(u32).range(1..=2_000_000))]
     rates: Vec<u32>,
 
-    /// The highest rate is that of the fastest load whose p99 is at most this, ms.
+    /// Reports as the highest rate the fastest load whose p99 latency is at most this many milliseconds.
     #[arg(long, default_value_t = 10.0, value_parser = milliseconds)]
     p99_ms: f64,
 
-    /// How often each load runs at each level. More rounds give narrower intervals.
+    /// Runs each load this many times at each level. More rounds give narrower confidence intervals.
     #[arg(long, default_value_t = 5, value_parser = value_parser!(u16).range(2..=1000))]
     rounds: u16,
 
-    /// The most that the messages may take on one replica's disk, MiB. They stay there until they expire.
+    /// Limits the disk space of the messages on one replica, in MiB. They stay on disk until they expire.
     #[arg(long, default_value_t = 16_384, value_parser = value_parser!(u64).range(1..=1 << 30))]
     budget_mib: u64,
 
-    /// The cluster, if the name servers know several.
+    /// Selects the cluster if the name servers know several.
     #[arg(long)]
     cluster: Option<String>,
 
