@@ -47,10 +47,10 @@ struct Cli {
     /// Name servers, host:port separated by ';' [default: $NAMESRV_ADDR, else 127.0.0.1:9876]
     #[arg(short = 'n', long = "namesrvAddr", value_name = "ADDR", global = true)]
     namesrv: Option<String>,
-    /// JSON: a line for each result
+    /// Prints one line of JSON for each result
     #[arg(long, global = true)]
     json: bool,
-    /// Repeat at this interval, with a timestamp; also -i, where a command has no other -i
+    /// Repeats the command at this interval, with a timestamp; -i does the same if the command has no other -i
     #[arg(
         long,
         value_name = "SECONDS",
@@ -104,5 +104,25 @@ async fn main() -> ExitCode {
             tell(&e);
             ExitCode::FAILURE
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pages_name_every_command() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/mqadmin.md");
+        let page = std::fs::read_to_string(path).expect("the page");
+        let words: Vec<&str> = page.split(|c: char| !c.is_ascii_alphanumeric()).collect();
+        let tool = Cli::command();
+        let missing: Vec<&str> = tool
+            .get_subcommands()
+            .filter(|command| !command.is_hide_set())
+            .map(clap::Command::get_name)
+            .filter(|name| !words.contains(name))
+            .collect();
+        assert!(missing.is_empty(), "not in docs/mqadmin.md: {missing:?}");
     }
 }
