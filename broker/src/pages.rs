@@ -54,8 +54,8 @@ fn own_sources() -> String {
 const PARTS: &[(&str, &str)] = &[
     ("brokerClusterName", "Name, ports and addresses"),
     ("storePathRootDir", "Storage and acknowledgement"),
-    ("importFrom", "Taking over from a broker of RocketMQ"),
-    ("fileReservedTime", "How long messages stay"),
+    ("importFrom", "Taking over from a RocketMQ broker"),
+    ("fileReservedTime", "Retention"),
     ("tieredStoreUrl", "Object storage"),
     ("raftPeers", "The replicated set"),
     ("autoCreateTopicEnable", "Topics and groups"),
@@ -77,11 +77,15 @@ fn names<S: 'static>(row: &Row<S>) -> String {
 #[test]
 fn settings_are_explained() {
     let mut page = "# Settings\n\n\
-        A settings file has `key=value` lines with RocketMQ's keys: `mqbroker -c FILE`, `mqnamesrv -c FILE`. `KEY=VALUE` after the options of either command\n\
-        overrides the file. `mqbroker -p -c FILE` prints all settings.\n\n\
-        Keys with a *yes* can change while the set serves: `mqadmin updateBrokerConfig -b … -k KEY -v VALUE`. The value applies to the whole set and\n\
-        overrides each replica's file. An empty value removes it.\n\n\
-        RocketMQ's other keys are accepted. If one of them asks for something that RaftMQ does in another way, or does not do, the log says so.\n"
+        A settings file contains `key=value` lines with RocketMQ's keys. Pass it with `mqbroker -c FILE` or `mqnamesrv -c FILE`.\n\
+        A `KEY=VALUE` argument after the options overrides the file, and `-p` prints all settings.\n\n\
+        You can change a *live* setting at runtime with `mqadmin updateBrokerConfig -b SET -k KEY -v VALUE`. The value applies\n\
+        to the whole set, and overrides the file of each replica. An empty value removes the override. For a name server, use\n\
+        `mqadmin updateNamesrvConfig`.\n\n\
+        The broker accepts RocketMQ's other keys, and logs a message if one requests a feature that RaftMQ lacks or provides in\n\
+        another way. However, it refuses to start if an unknown key requests TLS or access control. Two groups of RocketMQ's\n\
+        keys have an effect but no row: `haListenPort` (see `peerListenPort`), and `messageStorePlugIn` with\n\
+        `tieredStorageLevel` and `tieredBackendServiceProvider` (see `tieredStoreFilePath`).\n"
         .to_owned();
     for row in Config::ROWS {
         let Row { key, meaning, .. } = row;
@@ -122,7 +126,7 @@ fn metrics_are_explained() {
     let mut page = "# Metrics\n\n\
         With `metricsExporterType=PROM` a broker shows them at `http://host:5557/metrics`. Names that begin with `rocketmq_` are RocketMQ's. Every series has\n\
         the labels `cluster`, `node_type`, `node_id` (the broker's name) and `replica` (its address). What to alert on is in\n\
-        [operations](operations.md#monitoring).\n\n| metric | meaning |\n|---|---|\n"
+        [operations](monitoring.md#metrics-and-alerts).\n\n| metric | meaning |\n|---|---|\n"
         .to_owned();
     for (metric, meaning) in METRICS {
         let _ = writeln!(page, "| `{metric}` | {meaning} |");
