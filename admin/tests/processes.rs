@@ -18,6 +18,8 @@ mod external_address;
 mod new_sets;
 #[path = "processes/replaced_machines.rs"]
 mod replaced_machines;
+#[path = "processes/second_site.rs"]
+mod second_site;
 
 /// Longest wait for something that happens by itself.
 const PATIENCE: Duration = Duration::from_secs(60);

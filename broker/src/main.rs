@@ -429,6 +429,9 @@ async fn serve(
         source,
     };
     let mut signals = StopSignals::catch().map_err(io)?;
+    if let Some(standby) = line.as_ref().and_then(|line| line.standby_addr.as_ref()) {
+        second_site::refuse_beside_promoted(&settings, standby, args.join).await?;
+    }
     rejoin::before_start(&mut settings, line.as_ref()).await?;
     let name_server = match name_server {
         Some(config) => {

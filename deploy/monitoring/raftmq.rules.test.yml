@@ -76,6 +76,23 @@ tests:
               summary: "broker-a stores new messages on one disk only"
               runbook: docs/layouts.md#when-a-machine-fails
 
+  # The link to a standby breaks. Its lag gives one alert, not that of an ordinary replica as well.
+  - interval: 1m
+    input_series:
+      - {series: 'raftmq_standby_lag_seconds{cluster="C",node_id="broker-a",replica="standby"}', values: "0 0+60x5"}
+      - {series: 'raftmq_raft_replica_lag_ms{cluster="C",node_id="broker-a",replica="standby"}', values: "0 0+60000x5"}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: RaftMQReplicaLags
+        exp_alerts: []
+      - eval_time: 5m
+        alertname: RaftMQStandbyLags
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: C, node_id: broker-a, replica: standby}
+            exp_annotations:
+              summary: "the copy of broker-a at the second site is at least 240 s old"
+              runbook: docs/second-site.md#monitor-the-standby
+
   # A group loses messages in two sets. One replica has restarted and knows only a part. Later the brokers forget the loss.
   - interval: 1m
     input_series:
@@ -107,7 +124,7 @@ tests:
           - exp_labels: {severity: warning, cluster: C, consumer_group: late}
             exp_annotations:
               summary: "late is 23k messages behind, and does not catch up"
-              runbook: docs/operations.md#a-consumer-is-behind
+              runbook: docs/monitoring.md#a-consumer-lags
       - {eval_time: 30m, alertname: RaftMQDeadLetters}
       - eval_time: 45m
         alertname: RaftMQDeadLetters

@@ -49,8 +49,16 @@ groups:
           summary: "{{ $labels.node_id }} stores new messages on one disk only"
           runbook: docs/layouts.md#when-a-machine-fails
 
+      - alert: RaftMQStandbyLags
+        expr: raftmq_standby_lag_seconds > 10
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "the copy of {{ $labels.node_id }} at the second site is at least {{ $value | humanize }} s old"
+          runbook: docs/second-site.md#monitor-the-standby
+
       - alert: RaftMQReplicaLags
-        expr: raftmq_raft_replica_lag_ms > 5000
+        expr: raftmq_raft_replica_lag_ms > 5000 unless raftmq_standby_lag_seconds
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -159,7 +167,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.consumer_group }} is {{ $value | humanize }} messages behind, and does not catch up"
-          runbook: docs/operations.md#a-consumer-is-behind
+          runbook: docs/monitoring.md#a-consumer-lags
 
       # Every replica of a set counts the same loss, and shows it for a day.
       - alert: RaftMQUnconsumedMessagesDeleted

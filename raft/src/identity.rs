@@ -15,6 +15,9 @@ use crate::options::Node;
 /// the cluster.
 pub const JOIN_ONLY: &str = "join-only";
 
+/// A standby has this file while it is far behind its leader.
+pub const CATCHING_UP: &str = "catching-up";
+
 /// Content of the `identity` file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {

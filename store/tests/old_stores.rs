@@ -353,6 +353,12 @@ fn the_follower_of_a_set_with_a_witness() {
 }
 
 #[test]
+fn a_standby() {
+    let (store, ..) = serves("v9/standby");
+    assert_eq!(store.state.set_version(), 9);
+}
+
+#[test]
 fn a_set_with_a_tiered_store() {
     let (store, ..) = serves("v6/tiered");
     assert_eq!(store.state.set_version(), 6);

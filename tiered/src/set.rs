@@ -208,6 +208,15 @@ impl TieredSet {
         self.replica.state().tiered_store_url().is_some()
     }
 
+    /// Explains why this replica cannot read the messages that only the set's bucket has, as the end of a sentence that begins
+    /// with its name. `None`: it can, or there are none.
+    pub fn why_cold_messages_are_unreadable(&self) -> Option<String> {
+        let (state, log_start) = (self.replica.state(), self.replica.local_start());
+        let attachment = Attachment::of(state)?;
+        let problem = self.report().problem(&attachment);
+        problem.filter(|_| crate::attachment::has_messages_before(state, log_start))
+    }
+
     /// Whether the set is attached to this replica's bucket, and all its present voters and slaves have read the probe. Only
     /// then may a segment be trimmed because it was uploaded.
     pub fn is_shared(&self) -> bool {

@@ -22,8 +22,9 @@ use crate::{output, sets};
 /// A name server that has just started waits for its former masters, for one registration period.
 const WARM_UP: Duration = Duration::from_secs(75);
 const RETRY: Duration = Duration::from_millis(500);
-/// The port of a host in `--cluster` that names none.
-const DEFAULT_PORT: u16 = 10911;
+/// The ports of a host in `--cluster` that names none.
+const CLIENT_PORT: u16 = 10911;
+const NAME_SERVER_PORT: u16 = 9876;
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -43,11 +44,11 @@ pub struct Args {
 pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let info = cluster_info(admin).await?;
     let addrs = choose(&info, args.host.as_deref())?;
-    let (missing, surveys) = tokio::try_join!(
+    let (missing, (surveys, failed)) = tokio::join!(
         missing_sets(admin, &info, &addrs),
         survey_all(admin, &addrs)
-    )
-    .context("nothing was changed")?;
+    );
+    let missing = [missing.context("nothing was changed")?, failed].concat();
     let (done, due): (Vec<_>, Vec<_>) = surveys.iter().partition(|(_, survey)| leads(survey));
     let mut refusals = Vec::new();
     for (_, survey) in &due {
@@ -87,10 +88,17 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         }
     }
     sets::none_failed(&failures).context("not all sets are promoted, so run the command again")?;
-    let surveys = Vec::from_iter(surveys.iter().map(|(_, survey)| survey));
+    let (addr, _) = surveys.first().context("no set was promoted")?;
+    let settings = admin.broker_config(addr).await.unwrap_or_default();
+    if let Some(external) = settings.get("externalAddress").filter(|at| !at.is_empty()) {
+        eprintln!(
+            "Warning: routes send clients to externalAddress={external}. If that address does not reach the standby, change it \
+             with mqadmin updateBrokerConfig."
+        );
+    }
     output::print(&format!(
         "To return to the first site, start its machines with empty directories and this line:\n    {}\n",
-        join_line(&surveys)
+        join_line(&settings)
     ))
 }
 
@@ -150,16 +158,20 @@ async fn missing_sets(
     Ok(Vec::from_iter(all))
 }
 
+/// Returns the surveys with their addresses, and the sets that have none, each with the reason.
 async fn survey_all(
     admin: &Admin,
     addrs: &BTreeMap<String, String>,
-) -> anyhow::Result<Vec<(String, Survey)>> {
-    let surveys = addrs.iter().map(|(set, addr)| async move {
-        let survey = admin.survey(addr, &[]).await;
-        let survey = survey.map_err(|e| anyhow!("{set} at {addr}: {}", sets::told(&e)))?;
-        anyhow::Ok((addr.clone(), survey))
-    });
-    join_all(surveys).await.into_iter().collect()
+) -> (Vec<(String, Survey)>, Vec<String>) {
+    let results = join_all(addrs.values().map(|addr| admin.survey(addr, &[]))).await;
+    let (mut surveys, mut failed) = (Vec::new(), Vec::new());
+    for ((set, addr), result) in addrs.iter().zip(results) {
+        match result {
+            Ok(survey) => surveys.push((addr.clone(), survey)),
+            Err(error) => failed.push(format!("{set} ({})", sets::told(&error))),
+        }
+    }
+    (surveys, failed)
 }
 
 /// Whether an earlier run has promoted this copy.
@@ -178,42 +190,37 @@ async fn promote(
     promote_slave::until_serving(admin, addr, &survey.cluster_id).await
 }
 
-/// The command line with which empty machines join the promoted standby. After the promotion only the operator knows the hosts.
-fn join_line(surveys: &[&Survey]) -> String {
-    let host = |peer_addr: &str| match host_and_port(peer_addr) {
-        Some((host, port)) if port.saturating_sub(1) != DEFAULT_PORT => {
-            format!("{host}:{}", port.saturating_sub(1))
+/// The command line with which empty machines join the promoted standby. It has to name the hosts that created the cluster, and
+/// not its last members. `--cluster` has put them into the standby's list of name servers, after its own and before the witness.
+fn join_line(settings: &BTreeMap<String, String>) -> String {
+    let value = |key: &str| settings.get(key).map_or("", String::as_str);
+    let host = |name_server: &str| match host_and_port(name_server) {
+        Some((host, NAME_SERVER_PORT)) => host.to_owned(),
+        Some((host, port)) => format!(
+            "{host}:{}",
+            port.saturating_add(CLIENT_PORT - NAME_SERVER_PORT)
+        ),
+        None => name_server.to_owned(),
+    };
+    let hosts = Vec::from_iter(value("namesrvAddr").split(';').map(host));
+    let is_from_line = value("raftSelfId") == "standby"
+        && hosts
+            .first()
+            .is_some_and(|own| host_of(own) == value("brokerIP1"));
+    let layout = match &hosts[..] {
+        [own, a, b, witness] if is_from_line && !value("raftWitness").is_empty() => {
+            format!("{a},{b} --witness {witness} --standby {own}")
         }
-        _ => host_of(peer_addr).to_owned(),
-    };
-    let voters = surveys.iter().flat_map(|survey| &survey.others);
-    let voters = voters.filter(|copy| copy.voter && !copy.standby);
-    // In this order n10 follows n9.
-    let voters = voters.map(|copy| ((copy.name.len(), &copy.name), host(&copy.place)));
-    let hosts = Vec::from_iter(BTreeMap::from_iter(voters).into_values());
-    let witness = surveys.iter().find_map(|survey| survey.witness.as_ref());
-    let first_site = match witness {
-        Some(witness) if hosts.len() == 2 => {
-            format!("{} --witness {}", hosts.join(","), host(&witness.place))
+        [own, first_site @ ..] if is_from_line && first_site.len() >= 3 => {
+            format!("{} --standby {own}", first_site.join(","))
         }
-        _ if hosts.len() >= 3 => hosts.join(","),
-        _ => "HOST,HOST,HOST".to_owned(),
+        _ => "HOST,HOST,HOST --standby HOST".to_owned(),
     };
-    let standby = surveys.first().map(|survey| host(&survey.own.place));
-    let secret = match surveys.iter().any(|survey| survey.has_secret) {
-        true => " --secret FILE",
-        false => "",
-    };
-    format!(
-        "mqbroker --cluster {first_site} --standby {} --join{secret}",
-        standby.unwrap_or_default()
-    )
+    format!("mqbroker --cluster {layout} --join --secret FILE")
 }
 
 #[cfg(test)]
 mod tests {
-    use raftmq_remoting::survey::LogCopy;
-
     use super::*;
 
     #[test]
@@ -229,23 +236,21 @@ mod tests {
     }
 
     #[test]
-    fn the_line_for_the_first_site_has_its_hosts_in_their_old_order() {
-        let copy = |(name, place): (&str, &str)| LogCopy {
-            name: name.to_owned(),
-            place: place.to_owned(),
-            voter: name != "standby",
-            ..LogCopy::default()
+    fn the_line_for_the_first_site_is_the_one_that_the_standby_was_started_with() {
+        let line = |witness: &str| {
+            let settings = [
+                ("raftSelfId", "standby"),
+                ("brokerIP1", "d"),
+                ("namesrvAddr", "d:9876;b:9876;c:19876;a:9876"),
+                ("raftWitness", witness),
+            ];
+            join_line(
+                &settings
+                    .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                    .into(),
+            )
         };
-        let voters = [("n10", "a:10912"), ("n2", "c:20912"), ("n0", "b:10912")];
-        let survey = Survey {
-            own: copy(("standby", "d:10912")),
-            others: voters.map(copy).into(),
-            has_secret: true,
-            ..Survey::default()
-        };
-        assert_eq!(
-            join_line(&[&survey]),
-            "mqbroker --cluster b,c:20911,a --standby d --join --secret FILE"
-        );
+        assert!(line("").contains(" --cluster b,c:20911,a --standby d --join "));
+        assert!(line("a:10912").contains(" --cluster b,c:20911 --witness a --standby d "));
     }
 }

@@ -26,7 +26,7 @@ const MAX_SETS: usize = 26;
 /// Replicas of a set.
 const REPLICAS: usize = 3;
 /// The `raftSelfId` of the standby.
-const STANDBY: &str = "standby";
+pub(super) const STANDBY: &str = "standby";
 const CLIENT_PORT: u16 = 10911;
 /// The port for other replicas is so much above the one for clients.
 const PEER_PORT: u16 = 1;
@@ -57,6 +57,8 @@ pub struct ClusterLine {
     pub own_witness_addr: Option<String>,
     /// The further sets that this machine adds by itself.
     pub copied: Option<Copied>,
+    /// At the first site, the peer address of the standby.
+    pub standby_addr: Option<String>,
     hosts: Vec<Host>,
 }
 
@@ -248,12 +250,15 @@ pub fn read_layout(
         }
         _ => None,
     };
+    let standby_addr = standby.as_ref().filter(|standby| *standby != own);
+    let standby_addr = standby_addr.map(|standby| standby.at(standby.port + PEER_PORT));
     // The first site learns of the standby from its sets, so that nothing there waits for the link.
     let standby = standby
         .as_ref()
         .filter(|standby| layout.joins || *standby == own);
     Ok(ClusterLine {
         copied,
+        standby_addr,
         settings: settings(&hosts, witness.as_ref(), standby, own),
         own_witness_addr: (witness.as_ref() == Some(own)).then(|| own.at(own.port + PEER_PORT)),
         name_server_port: own.port - NAME_SERVER_PORT,
@@ -463,8 +468,8 @@ mod tests {
             read_layout(list, layout, Some(own))
         };
         assert_eq!(
-            line("a,b,c", "b", false).unwrap(),
-            read("a,b,c", Some("b")).unwrap()
+            line("a,b,c", "b", false).unwrap().settings,
+            read("a,b,c", Some("b")).unwrap().settings
         );
         let standby = BTreeMap::from_iter(line("a,b,c,d", "s", false).unwrap().settings);
         assert_eq!(

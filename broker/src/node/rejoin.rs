@@ -16,7 +16,7 @@ use raftmq_raft::rescue::Identity;
 use raftmq_remoting::settings_text::host_and_port;
 use raftmq_store::vfs::ReadOnlyFs;
 
-use super::cluster::ClusterLine;
+use super::cluster::{ClusterLine, STANDBY};
 use super::survey::Survey;
 use super::{Node, NodeSettings, Wish, directories, peer_address};
 
@@ -113,7 +113,7 @@ impl Own {
 }
 
 /// Whether the process holds a set with this name, or an operator has taken it out.
-pub(super) fn is_known(settings: &NodeSettings, name: &str) -> bool {
+fn is_known(settings: &NodeSettings, name: &str) -> bool {
     let mut lists = settings.roots.iter().flat_map(|root| &root.held);
     lists.any(|held| held.find(name).is_some())
         || settings.sets.iter().any(|set| set.config.name == name)
@@ -144,7 +144,8 @@ fn has_moved_away(config: &Config, survey: &Survey) -> bool {
     let members = survey.members(&config.name);
     let voters = members.iter().filter(|member| member.voter);
     let voters: BTreeSet<_> = voters.map(|member| &member.name).collect();
-    let listed = config.peers().unwrap_or_default().len();
+    let peers = config.peers().unwrap_or_default();
+    let listed = peers.iter().filter(|peer| peer.name != STANDBY).count();
     let is_own = |member: &SetMember| member.name == config.self_name(false);
     !config.standby && listed > 0 && voters.len() >= listed && !members.iter().any(is_own)
 }

@@ -3,22 +3,26 @@
 //! Such a process must never create a set, because the set exists at the other site even while that site does not respond. Its
 //! settings name only the sets that `--cluster` creates, so it learns of further ones from the members.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Weak;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use raftmq_broker_core::error::BrokerError;
 use raftmq_proto::raft::SetMembership;
-use raftmq_raft::rescue::JOIN_ONLY;
-use raftmq_store::vfs::{FileSystem, RealFs};
+use raftmq_raft::rescue::{Identity, JOIN_ONLY, list_sets};
+use raftmq_store::vfs::{FileSystem, ReadOnlyFs, RealFs};
 
-use super::rejoin::{Own, is_known};
+use super::rejoin::Own;
 use super::survey::Survey;
 use super::{Node, NodeSettings, Wish, directories};
 
 /// The pause between two searches for new sets.
 const SEARCH_EVERY: Duration = Duration::from_secs(2);
+/// The pause before another attempt to start a set.
+const RETRY: Duration = Duration::from_secs(30);
+/// The longest wait for the standby at a start.
+const RESPONSE: Duration = Duration::from_secs(1);
 const JOIN_ONLY_TEXT: &str =
     "This set exists at another site. The broker joins it, and does not create it.\n";
 
@@ -47,6 +51,62 @@ impl Copied {
     }
 }
 
+/// Refuses to start a machine of the first site that would serve beside the promoted standby at this peer address. A standby
+/// that does not respond is no reason to wait: the first site must not depend on it.
+///
+/// # Errors
+/// A directory belongs to a replaced set, or is empty without `joins`.
+pub async fn refuse_beside_promoted(
+    settings: &NodeSettings,
+    standby: &str,
+    joins: bool,
+) -> Result<(), BrokerError> {
+    let Some(Ok(secret)) = settings.sets.first().map(|set| set.config.peer_secret()) else {
+        return Ok(());
+    };
+    let response = tokio::time::timeout(RESPONSE, list_sets(standby, secret.as_ref(), false));
+    let Ok(Ok(Some(list))) = response.await else {
+        return Ok(());
+    };
+    for config in settings.sets.iter().map(|set| &set.config) {
+        // Only a voter reports a membership.
+        let is_promoted = |set: &SetMembership| set.broker_name == config.name && set.is_successor;
+        let held = list.held.iter().find(|set| set.name == config.name);
+        let Some(held) = held.filter(|_| list.memberships.iter().any(is_promoted)) else {
+            continue;
+        };
+        let reason = match directories::membership(config) {
+            None if !joins => "add --join".to_owned(),
+            Some(own) if Some(&own.cluster_id) != held.cluster_id.as_ref() && joins => format!(
+                "{} belongs to the set that it has replaced. Move the store away: it may have messages that the standby lacks",
+                config.store_dir
+            ),
+            _ => continue,
+        };
+        return Err(BrokerError::BadSetting {
+            key: "--standby".to_owned(),
+            value: standby.to_owned(),
+            expected: format!(
+                "no promoted standby, but it leads {}: {reason}",
+                config.name
+            ),
+        });
+    }
+    Ok(())
+}
+
+/// Whether the process holds a set with this name, or has held it until an operator took it out. A set whose start has failed is
+/// listed as taken out, too, but its directory has never been a member.
+fn is_known(settings: &NodeSettings, name: &str) -> bool {
+    let was_member = settings.roots.iter().any(|root| {
+        let held = root.held.as_ref().and_then(|held| held.find(name));
+        let identity =
+            held.and_then(|set| Identity::read(&ReadOnlyFs, &root.dir.join(&set.dir)).ok()?);
+        identity.is_some_and(|identity| identity.membership.is_some())
+    });
+    was_member || settings.sets.iter().any(|set| set.config.name == name)
+}
+
 /// Keeps the process from creating those of its sets that it is no member of yet. Without `all`, only the sets with
 /// `raftStandby=true` are meant.
 ///
@@ -69,7 +129,7 @@ pub fn forbid_creation(settings: &NodeSettings, all: bool) -> Result<(), BrokerE
 
 /// Adds the cluster's further sets to the process, for as long as it serves.
 pub async fn add_further_sets(node: Weak<Node>, copied: Copied) {
-    let mut failed = BTreeSet::new();
+    let mut failed: BTreeMap<String, Instant> = BTreeMap::new();
     loop {
         tokio::time::sleep(SEARCH_EVERY).await;
         let Some(node) = node.upgrade() else {
@@ -80,13 +140,14 @@ pub async fn add_further_sets(node: Weak<Node>, copied: Copied) {
             return;
         };
         let survey = Survey::take(&settings).await;
-        failed.retain(|name| survey.sets.contains_key(name));
+        failed.retain(|_, at| at.elapsed() < RETRY);
         let is_new = |set: &&SetMembership| {
             set.cluster_name == first.config.cluster
                 && !is_known(&settings, &set.broker_name)
                 && copied.includes(set)
         };
-        for set in survey.sets.values().filter(is_new) {
+        let new = survey.sets.values().filter(is_new);
+        for set in Vec::from_iter(new.filter(|set| !failed.contains_key(&set.broker_name))) {
             let serves = (node.wishes.lock().values()).any(|wish| *wish.borrow() == Wish::Serve);
             if !serves {
                 return;
@@ -94,11 +155,11 @@ pub async fn add_further_sets(node: Weak<Node>, copied: Copied) {
             let name = &set.broker_name;
             match node.add_set(&own.settings_for(set, &first.config)).await {
                 Ok(()) => tracing::info!(set = name, "this process copies a further set"),
-                Err(refusal) if failed.insert(name.clone()) => {
+                Err(refusal) => {
+                    failed.insert(name.clone(), Instant::now());
                     let why = refusal.remark;
                     tracing::warn!(set = name, why, "this process cannot copy a further set");
                 }
-                Err(_) => {}
             }
         }
     }

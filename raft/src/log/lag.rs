@@ -22,8 +22,6 @@ use crate::log::role::Role;
 const EVERY: Duration = Duration::from_millis(100);
 /// Notes kept: ten minutes. For a longer lag the figures are lower limits.
 const KEPT: usize = 6_000;
-/// A replica with a longer lag is catching up, and not merely a few entries behind.
-const FAR_BEHIND: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy)]
 struct Note {
@@ -81,12 +79,6 @@ impl OwnLag {
         self.known |= reached > 0;
     }
 
-    /// Whether the log was far behind when the last commit was noted: for longer than [`FAR_BEHIND`], or ever since the start.
-    fn was_far_behind(&self) -> bool {
-        let ends = self.missing.front().zip(self.missing.back());
-        ends.is_some_and(|(first, last)| !self.known || last.1 - first.1 > FAR_BEHIND)
-    }
-
     fn at(&self, now: Instant) -> Option<Duration> {
         let since = self.missing.front().map_or(now, |(_, at)| *at);
         self.known.then(|| now.saturating_duration_since(since))
@@ -123,11 +115,6 @@ impl ReplicationLag {
     /// For how long this replica has been missing a committed entry. `None`: it has not caught up since its start.
     pub fn own(&self) -> Option<Duration> {
         self.own.lock().at(clock::now())
-    }
-
-    /// Whether this replica was still catching up when it last heard a leader.
-    pub fn was_far_behind(&self) -> bool {
-        self.own.lock().was_far_behind()
     }
 
     /// Called every [`EVERY`]: the term in which this replica leads, if it does, and where its log ends.
@@ -263,20 +250,6 @@ mod tests {
         assert_eq!(after(99, 300, 300), Some(0), "an idle set has no lag");
         assert_eq!(after(100, 310, 300), Some(0));
         assert_eq!(after(199, 301, 301), Some(0), "entry 310 was lost for good");
-    }
-
-    #[test]
-    fn the_time_since_the_last_leader_does_not_make_a_follower_far_behind() {
-        let (mut lag, start) = (OwnLag::default(), Instant::now());
-        let mut after = |seconds, leader_commit, last_index| {
-            let now = start + Duration::from_secs(seconds);
-            lag.note(leader_commit, last_index, now);
-            lag.was_far_behind()
-        };
-        assert!(after(0, 100, 5), "it copies an old log");
-        assert!(!after(1, 110, 100));
-        assert!(!after(600, 110, 100), "the leader is gone");
-        assert!(after(601, 900, 100));
     }
 
     #[test]

@@ -4,12 +4,22 @@
 //! generation, and stays marked as a standby. So it gives its vote up again when enough other replicas have joined
 //! ([`automatic_changes`](super::automatic_changes)), and the cluster returns to its old layout without another copy.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use raftmq_store::version;
 
+use crate::environment::blocking;
 use crate::error::ChangeError;
+use crate::identity::CATCHING_UP;
 use crate::members::upgrade;
 use crate::options::Member;
 use crate::shared::Shared;
+
+/// A standby with a longer lag is catching up, and not merely a few entries behind.
+const FAR_BEHIND: Duration = Duration::from_secs(5);
+/// The time between two checks of the lag.
+const CHECK_EVERY: Duration = Duration::from_millis(200);
 
 /// Why a set cannot have both. A pair waits for each of its learners.
 pub const NOT_WITH_SLAVES: &str =
@@ -40,6 +50,41 @@ pub fn too_old(set: &str, version: u32) -> String {
          finalizeUpgrade -b {set}`",
         version::STANDBY
     )
+}
+
+/// Whether this standby was still catching up when it last heard a leader.
+pub fn was_far_behind(shared: &Shared) -> bool {
+    let marker = shared.options.store_dir.join(CATCHING_UP);
+    shared.environment.storage.fs.exists(&marker)
+}
+
+/// Keeps the file [`CATCHING_UP`] up to date for the life of a standby. It is a file, because the event that takes the first site
+/// may restart the standby, too.
+pub async fn note_lag(shared: Arc<Shared>) {
+    let mut noted = None;
+    loop {
+        // Without a leader the lag only seems to grow.
+        let is_current = shared
+            .eligibility
+            .has_heard_leader(shared.options.election_max);
+        let is_behind = shared.lag.own().is_none_or(|lag| lag > FAR_BEHIND);
+        if is_current && noted != Some(is_behind) {
+            let shared = shared.clone();
+            let written = blocking::run(move || write_marker(&shared, is_behind)).await;
+            noted = matches!(written, Ok(Ok(()))).then_some(is_behind);
+        }
+        tokio::time::sleep(CHECK_EVERY).await;
+    }
+}
+
+fn write_marker(shared: &Shared, is_behind: bool) -> std::io::Result<()> {
+    let (fs, dir) = (&shared.environment.storage.fs, &shared.options.store_dir);
+    let marker = dir.join(CATCHING_UP);
+    match is_behind {
+        true => fs.replace(&marker, b"this standby lacks committed messages\n"),
+        false if fs.exists(&marker) => fs.remove_file(&marker).and_then(|()| fs.sync_dir(dir)),
+        false => Ok(()),
+    }
 }
 
 /// Whether the membership has to follow a change of this replica's `raftStandby`.

@@ -30,7 +30,7 @@ use crate::log::log_storage::LogStorage;
 use crate::log::role::{self, Followed, OwnHeartbeats, Role};
 use crate::log::state_machine::StateMachine;
 use crate::log::types::decode_stored;
-use crate::members::{campaign, in_sync, join, leader_tasks, promises, sync_state};
+use crate::members::{campaign, in_sync, join, leader_tasks, promises, standby, sync_state};
 use crate::options::{Member, ReplicaOptions};
 use crate::repair::base_snapshot::BaseSnapshotRepair;
 use crate::repair::damaged_log::{self, LogRepair};
@@ -334,6 +334,9 @@ fn spawn_tasks(shared: &Arc<Shared>, parts: &CoreParts, raft: &Raft, call: &Call
         call.clone(),
     ));
     tasks.spawn(promises::record::run(shared.clone(), call.clone()));
+    if shared.options.policy.standby {
+        tasks.spawn(standby::note_lag(shared.clone()));
+    }
     let watch = quarantine::watch(shared.clone(), raft.clone(), call.clone(), quiet);
     tasks.spawn(watch);
 }

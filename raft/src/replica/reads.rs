@@ -22,7 +22,6 @@ use raftmq_store::{AppliedState, StoreError, housekeeping, key_query};
 use crate::environment::clock;
 use crate::members::log_ranges;
 use crate::options::Member;
-use crate::options::Member;
 use crate::repair::earlier_log::{self, FetchLimits, Fetched};
 use crate::replica::Replica;
 

@@ -96,6 +96,9 @@ impl Replica {
             if !(role.is_slave() || is_standby) || role.removed {
                 return refuse(format!("{} is not the slave of a pair", role.me.name));
             }
+            if shared.store.log.bounds().1.is_none() {
+                return refuse(format!("{} has not copied anything yet", role.me.name));
+            }
             if replica.cluster_id().as_ref() != Some(&cluster_id) {
                 return refuse(format!("{} belongs to another set now", role.me.name));
             }

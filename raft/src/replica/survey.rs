@@ -4,6 +4,7 @@ use futures_util::future::BoxFuture;
 use raftmq_remoting::survey::{CopyState, LogCopy, LogEnd, Survey};
 
 use crate::error::ChangeError;
+use crate::members::standby;
 use crate::members::status::own_status;
 use crate::replica::Replica;
 use crate::rescue::survey::{Registered, Response, Surveyor};
@@ -69,7 +70,7 @@ fn surveyor(
         end: Some(log_end(shared)),
         in_doubt: shared.eligibility.is_quarantined(),
         standby: shared.options.policy.standby,
-        was_far_behind: shared.lag.was_far_behind(),
+        was_far_behind: standby::was_far_behind(shared),
         ..LogCopy::default()
     };
     let members = Vec::new();

@@ -7,6 +7,8 @@ use raftmq_store::vfs::FileSystem;
 use raftmq_store::{AppliedState, Command, StoreError};
 use serde::{Deserialize, Serialize};
 
+use crate::identity::CATCHING_UP;
+
 const NAMESPACE: &str = "generation";
 const ANCESTORS: &str = "ancestors";
 /// The newest ancestors that a set remembers.
@@ -118,7 +120,7 @@ pub(super) fn begin(
 /// I/O.
 pub(super) fn finish(fs: &dyn FileSystem, dir: &Path) -> Result<(), StoreError> {
     // Missing entries are lost now: no other replica can have more.
-    for name in ["quarantine", REPLACED, PROMOTED, PARENT] {
+    for name in ["quarantine", CATCHING_UP, REPLACED, PROMOTED, PARENT] {
         let path = dir.join(name);
         if fs.exists(&path) {
             let removed = fs.remove_file(&path);

@@ -68,6 +68,9 @@ pub struct LogCopy {
     /// It was still catching up when it last heard a leader. Only the surveying copy says this.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub was_far_behind: bool,
+    /// Why it cannot read the bucket that has its set's older messages. Only a surveying standby says this.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub bucket_problem: String,
     pub state: CopyState,
     /// The reason why it is silent or unreadable.
     pub why: String,
@@ -222,7 +225,10 @@ impl Survey {
     /// Whether the witness lists only replicas whose logs could not be measured. They may have acknowledged messages alone.
     fn misses_replicas_in_sync(&self) -> bool {
         let listed = self.sync_state_set();
-        !listed.is_empty() && !self.readable().any(|copy| listed.contains(&copy.node_id))
+        // A standby is never listed. Its loss is stated like that after the loss of three voters.
+        !self.own.standby
+            && !listed.is_empty()
+            && !self.readable().any(|copy| listed.contains(&copy.node_id))
     }
 
     /// The witness, if it does not respond and the other voter is not measured. Nobody can say then whether `own` is in sync.

@@ -194,3 +194,29 @@ fn times_are_written_in_utc() {
     assert_eq!(text::time(1_769_828_400_123), "2026-01-31T03:00:00.123Z");
     assert_eq!(text::time(1_709_251_199_000), "2024-02-29T23:59:59.000Z");
 }
+
+#[test]
+fn a_standby_is_promoted_without_consent_to_a_loss_unless_it_is_known_to_lack_messages() {
+    let refusal = |change: fn(&mut LogCopy)| {
+        let standby = changed(voter(4, 10), |copy| {
+            (copy.voter, copy.standby) = (false, true)
+        });
+        let survey = Survey {
+            own: changed(standby, change),
+            others: vec![silent(1), silent(2)],
+            witness: Some(WitnessRecord {
+                responds: true,
+                sync_state_set: vec![1, 2],
+                ..WitnessRecord::default()
+            }),
+            ..Survey::default()
+        };
+        assert!(survey.next_step().contains("mqadmin promoteStandby"));
+        assert_eq!(survey.refusal(Step::Promote, true), None);
+        survey.refusal(Step::Promote, false).unwrap_or_default()
+    };
+    assert_eq!(refusal(|_| {}), "");
+    assert!(refusal(|copy| copy.was_far_behind = true).contains("still catching up"));
+    let without_bucket = refusal(|copy| copy.bucket_problem = "has no tieredStoreUrl".to_owned());
+    assert!(without_bucket.contains("only in the bucket"));
+}

@@ -101,6 +101,12 @@ impl Survey {
                 own.name
             ));
         }
+        if !own.bucket_problem.is_empty() {
+            losses.push(format!(
+                "The older messages are only in the bucket, but {} {}",
+                own.name, own.bucket_problem
+            ));
+        }
         if self.misses_replicas_in_sync() {
             losses.push(format!(
                 "{} is not in sync: it lacks the messages that {} has acknowledged alone",

@@ -200,7 +200,7 @@ impl Survey {
         }
         let may_be_stale = self.misses_replicas_in_sync()
             || self.missed_witness().is_some()
-            || copy.standby && copy.was_far_behind;
+            || copy.standby && (copy.was_far_behind || !copy.bucket_problem.is_empty());
         let accept = match self.missing_bytes(copy) > 0 || may_be_stale {
             false => String::new(),
             true => format!(" {ACCEPT}"),

@@ -140,7 +140,7 @@ pub struct LoopbackMachines {
 
 impl LoopbackMachines {
     /// Machines on which nothing runs yet. Each broker gets these `key=value` settings.
-    fn new(count: usize, settings: &[&str]) -> Self {
+    pub fn new(count: usize, settings: &[&str]) -> Self {
         let dir = TempDir::new().expect("a directory");
         let secret = dir.path().join(SECRET);
         std::fs::write(&secret, "for this test alone").expect("written");

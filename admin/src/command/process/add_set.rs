@@ -92,6 +92,16 @@ fn check(name: &str, processes: &[ProcessStatus], known: &ClusterInfo) -> anyhow
         if process.peer_addr.is_empty() {
             bail!("{} belongs to no set yet", process.name);
         }
+        let is_standby = process.sets.iter().any(|replica| {
+            let standbys = known.standbys.get(&replica.set);
+            standbys.is_some_and(|addrs| addrs.contains(&replica.client_addr))
+        });
+        if is_standby && processes.len() > 1 {
+            bail!(
+                "{} is a standby: leave it out, because it copies the new set by itself",
+                process.name
+            );
+        }
         let first = &processes[0];
         if process.cluster != first.cluster {
             bail!(

@@ -56,6 +56,13 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         Some(process) => named(&before, &process.name),
         None => before.replicas.iter().find(|r| r.client_addr == args.from),
     };
+    let mut involved = old.into_iter().chain(named(&before, &to.name));
+    if let Some(standby) = involved.find(|r| r.standby && !r.voter) {
+        bail!(
+            "{} is a standby, which never votes: to replace its machine, stop it and start the new one with --standby",
+            standby.name
+        );
+    }
     let holds = |process: &ProcessStatus| process.sets.iter().any(|r| r.set == *set);
     let new = &to.name;
     if old.is_none() && !from.as_ref().is_some_and(holds) {

@@ -38,6 +38,10 @@ impl BrokerSet {
         let mut survey = survey?;
         survey.others.extend(backup);
         if survey.own.standby {
+            survey.own.bucket_problem = self
+                .tiered
+                .why_cold_messages_are_unreadable()
+                .unwrap_or_default();
             *self.last_survey.lock() = Some((Instant::now(), survey.clone()));
         }
         Ok(survey)

@@ -183,6 +183,7 @@ fn of_set(state: &SetState<'_>) -> Vec<Finding> {
         let damage = store.and_then(|store| damage(store, copies));
         let found = [
             standby::lag(set, one).or_else(|| replica(set, one)),
+            standby::lacks_bucket(state, one),
             settings::access_control(set, one),
             copies::lacks_messages(set, one),
             damage,

@@ -24,6 +24,28 @@ pub(super) fn lag(set: &RaftStatus, replica: &RaftReplica) -> Option<Finding> {
         .then(|| Finding::new(Level::Ok, "standby", text))
 }
 
+/// A standby without the bucket of its leader. It trims its log like the others, and could not read the older messages.
+pub(super) fn lacks_bucket(state: &SetState<'_>, replica: &RaftReplica) -> Option<Finding> {
+    let url_of = |id| {
+        Some(
+            state
+                .stores
+                .get(&id)?
+                .tiered
+                .as_ref()
+                .map_or("", |one| one.url.as_str()),
+        )
+    };
+    let (url, own) = (url_of(state.status.leader_id)?, url_of(replica.node_id)?);
+    (replica.standby && !url.is_empty() && own != url).then(|| {
+        let text = format!(
+            "{IT} lacks tieredStoreUrl={url}, so it could not read the older messages after a promotion: give it the tieredStore \
+             settings of the others"
+        );
+        Finding::new(Level::Warn, "standby", text).code("standbyLacksBucket")
+    })
+}
+
 /// A set without a standby in a cluster whose other sets have one.
 pub(super) fn missing(set: &RaftStatus, all: &[SetState<'_>]) -> Option<Finding> {
     let has_standby = |set: &RaftStatus| set.replicas.iter().any(|one| one.standby);

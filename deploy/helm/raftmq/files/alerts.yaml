@@ -40,8 +40,15 @@ groups:
         annotations:
           summary: "{{ $labels.node_id }} stores new messages on one disk only"
           runbook: docs/layouts.md#when-a-machine-fails
+      - alert: RaftMQStandbyLags
+        expr: raftmq_standby_lag_seconds > 10
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "the copy of {{ $labels.node_id }} at the second site is at least {{ $value | humanize }} s old"
+          runbook: docs/second-site.md#monitor-the-standby
       - alert: RaftMQReplicaLags
-        expr: raftmq_raft_replica_lag_ms > 5000
+        expr: raftmq_raft_replica_lag_ms > 5000 unless raftmq_standby_lag_seconds
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -136,7 +143,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.consumer_group }} is {{ $value | humanize }} messages behind, and does not catch up"
-          runbook: docs/operations.md#a-consumer-is-behind
+          runbook: docs/monitoring.md#a-consumer-lags
       - alert: RaftMQUnconsumedMessagesDeleted
         expr: |
           sum by (cluster, consumer_group, topic) (

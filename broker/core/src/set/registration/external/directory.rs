@@ -49,7 +49,14 @@ impl Directory {
                     entry.port.others.clear();
                 }
                 let brokers = info.broker_addr_table.get(name).into_iter();
-                for addr in brokers.flat_map(|set| set.broker_addrs.values()) {
+                let brokers = brokers.flat_map(|set| &set.broker_addrs);
+                // A relayed connection must not cross the link to the second site, unless the leader is there.
+                let is_standby = |addr: &String| {
+                    info.standbys
+                        .get(name)
+                        .is_some_and(|all| all.contains(addr))
+                };
+                for (_, addr) in brokers.filter(|&(id, addr)| *id == 0 || !is_standby(addr)) {
                     if entry.replicas.len() < MAX_REPLICAS && !entry.replicas.contains(addr) {
                         entry.replicas.push(addr.clone());
                     }

@@ -1,0 +1,132 @@
+//! Three machines, a standby, and `promoteStandby`.
+
+use raftmq_remoting::{ClientOptions, RemotingClient, RemotingCommand, request_code};
+
+use super::*;
+
+const STANDBY: usize = 3;
+
+/// `mqadmin` with the name server of one machine.
+struct At(String);
+
+impl Administered for At {
+    fn names_addr(&self) -> String {
+        self.0.clone()
+    }
+}
+
+fn line(machines: &LoopbackMachines, machine: usize, flags: &[&str]) -> Vec<String> {
+    let mut line = machines.cluster_line(machine, STANDBY);
+    line.extend(["--standby".to_owned(), machines.addr(STANDBY)]);
+    line.extend(flags.iter().map(|flag| (*flag).to_owned()));
+    line
+}
+
+fn start(machines: &mut LoopbackMachines, machine: usize, flags: &[&str]) {
+    machines.start_as(machine, &line(machines, machine, flags));
+}
+
+/// Waits until `n0` to `n2` are the voters of these sets, and the standby has their whole logs.
+async fn until_copied(admin: &At, sets: &[&str]) {
+    for set in sets {
+        eventually("the standby has the log", async || {
+            let (_, said) = admin.run(&format!("raftStatus --json -b {set}")).await;
+            let status: RaftStatus = json::from_slice(said.as_bytes()).ok()?;
+            let voters = status.replicas.iter().filter(|one| one.voter);
+            let mut names = Vec::from_iter(voters.map(|one| one.name.as_str()));
+            names.sort_unstable();
+            let leader = raftmq_client::admin::members::leader(&status)?;
+            let standby = status.replicas.iter().find(|one| one.standby)?;
+            (names == ["n0", "n1", "n2"] && standby.applied_index >= leader.last_index)
+                .then_some(())
+        })
+        .await;
+    }
+}
+
+async fn send(admin: &At, set: &str, body: &str) {
+    let send = format!("sendMessage -t T -b {set} -i 0 -p {body}-{set}");
+    admin.until(&send, |said| said.contains("SEND_OK")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_copies_every_set_takes_over_and_gives_the_sets_back() {
+    let mut machines = LoopbackMachines::new(4, &["drainTimeout=0"]);
+    let (first, second) = (
+        At(machines.name_server(0)),
+        At(machines.name_server(STANDBY)),
+    );
+    for machine in [STANDBY, 0, 1, 2] {
+        start(&mut machines, machine, &[]);
+    }
+    let sets = ["broker-a", "broker-b", "broker-c", "later"];
+    until_copied(&first, &sets[..3]).await;
+    first.done("updateTopic -c DefaultCluster -t T").await;
+    let on = machines.addrs()[..STANDBY].join(",");
+    first.done(&format!("addSet later --on {on}")).await;
+    for set in sets {
+        send(&first, set, "before").await;
+    }
+    until_copied(&first, &sets).await;
+    let has_lag = |said: &str| said.contains("standby of later is a standby with a lag of");
+    first.until("check", has_lag).await;
+    let route = first.done("topicRoute -t T").await;
+    assert!(!route.contains(&machines.addr(STANDBY)), "{route}");
+    let said = first.refused("addReplica -b later -r standby -y").await;
+    assert!(said.contains("never votes"), "{said}");
+    let said = first
+        .refused(&format!("addSet x --on {on},{}", machines.addr(STANDBY)))
+        .await;
+    assert!(said.contains("is a standby"), "{said}");
+    let has_leader = |said: &str| said.contains("leads later and answers");
+    second.until("promoteStandby -y", has_leader).await;
+
+    (0..STANDBY).for_each(|machine| machines.kill(machine));
+    let said = second.refused("promoteStandby").await;
+    assert!(said.contains("confirm with -y"), "{said}");
+    let said = second.done("promoteStandby -y").await;
+    let printed = format!("--cluster {on} --standby {} --join", machines.addr(STANDBY));
+    assert!(said.contains(&printed), "{said}");
+    let again = second.done("promoteStandby -y").await;
+    assert_eq!(again.matches(" already\n").count(), sets.len(), "{again}");
+    for set in sets {
+        send(&second, set, "after").await;
+    }
+
+    (0..STANDBY).for_each(|machine| start(&mut machines, machine, &[]));
+    let client = RemotingClient::new(ClientOptions::default(), None);
+    eventually("the old site refuses sends", async || {
+        let mut send = RemotingCommand::request(request_code::SEND_MESSAGE_V2).with_body("late");
+        for (field, value) in "abcdefgh"
+            .chars()
+            .zip(["G", "T", "TBW102", "4", "0", "0", "1", "0"])
+        {
+            send = send.with_ext(&field.to_string(), value);
+        }
+        let response = client
+            .invoke(&machines.addr(0), send, PATIENCE)
+            .await
+            .ok()?;
+        (response.remark?.contains("another set has this brokerName")).then_some(())
+    })
+    .await;
+
+    (0..STANDBY).for_each(|machine| machines.kill(machine));
+    let refusal = machines
+        .broker(0, &line(&machines, 0, &["--join"]))
+        .refusal();
+    assert!(refusal.contains("Move the store away"), "{refusal}");
+    (0..STANDBY).for_each(|machine| machines.delete_store(machine));
+    let refusal = machines.broker(0, &line(&machines, 0, &[])).refusal();
+    assert!(refusal.contains("add --join"), "{refusal}");
+    for machine in 0..STANDBY {
+        start(&mut machines, machine, &["--join"]);
+    }
+    until_copied(&second, &sets).await;
+    let has_all = |said: &str| {
+        let has =
+            |set: &&str| ["before", "after"].map(|when| said.contains(&format!("{when}-{set}")));
+        sets.iter().flat_map(has).all(|is_there| is_there)
+    };
+    first.until("printMsg -t T", has_all).await;
+}
