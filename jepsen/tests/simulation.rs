@@ -128,6 +128,24 @@ fn two_replicas_and_a_witness_go_on_with_either_replica() {
 }
 
 #[test]
+fn a_standby_gets_the_log_and_no_vote() {
+    let (good, printed) = simulate(&["--members", "--standby", "--seeds", "12"]);
+    assert!(good, "{printed}");
+    for name in ["standby_link_faults=", "voter_changes=", "wipes="] {
+        assert!(figure(&printed, name) > 0, "{name} {printed}");
+    }
+}
+
+#[cfg(feature = "sabotage")]
+#[test]
+fn a_standby_that_gets_a_vote_is_noticed() {
+    let name = Sabotage::StandbyGetsVote.name();
+    let args = ["--members", "--standby", "--seeds", "100", "--first"];
+    let (noticed, printed) = simulate(&[&args[..], &["--sabotage", name]].concat());
+    assert!(noticed && printed.contains("is a voter, as"), "{printed}");
+}
+
+#[test]
 fn the_model_of_the_witness_holds_and_its_weaker_forms_do_not() {
     let mut program = Command::new(env!("CARGO_BIN_EXE_raftmq-jepsen"));
     let output = program.args(["witness-model", "--quick"]).output();
@@ -188,7 +206,14 @@ fn every_promise_that_is_broken_on_purpose_is_noticed() {
         Sabotage::ConstantHash,
     ];
     let needs_members = WITH_MEMBERS.map(|(sabotage, ..)| sabotage);
-    let others = [&elsewhere[..], &needs_members, &WITH_WITNESS].concat();
+    let needs_standby = [Sabotage::StandbyGetsVote];
+    let others = [
+        &elsewhere[..],
+        &needs_members,
+        &WITH_WITNESS,
+        &needs_standby,
+    ]
+    .concat();
     let here = |one: &Sabotage| !others.contains(one);
     for sabotage in Sabotage::ALL.into_iter().filter(here) {
         let name = sabotage.name();

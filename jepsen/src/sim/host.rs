@@ -185,6 +185,8 @@ pub struct SetOptions {
     pub is_pair: bool,
     /// The last host runs a witness.
     pub has_witness: bool,
+    /// The first of the further hosts runs with `raftStandby=true`.
+    pub has_standby: bool,
     /// Wall clocks begin at this time.
     pub epoch_ms: i64,
     /// When an entry counts as persisted.
@@ -199,6 +201,11 @@ impl SetOptions {
     /// Number of hosts.
     pub fn hosts(&self) -> usize {
         self.replicas + self.standbys + usize::from(self.has_witness)
+    }
+
+    /// The host at the second site.
+    pub fn standby(&self) -> Option<usize> {
+        self.has_standby.then_some(self.replicas)
     }
 
     /// The host of the witness.
@@ -242,6 +249,7 @@ fn options(set: usize, number: usize, common: &SetOptions) -> ReplicaOptions {
         policy: Policy {
             slave_id: is_slave.then_some(1),
             takes_masters_ack: is_slave,
+            standby: common.standby() == Some(number),
             witness: common.witness().map(|host| address(set, host)),
             ..common.policy.clone()
         },

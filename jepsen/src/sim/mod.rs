@@ -52,6 +52,8 @@ pub struct Options {
     pub members: bool,
     /// With `members`: the set begins as two replicas and a witness.
     pub witness: bool,
+    /// With `members`: the set also has a standby at a second site.
+    pub standby: bool,
 }
 
 impl Default for Options {
@@ -64,6 +66,7 @@ impl Default for Options {
             bucket: None,
             members: false,
             witness: false,
+            standby: false,
         }
     }
 }
@@ -135,6 +138,8 @@ pub struct MemberCounts {
     pub single_copies: u64,
     /// Witnesses that lost their directory.
     pub witness_wipes: u64,
+    /// Times that only the link to the second site was cut or slow.
+    pub standby_link_faults: u64,
 }
 
 /// Does one run on a new thread. The result is the same each time, if the process has done no run before.

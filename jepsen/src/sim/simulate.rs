@@ -47,6 +47,9 @@ pub struct SimulateArgs {
     /// With `--members`: the set begins as two replicas and a witness, and may grow to three and shrink again.
     #[arg(long, requires = "members", conflicts_with = "replicas")]
     pub witness: bool,
+    /// With `--members`: the set also has a standby at a second site, whose link is slow or cut at times.
+    #[arg(long, requires = "members", conflicts_with_all = ["replicas", "witness"])]
+    pub standby: bool,
     /// Length of the time with faults, simulated seconds; 20 with `--members`.
     #[arg(long, default_value_t = 8, default_value_if("members", "true", "20"))]
     pub seconds: u64,
@@ -130,7 +133,7 @@ pub fn simulate(args: SimulateArgs) -> ExitCode {
     );
     if args.members {
         println!(
-            "voter_changes={} wipes={} removals={} evictions={} swaps={} promotions={} lost_tails={} pending_ended={} single_copies={} witness_wipes={}",
+            "voter_changes={} wipes={} removals={} evictions={} swaps={} promotions={} lost_tails={} pending_ended={} single_copies={} witness_wipes={} standby_link_faults={}",
             sum(|o| o.members.voter_changes),
             sum(|o| o.members.wipes),
             sum(|o| o.members.removals),
@@ -141,6 +144,7 @@ pub fn simulate(args: SimulateArgs) -> ExitCode {
             sum(|o| o.members.pending_ended),
             sum(|o| o.members.single_copies),
             sum(|o| o.members.witness_wipes),
+            sum(|o| o.members.standby_link_faults),
         );
     }
     println!(
@@ -220,6 +224,7 @@ fn child(seed: u64, args: &SimulateArgs) -> ExitCode {
         bucket: args.bucket,
         members: args.members,
         witness: args.witness,
+        standby: args.standby,
         chaos_ms: args.seconds * 1_000,
         ..Options::default()
     };

@@ -10,6 +10,7 @@ mod members;
 mod set;
 #[cfg(test)]
 mod spread;
+mod standby;
 mod witness;
 
 use std::collections::BTreeMap;
@@ -139,6 +140,7 @@ impl World {
             standbys: 0,
             is_pair: false,
             has_witness: options.witness,
+            has_standby: options.standby,
             epoch_ms: EPOCH_MS,
             flush,
             policy: Policy {
@@ -401,6 +403,7 @@ impl World {
         }
         self.use_bucket()?;
         self.watch_members()?;
+        self.check_standby()?;
         self.sets
             .iter()
             .try_for_each(|set| set.one_serves(&self.paused))

@@ -58,7 +58,7 @@ impl Operator {
     /// Draws the layout, and changes `common` for it. `replicas` is 0 if the seed chooses.
     pub fn new(seed: u64, replicas: usize, common: &mut SetOptions) -> Self {
         let mut random = SimRandom::new(seed, 0x3e3be5);
-        if replicas == 0 && random.permille(400) {
+        if replicas == 0 && !common.has_standby && random.permille(400) {
             common.replicas = 2;
         }
         if common.has_witness {
@@ -78,6 +78,7 @@ impl Operator {
             }
         } else {
             common.standbys = if random.permille(300) { 2 } else { 1 };
+            common.standbys += usize::from(common.has_standby);
             if random.permille(600) {
                 common.policy.voters = common.replicas;
             }
@@ -212,6 +213,10 @@ impl World {
     fn step_on(&mut self, operator: &mut Operator, host: usize) -> bool {
         if self.common.witness() == Some(host) {
             return self.wipe_witness(operator, host);
+        }
+        if self.common.standby() == Some(host) && operator.random.permille(600) {
+            self.disturb_standby_link(operator, host);
+            return true;
         }
         let (id, members) = (operator.ids[host], self.members());
         let Some(id) = id.filter(|id| !members.was_removed(*id)) else {
@@ -423,7 +428,8 @@ impl World {
             let members = &world.members().committed;
             let lacks_voters = !world.common.is_pair && members.voters() < world.common.replicas;
             let can_vote = |id: &&u64| !members.votes(**id) && !operator.lost.contains(id);
-            let learner = members.nodes.keys().find(can_vote).copied();
+            let candidates = members.nodes.iter().filter(|(_, node)| !node.standby);
+            let learner = candidates.map(|(id, _)| id).find(can_vote).copied();
             if let Some(id) = learner.filter(|_| lacks_voters && world.common.policy.voters == 0) {
                 world.ask_leader(operator, Change::AddVoter(id));
             }

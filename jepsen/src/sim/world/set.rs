@@ -27,8 +27,9 @@ pub struct SimulatedSet {
 impl SimulatedSet {
     pub fn new(common: &SetOptions) -> Self {
         let replicas = common.hosts();
+        let is_off = |host: usize| host >= common.replicas && common.standby() != Some(host);
         Self {
-            off: (0..replicas).map(|host| host >= common.replicas).collect(),
+            off: (0..replicas).map(is_off).collect(),
             looks: vec![None; replicas],
             oracle: match common.is_pair {
                 true => Oracle::of_pair(),
