@@ -171,6 +171,7 @@ impl Cluster {
             Layout::Three => &[0, 1, 2],
             Layout::Single | Layout::Pair => &[FOUNDERS],
             Layout::Witness => &[0, 1, FOUNDERS],
+            Layout::Standby => &[0, 1, 2, FOUNDERS],
         };
         let address = |machine: &usize| format!("{}:{NAME_SERVER_PORT}", host(*machine));
         Vec::from_iter(machines.iter().map(address)).join(";")
@@ -209,6 +210,10 @@ impl Cluster {
         Ok(self.first_replica(machine).await?.1)
     }
 
+    pub fn name_server(&self, machine: usize) -> String {
+        format!("{}:{NAME_SERVER_PORT}", self.host(machine))
+    }
+
     pub fn peer_addr(&self, machine: usize) -> String {
         format!("{}:{PEER_PORT}", self.host(machine))
     }
@@ -218,7 +223,7 @@ impl Cluster {
         match self.layout {
             Layout::Three => Ok(()),
             Layout::Single | Layout::Pair => self.start_program(FOUNDERS, "mqnamesrv", &[]),
-            Layout::Witness => self.start(FOUNDERS),
+            Layout::Witness | Layout::Standby => self.start(FOUNDERS),
         }
     }
 

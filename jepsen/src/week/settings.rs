@@ -24,6 +24,8 @@ pub struct Settings {
     pub is_first_start: bool,
     /// The single broker has got two more replicas.
     pub has_grown: bool,
+    /// The first site has returned after `promoteStandby`, and keeps `--join` in its line.
+    pub joins_standby: bool,
     pub has_secret: bool,
     /// `peerAuth=accept`, while the secret is being added.
     pub is_secret_optional: bool,
@@ -41,6 +43,7 @@ impl Settings {
             balancer,
             is_first_start: true,
             has_grown: false,
+            joins_standby: false,
             has_secret: plan.setup.has_secret(),
             is_secret_optional: false,
             old_bin_dir: plan.old_bin_dir.clone(),
@@ -86,6 +89,11 @@ impl Settings {
         if layout == Layout::Three && machine < FOUNDERS {
             let list = hosts[..FOUNDERS].join(",");
             line.extend(["--cluster".to_owned(), list, "--secret".to_owned(), secret]);
+        } else if layout == Layout::Standby {
+            let list = hosts[..FOUNDERS].join(",");
+            line.extend(["--cluster".to_owned(), list, "--secret".to_owned(), secret]);
+            line.extend(["--standby".to_owned(), hosts[FOUNDERS].clone()]);
+            line.extend((self.joins_standby && machine < FOUNDERS).then(|| "--join".to_owned()));
         } else if layout == Layout::Witness {
             let (list, witness) = (hosts[..2].join(","), hosts[FOUNDERS].clone());
             line.extend(["--cluster".to_owned(), list, "--secret".to_owned(), secret]);
@@ -109,7 +117,7 @@ impl Settings {
                 Layout::Pair if machine > 0 => {
                     vec![format!("brokerId={machine}"), "brokerRole=SLAVE".to_owned()]
                 }
-                Layout::Single | Layout::Pair | Layout::Witness => Vec::new(),
+                Layout::Single | Layout::Pair | Layout::Witness | Layout::Standby => Vec::new(),
             });
         }
         line.push(format!("mappedFileSizeCommitLog={}", self.segment_bytes()));

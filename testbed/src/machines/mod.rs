@@ -14,7 +14,9 @@ use std::time::Duration;
 use crate::TestbedError;
 use crate::faults::disk::{ReplicaDisk, SharedMounts};
 use crate::faults::machine::FakeMachine;
-use crate::netns::{IP, LinkFault, NetworkEnd, NetworkNamespaces};
+use crate::faults::packet::PacketFaults;
+use crate::faults::packet_relay::PacketRelay;
+use crate::netns::{IP, Link, LinkFault, NetworkEnd, NetworkNamespaces};
 use crate::process::{FATAL_INVARIANTS, Program, ServerProcess};
 use dns::DnsServer;
 pub use isolation::isolated;
@@ -37,7 +39,9 @@ struct Machine {
 pub struct Machines {
     all: Vec<Machine>,
     dns: DnsServer,
-    namespaces: NetworkNamespaces,
+    /// It is created for the first slow link, because most runs need none.
+    relay: Option<PacketRelay>,
+    namespaces: Arc<NetworkNamespaces>,
     /// Namespaces whose addresses no machine has had yet.
     spare: std::ops::Range<usize>,
     dir: PathBuf,
@@ -61,7 +65,8 @@ impl Machines {
         let mut machines = Self {
             all: Vec::new(),
             dns,
-            namespaces,
+            relay: None,
+            namespaces: Arc::new(namespaces),
             spare: count..count + spare,
             dir: dir.to_owned(),
             is_partitioned: false,
@@ -181,20 +186,44 @@ impl Machines {
         machine: usize,
         others: std::ops::Range<usize>,
     ) -> Result<(), TestbedError> {
-        let end = |machine: usize| NetworkEnd::Node(self.all[machine].namespace);
-        let others = others.filter(|other| *other != machine).map(end);
-        let links = others.flat_map(|other| [(end(machine), other), (other, end(machine))]);
-        let links = Vec::from_iter(links);
+        let links = self.links(machine, others);
         self.is_partitioned = true;
         self.namespaces.set_fault(LinkFault::Drop, &links, true)
     }
 
-    /// Ends [`Self::cut_off`]. Returns whether a machine was cut off.
+    /// Delays, throttles or drops the packets between a machine and these others.
+    ///
+    /// # Errors
+    /// The relay cannot be created, or the routing rules cannot be changed.
+    pub fn disturb(
+        &mut self,
+        machine: usize,
+        others: std::ops::Range<usize>,
+        faults: PacketFaults,
+    ) -> Result<(), TestbedError> {
+        let links = self.links(machine, others);
+        let relay = match self.relay.take() {
+            Some(relay) => relay,
+            None => PacketRelay::make(self.namespaces.clone(), 0)?,
+        };
+        self.is_partitioned = true;
+        self.relay.insert(relay).begin(faults, links)
+    }
+
+    fn links(&self, machine: usize, others: std::ops::Range<usize>) -> Vec<Link> {
+        let end = |machine: usize| NetworkEnd::Node(self.all[machine].namespace);
+        let others = others.filter(|other| *other != machine).map(end);
+        let links = others.flat_map(|other| [(end(machine), other), (other, end(machine))]);
+        Vec::from_iter(links)
+    }
+
+    /// Ends [`Self::cut_off`] and [`Self::disturb`]. Returns whether a link had a fault.
     ///
     /// # Errors
     /// The routing rules cannot be changed.
     pub fn reconnect_all(&mut self) -> Result<bool, TestbedError> {
         if self.is_partitioned {
+            self.relay.as_ref().map_or(Ok(()), PacketRelay::end)?;
             self.namespaces.heal_all()?;
         }
         Ok(std::mem::take(&mut self.is_partitioned))

@@ -1,5 +1,5 @@
 //! The applications of a week: a producer for each topic and protocol, and the consumer groups. They are given the DNS
-//! names of the first three machines, and learn everything else from routes.
+//! names of the first three machines and of a standby, and learn everything else from routes.
 
 mod grpc;
 mod own_offsets;
@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 
 use super::history::{GROUPS, Group, History, Protocol, Schedule, Topic, workloads};
 use super::plan::FOUNDERS;
-use super::plan::setup::{Feature, Setup};
+use super::plan::setup::{Feature, Layout, Setup};
 use grpc::GrpcClients;
 use producer::{Producer, Transport};
 use remoting::RemotingProducer;
@@ -79,7 +79,8 @@ impl Clients {
             heartbeat_broker_interval: GROUP_INTERVAL,
             ..config
         };
-        let hosts = Vec::from_iter((0..FOUNDERS).map(Machines::name));
+        let machines = FOUNDERS + usize::from(setup.layout == Layout::Standby);
+        let hosts = Vec::from_iter((0..machines).map(Machines::name));
         let pause = match setup.has(Feature::FullLoad) {
             true => BUSY_PAUSE,
             false => PAUSE,

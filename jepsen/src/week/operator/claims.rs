@@ -205,7 +205,7 @@ impl Operator<'_> {
     }
 
     /// Every producer must get an acknowledgement, and every running group the messages that need no timer and no check.
-    async fn verify_progress(&self, schedule: Schedule) -> Result<(), StepError> {
+    pub(super) async fn verify_progress(&self, schedule: Schedule) -> Result<(), StepError> {
         let (from, began, began_ms) = (self.history.read(<[_]>::len), Instant::now(), machine_ms());
         loop {
             sleep(POLL).await;

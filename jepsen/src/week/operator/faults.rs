@@ -72,6 +72,16 @@ impl Operator<'_> {
             }
             Step::LoseObject | Step::DamageBackup => self.damage_bucket(step).await?,
             Step::OldMaster => self.start_old_master().await?,
+            Step::KillWitness
+            | Step::PowerWitness
+            | Step::CutWitness
+            | Step::WipeWitness
+            | Step::KillStandby
+            | Step::WipeStandby
+            | Step::CutStandby
+            | Step::SlowStandby => {
+                self.remote_fault(step).await?;
+            }
             _ => unreachable!("{step} is no fault"),
         }
         Ok(())

@@ -9,6 +9,7 @@ mod commands;
 mod faults;
 mod procedures;
 mod recoveries;
+mod sites;
 mod statements;
 
 use std::collections::BTreeSet;
@@ -73,7 +74,7 @@ impl<'a> Operator<'a> {
     ) -> Result<Self, StepError> {
         let model = Model::new(&plan.setup);
         let sets = match plan.setup.layout {
-            Layout::Three => SETS.to_vec(),
+            Layout::Three | Layout::Standby => SETS.to_vec(),
             Layout::Single | Layout::Pair => SETS[..1].to_vec(),
             Layout::Witness => SETS[..2].to_vec(),
         };
@@ -116,6 +117,7 @@ impl<'a> Operator<'a> {
             bucket_down_ms: 0,
             backup_ms: None,
         };
+        operator.wait_for_standby().await?;
         if plan.setup.has(Feature::LargeTable) {
             operator.many_topics().await?;
             operator.command(Step::ManyQueues, 0).await?;
@@ -261,12 +263,16 @@ impl<'a> Operator<'a> {
         if down.len() > 1 && self.sets.contains(&ADDED_SET) {
             self.start_added_set_again().await?;
         }
+        if self.model.has_standby() && !self.cluster.is_started(sites::REMOTE) {
+            self.cluster.start(sites::REMOTE)?;
+        }
         Ok(())
     }
 
     /// Ends all faults, and waits until the cluster is healthy.
     pub async fn heal(&mut self) -> Result<(), StepError> {
         self.end_faults().await?;
+        self.wait_for_standby().await?;
         self.wait_until_healthy().await?;
         self.cluster.machines.lock().delay_dns(Duration::ZERO);
         self.healthy_ms = machine_ms();
@@ -302,7 +308,9 @@ impl<'a> Operator<'a> {
         } = self;
         clients.stop().await;
         claims::wait_until_healthy(cluster, &model, &sets, RECOVERY_LIMIT).await?;
-        Ok((sets, model.running()))
+        let mut machines = model.running();
+        machines.extend(model.has_standby().then_some(sites::REMOTE));
+        Ok((sets, machines))
     }
 
     /// Records that the messages which were acknowledged in this time may be missing.

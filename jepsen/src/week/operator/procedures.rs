@@ -25,6 +25,8 @@ impl Operator<'_> {
         match step {
             // It follows every step after which the model is healthy.
             Step::Heal => Ok(()),
+            // The model remembers it.
+            Step::IgnoreStatements => Ok(()),
             Step::RollingRestart => self.rolling_restart(machine).await,
             Step::BackupRestore => self.backup_and_restore(machine).await,
             Step::AddSlave => {
@@ -66,7 +68,7 @@ impl Operator<'_> {
                 let features = [Feature::Bucket, Feature::ColdReads];
                 cluster.settings.lock().setup.features.extend(features);
                 // `check` warns until all files are equal.
-                for machine in self.in_turn(machine) {
+                for machine in self.restart_order(machine) {
                     self.stop(machine).await?;
                     cluster.start(machine)?;
                     sleep(TRAFFIC * 2).await;
@@ -85,7 +87,7 @@ impl Operator<'_> {
     }
 
     pub(super) async fn rolling_restart(&self, first: usize) -> Result<(), StepError> {
-        for machine in self.in_turn(first) {
+        for machine in self.restart_order(first) {
             self.stop(machine).await?;
             self.cluster.start(machine)?;
             match self.model.is_degraded() {
@@ -233,7 +235,7 @@ impl Operator<'_> {
     }
 
     /// Finds it by its address, because a broker without `raftSelfId` gets a new name with each empty disk.
-    async fn wait_for_replica(
+    pub(super) async fn wait_for_replica(
         &self,
         set: &str,
         machine: usize,

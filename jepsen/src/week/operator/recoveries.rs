@@ -8,6 +8,7 @@ use raftmq_testbed::TestbedError;
 use tokio::time::sleep;
 
 use super::faults::{UNREPLICATED_MS, old_store};
+use super::sites::REMOTE;
 use super::{Operator, TRAFFIC, statements};
 use crate::week::cluster::{CLUSTER, Output, StepError};
 use crate::week::history::Topic;
@@ -15,11 +16,11 @@ use crate::week::plan::model::Bucket;
 use crate::week::plan::setup::Feature;
 use crate::week::plan::{PlannedStep, Step};
 
-const ACCEPT: &str = "--accept-data-loss";
+pub(super) const ACCEPT: &str = "--accept-data-loss";
 /// The greatest age of a working bucket's backup, with an upload every second and an election in between.
 const BACKUP_AGE_MS: i64 = 8000;
 /// The greatest lag of a replica while `mqadmin check` passes.
-const HEALTHY_LAG_MS: i64 = 8000;
+pub(super) const HEALTHY_LAG_MS: i64 = 8000;
 /// The longest time from storing a message to its acknowledgement.
 const RESPONSE_MS: i64 = 3000;
 
@@ -46,6 +47,7 @@ impl Operator<'_> {
                     .await?;
             }
             Step::RecoverAlone => self.recover_alone(machine).await?,
+            Step::LoseSite | Step::CutSite => self.lose_site(step).await?,
             Step::Promote => {
                 let (step, machine) = self.promote(machine).await?;
                 return Ok(PlannedStep {
@@ -150,7 +152,10 @@ impl Operator<'_> {
 
     /// Kills all brokers, and empties all directories but that of `survivor`.
     async fn lose_disks(&self, survivor: Option<usize>) -> Result<(), TestbedError> {
-        let machines = Vec::from_iter(0..self.model.machines);
+        let mut machines = Vec::from_iter(0..self.model.machines);
+        // With the standby's copy the operator would run `promoteStandby` instead.
+        machines.extend(self.model.has_standby().then_some(REMOTE));
+        self.cluster.settings.lock().joins_standby = false;
         self.cluster.kill_each(&machines);
         for machine in machines.into_iter().filter(|m| Some(*m) != survivor) {
             self.cluster.wipe(machine)?;
@@ -255,7 +260,10 @@ impl Operator<'_> {
     }
 
     /// Records the loss that a command has printed. A lost end must not begin before `promised_ms`, whatever the command says.
-    fn allow_announced_loss(&self, text: &str, promised_ms: i64, reason: &'static str) {
+    pub(super) fn allow_announced_loss(&self, text: &str, promised_ms: i64, reason: &'static str) {
+        if self.model.has_done(Step::IgnoreStatements) {
+            return;
+        }
         if let Some(kept_ms) = statements::kept_until(text) {
             self.allow_loss(kept_ms.max(promised_ms), machine_ms(), reason);
         }

@@ -220,7 +220,8 @@ fn draw(model: &Model, random: &mut Random) -> PlannedStep {
     loop {
         let kind = kinds[random.below(kinds.len())];
         let all = Step::value_variants().iter();
-        let of_kind = all.filter(|step| step.kind() == kind);
+        // Steps of other layouts stay out of the shuffle, so that they change no seed's plan.
+        let of_kind = all.filter(|step| step.kind() == kind && model.fits_layout(**step));
         let mut steps = Vec::from_iter(of_kind.flat_map(|step| vec![*step; step.weight()]));
         random.shuffle(&mut steps);
         let Some(mut planned) = steps.iter().find_map(|step| place(*step, model, random)) else {

@@ -55,7 +55,7 @@ pub(crate) struct Model {
 impl Model {
     pub fn new(setup: &Setup) -> Self {
         let (machines, master) = match setup.layout {
-            Layout::Three => (FOUNDERS, None),
+            Layout::Three | Layout::Standby => (FOUNDERS, None),
             Layout::Single => (1, Some(0)),
             Layout::Pair => (2, Some(0)),
             Layout::Witness => (2, None),
@@ -81,6 +81,14 @@ impl Model {
             can_adopt: false,
             done: Vec::new(),
         }
+    }
+
+    pub fn has_standby(&self) -> bool {
+        self.layout == Layout::Standby
+    }
+
+    pub fn fits_layout(&self, step: Step) -> bool {
+        step.layout().is_none_or(|layout| layout == self.layout)
     }
 
     pub fn is_degraded(&self) -> bool {
@@ -144,10 +152,12 @@ impl Model {
         };
         // Any other step might let the three become voters, and the model would not know.
         let ends_growth = matches!(step, Kill | Pause | Backup | Promote | Heal | Reboot);
-        if machine >= machines || self.is_growing() && !ends_growth {
+        if machine >= machines || !self.fits_layout(step) || self.is_growing() && !ends_growth {
             return false;
         }
-        let (is_healthy, is_three) = (!self.is_degraded(), self.layout == Layout::Three);
+        // The standby has the fourth machine, so the steps that need that one are left out with it.
+        let (is_healthy, has_room) = (!self.is_degraded(), self.layout == Layout::Three);
+        let is_three = has_room || self.has_standby();
         let (is_new, is_running) = (!self.has_done(step), self.is_running(machine));
         let has_replicas = self.machines > 1 && self.survivor.is_none();
         let is_slave = has_replicas && self.master.is_some_and(|master| master != machine);
@@ -155,6 +165,10 @@ impl Model {
         let can_recover = is_settled && !self.has_uncopied_change && self.machines <= FOUNDERS;
         let is_bucket_intact = !self.has_done(LoseObject) && !self.has_done(DamageBackup);
         let can_damage = is_healthy && is_bucket_intact && self.generation == 0;
+        // The leader may not have repaired the object yet. A restore may then refuse even with `--skip-damaged`, and the backup
+        // that begins after `abandon` has no older start.
+        let is_damaged = self.has_done(DamageBackup);
+        let is_restorable = !is_damaged || !self.has_done(Abandon);
         // Only the first machine's file can start a set that is not README's.
         let can_restore_here = is_three || machine == 0;
         match step {
@@ -183,8 +197,8 @@ impl Model {
             Heal => !is_healthy,
             MoreQueues | ManyQueues | ChangeSettings | FewerQueues => is_new,
             AddSet => is_new && is_three,
-            MoveSets => is_three && has_replicas && self.machines == FOUNDERS,
-            Evict | FiveVoters => is_three && is_healthy && self.machines == FOUNDERS,
+            MoveSets => has_room && has_replicas && self.machines == FOUNDERS,
+            Evict | FiveVoters => has_room && is_healthy && self.machines == FOUNDERS,
             TransferLeader | Drain => has_replicas && self.master.is_none(),
             Swap => is_slave,
             AddSlave => {
@@ -215,6 +229,8 @@ impl Model {
             }
             BackupRestore => is_healthy && can_restore_here,
             Restore => self.has_backup && can_restore_here,
+            RestoreBucket | EmptyStart if !is_restorable => false,
+            RestoreUntil if is_damaged => false,
             RestoreBucket => self.bucket != Bucket::None && can_recover && can_restore_here,
             EmptyStart => self.bucket == Bucket::Up && can_recover && is_three && is_healthy,
             RestoreUntil => {
@@ -223,6 +239,10 @@ impl Model {
             RecoverAlone => has_replicas && self.master.is_none() && can_recover,
             Promote => is_slave && can_recover,
             OldMaster => self.old_master.is_some(),
+            KillWitness | PowerWitness | KillStandby => self.survivor.is_none(),
+            CutWitness | WipeWitness | WipeStandby | CutStandby | SlowStandby => is_healthy,
+            LoseSite | CutSite => has_replicas && can_recover && !self.bucket.refuses_uploads(),
+            IgnoreStatements => is_new,
         }
     }
 
@@ -259,6 +279,11 @@ impl Model {
             OldMaster => self.old_master = None,
             Restore | BackupRestore | RestoreBucket | EmptyStart | RestoreUntil | RecoverAlone
             | Promote => self.recover(step, machine),
+            // The step includes the failback.
+            LoseSite | CutSite => {
+                self.recover(step, machine);
+                self.heal();
+            }
             _ => {}
         }
     }

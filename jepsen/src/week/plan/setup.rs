@@ -16,6 +16,8 @@ pub(crate) enum Layout {
     Pair,
     /// Two machines with two sets, and their witness on another machine. No seed chooses it.
     Witness,
+    /// README's three machines, and a standby on a fourth. No seed chooses it.
+    Standby,
 }
 
 /// A difference from the defaults.

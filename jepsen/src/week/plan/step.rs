@@ -5,6 +5,8 @@ use std::fmt;
 use clap::ValueEnum;
 use serde::Serialize;
 
+use super::setup::Layout;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Step {
@@ -118,6 +120,29 @@ pub enum Step {
     FiveVoters,
     /// Lasting fault: the bucket can be read, and has no room.
     BucketFull,
+
+    /// Fault: the witness is killed, and started again.
+    KillWitness,
+    /// Fault: the witness's machine loses power.
+    PowerWitness,
+    /// Fault: the witness cannot reach the replicas for a while.
+    CutWitness,
+    /// Fault: the witness comes back with an empty disk.
+    WipeWitness,
+    /// Fault: the standby is killed, and started again.
+    KillStandby,
+    /// Fault: the standby comes back with an empty disk.
+    WipeStandby,
+    /// Fault: the link to the standby is cut for a while.
+    CutStandby,
+    /// Fault: the link to the standby is slow for a while.
+    SlowStandby,
+    /// Recovery: the first site loses power for good; promoteStandby; three empty machines start with --join.
+    LoseSite,
+    /// Recovery: as lose-site, but the first site is cut off from the standby and serves until it is fenced.
+    CutSite,
+    /// Control: from now on the losses that a recovery states excuse nothing. No seed chooses it.
+    IgnoreStatements,
 }
 
 /// A step's kind decides how long it lasts, and whether a fault may interrupt it.
@@ -157,7 +182,22 @@ impl Step {
             Heal | RollingRestart | BackupRestore | AddSlave | Grow | Evict | ChangeSecret
             | ReplaceDisks | AddBucket | RemoveReplica | AddSecret | FiveVoters => Kind::Procedure,
             Abandon | Restore | RestoreBucket | EmptyStart | RestoreUntil | RecoverAlone
-            | Promote => Kind::Recovery,
+            | Promote | LoseSite | CutSite => Kind::Recovery,
+            KillWitness | PowerWitness | CutWitness | WipeWitness | KillStandby | WipeStandby
+            | CutStandby | SlowStandby => Kind::Fault,
+            IgnoreStatements => Kind::Procedure,
+        }
+    }
+
+    /// The layout that it needs, if it hits a machine that only one layout has.
+    pub(super) fn layout(self) -> Option<Layout> {
+        use Step::*;
+        match self {
+            KillWitness | PowerWitness | CutWitness | WipeWitness => Some(Layout::Witness),
+            KillStandby | WipeStandby | CutStandby | SlowStandby | LoseSite | CutSite => {
+                Some(Layout::Standby)
+            }
+            _ => None,
         }
     }
 
@@ -165,7 +205,9 @@ impl Step {
     pub(super) fn weight(self) -> usize {
         use Step::*;
         match self {
+            IgnoreStatements => 0,
             OldMaster => 20,
+            _ if self.layout().is_some() => 4,
             LoseObject | DamageBackup | AddSlave => 6,
             Backup | Heal | Adopt | Swap | VerifyBucket | Grow | Abandon | EmptyStart => 3,
             _ => 1,

@@ -18,7 +18,13 @@ fn parse(layout: Layout, steps: &str) -> Result<Plan, String> {
 fn two_hundred_seeds_have_every_step_and_feature_and_repeat() {
     assert!(plans().eq(plans()));
     for step in Step::value_variants() {
-        assert!(plans().any(|plan| plan.count(&[*step]) > 0), "{step}");
+        let setup = step.layout().map(|layout| Setup {
+            layout,
+            ..Setup::default()
+        });
+        let mut plans = (1..=200).map(|seed| Plan::with(seed, setup.clone(), &[]).unwrap());
+        let is_drawn = plans.any(|plan| plan.count(&[*step]) > 0);
+        assert_eq!(is_drawn, *step != Step::IgnoreStatements, "{step}");
     }
     for feature in Feature::value_variants() {
         assert!(plans().any(|plan| plan.setup.has(*feature)), "{feature:?}");
@@ -65,6 +71,12 @@ fn no_plan_destroys_the_last_copy_without_a_recovery() {
         (Layout::Three, "down@0,wipe@1,power@2"),
         (Layout::Three, "recover-alone@1,wipe@1"),
         (Layout::Three, "backup@0,add-set@0,restore@0"),
+        (Layout::Witness, "down@0,wipe-witness@0"),
+        (
+            Layout::Witness,
+            "add-bucket@0,damage-backup@0,restore-until@0",
+        ),
+        (Layout::Standby, "recover-alone@0,lose-site@0"),
     ] {
         let last = steps.split(',').count();
         let why = format!("step {last} of --steps is not possible in this state");
