@@ -300,6 +300,8 @@ fn cluster_options(
         sets: settings.sets.max(1),
         replicas: settings.replicas,
         master_and_slaves: settings.slaves > 0,
+        witness: settings.witness,
+        standby: settings.standby,
         network: needs.iter().any(|n| n.network),
         disks,
         clocks: needs.iter().any(|n| n.clocks),

@@ -85,6 +85,10 @@ pub struct Settings {
     pub replicas: usize,
     /// So many of them start as slaves of the first one, with RocketMQ's settings alone.
     pub slaves: usize,
+    /// The two replicas have a witness in the name server.
+    pub witness: bool,
+    /// The last replica is a standby.
+    pub standby: bool,
     pub queues: u32,
     pub concurrency: u32,
     /// Most operations a second; 0 for no limit.

@@ -18,7 +18,7 @@ type Row = (String, String, RunResult);
 
 /// All configurations.
 #[rustfmt::skip]
-pub const CONFIGS: [Config; 84] = [
+pub const CONFIGS: [Config; 89] = [
     // Processes.
     ("log", "kill:leader", ""),
     ("log", "kill:minority,kill:majority,kill:all", "--flush async"),
@@ -115,6 +115,13 @@ pub const CONFIGS: [Config; 84] = [
     ("pop-fifo", "kill:leader,partition-leader", ""),
     ("transaction", "kill:leader,partition-leader", ""),
     ("transaction", "power:leader,pause:leader,transfer", ""),
+    // Two replicas and a witness, which runs in the name server.
+    ("log", "kill:leader,kill:follower,pause:leader,namesrv-kill", "--witness --flush async"),
+    ("log", "partition-leader,power:leader,power:follower,power:all", "--witness"),
+    // Three replicas and a standby. In the last run a voter is away for long enough to be evicted.
+    ("log", "kill:leader,pause:follower,power:all", "--standby"),
+    ("log", "isolate-leader,delay,throttle", "--standby"),
+    ("log", "kill:leader,kill:follower", "--standby --hold 12 -- replicaEvictAfterMs=5000"),
 ];
 
 #[derive(Args)]

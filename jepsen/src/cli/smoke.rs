@@ -76,7 +76,7 @@ const BUCKET: &str = "--nemesis bucket-errors,bucket-slow,bucket-wrong-bytes,buc
 const BUCKET_DOWN: &str = "--nemesis bucket-down,bucket-hang,kill:leader --overlap --sets 3 --queues 6 --flush async --seconds 24 --hold 4 --interval 1";
 
 /// All runs. Some come with and without the broken promise.
-const RUNS: [Run; 28] = [
+const RUNS: [Run; 32] = [
     run_of(
         "kill-and-pause",
         "--workload log --door grpc --nemesis kill:leader,pause:leader --flush async --seconds 16",
@@ -118,6 +118,14 @@ const RUNS: [Run; 28] = [
     run_of(
         "two-slaves",
         "--slaves 2 --nemesis kill:leader,power:leader,wipe-rejoin:leader --flush async --seconds 20 --hold 2 --interval 1",
+    ),
+    run_of(
+        "witness",
+        "--witness --nemesis kill:leader,kill:follower,power:all --seconds 20 --hold 2 --interval 1",
+    ),
+    run_of(
+        "standby",
+        "--standby --nemesis kill:leader,isolate-leader --seconds 16 --hold 2",
     ),
     control(
         "control-pair",
@@ -166,6 +174,18 @@ const RUNS: [Run; 28] = [
         BUCKET_DOWN,
         "trim-before-upload",
         &["total-queue"],
+    ),
+    control(
+        "control-witness",
+        "--witness --nemesis power:all --seconds 14",
+        "ignore-fsync",
+        &["total-queue", "log-linear", "consumed-then-lost"],
+    ),
+    control(
+        "control-standby",
+        "--standby --nemesis isolate-leader --seconds 14",
+        "ack-before-commit",
+        &["total-queue", "log-linear", "consumed-then-lost"],
     ),
     control("control-sets", SETS, "end-together", &["other-sets"]),
     control(

@@ -65,6 +65,14 @@ pub struct TestArgs {
     #[arg(long, conflicts_with_all = ["replicas", "sets"], value_parser = clap::value_parser!(u8).range(1..=2))]
     slaves: Option<u8>,
 
+    /// Starts two replicas in controller mode. Their witness runs in the name server.
+    #[arg(long, conflicts_with_all = ["replicas", "sets", "slaves", "standby"])]
+    witness: bool,
+
+    /// Starts three replicas and a standby, which must not have a vote in the end.
+    #[arg(long, conflicts_with_all = ["replicas", "sets", "slaves"])]
+    standby: bool,
+
     /// Gives the sets a tiered store, from which consumers read. Faults of the bucket imply it. Not with faults of the network.
     #[arg(long)]
     bucket: bool,
@@ -153,7 +161,13 @@ pub async fn run(args: TestArgs) -> Result<Valid, TestbedError> {
         faults: args.nemesis.clone(),
         seed,
         sets: usize::from(args.sets),
-        replicas: usize::from(args.slaves.map_or(args.replicas, |slaves| slaves + 1)),
+        replicas: match args.slaves {
+            Some(slaves) => usize::from(slaves) + 1,
+            None if args.witness => 2,
+            None => usize::from(args.replicas) + usize::from(args.standby),
+        },
+        witness: args.witness,
+        standby: args.standby,
         slaves: usize::from(args.slaves.unwrap_or(0)),
         queues: args.queues,
         concurrency: args.concurrency,

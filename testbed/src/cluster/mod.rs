@@ -61,6 +61,8 @@ pub enum Layout {
     MasterAndSlaves,
     /// As [`Layout::Replicas`], in RocketMQ's controller mode. The name server runs the controller, which for RaftMQ is a witness.
     Controller,
+    /// As [`Layout::Replicas`], and the last replica runs with `raftStandby=true`. RaftMQ only.
+    Standby,
 }
 
 /// Which cluster to start.
@@ -109,7 +111,9 @@ impl ClusterOptions {
     /// The process of a broker. Brokers are numbered set after set.
     fn process_of(&self, broker: usize) -> usize {
         match self.layout {
-            Layout::Replicas | Layout::MasterAndSlaves | Layout::Controller => broker,
+            Layout::Replicas | Layout::MasterAndSlaves | Layout::Controller | Layout::Standby => {
+                broker
+            }
             Layout::Nodes => broker % self.replicas,
         }
     }
@@ -117,7 +121,9 @@ impl ClusterOptions {
     /// Client port. The sets of a node follow each other in steps of [`PORT_STEP`].
     fn port(&self, broker: usize) -> Option<u16> {
         let place = match self.layout {
-            Layout::Replicas | Layout::MasterAndSlaves | Layout::Controller => broker,
+            Layout::Replicas | Layout::MasterAndSlaves | Layout::Controller | Layout::Standby => {
+                broker
+            }
             Layout::Nodes => broker % self.replicas * self.sets + broker / self.replicas,
         };
         u16::try_from(place)
@@ -197,7 +203,7 @@ impl ClusterOptions {
     /// Name, sets and replica number of every broker process.
     fn processes(&self) -> Vec<(String, Range<usize>, usize)> {
         let sets: Vec<_> = match self.layout {
-            Layout::Replicas | Layout::MasterAndSlaves | Layout::Controller => {
+            Layout::Replicas | Layout::MasterAndSlaves | Layout::Controller | Layout::Standby => {
                 (0..self.sets).map(|set| set..set + 1).collect()
             }
             Layout::Nodes => iter::once(0..self.sets).collect(),
@@ -215,7 +221,11 @@ impl ClusterOptions {
     fn process(&self, name: &str, sets: Range<usize>, replica: usize) -> Option<ServerCommand> {
         let first = sets.start * self.replicas;
         let port = self.port(first + replica)?;
-        let peers = (first..first + self.replicas)
+        let has_standby = self.layout == Layout::Standby;
+        let is_standby = has_standby && replica + 1 == self.replicas;
+        // The founders do not list the standby, which joins them later.
+        let listed = self.replicas - usize::from(has_standby && !is_standby);
+        let peers = (first..first + listed)
             .map(|broker| Some((self.host(broker), self.port(broker)?)))
             .collect::<Option<Vec<_>>>()?;
         let place = BrokerPlace {
@@ -233,6 +243,9 @@ impl ClusterOptions {
             // A port that was chosen belongs to the first process.
             settings.retain(|(key, _)| key != "consolePort");
         }
+        if is_standby {
+            settings.push(("raftStandby".to_owned(), "true".to_owned()));
+        }
         if self.peers_listen_behind > 0 {
             settings.push(
                 self.servers
@@ -248,7 +261,9 @@ impl ClusterOptions {
             Layout::Controller => {
                 (self.servers).controlled(&place, &self.controller_addr()?, settings)
             }
-            Layout::Replicas | Layout::Nodes => self.servers.broker(&place, &settings),
+            Layout::Replicas | Layout::Nodes | Layout::Standby => {
+                self.servers.broker(&place, &settings)
+            }
         };
         let process = self.process_of(first + replica);
         if let Some(wrapper) = self.wrappers.get(process) {
@@ -265,7 +280,10 @@ impl ClusterOptions {
     fn has_secret(&self) -> bool {
         self.namespaces.is_some()
             && matches!(self.servers, Servers::RaftMq(_))
-            && matches!(self.layout, Layout::Replicas | Layout::Nodes)
+            && matches!(
+                self.layout,
+                Layout::Replicas | Layout::Nodes | Layout::Standby
+            )
     }
 
     /// Writes the settings file and starts the program.
@@ -336,7 +354,7 @@ pub(crate) fn set_name(set: usize) -> String {
 /// The name of the process with this replica of a set.
 pub(crate) fn process_name(layout: Layout, set: usize, replica: usize) -> String {
     match layout {
-        Layout::Replicas | Layout::MasterAndSlaves | Layout::Controller => {
+        Layout::Replicas | Layout::MasterAndSlaves | Layout::Controller | Layout::Standby => {
             format!("{}-n{replica}", set_name(set))
         }
         Layout::Nodes => format!("node-{replica}"),
@@ -444,7 +462,9 @@ impl Cluster {
     /// The broker processes. With [`Layout::Replicas`] each broker has one of its own.
     pub fn processes(&self) -> impl Iterator<Item = &ServerProcess> {
         let count = match self.options.layout {
-            Layout::Replicas | Layout::MasterAndSlaves | Layout::Controller => self.brokers.len(),
+            Layout::Replicas | Layout::MasterAndSlaves | Layout::Controller | Layout::Standby => {
+                self.brokers.len()
+            }
             Layout::Nodes => self.options.replicas,
         };
         self.brokers.iter().take(count).map(|b| &b.process)

@@ -77,6 +77,10 @@ pub struct FaultyClusterOptions {
     pub replicas: usize,
     /// The only set starts as a master and its slaves: [`Layout::MasterAndSlaves`].
     pub master_and_slaves: bool,
+    /// The name server runs a witness for the only set: [`Layout::Controller`].
+    pub witness: bool,
+    /// The last replica of the only set is a standby: [`Layout::Standby`].
+    pub standby: bool,
     /// For settings, logs and data; new or empty.
     pub dir: PathBuf,
     /// Network namespaces, for faults of links and packets.
@@ -106,6 +110,8 @@ impl FaultyClusterOptions {
             sets: 1,
             replicas: 3,
             master_and_slaves: false,
+            witness: false,
+            standby: false,
             dir,
             network: false,
             disks: OwnDisks::Nobody,
@@ -122,6 +128,8 @@ impl FaultyClusterOptions {
     fn layout(&self) -> Layout {
         match self.sets {
             0 | 1 if self.master_and_slaves => Layout::MasterAndSlaves,
+            0 | 1 if self.witness => Layout::Controller,
+            0 | 1 if self.standby => Layout::Standby,
             0 | 1 => Layout::Replicas,
             _ => Layout::Nodes,
         }
@@ -260,8 +268,8 @@ impl FaultyCluster {
         };
         // The cluster exists now, so dropping it undoes everything when the start failed.
         ready?;
-        if started.options.master_and_slaves {
-            // Slaves count only when they have caught up.
+        if !matches!(started.options.layout(), Layout::Replicas | Layout::Nodes) {
+            // Replicas that join count only when they have caught up.
             started.wait_whole(READY_LIMIT).await?;
         }
         Ok(started)

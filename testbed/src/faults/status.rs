@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::TestbedError;
 use crate::proc_stat::ProcessUsage;
-use raftmq_remoting::body::RaftStatus;
+use raftmq_remoting::body::{RaftReplica, RaftStatus};
 use tokio::task::JoinSet;
 
 use super::FaultyCluster;
@@ -70,10 +70,19 @@ impl FaultyCluster {
         }
         let addr = self.addrs_of(0).get(replica)?;
         let mut here = status.replicas.iter();
-        match here.find(|r| &r.client_addr == addr && r.reachable && (r.voter || self.is_pair())) {
+        match here.find(|r| &r.client_addr == addr && r.reachable && self.has_its_role(r)) {
             None => Some(format!("n{replica} is no voter that can be reached")),
             Some(r) if !r.restriction.is_empty() => Some(r.restriction.clone()),
             Some(_) => None,
+        }
+    }
+
+    /// A standby must not vote, and the slave of a pair need not. Every other replica must.
+    fn has_its_role(&self, replica: &RaftReplica) -> bool {
+        let is_last = self.addrs_of(0).last() == Some(&replica.client_addr);
+        match self.options.standby && is_last {
+            true => !replica.voter,
+            false => replica.voter || self.is_pair(),
         }
     }
 
@@ -183,10 +192,8 @@ impl FaultyCluster {
         };
         for addr in self.addrs_of(set) {
             let mut here = status.replicas.iter();
-            match here
-                .find(|r| &r.client_addr == addr && r.reachable && (r.voter || self.is_pair()))
-            {
-                None => return Some(format!("{addr} is no voter that can be reached")),
+            match here.find(|r| &r.client_addr == addr && r.reachable && self.has_its_role(r)) {
+                None => return Some(format!("{addr} cannot be reached, or has the wrong role")),
                 Some(r) if !r.restriction.is_empty() => {
                     return Some(format!("{addr} may not vote: {}", r.restriction));
                 }
