@@ -1,6 +1,7 @@
 # Written by deploy/kubernetes/generate. Do not edit.
 # Two name servers, and three brokers that hold a replica of each of three sets: kubectl apply -f raftmq.yaml
 # Before: kubectl create secret generic raftmq --from-literal=peer="$(head -c 32 /dev/urandom | base64)"
+# Before you apply it again, `kubectl exec mqbroker-0 -- mqadmin raftStatus` must print no warning.
 # Clients use raftmq-clients.NAMESPACE.svc:10911 as their name server (remoting) or endpoint (gRPC).
 ---
 apiVersion: policy/v1
@@ -80,9 +81,10 @@ metadata:
 spec:
   serviceName: mqbroker
   replicas: 3
-  # The first start needs all replicas at once. Updates still go one by one, each when the one before is ready.
+  # The first start needs all replicas at once. An update replaces one pod at a time from the highest number down, but it does not
+  # look at the lower pods. So all replicas must be in sync before it begins, which the chart's hook checks and kubectl does not.
   podManagementPolicy: Parallel
-  # A replica with an empty volume is ready as a learner, a moment before it gets its vote back.
+  # A replica with an empty volume is ready as a learner, a moment before it gets its vote back. Kubernetes waits for this from 1.34 on.
   minReadySeconds: 5
   selector:
     matchLabels: { app: mqbroker }
@@ -236,8 +238,8 @@ metadata:
 spec:
   serviceName: mqnamesrv
   replicas: 2
-  # A name server that has just started has no routes until the brokers register again.
-  minReadySeconds: 5
+  # Clients must have found one name server at its new address before the next one is replaced.
+  minReadySeconds: 40
   selector:
     matchLabels: { app: mqnamesrv }
   template:

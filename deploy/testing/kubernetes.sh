@@ -8,10 +8,10 @@ SERVICE=$RELEASE-clients.$NAMESPACE.svc:10911
 CLIENT_ENV=("NAMESRV_ADDR=$SERVICE" "ENDPOINTS=$SERVICE")
 PAUSE=2
 
-# Small, so that several releases fit beside each other. A stop takes 5 s in place of 35.
+# Small, so that several releases fit beside each other. A stop takes 5 s in place of 35, and the name servers start 5 s apart.
 SMALL=(--set "image.repository=${IMAGE%:*},image.tag=${IMAGE##*:},broker.settings.mappedFileSizeCommitLog=4194304"
   --set 'broker.resources.requests.cpu=10m,broker.resources.requests.memory=128Mi,namesrv.resources.requests.cpu=10m')
-VALUES=("${SMALL[@]}" --set broker.settings.drainTimeout=5000)
+VALUES=("${SMALL[@]}" --set 'broker.settings.drainTimeout=5000,namesrv.minReadySeconds=5')
 
 has_nodes() { [ "$REPO" = "$SANDBOX/repo" ]; }
 # A user's cluster may have fewer nodes than brokers, and pays for its volumes.
@@ -69,6 +69,12 @@ before_start() {
   delete_pod "$1"
 }
 
+# hold POD: keeps its broker down until the file "hold" is deleted, or the pod is replaced
+hold() {
+  before_start "$1" 'touch hold; while [ -e hold ]; do sleep 1; done'
+  eventually 120 "$1 to be held" kubectl exec "$1" -- test -e hold
+}
+
 # forward POD PORT: sets LOCAL_PORT
 forward() {
   command kubectl -n "$NAMESPACE" port-forward "$1" ":$2" >"forward-$2" &
@@ -85,9 +91,9 @@ end_scenario() {
   trap - ERR
   end_load "$status"
   if [ "$status" != 0 ]; then
-    kubectl get pods -o wide | grep -E "^($BROKERS|$NAMESRV|$RELEASE-(scale|test))"
-    kubectl get events --field-selector type=Warning,reason!=FailedScheduling --sort-by=.lastTimestamp | grep -E "/(data-)?($BROKERS|$NAMESRV|$RELEASE-(scale|test))" | tail -n 8
-    for pod in $(kubectl get pods -o name | grep -E "^pod/($BROKERS|$RELEASE-(scale|test))"); do echo "== $pod"; kubectl logs --tail 8 "$pod"; done
+    kubectl get pods -o wide | grep -E "^($BROKERS|$NAMESRV|$RELEASE-(scale|rollback|test))"
+    kubectl get events --field-selector type=Warning,reason!=FailedScheduling --sort-by=.lastTimestamp | grep -E "/(data-)?($BROKERS|$NAMESRV|$RELEASE-(scale|rollback|test))" | tail -n 8
+    for pod in $(kubectl get pods -o name | grep -E "^pod/($BROKERS|$RELEASE-(scale|rollback|test))"); do echo "== $pod"; kubectl logs --tail 8 "$pod"; done
   fi 2>&1 | cut -c1-300
   for job in $(jobs -pr); do kill "$job"; done
   has_nodes && volumes=$(kubectl get pvc -l "$mine" -o 'jsonpath={.items[*].spec.volumeName}')

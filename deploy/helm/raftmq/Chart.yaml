@@ -1,6 +1,6 @@
 apiVersion: v2
 name: raftmq
-description: Name servers and broker sets that RocketMQ clients take for RocketMQ
+description: A RocketMQ-compatible broker and name server with automatic fail-over
 type: application
 version: 0.1.0
 appVersion: 0.1.0

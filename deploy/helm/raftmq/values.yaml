@@ -64,6 +64,9 @@ monitoring:
 
 namesrv:
   replicas: 2
+  # Seconds between the start of one name server and the replacement or start of the next. A Java client caches a pod's old address
+  # for 30 s, and cluster DNS for some more. With less, a client may reach no name server while the brokers are replaced.
+  minReadySeconds: 40
   # Keys of the name server's settings
   settings: {}
   resources:
@@ -87,6 +90,9 @@ broker:
   sets: []
   # Pods of each StatefulSet, and voters of each set; an odd number. Change it with `helm upgrade`, not with `kubectl scale`.
   replicas: 3
+  # An upgrade is refused if a set would lose its majority while a pod is replaced, because another voter is down or lags.
+  # true: accept that pause, for an upgrade that repairs the cluster. Set it back afterwards, because --reuse-values keeps it.
+  upgradeWhileDegraded: false
   # Keys of broker.conf for all sets, such as flushDiskType: SYNC_FLUSH
   settings: {}
   # Keys of broker.conf whose values are in Secrets: { KEY: { name: SECRET, key: KEY-IN-SECRET } }

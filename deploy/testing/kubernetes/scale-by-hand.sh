@@ -13,9 +13,7 @@ eventually 60 "the warning" prints '3 of 5 voters reachable' mqadmin raftStatus
 kubectl scale "statefulset/$BROKERS" --replicas=5
 healthy 5
 
-# Pod 1 stays down until the file is gone.
-before_start "$BROKERS-1" 'touch hold; while [ -e hold ]; do sleep 1; done'
-eventually 120 "pod 1 to be held" kubectl exec "$BROKERS-1" -- test -e hold
+hold "$BROKERS-1"
 refused 'pre-upgrade hooks failed' upgrade --set broker.replicas=3
 prints "needs $BROKERS-1 for its majority" kubectl logs "job/$RELEASE-scale"
 same 5 "$(kubectl get "statefulset/$BROKERS" -o 'jsonpath={.spec.replicas}')"

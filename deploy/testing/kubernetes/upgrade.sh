@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# A rolling upgrade from the released chart and programs, with the default drainTimeout and clients of the name servers
+# A rolling upgrade from the released chart and programs, with the default pauses and clients of the name servers
 # needs: nodes release
 use_name_servers
 # The released chart has no seccompProfile, so its pods are refused here. That they get one is all that is changed.

@@ -35,6 +35,7 @@ monitoring:
   labels: {}
 namesrv:
   replicas: 2
+  minReadySeconds: 40
   settings: {}
   resources:
     requests: { cpu: 100m, memory: 128Mi }
@@ -52,6 +53,7 @@ namesrv:
 broker:
   sets: []
   replicas: 3
+  upgradeWhileDegraded: false
   settings: {}
   settingsFromSecrets: {}
   serviceAccountName: ""

@@ -1,28 +1,62 @@
-# Fits the sets to REPLICAS pods in each of STATEFULSETS, before Helm changes anything. SETS get VOTERS voters.
-# CHANGES is "true" if Helm has seen another number of pods. Tools that render the chart without the cluster see none.
+# This runs before Helm changes anything. It refuses if the replacement of the pods would take a set's majority away, unless
+# WHILE_DEGRADED is "true". Then it fits the sets to REPLICAS pods in each of STATEFULSETS, and gives SETS as many voters as VOTERS says.
+# CHANGES is "true" if Helm has seen another number of pods. It sees none for a rollback, or in tools that render the chart without the cluster.
 set -o pipefail
 # Seconds for which a set may be unhealthy at first, and attempts at the steps
 PATIENCE=15 ATTEMPTS=10
 
 # members SET: a line for each replica: whether it is healthy, its id, pod and client address, and whether it votes
+# It fails if the set has no leader, or a leader that has lost its majority and still reports itself.
 members() {
   local status
   status=$(mqadmin raftStatus -b "$1" --json) && [[ $status != *'"leaderId":0'* ]] || return 1
-  grep -o '{[^{}]*}' <<<"$status" | awk '
+  # A replica's object contains other objects, so its first field marks where it begins. The image has no JSON parser.
+  sed 's/{"nodeId":/\n&/g' <<<"$status" | grep '^{"nodeId":.*"peerAddr"' | awk '
     function field(name) { match($0, "\"" name "\":\"?[^\",}]*"); text = substr($0, RSTART, RLENGTH); sub(/^[^:]*:"?/, "", text); return text }
-    /"peerAddr"/ {
+    {
       split(field("peerAddr"), host, /[.:]/)
-      healthy = field("reachable") == "true" && (field("inSync") == "true" || field("voter") == "false")
+      healthy = field("reachable") == "true" && (field("inSync") == "true" && field("restriction") == "" || field("voter") == "false")
       print healthy ? "true" : "false", field("nodeId"), host[1], field("clientAddr"), field("voter")
-    }' | sort
+      if (field("voter") == "true") surplus += field("reachable") == "true" ? 1 : -1
+    }
+    END { exit surplus <= 0 }' | sort
 }
 
-leaves() { [[ " $STATEFULSETS " = *" ${1%-*} "* ]] && [ "${1##*-}" -ge "$REPLICAS" ]; }
+is_ours() { [[ " $STATEFULSETS " = *" ${1%-*} "* ]]; }
+leaves() { is_ours "$1" && [ "${1##*-}" -ge "$REPLICAS" ]; }
+
+# keeps_majority SET: Kubernetes replaces the pods from the highest number down. It waits for each, but does not look at the lower ones.
+# A set without a leader passes, because it has no majority to lose and the upgrade may be its repair.
+keeps_majority() {
+  local voters total healthy pod other_is_healthy other missing
+  voters=$(members "$1" 2>/dev/null | awk '$5 == "true" { print $1, $3 }') || return 0
+  total=$(wc -l <<<"$voters")
+  while read -r healthy pod; do
+    [ "$healthy" = true ] && is_ours "$pod" && ! leaves "$pod" || continue
+    missing=()
+    while read -r other_is_healthy other; do
+      [ "$other_is_healthy" = false ] || continue
+      [ "${other%-*}" = "${pod%-*}" ] && [ "${other##*-}" -gt "${pod##*-}" ] || missing+=("$other")
+    done <<<"$voters"
+    if [ ${#missing[@]} != 0 ] && [ $((total - ${#missing[@]} - 1)) -le $((total / 2)) ]; then
+      echo "$1 would lose its majority while the pods are replaced. Down or lagging: ${missing[*]}"
+      return 1
+    fi
+  done <<<"$voters"
+}
+
+all_keep_majority() {
+  local name added code=0
+  # mqadmin fails if one set does not respond, but it prints the others first.
+  added=$(mqadmin raftStatus --json 2>/dev/null | grep -o '"set":"[^"]*"' | cut -d'"' -f4) || true
+  for name in $(tr ' ' '\n' <<<"$SETS $added" | sort -u); do keeps_majority "$name" || code=1; done
+  return "$code"
+}
 
 # plan SET: the arguments of one mqadmin command a line. It fails if they would put the majority at risk.
 plan() {
   local all healthy id pod addr votes free n taken='' voters=0 staying=0 target steps=()
-  all=$(members "$1") || { echo "$1 has no leader that answers" >&2; return 1; }
+  all=$(members "$1") || { echo "$1 has no leader with a majority" >&2; return 1; }
   # Replicas that do not answer come first, so that each step keeps a majority.
   while read -r healthy id pod addr votes; do
     [ "$votes" = false ] || voters=$((voters + 1))
@@ -61,8 +95,25 @@ plan_all() {
   for name in $(tr ' ' '\n' <<<"$SETS $added" | sort -u); do plan "$name" || return 1; done
 }
 
+exists() { getent hosts "$1.${1%-*}" >/dev/null; }
+
+# A pod that waits for a node has no name in DNS either. So the last pod counts as new only if the sets do not list it.
+status=$(mqadmin raftStatus --json 2>/dev/null) || true
+is_member() { [[ $status = *"\"peerAddr\":\"$1."* ]]; }
 for name in $STATEFULSETS; do
-  if getent hosts "$name-$REPLICAS.$name" >/dev/null; then CHANGES=true; fi
+  last=$name-$((REPLICAS - 1))
+  if exists "$name-$REPLICAS" || exists "$name-$((REPLICAS + 1))"; then CHANGES=true; fi
+  if ! exists "$last" && is_member "$name-0" && ! is_member "$last"; then CHANGES=true; fi
+done
+
+until [ "$WHILE_DEGRADED" = true ] || risks=$(all_keep_majority); do
+  if [ "$SECONDS" -ge "$PATIENCE" ]; then
+    echo "$risks"
+    echo "Nothing was changed. Repair these replicas first. If this change is the repair, accept that the sets pause:"
+    echo "upgrade with broker.upgradeWhileDegraded=true, or roll back with --no-hooks."
+    exit 1
+  fi
+  sleep 3
 done
 
 give_up() {

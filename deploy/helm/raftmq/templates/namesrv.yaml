@@ -29,8 +29,8 @@ metadata:
 spec:
   serviceName: {{ $name }}
   replicas: {{ $namesrv.replicas }}
-  # A name server that has just started has no routes until the brokers register again.
-  minReadySeconds: 5
+  # Clients must have found one name server at its new address before the next one is replaced.
+  minReadySeconds: {{ int $namesrv.minReadySeconds }}
   selector:
     matchLabels: { app: {{ $name }} }
   template:

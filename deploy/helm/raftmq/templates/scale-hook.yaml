@@ -15,12 +15,17 @@
   {{- $changes = or $changes (not (has $present (list 0 $replicas))) }}
 {{- end }}
 {{- $voters := min 9 (sub $replicas (mod (add1 $replicas) 2)) (int $broker.settings.raftReplicas | default 9) }}
+{{- /* A rollback runs the Job that Helm stored with its target revision. So that Job must not depend on the state of that time. */}}
+{{- range $job, $event := dict "scale" "pre-upgrade" "rollback" "pre-rollback" }}
+{{- $isUpgrade := eq $event "pre-upgrade" }}
+{{- with $ }}
+---
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ .Release.Name }}-scale
+  name: {{ .Release.Name }}-{{ $job }}
   annotations:
-    helm.sh/hook: pre-upgrade,pre-rollback
+    helm.sh/hook: {{ $event }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
 spec:
@@ -41,6 +46,9 @@ spec:
             - { name: SETS, value: {{ join " " $sets | quote }} }
             - { name: REPLICAS, value: {{ quote $replicas }} }
             - { name: VOTERS, value: {{ quote $voters }} }
-            - { name: CHANGES, value: {{ quote $changes }} }
+            - { name: CHANGES, value: {{ and $isUpgrade $changes | quote }} }
+            - { name: WHILE_DEGRADED, value: {{ and $isUpgrade $broker.upgradeWhileDegraded | quote }} }
           resources: {{ toJson .Values.namesrv.resources }}
+{{- end }}
+{{- end }}
 {{- end }}
