@@ -1,5 +1,5 @@
 # Names for what a person types. Everything honours CARGO_TARGET_DIR.
-.PHONY: build test lint fmt demo serve memory soak interop failover bench bench-gate bench-compare bench-modes bench-scale bench-store bench-cold-reads bench-catch-up failover-bench fuzz jepsen-smoke jepsen clean
+.PHONY: build test lint fmt demo serve memory soak interop failover bench bench-gate bench-compare bench-modes bench-scale bench-store bench-cold-reads bench-catch-up failover-bench fuzz jepsen-smoke jepsen book clean
 
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p;T;q' Cargo.toml)
 COMMIT := $(shell git describe --always --dirty --exclude '*' 2>/dev/null)
@@ -47,6 +47,8 @@ jepsen-smoke:     ## clusters under faults, and controls that must fail; root
 	./jepsen/run smoke $(if $(DIR),--dir $(DIR))
 jepsen:           ## every kind of fault, three hours; goes on where it was interrupted; root
 	./jepsen/run matrix --dir $(or $(DIR),/tmp/raftmq-jepsen/matrix)
+book:             ## the manual as a site in target/book, with its links checked
+	./scripts/manual --book
 clean:
 	cargo clean
 
