@@ -1,0 +1,29 @@
+name: Set up
+description: Prepares the container rust:1.95-bookworm for the checks, which install their other tools themselves.
+runs:
+  using: composite
+  steps:
+    - shell: bash
+      run: |
+        # The checkout belongs to the runner's user, and the container runs as root.
+        git config --global --add safe.directory "$GITHUB_WORKSPACE"
+        rustup component add clippy rustfmt
+        apt-get update -qq
+        apt-get install -y -qq --no-install-recommends cmake golang-go iproute2 iptables libclang-dev maven nftables \
+          openjdk-17-jdk-headless procps python3-pip python3-venv shellcheck
+    # Debian 12 has Node.js 18, and the console's tests need 20.
+    - uses: actions/setup-node@v4
+      with:
+        node-version: 20
+    - uses: mamba-org/setup-micromamba@v2
+      with:
+        micromamba-binary-path: /usr/local/bin/micromamba
+        init-shell: none
+    # The target directory is left out, because it would fill the repository's cache.
+    - uses: actions/cache@v4
+      with:
+        path: |
+          ~/.cache/raftmq/rocksdb-*
+          /usr/local/cargo/registry
+        key: ${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'scripts/rocksdb') }}
+        restore-keys: ${{ runner.arch }}-

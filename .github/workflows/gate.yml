@@ -1,0 +1,26 @@
+name: Gate
+
+on:
+  # For a tag, release.yml calls this workflow.
+  push:
+    branches: ["**"]
+  pull_request:
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  gate:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container:
+      image: rust:1.95-bookworm
+      # The fault tests create network namespaces and mounts, and keep their stores in /dev/shm.
+      options: --privileged --init --shm-size=8g
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+      - run: .ci/run
