@@ -209,12 +209,29 @@ impl TieredSet {
     }
 
     /// Explains why this replica cannot read the messages that only the set's bucket has, as the end of a sentence that begins
-    /// with its name. `None`: it can, or there are none.
-    pub fn why_cold_messages_are_unreadable(&self) -> Option<String> {
+    /// with its name. `failure` is that of a request just now. `None`: it can, or there are none.
+    pub fn why_cold_messages_are_unreadable(&self, failure: Option<&str>) -> Option<String> {
         let (state, log_start) = (self.replica.state(), self.replica.local_start());
         let attachment = Attachment::of(state)?;
-        let problem = self.report().problem(&attachment);
+        let failed = || failure.map(|why| format!("cannot read {}: {why}", attachment.url));
+        let problem = self.report().problem(&attachment).or_else(failed);
         problem.filter(|_| crate::attachment::has_messages_before(state, log_start))
+    }
+
+    /// Checks that this replica could start again with its present settings.
+    ///
+    /// # Errors
+    /// As [`check_url`](crate::attachment::check_url).
+    pub fn check_restart(&self) -> Result<(), String> {
+        let (replica, Report { url, abandon, .. }) = (&self.replica, self.report());
+        let (cluster_id, log_start) = (replica.cluster_id(), replica.local_start());
+        crate::attachment::check_url(
+            replica.state(),
+            cluster_id.as_deref(),
+            log_start,
+            url.as_deref(),
+            &abandon,
+        )
     }
 
     /// Whether the set is attached to this replica's bucket, and all its present voters and slaves have read the probe. Only

@@ -104,15 +104,21 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
 
 async fn cluster_info(admin: &Admin) -> anyhow::Result<ClusterInfo> {
     let began = Instant::now();
+    let mut is_warming_up = false;
     loop {
-        match admin.cluster_info().await {
-            Err(e)
-                if e.to_string().contains(NAME_SERVER_NOT_READY) && began.elapsed() < WARM_UP =>
-            {
-                tokio::time::sleep(RETRY).await;
-            }
-            info => return Ok(info?),
+        let error = match admin.cluster_info().await {
+            Ok(info) => return Ok(info),
+            Err(error) => error,
+        };
+        if !is_warming_up && error.to_string().contains(NAME_SERVER_NOT_READY) {
+            eprintln!("The name server has just started, and waits up to 30 s for the first site.");
+            is_warming_up = true;
         }
+        // Meanwhile it also closes connections, so that clients try another one.
+        if !is_warming_up || began.elapsed() >= WARM_UP {
+            return Err(error.into());
+        }
+        tokio::time::sleep(RETRY).await;
     }
 }
 
@@ -130,7 +136,9 @@ fn choose(info: &ClusterInfo, host: Option<&str>) -> anyhow::Result<BTreeMap<Str
     let addrs =
         BTreeMap::from_iter((chosen.iter()).map(|&(set, addr)| (set.clone(), addr.clone())));
     if chosen.is_empty() {
-        bail!("the name server knows no such standby: give the standby's own name server with -n");
+        bail!(
+            "the name server knows no such standby: give the standby's own name server with -n. If this is the one, the standby has joined no set, and its log says why"
+        );
     }
     if hosts.len() > 1 || addrs.len() < chosen.len() {
         let hosts = sets::listed(&Vec::from_iter(hosts));

@@ -50,6 +50,43 @@ async fn send(admin: &At, set: &str, body: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn empty_machines_with_their_old_line_create_no_set_while_the_standby_is_away() {
+    let mut machines = LoopbackMachines::new(4, &["drainTimeout=0"]);
+    let (first, second) = (
+        At(machines.name_server(0)),
+        At(machines.name_server(STANDBY)),
+    );
+    (0..=STANDBY).for_each(|machine| start(&mut machines, machine, &[]));
+    let sets = ["broker-a", "broker-b", "broker-c"];
+    until_copied(&first, &sets).await;
+    let old_id = first.status("broker-a").await.cluster_id;
+    (0..STANDBY).for_each(|machine| machines.kill(machine));
+    for machine in 0..STANDBY {
+        machines.delete_store(machine);
+        machines.start_as(machine, &machines.cluster_line(machine, STANDBY));
+        let has_standby =
+            |said: &str| (0..3).all(|n| said.contains(&format!(":{}", machines.port(STANDBY, n))));
+        At(machines.name_server(machine))
+            .until("clusterList", has_standby)
+            .await;
+    }
+    for set in sets {
+        let marker = machines.store(0).join(format!("sets/{set}/join-only"));
+        eventually("n0 remembers the set", async || {
+            marker.exists().then_some(())
+        })
+        .await;
+    }
+    second
+        .until("promoteStandby -y", |said| said.contains(" --join "))
+        .await;
+    let new_id = second.status("broker-a").await.cluster_id;
+    until_copied(&first, &sets).await;
+    assert_ne!(new_id, old_id);
+    assert_eq!(first.status("broker-a").await.cluster_id, new_id);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_standby_copies_every_set_takes_over_and_gives_the_sets_back() {
     let mut machines = LoopbackMachines::new(4, &["drainTimeout=0"]);
     let (first, second) = (

@@ -91,6 +91,8 @@ impl Life {
             let error = match self.once().await {
                 Ok(RunEnd::Stopped) => return self.enter(SetState::Stopped),
                 Ok(RunEnd::Promoted) => {
+                    // A setting that is refused now must not end the other sets.
+                    self.start.is_first &= !self.states.several();
                     self.start.switch_bootstrap = false;
                     self.start.lost_log_end = LostLogEnd::Wait;
                     continue;

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use raftmq_broker_core::error::BrokerError;
 use raftmq_proto::raft::SetMembership;
+use raftmq_raft::RaftError;
 use raftmq_raft::rescue::{Identity, JOIN_ONLY, list_sets};
 use raftmq_store::vfs::{FileSystem, ReadOnlyFs, RealFs};
 
@@ -52,7 +53,7 @@ impl Copied {
 }
 
 /// Refuses to start a machine of the first site that would serve beside the promoted standby at this peer address. A standby
-/// that does not respond is no reason to wait: the first site must not depend on it.
+/// that does not respond is no reason to wait: the first site must not depend on it. If it has a copy, this machine creates no set.
 ///
 /// # Errors
 /// A directory belongs to a replaced set, or is empty without `joins`.
@@ -68,6 +69,9 @@ pub async fn refuse_beside_promoted(
     let Ok(Ok(Some(list))) = response.await else {
         return Ok(());
     };
+    if list.held.iter().any(|set| set.cluster_id.is_some()) {
+        forbid_creation(settings, true)?;
+    }
     for config in settings.sets.iter().map(|set| &set.config) {
         // Only a voter reports a membership.
         let is_promoted = |set: &SetMembership| set.broker_name == config.name && set.is_successor;
@@ -83,14 +87,11 @@ pub async fn refuse_beside_promoted(
             ),
             _ => continue,
         };
-        return Err(BrokerError::BadSetting {
-            key: "--standby".to_owned(),
-            value: standby.to_owned(),
-            expected: format!(
-                "no promoted standby, but it leads {}: {reason}",
-                config.name
-            ),
-        });
+        let why = format!(
+            "the standby was promoted and has the set {}: {reason}",
+            config.name
+        );
+        return Err(RaftError::Config(why).into());
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use raftmq_proto::raft as pb;
 
-use crate::environment::{Net, PeerClient};
+use crate::environment::{Net, PeerClient, blocking};
 use crate::identity::{Identity, JOIN_ONLY, OwnMembership, new_id};
 use crate::log::applied::Observer;
 use crate::options::{Node, Peer, Policy};
@@ -55,6 +55,7 @@ pub fn introduction(shared: &Shared) -> pb::HelloResponse {
     pb::HelloResponse {
         will_not_found: will_not_found.unwrap_or_default(),
         can_lead_first: true,
+        standby: shared.options.policy.standby,
         name: shared.options.self_name.clone(),
         incarnation: identity.incarnation,
         cluster_id: identity
@@ -145,10 +146,29 @@ async fn living_member(shared: &Shared, addrs: Vec<String>) -> Option<String> {
     let ask = |addr: String| async move {
         let client = dial(&shared.environment.net, &addr, REGISTERED_ANSWER).await;
         let answer = client.ok()?.hello(hello_request(shared)).await.ok()?;
-        (!answer.into_inner().cluster_id.is_empty()).then_some(addr)
+        let answer = answer.into_inner();
+        let is_member = !answer.cluster_id.is_empty();
+        if is_member && answer.standby {
+            remember_set(shared).await;
+        }
+        is_member.then_some(addr)
     };
     let answers = join_all(addrs.into_iter().map(ask)).await;
     answers.into_iter().flatten().next()
+}
+
+/// Keeps this directory from ever founding the set. A standby restarts for its promotion, so its silence does not show that the
+/// set is gone. An error is repeated in the next round.
+async fn remember_set(shared: &Shared) {
+    let (fs, marker) = (
+        shared.environment.storage.fs.clone(),
+        shared.options.store_dir.join(JOIN_ONLY),
+    );
+    let written =
+        blocking::run(move || fs.replace(&marker, b"A standby has a copy of this set.\n"));
+    if let Ok(Err(error)) = written.await {
+        tracing::debug!(%error, "the file that forbids the founding is not written");
+    }
 }
 
 /// Waits until this directory belongs to a set. The replica with the lowest name founds it.

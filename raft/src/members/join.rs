@@ -216,8 +216,10 @@ fn accept(
 /// Tells the leader a new address of this member, and finds out when it was removed, for the life of the replica.
 pub async fn stay(shared: Arc<Shared>, raft: Raft, call: Call) {
     let mut reminder = master_gone::Reminder::default();
+    // An operator waits until a promoted standby has its address in the membership.
+    let mut early = std::iter::repeat_n(LOOK / 10, 10).filter(|_| shared.options.policy.standby);
     loop {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(early.next().unwrap_or(LOOK)).await;
         let role = shared.role.borrow().clone();
         let moved = role.me.node_id == call.from
             && role.members.iter().any(|m| m.node_id == call.from)

@@ -35,6 +35,16 @@ impl Replica {
         self.on_raft(async move {
             let net = &shared.environment.net;
             let mut survey = surveyor(&shared, &name, &registered)?.survey_on(net).await;
+            let is_silent = |copy: &LogCopy| copy.state == CopyState::Silent;
+            if survey.own.standby && survey.others.iter().all(is_silent) {
+                // The wait for a lost site takes longer than the signs of its leader last, and need not be repeated.
+                let now = surveyor(&shared, &name, &registered)?.own;
+                survey.own = LogCopy {
+                    broker_id: survey.own.broker_id,
+                    voter: survey.own.voter,
+                    ..now
+                };
+            }
             if survey.leader_may_be_gone() {
                 // A leader that has just died counts as heard for so long, and a lease ends sooner.
                 tokio::time::sleep(shared.options.election_max * 2).await;

@@ -189,7 +189,8 @@ impl Surveyor {
         }
     }
 
-    pub(crate) async fn survey_on(&self, net: &Net) -> Survey {
+    /// Returns the own copy and the others.
+    async fn query_members(&self, net: &Net) -> (LogCopy, Vec<LogCopy>) {
         let mut responses: BTreeMap<String, Response> = BTreeMap::new();
         let mut known = self.members.clone();
         for _ in 0..MAX_ROUNDS {
@@ -205,13 +206,16 @@ impl Surveyor {
             known.extend(found.iter().flat_map(|found| found.members.clone()));
             responses.extend(addrs.into_iter().zip(found));
         }
-        let (own, others) = self.merge(&responses, &known);
+        self.merge(&responses, &known)
+    }
+
+    pub(crate) async fn survey_on(&self, net: &Net) -> Survey {
         let (link, set) = (
             WitnessLink::for_reading(net.clone()),
             (&*self.group, &*self.cluster_id),
         );
-        let witness =
-            OptionFuture::from(self.witness.as_ref().map(|node| link.survey(set, node))).await;
+        let witness = OptionFuture::from(self.witness.as_ref().map(|node| link.survey(set, node)));
+        let ((own, others), witness) = tokio::join!(self.query_members(net), witness);
         Survey {
             set: self.set.clone(),
             cluster_id: self.cluster_id.clone(),

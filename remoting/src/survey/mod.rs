@@ -71,6 +71,9 @@ pub struct LogCopy {
     /// Why it cannot read the bucket that has its set's older messages. Only a surveying standby says this.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub bucket_problem: String,
+    /// Why its settings would not let it start again. Only a surveying standby says this.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub cannot_restart: String,
     pub state: CopyState,
     /// The reason why it is silent or unreadable.
     pub why: String,

@@ -219,4 +219,17 @@ fn a_standby_is_promoted_without_consent_to_a_loss_unless_it_is_known_to_lack_me
     assert!(refusal(|copy| copy.was_far_behind = true).contains("still catching up"));
     let without_bucket = refusal(|copy| copy.bucket_problem = "has no tieredStoreUrl".to_owned());
     assert!(without_bucket.contains("only in the bucket"));
+    let own = changed(voter(4, 10), |copy| {
+        copy.cannot_restart = "no URL".to_owned()
+    });
+    let survey = Survey {
+        own,
+        ..Survey::default()
+    };
+    assert!(
+        survey
+            .refusal(Step::Promote, true)
+            .unwrap()
+            .ends_with("no URL")
+    );
 }

@@ -16,10 +16,20 @@ pub enum Step {
 
 impl Survey {
     /// Why the step must not be taken, and what to do instead. `accepts_loss` overrides everything but a set that can still
-    /// serve: then two sets with one name would accept messages.
+    /// serve, because then two sets with one name would accept messages, and a copy that would not start.
     pub fn refusal(&self, step: Step, accepts_loss: bool) -> Option<String> {
         if let Some(why) = self.why_set_lives() {
             return Some(why);
+        }
+        if !self.own.cannot_restart.is_empty() {
+            let LogCopy {
+                name,
+                cannot_restart,
+                ..
+            } = &self.own;
+            return Some(format!(
+                "restart {name} with other settings first: {cannot_restart}"
+            ));
         }
         let why = self.why_lossy(step).filter(|_| !accepts_loss)?;
         let own = &self.own.name;

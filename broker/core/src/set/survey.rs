@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use raftmq_raft::ChangeError;
 use raftmq_raft::rescue::Registered;
-use raftmq_remoting::survey::Survey;
+use raftmq_remoting::survey::{CopyState, LogCopy, Survey};
 
 use super::BrokerSet;
 
@@ -38,10 +38,17 @@ impl BrokerSet {
         let mut survey = survey?;
         survey.others.extend(backup);
         if survey.own.standby {
-            survey.own.bucket_problem = self
-                .tiered
-                .why_cold_messages_are_unreadable()
-                .unwrap_or_default();
+            let is_down = |copy: &&LogCopy| {
+                copy.is_backup && matches!(copy.state, CopyState::Silent | CopyState::Unreadable)
+            };
+            let failure = survey
+                .others
+                .iter()
+                .find(is_down)
+                .map(|copy| copy.why.as_str());
+            let problem = self.tiered.why_cold_messages_are_unreadable(failure);
+            survey.own.bucket_problem = problem.unwrap_or_default();
+            survey.own.cannot_restart = self.tiered.check_restart().err().unwrap_or_default();
             *self.last_survey.lock() = Some((Instant::now(), survey.clone()));
         }
         Ok(survey)

@@ -238,8 +238,9 @@ fn pair(set: &RaftStatus) -> Finding {
 /// Too few voters, with the command that helps. One voter with learners is always too few: a learner makes no message safer.
 /// An operator who wants one voter sets `raftReplicas` to 1.
 fn shortfall(set: &RaftStatus) -> Option<Finding> {
-    let members = set.replicas.iter().filter(|r| r.voter || !r.standby);
-    let (voters, members) = (Quorum::of(set, None).voters, members.count());
+    let voters = Quorum::of(set, None).voters;
+    // A promoted standby gives its vote up again.
+    let members = voters.max(set.replicas.iter().filter(|r| !r.standby).count());
     let wanted = match (set.wanted_voters as usize, voters) {
         // The next odd number.
         (0, 1) => members | 1,
