@@ -136,6 +136,16 @@ pub async fn finalize(admin: &Admin, args: &FinalizeArgs) -> anyhow::Result<()> 
         output::confirm(&question, args.yes || output::is_json())?;
     }
     let after = sets::change(&addrs, async |addr| admin.finalize_upgrade(addr).await).await?;
+    // A leader with the older binary has nothing to raise, and reports success.
+    let is_newer = |one: &&RaftReplica| one.newest_version > i64::from(after.set_version);
+    if let Some(newer) = after.replicas.iter().find(is_newer) {
+        let (set, version) = (&after.set, after.set_version);
+        anyhow::bail!(
+            "{set} stays at version {version}: its leader {} runs an older binary than {}",
+            after.leader_name,
+            newer.name
+        );
+    }
     output::show(&after, |after| {
         let (set, version) = (&after.set, after.set_version);
         format!("{set} is at version {version}.\n{}", show(after))
