@@ -164,3 +164,18 @@ fn the_tls_of_javas_options_is_in_force_or_refused() {
         );
     }
 }
+
+#[test]
+fn a_wrong_setting_of_the_controller_does_not_stop_the_name_server() {
+    let settings = [
+        "enableControllerInNamesrv=true",
+        "controllerDLegerPeers=other-a:1",
+        "controllerDLegerSelfId=n0",
+    ];
+    let out = mqnamesrv().arg("--check").args(settings).output().unwrap();
+    let text = String::from_utf8(out.stdout).unwrap();
+    assert!(
+        out.status.success() && text.contains("runs without a witness"),
+        "{text}"
+    );
+}

@@ -22,6 +22,7 @@ mod restarted_leader;
 mod several_sets;
 mod sharp_edges;
 mod slow_connections;
+mod standby;
 mod storage;
 mod support;
 mod versions;
