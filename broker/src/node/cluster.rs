@@ -16,7 +16,6 @@ use raftmq_namesrv::NamesrvConfig;
 use raftmq_remoting::settings_text::{addresses, host_and_port, is_host};
 
 use super::held::HeldSets;
-use super::second_site::Copied;
 use super::survey::Survey;
 use super::{NodeSettings, directories};
 use crate::replica::is_here;
@@ -60,6 +59,19 @@ pub struct ClusterLine {
     /// At the first site, the peer address of the standby.
     pub standby_addr: Option<String>,
     hosts: Vec<Host>,
+}
+
+/// The sets of the cluster that a process adds by itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Copied {
+    /// A standby copies every set.
+    All,
+    /// A machine with `--join` takes the sets in which the standby at this peer address votes. `placed` are the sets to which
+    /// `--cluster` gives machines of their own.
+    OfPromoted {
+        standby: String,
+        placed: BTreeSet<String>,
+    },
 }
 
 /// The flags beside `--cluster` that name further machines.

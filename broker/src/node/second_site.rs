@@ -3,7 +3,7 @@
 //! Such a process must never create a set, because the set exists at the other site even while that site does not respond. Its
 //! settings name only the sets that `--cluster` creates, so it learns of further ones from the members.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Weak;
 use std::time::{Duration, Instant};
@@ -14,6 +14,7 @@ use raftmq_raft::RaftError;
 use raftmq_raft::rescue::{Identity, JOIN_ONLY, list_sets};
 use raftmq_store::vfs::{FileSystem, ReadOnlyFs, RealFs};
 
+use super::cluster::Copied;
 use super::rejoin::Own;
 use super::survey::Survey;
 use super::{Node, NodeSettings, Wish, directories};
@@ -26,19 +27,6 @@ const RETRY: Duration = Duration::from_secs(30);
 const RESPONSE: Duration = Duration::from_secs(1);
 const JOIN_ONLY_TEXT: &str =
     "This set exists at another site. The broker joins it, and does not create it.\n";
-
-/// The sets of the cluster that a process adds by itself.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Copied {
-    /// A standby copies every set.
-    All,
-    /// A machine with `--join` takes the sets in which the standby at this peer address votes. `placed` are the sets to which
-    /// `--cluster` gives machines of their own.
-    OfPromoted {
-        standby: String,
-        placed: BTreeSet<String>,
-    },
-}
 
 impl Copied {
     fn includes(&self, set: &SetMembership) -> bool {
