@@ -164,12 +164,18 @@ impl ColdOracle {
     }
 }
 
-/// Checks the result of a consumer's read.
-pub fn check_read(oracle: &Oracle, read: &ColdRead) -> Check {
+/// Checks the result of a consumer's read. Messages that were stored after `expired_ms` have not expired.
+pub fn check_read(oracle: &Oracle, read: &ColdRead, expired_ms: i64) -> Check {
     let (queue, wanted) = (read.queue, read.wanted);
     let first = read.messages.first().map(|message| message.offsets.start);
     let first = first.unwrap_or(read.local_first);
-    if first > wanted {
+    // An expired object with an unreadable index is dropped before the first offset has passed it.
+    let has_expired = |offset| {
+        oracle
+            .message(queue, offset)
+            .is_some_and(|m| m.stored_ms <= expired_ms)
+    };
+    if !(wanted..first).all(has_expired) {
         return Err(format!(
             "skipped: a cold read of queue {queue} at offset {wanted} goes on at {first}"
         ));

@@ -250,6 +250,8 @@ fn options(set: usize, number: usize, common: &SetOptions) -> ReplicaOptions {
             slave_id: is_slave.then_some(1),
             takes_masters_ack: is_slave,
             standby: common.standby() == Some(number),
+            // If the founders are wiped before they have raised the version, an operator has to do that for the standby.
+            auto_finalize: common.has_standby || common.policy.auto_finalize,
             witness: common.witness().map(|host| address(set, host)),
             ..common.policy.clone()
         },

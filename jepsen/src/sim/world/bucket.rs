@@ -119,7 +119,8 @@ impl World {
         };
         for (host, machine) in self.hosts.iter().enumerate() {
             for read in machine.tiering().iter().flat_map(|own| own.take_reads()) {
-                let checked = cold::check_read(&self.sets[read.set].oracle, &read);
+                let checked =
+                    cold::check_read(&self.sets[read.set].oracle, &read, bucket.expired_ms());
                 checked.map_err(|why| format!("n{host}: {why}"))?;
                 bucket.read += read.messages.len() as u64;
             }
