@@ -44,6 +44,8 @@ const ASYNC_FLUSH: &str = "ASYNC_FLUSH";
 const BULK_BYTES: usize = 256 << 10;
 /// Enough for clients to read new routes, and to use each queue.
 const TRAFFIC: Duration = Duration::from_secs(5);
+/// The machine of the witness or of the standby.
+const REMOTE: usize = super::plan::FOUNDERS;
 /// A fault strikes up to this long after a command has begun. Most commands take less.
 const MAX_FAULT_DELAY: Duration = Duration::from_millis(250);
 /// How long groups get to receive everything in the end: three rounds of `transactionCheckInterval`.
@@ -263,8 +265,8 @@ impl<'a> Operator<'a> {
         if down.len() > 1 && self.sets.contains(&ADDED_SET) {
             self.start_added_set_again().await?;
         }
-        if self.model.has_standby() && !self.cluster.is_started(sites::REMOTE) {
-            self.cluster.start(sites::REMOTE)?;
+        if self.model.has_standby() && !self.cluster.is_started(REMOTE) {
+            self.cluster.start(REMOTE)?;
         }
         Ok(())
     }
@@ -309,7 +311,7 @@ impl<'a> Operator<'a> {
         clients.stop().await;
         claims::wait_until_healthy(cluster, &model, &sets, RECOVERY_LIMIT).await?;
         let mut machines = model.running();
-        machines.extend(model.has_standby().then_some(sites::REMOTE));
+        machines.extend(model.has_standby().then_some(REMOTE));
         Ok((sets, machines))
     }
 

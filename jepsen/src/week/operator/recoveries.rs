@@ -7,8 +7,8 @@ use raftmq_remoting::clock::machine_ms;
 use raftmq_testbed::TestbedError;
 use tokio::time::sleep;
 
+use super::REMOTE;
 use super::faults::{UNREPLICATED_MS, old_store};
-use super::sites::REMOTE;
 use super::{Operator, TRAFFIC, statements};
 use crate::week::cluster::{CLUSTER, Output, StepError};
 use crate::week::history::Topic;

@@ -8,13 +8,11 @@ use raftmq_testbed::faults::packet::PacketFaults;
 use tokio::time::sleep;
 
 use super::recoveries::{ACCEPT, HEALTHY_LAG_MS};
-use super::{Operator, TRAFFIC};
+use super::{Operator, REMOTE, TRAFFIC};
 use crate::week::cluster::{RECOVERY_LIMIT, StepError};
 use crate::week::history::Schedule;
 use crate::week::plan::{FOUNDERS, Step};
 
-/// The machine of the witness or of the standby.
-pub const REMOTE: usize = FOUNDERS;
 /// The batch job alone sends more than this link carries, so the standby falls behind.
 const SLOW_LINK_BYTES: u64 = 200_000;
 const SLOW_LINK_DELAY: Duration = Duration::from_millis(150);
