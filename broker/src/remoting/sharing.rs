@@ -175,7 +175,10 @@ pub async fn run(door: Arc<Door>) {
     let mut senders = HashMap::new();
     loop {
         let now = role.borrow_and_update().clone();
-        let is_sharing = door.clients.is_sharing() && !now.removed;
+        // A replica that copies a restored log passes the memberships of the old cluster, whose groups would give queues to
+        // its consumers. None of those has this set's leader, because node ids are not reused.
+        let may_be_foreign = now.has_former_members() && now.leader.is_none();
+        let is_sharing = door.clients.is_sharing() && !now.removed && !may_be_foreign;
         let others = now.members.iter();
         let others: Vec<(u64, String)> = others
             .filter(|member| is_sharing && member.node_id != now.me.node_id)

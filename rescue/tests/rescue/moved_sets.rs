@@ -1,8 +1,9 @@
 //! Sets that are restored on other machines than those that founded them, and machines that start empty.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use raftmq_remoting::body::{ClusterInfo, RaftStatus};
+use raftmq_remoting::body::{ClusterInfo, ConsumerData, HeartbeatData, RaftStatus};
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::json;
@@ -131,23 +132,64 @@ async fn empty_machines_create_no_set_while_an_added_machine_is_stopped_for_its_
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_machines_that_copy_a_rehearsal_do_not_register_in_production() {
-    let production = LoopbackMachines::start(3);
+/// Starts a rehearsal of `broker-a` with production's secret and these settings.
+async fn rehearse(production: &LoopbackMachines, settings: &[&str]) -> LoopbackMachines {
     for _ in 0..32 {
         send(production.port(0, 0), &"x".repeat(128 << 10)).await;
     }
     let sent = fill(production.port(0, 0), "broker-a").await;
-    let backup = back_up(&production, 0, "broker-a", &sent).await;
+    let backup = back_up(production, 0, "broker-a", &sent).await;
 
     // At this rate, the joining replicas have production's membership for some seconds.
     let slow = [
         "haFlowControlEnable=true",
         "maxHaTransferByteInSecond=2097152",
     ];
-    let mut rehearsal = LoopbackMachines::new(3, &slow);
+    let mut rehearsal = LoopbackMachines::new(3, &[&slow[..], settings].concat());
     restore(&backup, "broker-a", &rehearsal, 0);
     rehearsal.start_all();
+    rehearsal
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_consumers_of_a_rehearsal_do_not_join_the_groups_of_production() {
+    let external = || format!("externalAddress={}", address(first_port()));
+    let production = LoopbackMachines::start_with(3, &[external().as_str()]);
+    let rehearsal = rehearse(&production, &[external().as_str()]).await;
+    let data = HeartbeatData {
+        client_id: "rehearsing".to_owned(),
+        consumer_data_set: vec![ConsumerData {
+            group_name: "G".to_owned(),
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let heartbeat = RemotingCommand::request(request::HEART_BEAT).with_body(json::to_bytes(&data));
+    let consumer = Client::new(&rehearsal.addr(1));
+    let observer = Client::new(&production.addr(0));
+    let group = [("consumerGroup", "G")];
+    let has_joined = async {
+        loop {
+            consumer.try_invoke(heartbeat.clone()).await;
+            let members = observer
+                .ask(request::GET_CONSUMER_LIST_BY_GROUP, &group)
+                .await;
+            if String::from_utf8_lossy(&members.body.to_bytes()).contains("rehearsing") {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::select! {
+        () = has_joined => panic!("production has the consumer of the rehearsal"),
+        _ = until_three_vote(rehearsal.port(0, 0)) => {}
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_machines_that_copy_a_rehearsal_do_not_register_in_production() {
+    let production = LoopbackMachines::start(3);
+    let rehearsal = rehearse(&production, &[]).await;
     until_three_vote(rehearsal.port(0, 0)).await;
     for machine in 0..3 {
         let name_server = Client::new(&production.name_server(machine));
