@@ -29,7 +29,7 @@ use crate::{print, time};
 /// This file exists while a restore is unfinished.
 const UNFINISHED: &str = "restore-unfinished";
 /// The run-time settings that name machines of the old cluster.
-const OLD_ADDRESSES: [&str; 2] = ["externalAddress", "raftWitness"];
+const OLD_ADDRESSES: [&str; 3] = ["externalAddress", "namesrvAddr", "raftWitness"];
 /// A directory with nothing else counts as empty.
 pub const NO_CONTENT: [&str; 3] = ["lock", "lost+found", JOIN_ONLY];
 
@@ -107,7 +107,7 @@ pub fn restore(
     let amend: Amend<'_> = &mut |state, append| {
         let stored = |key: &'static str| Some((key, state.kv(SETTINGS_NAMESPACE, key)?));
         old_addresses = OLD_ADDRESSES.into_iter().filter_map(stored).collect();
-        // A rehearsal would lead its clients to production, and use production's witness.
+        // A rehearsal would lead its clients to production, and use production's name servers and witness.
         for (key, _) in old_addresses.iter().filter(|_| !replace) {
             let delete = Command::DeleteKv {
                 namespace: SETTINGS_NAMESPACE.to_owned(),

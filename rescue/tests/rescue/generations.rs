@@ -52,9 +52,19 @@ async fn a_consumer_that_keeps_its_offsets_gets_every_message_of_a_restored_set(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_restore_with_replace_keeps_the_external_address() {
+    assert_only_replace_keeps("externalAddress").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_restore_with_replace_keeps_the_name_servers() {
+    assert_only_replace_keeps("namesrvAddr").await;
+}
+
+/// Sets an address at run time, and restores the set with and without `--replace`.
+async fn assert_only_replace_keeps(key: &str) {
     let (backup, mut broker) = (TempDir::new().unwrap(), TestBroker::start().await);
     let addr = format!("127.0.0.1:{}", free_port());
-    let setting = format!("externalAddress={addr}");
+    let setting = format!("{key}={addr}");
     broker.configure(setting.as_str()).await;
     broker.stop().await;
     mqstore(&[&"backup", &broker.store_dir(), &backup.path()]).good();
@@ -68,7 +78,7 @@ async fn only_a_restore_with_replace_keeps_the_external_address() {
         assert!(ran.err.contains(&setting), "{ran:#?}");
         ran.good();
         let service = serve(config).await;
-        let kept = service.set().state().kv("settings", "externalAddress");
+        let kept = service.set().state().kv("settings", key);
         assert_eq!(kept.as_ref(), replaces.then_some(&addr));
         service.stop().await.unwrap();
     }
