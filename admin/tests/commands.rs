@@ -5,7 +5,9 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
 
-use raftmq_remoting::body::{BrokerData, ClusterInfo, KVTable, RaftReplica, RaftRole, RaftStatus};
+use raftmq_remoting::body::{
+    AttachState, AttachStatus, BrokerData, ClusterInfo, KVTable, RaftReplica, RaftRole, RaftStatus,
+};
 use raftmq_remoting::header::{
     RaftAddReplicaRequestHeader, RaftRemoveReplicaRequestHeader, RaftTransferLeaderRequestHeader,
 };
@@ -400,4 +402,46 @@ fn tls_that_the_environment_asks_for_is_not_dropped() {
         let error = String::from_utf8(out.stderr).unwrap();
         assert!(error.contains(why), "{error}");
     }
+}
+
+/// A set that had copied everything when its source closed the connection. It names its own address as the source,
+/// so no RocketMQ broker responds there.
+struct FakeFollower(Arc<Mutex<String>>);
+
+impl Handler for FakeFollower {
+    fn handle(&self, request: Request) {
+        let addr = self.0.lock().unwrap().clone();
+        let body = match request.cmd.code {
+            code::RAFT_STATUS => {
+                let mut status = FakeSet::new().0.into_inner().unwrap();
+                status.replicas[0].client_addr = addr;
+                json::to_bytes(&status)
+            }
+            code::ATTACH_STATUS => json::to_bytes(&AttachStatus {
+                set: "broker-a".into(),
+                source: addr,
+                state: AttachState::Waiting,
+                behind_bytes: 0,
+                ..Default::default()
+            }),
+            _ => {
+                request.reply(RemotingCommand::response(1));
+                return;
+            }
+        };
+        request.reply(RemotingCommand::response(0).with_body(body));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cutover_from_a_stopped_broker_warns_of_messages_that_the_set_cannot_know() {
+    let addr = Arc::new(Mutex::new(String::new()));
+    let fake = Fake {
+        names: serve(FakeNames(ClusterInfo::default())).await,
+        set: serve(FakeFollower(addr.clone())).await,
+    };
+    *addr.lock().unwrap() = fake.set.local_addr().to_string();
+    let (_, _, err) = fake.told(&format!("cutover --set {}", fake.set.local_addr()));
+    assert!(err.contains("while broker-a was down"), "{err}");
+    assert!(err.contains("confirm with -y"), "{err}");
 }

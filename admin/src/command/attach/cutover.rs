@@ -109,6 +109,15 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
             if let Some(missing) = status.missing().filter(|_| args.accept_data_loss) {
                 output::print(&format!("Warning: {missing}.\n"))?;
             }
+            // A stopped broker cannot be asked where its log ends, so only the operator knows whether it has run since.
+            if status.missing().is_none() {
+                let (name, source) = (&cut.name, &cut.source);
+                eprintln!(
+                    "Warning: {name} has the messages of {source} up to their last connection. If that broker has run since, \
+                     for example while {name} was down, its later messages are missing. Unless you can rule that out, start \
+                     it and wait until {name} is in sync before you cut over."
+                );
+            }
             let question = format!(
                 "{} does not answer. Is it stopped, and will it not come back?",
                 cut.source
