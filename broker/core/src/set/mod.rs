@@ -11,6 +11,7 @@ pub mod counting;
 pub mod duplicates;
 pub mod following;
 pub mod health;
+mod last_copy;
 pub(crate) mod per_term;
 pub mod quotas;
 pub mod read;

@@ -225,6 +225,40 @@ async fn the_only_copy_of_the_oldest_messages_is_removed_only_with_the_loss_acce
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_stopped_replica_with_the_only_copy_is_removed_only_with_the_loss_accepted() {
+    let (mut cluster, disks, whole) = three(unexpired).await;
+    disks.iter().for_each(|disk| disk.set_used(TIGHT));
+    fill(&cluster.client(whole)).await;
+    cluster.stop_one(whole).await;
+    for n in [(whole + 1) % 3, (whole + 2) % 3] {
+        let set = cluster.set(n);
+        eventually("the log can begin later", async || {
+            set.replica.boundaries().len() >= 2
+        })
+        .await;
+        set.replica.trim_alone(set.replica.boundaries()[1].position);
+        eventually("it begins later", async || start(set) > 0).await;
+    }
+
+    let leader = cluster.wait_for_leader().await;
+    let (client, name) = (cluster.client(leader), format!("n{whole}"));
+    let plain = [("replica", name.as_str()), ("force", "false")];
+    eventually("the removal is refused", async || {
+        let refused = client.ask(request::RAFT_REMOVE_REPLICA, &plain).await;
+        assert_ne!(refused.code, response::SUCCESS);
+        remark(&refused).contains("--accept-data-loss")
+    })
+    .await;
+    let accepted = [plain[0], (extra::ACCEPT_DATA_LOSS, "true")];
+    eventually("the replica is removed", async || {
+        client.ask(request::RAFT_REMOVE_REPLICA, &accepted).await;
+        cluster.set(leader).replica.role().members.len() == 2
+    })
+    .await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn consumers_are_moved_on_when_no_member_has_their_messages() {
     let (cluster, disks, leader) = three(unexpired).await;
     disks.iter().for_each(|disk| disk.set_used(TIGHT));

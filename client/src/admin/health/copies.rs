@@ -50,7 +50,7 @@ pub(super) fn out_of_reach(set: &RaftStatus) -> Option<Finding> {
     }
     let text = format!(
         "{IT}: no reachable replica has the oldest messages, so their consumers wait: start {silent}, or give these messages \
-         up with `mqadmin removeReplica`"
+         up with `mqadmin removeReplica --accept-data-loss`"
     );
     let finding = Finding::new(Level::Fail, "messages", text).code("messagesOutOfReach");
     Some(finding.arg("silent", silent))

@@ -220,7 +220,10 @@ impl BrokerSet {
         match change {
             MemberChange::Transfer(to) => drop(replica.transfer_leader(to.as_deref()).await?),
             MemberChange::Add(name) => replica.add_voter(name).await?,
-            MemberChange::Remove(name, force) => replica.remove_replica(name, *force).await?,
+            MemberChange::Remove(name, force) => {
+                self.check_not_last_copy(name).await?;
+                replica.remove_replica(name, *force).await?;
+            }
             MemberChange::RemoveWithLoss(name, force) => {
                 replica.remove_replica_with(name, *force, true).await?;
             }

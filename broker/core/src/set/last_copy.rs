@@ -1,0 +1,36 @@
+//! Protects the oldest messages while only an unreachable replica can have them. The replica's own check before a removal
+//! compares the logs of those members that respond.
+
+use raftmq_raft::{ChangeError, ReplicaRole, ReplicaStatus};
+
+use super::BrokerSet;
+
+impl BrokerSet {
+    /// Refuses the removal of a replica, by name or node id, after which consumers would skip unexpired messages.
+    pub(super) async fn check_not_last_copy(&self, replica: &str) -> Result<(), ChangeError> {
+        if !self.replica.lacks_messages() {
+            return Ok(());
+        }
+        let all = self.replica.set_status().await.replicas;
+        let role = self.replica.role();
+        let own = all.iter().find(|one| one.member.node_id == role.me.node_id);
+        let (Ok(leaving), Some(own)) = (role.find(replica), own) else {
+            return Ok(());
+        };
+        let may_have_them = |one: &&ReplicaStatus| {
+            one.role == ReplicaRole::Unreachable
+                || (!one.lacks_messages && one.applied_position >= own.log_start)
+        };
+        let holders: Vec<&ReplicaStatus> = all.iter().filter(may_have_them).collect();
+        let is_last = matches!(holders[..], [only]
+            if only.member.node_id == leaving.node_id && only.role == ReplicaRole::Unreachable);
+        if own.lacks_messages && is_last {
+            return Err(ChangeError::Refused(format!(
+                "{} is unreachable, and no other replica has the oldest messages: start it, or give these messages up with \
+                 `mqadmin removeReplica --accept-data-loss`",
+                leaving.name
+            )));
+        }
+        Ok(())
+    }
+}
