@@ -224,6 +224,7 @@ async fn serve(
     services.access.changed();
     let client = options::client(&set.config(), true)?;
     let unsigned = options::client(&set.config(), false)?;
+    let search_client = options::client(&set.config(), false)?;
     successor::check(&set, &client).await?;
     let routes = Arc::new(Routes::new(set.clone(), client.clone(), unsigned.clone()));
     let grpc_door = Arc::new(GrpcDoor::new(
@@ -248,7 +249,7 @@ async fn serve(
         main.adopter(Arc::new(ClientPort::of_console(door.clone()))),
         peer_secret,
         client.clone(),
-        unsigned.clone(),
+        unsigned,
     ));
     let from_peers = Arc::new(ClientPort::of_peers(door.clone()));
     let from_peers = Arc::new(FromPeers {
@@ -355,7 +356,7 @@ async fn serve(
             door.clients.clone(),
             door.lags.clone(),
         )),
-        spawn(find_set::run(set.clone(), client.clone(), unsigned)),
+        spawn(find_set::run(set.clone(), client.clone(), search_client)),
         spawn(attach::run(door.attach.clone(), client.clone())),
     ];
     for _ in 0..set.runtime.metrics().num_workers() {

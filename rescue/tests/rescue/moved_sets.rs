@@ -1,7 +1,7 @@
 //! Sets that are restored on other machines than those that founded them, and machines that start empty.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use raftmq_remoting::body::{ClusterInfo, ConsumerData, HeartbeatData, RaftStatus};
 use raftmq_remoting::codes::{request, response};
@@ -281,4 +281,28 @@ async fn a_set_gets_its_port_back_although_it_was_copied_from_another_machine() 
     restore(&backup, "broker-c", &machines, 0);
     machines.start_one(0);
     until_it_has(machines.port(0, 1), &sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_has_just_joined_does_not_delay_the_stop_of_the_leader() {
+    let mut machines = LoopbackMachines::start_with(3, &["drainTimeout=90000"]);
+    // The test must not be a client of the brokers itself.
+    let name_server = Client::new(&machines.name_server(0));
+    patiently("the first machine is the master", async || {
+        let asked = RemotingCommand::request(request::GET_BROKER_CLUSTER_INFO);
+        let answer = name_server.try_invoke(asked).await;
+        let info = answer.and_then(|a| json::from_slice(&a.body.to_bytes()).ok());
+        let mut info: ClusterInfo = info.unwrap_or_default();
+        let set = info.broker_addr_table.remove("broker-a");
+        set.is_some_and(|set| set.broker_addrs.get(&0) == Some(&machines.addr(0)))
+    })
+    .await;
+    let _fourth = start_fourth(&machines, first_port());
+    patiently("the added machine has joined", async || {
+        log(&machines, 3).contains(r#"learners=["n3#4"]"#)
+    })
+    .await;
+    let began = Instant::now();
+    machines.stop(0);
+    assert!(began.elapsed() < Duration::from_secs(45));
 }

@@ -34,7 +34,8 @@ const MAX_BROKERS: usize = 32;
 /// A field of the answer that refuses a RAFT_STATUS, with the broker's peer port. Only RaftMQ brokers send it. Older ones send `true`.
 pub const OF_RAFTMQ: &str = "raftmq";
 
-/// Searches for the set until this replica belongs to it. `client` is for name servers, `unsigned` for brokers.
+/// Searches for the set until this replica belongs to it. `client` is for name servers. `unsigned` is for brokers, and is
+/// closed after the search.
 pub async fn run(set: Arc<BrokerSet>, client: RemotingClient, unsigned: RemotingClient) {
     if set.replica.role().me.node_id != 0 {
         return;
@@ -52,6 +53,8 @@ pub async fn run(set: Arc<BrokerSet>, client: RemotingClient, unsigned: Remoting
         }
         tokio::time::sleep(ROUND).await;
     }
+    // A broker that stops would take these connections for clients, and wait for its whole `drainTimeout`.
+    ways.close();
 }
 
 /// Whether this empty replica may join only a set with slaves, as their former master. Without a secret it has its peer port
