@@ -1,6 +1,6 @@
 //! Topics: create, change, delete.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -20,7 +20,7 @@ use crate::set::duplicates::home_sets::HomeSets;
 use crate::set::read::lookup::{Queued, read_local};
 use crate::set::topics::new_queues::{self, NewQueues};
 use crate::set::topics::retry_topics::{self, Removal};
-use crate::set::topics::{fewer_queues, fifo_sets};
+use crate::set::topics::{deleted_topics, fewer_queues, fifo_sets};
 use crate::set::write::evidence::Confirmed;
 
 /// Queues of one topic. Each queue has files at every replica.
@@ -248,18 +248,20 @@ pub fn delete(
         let groups = state.groups_with_offsets(topic).into_iter();
         consumers.extend(groups.map(|group| (group, topic.clone())));
     }
+    let mut running = BTreeMap::new();
     for topic in topics.iter().filter(|topic| state.topic(topic).is_some()) {
         // Broadcasting groups have no offsets here, and must not get any.
-        let mut groups = BTreeSet::from_iter(state.groups_with_offsets(topic));
+        let mut groups = state.groups_with_offsets(topic);
         groups.retain(|group| {
-            !clients.client_ids(group).is_empty() && !clients.has_unsubscribed(group, topic)
+            clients.may_be_running(group) && !clients.has_unsubscribed(group, topic)
         });
-        set.creations.deleted_topics.note(topic, groups);
+        running.insert(topic.clone(), groups);
     }
-    let commands = deletion(set, topics, Removal::of(set, &consumers));
+    let mut commands = deletion(set, topics, Removal::of(set, &consumers));
     if commands.is_empty() {
         return done(set.nothing_to_change());
     }
+    commands.extend(deleted_topics::record(set, &running));
     set.propose_topics(commands, deadline, done);
 }
 

@@ -12,6 +12,7 @@ use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::command::LanguageCode;
 
 use super::{Client, Clients, ConsumerGroup, listed};
+use crate::names;
 
 /// Events of all groups that a replica remembers.
 const MAX_EVENTS: usize = 10_000;
@@ -126,6 +127,22 @@ impl Clients {
             true => Step::Found,
             false => Step::Joined,
         }
+    }
+
+    /// Whether a consumer of the group is connected, or may only have lost its connection.
+    pub(crate) fn may_be_running(&self, group: &str) -> bool {
+        if self.tables.read().consumers.contains_key(group) {
+            return true;
+        }
+        let events = self.events(group).into_iter().rev();
+        let last_steps: BTreeMap<Arc<str>, Step> =
+            events.map(|event| (event.client_id, event.step)).collect();
+        if last_steps.is_empty() {
+            // Heartbeats create the retry topic, so it shows that the group had consumers before this replica started.
+            let retry_topic = self.set.state().topic(&names::retry_topic(group));
+            return self.joined() == Step::Found && retry_topic.is_some();
+        }
+        last_steps.values().any(|step| *step != Step::Unregistered)
     }
 
     /// The latest events of a group, the newest first.

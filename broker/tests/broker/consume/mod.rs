@@ -13,3 +13,4 @@ mod pulls;
 mod resets;
 pub mod retries;
 mod retry_owners;
+mod skips;

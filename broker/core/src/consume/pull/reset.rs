@@ -14,6 +14,7 @@ use super::request::{CheckedPull, PullResult, PullStatus};
 use crate::consume::offsets::MAX_RESETS;
 use crate::consume::waiting::ConsumerRequest;
 use crate::failure::Failure;
+use crate::set::topics::deleted_topics;
 use crate::task::boxed;
 
 /// How often one leader responds with PULL_OFFSET_MOVED for one reset. The reset ends with the last of these responses.
@@ -70,7 +71,9 @@ impl Pulls {
         let key = (group.clone(), topic.clone(), pull.queue_id, offset);
         let number = self.reset_pulls.count(&key);
         // The first pull is moved even if it has the new offset, so that its consumer drops the messages that it has buffered.
-        let has_arrived = number > 1 && pull.offset == offset;
+        // One that has started anew since its topic was deleted has none, and Java's would pause for up to 30 s.
+        let starts_anew = offset == 0 && deleted_topics::groups(&self.set, &topic).contains(&group);
+        let has_arrived = (number > 1 || starts_anew) && pull.offset == offset;
         if !has_arrived && number < MAX_RESPONSES {
             return requester.answer(Ok(self.moved_to(&pull, offset)));
         }

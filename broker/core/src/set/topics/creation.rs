@@ -12,7 +12,8 @@ use raftmq_remoting::body::{SubscriptionGroupConfig, TopicConfig};
 use raftmq_remoting::json::Limits;
 use raftmq_store::Command;
 
-use super::new_queues::{self, DeletedTopics, NewQueues};
+use super::deleted_topics;
+use super::new_queues::{self, NewQueues};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
 use crate::set::BrokerSet;
@@ -35,7 +36,6 @@ type Waiter = Box<dyn FnOnce(Failure) + Send>;
 pub struct Creations {
     topics: Mutex<HashMap<String, Vec<Waiter>>>,
     groups: Mutex<HashSet<String>>,
-    pub(crate) deleted_topics: DeletedTopics,
 }
 
 impl Creations {
@@ -129,8 +129,10 @@ impl BrokerSet {
 }
 
 fn propose_topic(set: &Arc<BrokerSet>, name: String, config: TopicConfig) {
-    // Other sets may have the topic, and consumers of it. A retry topic is always consumed from its beginning.
-    let queues = match name.starts_with(names::RETRY_PREFIX) {
+    // Other sets may have the topic, and consumers of it. A retry topic is consumed from its beginning, unless its consumers
+    // have offsets of a deleted one.
+    let is_retry = name.starts_with(names::RETRY_PREFIX);
+    let queues = match is_retry && deleted_topics::groups(set, &name).is_empty() {
         true => None,
         false => NewQueues::of(set, &config, &[]),
     };

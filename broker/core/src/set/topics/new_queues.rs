@@ -4,17 +4,17 @@
 //! already consumes the topic gets the offset 0 there, before clients can see the queue.
 //!
 //! A topic that is created again starts at the offset 0, but a running consumer still has the offset of the deleted topic in its
-//! memory. So its group gets the offset 0 as a reset ([`DeletedTopics`]).
+//! memory. So its group gets the offset 0 as a reset (`deleted_topics`).
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
-use parking_lot::Mutex;
 use raftmq_remoting::body::TopicConfig;
 use raftmq_store::{Command, OffsetCommit};
 
+use super::deleted_topics;
 use crate::failure::Failure;
 use crate::set::BrokerSet;
 use crate::set::write::evidence::Confirmed;
@@ -26,32 +26,6 @@ pub const WITH_OFFSETS: &str = "withOffsets";
 
 /// Offsets in one proposal, which bounds an entry's size.
 const MAX_OFFSETS: usize = 1_024;
-
-/// Deletions that are remembered.
-const MAX_DELETED: usize = 1_024;
-
-/// The topics that this replica has deleted last while consumers were connected, with their groups. They are not stored, because
-/// most topics never come back.
-#[derive(Default)]
-pub struct DeletedTopics(Mutex<VecDeque<(String, BTreeSet<String>)>>);
-
-impl DeletedTopics {
-    /// Notes the groups that consume a topic at its deletion.
-    pub(crate) fn note(&self, topic: &str, groups: BTreeSet<String>) {
-        let mut all = self.0.lock();
-        all.retain(|(name, _)| name != topic);
-        if !groups.is_empty() {
-            all.truncate(MAX_DELETED - 1);
-            all.push_front((topic.to_owned(), groups));
-        }
-    }
-
-    fn groups(&self, topic: &str) -> BTreeSet<String> {
-        let all = self.0.lock();
-        let found = all.iter().find(|(name, _)| name == topic);
-        found.map(|(_, groups)| groups.clone()).unwrap_or_default()
-    }
-}
 
 /// The queues that a change adds to a topic, and the groups that start at their first message.
 pub struct NewQueues {
@@ -78,7 +52,7 @@ impl NewQueues {
         let sets = siblings.iter().map(Arc::as_ref).chain([set]);
         let groups = sets.flat_map(|set| set.state().groups_with_offsets(&topic));
         let mut groups: BTreeSet<String> = groups.chain(elsewhere.iter().cloned()).collect();
-        let mut outdated = set.creations.deleted_topics.groups(&topic);
+        let mut outdated = deleted_topics::groups(set, &topic);
         outdated.retain(|group| is_created && set.has_group(group));
         groups.extend(outdated.iter().cloned());
         Some(Self {

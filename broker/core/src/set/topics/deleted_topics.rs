@@ -1,0 +1,58 @@
+//! The groups whose consumers may still have offsets of a deleted topic in their memory. [`super::new_queues`] resets them when
+//! the topic is created again. They are KV configs, so that every later leader knows them.
+//!
+//! A jump of offsets would protect broadcasting consumers, too. But the store relies on the new queues beginning at 0: a replica
+//! that fetches an earlier part of the log would put the deleted messages before a higher first offset.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftmq_store::Command;
+
+use crate::set::BrokerSet;
+use crate::set::write::entry_room::EntryRoom;
+
+/// The key is the topic. The value is the time of the deletion in ms and the groups, separated by commas.
+const NAMESPACE: &str = "raftmq.deletedTopics";
+
+/// Deletions that are remembered. The oldest ones are dropped, because most topics never come back.
+const MAX_DELETED: usize = 1_024;
+
+/// The groups that were running at the last deletion of a topic.
+pub(crate) fn groups(set: &BrokerSet, topic: &str) -> BTreeSet<String> {
+    let value = set.state().kv(NAMESPACE, topic).unwrap_or_default();
+    value.split(',').skip(1).map(str::to_owned).collect()
+}
+
+/// The commands that record the running groups of topics, for the entry that deletes these topics.
+pub(crate) fn record(set: &BrokerSet, running: &BTreeMap<String, Vec<String>>) -> Vec<Command> {
+    let mut stored: BTreeMap<String, String> = set.state().kvs(NAMESPACE).into_iter().collect();
+    let forget = |key: String| Command::DeleteKv {
+        namespace: NAMESPACE.to_owned(),
+        key,
+    };
+    let mut commands = Vec::new();
+    let (mut free, mut room) = (MAX_DELETED, EntryRoom::new(set));
+    for (topic, groups) in running {
+        let was_stored = stored.remove(topic).is_some();
+        let value = format!("{},{}", set.now_ms(), groups.join(","));
+        if !groups.is_empty() && free > 0 && room.take(topic.len() + value.len()) {
+            free -= 1;
+            commands.push(Command::PutKv {
+                namespace: NAMESPACE.to_owned(),
+                key: topic.clone(),
+                value,
+            });
+        } else if was_stored {
+            commands.push(forget(topic.clone()));
+        }
+    }
+    let mut older: Vec<(String, String)> = stored.into_iter().collect();
+    older.sort_by_cached_key(|(_, value)| deleted_at(value));
+    older.truncate(older.len().saturating_sub(free));
+    commands.extend(older.into_iter().map(|(topic, _)| forget(topic)));
+    commands
+}
+
+fn deleted_at(value: &str) -> Option<i64> {
+    value.split_once(',')?.0.parse().ok()
+}

@@ -1,0 +1,76 @@
+//! Deletions and reconnections after which a consumer must not skip messages, with `mqbroker` in a process of its own.
+
+use raftmq_remoting::codes::{request, response};
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::harness::{Client, Pull, ResponseExt, Send, command};
+use crate::process::{Process, address, file};
+
+/// Returns a broker that takes messages, and its address.
+async fn start(dir: &TempDir, flags: &[&str]) -> (Process, String) {
+    let settings =
+        "brokerName=a\nlistenPort=0\nstorePathRootDir=DIR/data\nenablePropertyFilter=true";
+    let conf = file(dir, "broker.conf", settings);
+    let mut arguments = vec!["-c", conf.as_str()];
+    arguments.extend_from_slice(flags);
+    let mut process = Process::start(&arguments);
+    let addr = address(&process.until("boot success"), "a");
+    let client = Client::new(&addr);
+    client
+        .until_code(Send::to("Ready").command(), response::SUCCESS)
+        .await;
+    (process, addr)
+}
+
+/// The heartbeat of a member of `G` that subscribes to one colour in `T`.
+async fn join(client: &Client, colour: &str) {
+    let subscription = json!({"topic": "T", "subString": format!("colour = '{colour}'"),
+        "subVersion": 5, "expressionType": "SQL92"});
+    let heartbeat = json!({"clientID": colour, "consumerDataSet": [{"groupName": "G",
+        "consumeType": "CONSUME_PASSIVELY", "messageModel": "CLUSTERING",
+        "consumeFromWhere": "CONSUME_FROM_FIRST_OFFSET", "subscriptionDataSet": [subscription]}]});
+    client
+        .ask_with_ok(request::HEART_BEAT, &[], heartbeat.to_string())
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disconnected_group_is_reset_when_its_topic_is_created_again_after_a_restart() {
+    let dir = TempDir::new().expect("a directory");
+    let (process, addr) = start(&dir, &["--bootstrap"]).await;
+    let (client, consumer) = (Client::new(&addr), Client::new(&addr));
+    client.send("T", "old").await;
+    client.create_group("G").await;
+    join(&consumer, "red").await;
+    consumer.commit("G", "T", 1).await;
+    consumer.close();
+    let members = command(
+        request::GET_CONSUMER_CONNECTION_LIST,
+        &[("consumerGroup", "G")],
+    );
+    client
+        .until_code(members, response::CONSUMER_NOT_ONLINE)
+        .await;
+    client.delete_topic("T").await;
+    assert_eq!(process.stop(), Some(0));
+
+    let (_process, addr) = start(&dir, &[]).await;
+    let client = Client::new(&addr);
+    for body in ["a", "b"] {
+        client.send("T", body).await;
+    }
+    client.commit("G", "T", 1).await;
+    let moved = client.invoke(Pull::of("T").group("G").offset(1)).await;
+    moved.assert_code(response::PULL_OFFSET_MOVED);
+    assert_eq!(moved.ext.get("nextBeginOffset"), Some("0"));
+    let pulled = client.invoke(Pull::of("T").group("G")).await;
+    assert_eq!(pulled.bodies(), ["a", "b"]);
+
+    // A consumer that begins at 0 by itself is served at once.
+    client
+        .invoke_ok(Send::to("T").queue(1).body("c").command())
+        .await;
+    let pulled = client.invoke(Pull::of("T").group("G").queue(1)).await;
+    assert_eq!(pulled.bodies(), ["c"]);
+}
