@@ -71,9 +71,14 @@ pub fn delete_list(door: &Arc<Door>, call: Call) {
 
 fn delete_all(door: &Arc<Door>, call: Call, all: Vec<String>, clean_offset: bool) {
     let (shared, deadline) = (door.clone(), call.deadline);
-    groups::delete(&door.set, all, clean_offset, deadline, move |deleted| {
-        shared.finish(call, deleted)
-    });
+    groups::delete(
+        &door.set,
+        &door.pops,
+        all,
+        clean_offset,
+        deadline,
+        move |deleted| shared.finish(call, deleted),
+    );
 }
 
 /// GET_SUBSCRIPTIONGROUP_CONFIG. Creates the group when `autoCreateSubscriptionGroup` allows it.

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use raftmq_remoting::body::SubscriptionGroupConfig;
-use raftmq_store::{AppliedState, Command, OffsetCommit};
+use raftmq_store::Command;
 
 use super::attributes::{self, OF_GROUPS};
 use super::topics;
+use crate::consume::pop::{PausedPops, Pops};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
 use crate::set::BrokerSet;
@@ -97,22 +98,10 @@ pub fn put(
     }
 }
 
-/// The command that moves the offsets of groups back to their first messages in flight. A pop has moved an offset past these
-/// messages, and the deletion of a group forgets them. None: no message is in flight.
-fn back_to_unacknowledged(state: &AppliedState, groups: &[String]) -> Option<Command> {
-    let moved_back = |one: OffsetCommit| {
-        let offset = state.popped().first(&one.group, &one.topic, one.queue_id)?;
-        (offset < one.offset).then_some(OffsetCommit { offset, ..one })
-    };
-    let all = groups.iter().flat_map(|group| state.offsets_of(group));
-    let offsets: Vec<_> = all.filter_map(moved_back).collect();
-    let reset = false;
-    (!offsets.is_empty()).then_some(Command::AssignOffsets { offsets, reset })
-}
-
 /// Deletes groups, and on request their offsets and the retries of their pops: all or none.
 pub fn delete(
     set: &Arc<BrokerSet>,
+    pops: &Arc<Pops>,
     mut groups: Vec<String>,
     clean_offset: bool,
     deadline: Instant,
@@ -135,9 +124,16 @@ pub fn delete(
         now_ms: set.now_ms(),
     };
     let mut commands = Vec::new();
-    if !clean_offset {
-        commands.extend(back_to_unacknowledged(set.state(), &groups));
+    let paused = (!clean_offset).then(|| PausedPops::new(pops.clone(), groups.clone()));
+    let offsets = paused.as_ref().map(PausedPops::first_unacknowledged);
+    if let Some(offsets) = offsets.filter(|offsets| !offsets.is_empty()) {
+        let reset = false;
+        commands.push(Command::AssignOffsets { offsets, reset });
     }
+    let done = move |result: Result<Confirmed, Failure>| {
+        drop(paused);
+        done(result);
+    };
     commands.extend(groups.into_iter().map(delete));
     commands.extend(topics::deletion(set, BTreeSet::new(), retries));
     match topics_change {

@@ -4,7 +4,7 @@ use raftmq_remoting::codes::{request, response};
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::harness::{Client, Pull, ResponseExt, Send, command};
+use crate::harness::{Client, Pull, ResponseExt, Send, command, got, pop};
 use crate::process::{Process, address, file};
 
 /// Returns a broker that takes messages, and its address.
@@ -73,4 +73,24 @@ async fn a_disconnected_group_is_reset_when_its_topic_is_created_again_after_a_r
         .await;
     let pulled = client.invoke(Pull::of("T").group("G").queue(1)).await;
     assert_eq!(pulled.bodies(), ["c"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pop_that_races_with_the_deletion_of_its_group_loses_no_message() {
+    let dir = TempDir::new().expect("a directory");
+    let (_process, addr) = start(&dir, &["--bootstrap"]).await;
+    let client = Client::new(&addr);
+    let delete = || client.ask_ok(request::DELETE_SUBSCRIPTIONGROUP, &[("groupName", "G")]);
+    client.create_group("G").await;
+    for round in 0..20 {
+        client.send("T", "x").await;
+        let _responses = tokio::join!(client.invoke(pop(&[])), delete());
+        // If the pop came second, its message is in flight, and another deletion gives it back.
+        client.create_group("G").await;
+        delete().await;
+        client.create_group("G").await;
+        let again = got(&client.invoke(pop(&[("pollTime", "5000")])).await);
+        assert_eq!(again.len(), 1, "round {round}");
+        again[0].ack(&client).await;
+    }
 }

@@ -79,8 +79,16 @@ impl Pops {
             moves.sort_by_key(|pop| pop.from);
         }
         let of = (group.name.clone(), group.topic.clone());
-        let is_early = overlaps && self.may_answer_early(term, &moves);
-        let round = self.proposed.lock().add(of, term, &moves, !overlaps);
+        let mut is_early = overlaps && self.may_answer_early(term, &moves);
+        let round = {
+            let mut proposed = self.proposed.lock();
+            if proposed.is_paused(group.name.as_str()) {
+                // The round has no effect, as after a reset, so its consumers wait again.
+                moves.clear();
+                is_early = false;
+            }
+            proposed.add(of, term, &moves, !overlaps)
+        };
         let commands = vec![Command::Pop { pops: moves }];
         let proposal = self.set.entry(term, Vec::new(), commands);
         if is_early {

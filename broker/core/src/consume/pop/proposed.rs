@@ -6,7 +6,7 @@
 //!
 //! A pop is applied before it is removed from here. So a caller that looks here first, and then at applied state, misses none.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use ahash::RandomState;
 use raftmq_remoting::ByteStr;
@@ -59,6 +59,8 @@ pub struct ProposedPops {
     /// In the order of the log.
     queues: HashMap<QueueName, Vec<ProposedPop>, RandomState>,
     last_round: u64,
+    /// The groups that are being deleted, once for each request ([`super::pause`]).
+    paused: Vec<String>,
 }
 
 fn queue_of(id: &PopId) -> QueueName {
@@ -157,6 +159,33 @@ impl ProposedPops {
             self.rounds.remove(&round.of);
         }
         is_awaited
+    }
+
+    pub fn pause(&mut self, groups: &[String]) {
+        self.paused.extend_from_slice(groups);
+    }
+
+    pub fn resume(&mut self, groups: &[String]) {
+        for group in groups.iter().rev() {
+            if let Some(nth) = self.paused.iter().rposition(|one| one == group) {
+                self.paused.remove(nth);
+            }
+        }
+    }
+
+    pub fn is_paused(&self, group: &str) -> bool {
+        self.paused.iter().any(|one| one == group)
+    }
+
+    /// Where the proposed pops of a group begin, by topic and queue.
+    pub fn first_offsets(&self, group: &str) -> BTreeMap<(String, i32), i64> {
+        let own = self.queues.iter().filter(|(name, _)| name.0 == group);
+        own.filter_map(|((_, topic, queue_id), all)| {
+            let with_messages = all.iter().filter(|one| one.pop.taken.bits != 0);
+            let first = with_messages.map(|one| one.pop.id.start).min()?;
+            Some(((topic.clone(), *queue_id), first))
+        })
+        .collect()
     }
 
     /// The messages of a proposed pop, whether it will have an effect or not.
