@@ -77,6 +77,8 @@ struct Statement {
 struct Variant {
     subscription: Arc<Subscription>,
     members: HashMap<u64, Statement>,
+    /// The group has had another filter beside it, whose member may only have lost its connection.
+    was_one_of_several: bool,
 }
 
 impl Variant {
@@ -135,7 +137,13 @@ impl Subscriptions {
                 None => variants.push(Variant {
                     subscription: Arc::new(Subscription::new(data)),
                     members: HashMap::from_iter([(line, statement)]),
+                    was_one_of_several: false,
                 }),
+            }
+            if variants.len() > 1 {
+                variants
+                    .iter_mut()
+                    .for_each(|one| one.was_one_of_several = true);
             }
         }
         changed
@@ -197,17 +205,24 @@ impl Subscriptions {
                 Some((variant.subscription.clone(), version))
             })
         };
+        // Go's push consumer always names version 0 and the type TAG, and it cannot evaluate SQL92.
+        let is_sql = |one: &Variant| !is_tag_type(&one.subscription.data.expression_type);
+        let is_unversioned_sql = puller.version == 0 && variants.iter().any(is_sql);
         let own = stated(&|one| one.remote == puller.remote)
-            .or_else(|| stated(&|one| one.version == puller.version));
+            .or_else(|| stated(&|one| !is_unversioned_sql && one.version == puller.version));
         if own.is_some() {
             return own;
         }
         // The member may have reconnected, and its filter is unknown until its next heartbeat.
-        let is_sql = |one: &Variant| !is_tag_type(&one.subscription.data.expression_type);
-        Some(if puller.version == 0 && variants.iter().any(is_sql) {
-            // Go's push consumer always names version 0 and the type TAG. It cannot evaluate SQL92, and no heartbeat would end
-            // a refusal while a follower forwards its pulls.
-            (newest.clone(), highest)
+        Some(if is_unversioned_sql {
+            // No heartbeat would end a refusal while a follower forwards the pulls, which then come from another port. So the
+            // hosts of a group that agrees on its filter are served.
+            let is_agreed = variants.iter().all(|variant| {
+                let mut members = variant.members.values();
+                !variant.was_one_of_several
+                    && members.any(|one| one.remote.ip() == puller.remote.ip())
+            });
+            (newest.clone(), highest.filter(|_| is_agreed))
         } else if puller.is_by_tags {
             // Clients compare the tags again.
             (ALL_MESSAGES.clone(), highest)

@@ -94,3 +94,29 @@ async fn a_pop_that_races_with_the_deletion_of_its_group_loses_no_message() {
         again[0].ack(&client).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pull_without_a_version_does_not_get_the_sql_filter_of_another_member() {
+    let dir = TempDir::new().expect("a directory");
+    let (_process, addr) = start(&dir, &["--bootstrap"]).await;
+    let (red, blue) = (Client::new(&addr), Client::new(&addr));
+    for (client, colour) in [(&red, "red"), (&blue, "blue")] {
+        let send = Send::to("T").properties(&[("colour", colour)]).body(colour);
+        client.invoke_ok(&send).await;
+        join(client, colour).await;
+    }
+    let pull = Pull::of("T").group("G").without("subscription");
+    let pull = pull.with("sysFlag", "0").with("subVersion", "0");
+    let reconnected = Client::new(&addr);
+    let refused = reconnected.invoke(&pull).await;
+    refused.assert_code(response::SUBSCRIPTION_NOT_LATEST);
+
+    // Without the old connection, the group has only the other member's filter.
+    let fields = [("clientID", "red"), ("consumerGroup", "G")];
+    red.ask_ok(request::UNREGISTER_CLIENT, &fields).await;
+    let refused = reconnected.invoke(&pull).await;
+    refused.assert_code(response::SUBSCRIPTION_NOT_LATEST);
+
+    join(&reconnected, "red").await;
+    assert_eq!(reconnected.invoke_ok(&pull).await.bodies(), ["red"]);
+}
