@@ -6,7 +6,7 @@ use raftmq_raft::{ChangeError, ReplicaRole, ReplicaStatus};
 use super::BrokerSet;
 
 impl BrokerSet {
-    /// Refuses the removal of a replica, by name or node id, after which consumers would skip unexpired messages.
+    /// Refuses the removal of a replica, by name or node id, after which consumers might skip unexpired messages.
     pub(super) async fn check_not_last_copy(&self, replica: &str) -> Result<(), ChangeError> {
         if !self.replica.lacks_messages() {
             return Ok(());
@@ -17,16 +17,16 @@ impl BrokerSet {
         let (Ok(leaving), Some(own)) = (role.find(replica), own) else {
             return Ok(());
         };
-        let may_have_them = |one: &&ReplicaStatus| {
-            one.role == ReplicaRole::Unreachable
-                || (!one.lacks_messages && one.applied_position >= own.log_start)
+        let is_down = |one: &ReplicaStatus| one.role == ReplicaRole::Unreachable;
+        let has_them = |one: &ReplicaStatus| {
+            !is_down(one) && !one.lacks_messages && one.applied_position >= own.log_start
         };
-        let holders: Vec<&ReplicaStatus> = all.iter().filter(may_have_them).collect();
-        let is_last = matches!(holders[..], [only]
-            if only.member.node_id == leaving.node_id && only.role == ReplicaRole::Unreachable);
-        if own.lacks_messages && is_last {
+        // Nothing shows which of several unreachable replicas has them.
+        let may_have_them =
+            |one: &ReplicaStatus| is_down(one) && one.member.node_id == leaving.node_id;
+        if own.lacks_messages && all.iter().any(may_have_them) && !all.iter().any(has_them) {
             return Err(ChangeError::Refused(format!(
-                "{} is unreachable, and no other replica has the oldest messages: start it, or give these messages up with \
+                "{} is unreachable, and no reachable replica has the oldest messages: start it, or give these messages up with \
                  `mqadmin removeReplica --accept-data-loss`",
                 leaving.name
             )));
