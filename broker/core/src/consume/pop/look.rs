@@ -128,8 +128,6 @@ pub struct QueueReader<'a> {
     pub filter: &'a MessageFilter,
     /// The filters of the group's other members, whose messages it must not pass.
     pub reserved: &'a [MessageFilter],
-    /// Whether such a message has stopped the queue at this offset for too long.
-    pub is_overdue: &'a dyn Fn(i64) -> bool,
     /// The messages are for consuming, not only to be seen.
     pub takes: bool,
     /// Messages, at most.
@@ -385,13 +383,6 @@ impl QueueReader<'_> {
             Location::Bucket | Location::Member => self.read_cold(&mut scan),
             // An offset that has just expired is passed by the next round.
             Location::Expired => {}
-        }
-        if scan.is_at_reserved && scan.next == from && first.is_none() && (self.is_overdue)(from) {
-            let alone = QueueReader {
-                reserved: &[],
-                ..*self
-            };
-            return alone.read(from, first);
         }
         Ok(FoundMessages {
             offsets: scan.offsets,

@@ -13,10 +13,8 @@ use parking_lot::Mutex;
 use super::proposed::GroupTopic;
 use crate::consume::account::{Account, Seat};
 use crate::filter::MessageFilter;
-use crate::names::PopTopic;
 
-/// How long a filter counts after its last round, and how long one message may stop a queue. A waiting pop is in a round every
-/// few seconds.
+/// How long a filter counts after its last round. A waiting pop is in a round every few seconds.
 const RESERVATION: Duration = Duration::from_secs(30);
 /// Filters of one group and topic. Further ones reserve no messages.
 const MAX_IN_GROUP: usize = 8;
@@ -33,8 +31,6 @@ struct RecentFilter {
 #[derive(Default)]
 struct Group {
     filters: Vec<RecentFilter>,
-    /// By queue, the offset at which pops have stopped last, and since when.
-    stops: HashMap<(PopTopic, i32), (i64, Instant)>,
 }
 
 impl Group {
@@ -100,30 +96,9 @@ impl MemberFilters {
             return Vec::new();
         }
         if group.filters.len() == 1 {
-            group.stops.clear();
             return Vec::new();
         }
         group.filters.iter().map(|one| one.filter.clone()).collect()
-    }
-
-    /// Notes that a pop has stopped at an offset. Returns whether that has lasted too long: the member that wants the message
-    /// may keep getting enough from other queues.
-    pub fn is_overdue(
-        &self,
-        of: &GroupTopic,
-        queue: (PopTopic, i32),
-        offset: i64,
-        now: Instant,
-    ) -> bool {
-        let mut table = self.table.lock();
-        let Some(group) = table.groups.get_mut(of) else {
-            return true;
-        };
-        let stop = group.stops.entry(queue).or_insert((offset, now));
-        if stop.0 != offset {
-            *stop = (offset, now);
-        }
-        now >= stop.1 + RESERVATION
     }
 }
 
@@ -132,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neither_a_filter_nor_a_message_stops_a_queue_for_long() {
+    fn a_filter_reserves_messages_only_while_its_member_pops() {
         let (all, start) = (MemberFilters::default(), Instant::now());
         let of: GroupTopic = ("G".into(), "T".into());
         let at = |seconds: u64| start + Duration::from_secs(seconds);
@@ -140,14 +115,8 @@ mod tests {
             let filter = MessageFilter::new("TAG", Some(tag)).unwrap();
             all.note(&of, [(&filter, 1)], at(seconds)).len()
         };
-        let is_overdue = |offset: i64, seconds: u64| {
-            all.is_overdue(&of, (PopTopic::Own, 0), offset, at(seconds))
-        };
         assert_eq!([note("a", 0), note("a", 1), note("b", 2)], [0, 0, 2]);
-        assert!(!is_overdue(7, 2));
         assert_eq!([note("a", 20), note("b", 20)], [2, 2]);
-        assert!(!is_overdue(7, 31) && is_overdue(7, 32));
-        assert!(!is_overdue(8, 33));
         assert_eq!([note("a", 49), note("a", 50)], [2, 0]);
         assert_eq!(all.account.len(), 1);
     }

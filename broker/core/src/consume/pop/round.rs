@@ -204,13 +204,6 @@ impl Pops {
             let reserved: Vec<MessageFilter> = others
                 .map(|one| for_topic(one).unwrap_or_else(|| one.clone()))
                 .collect();
-            let is_overdue = |offset: i64| {
-                let (of, queue) = (
-                    (group.name.clone(), group.topic.clone()),
-                    (retries, queue_id),
-                );
-                self.filters.is_overdue(&of, queue, offset, Instant::now())
-            };
             let look = QueueReader {
                 set: &self.set,
                 pops: self,
@@ -219,7 +212,6 @@ impl Pops {
                 queue_id,
                 filter: own.as_ref().unwrap_or(&pop.filter),
                 reserved: &reserved,
-                is_overdue: &is_overdue,
                 takes: request.purpose == PopPurpose::Take,
                 count,
                 room,

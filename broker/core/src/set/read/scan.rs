@@ -30,8 +30,6 @@ pub(crate) struct Scan<'a> {
     filter: &'a MessageFilter,
     /// The scan stops at a message that only one of these filters wants.
     reserved: &'a [MessageFilter],
-    /// It has stopped at such a message.
-    pub is_at_reserved: bool,
     max_messages: i64,
     max_bytes: usize,
     is_pop: bool,
@@ -59,7 +57,6 @@ impl<'a> Scan<'a> {
         Self {
             filter,
             reserved: &[],
-            is_at_reserved: false,
             max_messages: i64::try_from(max_messages).unwrap_or(i64::MAX),
             max_bytes,
             is_pop: false,
@@ -171,9 +168,8 @@ impl<'a> Scan<'a> {
     }
 
     /// Whether a message that the consumer does not want is reserved for another one.
-    fn stops_at(&mut self, wants: impl Fn(&MessageFilter) -> bool) -> bool {
-        self.is_at_reserved = self.reserved.iter().any(wants);
-        self.is_at_reserved
+    fn stops_at(&self, wants: impl Fn(&MessageFilter) -> bool) -> bool {
+        self.reserved.iter().any(wants)
     }
 
     fn reaches(&self, offset: i64) -> bool {
