@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant};
 
 use ahash::{HashMap, HashSet};
 use raftmq_remoting::body::SubscriptionData;
@@ -18,6 +19,8 @@ const SUBSCRIPTION_BYTES: usize = 512;
 const TAG_BYTES: usize = 48;
 /// Bytes of the note that a member has stated a subscription.
 const STATEMENT_BYTES: usize = 56;
+/// After two heartbeat intervals, a member with another filter would have stated it, even on a new connection.
+const AGREED_AFTER: Duration = Duration::from_secs(60);
 
 static ALL_MESSAGES: LazyLock<Arc<Subscription>> =
     LazyLock::new(|| Arc::new(Subscription::new(SubscriptionData::default())));
@@ -77,8 +80,8 @@ struct Statement {
 struct Variant {
     subscription: Arc<Subscription>,
     members: HashMap<u64, Statement>,
-    /// The group has had another filter beside it, whose member may only have lost its connection.
-    was_one_of_several: bool,
+    /// From then on the group counts as agreed on this filter, unless it has another one.
+    agreed_at: Instant,
 }
 
 impl Variant {
@@ -112,6 +115,17 @@ impl Variant {
     }
 }
 
+/// Drops filters. The others do not count as agreed at once, because a dropped one's member may only have lost its connection.
+fn retain(variants: &mut Vec<Variant>, keep: impl FnMut(&mut Variant) -> bool) {
+    let before = variants.len();
+    variants.retain_mut(keep);
+    if variants.len() < before {
+        for variant in variants {
+            variant.agreed_at = Instant::now() + AGREED_AFTER;
+        }
+    }
+}
+
 fn newest(variants: &[Variant]) -> Option<&Arc<Subscription>> {
     let all = variants.iter().map(|variant| &variant.subscription);
     all.max_by_key(|subscription| subscription.data.sub_version)
@@ -129,7 +143,7 @@ impl Subscriptions {
         for data in all {
             let variants = self.0.entry(data.topic.clone()).or_default();
             changed |= variants.is_empty();
-            variants.retain_mut(|variant| variant.has_filter_of(&data) || variant.remove(line));
+            retain(variants, |one| one.has_filter_of(&data) || one.remove(line));
             let version = data.sub_version;
             let statement = Statement { version, remote };
             match variants.iter_mut().find(|one| one.has_filter_of(&data)) {
@@ -137,13 +151,8 @@ impl Subscriptions {
                 None => variants.push(Variant {
                     subscription: Arc::new(Subscription::new(data)),
                     members: HashMap::from_iter([(line, statement)]),
-                    was_one_of_several: false,
+                    agreed_at: Instant::now() + AGREED_AFTER,
                 }),
-            }
-            if variants.len() > 1 {
-                variants
-                    .iter_mut()
-                    .for_each(|one| one.was_one_of_several = true);
             }
         }
         changed
@@ -168,7 +177,7 @@ impl Subscriptions {
         let before = self.0.len();
         self.0.retain(|topic, variants| {
             if is_withdrawn(topic) {
-                variants.retain_mut(|variant| variant.remove(line));
+                retain(variants, |variant| variant.remove(line));
             }
             !variants.is_empty()
         });
@@ -213,17 +222,17 @@ impl Subscriptions {
         if own.is_some() {
             return own;
         }
+        // A forwarded pull comes from another port, so no heartbeat would identify its member. Go 2.1.1 and older need their own
+        // filter even for tags, because they do not compare them again.
+        if let [only] = variants.as_slice()
+            && puller.version == 0
+            && only.agreed_at <= Instant::now()
+            && (only.members.values()).any(|one| one.remote.ip() == puller.remote.ip())
+        {
+            return Some((newest.clone(), highest));
+        }
         // The member may have reconnected, and its filter is unknown until its next heartbeat.
-        Some(if is_unversioned_sql {
-            // No heartbeat would end a refusal while a follower forwards the pulls, which then come from another port. So the
-            // hosts of a group that agrees on its filter are served.
-            let is_agreed = variants.iter().all(|variant| {
-                let mut members = variant.members.values();
-                !variant.was_one_of_several
-                    && members.any(|one| one.remote.ip() == puller.remote.ip())
-            });
-            (newest.clone(), highest.filter(|_| is_agreed))
-        } else if puller.is_by_tags {
+        Some(if puller.is_by_tags && !is_unversioned_sql {
             // Clients compare the tags again.
             (ALL_MESSAGES.clone(), highest)
         } else {
@@ -262,5 +271,56 @@ impl Subscriptions {
             }
         };
         all.iter().map(added).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn join(group: &mut Subscriptions, host: u8, kind: &str, expression: &str) {
+        let data = SubscriptionData {
+            topic: "T".to_owned(),
+            expression_type: kind.to_owned(),
+            sub_string: expression.to_owned(),
+            sub_version: 5,
+            ..SubscriptionData::default()
+        };
+        group.state(host.into(), ([127, 0, 0, host], 1).into(), vec![data]);
+    }
+
+    fn pass_two_heartbeats(group: &mut Subscriptions) {
+        for variant in group.0.values_mut().flatten() {
+            variant.agreed_at -= AGREED_AFTER;
+        }
+    }
+
+    #[test]
+    fn a_forwarded_pull_of_go_gets_the_filter_on_which_its_group_agrees() {
+        for (kind, own, other) in [("TAG", "a", "b"), ("SQL92", "a = 1", "b = 1")] {
+            let is_filtered = |group: &Subscriptions, host: u8| {
+                let puller = Puller {
+                    line: 9,
+                    remote: ([127, 0, 0, host], 2).into(),
+                    version: 0,
+                    is_by_tags: true,
+                };
+                let (subscription, version) = group.for_pull("T", puller).unwrap();
+                version.is_some() && subscription.data.sub_string == own
+            };
+            let mut group = Subscriptions::default();
+            join(&mut group, 1, kind, own);
+            assert!(!is_filtered(&group, 1), "other members may be unknown");
+            pass_two_heartbeats(&mut group);
+            join(&mut group, 1, kind, own);
+            assert!(is_filtered(&group, 1) && !is_filtered(&group, 2));
+
+            join(&mut group, 2, kind, other);
+            assert!(!is_filtered(&group, 1));
+            group.leave(2);
+            assert!(!is_filtered(&group, 1), "the other member may reconnect");
+            pass_two_heartbeats(&mut group);
+            assert!(is_filtered(&group, 1));
+        }
     }
 }

@@ -98,18 +98,3 @@ async fn an_unknown_member_does_not_pull_with_the_filter_of_another() {
     let refused = broker.invoke(&sql).await;
     refused.assert_code(response::SUBSCRIPTION_NOT_LATEST);
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_pull_without_a_version_keeps_the_sql_filter_of_its_group() {
-    let broker = TestBroker::start_with(|config| config.property_filter = true).await;
-    for colour in ["red", "blue"] {
-        let send = Send::to("T").properties(&[("colour", colour)]).body(colour);
-        broker.invoke_ok(&send).await;
-    }
-    let mut by_sql = heartbeat("go", &[], GO);
-    let subscription = &mut by_sql["consumerDataSet"][0]["subscriptionDataSet"][0];
-    subscription["expressionType"] = "SQL92".into();
-    subscription["subString"] = "colour = 'blue'".into();
-    let _go = join(&broker, by_sql).await;
-    assert_eq!(pulled(&broker.client, 0).await, ["blue"]);
-}
