@@ -17,6 +17,7 @@ final class LoadRetries extends Load {
 
     private final boolean toTheEnd;
     private final Set<String> tooOften = ConcurrentHashMap.newKeySet();
+    private final Set<String> positions = ConcurrentHashMap.newKeySet();
     private DefaultMQProducer producer;
 
     /** Given back once. */
@@ -61,7 +62,9 @@ final class LoadRetries extends Load {
     }
 
     private ConsumeConcurrentlyStatus never(List<MessageExt> msgs, ConsumeConcurrentlyContext context) {
-        if (msgs.get(0).getReconsumeTimes() > MAX_RECONSUME) {
+        // When a send-back fails, the client counts another attempt and repeats the message without the broker.
+        boolean isNew = positions.add(msgs.get(0).getBrokerName() + "/" + msgs.get(0).getCommitLogOffset());
+        if (isNew && msgs.get(0).getReconsumeTimes() > MAX_RECONSUME) {
             tooOften.add(Seen.body(msgs.get(0)));
         }
         context.setDelayLevelWhenNextConsume(LEVEL);
