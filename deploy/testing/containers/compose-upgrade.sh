@@ -3,7 +3,7 @@
 # needs: release
 use_compose_file "$SANDBOX/release/deploy/docker/compose.yml"
 # Its ulimits are refused where the hard limit is lower.
-sed -i '/ulimits:/d; /nofile:/d; s/raftmq:0.9.0/raftmq:released/' compose.yml
+sed -i '/ulimits:/d; /nofile:/d; s/raftmq:[0-9][0-9.]*/raftmq:released/' compose.yml
 compose up -d --no-build
 healthy
 mqadmin updateTopic -c DefaultCluster -t orders -r 2 -w 2

@@ -6,7 +6,7 @@ use_name_servers
 
 # apply FILE IMAGE: with small segments. The released file has no seccompProfile, so its pods would be refused here.
 apply() {
-  sed -e "s|image: raftmq:0.9.0|image: $2|; s/{ runAsNonRoot: true,/& seccompProfile: { type: RuntimeDefault },/" \
+  sed -e "s|image: raftmq:[0-9][0-9.]*|image: $2|; s/{ runAsNonRoot: true,/& seccompProfile: { type: RuntimeDefault },/" \
     -e '/name: RAFTMQ_peerSecretFile/{p; s/RAFTMQ_.*/RAFTMQ_mappedFileSizeCommitLog, value: "4194304" }/}' \
     "$1" | kubectl apply -f -
 }
