@@ -71,3 +71,14 @@ describe('every page is accessible in both themes and fits a small window', { co
     });
   }
 });
+
+test('the header fits a small window while the broker is silent', async () => {
+  // The request for the events gets no response.
+  const scene = async (/** @type {import('./browser.js').Page} */ page) => {
+    await page.route(/\/events/, () => {});
+  };
+  await visit(`${CONSOLE}/#/settings`, { width: 360, scene }, async page => {
+    await page.locator('.pulse.silent').waitFor();
+    await fits(page);
+  });
+});
