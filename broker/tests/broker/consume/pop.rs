@@ -683,6 +683,37 @@ async fn a_pop_does_not_pass_the_messages_of_a_member_with_another_filter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_message_waits_for_a_busy_member_as_long_as_that_member_pops() {
+    let broker = TestBroker::start().await;
+    let client = &broker.client;
+    // Priorities fix the order of the queues, so a member that gets an urgent message does not read the others.
+    client
+        .put_topic("T", &[("attributes", "+message.type=PRIORITY")])
+        .await;
+    let send = async |priority: &str, tag: &str, body: &str| {
+        let properties = [("_SYS_MSG_PRIORITY_", priority), ("TAGS", tag)];
+        let send = Send::to("T").properties(&properties).body(body);
+        client.invoke_ok(&send).await;
+    };
+    let popped = async |tag: &str, poll_ms: &str| {
+        let request = pop(&[("exp", tag), ("maxMsgNums", "1"), ("pollTime", poll_ms)]);
+        got(&client.invoke(request).await)
+    };
+    send("0", "b", "reserved").await;
+    send("0", "a", "behind").await;
+    // The queue stays at one message for longer than the 30 s for which a single pop reserves it.
+    for second in 0..32 {
+        send("3", "b", "urgent").await;
+        assert_eq!(bodies(&popped("b", "5000").await), ["urgent"]);
+        let passed = popped("a", "0").await;
+        assert!(passed.is_empty(), "skipped after {second} s");
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    assert_eq!(bodies(&popped("b", "5000").await), ["reserved"]);
+    assert_eq!(bodies(&popped("a", "5000").await), ["behind"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_filter_passes_a_long_backlog_within_one_pop() {
     let broker = TestBroker::start().await;
     let tagged = |tag| Send::to("T").properties(&[("TAGS", tag)]).body(tag);
