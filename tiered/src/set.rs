@@ -8,7 +8,9 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use raftmq_bucket::{Bucket, BucketError};
 use raftmq_raft::environment::{Environment, clock};
-use raftmq_raft::{AckLevel, Command, MemberLog, Proposal, ProposeError, Replica, Role};
+use raftmq_raft::{
+    AckLevel, Command, MemberLog, Proposal, ProposeError, Replica, Role, SETTINGS_NAMESPACE,
+};
 use raftmq_store::sabotage::{self, Sabotage};
 use tokio::sync::oneshot;
 
@@ -137,6 +139,20 @@ impl TieredSet {
             Report::of(other)?.retention
         };
         Vec::from_iter(copies(role).iter().map(|member| report_of(member.node_id)))
+    }
+
+    /// Returns the times that the set should store after these reports. The file of a promoted standby does not shorten the
+    /// retention of messages, because the lost voters have not agreed to that.
+    pub(crate) fn agreed_retention(&self, reports: &[Option<Retention>]) -> Option<Retention> {
+        let state = self.replica.state();
+        let stored = Retention::stored(state);
+        let mut agreed = Retention::agree(stored, reports)?;
+        let at_run_time = state.kv(SETTINGS_NAMESPACE, "tieredStoreFileReservedTime");
+        let inherits = self.replica.runs_as_standby() && at_run_time.is_none();
+        if let Some(stored) = stored.filter(|_| inherits) {
+            agreed.default_ms = agreed.default_ms.max(stored.default_ms);
+        }
+        Some(agreed)
     }
 
     /// Whether messages may expire. The replicas must have agreed on the times. A set that follows another broker keeps all

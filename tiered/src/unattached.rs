@@ -22,7 +22,7 @@ impl TieredSet {
         if !has_url && Attachment::of(state).is_none() {
             return None;
         }
-        let agreed = Retention::agree(Retention::stored(state), &reports);
+        let agreed = self.agreed_retention(&reports);
         let own = Retention::of_settings(&self.settings());
         let all = reports.into_iter().flatten().chain(agreed);
         let longest = all.fold(own, Retention::max);

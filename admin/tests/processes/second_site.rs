@@ -44,6 +44,26 @@ async fn until_copied(admin: &At, sets: &[&str]) {
     }
 }
 
+fn send_request(topic: &str, body: String) -> RemotingCommand {
+    let mut send = RemotingCommand::request(request_code::SEND_MESSAGE_V2).with_body(body);
+    let values = ["G", topic, "TBW102", "4", "0", "0", "1", "0"];
+    for (field, value) in "abcdefgh".chars().zip(values) {
+        send = send.with_ext(&field.to_string(), value);
+    }
+    send
+}
+
+/// Kills the first site, and promotes the standby.
+async fn promote(machines: &mut LoopbackMachines) -> At {
+    (0..STANDBY).for_each(|machine| machines.kill(machine));
+    let second = At(machines.name_server(STANDBY));
+    let is_done = |said: &str| said.contains(" --join ");
+    second
+        .until("promoteStandby -y --accept-data-loss", is_done)
+        .await;
+    second
+}
+
 async fn send(admin: &At, set: &str, body: &str) {
     let send = format!("sendMessage -t T -b {set} -i 0 -p {body}-{set}");
     admin.until(&send, |said| said.contains("SEND_OK")).await;
@@ -87,7 +107,7 @@ async fn empty_machines_with_their_old_line_create_no_set_while_the_standby_is_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn check_and_the_promotion_warn_of_a_standby_with_a_shorter_retention() {
+async fn a_shorter_bucket_retention_of_a_standby_is_reported_and_does_not_apply() {
     let bucket = tempfile::tempdir().unwrap();
     let url = format!("tieredStoreUrl=file://{}", bucket.path().display());
     let settings = [
@@ -99,7 +119,12 @@ async fn check_and_the_promotion_warn_of_a_standby_with_a_shorter_retention() {
     for machine in 0..STANDBY {
         start(&mut machines, machine, &["tieredStoreFileReservedTime=720"]);
     }
-    start(&mut machines, STANDBY, &[]);
+    // This time does change at the promotion, so the standby logs all times then.
+    start(
+        &mut machines,
+        STANDBY,
+        &["tieredStoreBackupReservedTime=12"],
+    );
     let differs =
         |said: &str| said.contains("differ in tieredStoreFileReservedTime (72 on standby");
     At(machines.name_server(0)).until("check", differs).await;
@@ -107,6 +132,67 @@ async fn check_and_the_promotion_warn_of_a_standby_with_a_shorter_retention() {
     At(machines.name_server(STANDBY))
         .until("promoteStandby", warns)
         .await;
+
+    let sets = ["broker-a", "broker-b", "broker-c"];
+    until_copied(&At(machines.name_server(0)), &sets).await;
+    let second = promote(&mut machines).await;
+    let log = machines.store(STANDBY).with_extension("log");
+    let has_agreed = |hours: u64| {
+        let wanted = format!("default_ms: {},", hours * 3_600_000);
+        std::fs::read_to_string(&log)
+            .ok()?
+            .contains(&wanted)
+            .then_some(())
+    };
+    eventually("the set's time stays", async || has_agreed(720)).await;
+    second
+        .done("updateBrokerConfig -b broker-a -k tieredStoreFileReservedTime -v 100")
+        .await;
+    eventually("the operator shortens it", async || has_agreed(100)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_promoted_standby_keeps_the_retention_of_its_set_until_it_is_changed_at_run_time() {
+    let mut machines = LoopbackMachines::new(4, &["drainTimeout=0", "cleanResourceInterval=1000"]);
+    (0..STANDBY).for_each(|machine| start(&mut machines, machine, &[]));
+    start(&mut machines, STANDBY, &["fileReservedTime=0"]);
+    let first = At(machines.name_server(0));
+    until_copied(&first, &["broker-a", "broker-b", "broker-c"]).await;
+    let warns = |said: &str| said.contains("-b broker-a -k fileReservedTime -v 72\n");
+    At(machines.name_server(STANDBY))
+        .until("promoteStandby", warns)
+        .await;
+    first.done("updateTopic -c DefaultCluster -t T").await;
+    send(&first, "broker-a", "old").await;
+    let client = RemotingClient::new(ClientOptions::default(), None);
+    for _ in 0..32 {
+        eventually("a segment fills", async || {
+            let send = send_request("Filler", "x".repeat(128 << 10));
+            let response = client.invoke(&machines.addr(0), send, PATIENCE).await;
+            (response.ok()?.code == 0).then_some(())
+        })
+        .await;
+    }
+    until_copied(&first, &["broker-a"]).await;
+
+    let second = promote(&mut machines).await;
+    send(&second, "broker-a", "new").await;
+    // The command overrides the first day, on which nothing expires.
+    let delete = "deleteExpiredCommitLog -b broker-a";
+    second.done(delete).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let has_old = |said: &str| said.contains("old-broker-a");
+    second.until("printMsg -t T", has_old).await;
+
+    second
+        .done("updateBrokerConfig -b broker-a -k fileReservedTime -v 0")
+        .await;
+    eventually("the old message expires", async || {
+        second.done(delete).await;
+        let (code, said) = second.run("printMsg -t T").await;
+        (code == 0 && !has_old(&said)).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -156,13 +242,7 @@ async fn a_standby_copies_every_set_takes_over_and_gives_the_sets_back() {
     (0..STANDBY).for_each(|machine| start(&mut machines, machine, &[]));
     let client = RemotingClient::new(ClientOptions::default(), None);
     eventually("the old site refuses sends", async || {
-        let mut send = RemotingCommand::request(request_code::SEND_MESSAGE_V2).with_body("late");
-        for (field, value) in "abcdefgh"
-            .chars()
-            .zip(["G", "T", "TBW102", "4", "0", "0", "1", "0"])
-        {
-            send = send.with_ext(&field.to_string(), value);
-        }
+        let send = send_request("T", "late".to_owned());
         let response = client
             .invoke(&machines.addr(0), send, PATIENCE)
             .await

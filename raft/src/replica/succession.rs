@@ -39,6 +39,11 @@ impl Replica {
             && self.shared.applied.newer().is_none()
     }
 
+    /// Whether this replica has `raftStandby=true`, promoted or not. The membership lacks the mark just after a promotion.
+    pub fn runs_as_standby(&self) -> bool {
+        self.shared.options.policy.standby
+    }
+
     /// Whether this replica runs as a standby, and has heard no leader for an election timeout. After an earlier promotion it
     /// may itself be a leader that has lost its majority.
     fn is_standby_without_leader(&self) -> bool {

@@ -143,7 +143,7 @@ async fn agree_on_retention(set: &TieredSet, term: u64) -> Result<(), String> {
     let of_standbys = standbys.filter_map(|other| Report::of(other)?.retention);
     reports.extend(of_standbys.map(Some));
     let stored = Retention::stored(set.replica.state());
-    let agreed = Retention::agree(stored, &reports);
+    let agreed = set.agreed_retention(&reports);
     if let Some(agreed) = agreed.filter(|agreed| Some(*agreed) != stored) {
         let proposed = set.propose(term, vec![agreed.command()]).await;
         proposed.map_err(|error| format!("cannot store the retention in the log: {error}"))?;

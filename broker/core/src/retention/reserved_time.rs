@@ -15,7 +15,7 @@ const DAY_MS: i64 = 24 * 3_600_000;
 
 /// Returns the longest `fileReservedTime` of the voters and slaves, and stores it. A longer time counts at once, and a shorter one
 /// when all of them respond. A time that is set at run time holds for a silent replica, too, so it counts at once. A standby
-/// counts only while it responds.
+/// counts only while it responds. Its file shortens nothing after a promotion, because the lost voters have not agreed to that.
 pub(super) fn agree_on_hours(
     set: &BrokerSet,
     term: u64,
@@ -34,12 +34,14 @@ pub(super) fn agree_on_hours(
         return at_least_stored;
     }
     let mut copies = others.iter().filter(|other| other.counts());
-    let agreed = match copies.all(|other| other.settings.contains_key(RESERVED_TIME)) {
+    let all_respond = copies.all(|other| other.settings.contains_key(RESERVED_TIME));
+    let agreed = match all_respond && !set.config().standby {
         true => longest,
         false => at_least_stored,
     };
-    // A single replica needs no record, and neither does a log that cannot be trimmed yet.
-    let is_needed = !others.is_empty() && now.candidates().next().is_some();
+    // A single replica needs no record, and neither does a log that cannot be trimmed yet, unless a standby may inherit it.
+    let has_standby = others.iter().any(|other| other.member.standby);
+    let is_needed = has_standby || !others.is_empty() && now.candidates().next().is_some();
     if stored.map_or(is_needed, |hours| hours != agreed) {
         store(set, term, AGREED_HOURS, agreed.to_string());
     }

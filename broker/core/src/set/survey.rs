@@ -57,7 +57,7 @@ impl BrokerSet {
         Ok(survey)
     }
 
-    /// Returns a warning if messages would expire sooner with this replica as the only voter.
+    /// Returns a warning if messages would expire sooner by this replica's settings, which count once it is no standby.
     fn shorter_retention(&self) -> Option<String> {
         let config = self.config();
         let hours = |times: Retention| times.default_ms as f64 / 3_600_000.0;
@@ -76,8 +76,8 @@ impl BrokerSet {
         let name = &config.name;
         (own < kept).then(|| {
             format!(
-                "{name} has kept messages for {kept} h, but the standby keeps them for {own} h. To keep the older ones, run this \
-                 right after the promotion: mqadmin updateBrokerConfig -b {name} -k {key} -v {kept}"
+                "{name} has kept messages for {kept} h, but the standby's settings say {own} h. The longer time applies while it \
+                 leads as a standby. To make that permanent, run this after the promotion: mqadmin updateBrokerConfig -b {name} -k {key} -v {kept}"
             )
         })
     }
