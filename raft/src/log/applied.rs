@@ -32,7 +32,7 @@ pub trait Observer: Send + Sync + 'static {
     fn groups_changed(&self);
     /// Timers were added or removed.
     fn timers_changed(&self);
-    /// KV configs were set or removed.
+    /// KV configs were set or removed, or may count from now on ([`crate::Replica::is_before_admission`]).
     fn kv_changed(&self) {}
     /// Another replica of the set forwards requests of clients over this connection.
     fn forwarding(&self, _over: PeerStream) {}

@@ -28,6 +28,7 @@ const READ_BYTES: usize = 4 * 1024 * 1024;
 pub struct Changes {
     effects: Effects,
     entries: Vec<ParsedEntry>,
+    has_membership: bool,
 }
 
 /// See the module's text.
@@ -120,6 +121,7 @@ impl Applier {
         for entry in chunk {
             let encoded = match &entry.body {
                 EntryBody::Membership(m) | EntryBody::Stored(_, Some(m)) => {
+                    changes.has_membership = true;
                     let before = machine.membership();
                     self.view.check_node_ids(entry.log_id.index, m, before);
                     Some(encode_stored(entry.log_id, m, before))
@@ -170,8 +172,9 @@ impl Applier {
     }
 
     /// Tells the observer of these changes.
-    pub fn tell(&self, Changes { effects, entries }: &Changes) {
-        if effects.touched.kv {
+    pub fn tell(&self, changes: &Changes) {
+        let (effects, entries) = (&changes.effects, &changes.entries);
+        if effects.touched.kv || changes.has_membership {
             self.observer.kv_changed();
         }
         if effects.touched.topics {

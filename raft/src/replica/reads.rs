@@ -148,6 +148,16 @@ impl Replica {
         !role.removed && (role.serving || has_led || has_followed)
     }
 
+    /// Whether the applied state is older than the entry that has added this replica. It may then be the state of another cluster,
+    /// from whose backup this set was restored. Unlike the role, this is up to date when the observer is called.
+    pub fn is_before_admission(&self) -> bool {
+        let Some((highest_id, _)) = self.shared.applied.member(0) else {
+            return false;
+        };
+        let identity = self.shared.identity.lock();
+        (identity.membership.as_ref()).is_some_and(|own| own.node_id > highest_id)
+    }
+
     pub(super) fn applied_index(&self) -> Option<u64> {
         self.shared.applied.applied().map(|mark| mark.index)
     }

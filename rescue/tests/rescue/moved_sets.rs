@@ -204,6 +204,37 @@ async fn the_machines_that_copy_a_rehearsal_do_not_register_in_production() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn run_time_name_servers_reach_a_new_replica_of_production_but_none_of_a_rehearsal() {
+    let sites = [(); 2].map(|()| LoopbackMachines::with_name_server(0, &[]));
+    // An address in both files, such as localhost:9876, lets the run-time value override both.
+    let common = address(first_port());
+    let file = |site: usize| format!("namesrvAddr={};{common}", sites[site].name_server(0));
+    let mut production = LoopbackMachines::start_with(3, &[file(0).as_str()]);
+    until_three_vote(production.port(0, 0)).await;
+    let setting = format!("namesrvAddr={}", sites[0].name_server(0));
+    let update = RemotingCommand::request(request::UPDATE_BROKER_CONFIG).with_body(setting.clone());
+    Client::new(&production.addr(0))
+        .until_code(update, response::SUCCESS)
+        .await;
+    let in_force = format!("setting {setting} ");
+
+    let rehearsal = rehearse(&production, &[file(1).as_str()]).await;
+    until_three_vote(rehearsal.port(0, 0)).await;
+    for machine in 0..3 {
+        assert!(!log(&rehearsal, machine).contains(&in_force));
+    }
+    drop(rehearsal);
+
+    production.kill(2);
+    production.delete_store(2);
+    production.start_one(2);
+    patiently("the new replica has the run-time value", async || {
+        log(&production, 2).contains(&in_force)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_restored_set_replaces_its_predecessor_which_keeps_its_messages() {
     let machines = LoopbackMachines::start(3);
     let mut sent = fill(machines.port(0, 0), "broker-a").await;

@@ -183,7 +183,14 @@ impl Settings {
 pub fn refresh(set: &BrokerSet) {
     let settings = &set.settings;
     let _one_at_a_time = settings.refreshing.lock();
-    let (now, ignored) = overridden(&settings.file, |key| set.state().kv(NAMESPACE, key));
+    // A replica that copies a rehearsal's log passes production's name servers, which would prefer the restored set.
+    let may_be_foreign = |key: &str| key == NAME_SERVERS && set.replica.is_before_admission();
+    let stored = |key: &str| {
+        set.state()
+            .kv(NAMESPACE, key)
+            .filter(|_| !may_be_foreign(key))
+    };
+    let (now, ignored) = overridden(&settings.file, stored);
     for error in ignored {
         tracing::warn!(%error, "a setting that was changed for the whole set is not valid with this replica's settings file: the file's value stays in force");
     }
