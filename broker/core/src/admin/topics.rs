@@ -250,11 +250,15 @@ pub fn delete(
     }
     let mut running = BTreeMap::new();
     for topic in topics.iter().filter(|topic| state.topic(topic).is_some()) {
-        // Broadcasting groups have no offsets here, and must not get any.
         let mut groups = state.groups_with_offsets(topic);
         groups.retain(|group| {
             clients.may_be_running(group) && !clients.has_unsubscribed(group, topic)
         });
+        // A consumer has offsets in its memory before its first commit. Broadcasting groups must not get any here.
+        let online = clients.groups_of_topic(topic).into_iter();
+        groups.extend(online.filter(|group| clients.is_clustering(group) && set.has_group(group)));
+        groups.sort_unstable();
+        groups.dedup();
         running.insert(topic.clone(), groups);
     }
     let mut commands = deletion(set, topics, Removal::of(set, &consumers));

@@ -112,6 +112,13 @@ impl Clients {
         subscribed.map(|(name, _)| name.clone()).collect()
     }
 
+    /// Whether a group is online, and its members share its queues.
+    pub(crate) fn is_clustering(&self, group: &str) -> bool {
+        let tables = self.tables.read();
+        let online = tables.consumers.get(group);
+        online.is_some_and(|group| group.model == MessageModel::Clustering)
+    }
+
     /// Whether the group's heartbeats say that it starts at the end of a queue in which it has no offset. None: it has sent none.
     pub fn starts_at_end(&self, group: &str) -> Option<bool> {
         let tables = self.tables.read();

@@ -25,10 +25,14 @@ async fn start(dir: &TempDir, flags: &[&str]) -> (Process, String) {
 
 /// The heartbeat of a member of `G` that subscribes to one colour in `T`.
 async fn join(client: &Client, colour: &str) {
+    join_group(client, colour, "G", "CLUSTERING").await;
+}
+
+async fn join_group(client: &Client, colour: &str, group: &str, model: &str) {
     let subscription = json!({"topic": "T", "subString": format!("colour = '{colour}'"),
         "subVersion": 5, "expressionType": "SQL92"});
-    let heartbeat = json!({"clientID": colour, "consumerDataSet": [{"groupName": "G",
-        "consumeType": "CONSUME_PASSIVELY", "messageModel": "CLUSTERING",
+    let heartbeat = json!({"clientID": colour, "consumerDataSet": [{"groupName": group,
+        "consumeType": "CONSUME_PASSIVELY", "messageModel": model,
         "consumeFromWhere": "CONSUME_FROM_FIRST_OFFSET", "subscriptionDataSet": [subscription]}]});
     client
         .ask_with_ok(request::HEART_BEAT, &[], heartbeat.to_string())
@@ -73,6 +77,32 @@ async fn a_disconnected_group_is_reset_when_its_topic_is_created_again_after_a_r
         .await;
     let pulled = client.invoke(Pull::of("T").group("G").queue(1)).await;
     assert_eq!(pulled.bodies(), ["c"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clustering_group_without_a_commit_is_reset_when_its_topic_is_created_again() {
+    let dir = TempDir::new().expect("a directory");
+    let (_process, addr) = start(&dir, &["--bootstrap"]).await;
+    let client = Client::new(&addr);
+    client.send("T", "old").await;
+    for (group, model) in [("G", "CLUSTERING"), ("B", "BROADCASTING")] {
+        client.create_group(group).await;
+        join_group(&client, "red", group, model).await;
+    }
+    client.delete_topic("T").await;
+    for body in ["a", "b"] {
+        client.send("T", body).await;
+    }
+    let moved = client.invoke(Pull::of("T").group("G").offset(1)).await;
+    moved.assert_code(response::PULL_OFFSET_MOVED);
+    assert_eq!(moved.ext.get("nextBeginOffset"), Some("0"));
+
+    let fields = [("topic", "T"), ("withOffsets", "true")];
+    let groups = client
+        .ask_ok(request::QUERY_TOPIC_CONSUME_BY_WHO, &fields)
+        .await;
+    let groups: serde_json::Value = groups.json();
+    assert_eq!(groups["groupList"], json!(["G"]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
