@@ -341,16 +341,14 @@ impl AppliedState {
             if is_readable(&one) {
                 batch.put(Family::Offsets, key, one.offset.to_be_bytes());
                 self.last_deletion.keep(&table, &one);
-                if !table
-                    .get(&one.group)
-                    .is_some_and(|topics| topics.contains_key(&one.topic))
-                {
-                    self.topic_groups
-                        .write()
-                        .0
-                        .insert(pair(&one.topic, &one.group));
+                let topics = table.get_mut(&one.group);
+                if let Some(queues) = topics.and_then(|topics| topics.get_mut(&one.topic)) {
+                    queues.insert(one.queue_id, one.offset);
+                } else {
+                    let new = pair(&one.topic, &one.group);
+                    self.topic_groups.write().0.insert(new);
+                    insert(&mut table, one);
                 }
-                insert(&mut table, one);
             } else {
                 self.put_aside(batch, Family::Offsets, key, one.offset);
             }
