@@ -106,6 +106,30 @@ async fn a_clustering_group_without_a_commit_is_reset_when_its_topic_is_created_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_group_is_reset_in_the_queues_that_a_topic_gets_back_later() {
+    let dir = TempDir::new().expect("a directory");
+    let (_process, addr) = start(&dir, &["--bootstrap"]).await;
+    let client = Client::new(&addr);
+    let eight = [("readQueueNums", "8"), ("writeQueueNums", "8")];
+    client.put_topic("T", &eight).await;
+    client.send("T", "old").await;
+    client.create_group("G").await;
+    join(&client, "red").await;
+    client.commit("G", "T", 1).await;
+    client.delete_topic("T").await;
+    client.put_topic("T", &[]).await;
+    client.put_topic("T", &eight).await;
+    for body in ["a", "b"] {
+        let send = Send::to("T").queue(7).body(body);
+        client.invoke_ok(send.command()).await;
+    }
+    let outdated = Pull::of("T").group("G").queue(7).offset(1);
+    let moved = client.invoke(outdated).await;
+    moved.assert_code(response::PULL_OFFSET_MOVED);
+    assert_eq!(moved.ext.get("nextBeginOffset"), Some("0"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_pop_that_races_with_the_deletion_of_its_group_loses_no_message() {
     let dir = TempDir::new().expect("a directory");
     let (_process, addr) = start(&dir, &["--bootstrap"]).await;

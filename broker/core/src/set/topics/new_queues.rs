@@ -42,7 +42,6 @@ impl NewQueues {
     pub fn of(set: &BrokerSet, config: &TopicConfig, elsewhere: &[String]) -> Option<Self> {
         let topic = config.topic_name.clone();
         let before = set.state().topic(&topic);
-        let is_created = before.is_none();
         let ids = before.map_or(0, |before| before.read_queue_nums)..config.read_queue_nums;
         if ids.is_empty() {
             return None;
@@ -53,7 +52,8 @@ impl NewQueues {
         let groups = sets.flat_map(|set| set.state().groups_with_offsets(&topic));
         let mut groups: BTreeSet<String> = groups.chain(elsewhere.iter().cloned()).collect();
         let mut outdated = deleted_topics::groups(set, &topic);
-        outdated.retain(|group| is_created && set.has_group(group));
+        // Also when the topic exists: a send may have created it again with fewer queues than it had.
+        outdated.retain(|group| set.has_group(group));
         groups.extend(outdated.iter().cloned());
         Some(Self {
             topic,
