@@ -19,7 +19,10 @@ impl BrokerSet {
         };
         let is_down = |one: &ReplicaStatus| one.role == ReplicaRole::Unreachable;
         let has_them = |one: &ReplicaStatus| {
-            !is_down(one) && !one.lacks_messages && one.applied_position >= own.log_start
+            // An older binary never reports that it lacks messages.
+            let starts_earlier = one.log_start.is_some() && one.log_start < own.log_start;
+            let is_complete = starts_earlier && !one.lacks_messages;
+            !is_down(one) && is_complete && one.applied_position >= own.log_start
         };
         // Nothing shows which of several unreachable replicas has them.
         let may_have_them =
