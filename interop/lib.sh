@@ -13,6 +13,8 @@ JAVA_OPENS=(--add-opens=java.base/java.lang=ALL-UNNAMED --add-opens=java.base/ja
   --add-opens=java.base/sun.nio.ch=ALL-UNNAMED --add-opens=java.base/java.util=ALL-UNNAMED
   --add-opens=java.base/jdk.internal.misc=ALL-UNNAMED --add-opens=java.base/jdk.internal.ref=ALL-UNNAMED
   --add-exports=java.base/jdk.internal.ref=ALL-UNNAMED)
+# A client that still compiles itself on a busy machine lets its first request time out. These flags make its start cheaper.
+JAVA_QUICK_START=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC)
 read -r -a JAVA_HEAP <<<"${INTEROP_JAVA_OPTS:--Xms128m -Xmx512m -XX:MaxDirectMemorySize=256m}"
 
 die() { echo "interop: $*" >&2; exit 1; }
@@ -35,7 +37,7 @@ UNDER=()
 java_client() {
   local lib="$INTEROP_HOME/java$LINE"
   [ -d "$lib/classes" ] || die "no $lib/classes; run $INTEROP_DIR/install first"
-  ROCKETMQ_HOME="$TMP/home" "${UNDER[@]}" "$JAVA" "${JAVA_OPENS[@]}" "${JAVA_HEAP[@]}" -XX:-UsePerfData -Duser.home="$TMP" \
+  ROCKETMQ_HOME="$TMP/home" "${UNDER[@]}" "$JAVA" "${JAVA_OPENS[@]}" "${JAVA_QUICK_START[@]}" "${JAVA_HEAP[@]}" -XX:-UsePerfData -Duser.home="$TMP" \
     -Drocketmq.client.logRoot="$TMP/log" -Drocketmq.log.root="$TMP/log" ${INTEROP_JAVA_OPTS:-} -cp "$lib/classes:$lib/lib/*" "$@"
 }
 
