@@ -125,7 +125,7 @@ spec:
             matchLabels: { app: mqbroker }
       containers:
         - name: mqbroker
-          image: raftmq:0.9.0
+          image: raftmq:1.0.0
           imagePullPolicy: IfNotPresent
           workingDir: /var/lib/raftmq
           securityContext:
@@ -269,7 +269,7 @@ spec:
                   matchLabels: { app: mqnamesrv }
       containers:
         - name: mqnamesrv
-          image: raftmq:0.9.0
+          image: raftmq:1.0.0
           imagePullPolicy: IfNotPresent
           workingDir: /var/lib/raftmq
           securityContext:
