@@ -27,6 +27,7 @@ use crate::filter::{MessageFilter, TagFilter};
 use crate::names::PopTopic;
 use crate::set::BrokerSet;
 use crate::set::read::lookup::{Queued, read_local};
+use crate::set::topics::deleted_topics;
 use crate::set::topics::retry_topics::own_messages;
 use crate::set::write::evidence::Confirmed;
 
@@ -162,7 +163,7 @@ impl Offsets {
         }
         let mut offsets = drain(&mut pending);
         offsets.push(own);
-        self.propose(commits(offsets), deadline, |result| {
+        self.propose(commits(&self.set, offsets), deadline, |result| {
             done(result.map(|confirmed| (confirmed, true)))
         });
     }
@@ -203,7 +204,8 @@ impl Offsets {
         self.set.find_or_create_group(group);
         commit.offset = offset;
         // No query waits for it, and the lock keeps it before every later commit.
-        self.set.commit(commits(vec![commit]), deadline, done);
+        self.set
+            .commit(commits(&self.set, vec![commit]), deadline, done);
     }
 
     /// Sets the offsets of a group, whatever commits are pending; `done` runs when they are applied. With `reset` the next pull of
@@ -219,7 +221,7 @@ impl Offsets {
             return done(Err(refusal.into()));
         }
         let mut pending = self.pending.lock();
-        let mut commands = commits(drain(&mut pending));
+        let mut commands = commits(&self.set, drain(&mut pending));
         if reset {
             let Some(forgotten) = self.room_for(own.len()) else {
                 drop(pending);
@@ -241,7 +243,7 @@ impl Offsets {
         if pending.is_empty() {
             return;
         }
-        let commands = commits(drain(&mut pending));
+        let commands = commits(&self.set, drain(&mut pending));
         self.propose(commands, self.set.own_deadline(), |result| {
             if let Err(failure) = result {
                 // The clients repeat their commits.
@@ -262,7 +264,7 @@ impl Offsets {
             drop(pending);
             return read(Ok(()));
         }
-        let commands = commits(drain(&mut pending));
+        let commands = commits(&self.set, drain(&mut pending));
         self.propose(commands, deadline, |result| read(result.map(drop)));
     }
 
@@ -375,7 +377,9 @@ fn drain(pending: &mut PendingCommits) -> Vec<OffsetCommit> {
     pending.drain().map(commit).collect()
 }
 
-fn commits(offsets: Vec<OffsetCommit>) -> Vec<Command> {
+fn commits(set: &BrokerSet, mut offsets: Vec<OffsetCommit>) -> Vec<Command> {
+    // Checked only now, because a topic may be deleted and created again while a commit is pending.
+    offsets.retain(|commit| !deleted_topics::is_leftover(set, commit));
     batches(offsets, |offsets| Command::CommitOffsets { offsets })
 }
 

@@ -4,7 +4,7 @@ use raftmq_remoting::codes::{request, response};
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::harness::{Client, Pull, ResponseExt, Send, command, got, pop};
+use crate::harness::{Client, Pull, ResponseExt, Send, command, got, offset_commit, pop};
 use crate::process::{Process, address, file};
 
 /// Returns a broker that takes messages, and its address.
@@ -118,6 +118,9 @@ async fn a_group_is_reset_in_the_queues_that_a_topic_gets_back_later() {
     client.commit("G", "T", 1).await;
     client.delete_topic("T").await;
     client.put_topic("T", &[]).await;
+    // A consumer commits its old queues until its next rebalance.
+    let leftover = offset_commit("G", "T", 1).with_ext("queueId", "7");
+    client.invoke_ok(leftover).await;
     client.put_topic("T", &eight).await;
     for body in ["a", "b"] {
         let send = Send::to("T").queue(7).body(body);

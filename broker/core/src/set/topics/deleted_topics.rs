@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raftmq_store::Command;
+use raftmq_store::{Command, OffsetCommit};
 
 use crate::set::BrokerSet;
 use crate::set::write::entry_room::EntryRoom;
@@ -21,6 +21,16 @@ const MAX_DELETED: usize = 1_024;
 pub(crate) fn groups(set: &BrokerSet, topic: &str) -> BTreeSet<String> {
     let value = set.state().kv(NAMESPACE, topic).unwrap_or_default();
     value.split(',').skip(1).map(str::to_owned).collect()
+}
+
+/// Whether a commit is for a queue of a deleted topic that the topic has not got back yet. Storing it would prevent the reset when
+/// the queue returns, and the consumer would skip as many messages.
+pub(crate) fn is_leftover(set: &BrokerSet, commit: &OffsetCommit) -> bool {
+    let (group, topic, queue_id) = (&commit.group, &commit.topic, commit.queue_id);
+    let state = set.state();
+    (state.topic(topic)).is_none_or(|config| queue_id >= config.read_queue_nums)
+        && state.offset(group, topic, queue_id).is_none()
+        && groups(set, topic).contains(group)
 }
 
 /// The commands that record the running groups of topics, for the entry that deletes these topics.
