@@ -5,6 +5,8 @@
 #   SOURCE_DATE_EPOCH   the time everything gets; default: that of the last commit, so that the same sources give the same bytes
 #   PROFILE             how the programs were compiled; default: release, as `make build` does
 #   BIN                 where they are; default: in that profile's folder
+#   ARCH, STRIP         for cross-compiled programs: the architecture in the archive's name, and its strip. This machine must be able to
+#                       run the programs, for example with qemu, because the manual pages are made from their --help.
 # shellcheck source=../scripts/env.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../scripts/env.sh"
 
