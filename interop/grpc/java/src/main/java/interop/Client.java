@@ -5,6 +5,7 @@ import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
+import java.util.concurrent.Callable;
 import org.apache.rocketmq.client.apis.ClientConfiguration;
 import org.apache.rocketmq.client.apis.ClientConfigurationBuilder;
 import org.apache.rocketmq.client.apis.ClientServiceProvider;
@@ -22,6 +23,7 @@ import org.apache.rocketmq.client.apis.producer.TransactionResolution;
 /** One side of a test; see README.md for the arguments and the lines. */
 public final class Client {
     static final ClientServiceProvider PROVIDER = ClientServiceProvider.loadService();
+    private static final int START_ATTEMPTS = 3;
 
     static synchronized void say(Object... words) {
         StringBuilder line = new StringBuilder();
@@ -48,6 +50,20 @@ public final class Client {
         return builder.build();
     }
 
+    /** A JVM loads gRPC and TLS within the 3 s of its first request, and on a busy machine that alone takes longer. */
+    static <T> T start(Callable<T> build) throws Exception {
+        for (int attempt = 1; ; attempt++) {
+            try {
+                return build.call();
+            } catch (IllegalStateException e) {
+                if (attempt == START_ATTEMPTS || !String.valueOf(e.getCause()).contains("DEADLINE_EXCEEDED")) {
+                    throw e;
+                }
+                System.err.println("starting again after " + e.getCause());
+            }
+        }
+    }
+
     public static void main(String[] args) throws Exception {
         AutoCloseable client = args[0].equals("produce")
             ? produce(args[1], args[2], Integer.parseInt(args[3]), Long.parseLong(args[4]))
@@ -60,12 +76,11 @@ public final class Client {
     }
 
     static Producer produce(String kind, String topic, int count, long pause) throws Exception {
-        Producer producer = PROVIDER.newProducerBuilder()
+        Producer producer = start(PROVIDER.newProducerBuilder()
             .setClientConfiguration(configuration())
             .setTopics(topic)
             .setTransactionChecker(view -> number(view) % 2 == 0
-                ? TransactionResolution.COMMIT : TransactionResolution.ROLLBACK)
-            .build();
+                ? TransactionResolution.COMMIT : TransactionResolution.ROLLBACK)::build);
         say("ready");
         for (int i = 0; i < count; i++) {
             MessageBuilder builder = PROVIDER.newMessageBuilder()
@@ -131,7 +146,7 @@ public final class Client {
 
     static AutoCloseable consume(String topic, String group) throws Exception {
         List<Integer> attempted = Collections.synchronizedList(new java.util.ArrayList<>());
-        AutoCloseable consumer = PROVIDER.newPushConsumerBuilder()
+        AutoCloseable consumer = start(PROVIDER.newPushConsumerBuilder()
             .setClientConfiguration(configuration())
             .setConsumerGroup(group)
             .setSubscriptionExpressions(Collections.singletonMap(topic, FilterExpression.SUB_ALL))
@@ -143,8 +158,7 @@ public final class Client {
                     view.getProperties().get("n"), view.getDeliveryAttempt(), System.currentTimeMillis(),
                     fails ? "fails" : "done");
                 return fails ? ConsumeResult.FAILURE : ConsumeResult.SUCCESS;
-            })
-            .build();
+            })::build);
         say("ready");
         return consumer;
     }
