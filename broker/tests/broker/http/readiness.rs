@@ -38,6 +38,9 @@ async fn a_wiped_replica_is_ready_only_when_it_votes_again() {
     let mut former = role.me.clone();
     former.node_id = 100;
     role.voters.retain(|id| *id != role.me.node_id);
+    // The former self still votes while the membership is joint.
+    role.members.retain(|member| member.name != role.me.name);
+    role.members.push(role.me.clone());
     assert!(!role.awaits_vote(), "an ordinary learner is ready");
     role.voters.push(former.node_id);
     role.members.push(former);
