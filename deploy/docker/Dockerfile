@@ -8,8 +8,11 @@ RUN apt-get update \
  && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
+# scripts/rocksdb builds the RocksDB that the tests and the packages have, in a fraction of the time that cargo needs.
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
-    cargo build --profile shipped --workspace --locked \
+    --mount=type=cache,target=/root/.cache/raftmq \
+    scripts/rocksdb \
+ && cargo build --profile shipped --workspace --locked \
     --bin mqbroker --bin mqnamesrv --bin mqadmin --bin mqstore --bin mqbench \
  && mkdir /out \
  && cp target/shipped/mqbroker target/shipped/mqnamesrv target/shipped/mqadmin \
