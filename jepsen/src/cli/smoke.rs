@@ -200,6 +200,9 @@ const RUNS: [Run; 32] = [
 const COMMON: &str = "--interval 2 --hold 4 --recovery-limit-ms 8000";
 /// Longest time of one run. Usually it is far shorter.
 const LIMIT: Duration = Duration::from_secs(150);
+/// Runs that a control gets to be caught. Some broken promises do harm only if a fault strikes at the right moment: an early
+/// acknowledgement loses nothing if the entry in flight has reached a follower. A run that must be valid is never repeated.
+const CONTROL_ATTEMPTS: u64 = 5;
 
 #[derive(Args)]
 pub struct SmokeArgs {
@@ -236,37 +239,38 @@ pub async fn run(args: &SmokeArgs) -> Result<Valid, TestbedError> {
         .collect();
     for run in &runs {
         let name = run.name;
-        println!("== {name}");
-        let began = Instant::now();
-        let words = words(run, args.seed, go);
-        let place = dir.join(name);
-        let test = campaign::test(&words, &place);
-        let Ok(done) = tokio::time::timeout(LIMIT, test).await else {
-            eprintln!("{name} did not end");
-            worst = worst.max(Valid::Unknown);
-            continue;
-        };
-        let done = done?;
-        println!("{name} took {} s", began.elapsed().as_secs());
-        match &run.control {
-            None => {
+        for attempt in 0..CONTROL_ATTEMPTS {
+            println!("== {name}");
+            let began = Instant::now();
+            let words = words(run, args.seed.wrapping_add(attempt), go);
+            let place = dir.join(name);
+            let test = campaign::test(&words, &place);
+            let Ok(done) = tokio::time::timeout(LIMIT, test).await else {
+                eprintln!("{name} did not end");
+                worst = worst.max(Valid::Unknown);
+                break;
+            };
+            let done = done?;
+            println!("{name} took {} s", began.elapsed().as_secs());
+            let Some(control) = &run.control else {
                 worst = worst.max(done.valid);
                 acked += done.count("acknowledged-count");
                 lost += done.count("lost-count");
+                break;
+            };
+            let found = done.findings();
+            let what = format!("{}: found by {}", control.sabotage, found.join(", "));
+            let outcome = control.outcome(done.valid, &found);
+            if outcome == Valid::True {
+                caught += 1;
+                println!("caught, {what}");
+                break;
             }
-            Some(control) => {
-                let found = done.findings();
-                let what = format!("{}: found by {}", control.sabotage, found.join(", "));
-                match control.outcome(done.valid, &found) {
-                    Valid::True => {
-                        caught += 1;
-                        println!("caught, {what}");
-                    }
-                    bad => {
-                        println!("not caught, {what}");
-                        worst = worst.max(bad);
-                    }
-                }
+            if attempt + 1 < CONTROL_ATTEMPTS {
+                println!("trying the next seed, {what}");
+            } else {
+                println!("not caught, {what}");
+                worst = worst.max(outcome);
             }
         }
     }
