@@ -643,7 +643,8 @@ mod tests {
         let taken = listener.local_addr().unwrap().port();
         let taken_options = ClusterOptions {
             namesrv_port: taken,
-            port_base: 20_011,
+            // Another test's cluster could hold a broker's port, which would be reported first.
+            sets: 0,
             ..options()
         };
         assert!(
