@@ -14,6 +14,7 @@ use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
 use crate::set::BrokerSet;
 use crate::set::topics::creation::with_retry_queues;
+use crate::set::topics::new_queues::{self, NewQueues};
 use crate::set::topics::retry_topics::{self, Removal};
 use crate::set::write::evidence::Confirmed;
 
@@ -86,14 +87,19 @@ pub fn put(
         let topic = set.state().topic(&names::retry_topic(&group.group_name))?;
         with_retry_queues(&topic, group.retry_queue_nums)
     });
-    let mut commands: Vec<Command> = retry_topics
-        .map(|config| Command::PutTopic { config, now_ms })
-        .collect();
+    let (mut queues, mut commands) = (Vec::new(), Vec::new());
+    for config in retry_topics {
+        queues.extend(NewQueues::of_retry_topic(set, &config));
+        commands.push(Command::PutTopic { config, now_ms });
+    }
     let topics_change = !commands.is_empty();
     let put = |config| Command::PutGroup { config, now_ms };
     commands.extend(groups.into_iter().map(put));
     match topics_change {
-        true => set.propose_topics(commands, deadline, done),
+        true => {
+            let done = Box::new(set.after_registration(done));
+            new_queues::propose(set, queues, commands, deadline, done)
+        }
         false => set.commit(commands, deadline, done),
     }
 }

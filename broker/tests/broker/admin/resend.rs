@@ -2,14 +2,14 @@
 
 use raftmq_broker::Service;
 use raftmq_proto::rocketmq::{Code, ForwardMessageToDeadLetterQueueRequest, Message};
-use raftmq_remoting::codes::request;
+use raftmq_remoting::codes::{request, response};
 use serde_json::{Value, json};
 
 use crate::access::{allow, root, user};
 use crate::console::{ask, change, console, get};
 use crate::grpc::grpc_client::{self, message, named, own};
 use crate::harness::{
-    Client, Cluster, ResponseExt, Send, TestBroker, eventually, got, pop, records, send_back,
+    Client, Cluster, Pull, ResponseExt, Send, TestBroker, eventually, got, pop, records, send_back,
     transfer, with_console, with_users,
 };
 
@@ -160,6 +160,56 @@ async fn a_dead_letter_reaches_a_group_that_pulls_in_order() {
     let pulled = records(&broker.pull("%RETRY%G", 0).await);
     assert_eq!((pulled.len(), stored(service, "%DLQ%G")), (1, 1));
     assert_eq!(pulled[0].property("RETRY_TOPIC"), Some("T"));
+    broker.stop().await;
+}
+
+/// A consumer of G has offsets of the retry topic in its memory while that topic is deleted.
+async fn delete_retry_topic_of_running_group(client: &Client) {
+    client.put_topic("%RETRY%G", &[]).await;
+    let subscription = json!({"topic": "%RETRY%G", "subString": "*"});
+    let heartbeat = json!({"clientID": "c", "consumerDataSet": [{"groupName": "G",
+        "consumeType": "CONSUME_PASSIVELY", "messageModel": "CLUSTERING",
+        "consumeFromWhere": "CONSUME_FROM_FIRST_OFFSET", "subscriptionDataSet": [subscription]}]});
+    client
+        .ask_with_ok(request::HEART_BEAT, &[], heartbeat.to_string())
+        .await;
+    client.delete_topic("%RETRY%G").await;
+}
+
+async fn assert_is_reset(client: &Client, queue: i32) {
+    let outdated = Pull::of("%RETRY%G").group("G").queue(queue).offset(1);
+    let moved = client.invoke(outdated).await;
+    moved.assert_code(response::PULL_OFFSET_MOVED);
+    assert_eq!(moved.ext.get("nextBeginOffset"), Some("0"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_group_is_reset_when_a_resend_creates_its_retry_topic_again() {
+    let mut broker = TestBroker::start_with(with_console).await;
+    pulled_dead_letters(&broker.client, 2).await;
+    delete_retry_topic_of_running_group(&broker.client).await;
+    change(broker.service(), "POST /dead/G/resend", json!({})).await;
+    assert_eq!(job(broker.service(), "done").await["sent"], "2");
+    assert_is_reset(&broker.client, 0).await;
+    let pulled = broker.client.invoke(Pull::of("%RETRY%G").group("G")).await;
+    assert_eq!(pulled.bodies(), ["0", "1"]);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_group_is_reset_in_the_retry_queues_that_it_gets_back_later() {
+    let mut broker = TestBroker::start().await;
+    let client = &broker.client;
+    group(client, json!({"groupName": "G"})).await;
+    delete_retry_topic_of_running_group(client).await;
+    let one = [("readQueueNums", "1"), ("writeQueueNums", "1")];
+    client.put_topic("%RETRY%G", &one).await;
+    group(client, json!({"groupName": "G", "retryQueueNums": 4})).await;
+    for body in ["a", "b"] {
+        let send = Send::to("%RETRY%G").queue(3).body(body);
+        client.invoke_ok(send.command()).await;
+    }
+    assert_is_reset(client, 3).await;
     broker.stop().await;
 }
 

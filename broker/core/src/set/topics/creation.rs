@@ -12,7 +12,6 @@ use raftmq_remoting::body::{SubscriptionGroupConfig, TopicConfig};
 use raftmq_remoting::json::Limits;
 use raftmq_store::Command;
 
-use super::deleted_topics;
 use super::new_queues::{self, NewQueues};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
@@ -129,11 +128,9 @@ impl BrokerSet {
 }
 
 fn propose_topic(set: &Arc<BrokerSet>, name: String, config: TopicConfig) {
-    // Other sets may have the topic, and consumers of it. A retry topic is consumed from its beginning, unless its consumers
-    // have offsets of a deleted one.
-    let is_retry = name.starts_with(names::RETRY_PREFIX);
-    let queues = match is_retry && deleted_topics::groups(set, &name).is_empty() {
-        true => None,
+    // Other sets may have the topic, and consumers of it.
+    let queues = match name.starts_with(names::RETRY_PREFIX) {
+        true => NewQueues::of_retry_topic(set, &config),
         false => NewQueues::of(set, &config, &[]),
     };
     let command = Command::PutTopic {

@@ -63,6 +63,14 @@ impl NewQueues {
         })
     }
 
+    /// A retry topic is consumed from its beginning, so it needs offsets only if its consumers have those of a deleted one.
+    pub(crate) fn of_retry_topic(set: &BrokerSet, config: &TopicConfig) -> Option<Self> {
+        match deleted_topics::groups(set, &config.topic_name).is_empty() {
+            true => None,
+            false => Self::of(set, config, &[]),
+        }
+    }
+
     /// The offsets that are not stored yet. A queue that the topic had once before may have some.
     fn missing<'a>(&'a self, set: &'a BrokerSet) -> impl Iterator<Item = OffsetCommit> + 'a {
         let groups = self.groups.iter();
@@ -77,18 +85,11 @@ impl NewQueues {
     }
 }
 
-/// Proposes the offsets of new queues, and with the last of them the `commands` that change the topics. `done` runs when
-/// they are applied.
-pub fn propose(
-    set: &Arc<BrokerSet>,
-    queues: Vec<NewQueues>,
-    commands: Vec<Command>,
-    deadline: Instant,
-    done: Box<dyn FnOnce(Result<Confirmed, Failure>) + Send>,
-) {
+/// The commands that store the first [`MAX_OFFSETS`] missing offsets of new queues, and the number of these offsets.
+pub(crate) fn assignments(set: &BrokerSet, queues: &[NewQueues]) -> (Vec<Command>, usize) {
     let mut plain: Vec<OffsetCommit> = Vec::new();
     let mut resets: Vec<OffsetCommit> = Vec::new();
-    for new in &queues {
+    for new in queues {
         let room = MAX_OFFSETS - plain.len() - resets.len();
         for one in new.missing(set).take(room) {
             match new.outdated.contains(&one.group) {
@@ -104,6 +105,19 @@ pub fn propose(
             assign.push(Command::AssignOffsets { offsets, reset });
         }
     }
+    (assign, count)
+}
+
+/// Proposes the offsets of new queues, and with the last of them the `commands` that change the topics. `done` runs when
+/// they are applied.
+pub fn propose(
+    set: &Arc<BrokerSet>,
+    queues: Vec<NewQueues>,
+    commands: Vec<Command>,
+    deadline: Instant,
+    done: Box<dyn FnOnce(Result<Confirmed, Failure>) + Send>,
+) {
+    let (mut assign, count) = assignments(set, &queues);
     if count < MAX_OFFSETS {
         assign.extend(commands);
         return set.commit(assign, deadline, done);
