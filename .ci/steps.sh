@@ -2,7 +2,6 @@
 # Sourced by run and full: the environment of a check, and steps that print their time.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-export CI=${CI:-true}
 # shellcheck source=../scripts/env.sh
 . scripts/env.sh
 bin="$CARGO_TARGET_DIR/release"

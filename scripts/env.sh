@@ -3,7 +3,7 @@
 
 RAFTMQ_ROOT="$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)"
 
-# In CI the build goes to a folder that outlives the checkout, so that RocksDB is compiled once.
+# In CI the build goes to a folder that outlives the checkout, so that the libraries are compiled once.
 if [ -z "${CARGO_TARGET_DIR:-}" ]; then
   if [ "${CI:-}" = true ]; then
     CARGO_TARGET_DIR="${XDG_CACHE_HOME:-${HOME:-/tmp}/.cache}/raftmq/target"

@@ -1,4 +1,4 @@
-//! The paths under which modules were released before they moved. `testbed/tests/released_paths.rs` imports all of them.
+//! The paths under which modules were released before they moved. `testbed/workspace/tests/released_paths.rs` imports all of them.
 
 pub use raftmq_broker_core::{access, filter, message};
 

@@ -99,12 +99,12 @@ pub fn own_bin_dir() -> Result<PathBuf, TestbedError> {
     let own = std::env::current_exe().map_err(TestbedError::io("this program"))?;
     let dir = own.parent().unwrap_or(Path::new("."));
     // Tests and benchmarks are one directory deeper.
-    let dir = if dir.ends_with("deps") {
-        dir.parent().unwrap_or(dir)
-    } else {
-        dir
-    };
-    Ok(dir.to_owned())
+    if !dir.ends_with("deps") {
+        return Ok(dir.to_owned());
+    }
+    // `./test --fast` keeps its binaries in another directory.
+    let chosen = std::env::var_os("RAFTMQ_TEST_BIN_DIR");
+    Ok(chosen.map_or_else(|| dir.parent().unwrap_or(dir).to_owned(), PathBuf::from))
 }
 
 impl ClusterOptions {

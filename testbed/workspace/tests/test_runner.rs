@@ -18,7 +18,7 @@ esac
 
 /// Whether a run of these tests succeeds, and its output.
 fn run(names: &str, seconds: &str) -> (bool, String) {
-    let runner = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/run-tests");
+    let runner = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/run-tests");
     let dir = tempfile::tempdir().unwrap();
     let (program, list) = (dir.path().join("program"), dir.path().join("list"));
     std::fs::write(&program, PROGRAM).unwrap();
