@@ -202,10 +202,18 @@ impl Shared {
     /// # Errors
     /// Another replica leads, or none does.
     pub fn leading(&self) -> Result<(Raft, Call), ChangeError> {
+        self.leading_in_term().map(|(raft, call, _)| (raft, call))
+    }
+
+    /// As [`Self::leading`], with the term in which it serves.
+    ///
+    /// # Errors
+    /// Another replica leads, or none does.
+    pub fn leading_in_term(&self) -> Result<(Raft, Call, u64), ChangeError> {
         let role = self.role.borrow().clone();
         match (&role.leader, self.core.get()) {
             (_, Some((raft, call))) if role.serving && self.lease.is_valid() => {
-                Ok((raft.clone(), call.clone()))
+                Ok((raft.clone(), call.clone(), role.term))
             }
             (Some(leader), Some(_)) if leader.node_id != role.me.node_id => {
                 Err(ChangeError::NotLeader(leader.clone()))

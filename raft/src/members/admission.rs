@@ -80,8 +80,8 @@ pub async fn join(
             ..Default::default()
         });
     }
-    let raft = match shared.leading() {
-        Ok((raft, _)) => raft,
+    let (raft, term) = match shared.leading_in_term() {
+        Ok((raft, _, term)) => (raft, term),
         Err(ChangeError::NotLeader(leader)) => {
             return Ok(pb::JoinResponse {
                 leader_addr: leader.peer_addr,
@@ -93,7 +93,7 @@ pub async fn join(
     let busy = |_| Status::unavailable("others are being taken in");
     let _slot = shared.joins.try_acquire().map_err(busy)?;
     let mut removed = false;
-    let (refused, node_id, name) = match admit(shared, &raft, &request).await {
+    let (refused, node_id, name) = match admit(shared, &raft, term, &request).await {
         Ok(Admission::Member(node_id, name)) => (String::new(), node_id, name),
         Ok(Admission::Removed) => {
             removed = true;
@@ -127,6 +127,7 @@ enum Admission {
 async fn admit(
     shared: &Arc<Shared>,
     raft: &Raft,
+    term: u64,
     request: &pb::JoinRequest,
 ) -> Result<Admission, ChangeError> {
     // A replica that knows the set's id was a member.
@@ -146,7 +147,7 @@ async fn admit(
     if let Some(why) = conflict(shared, request) {
         return Err(ChangeError::Refused(why));
     }
-    let known = member_of(request, &applied_membership(shared, raft)?.membership);
+    let known = member_of(request, &applied_membership(shared, raft, term)?.membership);
     let is_unchanged = |node: &Node| *node == as_requested(shared, node.clone(), request);
     if let Some((id, node)) = known.as_ref().filter(|(_, node)| is_unchanged(node)) {
         return Ok(Admission::Member(*id, node.name.clone()));
@@ -163,7 +164,7 @@ async fn admit(
     }
 
     let _one_at_a_time = shared.changing.lock().await;
-    let before = final_membership(shared, raft)?;
+    let before = final_membership(shared, raft, term)?;
     if let Some((id, node)) = member_of(request, &before.membership) {
         let name = node.name.clone();
         let node = as_requested(shared, node, request);

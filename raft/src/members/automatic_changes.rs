@@ -127,15 +127,15 @@ pub async fn next(shared: &Arc<Shared>) {
     let Ok(one_at_a_time) = shared.changing.try_lock() else {
         return;
     };
-    let Ok((raft, call)) = shared.leading() else {
+    let Ok((raft, call, term)) = shared.leading_in_term() else {
         return;
     };
     let policy = shared.policy.read().clone();
     let progress = progress_of_learners(shared, &raft, &call).await;
-    if witness::adjust(shared, &raft, &progress).await {
+    if witness::adjust(shared, &raft, term, &progress).await {
         return;
     }
-    let Ok(settled) = applied_membership(shared, &raft) else {
+    let Ok(settled) = applied_membership(shared, &raft, term) else {
         return;
     };
     let members: BTreeMap<u64, String> = replicas(&settled.membership)
@@ -223,8 +223,8 @@ pub async fn finish(shared: &Shared, raft: &Raft) -> bool {
     if !is_joint() {
         return true;
     }
-    let is_serving = shared.role.borrow().serving;
-    let (true, Ok(joint)) = (is_serving, applied_membership(shared, raft)) else {
+    let role = shared.role.borrow().clone();
+    let (true, Ok(joint)) = (role.serving, applied_membership(shared, raft, role.term)) else {
         return false;
     };
     tracing::warn!("the leader finishes a change of the membership that takes its vote");

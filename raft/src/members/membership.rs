@@ -1,8 +1,10 @@
 //! The membership in effect, and how the leader commits a change of it.
 //!
-//! The leader makes one change at a time, and each change names the membership that it follows. A node id is one above the
-//! highest that any membership of the set ever had. That number travels with the applied membership and with snapshots, so
-//! no id is given twice. It is the broker id at the name servers, too.
+//! The leader makes one change at a time. Each change names the membership that it follows, and the term in which the leader was seen
+//! serving, because a replica can be deposed and elected again while it prepares a change.
+//!
+//! A node id is one above the highest that any membership of the set ever had. That number travels with the applied membership and
+//! with snapshots, so no id is given twice. It is the broker id at the name servers, too.
 //!
 //! Changes come from replicas that join ([`admission`](super::admission)), from operators
 //! ([`operator_changes`](super::operator_changes)), and from the leader itself
@@ -19,7 +21,7 @@ use crate::error::ChangeError;
 use crate::log::Raft;
 use crate::log::lag::FollowerProgress;
 use crate::log::role::Role;
-use crate::log::types::{Membership, TypeConfig, replicas};
+use crate::log::types::{CommittedLeaderId, LogId, Membership, TypeConfig, replicas};
 use crate::options::Node;
 use crate::shared::Shared;
 
@@ -40,14 +42,32 @@ pub struct AppliedMembership {
     pub membership: Membership,
     /// The next node id.
     pub next_id: u64,
-    preconditions: Vec<Precondition<TypeConfig>>,
+    log_id: Option<LogId>,
+    /// The only term in which it may be changed.
+    term: u64,
 }
 
-/// The membership in effect. It may be joint, as long as an earlier change is not finished.
+/// Lets openraft append a membership only in this term, and directly after the membership at `previous`.
+fn preconditions(term: u64, previous: Option<LogId>) -> [Precondition<TypeConfig>; 2] {
+    [
+        Precondition::CommittedLeaderId {
+            committed_leader_id: CommittedLeaderId::new(term),
+        },
+        Precondition::LastMembershipLogId {
+            last_membership_log_id: previous,
+        },
+    ]
+}
+
+/// The membership in effect, for a leader that was seen serving in `term`. It may be joint, as long as an earlier change is not finished.
 ///
 /// # Errors
 /// [`ChangeError::Busy`]: it is not applied here yet.
-pub fn applied_membership(shared: &Shared, raft: &Raft) -> Result<AppliedMembership, ChangeError> {
+pub fn applied_membership(
+    shared: &Shared,
+    raft: &Raft,
+    term: u64,
+) -> Result<AppliedMembership, ChangeError> {
     let metrics = raft.metrics();
     let seen = metrics.borrow_watched();
     let stored = &seen.membership_config;
@@ -62,9 +82,8 @@ pub fn applied_membership(shared: &Shared, raft: &Raft) -> Result<AppliedMembers
     Ok(AppliedMembership {
         membership,
         next_id: own.max(ever) + 1,
-        preconditions: vec![Precondition::LastMembershipLogId {
-            last_membership_log_id: at,
-        }],
+        log_id: at,
+        term,
     })
 }
 
@@ -72,8 +91,12 @@ pub fn applied_membership(shared: &Shared, raft: &Raft) -> Result<AppliedMembers
 ///
 /// # Errors
 /// [`ChangeError::Busy`]: a change is not finished.
-pub fn final_membership(shared: &Shared, raft: &Raft) -> Result<AppliedMembership, ChangeError> {
-    let applied = applied_membership(shared, raft)?;
+pub fn final_membership(
+    shared: &Shared,
+    raft: &Raft,
+    term: u64,
+) -> Result<AppliedMembership, ChangeError> {
+    let applied = applied_membership(shared, raft, term)?;
     match applied.membership.get_joint_config().len() {
         0 | 1 => Ok(applied),
         _ => Err(ChangeError::Busy),
@@ -82,7 +105,7 @@ pub fn final_membership(shared: &Shared, raft: &Raft) -> Result<AppliedMembershi
 
 /// Whether a role shows the final membership.
 pub fn is_final(shared: &Shared, raft: &Raft, role: &Role) -> bool {
-    final_membership(shared, raft).is_ok_and(|applied| {
+    final_membership(shared, raft, role.term).is_ok_and(|applied| {
         let ids: Vec<u64> = replicas(&applied.membership).map(|(id, _)| *id).collect();
         ids.into_iter().eq(role.members.iter().map(|m| m.node_id))
     })
@@ -98,7 +121,8 @@ pub async fn commit(
     change: MembershipChange,
     retain: bool,
 ) -> Result<(), ChangeError> {
-    let changed = raft.change_membership_if(change, retain, before.preconditions);
+    let changed =
+        raft.change_membership_if(change, retain, preconditions(before.term, before.log_id));
     match tokio::time::timeout(COMMIT, changed).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(error)) => Err(ChangeError::Unknown(format!(

@@ -17,7 +17,7 @@ use crate::shared::Shared;
 /// As [`ChangeError`] says.
 pub async fn promote(shared: &Arc<Shared>, replica: &str) -> Result<(), ChangeError> {
     let _one_at_a_time = shared.changing.lock().await;
-    let (raft, call) = shared.leading()?;
+    let (raft, call, term) = shared.leading_in_term()?;
     let role = shared.role.borrow().clone();
     let member = role.find(replica)?;
     if role.voters.contains(&member.node_id) {
@@ -45,7 +45,7 @@ pub async fn promote(shared: &Arc<Shared>, replica: &str) -> Result<(), ChangeEr
             )));
         }
     }
-    let settled = final_membership(shared, &raft)?;
+    let settled = final_membership(shared, &raft, term)?;
     tracing::info!(name = member.name, "a learner becomes a voter");
     witness::add_voters(&raft, settled, [member.node_id].into()).await
 }
@@ -72,7 +72,7 @@ pub async fn remove(
         return Err(ChangeError::NotLeader(next));
     }
     let _one_at_a_time = shared.changing.lock().await;
-    let (raft, _) = shared.leading()?;
+    let (raft, _, term) = shared.leading_in_term()?;
     let role = shared.role.borrow().clone();
     let is_voter = role.voters.contains(&member.node_id);
     let left: Vec<u64> = role
@@ -111,7 +111,7 @@ pub async fn remove(
             member.name
         )));
     }
-    let settled = final_membership(shared, &raft)?;
+    let settled = final_membership(shared, &raft, term)?;
     tracing::warn!(
         name = member.name,
         id = member.node_id,

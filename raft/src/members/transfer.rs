@@ -62,12 +62,12 @@ impl Drop for Paused<'_> {
 pub async fn transfer(shared: &Arc<Shared>, to: Option<&str>) -> Result<Member, ChangeError> {
     let _one_at_a_time = shared.changing.lock().await;
     let role = shared.role.borrow().clone();
-    let (raft, call) = match shared.core.get() {
+    let (raft, call, term) = match shared.core.get() {
         // Such a leader never has a lease, and needs none to hand over.
         Some((raft, call)) if role.serving && role.is_leaving_leader() => {
-            (raft.clone(), call.clone())
+            (raft.clone(), call.clone(), role.term)
         }
-        _ => shared.leading()?,
+        _ => shared.leading_in_term()?,
     };
     let others = role.members.iter().filter(|m| m.node_id != role.me.node_id);
     let mut candidates: Vec<Member> = match to {
@@ -105,7 +105,7 @@ pub async fn transfer(shared: &Arc<Shared>, to: Option<&str>) -> Result<Member, 
     };
     for also_unwilling in also_unwilling {
         for target in &candidates {
-            match to_one(shared, &raft, &call, target, *also_unwilling).await {
+            match to_one(shared, &raft, &call, term, target, *also_unwilling).await {
                 Ok(()) => return Ok(target.clone()),
                 Err(error @ ChangeError::Refused(_)) => refused = error,
                 Err(error) => return Err(error),
@@ -119,6 +119,7 @@ async fn to_one(
     shared: &Arc<Shared>,
     raft: &Raft,
     call: &Call,
+    term: u64,
     target: &Member,
     also_unwilling: bool,
 ) -> Result<(), ChangeError> {
@@ -170,17 +171,19 @@ async fn to_one(
 
     let vote = raft.with_raft_state(|state| *state.vote_ref()).await;
     let vote = vote.map_err(|e| ChangeError::Unknown(e.to_string()))?;
-    if !vote.committed || vote.leader_id.voted_for != call.from {
+    if vote != Vote::new_committed(term, call.from) {
         return Err(ChangeError::NoLeader);
     }
     let swaps = !shared.role.borrow().voters.contains(&target.node_id);
-    let members = swaps.then(|| final_membership(shared, raft)).transpose()?;
+    let members = swaps
+        .then(|| final_membership(shared, raft, term))
+        .transpose()?;
     shared.lease.suspend(true);
     // From here on the term ends, whether the transfer succeeds or not.
     if let Some(members) = members {
         let swap = MembershipChange::ReplaceAllVoters([target.node_id].into());
         if let Err(error) = commit(raft, members, swap, true).await {
-            close_term(shared, raft, vote.leader_id.term).await;
+            close_term(shared, raft, term).await;
             return Err(error);
         }
         last = shared.store.log.bounds().1;
@@ -207,7 +210,7 @@ async fn to_one(
         );
         return Ok(());
     }
-    close_term(shared, raft, vote.leader_id.term).await;
+    close_term(shared, raft, term).await;
     let why = told
         .err()
         .unwrap_or_else(|| "it was not elected".to_owned());

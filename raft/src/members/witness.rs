@@ -84,8 +84,8 @@ fn silent(addr: &str, status: &tonic::Status) -> String {
 }
 
 /// Makes the change of the witness that is due, and returns whether it has tried one. The caller holds [`Shared::changing`].
-pub async fn adjust(shared: &Shared, raft: &Raft, progress: &Progress) -> bool {
-    let Ok(before) = final_membership(shared, raft) else {
+pub async fn adjust(shared: &Shared, raft: &Raft, term: u64, progress: &Progress) -> bool {
+    let Ok(before) = final_membership(shared, raft, term) else {
         return false;
     };
     let change = match next_change(shared, &before, progress).await {
@@ -206,8 +206,8 @@ pub fn is_meant(role: &Role, name: &str) -> bool {
 /// [`ChangeError::Refused`]: the leader would add it again, or the set could not commit without it.
 pub async fn remove(shared: &Arc<Shared>) -> Result<(), ChangeError> {
     let _one_at_a_time = shared.changing.lock().await;
-    let (raft, call) = shared.leading()?;
-    let before = final_membership(shared, &raft)?;
+    let (raft, call, term) = shared.leading_in_term()?;
+    let before = final_membership(shared, &raft, term)?;
     let Some(witness) = types::witness(&before.membership) else {
         return Ok(());
     };

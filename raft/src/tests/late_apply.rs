@@ -84,7 +84,7 @@ async fn a_leader_serves_and_changes_members_by_what_is_really_applied() {
         at > before && applied >= at
     })
     .await;
-    let membership = applied_membership(shared, &raft);
+    let membership = applied_membership(shared, &raft, counted().1);
     assert_eq!(membership.err(), Some(ChangeError::Busy));
     until("shown as a change under way", || !replica.role().settled).await;
 
@@ -104,7 +104,7 @@ async fn a_leader_serves_and_changes_members_by_what_is_really_applied() {
     until("serving", || replica.is_serving()).await;
     // The replica now corrects its address, which is one more change.
     until("no change under way", || {
-        applied_membership(shared, &raft).is_ok()
+        applied_membership(shared, &raft, counted().1).is_ok()
     })
     .await;
     replica.shutdown().await.expect("closes");

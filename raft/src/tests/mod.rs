@@ -13,6 +13,7 @@ mod invariants;
 mod late_apply;
 mod lease;
 mod membership;
+mod membership_entries;
 mod offset_jumps;
 mod older_leader;
 mod pair;

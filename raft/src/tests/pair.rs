@@ -532,7 +532,7 @@ async fn the_old_master_stops_leading_when_the_new_one_dies_between_the_halves_o
         if voters == 2 {
             pair.slave = open_with(pair.of_slave.clone()).await;
             let is_applied =
-                || crate::members::membership::applied_membership(&shared, raft).is_ok();
+                || crate::members::membership::applied_membership(&shared, raft, 0).is_ok();
             until("the first half is applied", is_applied).await;
             assert!(!pair.master.is_serving(), "it is losing its vote");
         }
