@@ -89,6 +89,12 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let conflict = pb::append_response::Result::Conflict(pb::LogId { term: 2, index: 9 });
     let response = pb::AppendResponse {
         result: Some(conflict),
+        hint: Some(pb::ConflictHint {
+            log_ids: vec![
+                pb::LogId { term: 1, index: 4 },
+                pb::LogId { term: 2, index: 7 },
+            ],
+        }),
         clock_ms: Some(1_700_000_000_000),
     };
     let about = pb::About {

@@ -1,7 +1,7 @@
 //! A connection between two replicas: encrypted when their set has a secret ([`super::peer_secret`]).
 
 use std::io;
-use std::net::{Shutdown, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -137,17 +137,6 @@ impl PeerStream {
         Ok(self)
     }
 
-    /// Ends the connection when it is dropped, although others still hold parts of it.
-    ///
-    /// # Errors
-    /// No file descriptors are left.
-    pub(crate) fn until_dropped(&self) -> io::Result<UntilDropped> {
-        let socket = self
-            .tcp()
-            .map(|tcp| socket2::SockRef::from(tcp).try_clone());
-        Ok(UntilDropped(socket.transpose()?))
-    }
-
     /// The own address and the address of the other side.
     ///
     /// # Errors
@@ -155,18 +144,6 @@ impl PeerStream {
     pub fn addresses(&self) -> io::Result<(SocketAddr, SocketAddr)> {
         let tcp = self.tcp().ok_or(io::ErrorKind::Unsupported)?;
         Ok((tcp.local_addr()?, tcp.peer_addr()?))
-    }
-}
-
-/// See [`PeerStream::until_dropped`].
-pub(crate) struct UntilDropped(Option<socket2::Socket>);
-
-impl Drop for UntilDropped {
-    fn drop(&mut self) {
-        if let Some(socket) = &self.0 {
-            // It may have ended before.
-            let _ = socket.shutdown(Shutdown::Both);
-        }
     }
 }
 

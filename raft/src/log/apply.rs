@@ -11,7 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use raftmq_store::commitlog::{CommitLog, EntryId, ParsedEntry};
 use raftmq_store::io_error::is_no_space;
-use raftmq_store::{Arrived, Effects, Machine, StoreError};
+use raftmq_store::{Arrived, Effects, Machine, StoreError, invariant};
 
 use crate::log::applied::{AppliedView, Observer};
 use crate::log::types::{EntryBody, LogEntry, encode_stored};
@@ -148,6 +148,12 @@ impl Applier {
                         done => done?,
                     }
                     changes.entries.push(parsed);
+                }
+                EntryBody::Unread { .. } => {
+                    return Err(invariant::violated(format_args!(
+                        "the unread entry {} is applied",
+                        id.index
+                    )));
                 }
                 EntryBody::Membership(_) | EntryBody::Blank | EntryBody::Proposed(_) => {
                     machine.apply_without_records(id, encoded.as_deref())

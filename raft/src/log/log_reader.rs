@@ -6,18 +6,26 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::{Stream, StreamExt};
+use futures_util::Stream;
 use openraft::{OptionalSend, RaftLogReader};
+use raftmq_store::commitlog::CommitLog;
+use raftmq_store::commitlog::tail::RawEntry;
 use raftmq_store::sabotage::{self, Sabotage};
 
 use crate::environment::{blocking, clock};
 use crate::log::log_storage::LogStorage;
+use crate::log::propose::MAX_BYTES_IN_FLIGHT;
 use crate::log::types::{EntryBody, LeaderId, LogEntry, TypeConfig, Vote, log_id};
 use crate::log::vote::decode_vote;
 
 /// Bytes of entries in one replication request. With the number of requests in flight it limits the memory for each
 /// follower.
 const MAX_READ_BYTES: usize = 1024 * 1024;
+/// Bytes of committed entries that wait in memory to be applied. All of a leader's entries in flight have to fit, because the requests
+/// of an [`EntryBody::Unread`] end with an unknown outcome.
+pub const MAX_READ_AHEAD_BYTES: usize = 2 * MAX_BYTES_IN_FLIGHT;
+/// The same in reads. openraft itself reads at most half as many entries ahead, so only a full disk reaches this.
+const MAX_READ_AHEAD_PIECES: usize = 2048;
 /// Pause before the next attempt to read damaged entries for a follower.
 const DAMAGED_PAUSE: Duration = Duration::from_millis(500);
 /// Pause before that is logged again.
@@ -36,6 +44,35 @@ fn ends(range: &impl RangeBounds<u64>) -> (u64, u64) {
         Bound::Unbounded => u64::MAX,
     };
     (from, to)
+}
+
+/// Reads committed entries from `from` on: at least one, and up to [`MAX_READ_BYTES`].
+///
+/// # Errors
+/// I/O, damage, or a log that lacks the first entry.
+pub async fn read_committed(log: &CommitLog, from: u64, to: u64) -> io::Result<Vec<RawEntry>> {
+    let piece = match log.read_tail(from, to, MAX_READ_BYTES) {
+        Some(piece) => piece,
+        None => read_files(log, from, to, MAX_READ_BYTES).await?,
+    };
+    match piece.first() {
+        Some(first) if first.header.index == from => Ok(piece),
+        _ => Err(io::Error::other(format!(
+            "the log ends before entry {from}"
+        ))),
+    }
+}
+
+/// Reads entries that are no longer in memory, outside the async threads.
+async fn read_files(
+    log: &CommitLog,
+    from: u64,
+    to: u64,
+    max_bytes: usize,
+) -> io::Result<Vec<RawEntry>> {
+    let log = log.clone();
+    let read = blocking::run(move || log.read_entries(from, to, max_bytes)).await;
+    Ok(read.map_err(io::Error::other)??)
 }
 
 impl RaftLogReader<TypeConfig> for LogStorage {
@@ -60,31 +97,12 @@ impl RaftLogReader<TypeConfig> for LogStorage {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        // In pieces: after a start there may be more to apply than memory holds.
         let (from, to) = ends(&range);
-        let to = to.min(self.log.bounds().1.map_or(0, |last| last.index + 1));
-        let state = Some((self.clone(), from));
-        let pieces = futures_util::stream::unfold(state, move |state| async move {
-            let (log, next) = state?;
-            if next >= to {
-                return None;
-            }
-            match log.read(next, to, MAX_READ_BYTES, false).await {
-                Ok(piece) => {
-                    let whole = piece
-                        .first()
-                        .is_some_and(|first| first.log_id.index == next);
-                    let Some(newest) = piece.last().filter(|_| whole) else {
-                        let error = io::Error::other(format!("the log ends before entry {next}"));
-                        return Some((vec![Err(error)], None));
-                    };
-                    let next = newest.log_id.index + 1;
-                    Some((piece.into_iter().map(Ok).collect(), Some((log, next))))
-                }
-                Err(error) => Some((vec![Err(error)], None)),
-            }
-        });
-        Box::pin(pieces.flat_map(futures_util::stream::iter))
+        let mut entries = Vec::new();
+        if let Err(error) = self.read_to_apply(from, to, &mut entries).await {
+            entries.push(Err(error));
+        }
+        futures_util::stream::iter(entries)
     }
 
     async fn limited_get_log_entries(
@@ -131,6 +149,43 @@ impl RaftLogReader<TypeConfig> for LogStorage {
 }
 
 impl LogStorage {
+    /// openraft collects a whole range before it applies any of it, and after a start that may be more than memory holds. So one
+    /// placeholder stands for all entries beyond [`MAX_READ_AHEAD_BYTES`].
+    async fn read_to_apply(
+        &mut self,
+        mut from: u64,
+        to: u64,
+        entries: &mut Vec<io::Result<LogEntry>>,
+    ) -> io::Result<()> {
+        let Some(last) = self.log.bounds().1 else {
+            return Ok(());
+        };
+        let to = to.min(last.index + 1);
+        let applied = self.applied.applied().map(|mark| mark.index);
+        self.read_ahead.retain(|(index, _)| Some(*index) > applied);
+        let mut waiting: usize = self.read_ahead.iter().map(|(_, bytes)| bytes).sum();
+        while from < to
+            && waiting < MAX_READ_AHEAD_BYTES
+            && self.read_ahead.len() < MAX_READ_AHEAD_PIECES
+        {
+            let mut bytes = 0;
+            for raw in read_committed(&self.log, from, to).await? {
+                (from, bytes) = (from + 1, bytes + raw.bytes.len());
+                entries.push(Ok(LogEntry::stored(raw)?));
+            }
+            self.read_ahead.push((from - 1, bytes));
+            waiting += bytes;
+        }
+        if from < to {
+            entries.push(Ok(LogEntry {
+                // openraft looks at the index only.
+                log_id: log_id(last.term, to - 1),
+                body: EntryBody::Unread { from },
+            }));
+        }
+        Ok(())
+    }
+
     /// An entry in place of a damaged one.
     async fn guess(&self, index: u64) -> Option<LogEntry> {
         let log = self.log.clone();
@@ -200,10 +255,7 @@ impl LogStorage {
             Some(entries) => entries,
             None if from >= to => Vec::new(),
             None => {
-                // The entries are no longer in memory: files are read outside the async threads.
-                let log = self.log.clone();
-                let read = blocking::run(move || log.read_entries(from, to, max_bytes)).await;
-                let entries = read.map_err(io::Error::other)??;
+                let entries = read_files(&self.log, from, to, max_bytes).await?;
                 if throttled {
                     let bytes = entries.iter().map(|e| e.bytes.len() as u64).sum();
                     self.catch_up.pay(bytes).await;

@@ -59,7 +59,9 @@ pub struct LogStorage {
     /// Damaged entries are read as blank ones: see [`LogStorage::guess_damaged`].
     pub(super) guesses: Arc<AtomicBool>,
     /// Learns how far entries may be applied.
-    applied: Arc<AppliedView>,
+    pub(super) applied: Arc<AppliedView>,
+    /// The entries that this reader has read for the state machine and that are not applied yet: last index and bytes of each piece.
+    pub(super) read_ahead: Vec<(u64, usize)>,
     /// Learns which entries are persisted.
     single_copy: Arc<SingleCopy>,
 }
@@ -90,6 +92,7 @@ impl LogStorage {
             now_ms,
             guesses: Arc::default(),
             applied: Arc::default(),
+            read_ahead: Vec::new(),
             single_copy: Arc::default(),
         }
     }
@@ -204,6 +207,13 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
             newest = Some(entry.log_id);
             match entry.body {
                 EntryBody::Stored(raw, _) => batch.push_encoded(id, raw)?,
+                EntryBody::Unread { .. } => {
+                    return Err(invariant::violated(format_args!(
+                        "the unread entry {} is appended",
+                        id.index
+                    ))
+                    .into());
+                }
                 EntryBody::Blank => {
                     batch.push_draft(id, Draft::blank(), now_ms)?;
                 }

@@ -37,7 +37,7 @@ const WORTH_AN_ENTRY: Amount = Amount {
     bytes: 320 * 1024,
 };
 /// Bytes in flight at once.
-const MAX_BYTES_IN_FLIGHT: usize = 8 * 1024 * 1024;
+pub(super) const MAX_BYTES_IN_FLIGHT: usize = 8 * 1024 * 1024;
 /// openraft refuses entries a moment before this replica's role says that it no longer leads. The next entry waits for so
 /// long.
 const REFUSED_PAUSE: Duration = Duration::from_millis(1);

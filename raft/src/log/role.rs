@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::metrics::RaftMetrics;
+use openraft::metrics::{RaftMetrics, RaftServerMetrics};
+use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Instant as _, ServerState};
 use raftmq_store::commitlog::CommitLog;
 use raftmq_store::sabotage::{self, Sabotage};
@@ -20,7 +21,7 @@ use crate::lease::Lease;
 use crate::log::Raft;
 use crate::log::applied::AppliedView;
 use crate::log::pending_jump::PendingJump;
-use crate::log::types::{TypeConfig, replicas, voting_replicas, witness};
+use crate::log::types::{LogId, TypeConfig, Vote, replicas, voting_replicas, witness};
 use crate::options::{Member, WitnessNode};
 
 /// A term made from the clock grows by so much each second: more elections a second are impossible.
@@ -254,8 +255,6 @@ pub struct OwnHeartbeats {
     every: Duration,
     /// Present while this replica sends some.
     leading: Option<Leading>,
-    /// The core's own timer is switched off.
-    rests: bool,
 }
 
 impl OwnHeartbeats {
@@ -265,16 +264,11 @@ impl OwnHeartbeats {
             timer,
             every,
             leading: None,
-            rests: false,
         }
     }
 
-    /// Begins or ends them. The core's own timer is for elections. While this replica leads, it rests.
+    /// Begins or ends them.
     fn set(&mut self, raft: &Raft, role: &Role, disk: &DiskWatch) {
-        if self.rests != role.leads() {
-            self.rests = role.leads();
-            raft.runtime_config().tick(!self.rests);
-        }
         let sends = role.leads() && role.members.len() > 1 && !disk.given_up;
         if sends && self.leading.is_none() {
             let raft = raft.clone();
@@ -331,8 +325,8 @@ pub async fn follow(
         patience: lease.length() * 2,
         given_up: false,
     };
-    // These change with vote, leader and membership only.
     let mut server = raft.server_metrics();
+    let mut known = role_inputs(&server.borrow_watched());
     let mut noticed = clock::now();
     loop {
         let (role, acknowledged, running) = {
@@ -383,14 +377,40 @@ pub async fn follow(
             }
         }
         tokio::select! {
-            changed = server.changed() => {
-                if changed.is_err() {
+            changed = next_role_inputs(&mut server, &mut known) => {
+                if changed.is_none() {
                     lease.drop_now();
                     return "the Raft core has ended".to_owned();
                 }
                 noticed = clock::now();
             }
             () = tokio::time::sleep(look) => {}
+        }
+    }
+}
+
+/// The vote, the state, and the effective and the committed membership.
+type RoleInputs = (Vote, ServerState, [Option<LogId>; 2]);
+
+fn role_inputs(server: &RaftServerMetrics<TypeConfig>) -> RoleInputs {
+    let memberships = [
+        &server.membership_config,
+        &server.committed_membership_config,
+    ];
+    (server.vote, server.state, memberships.map(|m| *m.log_id()))
+}
+
+/// Waits until the inputs differ from `known`. A follower's server metrics also change with every request of its leader. `None`: the
+/// core has ended.
+async fn next_role_inputs(
+    server: &mut WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    known: &mut RoleInputs,
+) -> Option<()> {
+    loop {
+        server.changed().await.ok()?;
+        let inputs = role_inputs(&server.borrow_watched());
+        if std::mem::replace(known, inputs) != inputs {
+            return Some(());
         }
     }
 }

@@ -181,4 +181,4 @@ impl SnapshotWriter {
 
 /// openraft's snapshot with the file of this crate.
 pub type Snapshot =
-    openraft::storage::Snapshot<CommittedLeaderId, u64, crate::options::Node, SnapshotFile>;
+    openraft::storage::Snapshot<CommittedLeaderId, crate::log::types::Membership, SnapshotFile>;

@@ -3,10 +3,11 @@
 //! the changes, sends are answered, and waiting pulls are woken.
 
 use std::io;
+use std::mem::take;
 use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt};
-use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 use raftmq_store::commitlog::CommitLog;
@@ -15,8 +16,11 @@ use raftmq_store::{Machine, StoreError};
 
 use crate::log::applied::{AppliedView, Observer};
 use crate::log::apply::{APPLY_CHUNK, Applier};
+use crate::log::log_reader::read_committed;
 use crate::log::snapshot::{Snapshot, SnapshotFile, meta_of};
-use crate::log::types::{LogId, Meta, StoredMembership, TypeConfig, decode_stored, log_id};
+use crate::log::types::{
+    EntryBody, LogEntry, LogId, Meta, StoredMembership, TypeConfig, decode_stored, log_id,
+};
 
 /// The state machine that openraft's worker calls.
 pub struct StateMachine {
@@ -50,6 +54,42 @@ impl StateMachine {
             observer,
         }
     }
+
+    /// A responder that is dropped gives its requests "outcome unknown".
+    fn apply_batch(
+        &self,
+        batch: &[LogEntry],
+        mut responders: Vec<ApplyResponder<TypeConfig>>,
+    ) -> io::Result<()> {
+        // openraft continues. The state of this replica stays as it is until a newer program applies more.
+        if self.view.newer().is_some() {
+            return Ok(());
+        }
+        if let Some(effects) = self.applier.apply(batch)? {
+            self.observer.answering(&mut || {
+                let answered = responders.drain(..);
+                answered.for_each(|responder| responder.send(()));
+            });
+            self.applier.tell(&effects);
+        }
+        Ok(())
+    }
+
+    /// Reads and applies the entries `[from, to)`, piece by piece.
+    async fn apply_unread(&self, mut from: u64, to: u64) -> io::Result<()> {
+        while from < to && self.view.newer().is_none() {
+            let piece = read_committed(&self.log, from, to).await?;
+            from += piece.len() as u64;
+            let piece: Vec<LogEntry> = piece
+                .into_iter()
+                .map(LogEntry::stored)
+                .collect::<Result<_, _>>()?;
+            for batch in piece.chunks(APPLY_CHUNK) {
+                self.apply_batch(batch, Vec::new())?;
+            }
+        }
+        Ok(())
+    }
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
@@ -70,26 +110,19 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         let mut chunks = entries.ready_chunks(APPLY_CHUNK);
         while let Some(chunk) = chunks.next().await {
-            // openraft continues. The state of this replica stays as it is until a newer program applies more.
-            if self.view.newer().is_some() {
-                return Ok(());
-            }
             let mut batch = Vec::with_capacity(chunk.len());
             let mut responders = Vec::new();
             for item in chunk {
                 let (entry, responder) = item?;
-                batch.push(entry);
-                responders.extend(responder);
+                if let EntryBody::Unread { from } = entry.body {
+                    self.apply_batch(&take(&mut batch), take(&mut responders))?;
+                    self.apply_unread(from, entry.log_id.index + 1).await?;
+                } else {
+                    batch.push(entry);
+                    responders.extend(responder);
+                }
             }
-            let Some(effects) = self.applier.apply(&batch)? else {
-                // Without responses, the requests of these entries get "outcome unknown".
-                continue;
-            };
-            self.observer.answering(&mut || {
-                let answered = responders.drain(..);
-                answered.for_each(|responder| responder.send(()));
-            });
-            self.applier.tell(&effects);
+            self.apply_batch(&batch, responders)?;
         }
         Ok(())
     }

@@ -29,9 +29,9 @@ pub type Vote = openraft::Vote<LeaderId>;
 /// Voters and learners.
 pub type Membership = openraft::Membership<u64, Node>;
 /// A membership and its position in the log.
-pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId, u64, Node>;
+pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId, Membership>;
 /// The metadata of a snapshot, for openraft.
-pub type Meta = openraft::storage::SnapshotMeta<CommittedLeaderId, u64, Node>;
+pub type Meta = openraft::storage::SnapshotMeta<CommittedLeaderId, Membership>;
 
 /// openraft's type parameters for one broker set.
 #[derive(Debug, Clone, Copy, Default, Eq, PartialEq, Ord, PartialOrd)]
@@ -45,7 +45,9 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
-    type Payload = EntryPayload<Proposed, u64, Node>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, Node>;
+    type Payload = EntryPayload<Proposed, Membership>;
     type Entry = LogEntry;
     type AsyncRuntime = openraft::TokioRuntime;
     type Responder<T>
@@ -90,6 +92,10 @@ pub enum EntryBody {
     Proposed(Proposed),
     /// Complete as in the log, with the decoded membership for openraft.
     Stored(RawEntry, Option<Membership>),
+    /// Stands for the committed entries from this index up to its own. The state machine reads them itself.
+    Unread {
+        from: u64,
+    },
 }
 
 impl LogEntry {
@@ -113,7 +119,7 @@ pub fn log_id(term: u64, index: u64) -> LogId {
 
 impl RaftEntry for LogEntry {
     type CommittedLeaderId = CommittedLeaderId;
-    type Payload = EntryPayload<Proposed, u64, Node>;
+    type Payload = EntryPayload<Proposed, Membership>;
 
     fn new(log_id: LogId, payload: Self::Payload) -> Self {
         let body = match payload {
@@ -126,10 +132,6 @@ impl RaftEntry for LogEntry {
 
     fn log_id_parts(&self) -> (&CommittedLeaderId, u64) {
         (&self.log_id.leader_id, self.log_id.index)
-    }
-
-    fn set_log_id(&mut self, new: LogId) {
-        self.log_id = new;
     }
 
     fn get_membership(&self) -> Option<Membership> {
@@ -147,6 +149,7 @@ impl fmt::Debug for LogEntry {
             EntryBody::Membership(_) => "membership",
             EntryBody::Proposed(_) => "proposed",
             EntryBody::Stored(..) => "stored",
+            EntryBody::Unread { .. } => "unread",
         };
         write!(f, "{} {what}", self.log_id)
     }

@@ -109,6 +109,13 @@ fn may_campaign(shared: &Shared) -> bool {
     shared.eligibility.may_campaign() && !shared.role.borrow().removed
 }
 
+/// Switches openraft's election timer. Each switch wakes the core.
+fn set_timer(raft: &Raft, is_on: bool) {
+    if raft.runtime_config().is_elect_enabled() != is_on {
+        raft.runtime_config().elect(is_on);
+    }
+}
+
 /// Runs for the life of the replica. `at_start` is the contact before any other replica could reach the core.
 pub async fn run(shared: Arc<Shared>, raft: Raft, call: Call, at_start: Option<Contact>) {
     loop {
@@ -140,7 +147,7 @@ async fn until_silence(shared: &Shared, raft: &Raft) {
         let Some(silent_from) = former_leader::heard_until(shared, term) else {
             return;
         };
-        raft.runtime_config().elect(false);
+        set_timer(raft, false);
         sleep_until(silent_from.into()).await;
     }
 }
@@ -197,7 +204,7 @@ impl Campaign<'_> {
             self.ask_for_votes(step * ahead).await;
         }
         loop {
-            self.raft.runtime_config().elect(may_campaign(self.shared));
+            set_timer(self.raft, may_campaign(self.shared));
             sleep(options.heartbeat).await;
         }
     }
@@ -205,7 +212,7 @@ impl Campaign<'_> {
     /// Waits for the end of the promise. A process that was stalled may have unread heartbeats, so it listens for two
     /// more intervals after a stall.
     async fn listen_until(&self, end: Instant) {
-        self.raft.runtime_config().elect(false);
+        set_timer(self.raft, false);
         let heartbeat = self.shared.options.heartbeat;
         let (mut end, mut stalls) = (end.max(clock::now() + heartbeat * 2), 0);
         while clock::now() < end {

@@ -11,11 +11,13 @@
 //! ([`automatic_changes`](super::automatic_changes)).
 
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::time::Duration;
 
-use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::membership::{RaftMembership, RaftMembershipEdit};
 use openraft::raft::Precondition;
+use openraft::{ChangeMembers, EntryPayload};
 
 use crate::error::ChangeError;
 use crate::log::Raft;
@@ -121,10 +123,8 @@ pub async fn commit(
     change: MembershipChange,
     retain: bool,
 ) -> Result<(), ChangeError> {
-    let changed =
-        raft.change_membership_if(change, retain, preconditions(before.term, before.log_id));
-    match tokio::time::timeout(COMMIT, changed).await {
-        Ok(Ok(_)) => Ok(()),
+    match tokio::time::timeout(COMMIT, append(raft, before, change, retain)).await {
+        Ok(Ok(())) => Ok(()),
         Ok(Err(error)) => Err(ChangeError::Unknown(format!(
             "the membership did not change: {error}"
         ))),
@@ -132,6 +132,27 @@ pub async fn commit(
             "the change of the membership is not committed yet".to_owned(),
         )),
     }
+}
+
+/// Every change of the voters passes through a joint membership. openraft would add or remove a single voter with one entry, but the
+/// rules of the lease, of pairs and of the witness rely on a majority of the old voters having the change.
+async fn append(
+    raft: &Raft,
+    before: AppliedMembership,
+    change: MembershipChange,
+    retain: bool,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let (old, mut previous) = (&before.membership, before.log_id);
+    let new = change.clone().apply(old, retain)?;
+    if new.get_joint_config().last() != old.get_joint_config().last() {
+        let conditions = preconditions(before.term, previous);
+        let joint = raft.append_membership(old.joint_with(&new), EntryPayload::Blank, conditions);
+        previous = Some(joint.await?.log_id);
+    }
+    // On the joint membership the same change yields the final one. `append_membership` would refuse a member's new address.
+    raft.change_membership_if(change, retain, preconditions(before.term, previous))
+        .await?;
+    Ok(())
 }
 
 /// Whether a member has answered within [`SILENT`].

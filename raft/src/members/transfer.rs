@@ -12,10 +12,10 @@
 //! In a pair the target has no vote. Before it is told to campaign, one change of the membership makes it the only voter, and
 //! the leader its slave.
 //!
-//! The leader does not use openraft's own transfer: that marks the leader as "transferring" and never removes the mark.
-//! If the target died at that moment, the set could not write any more. Here the leader continues when the transfer
-//! fails. But it must not continue in the same term: the target may campaign late and be elected, while this leader
-//! trusts a lease that the other voters ignore. So it ends its term first, and a new election follows.
+//! The leader does not use openraft's own transfer, which recovers from a dead target only by its election timer, and that timer is
+//! usually off ([`super::campaign`]). Once it has called the target, the leader must not continue in the same term: the target may
+//! campaign late and be elected, while this leader trusts a lease that the other voters ignore. So after a failure it ends its term,
+//! and a new election follows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -266,7 +266,8 @@ pub(super) async fn close_term(shared: &Shared, raft: &Raft, term: u64) {
         let last = shared.store.log.bounds().1;
         let last = last.map(|l| log_id(l.term, l.index));
         let mut request = VoteRequest::<TypeConfig>::new(beyond, last);
-        request.leadership_transfer = true;
+        // This overrides the lease of this term only, and not a promise to a successor.
+        request.leadership_transfer_from = Some(Vote::new_committed(term, *raft.node_id()));
         if let Err(error) = raft.vote(request).await {
             tracing::warn!(%error, "the core has ended");
             return;

@@ -147,7 +147,7 @@ async fn next_change(
         return Ok(None);
     }
     let (id, found) = (present.node_id, node_at(shared, addr).await?);
-    // The next round adds the new one. One that has moved is added again, too, because openraft's workers keep an address.
+    // The next round adds the new one. One that has moved is added again, too.
     let is_other = (found.incarnation, found.peer_addr) != (present.incarnation, present.addr);
     Ok(is_other.then(|| MembershipChange::RemoveVoters([id].into())))
 }

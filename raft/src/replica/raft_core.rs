@@ -1,15 +1,19 @@
 //! Starts the Raft core with the settings that keep it safe on this storage.
 //!
-//! openraft 0.10 is used in one exact version: 0.9 waits for each flush and cannot commit in groups. openraft leaves
-//! some decisions to its user. They are made here, and `tests/sharp_edges.rs` checks them:
+//! openraft leaves some decisions to its user. They are made here, and `tests/sharp_edges.rs` checks them:
 //!
-//! - A restarted leader does not continue in its old term. It may have lost the end of its log, and would use log ids
-//!   twice.
+//! - A restarted leader does not campaign at once. It may have lost the end of its log.
 //! - A term has one leader.
 //! - openraft asks for a purge beyond the end of the log when the log is shorter than the applied state. That purge
 //!   does nothing.
 //! - After a restart a replica does not vote for one election timeout: it does not know which lease it has granted
-//!   before.
+//!   before. openraft waits only if the stored vote names a leader.
+//!
+//! This crate also relies on behaviour that openraft does not promise. Check it before an upgrade:
+//!
+//! - If `limited_get_log_entries` returns nothing, as for a damaged range, openraft sends a heartbeat and reads again.
+//! - It passes the result of `entries_stream` to `apply` unchanged, also a placeholder for many entries (`log/log_reader.rs`).
+//! - Without its debug assertions it accepts the acknowledgement of entries that it has not sent (`wire/witness.rs`).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -56,8 +60,7 @@ pub fn config(options: &ReplicaOptions) -> Result<Config, RaftError> {
         heartbeat_interval: options.heartbeat.as_millis() as u64,
         election_timeout_min: options.election_min.as_millis() as u64,
         election_timeout_max: options.election_max.as_millis() as u64,
-        // A leader that came back within the election timeout could use log ids twice: it may have lost the end of its
-        // log.
+        // It would campaign at the start, before `eligibility.rs` allows that.
         enable_leader_restore: Some(false),
         enable_pre_vote: Some(true),
         // `members/campaign.rs` switches the core's timer on, when no promise to a leader holds any more.
@@ -73,7 +76,7 @@ pub fn config(options: &ReplicaOptions) -> Result<Config, RaftError> {
         // as replicated.
         allow_log_reversion: Some(true),
         replication_lag_threshold: u64::MAX,
-        backoff: "10ms 20ms 40ms ..500ms".to_owned(),
+        backoff: Some("10ms 20ms 40ms ..500ms".to_owned()),
         ..Config::default()
     };
     config
@@ -217,7 +220,6 @@ async fn core(
                 proposer: shared.proposer.clone(),
                 log: store.log.clone(),
             },
-            log_ends: Arc::default(),
             state: store.state.clone(),
             name: me.name.clone(),
             lease: shared.lease.clone(),

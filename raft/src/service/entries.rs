@@ -26,8 +26,7 @@ type Answers = WriteHalf<PeerStream>;
 /// Gives a connection of a leader to its set, which serves it until one of them ends. `find` returns the set
 /// with a name.
 pub async fn serve(stream: PeerStream, find: impl FnOnce(&str) -> Result<PeerService, Status>) {
-    let stream = stream.impatient();
-    let Ok((connected, stream)) = stream.and_then(|s| Ok((s.until_dropped()?, s))) else {
+    let Ok(stream) = stream.impatient() else {
         return;
     };
     let (requests, mut answers) = tokio::io::split(stream);
@@ -40,11 +39,8 @@ pub async fn serve(stream: PeerStream, find: impl FnOnce(&str) -> Result<PeerSer
     match found {
         Ok((shared, service)) => {
             let ends_with = shared.clone();
-            ends_with.tasks.spawn(async move {
-                // openraft holds the requests. Without this it would wait for more after the end of the replica.
-                let _connected = connected;
-                replicate_over((requests, answers), service, shared, opening).await;
-            });
+            let replication = replicate_over((requests, answers), service, shared, opening);
+            ends_with.tasks.spawn(replication);
         }
         Err(status) => {
             let answer = opened(Some(&status), pb::About::default());

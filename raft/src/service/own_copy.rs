@@ -55,16 +55,34 @@ fn contradiction(shared: &Shared, request: &AppendEntriesRequest<TypeConfig>) ->
     (own.header.crc != sent.header.crc).then_some(id.index)
 }
 
-/// Checks the entries of a leader before the core gets them.
+/// The index before the first entry of a request, if this replica has another entry with the same log id there. A leader that uses a
+/// term a second time takes such entries for common ones, and does not send them.
+fn other_predecessor(shared: &Shared, request: &AppendEntriesRequest<TypeConfig>) -> Option<u64> {
+    let (id, log) = (request.prev_log_id?, &shared.store.log);
+    let EntryBody::Stored(first, _) = &request.entries.first()?.body else {
+        return None;
+    };
+    let own = blocking::in_place(|| log.read_entries(id.index, id.index + 1, 1)).ok()?;
+    let own = own.first()?.header;
+    (log_id(own.term, own.index) == id && own.crc != first.header.previous_crc).then_some(id.index)
+}
+
+/// Checks the entries of a leader before the core gets them. `is_first`: no earlier request of its stream had entries.
 ///
 /// # Errors
 /// The logs differ, and this replica stops.
 pub fn check_entries(
     shared: &Shared,
     request: &AppendEntriesRequest<TypeConfig>,
+    is_first: bool,
     voted_term: impl FnOnce() -> Result<u64, Status>,
 ) -> Result<(), Status> {
-    let Some(index) = contradiction(shared, request) else {
+    let before = || {
+        is_first
+            .then(|| other_predecessor(shared, request))
+            .flatten()
+    };
+    let Some(index) = contradiction(shared, request).or_else(before) else {
         return Ok(());
     };
     // The core refuses a late request of an earlier term.

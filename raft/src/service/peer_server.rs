@@ -272,7 +272,12 @@ impl Peer for PeerService {
         let vote = wire::vote_from(request.vote)?;
         wire::check_jump(voted_term(&shared.store.log)?, &vote)?;
         let mut rpc = VoteRequest::<TypeConfig>::new(vote, wire::id_from(request.last)?);
-        rpc.leadership_transfer = request.leadership_transfer;
+        if request.leadership_transfer {
+            // The wire does not name the leader that transfers. A term has one leader, and the candidate's term follows that leader's.
+            // So the core refuses the vote anyway if this replica follows a later one.
+            let followed = raft.with_raft_state(|state| *state.vote_ref()).await;
+            rpc.leadership_transfer_from = Some(followed.map_err(fatal)?);
+        }
         let was_pending = shared.eligibility.jump.is_pending();
         let answer = if request.pre_vote {
             raft.pre_vote(rpc).await

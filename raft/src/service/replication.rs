@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use futures_util::{Stream, StreamExt};
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use raftmq_proto::raft as pb;
 use raftmq_store::commitlog::CommitLog;
 use tonic::Status;
@@ -36,7 +36,7 @@ pub fn replicate(
     let term = leaders_term.clone();
     let (lag, promise) = (shared.lag.clone(), shared.promise.clone());
     let replica = Arc::downgrade(shared);
-    let mut commits = CommitBatches::default();
+    let (mut commits, mut is_first) = (CommitBatches::default(), true);
     let requests = requests.scan(0, move |checked, mut item| {
         let run = item.as_mut().ok().and_then(|request| request.run.take());
         let agreed_ms = item.as_ref().ok().and_then(|request| request.agreed_ms);
@@ -49,8 +49,9 @@ pub fn replicate(
                 term.store(*checked, Ordering::Release);
             }
             if let Some(replica) = replica.upgrade() {
-                own_copy::check_entries(&replica, &request, || voted_term(&log))?;
+                own_copy::check_entries(&replica, &request, is_first, || voted_term(&log))?;
             }
+            is_first &= request.entries.is_empty();
             Ok(request)
         });
         if let Ok(request) = &request {
@@ -99,7 +100,7 @@ impl CommitBatches {
 /// earlier terms is saved, too. But on a full disk votes are saved ahead of entries that wait for room, so this replica may
 /// not have the entries that openraft confirms.
 fn responses<E: Display + 'static>(
-    results: impl Stream<Item = Result<StreamAppendResult<TypeConfig>, E>> + Send + 'static,
+    results: impl Stream<Item = Result<AppendResult<TypeConfig>, E>> + Send + 'static,
     log: CommitLog,
     term: Arc<AtomicU64>,
     time: Arc<AgreedTime>,

@@ -8,19 +8,22 @@ use std::ops::RangeBounds;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
+use futures_util::StreamExt;
+use openraft::storage::{IOFlushed, LogState, RaftLogStorage, RaftStateMachine};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{OptionalSend, RaftLogReader, StorageError};
-use raftmq_store::Store;
+use raftmq_store::commitlog::draft::Draft;
 use raftmq_store::commitlog::marks::Mark;
-use raftmq_store::commitlog::{CommitLog, FlushPolicy, LogOptions};
+use raftmq_store::commitlog::{CommitLog, EntryId, FlushPolicy, LogOptions};
+use raftmq_store::{Command, Store};
 use tempfile::TempDir;
 
 use super::support::Counter;
 use crate::lease::Lease;
-use crate::log::log_storage::LogStorage;
+use crate::log::log_reader::MAX_READ_AHEAD_BYTES;
+use crate::log::log_storage::{LogStorage, waiter};
 use crate::log::state_machine::StateMachine;
-use crate::log::types::{LogEntry, LogId, TypeConfig, Vote};
+use crate::log::types::{EntryBody, LogEntry, LogId, TypeConfig, Vote, log_id};
 
 struct Anchored {
     inner: LogStorage,
@@ -76,12 +79,14 @@ impl RaftLogStorage<TypeConfig> for Anchored {
     }
 }
 
-struct Builder;
+struct Builder {
+    segment_size: u64,
+}
 
 impl StoreBuilder<TypeConfig, Anchored, StateMachine, TempDir> for Builder {
     async fn build(&self) -> Result<(TempDir, Anchored, StateMachine), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().expect("temp dir");
-        let options = LogOptions::new(64 * 1024, FlushPolicy::Async);
+        let options = LogOptions::new(self.segment_size, FlushPolicy::Async);
         let (store, _lock) = Store::open(dir.path(), &options).expect("opens");
         let lease = Arc::new(Lease::new(Duration::from_secs(1)));
         let log = store.log.clone();
@@ -115,6 +120,51 @@ fn openraft_storage_conformance() {
         .build()
         .expect("a runtime");
     runtime
-        .block_on(Suite::test_all(Builder))
+        .block_on(Suite::test_all(Builder {
+            segment_size: 64 * 1024,
+        }))
         .expect("conforms");
+}
+
+/// openraft's worker collects each range, and may read the next one before it applies the first.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_backlog_is_applied_whole_but_not_held_in_memory() {
+    const ENTRY_BYTES: usize = 512 << 10;
+    let count = (3 * MAX_READ_AHEAD_BYTES / ENTRY_BYTES) as u64;
+    let segment_size = 16 << 20;
+    let built = Builder { segment_size }.build().await;
+    let (_dir, Anchored { mut inner, log }, mut machine) = built.expect("opens");
+    let mut batch = log.append();
+    for index in 0..count {
+        let mut draft = Draft::new(0);
+        let setting = Command::PutKv {
+            namespace: "n".into(),
+            key: "k".into(),
+            value: "v".repeat(ENTRY_BYTES),
+        };
+        draft.push_command(&setting).expect("fits");
+        batch
+            .push_draft(EntryId { term: 1, index }, draft, 1)
+            .expect("fits");
+    }
+    let (done, written) = waiter();
+    batch.submit(done);
+    written.await.expect("written");
+
+    let mut entries = Vec::new();
+    for range in [0..count / 2, count / 2..count] {
+        entries.extend(inner.entries_stream(range).await.collect::<Vec<_>>().await);
+    }
+    let in_memory = entries
+        .iter()
+        .flatten()
+        .filter(|entry| matches!(entry.body, EntryBody::Stored(..)));
+    assert_eq!(in_memory.count() * ENTRY_BYTES, MAX_READ_AHEAD_BYTES);
+    let entries = entries.into_iter().map(|entry| Ok((entry?, None)));
+    machine
+        .apply(futures_util::stream::iter(entries))
+        .await
+        .expect("applied without a gap");
+    let (applied, _) = machine.applied_state().await.expect("reads");
+    assert_eq!(applied, Some(log_id(1, count - 1)));
 }

@@ -61,7 +61,7 @@ async fn a_vote_of_an_earlier_term_stops_the_replica() {
     let last = replica.log().bounds().1;
     let last = last.map(|last| crate::log::types::log_id(last.term, last.index));
     let mut request = openraft::raft::VoteRequest::new(vote(100), last);
-    request.leadership_transfer = true;
+    request.leadership_transfer_from = Some(Vote::new_committed(replica.role().term, 1));
     let (raft, _) = replica.shared().core.get().expect("a core");
     let _ = raft.vote(request).await;
     stops(&replica, "the term goes back").await;

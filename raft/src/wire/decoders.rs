@@ -37,7 +37,13 @@ pub fn append_response(bytes: &[u8]) -> bool {
         return false;
     };
     response.clock_ms = None;
-    wire::result_from(response).is_ok_and(|result| {
+    if !matches!(
+        response.result,
+        Some(pb::append_response::Result::Conflict(_))
+    ) {
+        response.hint = None;
+    }
+    wire::result_from(response.clone()).is_ok_and(|result| {
         assert_eq!(wire::result_to(result), response);
         true
     })

@@ -23,7 +23,6 @@ use crate::wire::compatibility::Compatibility;
 use crate::wire::dial::{MAX_MESSAGE, ask_status, endpoint};
 use crate::wire::entries::Connection;
 use crate::wire::later_snapshot::{JustifiedSnapshot, LaterSnapshots};
-use crate::wire::log_ends::LogEnds;
 use crate::wire::own_run::OwnRun;
 use crate::wire::pace::Pacing;
 use crate::wire::vote_connections::VoteConnections;
@@ -52,8 +51,6 @@ pub struct Network {
     pub log: CommitLog,
     /// Decides when a follower gets its next request.
     pub pacing: Pacing,
-    /// Where the logs of the voters end.
-    pub log_ends: Arc<LogEnds>,
     /// The applied state, for the set's version.
     pub state: Arc<AppliedState>,
     /// Own name, for errors about a peer that does not fit.
@@ -299,11 +296,7 @@ impl MemberClient {
         vote: Vote,
         lacked: u64,
     ) -> Option<Result<LogId, Vote>> {
-        // openraft asserts in a debug build that a follower confirms no more than was sent.
-        if cfg!(debug_assertions)
-            || self.heartbeats
-            || !self.network.later_snapshots.is_uploaded(lacked)
-        {
+        if self.heartbeats || !self.network.later_snapshots.is_uploaded(lacked) {
             return None;
         }
         let (net, addr) = (&self.network.net, self.addr().ok()?);
@@ -348,7 +341,7 @@ impl MemberClient {
         let request = pb::VoteRequest {
             vote: Some(wire::vote_to(&rpc.vote)),
             last: rpc.last_log_id.as_ref().map(wire::id_to),
-            leadership_transfer: rpc.leadership_transfer,
+            leadership_transfer: rpc.leadership_transfer_from.is_some(),
             pre_vote,
         };
         if let Some(witness) = &self.witness {
@@ -371,10 +364,6 @@ impl MemberClient {
         let vote = wire::vote_from(response.vote).map_err(|s| unreachable(&s))?;
         wire::check_jump(rpc.vote.leader_id.term, &vote).map_err(|s| unreachable(&s))?;
         let last_log_id = wire::id_from(response.last).map_err(|s| unreachable(&s))?;
-        if let Some(last) = last_log_id.filter(|_| !pre_vote) {
-            let term = rpc.vote.leader_id.term;
-            self.network.log_ends.note(self.target, term, last);
-        }
         // A vote that comes after the lease has begun was not needed.
         if response.granted && response.jump_pending && !pre_vote && !self.network.lease.is_valid()
         {

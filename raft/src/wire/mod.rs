@@ -7,7 +7,6 @@ pub mod dial;
 pub mod entries;
 pub mod framing;
 pub mod later_snapshot;
-pub mod log_ends;
 pub mod member_client;
 pub mod network;
 pub mod own_run;
@@ -21,7 +20,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::Stream;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, ConflictHint};
 use prost::Message;
 use raftmq_proto::raft as pb;
 use raftmq_store::commitlog::format::check_entry;
@@ -34,6 +33,9 @@ use crate::wire::compatibility::Compatibility;
 
 /// Entries in one replication request; the limit in bytes binds first.
 pub const MAX_REQUEST_ENTRIES: u64 = 4096;
+
+/// Log ids that are accepted in the hint of a conflict. openraft sends up to eight.
+const MAX_HINT_IDS: usize = 64;
 
 /// A follower's answers, in the order of the requests.
 pub type AppendStream = Pin<Box<dyn Stream<Item = Result<pb::AppendResponse, Status>> + Send>>;
@@ -170,34 +172,50 @@ pub fn append_from(request: pb::AppendRequest) -> Result<AppendEntriesRequest<Ty
 }
 
 /// A result of a replication stream, for the wire.
-pub fn result_to(
-    result: Result<Option<LogId>, StreamAppendError<TypeConfig>>,
-) -> pb::AppendResponse {
+pub fn result_to(result: AppendResult<TypeConfig>) -> pb::AppendResponse {
     use pb::append_response::Result as R;
+    let mut log_ids = None;
     let result = match result {
         Ok(matched) => R::Matched(pb::Matched {
             log_id: matched.as_ref().map(id_to),
         }),
-        Err(StreamAppendError::Conflict(at)) => R::Conflict(id_to(&at)),
-        Err(StreamAppendError::HigherVote(vote)) => R::Higher(vote_to(&vote)),
+        Err(AppendError::Conflict { log_id, hint }) => {
+            log_ids = hint.map(|hint| hint.log_ids.iter().map(id_to).collect());
+            R::Conflict(id_to(&log_id))
+        }
+        Err(AppendError::HigherVote(vote)) => R::Higher(vote_to(&vote)),
     };
     pb::AppendResponse {
         result: Some(result),
         clock_ms: None,
+        hint: log_ids.map(|log_ids| pb::ConflictHint { log_ids }),
     }
 }
 
-pub fn result_from(
-    response: pb::AppendResponse,
-) -> Result<Result<Option<LogId>, StreamAppendError<TypeConfig>>, Status> {
+fn hint_from(hint: pb::ConflictHint) -> Result<ConflictHint<TypeConfig>, Status> {
+    let ids = hint.log_ids;
+    if ids.len() > MAX_HINT_IDS || !ids.is_sorted_by(|a, b| a.index < b.index && a.term <= b.term) {
+        return Err(Status::invalid_argument("a hint that describes no log"));
+    }
+    let checked =
+        |id: pb::LogId| check_bounds(id.term, id.index).map(|()| log_id(id.term, id.index));
+    Ok(ConflictHint::new(
+        ids.into_iter().map(checked).collect::<Result<_, _>>()?,
+    ))
+}
+
+pub fn result_from(response: pb::AppendResponse) -> Result<AppendResult<TypeConfig>, Status> {
     use pb::append_response::Result as R;
     match response.result {
         Some(R::Matched(matched)) => Ok(Ok(id_from(matched.log_id)?)),
         Some(R::Conflict(at)) => {
             check_bounds(at.term, at.index)?;
-            Ok(Err(StreamAppendError::Conflict(log_id(at.term, at.index))))
+            Ok(Err(AppendError::Conflict {
+                log_id: log_id(at.term, at.index),
+                hint: response.hint.map(hint_from).transpose()?,
+            }))
         }
-        Some(R::Higher(vote)) => Ok(Err(StreamAppendError::HigherVote(vote_from(Some(vote))?))),
+        Some(R::Higher(vote)) => Ok(Err(AppendError::HigherVote(vote_from(Some(vote))?))),
         None => Err(Status::invalid_argument("an empty append response")),
     }
 }
@@ -206,9 +224,9 @@ pub fn result_from(
 pub fn result_for(
     term: u64,
     response: pb::AppendResponse,
-) -> Result<Result<Option<LogId>, StreamAppendError<TypeConfig>>, Status> {
+) -> Result<AppendResult<TypeConfig>, Status> {
     let result = result_from(response)?;
-    if let Err(StreamAppendError::HigherVote(vote)) = &result {
+    if let Err(AppendError::HigherVote(vote)) = &result {
         check_jump(term, vote)?;
     }
     Ok(result)
@@ -312,6 +330,25 @@ mod tests {
     }
 
     #[test]
+    fn a_conflict_keeps_its_hint_and_an_empty_hint_differs_from_none() {
+        let conflict = |ids: Option<Vec<LogId>>| {
+            Err(AppendError::Conflict {
+                log_id: log_id(3, 90),
+                hint: ids.map(ConflictHint::new),
+            })
+        };
+        let sent = |ids| {
+            let bytes = result_to(conflict(ids)).encode_to_vec();
+            result_from(pb::AppendResponse::decode(&*bytes).expect("decodes")).ok()
+        };
+        for ids in [None, Some(vec![]), Some(vec![log_id(1, 5), log_id(2, 7)])] {
+            assert_eq!(sent(ids.clone()), Some(conflict(ids)));
+        }
+        assert_eq!(sent(Some(vec![log_id(2, 7), log_id(2, 5)])), None);
+        assert_eq!(sent(Some(vec![log_id(2, u64::MAX)])), None);
+    }
+
+    #[test]
     fn a_follower_with_a_forged_vote_does_not_depose_its_leader() {
         let answer = |term| {
             let higher = pb::Vote {
@@ -323,7 +360,7 @@ mod tests {
                 7,
                 pb::AppendResponse {
                     result,
-                    clock_ms: None,
+                    ..Default::default()
                 },
             )
         };

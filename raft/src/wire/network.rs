@@ -13,8 +13,8 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use raftmq_proto::raft as pb;
 
@@ -41,6 +41,85 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
+type Responses<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, Error>>;
+
+/// Limits the time of a call, which openraft leaves to the network.
+async fn within<T>(
+    time: Duration,
+    call: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    let late = |_| {
+        Err(unreachable(&tonic::Status::deadline_exceeded(
+            "no response in time",
+        )))
+    };
+    tokio::time::timeout(time, call).await.unwrap_or_else(late)
+}
+
+impl MemberClient {
+    async fn open_stream<'s>(
+        &'s mut self,
+        mut input: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
+        option: RPCOption,
+    ) -> Result<Responses<'s>, Error> {
+        if self.witness.is_some() {
+            let heartbeats = self.heartbeats;
+            let witness = self.witness.as_mut();
+            let response = async move {
+                let response = witness?.respond(input, heartbeats).await?;
+                Some(response.map_err(|status| unreachable(&status)))
+            };
+            let response = futures_util::stream::once(response).filter_map(std::future::ready);
+            let response: BoxStream<'s, _> = Box::pin(response);
+            return Ok(response);
+        }
+        // A connection is not needed before the first request.
+        let Some(first) = input.next().await else {
+            let nothing: BoxStream<'s, _> = Box::pin(futures_util::stream::empty());
+            return Ok(nothing);
+        };
+        let term = first.vote.leader_id.term;
+        let input = futures_util::stream::iter([first]).chain(input);
+        let (requests, answers) = replication::halves(input, &self.network.pacing);
+        // Heartbeats carry the agreed time, and their answers the clocks of the other members.
+        let beats = self
+            .heartbeats
+            .then(|| (self.network.time.clone(), self.target));
+        let agreed_ms = beats.as_ref().and_then(|(time, _)| time.to_tell_ms());
+        let own_run = self.network.own_run.clone();
+        let run = self.heartbeats.then(|| own_run.for_heartbeat());
+        let jump = self.network.eligibility.jump.clone();
+        let requests = requests.map(move |request| pb::AppendRequest {
+            agreed_ms,
+            run: run.clone(),
+            jump_pending: jump.is_pending(),
+            ..request
+        });
+        let began = clock::now();
+        let handshake = match self.network.net {
+            Net::Tcp(Some(_)) => HANDSHAKE,
+            _ => Duration::ZERO,
+        };
+        let setup = handshake + option.hard_ttl().max(Duration::from_millis(100)) * 5;
+        let opened = tokio::time::timeout(setup, self.open(requests)).await;
+        let late = |_| Err(tonic::Status::deadline_exceeded("append stream"));
+        let opened = opened.unwrap_or_else(late);
+        self.fits(opened.as_ref().map(|(about, _)| about))
+            .map_err(|s| unreachable(&s))?;
+        let (about, responses) = opened.map_err(|s| self.missed(&s))?;
+        own_run.note_member(self.target, &about);
+        let responses: AppendStream = Box::pin(responses.inspect(move |response| {
+            if let (Some((time, follower)), Ok(response)) = (&beats, response) {
+                time.heard(*follower, response.clock_ms, began);
+            }
+        }));
+
+        let output = answers.follow(self, term, about.promise, responses);
+        let output: BoxStream<'s, _> = Box::pin(output);
+        Ok(output)
+    }
+}
+
 impl RaftNetworkV2<TypeConfig> for MemberClient {
     type SnapshotData = SnapshotFile;
 
@@ -48,13 +127,13 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, Error> {
+    ) -> Result<AppendResult<TypeConfig>, Error> {
         let previous = rpc.prev_log_id;
         let mut responses = self
             .stream_append(futures_util::stream::iter([rpc]), option)
             .await?;
         match responses.next().await {
-            Some(result) => Ok(AppendEntriesResponse::from(result?)),
+            Some(result) => result,
             None => {
                 let text = format!("no response to an append after {previous:?}");
                 Err(RPCError::Network(NetworkError::new(&AnyError::error(text))))
@@ -66,70 +145,21 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, Error>>, Error>>
+    ) -> BoxFuture<'s, Result<Responses<'s>, Error>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
-            if self.witness.is_some() {
-                let heartbeats = self.heartbeats;
-                let witness = self.witness.as_mut();
-                let response = async move {
-                    let response = witness?.respond(input, heartbeats).await?;
-                    Some(response.map_err(|status| unreachable(&status)))
-                };
-                let response = futures_util::stream::once(response).filter_map(std::future::ready);
-                let response: BoxStream<'s, _> = Box::pin(response);
-                return Ok(response);
+            if !self.heartbeats {
+                return self.open_stream(input, option).await;
             }
-            // openraft pauses inside this stream after errors: do not connect to a dead peer before the first request
-            // comes.
-            let mut input = input;
-            let Some(first) = input.next().await else {
-                let nothing: BoxStream<'s, _> = Box::pin(futures_util::stream::empty());
-                return Ok(nothing);
-            };
-            let term = first.vote.leader_id.term;
-            let Network { log, log_ends, .. } = &self.network;
-            let first = log_ends.skip_search(log, self.target, first).await;
-            let input = futures_util::stream::iter([first]).chain(input);
-            let (requests, answers) = replication::halves(input, &self.network.pacing);
-            // Heartbeats carry the agreed time, and their answers the clocks of the other members.
-            let beats = self
-                .heartbeats
-                .then(|| (self.network.time.clone(), self.target));
-            let agreed_ms = beats.as_ref().and_then(|(time, _)| time.to_tell_ms());
-            let own_run = self.network.own_run.clone();
-            let run = self.heartbeats.then(|| own_run.for_heartbeat());
-            let jump = self.network.eligibility.jump.clone();
-            let requests = requests.map(move |request| pb::AppendRequest {
-                agreed_ms,
-                run: run.clone(),
-                jump_pending: jump.is_pending(),
-                ..request
+            // openraft sends no further heartbeat until this one has ended.
+            let responses = within(option.hard_ttl(), async {
+                let responses = self.open_stream(input, option).await?;
+                Ok(responses.collect::<Vec<_>>().await)
             });
-            let began = clock::now();
-            let handshake = match self.network.net {
-                Net::Tcp(Some(_)) => HANDSHAKE,
-                _ => Duration::ZERO,
-            };
-            let setup = handshake + option.hard_ttl().max(Duration::from_millis(100)) * 5;
-            let opened = tokio::time::timeout(setup, self.open(requests)).await;
-            let late = |_| Err(tonic::Status::deadline_exceeded("append stream"));
-            let opened = opened.unwrap_or_else(late);
-            self.fits(opened.as_ref().map(|(about, _)| about))
-                .map_err(|s| unreachable(&s))?;
-            let (about, responses) = opened.map_err(|s| self.missed(&s))?;
-            own_run.note_member(self.target, &about);
-            let responses: AppendStream = Box::pin(responses.inspect(move |response| {
-                if let (Some((time, follower)), Ok(response)) = (&beats, response) {
-                    time.heard(*follower, response.clock_ms, began);
-                }
-            }));
-
-            let output = answers.follow(self, term, about.promise, responses);
-            let output: BoxStream<'s, _> = Box::pin(output);
-            Ok(output)
+            let responses: Responses<'s> = Box::pin(futures_util::stream::iter(responses.await?));
+            Ok(responses)
         })
     }
 
@@ -138,7 +168,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, Error> {
-        self.ask(rpc, false, option.hard_ttl()).await
+        within(option.hard_ttl(), self.ask(rpc, false, option.hard_ttl())).await
     }
 
     async fn pre_vote(
@@ -146,7 +176,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, Error> {
-        self.ask(rpc, true, option.hard_ttl()).await
+        within(option.hard_ttl(), self.ask(rpc, true, option.hard_ttl())).await
     }
 
     async fn full_snapshot(

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::{Stream, StreamExt};
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::LogIdOptionExt;
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, ConflictHint};
 use parking_lot::Mutex;
 use raftmq_proto::raft as pb;
 use tokio::sync::{Semaphore, watch};
@@ -34,7 +35,7 @@ struct Unanswered {
 
 /// What both halves of a stream share.
 struct Window {
-    /// Permits for further requests. Closed when the answers are dropped: nothing else would end the requests.
+    /// Permits for further requests. Closed when the requests end, or the answers are dropped.
     permits: Semaphore,
     /// Oldest first.
     unanswered: Mutex<VecDeque<Unanswered>>,
@@ -77,7 +78,10 @@ where
             // The next stream continues.
             return None;
         }
-        let request = input.next().await?;
+        let Some(request) = input.next().await else {
+            shared.permits.close();
+            return None;
+        };
         let last = request.entries.last().map(|entry| entry.log_id.index);
         shared.unanswered.lock().push_back(Unanswered {
             vote: request.vote,
@@ -100,7 +104,7 @@ impl StreamAnswers {
         term: u64,
         promise: Option<Duration>,
         responses: AppendStream,
-    ) -> impl Stream<Item = Result<StreamAppendResult<TypeConfig>, Error>> + Send {
+    ) -> impl Stream<Item = Result<AppendResult<TypeConfig>, Error>> + Send {
         let state = Some((self, client, responses));
         futures_util::stream::unfold(state, move |state| async move {
             let (answers, client, mut responses) = state?;
@@ -125,6 +129,8 @@ impl StreamAnswers {
             let idle = self.0.unanswered.lock().is_empty();
             match tokio::time::timeout(STALL, responses.next()).await {
                 Ok(next) => return next,
+                // openraft reads a stream to its end, and a frozen follower would never end it.
+                Err(_) if idle && self.0.permits.is_closed() => return None,
                 // There was no request for so long.
                 Err(_) if idle => {}
                 Err(_) => return Some(Err(Status::deadline_exceeded("no response to entries"))),
@@ -139,20 +145,29 @@ impl StreamAnswers {
         &self,
         client: &mut MemberClient,
         promise: Option<Duration>,
-        result: &StreamAppendResult<TypeConfig>,
-    ) -> Option<StreamAppendResult<TypeConfig>> {
+        result: &AppendResult<TypeConfig>,
+    ) -> Option<AppendResult<TypeConfig>> {
         let asked = self.0.unanswered.lock().pop_front();
         self.0.permits.add_permits(1);
         let asked = asked?;
-        if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+        if !matches!(result, Err(AppendError::HigherVote(_))) {
             let term = asked.vote.leader_id.term;
             let lease = &client.network.lease;
             lease.note_answer(term, client.target, asked.sent, promise);
         }
-        if let Err(StreamAppendError::Conflict(lacked)) = result
-            && let Some(beyond) = client.beyond_uploads(asked.vote, lacked.index).await
-        {
-            return Some(beyond.map(Some).map_err(StreamAppendError::HigherVote));
+        if let Err(AppendError::Conflict { log_id, hint }) = result {
+            let lacked = hint
+                .as_ref()
+                .map_or(log_id.index, |hint| hint.log_ids.last().next_index());
+            return Some(match client.beyond_uploads(asked.vote, lacked).await? {
+                // As the follower would respond now.
+                Ok(last) if last >= *log_id => Ok(Some(*log_id)),
+                Ok(last) => Err(AppendError::Conflict {
+                    log_id: *log_id,
+                    hint: Some(ConflictHint::new(vec![last])),
+                }),
+                Err(vote) => Err(AppendError::HigherVote(vote)),
+            });
         }
         if let Some(last) = asked.last {
             let now = client.network.pacing.is_spare(last);
@@ -163,6 +178,6 @@ impl StreamAnswers {
         let has = result.as_ref().ok()?;
         let next = has.map_or(0, |id| id.index + 1);
         let beyond = client.beyond_damage(asked.vote, next).await?;
-        Some(beyond.map(Some).map_err(StreamAppendError::HigherVote))
+        Some(beyond.map(Some).map_err(AppendError::HigherVote))
     }
 }

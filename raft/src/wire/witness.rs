@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteResponse};
 use parking_lot::Mutex;
 use raftmq_proto::raft as pb;
 use raftmq_proto::raft::witness_client;
@@ -36,6 +36,8 @@ const STATUS_RESPONSE: Duration = Duration::from_millis(500);
 const SURVEY_RESPONSE: Duration = Duration::from_secs(3);
 /// Time between two acknowledgements of committed entries. openraft purges no entry that a member has not acknowledged.
 const ACKNOWLEDGE_COMMITTED: Duration = Duration::from_millis(200);
+/// The same after an acknowledgement that has had no effect yet. openraft ignores the response to a stream that only carries a commit.
+const ACKNOWLEDGE_AGAIN: Duration = Duration::from_millis(10);
 
 type Stub = witness_client::WitnessClient<PeerChannel>;
 
@@ -246,9 +248,9 @@ impl WitnessClient {
         &mut self,
         mut requests: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
         are_heartbeats: bool,
-    ) -> Option<Result<StreamAppendResult<TypeConfig>, Status>> {
+    ) -> Option<Result<AppendResult<TypeConfig>, Status>> {
         if !are_heartbeats {
-            return Some(Ok(Ok(Some(self.next_acknowledgement().await))));
+            return Some(Ok(Ok(Some(self.next_acknowledgement().await?))));
         }
         Some(self.heartbeat(requests.next().await?).await)
     }
@@ -256,7 +258,7 @@ impl WitnessClient {
     async fn heartbeat(
         &self,
         request: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<StreamAppendResult<TypeConfig>, Status> {
+    ) -> Result<AppendResult<TypeConfig>, Status> {
         let id = self.node.node_id;
         let (term, sent) = (request.vote.leader_id.term, clock::now());
         let to = (&self.call, &self.node);
@@ -266,31 +268,39 @@ impl WitnessClient {
         if !response.accepted {
             let vote = wire::vote_from(response.vote)?;
             wire::check_jump(term, &vote)?;
-            return Ok(Err(StreamAppendError::HigherVote(vote)));
+            return Ok(Err(AppendError::HigherVote(vote)));
         }
         self.lease.note_answer(term, id, sent, None);
         Ok(Ok(request.prev_log_id))
     }
 
-    async fn next_acknowledgement(&mut self) -> LogId {
+    /// `None`: there is nothing to acknowledge yet. The stream has to end all the same, because openraft never drops it.
+    async fn next_acknowledgement(&mut self) -> Option<LogId> {
         let (single_copy, pacing) = (&self.link.single_copy, &self.pacing);
         let mut changes = single_copy.changes();
+        let applied = || {
+            pacing
+                .applied
+                .applied()
+                .map(|mark| log_id(mark.term, mark.index))
+        };
         loop {
             let durable = pacing.log.progress().durable.load(Ordering::Acquire);
             let entry = single_copy.acknowledge(self.node.node_id, durable);
             if let Some(entry) = entry.filter(|entry| Some(*entry) > self.acknowledged) {
-                return *self.acknowledged.insert(entry);
+                return Some(*self.acknowledged.insert(entry));
             }
-            let changed = tokio::time::timeout(ACKNOWLEDGE_COMMITTED, changes.changed());
+            let pause = match self.acknowledged > applied() {
+                true => ACKNOWLEDGE_AGAIN,
+                false => ACKNOWLEDGE_COMMITTED,
+            };
+            let changed = tokio::time::timeout(pause, changes.changed());
             if changed.await.is_ok() {
                 continue;
             }
             // These entries are committed already, so their acknowledgement commits nothing.
-            let applied = pacing.applied.applied();
-            let applied = applied.map(|mark| log_id(mark.term, mark.index));
-            if let Some(entry) = self.acknowledged.max(applied) {
-                return *self.acknowledged.insert(entry);
-            }
+            self.acknowledged = self.acknowledged.max(applied());
+            return self.acknowledged;
         }
     }
 }
