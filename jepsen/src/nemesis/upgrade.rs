@@ -4,6 +4,8 @@
 //! set refuses to raise its version while one replica is old. Then all replicas go back to the old program and forward again, and
 //! the version is raised. From then on a replica with the old program may not take part. When both releases know the same
 //! versions, there is nothing to raise, and the last part is left out.
+//!
+//! While the programs are mixed, a leader of each release changes the members, on the way there and on the way back.
 
 use std::time::{Duration, Instant};
 
@@ -51,6 +53,7 @@ pub async fn rolling(
         upgrade.restart_leader().await?;
         if *replica != last {
             upgrade.expect_refusal(last).await?;
+            upgrade.change_members(&order, *replica).await?;
         }
     }
     upgrade.expect_version(upgrade.founded_with).await?;
@@ -58,6 +61,9 @@ pub async fn rolling(
     for replica in &order {
         upgrade.replace(*replica, Release::Old).await?;
         upgrade.restart_leader().await?;
+        if *replica != last {
+            upgrade.change_members(&order, *replica).await?;
+        }
     }
     upgrade.note(&order, "all become new again");
     for replica in &order {
@@ -156,6 +162,30 @@ impl Upgrade<'_> {
         }
         cluster.start_replicas(&[leader]).await?;
         cluster.wait_whole(STEP_LIMIT).await
+    }
+
+    /// The replica that alone runs its release gets the leadership, removes a voter and adds it again with an empty store. Then it is
+    /// killed, so that the other release has to lead with its memberships.
+    async fn change_members(&self, order: &[usize], replaced: usize) -> Result<(), TestbedError> {
+        let cluster = &self.context.cluster;
+        let leader = if replaced == order[0] {
+            order[0]
+        } else {
+            order[2]
+        };
+        let deadline = Instant::now() + STEP_LIMIT;
+        while self.leader().await? != leader {
+            let transferred = cluster.transfer(0, leader).await;
+            if Instant::now() >= deadline {
+                return Err(timeout(format!("n{leader} does not lead: {transferred:?}")));
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+        let member = order[1];
+        self.note(&[member], "is removed and joins again");
+        cluster.shrink(member).await?;
+        cluster.settle_members().await?;
+        self.restart_leader().await
     }
 
     async fn expect_version(&self, version: u32) -> Result<(), TestbedError> {
