@@ -4,9 +4,7 @@
 //! that request was *sent*. Answers come in the order of the requests, one for each, so the sender knows when the
 //! answered request was sent.
 //!
-//! openraft's own figure (`last_quorum_acked`) is too late for a lease. There, one answer "I have entry 20" counts for
-//! every request that ends with entry 20. That includes a later request which carried a commit only and may never have
-//! arrived.
+//! openraft's own figure (`last_quorum_acked`) does not know that a follower's promise may be shorter than the leader's.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

@@ -21,8 +21,8 @@ use crate::log::vote::decode_vote;
 /// Bytes of entries in one replication request. With the number of requests in flight it limits the memory for each
 /// follower.
 const MAX_READ_BYTES: usize = 1024 * 1024;
-/// Bytes of committed entries that wait in memory to be applied. All of a leader's entries in flight have to fit, because the requests
-/// of an [`EntryBody::Unread`] end with an unknown outcome.
+/// Bytes of committed entries that wait in memory to be applied. The requests of further entries end with an unknown outcome. A leader
+/// has so many only behind entries whose requests have timed out.
 pub const MAX_READ_AHEAD_BYTES: usize = 2 * MAX_BYTES_IN_FLIGHT;
 /// The same in reads. openraft itself reads at most half as many entries ahead, so only a full disk reaches this.
 const MAX_READ_AHEAD_PIECES: usize = 2048;

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
+use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::{RaftMetrics, RaftServerMetrics};
 use openraft::type_config::alias::WatchReceiverOf;
-use openraft::{Instant as _, ServerState};
 use raftmq_store::commitlog::CommitLog;
-use raftmq_store::sabotage::{self, Sabotage};
 use tokio::sync::watch;
 
 use crate::environment::clock;
@@ -286,10 +285,6 @@ impl OwnHeartbeats {
 /// When a majority last acknowledged this leader.
 fn acknowledged(seen: &RaftMetrics<TypeConfig>, lease: &Lease, me: u64) -> Option<Instant> {
     let now = clock::now();
-    if sabotage::on(Sabotage::GuessAnswered) {
-        let guessed = seen.last_quorum_acked?.into_inner();
-        return now.checked_sub(guessed.elapsed());
-    }
     let voters = seen.membership_config.membership().get_joint_config();
     lease.acks.majority(seen.current_term, voters, me, now)
 }

@@ -13,7 +13,8 @@
 //!
 //! - If `limited_get_log_entries` returns nothing, as for a damaged range, openraft sends a heartbeat and reads again.
 //! - It passes the result of `entries_stream` to `apply` unchanged, also a placeholder for many entries (`log/log_reader.rs`).
-//! - Without its debug assertions it accepts the acknowledgement of entries that it has not sent (`wire/witness.rs`).
+//! - Without its debug assertions it accepts the acknowledgement of entries that it has not sent (`wire/witness.rs`, and the
+//!   later snapshots in `wire/replication.rs`).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};

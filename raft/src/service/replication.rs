@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 use futures_util::{Stream, StreamExt};
@@ -36,7 +36,9 @@ pub fn replicate(
     let term = leaders_term.clone();
     let (lag, promise) = (shared.lag.clone(), shared.promise.clone());
     let replica = Arc::downgrade(shared);
-    let (mut commits, mut is_first) = (CommitBatches::default(), true);
+    let mut commits = CommitBatches::default();
+    let had_entries = Arc::new(AtomicBool::new(false));
+    let is_no_heartbeat = had_entries.clone();
     let requests = requests.scan(0, move |checked, mut item| {
         let run = item.as_mut().ok().and_then(|request| request.run.take());
         let agreed_ms = item.as_ref().ok().and_then(|request| request.agreed_ms);
@@ -48,10 +50,10 @@ pub fn replicate(
                 *checked = request.vote.leader_id.term;
                 term.store(*checked, Ordering::Release);
             }
+            let is_first = !had_entries.fetch_or(!request.entries.is_empty(), Ordering::Relaxed);
             if let Some(replica) = replica.upgrade() {
                 own_copy::check_entries(&replica, &request, is_first, || voted_term(&log))?;
             }
-            is_first &= request.entries.is_empty();
             Ok(request)
         });
         if let Ok(request) = &request {
@@ -67,7 +69,17 @@ pub fn replicate(
         let ended = |status| tracing::debug!(%status, "a replication stream ends");
         std::future::ready(request.map_err(ended).ok())
     });
-    let results = raft.stream_append(requests);
+    let (log, limit) = (own_log.clone(), shared.options.election_min);
+    let results = raft.stream_append(requests).map(move |result| {
+        // openraft confirms a heartbeat although earlier entries are not stored. But a leader counts a member that responds as one
+        // that can write: for its lease, for changes of the membership, and for retention.
+        let confirms_heartbeat =
+            matches!(result, Ok(Ok(_))) && !is_no_heartbeat.load(Ordering::Relaxed);
+        match confirms_heartbeat && log.progress().is_blocked(log.end(), limit) {
+            true => Err("this replica cannot write its log".to_owned()),
+            false => result.map_err(|fatal| fatal.to_string()),
+        }
+    });
     responses(results, own_log, leaders_term, own_time)
 }
 

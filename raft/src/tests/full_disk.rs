@@ -8,8 +8,11 @@ use std::process::Command as Program;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::support::{Counter, PATIENCE, bodies, message, options, peers, send, serving, until};
+use super::support::{
+    Counter, PATIENCE, bodies, message, options, peers, send, serving, transfer, until,
+};
 use crate::error::RaftError;
+use crate::members::membership::answers;
 use crate::options::Peer;
 use crate::replica::Replica;
 use crate::{Command, OffsetCommit, ProposeError};
@@ -361,6 +364,49 @@ async fn a_follower_whose_disk_is_full_makes_room_and_catches_up() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_set_whose_disks_are_all_full_makes_room_through_restarts() {
     three(&[0, 1, 2], true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_that_cannot_write_counts_as_silent_and_holds_no_trim_back() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let Some(disk) = Disk::mount(&dir.path().join("n2"), "ext4") else {
+        return;
+    };
+    let (mut replicas, mut sent) = with_log(dir.path(), &peers(3)).await;
+    let replica = |nth: usize| replicas[nth].as_ref().expect("runs");
+    let mut write_segments = async || {
+        let wanted = sent.len() + 3 * SEGMENT as usize / body(0).len();
+        assert!(fill(&replicas, &mut sent, |_| sent_enough(&replicas, wanted)).await);
+    };
+    transfer(replica(serving(&replicas).await), Some("n0")).await;
+    disk.take_all(Instant::now());
+    write_segments().await;
+    until("n2 is silent", || {
+        let shared = replica(0).shared();
+        let (raft, call) = shared.core.get().expect("a core");
+        !answers(
+            &shared.lag.progress(raft, call.from),
+            &replica(2).role().me.node_id,
+        )
+    })
+    .await;
+
+    // The first request of the next leader is never confirmed.
+    transfer(replica(0), Some("n1")).await;
+    let (leader, elected_at) = (replica(1), replica(1).log_range().1 as u64);
+    write_segments().await;
+    let boundary = || {
+        let mut positions = leader.boundaries().into_iter().map(|point| point.position);
+        positions.find(|position| *position > elected_at + SEGMENT)
+    };
+    until("a boundary", || boundary().is_some()).await;
+    let position = boundary().expect("a boundary");
+    let trim = leader.propose_commands(vec![Command::TrimTo { position }]);
+    trim.await.expect("committed");
+    until("trimmed", || leader.log().start() > elected_at).await;
+    for replica in &mut replicas {
+        close(replica).await;
+    }
 }
 
 /// A small file system of its own; gone with the value.

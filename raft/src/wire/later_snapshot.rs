@@ -192,6 +192,17 @@ impl LaterSnapshots {
             .unwrap_or_else(|e| Err(StoreError::Refused(e.to_string())))
     }
 
+    /// Returns when this replica no longer replicates to `member` as the leader of `term`.
+    pub async fn until_not_replicated(&self, term: u64, member: u64) {
+        let replicates = |role: &Role| {
+            role.term == term && role.leads() && role.members.iter().any(|m| m.node_id == member)
+        };
+        let mut role = self.role.clone();
+        // The role is published a moment after the replication has begun.
+        let _ = role.wait_for(|r| r.term > term || replicates(r)).await;
+        let _ = role.wait_for(|r| !replicates(r)).await;
+    }
+
     /// Waits until no delayed or half message is left before this snapshot. The wait has limits: the set may need the
     /// follower to write anything, and only a member that is gone may have such a message.
     pub async fn until_complete(&self, snapshot: &Snapshot) {

@@ -289,16 +289,9 @@ impl MemberClient {
         self.send_later_snapshot(vote, snapshot).await
     }
 
-    /// For a target that does not have the entry `lacked`. If its log is empty or cannot be continued, it gets a snapshot
+    /// For a target that lacks uploaded entries. If its log is empty or cannot be continued, it gets a snapshot
     /// behind the part of the log that the tiered store has. Returns as [`Self::beyond_damage`].
-    pub(super) async fn beyond_uploads(
-        &mut self,
-        vote: Vote,
-        lacked: u64,
-    ) -> Option<Result<LogId, Vote>> {
-        if self.heartbeats || !self.network.later_snapshots.is_uploaded(lacked) {
-            return None;
-        }
+    pub(super) async fn beyond_uploads(&mut self, vote: Vote) -> Option<Result<LogId, Vote>> {
         let (net, addr) = (&self.network.net, self.addr().ok()?);
         let status = ask_status(net, &addr, self.target, &self.call, STATUS_WAIT).await;
         // A snapshot replaces the target's log. A log that can be continued is a further copy, and stays.
@@ -322,7 +315,14 @@ impl MemberClient {
         snapshot: JustifiedSnapshot,
     ) -> Option<Result<LogId, Vote>> {
         let last = snapshot.last()?;
-        match self.send_snapshot(vote, snapshot.into_snapshot()).await {
+        let (later, target) = (self.network.later_snapshots.clone(), self.target);
+        let sent = tokio::select! {
+            biased;
+            // openraft does not cancel the stream that this is part of.
+            () = later.until_not_replicated(vote.leader_id.term, target) => return None,
+            sent = self.send_snapshot(vote, snapshot.into_snapshot()) => sent,
+        };
+        match sent {
             Ok(answered) if answered > vote => Some(Err(answered)),
             Ok(_) => Some(Ok(last)),
             Err(status) => {

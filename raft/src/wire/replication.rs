@@ -10,6 +10,7 @@ use openraft::LogIdOptionExt;
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, ConflictHint};
 use parking_lot::Mutex;
 use raftmq_proto::raft as pb;
+use raftmq_store::sabotage::{self, Sabotage};
 use tokio::sync::{Semaphore, watch};
 use tonic::Status;
 
@@ -126,13 +127,14 @@ impl StreamAnswers {
         responses: &mut AppendStream,
     ) -> Option<Result<pb::AppendResponse, Status>> {
         loop {
-            let idle = self.0.unanswered.lock().is_empty();
+            let is_idle = || self.0.unanswered.lock().is_empty();
+            let was_idle = is_idle();
             match tokio::time::timeout(STALL, responses.next()).await {
                 Ok(next) => return next,
                 // openraft reads a stream to its end, and a frozen follower would never end it.
-                Err(_) if idle && self.0.permits.is_closed() => return None,
+                Err(_) if self.0.permits.is_closed() && is_idle() => return None,
                 // There was no request for so long.
-                Err(_) if idle => {}
+                Err(_) if was_idle => {}
                 Err(_) => return Some(Err(Status::deadline_exceeded("no response to entries"))),
             }
         }
@@ -153,20 +155,30 @@ impl StreamAnswers {
         if !matches!(result, Err(AppendError::HigherVote(_))) {
             let term = asked.vote.leader_id.term;
             let lease = &client.network.lease;
-            lease.note_answer(term, client.target, asked.sent, promise);
+            let latest = || self.0.unanswered.lock().back().map(|request| request.sent);
+            let guessed = sabotage::on(Sabotage::GuessAnswered).then(latest).flatten();
+            lease.note_answer(term, client.target, guessed.unwrap_or(asked.sent), promise);
         }
         if let Err(AppendError::Conflict { log_id, hint }) = result {
             let lacked = hint
                 .as_ref()
                 .map_or(log_id.index, |hint| hint.log_ids.last().next_index());
-            return Some(match client.beyond_uploads(asked.vote, lacked).await? {
-                // As the follower would respond now.
-                Ok(last) if last >= *log_id => Ok(Some(*log_id)),
-                Ok(last) => Err(AppendError::Conflict {
+            if client.heartbeats || !client.network.later_snapshots.is_uploaded(lacked) {
+                return None;
+            }
+            let conflict = |hint| {
+                Err(AppendError::Conflict {
                     log_id: *log_id,
-                    hint: Some(ConflictHint::new(vec![last])),
-                }),
-                Err(vote) => Err(AppendError::HigherVote(vote)),
+                    hint,
+                })
+            };
+            return Some(match client.beyond_uploads(asked.vote).await {
+                // Without the hint the search takes several steps, and each one tries the snapshot again.
+                None => conflict(None),
+                Some(Ok(last)) if last < *log_id => conflict(Some(ConflictHint::new(vec![last]))),
+                // openraft asserts that a follower confirms no more than was sent. It may then send entries of the snapshot in vain.
+                Some(Ok(_)) if cfg!(debug_assertions) => Ok(Some(*log_id)),
+                Some(sent) => sent.map(Some).map_err(AppendError::HigherVote),
             });
         }
         if let Some(last) = asked.last {

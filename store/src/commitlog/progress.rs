@@ -128,6 +128,12 @@ impl WriteProgress {
         self.no_space.load(Ordering::Acquire)
     }
 
+    /// Whether the log before the position `end` waits for disk space, or the present write has taken `limit` or longer.
+    pub fn is_blocked(&self, end: u64, limit: Duration) -> bool {
+        let waits = self.writer_waits.load(Ordering::Acquire);
+        waits && self.written.load(Ordering::Acquire) < end || self.stuck_for() >= limit
+    }
+
     /// The next writes have disk space. Keeps the state "no space" while an earlier write still waits.
     pub(super) fn has_room(&self) {
         if !self.writer_waits.load(Ordering::Acquire) {
