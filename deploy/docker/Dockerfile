@@ -12,8 +12,7 @@ COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
     --mount=type=cache,target=/root/.cache/raftmq \
     scripts/rocksdb \
- && cargo build --profile shipped --workspace --locked \
-    --bin mqbroker --bin mqnamesrv --bin mqadmin --bin mqstore --bin mqbench \
+ && scripts/build-shipped \
  && mkdir /out \
  && cp target/shipped/mqbroker target/shipped/mqnamesrv target/shipped/mqadmin \
     target/shipped/mqstore target/shipped/mqbench /out/ \
