@@ -9,8 +9,13 @@ runs:
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
         rustup component add clippy rustfmt
         apt-get update -qq
-        apt-get install -y -qq --no-install-recommends cmake golang-go iproute2 iptables libclang-dev maven nftables \
+        apt-get install -y -qq --no-install-recommends cmake iproute2 iptables libclang-dev maven nftables \
           openjdk-17-jdk-headless procps python3-pip python3-venv shellcheck
+    # Debian 12 has Go 1.19, which cannot read this module.
+    - uses: actions/setup-go@v6
+      with:
+        go-version-file: benches/rivals/nats/go.mod
+        cache: false
     # Debian 12 has Node.js 18, and the console's tests need 20.
     - uses: actions/setup-node@v4
       with:
