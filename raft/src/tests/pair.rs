@@ -291,12 +291,22 @@ async fn a_slave_keeps_what_its_master_has_given_up() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slave_notices_a_master_on_an_old_copy_of_its_directory() {
+    master_on_an_old_copy_stores(5).await;
+}
+
+/// The master then sends no entry that the slave has.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slave_notices_a_master_on_an_old_copy_with_a_much_longer_log() {
+    master_on_an_old_copy_stores(100).await;
+}
+
+async fn master_on_an_old_copy_stores(messages: usize) {
     let mut pair = Pair::start(AckLevel::Majority).await;
     pair.lose_tail().await;
     // Nothing tells the master, and it uses a term a second time.
     pair.machine.boots -= 1;
     pair.start_master(false).await;
-    for _ in 0..5 {
+    for _ in 0..messages {
         send(&pair.master, "in their place").await;
     }
     pair.slave = open_with(pair.of_slave.clone()).await;
