@@ -2,9 +2,9 @@
 # A rolling upgrade from the released chart and programs, with the default pauses and clients of the name servers
 # needs: nodes release
 use_name_servers
-# The released chart has no seccompProfile, so its pods are refused here. That they get one is all that is changed.
+# The chart of 0.1.0 has no seccompProfile, so its pods are refused here. That they get one is all that is changed.
 cp -r "$SANDBOX/release/deploy/helm/raftmq" old-chart
-sed -i 's/runAsNonRoot: true,/& seccompProfile: { type: RuntimeDefault },/' old-chart/templates/*.yaml
+grep -rq seccompProfile old-chart || sed -i 's/runAsNonRoot: true,/& seccompProfile: { type: RuntimeDefault },/' old-chart/templates/*.yaml
 CHART=old-chart VALUES=("${SMALL[@]}" --set image.tag=released)
 install
 start_load
