@@ -23,12 +23,26 @@ pub const IP: &str = "/sbin/ip";
 const NETWORK: (u8, u8) = (10, 87);
 /// Most clusters with namespaces on one machine at a time.
 const CLUSTERS: u8 = 16;
+/// First priority of the routing rules of links with a permanent delay. They come after those of every [`LinkFault`].
+const PERMANENT_RULES: usize = 24_000;
+/// The relay's cost is per packet, and its device has no segmentation offload.
+const LARGE_MTU: usize = 60_000;
+/// Packets that the relay's device holds until they are read. It drops further ones.
+const RELAY_QUEUE: usize = 8192;
 
 /// One end of a link: a broker, or everything outside the brokers' namespaces (clients and the name server).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NetworkEnd {
     Node(usize),
     Outside,
+}
+
+impl NetworkEnd {
+    /// The end with this IPv4 address.
+    pub(crate) fn of_address(address: [u8; 4]) -> Self {
+        let node = usize::from(address[2]).checked_sub(1);
+        node.map_or(Self::Outside, Self::Node)
+    }
 }
 
 /// Packets from the first end to the second. The opposite direction is a link of its own.
@@ -141,6 +155,39 @@ impl NetworkNamespaces {
         format!("{}.2", self.net(NetworkEnd::Outside))
     }
 
+    /// The addresses of all ends.
+    pub(crate) fn hosts(&self) -> Vec<String> {
+        let nodes = (0..self.nodes).map(|node| self.host(node));
+        nodes.chain([self.own_host()]).collect()
+    }
+
+    pub(crate) fn links_between_nodes(&self) -> Vec<Link> {
+        let nodes = || (0..self.nodes).map(NetworkEnd::Node);
+        let links = nodes().flat_map(|from| nodes().map(move |to| (from, to)));
+        links.filter(|(from, to)| from != to).collect()
+    }
+
+    /// Raises the MTU of all links and of the relay, which must exist, for connections that are opened afterwards.
+    pub(crate) fn use_large_packets(&self) -> Result<(), TestbedError> {
+        let raise = |device: &str| format!("link set {device} mtu {LARGE_MTU}\n");
+        ip(&raise(&format!("raftmq{}", self.cluster)))?;
+        let mut of_hub = raise("out") + &raise("drop") + &raise(&self.relay_name());
+        for node in 0..self.nodes {
+            in_namespace(&self.name(node), &raise("eth0"))?;
+            of_hub += &raise(&format!("n{node}"));
+        }
+        in_namespace(&self.hub(), &of_hub)
+    }
+
+    /// Sends the packets of these links to the relay, also after [`Self::heal_all`].
+    pub(crate) fn relay_permanently(&self, links: &[Link]) -> Result<(), TestbedError> {
+        let (mut rules, (_, table)) = (String::new(), LinkFault::Relay.numbers());
+        for link in links {
+            self.rule(&mut rules, (PERMANENT_RULES, table), *link, true);
+        }
+        in_namespace(&self.hub(), &rules)
+    }
+
     /// Cuts a broker from the other brokers. Clients and the name server still reach it.
     ///
     /// # Errors
@@ -187,7 +234,7 @@ impl NetworkNamespaces {
                 before.saturating_sub(1)
             };
             if (before == 0) != (*wanted == 0) {
-                self.rule(&mut rules, detour, *pair, on);
+                self.rule(&mut rules, detour.numbers(), *pair, on);
             }
         }
         in_namespace(&self.hub(), &rules)
@@ -202,18 +249,17 @@ impl NetworkNamespaces {
         let mut rules = String::new();
         for ((detour, pair), wanted) in std::mem::take(&mut *detours) {
             if wanted > 0 {
-                self.rule(&mut rules, detour, pair, false);
+                self.rule(&mut rules, detour.numbers(), pair, false);
             }
         }
         in_namespace(&self.hub(), &rules)
     }
 
-    fn rule(&self, rules: &mut String, detour: LinkFault, (from, to): Link, on: bool) {
+    fn rule(&self, rules: &mut String, (first, table): (usize, usize), (from, to): Link, on: bool) {
         let place = |party| match party {
             NetworkEnd::Node(node) => node,
             NetworkEnd::Outside => self.nodes,
         };
-        let (first, table) = detour.numbers();
         let pref = first + place(from) * (self.nodes + 1) + place(to);
         let link = match from {
             NetworkEnd::Node(node) => format!("n{node}"),
@@ -238,7 +284,9 @@ impl NetworkNamespaces {
         ip(&format!("link set {device} netns {hub}\n"))?;
         in_namespace(
             &hub,
-            &format!("link set {device} up\nroute add default dev {device} table 87\n"),
+            &format!(
+                "link set {device} txqueuelen {RELAY_QUEUE} up\nroute add default dev {device} table 87\n"
+            ),
         )
     }
 

@@ -43,6 +43,17 @@ pub fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
+/// Whether this process may mount and create namespaces. Root in a container often may not.
+pub fn is_privileged() -> bool {
+    const NET_ADMIN: u64 = 1 << 12;
+    const SYS_ADMIN: u64 = 1 << 21;
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let effective = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
+    let effective = effective.and_then(|hex| u64::from_str_radix(hex.trim(), 16).ok());
+    let needed = NET_ADMIN | SYS_ADMIN;
+    is_root() && effective.is_some_and(|set| set & needed == needed)
+}
+
 #[cfg(test)]
 pub(crate) mod tests {
     use std::io::Write;
@@ -52,15 +63,9 @@ pub(crate) mod tests {
         let _ = writeln!(std::io::stderr(), "skipped: {why}");
     }
 
-    /// Whether this process may mount and make namespaces; calls [`skip`] if not. Root in a container often may not.
+    /// Calls [`skip`] if this process is not privileged.
     pub fn is_privileged() -> bool {
-        const NET_ADMIN: u64 = 1 << 12;
-        const SYS_ADMIN: u64 = 1 << 21;
-        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let effective = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
-        let effective = effective.and_then(|hex| u64::from_str_radix(hex.trim(), 16).ok());
-        let needed = NET_ADMIN | SYS_ADMIN;
-        let is_privileged = super::is_root() && effective.is_some_and(|set| set & needed == needed);
+        let is_privileged = super::is_privileged();
         if !is_privileged {
             skip("root is needed, with CAP_SYS_ADMIN and CAP_NET_ADMIN");
         }

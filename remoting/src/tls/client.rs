@@ -10,6 +10,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
 use super::certificates::{certificates, failed, private_key, roots};
 use super::crypto;
@@ -53,21 +54,40 @@ impl ClientTls {
     /// As [`Self::connector`]. `configure` sets options of each socket.
     pub fn connector_with(self, configure: fn(&TcpStream) -> io::Result<()>) -> Connector {
         Arc::new(move |addr| {
-            let connector = TlsConnector::from(self.0.get());
+            let config = self.0.get();
             Box::pin(async move {
-                let host = addr.rsplit_once(':').map_or(&*addr, |(host, _)| host);
-                let host = host.trim_matches(['[', ']']).to_owned();
-                let bad = |e| io::Error::new(io::ErrorKind::InvalidInput, e);
-                let name = ServerName::try_from(host).map_err(bad)?;
-                let tcp = TcpStream::connect(&addr).await?;
-                tcp.set_nodelay(true)?;
-                configure(&tcp)?;
+                let io = handshake(config, &addr, configure).await?;
+                let (tcp, _) = io.get_ref();
                 let (local, remote) = (tcp.local_addr()?, tcp.peer_addr()?);
-                let io = connector.connect(name, tcp).await?;
                 Ok(Stream::other(io, local, remote))
             })
         })
     }
+
+    /// Opens a connection for gRPC, which a server recognises by its ALPN protocol.
+    ///
+    /// # Errors
+    /// The server cannot be reached, or the handshake fails.
+    pub async fn connect_http2(&self, addr: &str) -> io::Result<TlsStream<TcpStream>> {
+        let mut config = ClientConfig::clone(&self.0.get());
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        handshake(Arc::new(config), addr, |_| Ok(())).await
+    }
+}
+
+async fn handshake(
+    config: Arc<ClientConfig>,
+    addr: &str,
+    configure: fn(&TcpStream) -> io::Result<()>,
+) -> io::Result<TlsStream<TcpStream>> {
+    let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host);
+    let host = host.trim_matches(['[', ']']).to_owned();
+    let bad = |e| io::Error::new(io::ErrorKind::InvalidInput, e);
+    let name = ServerName::try_from(host).map_err(bad)?;
+    let tcp = TcpStream::connect(addr).await?;
+    tcp.set_nodelay(true)?;
+    configure(&tcp)?;
+    TlsConnector::from(config).connect(name, tcp).await
 }
 
 fn client_config(

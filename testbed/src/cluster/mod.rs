@@ -20,6 +20,7 @@ use crate::process::ServerProcess;
 use crate::programs::{BrokerPlace, CONSOLE_PORT, ServerCommand, Servers};
 pub use crate::programs::{CLUSTER_NAME, MAX_REPLICAS};
 
+mod cluster_line;
 pub mod loopback;
 pub(crate) mod status;
 
@@ -265,7 +266,12 @@ impl ClusterOptions {
                 self.servers.broker(&place, &settings)
             }
         };
-        let process = self.process_of(first + replica);
+        self.wrap(self.process_of(first + replica), &mut command);
+        Some(command)
+    }
+
+    /// Makes a broker's command run in its wrapper and its namespace.
+    fn wrap(&self, process: usize, command: &mut ServerCommand) {
         if let Some(wrapper) = self.wrappers.get(process) {
             command.wrap(wrapper);
         }
@@ -273,7 +279,6 @@ impl ClusterOptions {
             let name = namespaces.name(process);
             command.wrap(&[IP, "netns", "exec", &name].map(str::to_owned));
         }
-        Some(command)
     }
 
     /// Replicas on a network that others can reach need a secret, unless they run with RocketMQ's files.
@@ -382,6 +387,7 @@ pub struct Cluster {
     pub brokers: Vec<Broker>,
     options: ClusterOptions,
     admin: Admin,
+    client: ClientConfig,
 }
 
 impl Cluster {
@@ -424,21 +430,23 @@ impl Cluster {
             })
         });
         let brokers = brokers.collect();
+        let client = options.client()?;
         let admin = Admin::with_config(ClientConfig {
             request_timeout: Duration::from_secs(2),
-            ..options.client()?
+            ..client.clone()
         })?;
         Ok(Self {
             namesrv,
             brokers,
             options,
             admin,
+            client,
         })
     }
 
     /// `host:port` of the name server.
     pub fn namesrv_addr(&self) -> String {
-        self.options.namesrv_addr()
+        self.client.namesrv_addrs.clone()
     }
 
     /// As [`ClusterOptions::client`].
@@ -446,7 +454,7 @@ impl Cluster {
     /// # Errors
     /// The same.
     pub fn client(&self) -> Result<ClientConfig, TestbedError> {
-        self.options.client()
+        Ok(self.client.clone())
     }
 
     /// A client for administrative calls.

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use raftmq_client::{Admin, Message, MessageQueue, Producer, ProducerConfig};
+use raftmq_client::{Admin, ClientConfig, Message, MessageQueue, Producer, ProducerConfig};
 use raftmq_remoting::body::TopicConfig;
 
 use super::Cluster;
@@ -145,6 +145,37 @@ impl Cluster {
                 let _ = self.admin().transfer_leader(&broker.addr, &name).await;
                 let what = format!("{name} does not lead {set}");
                 self.pause_until(deadline, limit, what).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// As [`Self::spread_leaders`], until every name server knows the result, because a client may use any of them.
+    pub(crate) async fn spread_leaders_in_all_routes(
+        &self,
+        limit: Duration,
+    ) -> Result<(), TestbedError> {
+        let (deadline, replicas) = (Instant::now() + limit, self.options.replicas);
+        for addr in self.client.namesrv_addrs.split(';') {
+            let admin = Admin::with_config(ClientConfig {
+                namesrv_addrs: addr.to_owned(),
+                ..self.client.clone()
+            })?;
+            for (number, set) in self.brokers.chunks(replicas).enumerate() {
+                let leader = &set[number % replicas];
+                while !admin.cluster_info().await.is_ok_and(|info| {
+                    let known = info
+                        .broker_addr_table
+                        .get(&leader.set)
+                        .map(|set| &set.broker_addrs);
+                    known.is_some_and(|all| {
+                        all.len() == replicas && all.get(&0) == Some(&leader.addr)
+                    })
+                }) {
+                    let what = format!("{addr} has no current route to {}", leader.set);
+                    self.pause_until(deadline, limit, what).await?;
+                    self.spread_leaders(limit).await?;
+                }
             }
         }
         Ok(())

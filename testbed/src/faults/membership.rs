@@ -70,6 +70,10 @@ impl FaultyCluster {
     /// # Errors
     /// It cannot be started, or is no voter in time.
     pub async fn grow(&self) -> Result<(), TestbedError> {
+        if self.is_production() {
+            let why = "the production cluster has no fourth machine";
+            return Err(TestbedError::Failed(why.into()));
+        }
         self.members_changed.store(true, Ordering::Relaxed);
         let (cluster, spare, store) = (
             self.cluster.clone(),

@@ -1,6 +1,7 @@
 //! A cluster of real processes whose network, disks, clocks, files and members can be made to fail.
 //!
 //! - [`FaultyCluster`] starts and ends the processes; its methods are spread over the files below.
+//! - [`production`] starts it as the cluster that users run.
 //! - [`replica`]: processes, power, store directories. [`release`]: old programs. [`status`]: who leads, which replica is behind. [`membership`]:
 //!   members.
 //! - [`disk`], [`file_damage`], [`machine`] (boot id and clock), [`packet_relay`] and [`packet`] (late, lost, changed
@@ -12,12 +13,14 @@
 //! The caller decides when a fault happens. All faults but kills and pauses need root. Dropping the cluster ends its
 //! processes and removes its mounts and namespaces.
 
+mod clients;
 pub mod disk;
 pub mod file_damage;
 pub mod machine;
 pub mod membership;
 pub mod packet;
 pub mod packet_relay;
+pub mod production;
 pub mod release;
 pub mod replica;
 mod slaves;
@@ -33,6 +36,7 @@ use crate::netns::NetworkNamespaces;
 use crate::process::ServerProcess;
 use crate::programs::{MAX_REPLICAS, Servers};
 use crate::s3_mock::S3Mock;
+use crate::security::Security;
 use crate::{Cluster, ClusterOptions, Layout, TestbedError};
 use parking_lot::Mutex;
 use raftmq_client::{Admin, ClientConfig};
@@ -41,6 +45,7 @@ use crate::system::{blocking, is_root};
 use disk::{ReplicaDisk, SharedMounts};
 use machine::FakeMachine;
 use packet_relay::PacketRelay;
+use production::ProductionOptions;
 
 /// The names of all objects in [`FaultyCluster::bucket`] begin with this folder.
 pub const BUCKET_PREFIX: &str = "faults";
@@ -125,6 +130,17 @@ impl FaultyClusterOptions {
         }
     }
 
+    fn with_test_settings(mut self) -> Self {
+        let own: &[(&str, &str)] = match self.servers {
+            Servers::RaftMq(_) => &RAFTMQ_SETTINGS,
+            _ => &JAVA_SETTINGS,
+        };
+        let mut own = Vec::from_iter(own.iter().map(|&(k, v)| (k.to_owned(), v.to_owned())));
+        own.retain(|(key, _)| self.settings.iter().all(|(k, _)| k != key));
+        self.settings.splice(0..0, own);
+        self
+    }
+
     fn layout(&self) -> Layout {
         match self.sets {
             0 | 1 if self.master_and_slaves => Layout::MasterAndSlaves,
@@ -145,6 +161,8 @@ impl FaultyClusterOptions {
 pub struct FaultyCluster {
     /// Locked for one action at a time, always on a thread that may block.
     cluster: Arc<Mutex<Cluster>>,
+    /// Its broker processes, for callers that must not wait for the lock.
+    processes: Vec<ServerProcess>,
     spare: Arc<Mutex<Option<Broker>>>,
     /// A fault has changed the members.
     members_changed: AtomicBool,
@@ -157,6 +175,8 @@ pub struct FaultyCluster {
     namespaces: Option<Arc<NetworkNamespaces>>,
     sets: Vec<BrokerSet>,
     namesrv: String,
+    /// Only the production cluster has it.
+    security: Option<Security>,
     options: FaultyClusterOptions,
 }
 
@@ -171,7 +191,14 @@ impl FaultyCluster {
     ///
     /// # Errors
     /// A fault needs root or a missing package, or the set does not serve in time.
-    pub async fn start(mut options: FaultyClusterOptions) -> Result<Self, TestbedError> {
+    pub async fn start(options: FaultyClusterOptions) -> Result<Self, TestbedError> {
+        Self::launch(options, None).await
+    }
+
+    async fn launch(
+        mut options: FaultyClusterOptions,
+        production: Option<&ProductionOptions>,
+    ) -> Result<Self, TestbedError> {
         if !(1..=MAX_REPLICAS).contains(&options.replicas) {
             let why = format!("a set has 1 to {MAX_REPLICAS} replicas");
             return Err(TestbedError::Failed(why));
@@ -184,19 +211,28 @@ impl FaultyCluster {
             let why = "namespaces and disks of the replicas' own need root";
             return Err(TestbedError::Failed(why.into()));
         }
-        if options.bucket && options.network {
+        if options.bucket && options.network && production.is_none() {
             let why = "brokers in network namespaces cannot reach the bucket, which is on loopback";
             return Err(TestbedError::Failed(why.into()));
         }
-        let bucket = options.bucket.then(|| S3Mock::in_memory(options.seed));
-        let bucket = bucket
-            .transpose()
-            .map_err(TestbedError::io("the S3 mock"))?;
         std::fs::create_dir_all(&options.dir).map_err(TestbedError::io(&options.dir))?;
         let dir = std::path::absolute(&options.dir).map_err(TestbedError::io(&options.dir))?;
         options.dir = dir;
         let made = options.clone();
         let (shared, disks, machines, namespaces, relay) = blocking(move || prepare(&made)).await?;
+        let (security, bucket, settings) = match (production, &namespaces, &relay) {
+            (Some(production), Some(network), Some(relay)) => {
+                let (security, bucket) = production.prepare(&options, network, relay)?;
+                (Some(security), bucket, options.settings.clone())
+            }
+            _ => {
+                let bucket = options.bucket.then(|| S3Mock::in_memory(options.seed));
+                let bucket = bucket
+                    .transpose()
+                    .map_err(TestbedError::io("the S3 mock"))?;
+                (None, bucket, options.clone().with_test_settings().settings)
+            }
+        };
         let is_java = !matches!(options.servers, Servers::RaftMq(_));
         let wrapper = |machine: &FakeMachine| {
             let mut command = machine.wrapper(options.network, is_java);
@@ -212,17 +248,8 @@ impl FaultyCluster {
                 command.extend(release::begin_old(&options.dir, replica, old)?);
             }
         }
-        let own: &[(&str, &str)] = if is_java {
-            &JAVA_SETTINGS
-        } else {
-            &RAFTMQ_SETTINGS
-        };
-        let text = |(k, v): &(&str, &str)| ((*k).to_owned(), (*v).to_owned());
-        let mut own: Vec<_> = own.iter().map(text).collect();
-        own.retain(|(key, _)| options.settings.iter().all(|(k, _)| k != key));
         let of_bucket = bucket.iter().flat_map(|mock| mock.settings(BUCKET_PREFIX));
-        own.extend(of_bucket.map(|(key, value)| (key.to_owned(), value)));
-        own.extend(options.settings.iter().cloned());
+        let of_bucket = of_bucket.map(|(key, value)| (key.to_owned(), value));
         let mut cluster = ClusterOptions {
             servers: options.servers.clone(),
             dir: options.dir.clone(),
@@ -231,14 +258,22 @@ impl FaultyCluster {
             sets: options.sets,
             replicas: options.replicas,
             layout: options.layout(),
-            settings: own,
+            settings: of_bucket.chain(settings).collect(),
             namespaces: namespaces.clone(),
             peers_listen_behind: 0,
             wrappers,
         };
-        cluster.choose_ports()?;
-        let cluster = blocking(move || Cluster::start(cluster)).await?;
-        let ready = cluster.wait_ready(READY_LIMIT).await;
+        let cluster = match &security {
+            Some(security) => Cluster::start_with_cluster_line(cluster, security)?,
+            None => {
+                cluster.choose_ports()?;
+                blocking(move || Cluster::start(cluster)).await?
+            }
+        };
+        let mut ready = cluster.wait_ready(READY_LIMIT).await;
+        if ready.is_ok() && production.is_some() {
+            ready = cluster.spread_leaders_in_all_routes(READY_LIMIT).await;
+        }
         let namesrv = cluster.namesrv_addr();
         let admin = Admin::with_config(ClientConfig {
             request_timeout: REQUEST_LIMIT,
@@ -253,6 +288,8 @@ impl FaultyCluster {
         });
         let started = Self {
             sets: sets.collect(),
+            processes: cluster.processes().cloned().collect(),
+            security,
             cluster: Arc::new(Mutex::new(cluster)),
             spare: Arc::default(),
             members_changed: AtomicBool::new(false),
@@ -268,14 +305,26 @@ impl FaultyCluster {
         };
         // The cluster exists now, so dropping it undoes everything when the start failed.
         ready?;
-        if !matches!(started.options.layout(), Layout::Replicas | Layout::Nodes) {
+        if started.is_production()
+            || !matches!(started.options.layout(), Layout::Replicas | Layout::Nodes)
+        {
             // Replicas that join count only when they have caught up.
             started.wait_whole(READY_LIMIT).await?;
         }
         Ok(started)
     }
 
-    /// `host:port` of the name server.
+    /// Whether this is the [`production`] cluster.
+    pub fn is_production(&self) -> bool {
+        self.security.is_some()
+    }
+
+    /// The process of a replica. It panics if there is no such replica.
+    pub fn process(&self, replica: usize) -> &ServerProcess {
+        &self.processes[replica]
+    }
+
+    /// `host:port` of the name servers, separated by `;`.
     pub fn namesrv_addr(&self) -> String {
         self.namesrv.clone()
     }
@@ -357,11 +406,16 @@ impl FaultyCluster {
         self.store_dir_of(0, replica)
     }
 
+    /// The `storePathRootDir` of the replica's process.
+    pub fn store_root(&self, replica: usize) -> PathBuf {
+        self.home(replica).join("store")
+    }
+
     /// The store of any set's replica.
     pub fn store_dir_of(&self, set: usize, replica: usize) -> PathBuf {
-        let root = self.home(replica).join("store");
+        let root = self.store_root(replica);
         match self.sets.get(set) {
-            Some(set) if self.sets.len() > 1 => set_dir(&root, &set.name),
+            Some(set) if self.sets.len() > 1 || self.is_production() => set_dir(&root, &set.name),
             _ => root,
         }
     }

@@ -1,9 +1,11 @@
 //! Delays, drops, doubles and resets packets. The hub of the network namespaces sends the packets of chosen links to a
 //! TUN device. A thread here reads them and writes them back late, changed or not at all. The kernel's netem would do
 //! the same, but not every kernel has it.
+//!
+//! A link can also have a permanent delay, which stands for its distance. Faults add to it, and it outlasts them.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::io::ErrorKind;
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -12,7 +14,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::TestbedError;
-use crate::netns::{Link, LinkFault, NetworkNamespaces};
+use crate::netns::{Link, LinkFault, NetworkEnd, NetworkNamespaces};
+use crate::system::run_program;
 use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tappers::{Interface, Tun};
@@ -26,9 +29,17 @@ const SLEEP: Duration = Duration::from_millis(100);
 /// Packets read at a time before due ones are sent.
 const BURST: usize = 64;
 
+#[derive(Debug, Default)]
+struct Links {
+    faults: PacketFaults,
+    /// The links that have these faults.
+    disturbed: Vec<Link>,
+    delays: BTreeMap<Link, Duration>,
+}
+
 #[derive(Debug)]
 struct Shared {
-    faults: Mutex<PacketFaults>,
+    links: Mutex<Links>,
     /// Packets that were dropped, delayed, doubled or changed.
     touched: AtomicU64,
     end: AtomicBool,
@@ -39,8 +50,6 @@ pub struct PacketRelay {
     namespaces: Arc<NetworkNamespaces>,
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
-    /// The links that are disturbed now.
-    pairs: Mutex<Vec<Link>>,
 }
 
 /// Packets by the time they are due, then by the order they came in.
@@ -59,7 +68,7 @@ impl PacketRelay {
         tun.set_nonblocking(true).map_err(failed())?;
         namespaces.adopt(&name)?;
         let shared = Arc::new(Shared {
-            faults: Mutex::default(),
+            links: Mutex::default(),
             touched: AtomicU64::new(0),
             end: AtomicBool::new(false),
         });
@@ -73,7 +82,6 @@ impl PacketRelay {
             namespaces,
             shared,
             thread: Some(thread),
-            pairs: Mutex::default(),
         })
     }
 
@@ -88,10 +96,28 @@ impl PacketRelay {
             ));
         }
         self.end()?;
-        *self.shared.faults.lock() = faults;
-        self.namespaces.set_fault(LinkFault::Relay, &pairs, true)?;
-        *self.pairs.lock() = pairs;
-        Ok(())
+        {
+            let mut links = self.shared.links.lock();
+            (links.faults, links.disturbed) = (faults, pairs.clone());
+        }
+        self.namespaces.set_fault(LinkFault::Relay, &pairs, true)
+    }
+
+    /// Sets the permanent delay of these links. A link has one direction, so this is half of a round trip.
+    ///
+    /// # Errors
+    /// The routing rules cannot be created.
+    pub fn set_delay(&self, links: &[Link], delay: Duration) -> Result<(), TestbedError> {
+        let mut added = links.to_vec();
+        added.retain(|link| {
+            self.shared
+                .links
+                .lock()
+                .delays
+                .insert(*link, delay)
+                .is_none()
+        });
+        self.namespaces.relay_permanently(&added)
     }
 
     /// Ends the disturbance.
@@ -99,12 +125,11 @@ impl PacketRelay {
     /// # Errors
     /// The routing rules cannot be removed.
     pub fn end(&self) -> Result<(), TestbedError> {
-        let pairs = std::mem::take(&mut *self.pairs.lock());
-        *self.shared.faults.lock() = PacketFaults::default();
+        let pairs = std::mem::take(&mut self.shared.links.lock().disturbed);
         self.namespaces.set_fault(LinkFault::Relay, &pairs, false)
     }
 
-    /// Packets that were dropped, delayed, doubled or changed so far.
+    /// Packets that were dropped, delayed, doubled or changed by faults so far.
     pub fn touched(&self) -> u64 {
         self.shared.touched.load(Ordering::Relaxed)
     }
@@ -120,7 +145,24 @@ impl Drop for PacketRelay {
     }
 }
 
+/// The link of an IPv4 packet.
+fn link_of(packet: &[u8]) -> Option<Link> {
+    let end = |at: usize| Some(NetworkEnd::of_address(*packet.get(at..)?.first_chunk()?));
+    end(12).zip(end(16))
+}
+
+/// An ordinary thread has a timer slack of 50 µs, and on a busy machine it waits milliseconds for a CPU.
+fn give_this_thread_real_time_priority() {
+    if let Ok(own) = std::fs::read_link("/proc/thread-self")
+        && let Some(id) = own.file_name()
+        && let Err(error) = run_program("chrt", ["--fifo", "--pid", "1", &id.to_string_lossy()])
+    {
+        eprintln!("delays of packets will be less exact: {error}");
+    }
+}
+
 fn relay(tun: &Tun, shared: &Shared, seed: u64) -> std::io::Result<()> {
+    give_this_thread_real_time_priority();
     let mut simulator = PacketSimulator::new(seed);
     let mut waiting = PacketQueue::new();
     let mut number = 0;
@@ -134,7 +176,7 @@ fn relay(tun: &Tun, shared: &Shared, seed: u64) -> std::io::Result<()> {
             }
         }
         let sleep = waiting.peek().map_or(SLEEP, |Reverse((due, ..))| {
-            due.saturating_duration_since(now).min(SLEEP)
+            due.saturating_duration_since(Instant::now()).min(SLEEP)
         });
         let sleep = Timespec {
             tv_sec: 0,
@@ -145,7 +187,7 @@ fn relay(tun: &Tun, shared: &Shared, seed: u64) -> std::io::Result<()> {
             Ok(0) | Err(rustix::io::Errno::INTR) => continue,
             other => other?,
         };
-        let faults = *shared.faults.lock();
+        let links = shared.links.lock();
         for _ in 0..BURST {
             let length = match tun.recv(&mut buffer) {
                 Ok(length) => length,
@@ -153,6 +195,14 @@ fn relay(tun: &Tun, shared: &Shared, seed: u64) -> std::io::Result<()> {
                 Err(e) => return Err(e),
             };
             let packet = &buffer[..length];
+            let Some(link) = link_of(packet) else {
+                continue;
+            };
+            let delay = links.delays.get(&link).copied().unwrap_or_default();
+            let faults = match links.disturbed.contains(&link) {
+                true => links.faults,
+                false => PacketFaults::default(),
+            };
             let outcome = simulator.outcome(&faults, Instant::now(), length);
             let reset = if outcome.reset {
                 reset_of(packet)
@@ -166,7 +216,7 @@ fn relay(tun: &Tun, shared: &Shared, seed: u64) -> std::io::Result<()> {
                 if waiting.len() < WAITING {
                     number += 1;
                     let packet = reset.as_deref().unwrap_or(packet).to_vec();
-                    waiting.push(Reverse((due, number, packet)));
+                    waiting.push(Reverse((due + delay, number, packet)));
                 }
             }
         }
@@ -178,8 +228,6 @@ fn relay(tun: &Tun, shared: &Shared, seed: u64) -> std::io::Result<()> {
 mod tests {
     use std::io::Read;
     use std::net::{TcpListener, TcpStream};
-
-    use crate::netns::NetworkEnd;
 
     use super::*;
     use crate::system::tests::is_privileged;

@@ -189,12 +189,20 @@ impl FaultyCluster {
         }
     }
 
+    /// The only set of a process goes together with the process's list of its sets.
+    fn removable_store(&self, replica: usize) -> PathBuf {
+        match self.sets.len() {
+            1 => self.store_root(replica),
+            _ => self.store_dir(replica),
+        }
+    }
+
     /// Deletes a replica's store. Its process must not run.
     ///
     /// # Errors
     /// I/O.
     pub async fn wipe(&self, replica: usize) -> Result<(), TestbedError> {
-        let store = self.store_dir(replica);
+        let store = self.removable_store(replica);
         blocking(move || remove(&store)).await
     }
 
@@ -203,7 +211,10 @@ impl FaultyCluster {
     /// # Errors
     /// I/O, or there is nothing to move back.
     pub async fn set_aside(&self, replica: usize, aside: bool) -> Result<(), TestbedError> {
-        let (store, other) = (self.store_dir(replica), self.home(replica).join("aside"));
+        let (store, other) = (
+            self.removable_store(replica),
+            self.home(replica).join("aside"),
+        );
         blocking(move || {
             let (from, to) = if aside {
                 (store, other)
@@ -229,6 +240,10 @@ impl FaultyCluster {
     /// # Errors
     /// The action itself fails.
     pub async fn kill_namesrv(&self) -> Result<bool, TestbedError> {
+        if self.is_production() {
+            let why = "the name servers of the production cluster run inside its brokers";
+            return Err(TestbedError::Failed(why.into()));
+        }
         self.act(|cluster| {
             let ran = cluster.namesrv.pid().is_some();
             cluster.namesrv.kill();

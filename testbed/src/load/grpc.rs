@@ -19,7 +19,9 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{ConnectError, Request, Streaming};
 
+use super::grpc_tls::TlsConnector;
 use crate::TestbedError;
+use crate::access::ClientAccess;
 
 /// Longest time to connect.
 const CONNECT: Duration = Duration::from_millis(800);
@@ -94,13 +96,34 @@ impl GrpcClient {
     /// # Errors
     /// `addr` is not `host:port`, or `id` is not allowed in a header.
     pub fn new(addr: &str, id: &str, timeout: Duration) -> Result<Self, TestbedError> {
+        Self::with_access(addr, id, timeout, &ClientAccess::default())
+    }
+
+    /// As [`Self::new`], with a user and TLS.
+    ///
+    /// # Errors
+    /// As [`Self::new`] and [`Self::with_user`].
+    pub fn with_access(
+        addr: &str,
+        id: &str,
+        timeout: Duration,
+        access: &ClientAccess,
+    ) -> Result<Self, TestbedError> {
         let usage = |what: &dyn std::fmt::Display| TestbedError::Failed(format!("{addr}: {what}"));
         let endpoint = Endpoint::from_shared(format!("http://{addr}")).map_err(|e| usage(&e))?;
         let endpoint = endpoint
             .connect_timeout(CONNECT)
             .http2_keep_alive_interval(PING)
             .keep_alive_timeout(PING);
-        Self::with_endpoint(&endpoint, id, timeout)
+        let channel = match access.tls.clone() {
+            Some(tls) => endpoint.connect_with_connector_lazy(TlsConnector(tls)),
+            None => endpoint.connect_lazy(),
+        };
+        let client = Self::with_channel(channel, id, timeout)?;
+        match &access.user {
+            Some((name, password)) => client.with_user(name, password),
+            None => Ok(client),
+        }
     }
 
     /// As [`Self::new`], without its frequent pings and its short time to connect, unless `endpoint` has them.
@@ -112,7 +135,10 @@ impl GrpcClient {
         id: &str,
         timeout: Duration,
     ) -> Result<Self, TestbedError> {
-        let channel = endpoint.connect_lazy();
+        Self::with_channel(endpoint.connect_lazy(), id, timeout)
+    }
+
+    fn with_channel(channel: Channel, id: &str, timeout: Duration) -> Result<Self, TestbedError> {
         let usage = |_| TestbedError::Failed(format!("{id:?} is not a valid client id"));
         Ok(Self {
             stub: MessagingServiceClient::new(channel).max_decoding_message_size(usize::MAX),

@@ -24,6 +24,7 @@ use serde::Serialize;
 use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
 
+use crate::access::ClientAccess;
 use crate::load::tally::MessageTally;
 
 /// Interval of the sends to each replica.
@@ -115,6 +116,17 @@ impl Drop for Prober {
 impl Prober {
     /// Probes the replicas of `set` at `addrs` with messages of `tally` to queue 0 of `topic`. The topic must exist.
     pub fn start(addrs: &[String], set: &str, topic: &str, tally: Arc<MessageTally>) -> Self {
+        Self::start_with_access(addrs, set, topic, tally, &ClientAccess::default())
+    }
+
+    /// As [`Self::start`], with a user and TLS.
+    pub fn start_with_access(
+        addrs: &[String],
+        set: &str,
+        topic: &str,
+        tally: Arc<MessageTally>,
+        access: &ClientAccess,
+    ) -> Self {
         let target = |addr: &String| Target {
             addr: addr.clone(),
             host: addr.parse().ok(),
@@ -122,7 +134,7 @@ impl Prober {
             connecting: AtomicBool::new(false),
         };
         let shared = Arc::new(Shared {
-            client: RemotingClient::new(ClientOptions::default(), None),
+            client: access.remoting(ClientOptions::default(), None),
             targets: addrs.iter().map(target).collect(),
             topic: topic.into(),
             set: set.into(),

@@ -16,6 +16,7 @@ use raftmq_client::{
 use raftmq_remoting::message::{properties, unique_id};
 use tokio::task::JoinHandle;
 
+use crate::access::ClientAccess;
 use crate::error::TestbedError;
 use crate::load::tally::MessageTally;
 
@@ -42,8 +43,8 @@ pub struct TrafficOptions {
 }
 
 impl TrafficOptions {
-    fn client(&self) -> ClientConfig {
-        let defaults = ClientConfig::new(&self.namesrv);
+    fn client(&self, access: &ClientAccess) -> ClientConfig {
+        let defaults = access.config(&self.namesrv);
         let Some(route_poll) = self.route_poll else {
             return defaults;
         };
@@ -97,8 +98,20 @@ impl SteadyProducer {
         options: &TrafficOptions,
         tally: Arc<MessageTally>,
     ) -> Result<Self, TestbedError> {
+        Self::start_with_access(options, tally, &ClientAccess::default()).await
+    }
+
+    /// As [`Self::start`], with a user and TLS.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn start_with_access(
+        options: &TrafficOptions,
+        tally: Arc<MessageTally>,
+        access: &ClientAccess,
+    ) -> Result<Self, TestbedError> {
         let mut config = ProducerConfig::new(&options.namesrv, &options.producer_group);
-        config.client = options.client();
+        config.client = options.client(access);
         config.send_timeout = SEND_TIMEOUT;
         let producer = Producer::new(config)?;
         producer.prepare(&options.topic).await?;
@@ -224,9 +237,21 @@ pub async fn start_consumer(
     options: &TrafficOptions,
     tally: Arc<MessageTally>,
 ) -> Result<PushConsumer, TestbedError> {
+    start_consumer_with_access(options, tally, &ClientAccess::default()).await
+}
+
+/// As [`start_consumer`], with a user and TLS.
+///
+/// # Errors
+/// The same.
+pub async fn start_consumer_with_access(
+    options: &TrafficOptions,
+    tally: Arc<MessageTally>,
+    access: &ClientAccess,
+) -> Result<PushConsumer, TestbedError> {
     let mut config = PushConfig::new(&options.namesrv, &options.consumer_group)
         .subscribe(&options.topic, "*")?;
-    config.client = options.client();
+    config.client = options.client(access);
     config.from = ConsumeFrom::FirstOffset;
     if options.route_poll.is_some() {
         config.consume_batch = 32;

@@ -101,6 +101,12 @@ impl Machines {
         self.namespaces.own_host()
     }
 
+    /// Every name and address that a server can have, for its certificate.
+    pub fn hosts(&self) -> Vec<String> {
+        let names = (0..self.all.len()).map(Self::name);
+        names.chain(self.namespaces.hosts()).collect()
+    }
+
     /// Makes the login shell's limit of open files a hard one, for the processes that start from now on.
     pub fn forbid_more_open_files(&mut self) {
         self.has_hard_limit = true;
@@ -202,12 +208,26 @@ impl Machines {
         faults: PacketFaults,
     ) -> Result<(), TestbedError> {
         let links = self.links(machine, others);
+        self.is_partitioned = true;
+        self.relay()?.begin(faults, links)
+    }
+
+    /// Sets the permanent round trip between any two machines.
+    ///
+    /// # Errors
+    /// As [`Self::disturb`].
+    pub fn set_round_trip(&mut self, round_trip: Duration) -> Result<(), TestbedError> {
+        let links = self.namespaces.links_between_nodes();
+        self.relay()?.set_delay(&links, round_trip / 2)?;
+        self.namespaces.use_large_packets()
+    }
+
+    fn relay(&mut self) -> Result<&PacketRelay, TestbedError> {
         let relay = match self.relay.take() {
             Some(relay) => relay,
             None => PacketRelay::make(self.namespaces.clone(), 0)?,
         };
-        self.is_partitioned = true;
-        self.relay.insert(relay).begin(faults, links)
+        Ok(self.relay.insert(relay))
     }
 
     fn links(&self, machine: usize, others: std::ops::Range<usize>) -> Vec<Link> {

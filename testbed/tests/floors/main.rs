@@ -163,9 +163,9 @@ const HOUSES: &[House] = &[
             "faults",
             "cluster",
             "netns",
-            "programs",
+            "programs security",
             "load process stop system",
-            "chart error proc_stat random s3_mock",
+            "access chart error proc_stat random s3_mock",
         ],
     ),
     (

@@ -1,0 +1,191 @@
+//! Secures a test cluster as `docs/security.md` describes: the replicas' secret, users, and enforced TLS with a private CA.
+
+use std::fs::File;
+use std::io::{Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use raftmq_client::ClientTls;
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+
+use crate::access::ClientAccess;
+use crate::error::TestbedError;
+
+/// The super user.
+const USER: &str = "admin";
+const PASSWORD: &str = "password-of-the-testbed";
+const INNER_USER: &str = r#"{"accessKey":"inner","secretKey":"inner-password"}"#;
+
+const PEER_SECRET: &str = "peer.secret";
+const PASSWORD_KEY: &str = "passwords.key";
+const CREDENTIALS: &str = "tools.yml";
+const CA: &str = "ca.pem";
+const CERTIFICATE: &str = "certificate.pem";
+const KEY: &str = "key.pem";
+
+/// The files that secure one cluster, and the settings that use them.
+#[derive(Clone)]
+pub struct Security {
+    dir: PathBuf,
+    access: ClientAccess,
+}
+
+impl Security {
+    /// Creates the replicas' secret in `dir`.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn create(dir: &Path) -> Result<Self, TestbedError> {
+        let security = Self {
+            dir: dir.to_owned(),
+            access: ClientAccess::default(),
+        };
+        security.write_secret(PEER_SECRET)?;
+        Ok(security)
+    }
+
+    /// Enables authentication and authorization, with one super user.
+    ///
+    /// # Errors
+    /// A file cannot be written.
+    pub fn add_users(&mut self) -> Result<(), TestbedError> {
+        self.write_secret(PASSWORD_KEY)?;
+        self.write(
+            CREDENTIALS,
+            &format!("accessKey: {USER}\nsecretKey: {PASSWORD}\n"),
+        )?;
+        self.access.user = Some((USER.to_owned(), PASSWORD.to_owned()));
+        Ok(())
+    }
+
+    /// Enforces TLS, with one certificate for all these names and addresses. Clients present it too, if a further setting
+    /// makes the servers request one.
+    ///
+    /// # Errors
+    /// A host is invalid, or a file cannot be written.
+    pub fn add_tls(&mut self, hosts: Vec<String>) -> Result<(), TestbedError> {
+        let files = certificates(hosts)
+            .map_err(|e| TestbedError::Failed(format!("cannot create certificates: {e}")))?;
+        for (name, text) in files {
+            self.write(name, &text)?;
+        }
+        let [ca, certificate, key] = [CA, CERTIFICATE, KEY].map(|name| self.dir.join(name));
+        let tls = ClientTls::new(Some(&ca), Some((&certificate, &key)));
+        self.access.tls = Some(tls.map_err(TestbedError::Failed)?);
+        Ok(())
+    }
+
+    pub fn access(&self) -> &ClientAccess {
+        &self.access
+    }
+
+    /// The file for `--secret`.
+    pub fn peer_secret(&self) -> String {
+        self.path(PEER_SECRET)
+    }
+
+    /// `KEY=VALUE` arguments of `mqnamesrv`.
+    pub fn name_server_settings(&self) -> Vec<String> {
+        if self.access.tls.is_none() {
+            return Vec::new();
+        }
+        vec![
+            "tls.server.mode=enforcing".to_owned(),
+            format!("tls.server.certPath={}", self.path(CERTIFICATE)),
+            format!("tls.server.keyPath={}", self.path(KEY)),
+            format!("tls.server.trustCertPath={}", self.path(CA)),
+        ]
+    }
+
+    /// `KEY=VALUE` arguments of `mqbroker`, without the replicas' secret.
+    pub fn broker_settings(&self) -> Vec<String> {
+        let mut settings = self.name_server_settings();
+        if self.access.tls.is_some() {
+            settings.extend([
+                "tls.enable=true".to_owned(),
+                format!("tls.client.certPath={}", self.path(CERTIFICATE)),
+                format!("tls.client.keyPath={}", self.path(KEY)),
+                format!("tls.client.trustCertPath={}", self.path(CA)),
+            ]);
+        }
+        if self.access.user.is_some() {
+            settings.extend([
+                "authenticationEnabled=true".to_owned(),
+                "authorizationEnabled=true".to_owned(),
+                format!("authenticationKeyFile={}", self.path(PASSWORD_KEY)),
+                format!(
+                    r#"initAuthenticationUser={{"username":"{USER}","password":"{PASSWORD}"}}"#
+                ),
+                format!("innerClientAuthenticationCredentials={INNER_USER}"),
+            ]);
+        }
+        settings
+    }
+
+    /// The environment variables of `mqadmin` and the other tools.
+    pub fn environment(&self) -> Vec<(&'static str, String)> {
+        let mut variables = Vec::new();
+        if self.access.user.is_some() {
+            variables.push(("RAFTMQ_CREDENTIALS", self.path(CREDENTIALS)));
+        }
+        if self.access.tls.is_some() {
+            variables.extend([
+                ("RAFTMQ_TLS", self.path(CA)),
+                ("RAFTMQ_TLS_CERTIFICATE", self.path(CERTIFICATE)),
+                ("RAFTMQ_TLS_KEY", self.path(KEY)),
+            ]);
+        }
+        variables
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.dir.join(name).display().to_string()
+    }
+
+    fn write_secret(&self, name: &str) -> Result<(), TestbedError> {
+        const RANDOM: &str = "/dev/urandom";
+        let mut bytes = [0; 32];
+        let read = File::open(RANDOM).and_then(|mut file| file.read_exact(&mut bytes));
+        read.map_err(TestbedError::io(RANDOM))?;
+        self.write(name, &format!("{}\n", STANDARD.encode(bytes)))
+    }
+
+    /// It never replaces a file, because the stores of an earlier cluster may depend on that.
+    fn write(&self, name: &str, text: &str) -> Result<(), TestbedError> {
+        let path = self.dir.join(name);
+        let file = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&path);
+        let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
+        written.map_err(TestbedError::io(path))
+    }
+}
+
+/// Names and contents of the PEM files.
+fn certificates(hosts: Vec<String>) -> Result<[(&'static str, String); 3], rcgen::Error> {
+    let mut ca = CertificateParams::default();
+    ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    ca.distinguished_name
+        .push(DnType::CommonName, "RaftMQ testbed CA");
+    let ca = CertifiedIssuer::self_signed(ca, KeyPair::generate()?)?;
+    let (mut own, key) = (CertificateParams::new(hosts)?, KeyPair::generate()?);
+    own.distinguished_name
+        .push(DnType::CommonName, "RaftMQ testbed");
+    Ok([
+        (CA, pem("CERTIFICATE", ca.der())),
+        (
+            CERTIFICATE,
+            pem("CERTIFICATE", own.signed_by(&key, &ca)?.der()),
+        ),
+        (KEY, pem("PRIVATE KEY", &key.serialize_der())),
+    ])
+}
+
+fn pem(label: &str, der: &[u8]) -> String {
+    let lines = Vec::from_iter(der.chunks(48).map(|line| STANDARD.encode(line))).join("\n");
+    format!("-----BEGIN {label}-----\n{lines}\n-----END {label}-----\n")
+}
