@@ -22,6 +22,7 @@ use crate::settings::{AckLevel, FlushMode, ServerKind, Settings};
 use crate::workload::client::ClusterAddrs;
 use crate::workload::{Clients, Workload, timer, transaction};
 use crate::{edn, report};
+use raftmq_testbed::faults::production::ProductionOptions;
 use raftmq_testbed::faults::{FaultyCluster, FaultyClusterOptions, OwnDisks};
 
 /// The variable that tells a sabotaged broker which promise to break.
@@ -80,6 +81,15 @@ pub struct JudgeOptions {
 /// # Errors
 /// The directory cannot be written.
 pub async fn test(settings: &Settings, options: &RunOptions) -> Result<Value, TestbedError> {
+    test_on(settings, options, false).await
+}
+
+/// As [`test`], optionally on the production cluster.
+pub(crate) async fn test_on(
+    settings: &Settings,
+    options: &RunOptions,
+    production: bool,
+) -> Result<Value, TestbedError> {
     let dir = &options.dir;
     let cluster = dir.join(CLUSTER);
     if cluster.exists() {
@@ -91,10 +101,12 @@ pub async fn test(settings: &Settings, options: &RunOptions) -> Result<Value, Te
         // From an earlier run in this directory.
         let _ = std::fs::remove_file(dir.join(old));
     }
-    if let Err(error) = play(&mut settings, options).await {
+    if let Err(error) = play(&mut settings, options, production).await {
         settings.harness_failure.get_or_insert(error.to_string());
     }
-    write_json(&dir.join("run.json"), &settings)?;
+    let mut stored = serde_json::json!(settings);
+    stored["production"] = production.into();
+    write_json(&dir.join("run.json"), &stored)?;
     if let Err(error) = copy_logs(&cluster.join("logs"), &dir.join("logs")) {
         eprintln!("the servers' logs are not kept: {error}");
     }
@@ -106,22 +118,42 @@ pub async fn test(settings: &Settings, options: &RunOptions) -> Result<Value, Te
     Ok(results)
 }
 
-async fn play(settings: &mut Settings, options: &RunOptions) -> Result<(), TestbedError> {
+async fn play(
+    settings: &mut Settings,
+    options: &RunOptions,
+    production: bool,
+) -> Result<(), TestbedError> {
     let workload = Workload::named(&settings.workload).ok_or_else(|| {
         TestbedError::Failed(format!("there is no workload {}", settings.workload))
     })?;
     let path = options.dir.join("history.jsonl");
     let file = File::create(&path).map_err(TestbedError::io(&path))?;
-    let cluster = Arc::new(FaultyCluster::start(cluster_options(settings, options)?).await?);
+    let cluster = cluster_options(settings, options)?;
+    let cluster = Arc::new(match production {
+        true => ProductionOptions::for_fault_test(cluster).start().await?,
+        false => FaultyCluster::start(cluster).await?,
+    });
+    let mut of_clients = settings.clone();
+    if production && workload.uses_one_set(settings.door) {
+        of_clients.sets = 1;
+    }
+    let sets = of_clients.sets.max(1);
     let recorder = Arc::new(HistoryRecorder::new(Box::new(file)));
     let place = ClusterAddrs {
         namesrv: cluster.namesrv_addr(),
-        sets: cluster.sets(),
-        addrs: (0..settings.sets.max(1))
+        sets: cluster.sets()[..sets].to_vec(),
+        addrs: (0..sets)
             .flat_map(|set| cluster.addrs_of(set).to_vec())
             .collect(),
     };
-    let mut clients = Clients::start(workload, place, settings, recorder.clone()).await?;
+    let mut clients = Clients::start_with_access(
+        workload,
+        place,
+        &of_clients,
+        recorder.clone(),
+        cluster.access(),
+    )
+    .await?;
     let done = phases(settings, options, &cluster, &recorder, &mut clients).await;
     cluster.stop().await;
     recorder.flush().map_err(TestbedError::io(&path))?;

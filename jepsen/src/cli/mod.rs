@@ -1,6 +1,7 @@
 //! The commands of `raftmq-jepsen`. Exit status: 0 valid, 1 invalid, 2 undecided or failed.
 
 mod campaign;
+mod cluster;
 mod hostile;
 mod matrix;
 mod programs;
@@ -41,6 +42,10 @@ struct Cli {
 enum What {
     /// Does one run.
     Test(Box<test::TestArgs>),
+    /// Starts the production cluster: three machines, 1 ms apart, with three sets, users and TLS. Needs root.
+    ///
+    /// $CLUSTER_DIR/machine-N.pid has the process id of a running machine. SIGUSR1 to $CLUSTER_PID starts those that have ended.
+    Cluster(cluster::ClusterArgs),
     /// Judges a stored run again.
     Check(StoredArgs),
     /// Writes the report of a stored run again.
@@ -120,15 +125,21 @@ pub fn main() -> ExitCode {
     };
     let done = runtime
         .map_err(TestbedError::io("the runtime"))
-        .and_then(|runtime| runtime.block_on(until_stopped(what)));
-    match done {
-        Ok(Valid::True) => ExitCode::SUCCESS,
-        Ok(Valid::False) => ExitCode::FAILURE,
-        Ok(Valid::Unknown) => ExitCode::from(UNDECIDED),
-        Err(error) => {
-            eprintln!("raftmq-jepsen: {error}");
-            ExitCode::from(UNDECIDED)
-        }
+        .and_then(|runtime| match what {
+            What::Cluster(args) => runtime.block_on(cluster::run(args)),
+            what => runtime.block_on(until_stopped(what)).map(exit_code),
+        });
+    done.unwrap_or_else(|error| {
+        eprintln!("raftmq-jepsen: {error}");
+        ExitCode::from(UNDECIDED)
+    })
+}
+
+fn exit_code(valid: Valid) -> ExitCode {
+    match valid {
+        Valid::True => ExitCode::SUCCESS,
+        Valid::False => ExitCode::FAILURE,
+        Valid::Unknown => ExitCode::from(UNDECIDED),
     }
 }
 
@@ -142,8 +153,8 @@ async fn until_stopped(what: What) -> Result<Valid, TestbedError> {
 
 async fn run(what: What) -> Result<Valid, TestbedError> {
     match what {
-        // Handled before the runtime was started.
-        What::Simulate(_) | What::WitnessModel { .. } => Ok(Valid::Unknown),
+        // Handled in `main`.
+        What::Cluster(_) | What::Simulate(_) | What::WitnessModel { .. } => Ok(Valid::Unknown),
         What::Test(args) => test::run(*args).await,
         What::Check(args) => {
             let valid = check(&args)?;

@@ -54,8 +54,12 @@ pub struct TestArgs {
     #[arg(long, value_enum, default_value_t)]
     flush: FlushMode,
 
+    /// Runs on the production cluster: three machines, 1 ms apart, with users and TLS. It has three sets unless --sets is given.
+    #[arg(long, conflicts_with_all = ["servers", "replicas", "slaves", "witness", "standby"])]
+    production: bool,
+
     /// Broker sets. With several, each process holds a replica of each, and a fault of a process meets all of them.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=9))]
+    #[arg(long, default_value_t = 1, default_value_if("production", "true", "3"), value_parser = clap::value_parser!(u8).range(1..=9))]
     sets: u8,
 
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
@@ -73,7 +77,7 @@ pub struct TestArgs {
     #[arg(long, conflicts_with_all = ["replicas", "sets", "slaves"])]
     standby: bool,
 
-    /// Gives the sets a tiered store, from which consumers read. Faults of the bucket imply it. Not with faults of the network.
+    /// Gives the sets a tiered store, from which consumers read. Faults of the bucket imply it. With faults of the network it needs --production.
     #[arg(long)]
     bucket: bool,
 
@@ -81,8 +85,8 @@ pub struct TestArgs {
     #[arg(long)]
     pop_before_commit: bool,
 
-    /// Queues of the topic.
-    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=64))]
+    /// Queues of the topic. With --production the default is 6.
+    #[arg(long, default_value_t = 4, default_value_if("production", "true", "6"), value_parser = clap::value_parser!(u32).range(1..=64))]
     queues: u32,
 
     /// Client threads. Each does one operation at a time.
@@ -226,7 +230,7 @@ pub async fn run(args: TestArgs) -> Result<Valid, TestbedError> {
         args.workload,
         dir.display()
     );
-    let results = run::test(&settings, &options).await?;
+    let results = run::test_on(&settings, &options, args.production).await?;
     let valid = Valid::of_json(results.get("valid?"));
     println!("{}\n{}", super::summary(&results), report::words(valid));
     Ok(valid)

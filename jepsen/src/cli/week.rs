@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
+use raftmq_remoting::settings_text;
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::system::is_root;
 use serde_json::Value;
@@ -59,7 +60,12 @@ pub struct WeekArgs {
     #[arg(long, value_delimiter = ',')]
     with: Vec<Feature>,
 
+    /// Runs on the production cluster: short for --with users,tls,round-trip.
+    #[arg(long)]
+    production: bool,
+
     /// A broker.conf for all brokers, without names, addresses and paths. Name a weaker mode in it with --with, too.
+    /// If it enables users or enforces TLS, the week brings its own user and certificates.
     #[arg(long, value_name = "FILE")]
     settings: Option<PathBuf>,
 
@@ -152,10 +158,17 @@ pub async fn run(args: WeekArgs) -> Result<Valid, TestbedError> {
 }
 
 fn plan(args: &WeekArgs, seed: u64) -> Result<Plan, TestbedError> {
-    let is_chosen = args.layout.is_some() || !args.with.is_empty() || args.settings.is_some();
+    let mut features = args.with.clone();
+    if args.production {
+        features.extend(Feature::PRODUCTION);
+    }
+    if let Some(file) = &args.settings {
+        features.extend(protections_in(file)?);
+    }
+    let is_chosen = args.layout.is_some() || !features.is_empty() || args.settings.is_some();
     let setup = is_chosen.then(|| Setup {
         layout: args.layout.unwrap_or_default(),
-        features: args.with.iter().copied().collect(),
+        features: features.into_iter().collect(),
     });
     let mut plan = Plan::with(seed, setup, &args.steps)?;
     if let Some(file) = &args.settings {
@@ -165,6 +178,24 @@ fn plan(args: &WeekArgs, seed: u64) -> Result<Plan, TestbedError> {
         plan.old_bin_dir = Some(programs::directory(Some(dir), &["mqbroker"])?);
     }
     Ok(plan)
+}
+
+/// The features without which brokers with these settings would refuse the week's clients.
+fn protections_in(file: &Path) -> Result<Vec<Feature>, TestbedError> {
+    let bytes = std::fs::read(file).map_err(TestbedError::io(file))?;
+    let pairs = settings_text::pairs(&bytes)
+        .map_err(|why| TestbedError::Failed(format!("{}: {why}", file.display())))?;
+    let protections = [
+        ("authenticationEnabled", "true", Feature::Users),
+        ("authorizationEnabled", "true", Feature::Users),
+        ("tls.server.mode", "enforcing", Feature::Tls),
+        ("tls.server.need.client.auth", "require", Feature::Tls),
+    ];
+    let enabled = protections.into_iter().filter_map(|(key, value, feature)| {
+        let last = pairs.iter().rfind(|pair| pair.key == key)?;
+        last.value.eq_ignore_ascii_case(value).then_some(feature)
+    });
+    Ok(enabled.collect())
 }
 
 /// Shrinks an invalid plan, and prints the flags and the commands that repeat it.

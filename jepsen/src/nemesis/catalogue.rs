@@ -101,12 +101,19 @@ const PAIR_NETWORK: FaultNeeds = FaultNeeds {
     ..PAIR
 };
 
+/// They need a separate name server, a fourth machine, and ports without TLS.
+const NOT_IN_PRODUCTION: [&str; 3] = ["namesrv-kill", "grow-shrink", "hostile-clients"];
+
 impl FaultNeeds {
     /// # Errors
     /// The cluster lacks something.
     pub fn check(&self, fault: &str, cluster: &FaultyCluster) -> Result<(), TestbedError> {
         let has = cluster.options();
         let missing = [
+            (
+                cluster.is_production() && NOT_IN_PRODUCTION.contains(&fault),
+                "a run without --production",
+            ),
             (self.network && !has.network, "a network of its own (root)"),
             (
                 self.disks && has.disks != OwnDisks::Processes,

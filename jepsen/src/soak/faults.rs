@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use raftmq_bucket::Faults;
 use raftmq_testbed::TestbedError;
-use raftmq_testbed::process::ServerProcess;
 use raftmq_testbed::random::Random;
 use raftmq_testbed::system::blocking;
 use serde::{Deserialize, Serialize};
@@ -60,30 +59,25 @@ impl Fault {
         machine: usize,
         length: Duration,
     ) -> Result<(), TestbedError> {
-        let process = || -> Result<ServerProcess, TestbedError> {
-            let process = cluster.machines.lock().process(machine).cloned();
-            process.ok_or_else(|| TestbedError::Failed(format!("machine {machine} runs nothing")))
-        };
-        let began = Instant::now();
-        if self == Self::Stop {
-            let process = process()?;
-            process.ask_to_stop();
-            blocking(move || Ok(process.finish(began + length))).await?;
-        }
-        if self.ends_the_process() {
-            cluster.machines.lock().kill(machine);
-        }
+        let (machines, began) = (&cluster.machines, Instant::now());
+        let process = machines.process(machine);
         match self {
-            Self::Kill | Self::Stop => {}
-            Self::PowerCut => cluster.machines.lock().cut_power(&[machine])?,
+            Self::Kill => process.kill(),
+            Self::Stop => {
+                let process = process.clone();
+                process.ask_to_stop();
+                blocking(move || Ok(process.finish(began + length))).await?;
+            }
+            Self::PowerCut => machines.power_off(&[machine]).await.map(drop)?,
             Self::Wipe => {
-                let store = cluster.store(machine);
+                process.kill();
+                let store = machines.store_root(machine);
                 std::fs::remove_dir_all(&store).map_err(TestbedError::io(store))?;
             }
-            Self::Pause => process()?.hold(true),
-            Self::Isolate => cluster.machines.lock().cut_off(machine, 0..MACHINES)?,
+            Self::Pause => process.hold(true),
+            Self::Isolate => machines.network()?.cut(machine)?,
             Self::Transfer => transfer(cluster).await?,
-            Self::BucketErrors => cluster.bucket.set_faults(Faults {
+            Self::BucketErrors => machines.bucket()?.set_faults(Faults {
                 error: 0.5,
                 error_after_effect: 0.2,
                 ..Faults::default()
@@ -91,11 +85,13 @@ impl Fault {
         }
         sleep(length.saturating_sub(began.elapsed())).await;
         match self {
-            Self::Kill | Self::Stop | Self::PowerCut | Self::Wipe => cluster.start(machine)?,
-            Self::Pause => process()?.hold(false),
-            Self::Isolate => cluster.machines.lock().reconnect_all().map(drop)?,
+            Self::Kill | Self::Stop | Self::PowerCut | Self::Wipe => {
+                machines.start_replicas(&[machine]).await?
+            }
+            Self::Pause => process.hold(false),
+            Self::Isolate => machines.network()?.heal(machine)?,
             Self::Transfer => {}
-            Self::BucketErrors => cluster.bucket.set_faults(Faults::default()),
+            Self::BucketErrors => machines.bucket()?.set_faults(Faults::default()),
         }
         Ok(())
     }

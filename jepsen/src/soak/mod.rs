@@ -71,7 +71,7 @@ pub(crate) fn judge(dir: &Path) -> Result<Verdict, TestbedError> {
 
 /// Deletes the disks and the bucket of a run that has ended.
 pub(crate) fn delete_data(dir: &Path) -> Result<(), TestbedError> {
-    let images = (0..MACHINES).map(|machine| dir.join(format!("machine-{machine}.ext4")));
+    let images = (0..MACHINES).map(|machine| dir.join(format!("node-{machine}.img")));
     let deleted = images.into_iter().try_for_each(std::fs::remove_file);
     let deleted = deleted.and_then(|()| std::fs::remove_dir_all(dir.join("bucket")));
     deleted.map_err(TestbedError::io(dir))
@@ -90,8 +90,7 @@ pub(crate) async fn run(bin_dir: &Path, dir: &Path) -> Result<(), TestbedError> 
 
 /// Returns whether the run is complete. It ends at the first anomaly, before retention deletes the evidence.
 async fn start_and_run(options: Options, bin_dir: &Path, dir: &Path) -> Result<bool, TestbedError> {
-    let cluster = Arc::new(Cluster::prepare(&options, bin_dir, dir).await?);
-    (0..MACHINES).try_for_each(|machine| cluster.start(machine))?;
+    let cluster = Arc::new(Cluster::start(&options, bin_dir, dir).await?);
     cluster.wait_until_healthy().await?;
     let ledger = Arc::new(Mutex::new(Ledger::new(options.delivery_limit())));
     let mut clients = Clients::start(cluster.clone(), options, ledger.clone()).await?;
@@ -112,7 +111,7 @@ async fn start_and_run(options: Options, bin_dir: &Path, dir: &Path) -> Result<b
     soak.scan_logs()?;
     soak.is_draining.set(true);
     soak.sample()?;
-    (0..MACHINES).for_each(|machine| soak.cluster.machines.lock().kill(machine));
+    (0..MACHINES).for_each(|machine| soak.cluster.machines.process(machine).kill());
     is_complete
 }
 
@@ -201,16 +200,16 @@ impl Soak<'_> {
     }
 
     fn check_processes(&self) {
-        let mut machines = self.cluster.machines.lock();
         for machine in 0..MACHINES {
             // Only a process that was asked to stop ends with status 0.
-            let process = machines.process(machine);
-            let failed = process.filter(|p| p.ended().is_some_and(|status| !status.success()));
-            if let Some(Err(ended)) = failed.map(|process| process.check()) {
+            let process = self.cluster.machines.process(machine);
+            if process.ended().is_some_and(|status| !status.success())
+                && let Err(ended) = process.check()
+            {
                 self.ledger
                     .lock()
                     .anomaly("process-ended", 1, ended.to_string());
-                machines.kill(machine);
+                process.kill();
             }
         }
     }
@@ -218,7 +217,7 @@ impl Soak<'_> {
     fn scan_logs(&self) -> Result<(), TestbedError> {
         for machine in 0..MACHINES {
             let (log, mut found) = (
-                self.cluster.machines.lock().log(machine),
+                self.cluster.machines.log_file(machine),
                 Anomalies::default(),
             );
             panics::scan(&log, &mut found).map_err(TestbedError::io(&log))?;

@@ -46,6 +46,11 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
 
+    /// Adds users, TLS, and a round trip of 1 ms between the machines.
+    #[arg(long)]
+    #[serde(default)]
+    pub production: bool,
+
     /// Runs a control, which must be invalid.
     #[arg(long)]
     pub control: Option<Control>,

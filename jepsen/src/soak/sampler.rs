@@ -49,14 +49,9 @@ impl Sampler {
         disk(&mut sample, BUCKET, &cluster.bucket_dir);
         for machine in 0..MACHINES {
             let subject = gauges::machine(machine);
-            let pid = cluster
-                .machines
-                .lock()
-                .process(machine)
-                .and_then(|p| p.pid());
-            if let Some(pid) = pid {
+            if let Some(pid) = cluster.machines.process(machine).pid() {
                 self.process(&mut sample, &subject, pid, elapsed);
-                disk(&mut sample, &subject, &cluster.store(machine));
+                disk(&mut sample, &subject, &cluster.machines.store_root(machine));
             }
         }
         sample

@@ -142,6 +142,7 @@ mod tests {
             fault_interval: 60,
             retention: 300,
             seed: 1,
+            production: false,
             control: None,
         };
         let dir = tempfile::tempdir().unwrap();

@@ -8,15 +8,17 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use raftmq_client::{Admin, ClientConfig, ClientError};
-use raftmq_remoting::signature::Credentials;
 use raftmq_testbed::TestbedError;
+use raftmq_testbed::access::ClientAccess;
+use raftmq_testbed::faults::production::ROUND_TRIP;
 use raftmq_testbed::machines::Machines;
-use raftmq_testbed::system::{blocking, run_program};
+use raftmq_testbed::security::Security;
+use raftmq_testbed::system::blocking;
 use tokio::task::JoinSet;
 
 use super::plan::setup::{Feature, Layout};
 use super::plan::{FOUNDERS, Plan, Step};
-use super::settings::{PASSWORD, Settings, USER};
+use super::settings::Settings;
 use super::{SCRIPT, balancer};
 
 pub const CLUSTER: &str = "DefaultCluster";
@@ -107,19 +109,23 @@ impl Cluster {
         if plan.setup.has(Feature::FewFiles) {
             machines.forbid_more_open_files();
         }
-        let mut settings = Settings::new(plan, dir.to_owned(), machines.own_host());
+        if plan.setup.has(Feature::RoundTrip) {
+            machines.set_round_trip(ROUND_TRIP)?;
+        }
+        let mut security = Security::create(dir)?;
+        if plan.setup.has(Feature::Users) {
+            security.add_users()?;
+        }
+        if plan.setup.has(Feature::Tls) {
+            security.add_tls(machines.hosts())?;
+        }
+        let mut settings = Settings::new(plan, dir.to_owned(), security, machines.own_host());
         if plan.count(&[Step::BucketFull]) > 0 {
             settings.share = machines.home(FILE_SERVER);
         }
         let bucket = settings.bucket_dir();
         std::fs::create_dir(&bucket).map_err(TestbedError::io(bucket))?;
-        let make_secret = "umask 077; head -c 32 /dev/urandom | base64 > \"$0\"";
-        for file in [settings.secret(), settings.password_key()] {
-            run_program("sh", ["-c", make_secret, &file])?;
-        }
         let create = |name: &str| File::create(dir.join(name)).map_err(TestbedError::io(name));
-        let user = format!("accessKey={USER}\nsecretKey={PASSWORD}\n");
-        std::fs::write(dir.join("tools.yml"), user).map_err(TestbedError::io(dir))?;
         let mut balancer = None;
         if plan.setup.has(Feature::ExternalAddress) {
             let brokers = (0..MACHINES).map(Machines::name).collect();
@@ -177,12 +183,13 @@ impl Cluster {
         Vec::from_iter(machines.iter().map(address)).join(";")
     }
 
-    /// Returns the applications' configuration: DNS names and a user.
+    /// Returns the applications' configuration: DNS names, a user and TLS.
     pub fn client_config(&self) -> ClientConfig {
-        ClientConfig {
-            credentials: (self.has(Feature::Users)).then(|| Credentials::new(USER, PASSWORD)),
-            ..ClientConfig::new(self.name_servers(Machines::name))
-        }
+        self.access().config(&self.name_servers(Machines::name))
+    }
+
+    pub fn access(&self) -> ClientAccess {
+        self.settings.lock().security.access().clone()
     }
 
     /// Reads what an operator would look up with `mqadmin`.
@@ -222,7 +229,10 @@ impl Cluster {
     pub fn start_name_server(&self) -> Result<(), TestbedError> {
         match self.layout {
             Layout::Three => Ok(()),
-            Layout::Single | Layout::Pair => self.start_program(FOUNDERS, "mqnamesrv", &[]),
+            Layout::Single | Layout::Pair => {
+                let args = self.settings.lock().security.name_server_settings();
+                self.start_program(FOUNDERS, "mqnamesrv", &args)
+            }
             Layout::Witness | Layout::Standby => self.start(FOUNDERS),
         }
     }
@@ -363,9 +373,7 @@ impl Cluster {
             .env_clear()
             .env("NAMESRV_ADDR", self.name_servers(|m| self.host(m)))
             .stdin(Stdio::null());
-        if self.has(Feature::Users) {
-            command.env("RAFTMQ_CREDENTIALS", self.dir.join("tools.yml"));
-        }
+        command.envs(self.settings.lock().security.environment());
         let output = blocking(move || command.output().map_err(TestbedError::io("timeout")));
         let output = output.await?;
         Ok(Output {

@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
+use raftmq_testbed::security::Security;
+
 use super::plan::setup::{Feature, Layout, Setup};
 use super::plan::{FOUNDERS, Plan};
 
-pub const USER: &str = "admin";
-pub const PASSWORD: &str = "password-of-the-week";
 /// The port of the first set at the load balancer.
 pub const EXTERNAL_PORT: u16 = 10911;
 const EVERY_HOUR: &str = "00;01;02;03;04;05;06;07;08;09;10;11;12;13;14;15;16;17;18;19;20;21;22;23";
@@ -15,8 +15,7 @@ const EVERY_HOUR: &str = "00;01;02;03;04;05;06;07;08;09;10;11;12;13;14;15;16;17;
 pub struct Settings {
     pub setup: Setup,
     file: Option<PathBuf>,
-    /// The directory with the secrets.
-    dir: PathBuf,
+    pub security: Security,
     /// The directory with the bucket.
     pub share: PathBuf,
     balancer: String,
@@ -34,12 +33,12 @@ pub struct Settings {
 }
 
 impl Settings {
-    pub fn new(plan: &Plan, dir: PathBuf, balancer: String) -> Self {
+    pub fn new(plan: &Plan, dir: PathBuf, security: Security, balancer: String) -> Self {
         Self {
             setup: plan.setup.clone(),
             file: plan.settings_file.clone(),
-            share: dir.clone(),
-            dir,
+            share: dir,
+            security,
             balancer,
             is_first_start: true,
             has_grown: false,
@@ -51,11 +50,7 @@ impl Settings {
     }
 
     pub fn secret(&self) -> String {
-        format!("{}/peer.secret", self.dir.display())
-    }
-
-    pub fn password_key(&self) -> String {
-        format!("{}/passwords.key", self.dir.display())
+        self.security.peer_secret()
     }
 
     pub fn bucket_dir(&self) -> PathBuf {
@@ -121,6 +116,7 @@ impl Settings {
             });
         }
         line.push(format!("mappedFileSizeCommitLog={}", self.segment_bytes()));
+        line.extend(self.security.broker_settings());
         let features = self.setup.features.iter();
         line.extend(features.flat_map(|feature| self.of_feature(*feature, machine)));
         line
@@ -150,15 +146,6 @@ impl Settings {
                 "externalAddress={}:{EXTERNAL_PORT}",
                 self.balancer
             )],
-            Feature::Users => &[
-                "authenticationEnabled=true",
-                "authorizationEnabled=true",
-                &format!("authenticationKeyFile={}", self.password_key()),
-                &format!(
-                    r#"initAuthenticationUser={{"username":"{USER}","password":"{PASSWORD}"}}"#
-                ),
-                r#"innerClientAuthenticationCredentials={"accessKey":"inner","secretKey":"inner-password"}"#,
-            ],
             Feature::AsyncMaster if !is_slave => &["brokerRole=ASYNC_MASTER"],
             Feature::SyncFlush => &["flushDiskType=SYNC_FLUSH"],
             Feature::MasterFlushes if !is_slave => &["flushDiskType=SYNC_FLUSH"],

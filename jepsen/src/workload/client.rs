@@ -10,6 +10,7 @@ use raftmq_remoting::{
     ClientOptions, RemotingClient, RemotingCommand, RemotingError, response_code,
 };
 use raftmq_testbed::TestbedError;
+use raftmq_testbed::access::ClientAccess;
 use raftmq_testbed::load::grpc::GrpcClient;
 
 use super::cold::ColdCounter;
@@ -70,6 +71,7 @@ pub struct ClientContext {
     pub recorder: Arc<HistoryRecorder>,
     /// The queues by their number in the history.
     pub queues: Vec<TopicQueue>,
+    pub(super) access: ClientAccess,
     pub(super) cold: ColdCounter,
     clients: Vec<RemotingClient>,
     /// For each replica its gRPC clients, if the run uses gRPC.
@@ -101,13 +103,31 @@ impl ClientContext {
         recorder: Arc<HistoryRecorder>,
         threads: u32,
     ) -> Result<Arc<Self>, TestbedError> {
+        Self::with_access(
+            place,
+            settings,
+            queues,
+            recorder,
+            threads,
+            ClientAccess::default(),
+        )
+    }
+
+    pub(super) fn with_access(
+        place: ClusterAddrs,
+        settings: Settings,
+        queues: Vec<TopicQueue>,
+        recorder: Arc<HistoryRecorder>,
+        threads: u32,
+        access: ClientAccess,
+    ) -> Result<Arc<Self>, TestbedError> {
         let options = ClientOptions {
             connect_timeout: CONNECT,
             ..ClientOptions::default()
         };
-        let client = |_| RemotingClient::new(options.clone(), None);
+        let client = |_| access.remoting(options.clone(), None);
         let grpc = |addr: &String| {
-            let new = |n| GrpcClient::new(addr, &format!("jepsen-{n}"), TIMEOUT);
+            let new = |n| GrpcClient::with_access(addr, &format!("jepsen-{n}"), TIMEOUT, &access);
             (0..CONNECTIONS).map(new).collect()
         };
         let grpc = match settings.door {
@@ -125,6 +145,7 @@ impl ClientContext {
             queues,
             clients: (0..CONNECTIONS).map(client).collect(),
             grpc,
+            access,
             next_process: AtomicU32::new(threads),
             stopped: AtomicBool::new(false),
         }))
@@ -160,7 +181,7 @@ impl ClientContext {
     pub async fn follow_master(&self) {
         let config = ClientConfig {
             request_timeout: Duration::from_secs(1),
-            ..ClientConfig::new(self.place.namesrv.clone())
+            ..self.access.config(&self.place.namesrv)
         };
         let Ok(admin) = Admin::with_config(config) else {
             return;

@@ -23,9 +23,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raftmq_client::Admin;
+use raftmq_client::{Admin, ClientError};
 use raftmq_remoting::body::{SubscriptionGroupConfig, TopicConfig};
 use raftmq_testbed::TestbedError;
+use raftmq_testbed::access::ClientAccess;
 use tokio::task::JoinSet;
 
 use self::client::{ClientContext, ClientThread, ClusterAddrs, TopicQueue};
@@ -151,6 +152,10 @@ impl Workload {
         )
     }
 
+    pub(crate) fn uses_one_set(self, protocol: ClientProtocol) -> bool {
+        protocol == ClientProtocol::Grpc || !self.knows_sets()
+    }
+
     /// The queues of its history: those of the topic, in turn from each set, and others that messages are moved to.
     fn queues(self, settings: &Settings) -> Vec<TopicQueue> {
         let topic = |name: &str, id| TopicQueue {
@@ -198,12 +203,21 @@ impl Clients {
         settings: &Settings,
         recorder: Arc<HistoryRecorder>,
     ) -> Result<Self, TestbedError> {
+        Self::start_with_access(workload, place, settings, recorder, ClientAccess::default()).await
+    }
+
+    pub(crate) async fn start_with_access(
+        workload: Workload,
+        place: ClusterAddrs,
+        settings: &Settings,
+        recorder: Arc<HistoryRecorder>,
+        access: ClientAccess,
+    ) -> Result<Self, TestbedError> {
         if settings.door == ClientProtocol::Grpc && !workload.knows_grpc() {
             let why = format!("{} does not speak gRPC", settings.workload);
             return Err(TestbedError::Failed(why));
         }
-        let one_set = settings.door == ClientProtocol::Grpc || !workload.knows_sets();
-        if settings.sets > 1 && one_set {
+        if settings.sets > 1 && workload.uses_one_set(settings.door) {
             let why = format!("{} uses one set here", settings.workload);
             return Err(TestbedError::Failed(why));
         }
@@ -212,18 +226,26 @@ impl Clients {
             Workload::Duplicates => duplicates::attributes(settings)?,
             _ => BTreeMap::new(),
         };
-        create(&place, settings, &queues, &attributes).await?;
+        let admin = Admin::with_config(access.config(&place.namesrv))?;
+        create(&admin, &place, settings, &queues, &attributes).await?;
         let threads = settings.concurrency.max(MIN_THREADS);
         // The final reads use one process number for each replica. The next numbers belong to the answers about
         // transactions.
         let readers = threads + u32::try_from(place.addrs.len()).unwrap_or(0);
         let processes = readers + transaction::ANSWERERS;
-        let shared = ClientContext::new(place, settings.clone(), queues, recorder, processes)?;
+        let shared = ClientContext::with_access(
+            place,
+            settings.clone(),
+            queues,
+            recorder,
+            processes,
+            access,
+        )?;
         let mut tasks = JoinSet::new();
         let follows = shared.clone();
         tasks.spawn(async move { follows.follow_master().await });
         if settings.bucket {
-            let (admin, shared) = (Admin::new(shared.place.namesrv.clone())?, shared.clone());
+            let shared = shared.clone();
             tasks.spawn(async move { shared.cold.follow(admin, &shared.place.addrs).await });
         }
         let last_state_check = Arc::new(transaction::LastStateCheck::default());
@@ -325,12 +347,12 @@ impl Clients {
 const MIN_THREADS: u32 = 4;
 
 async fn create(
+    admin: &Admin,
     place: &ClusterAddrs,
     settings: &Settings,
     all: &[TopicQueue],
     attributes: &BTreeMap<String, String>,
 ) -> Result<(), TestbedError> {
-    let admin = Admin::new(place.namesrv.clone())?;
     let (names, queues) = match settings.door {
         ClientProtocol::Remoting => {
             let sets = u32::try_from(settings.sets).unwrap_or(1).max(1);
@@ -355,17 +377,29 @@ async fn create(
         ..SubscriptionGroupConfig::default()
     };
     for left in (0..TRIES).rev() {
-        let cluster = raftmq_testbed::cluster::CLUSTER_NAME;
-        let mut made = admin.create_group(cluster, &group).await;
-        for topic in &topics {
-            if made.is_ok() {
-                made = admin.create_topic(cluster, topic).await;
-            }
-        }
-        match made {
+        match create_on_sets(admin, &place.sets, &group, &topics).await {
             Ok(()) => return Ok(()),
             Err(error) if left == 0 => return Err(error.into()),
             Err(_) => tokio::time::sleep(PAUSE).await,
+        }
+    }
+    Ok(())
+}
+
+/// The cluster may have further sets, to which no message of the workload must go.
+async fn create_on_sets(
+    admin: &Admin,
+    sets: &[String],
+    group: &SubscriptionGroupConfig,
+    topics: &[TopicConfig],
+) -> Result<(), ClientError> {
+    let known = admin.cluster_info().await?.broker_addr_table;
+    for set in sets {
+        let master = known.get(set).and_then(|set| set.broker_addrs.get(&0));
+        let master = master.ok_or_else(|| ClientError::Invalid(format!("{set} has no master")))?;
+        admin.create_group_at(master, group).await?;
+        for topic in topics {
+            admin.create_topic_at(master, topic).await?;
         }
     }
     Ok(())

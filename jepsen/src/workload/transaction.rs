@@ -13,8 +13,7 @@ use raftmq_remoting::header::{
 };
 use raftmq_remoting::message::{parse_offset_msg_id, sysflag};
 use raftmq_remoting::{
-    ByteStr, ClientOptions, Handler, RemotingClient, RemotingCommand, Request, request_code,
-    response_code,
+    ByteStr, ClientOptions, Handler, RemotingCommand, Request, request_code, response_code,
 };
 use tokio::sync::{Mutex, mpsc};
 
@@ -144,7 +143,9 @@ pub async fn answer(shared: Arc<ClientContext>, first: u32, last: Arc<LastStateC
         set: shared.place.set().to_owned(),
         last,
     };
-    let client = RemotingClient::new(ClientOptions::default(), Some(Arc::new(questions)));
+    let client = shared
+        .access
+        .remoting(ClientOptions::default(), Some(Arc::new(questions)));
     let heartbeat = HeartbeatData {
         client_id: "jepsen@answers".to_owned(),
         producer_data_set: vec![ProducerData {

@@ -62,10 +62,11 @@ impl Clients {
         for kind in Kind::ALL {
             queues.extend(create_topic(&cluster, kind.topic()).await?);
         }
-        let checks = Arc::new(transactions::checks());
+        let access = cluster.machines.access();
+        let checks = Arc::new(transactions::checks(access.credentials()));
         let load = Arc::new(Load {
             masters: Mutex::new(cluster.admin.masters(CLUSTER).await?),
-            remoting: RemotingClient::new(ClientOptions::default(), Some(checks)),
+            remoting: access.remoting(ClientOptions::default(), Some(checks)),
             cluster,
             options,
             ledger,

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use raftmq_client::SendResult;
+use raftmq_client::{Credentials, SendResult};
 use raftmq_remoting::response_code;
 
 use super::Load;
 use crate::soak::message::Body;
 use crate::workload::half_messages::{Checks, GROUP, end_request, heartbeat};
 
-pub(super) fn checks() -> Checks {
+pub(super) fn checks(credentials: Option<Credentials>) -> Checks {
     Checks {
         is_committed: |body| Body::decode(body).map(|body| !body.is_rolled_back),
-        credentials: None,
+        credentials,
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raftmq_client::{Message, PullConsumer};
-use raftmq_remoting::{ClientOptions, RemotingClient};
+use raftmq_remoting::ClientOptions;
 use raftmq_testbed::TestbedError;
 
 use super::{Load, REQUEST_TIMEOUT};
@@ -103,7 +103,10 @@ pub(super) async fn connections(load: Arc<Load>) {
         load.next_tick(CONNECTION_INTERVAL).await;
         let (_, addr) = &load.masters()[number % SETS];
         let (client, name) = (
-            RemotingClient::new(ClientOptions::default(), None),
+            load.cluster
+                .machines
+                .access()
+                .remoting(ClientOptions::default(), None),
             format!("connection-{number}"),
         );
         // Failures are those of the faults; the other clients notice a broker that stays away.

@@ -13,13 +13,13 @@ use raftmq_proto::rocketmq::{
     Message, MessageQueue, MessageType, Publishing, SendResultEntry, Settings, SystemProperties,
     TransactionResolution, TransactionSource,
 };
+use raftmq_testbed::access::ClientAccess;
 use raftmq_testbed::load::grpc::{GrpcClient, resource};
 use tokio::task::JoinSet;
 
 use super::producer::{BODY_BYTES, Outgoing, Transport};
 use super::{REQUEST_TIMEOUT, ROUTE_INTERVAL};
 use crate::week::history::{Event, Group, History, Protocol, Topic};
-use crate::week::settings::{PASSWORD, USER};
 use crate::workload::transaction::is_committed;
 use crate::workload::value;
 
@@ -37,7 +37,7 @@ const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(500);
 /// The routes and connections of all gRPC clients of a run.
 pub struct GrpcClients {
     access_points: Endpoints,
-    has_user: bool,
+    access: ClientAccess,
     /// The sets of each topic, by name.
     routes: Mutex<BTreeMap<Topic, BTreeMap<String, Broker>>>,
     /// By address.
@@ -47,7 +47,7 @@ pub struct GrpcClients {
 }
 
 impl GrpcClients {
-    pub fn new(hosts: &[String], has_user: bool) -> Self {
+    pub fn new(hosts: &[String], access: ClientAccess) -> Self {
         let address = |host: &String| Address {
             host: host.clone(),
             port: PORT,
@@ -57,7 +57,7 @@ impl GrpcClients {
                 scheme: AddressScheme::DomainName.into(),
                 addresses: hosts.iter().map(address).collect(),
             },
-            has_user,
+            access,
             routes: Mutex::default(),
             connections: Mutex::default(),
             failed_sends: Mutex::default(),
@@ -92,10 +92,9 @@ impl GrpcClients {
         let address = format!("{}:{}", address.host, address.port);
         let mut connections = self.connections.lock();
         if !connections.contains_key(&address) {
-            let mut client = GrpcClient::new(&address, "week@grpc", REQUEST_TIMEOUT).ok()?;
-            if self.has_user {
-                client = client.with_user(USER, PASSWORD).ok()?;
-            }
+            let client =
+                GrpcClient::with_access(&address, "week@grpc", REQUEST_TIMEOUT, &self.access)
+                    .ok()?;
             connections.insert(address.clone(), client);
         }
         connections.get(&address).cloned()

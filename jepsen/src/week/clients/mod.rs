@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use futures_util::{StreamExt, stream};
 use raftmq_client::{ClientConfig, ClientError, MessageQueue, PullConsumer, PushConsumer};
 use raftmq_remoting::names::is_retry_topic;
+use raftmq_testbed::access::ClientAccess;
 use raftmq_testbed::machines::Machines;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
 use tokio::task::JoinSet;
@@ -71,6 +72,7 @@ impl Clients {
     /// Starts all consumers. The topics must have routes.
     pub async fn start(
         config: ClientConfig,
+        access: ClientAccess,
         setup: &Setup,
         history: Arc<History>,
     ) -> Result<Self, ClientError> {
@@ -86,8 +88,8 @@ impl Clients {
             false => PAUSE,
         };
         let mut clients = Self {
-            remoting: Arc::new(RemotingProducer::new(&config).await?),
-            grpc: Arc::new(GrpcClients::new(&hosts, setup.has(Feature::Users))),
+            remoting: Arc::new(RemotingProducer::new(&config, &access).await?),
+            grpc: Arc::new(GrpcClients::new(&hosts, access)),
             config,
             setup: setup.clone(),
             history,

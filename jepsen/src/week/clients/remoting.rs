@@ -10,6 +10,7 @@ use raftmq_client::{
 use raftmq_remoting::body::BrokerData;
 use raftmq_remoting::message::properties;
 use raftmq_remoting::{ClientOptions, RemotingClient};
+use raftmq_testbed::access::ClientAccess;
 
 use super::producer::{BODY_BYTES, Outgoing, Transport};
 use super::{BULK_TOPIC, GROUP_INTERVAL, REQUEST_TIMEOUT, ROUTE_INTERVAL};
@@ -31,13 +32,9 @@ pub struct RemotingProducer {
 }
 
 impl RemotingProducer {
-    pub async fn new(config: &ClientConfig) -> Result<Self, ClientError> {
+    pub async fn new(config: &ClientConfig, access: &ClientAccess) -> Result<Self, ClientError> {
         let routes = Admin::with_config(config.clone())?;
         let transaction_route = routes.topic_route(Topic::Transactional.name()).await?;
-        let options = ClientOptions {
-            credentials: config.credentials.clone(),
-            ..ClientOptions::default()
-        };
         Ok(Self {
             producer: Producer::new(ProducerConfig {
                 client: config.clone(),
@@ -45,8 +42,8 @@ impl RemotingProducer {
             })?,
             fifo_queues: routes.queues(Topic::Fifo.name()).await?,
             routes,
-            transactions: RemotingClient::new(
-                options,
+            transactions: access.remoting(
+                ClientOptions::default(),
                 Some(Arc::new(Checks {
                     is_committed: |body| value::of_body(body).map(is_committed),
                     credentials: config.credentials.clone(),

@@ -109,7 +109,7 @@ impl<'a> Operator<'a> {
         }
         let config = cluster.client_config();
         let operator = Self {
-            clients: Clients::start(config, &plan.setup, history.clone()).await?,
+            clients: Clients::start(config, cluster.access(), &plan.setup, history.clone()).await?,
             cluster,
             history,
             seed: plan.seed,

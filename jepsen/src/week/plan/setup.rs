@@ -59,9 +59,16 @@ pub(crate) enum Feature {
     FullLoad,
     /// Each set has so many queues that they share one file, and so many topics that it registers only their changes.
     LargeTable,
+    /// Enforced TLS with a private CA. No seed chooses it.
+    Tls,
+    /// A round trip of 1 ms between the machines. No seed chooses it.
+    RoundTrip,
 }
 
 impl Feature {
+    /// With them, [`Layout::Three`] is the production cluster.
+    pub const PRODUCTION: [Self; 3] = [Self::Users, Self::Tls, Self::RoundTrip];
+
     /// The share of the seeds that have it, among those that can.
     fn probability(self) -> f64 {
         match self {
@@ -95,6 +102,7 @@ impl Setup {
             // Numbers of its own, so that every seed keeps the steps that it has in released versions.
             let random = match feature {
                 Feature::LargeTable => &mut Random::new(!seed),
+                Feature::Tls | Feature::RoundTrip => continue,
                 _ => &mut *random,
             };
             if random.chance(feature.probability()) && setup.obstacle(feature).is_none() {

@@ -27,7 +27,12 @@ fn two_hundred_seeds_have_every_step_and_feature_and_repeat() {
         assert_eq!(is_drawn, *step != Step::IgnoreStatements, "{step}");
     }
     for feature in Feature::value_variants() {
-        assert!(plans().any(|plan| plan.setup.has(*feature)), "{feature:?}");
+        let is_drawn = plans().any(|plan| plan.setup.has(*feature));
+        assert_eq!(
+            is_drawn,
+            !matches!(feature, Feature::Tls | Feature::RoundTrip),
+            "{feature:?}"
+        );
     }
 }
 
