@@ -33,12 +33,13 @@ temp_dir() {
 # A command that every java_client runs under, e.g. (timeout 15).
 UNDER=()
 
-# java_client CLASS ARGS...: a program on the jars of $LINE
+# java_client CLASS ARGS...: a program on the jars of $LINE. It uses TLS when RaftMQ's tools do.
 java_client() {
-  local lib="$INTEROP_HOME/java$LINE"
+  local lib="$INTEROP_HOME/java$LINE" tls=()
   [ -d "$lib/classes" ] || die "no $lib/classes; run $INTEROP_DIR/install first"
+  [ "${RAFTMQ_TLS:-false}" = false ] || tls=(-Dtls.enable=true)
   ROCKETMQ_HOME="$TMP/home" "${UNDER[@]}" "$JAVA" "${JAVA_OPENS[@]}" "${JAVA_QUICK_START[@]}" "${JAVA_HEAP[@]}" -XX:-UsePerfData -Duser.home="$TMP" \
-    -Drocketmq.client.logRoot="$TMP/log" -Drocketmq.log.root="$TMP/log" ${INTEROP_JAVA_OPTS:-} -cp "$lib/classes:$lib/lib/*" "$@"
+    -Drocketmq.client.logRoot="$TMP/log" -Drocketmq.log.root="$TMP/log" "${tls[@]}" ${INTEROP_JAVA_OPTS:-} -cp "$lib/classes:$lib/lib/*" "$@"
 }
 
 go_client() {

@@ -117,7 +117,7 @@ final class Failover implements Scenario {
             Line.createTopic(env.producer(), Env.CREATE_KEY, topic, QUEUES);
             Check.until(30, () -> env.producer().fetchPublishMessageQueues(topic).size() >= QUEUES, "route of %s", topic);
         }
-        DefaultMQProducer producer = new DefaultMQProducer(group + "-producer");
+        DefaultMQProducer producer = new DefaultMQProducer(group + "-producer", Env.user());
         producer.setNamesrvAddr(Env.namesrv());
         producer.setInstanceName(Env.instance());
         producer.setPollNameServerInterval(pollMs);

@@ -33,7 +33,7 @@ final class LoadFilters extends Load {
 
     @Override
     void start(Env env) throws Exception {
-        producer = started(env, new DefaultMQProducer(topic + "-producer"));
+        producer = started(env, new DefaultMQProducer(topic + "-producer", Env.user()));
         group(env, "tag", byTag, MessageSelector.byTag("even"));
         group(env, "sql", bySql, MessageSelector.bySql(EXPRESSION));
     }

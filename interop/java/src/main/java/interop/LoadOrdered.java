@@ -26,7 +26,7 @@ final class LoadOrdered extends Load {
 
     @Override
     void start(Env env) throws Exception {
-        producer = started(env, new DefaultMQProducer(topic + "-producer"));
+        producer = started(env, new DefaultMQProducer(topic + "-producer", Env.user()));
         queues = env.queues(topic);
         DefaultMQPushConsumer c = consumer(env, group, null);
         c.subscribe(topic, "*");

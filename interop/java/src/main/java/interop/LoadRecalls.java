@@ -37,7 +37,7 @@ final class LoadRecalls extends Load {
 
     @Override
     void start(Env env) throws Exception {
-        producer = started(env, new DefaultMQProducer(topic + "-producer"));
+        producer = started(env, new DefaultMQProducer(topic + "-producer", Env.user()));
         consume(env, (msgs, context) -> {
             takeAll(msgs);
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;

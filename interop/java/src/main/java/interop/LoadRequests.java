@@ -28,8 +28,8 @@ final class LoadRequests extends Load {
 
     @Override
     void start(Env env) throws Exception {
-        replying = started(env, new DefaultMQProducer(topic + "-replying"));
-        asking = new DefaultMQProducer(topic + "-asking");
+        replying = started(env, new DefaultMQProducer(topic + "-replying", Env.user()));
+        asking = new DefaultMQProducer(topic + "-asking", Env.user());
         asking.setHeartbeatBrokerInterval(HEARTBEAT_MS);
         started(env, asking);
         consume(env, (msgs, context) -> {

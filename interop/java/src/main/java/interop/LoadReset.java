@@ -42,7 +42,7 @@ final class LoadReset extends Load {
 
     @Override
     void start(Env env) throws Exception {
-        producer = started(env, new DefaultMQProducer(topic + "-producer"));
+        producer = started(env, new DefaultMQProducer(topic + "-producer", Env.user()));
         admin = env.admin();
         consume(env, (msgs, context) -> {
             for (MessageExt m : msgs) {

@@ -37,7 +37,7 @@ final class LoadRetries extends Load {
 
     @Override
     void start(Env env) throws Exception {
-        producer = started(env, new DefaultMQProducer(topic + "-producer"));
+        producer = started(env, new DefaultMQProducer(topic + "-producer", Env.user()));
         DefaultMQPushConsumer c = consumer(env, group, toTheEnd ? this::never : this::secondTime);
         c.setMaxReconsumeTimes(toTheEnd ? MAX_RECONSUME : -1);
         c.subscribe(topic, "*");

@@ -47,7 +47,7 @@ final class LoadTimers extends Load {
 
     @Override
     void start(Env env) throws Exception {
-        producer = started(env, new DefaultMQProducer(topic + "-producer"));
+        producer = started(env, new DefaultMQProducer(topic + "-producer", Env.user()));
         consume(env, (msgs, context) -> {
             for (MessageExt m : msgs) {
                 Long at = earliest.get(Seen.body(m));

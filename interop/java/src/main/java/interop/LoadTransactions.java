@@ -21,7 +21,7 @@ final class LoadTransactions extends Load {
 
     @Override
     void start(Env env) throws Exception {
-        producer = new TransactionMQProducer(topic + "-asked");
+        producer = new TransactionMQProducer(topic + "-asked", Env.user());
         producer.setTransactionListener(new TransactionListener() {
             @Override
             public LocalTransactionState executeLocalTransaction(Message m, Object what) {

@@ -21,7 +21,7 @@ import org.apache.rocketmq.common.message.Message;
  * </pre>
  */
 final class Steady {
-    private final DefaultMQProducer producer = new DefaultMQProducer("steady-producer");
+    private final DefaultMQProducer producer = new DefaultMQProducer("steady-producer", Env.user());
     private final AtomicLong next = new AtomicLong();
     private final String topic;
     private final long run;

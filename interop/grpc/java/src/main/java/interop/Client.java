@@ -41,9 +41,10 @@ public final class Client {
             builder.setCredentialProvider(
                 new StaticSessionCredentialsProvider(System.getenv("ACCESS_KEY"), System.getenv("SECRET_KEY")));
         }
+        boolean tls = !System.getenv().getOrDefault("RAFTMQ_TLS", "").matches("|false");
         try {
             // 5.0.5 and later; before, it is always TLS.
-            ClientConfigurationBuilder.class.getMethod("enableSsl", boolean.class).invoke(builder, false);
+            ClientConfigurationBuilder.class.getMethod("enableSsl", boolean.class).invoke(builder, tls);
         } catch (NoSuchMethodException e) {
             // It stays on.
         }
