@@ -43,7 +43,7 @@ struct PopTables {
     /// By the time when the first of their messages becomes visible. Without pops in order, whose messages stay in
     /// their queue.
     due: BTreeSet<(i64, Arc<str>, PopPlace)>,
-    /// Pops that a client keeps while it lives.
+    /// Pops that a client keeps while it lives, also those in order.
     kept: BTreeMap<RenewingClient, BTreeSet<(Arc<str>, PopPlace)>>,
 }
 
@@ -76,15 +76,14 @@ fn id_of(queue: &str, (start, pop_time): PopPlace) -> Option<PopId> {
 impl PopTables {
     /// Adds a record to the indexes, or removes it from them.
     fn index(&mut self, name: &Arc<str>, place: PopPlace, one: &InFlight, add: bool) {
-        if one.order.is_some() {
-            return;
+        if one.order.is_none() {
+            let first = one.times(place.1, true).map(|(_, at)| at).min();
+            let due = (first.unwrap_or(one.visible_at), name.clone(), place);
+            match add {
+                true => self.due.insert(due),
+                false => self.due.remove(&due),
+            };
         }
-        let first = one.times(place.1, true).map(|(_, at)| at).min();
-        let due = (first.unwrap_or(one.visible_at), name.clone(), place);
-        match add {
-            true => self.due.insert(due),
-            false => self.due.remove(&due),
-        };
         let Some(client) = one.renewed_for.clone() else {
             return;
         };
@@ -144,6 +143,10 @@ impl PopTables {
         now_ms: i64,
     ) -> Option<(PopId, InFlight)> {
         let one = self.queues.get(name)?.pops.get(&place)?;
+        // Storing an ordered message again would put it behind later ones.
+        if one.order.is_some() {
+            return None;
+        }
         let due = one.due(place.1, kept, now_ms);
         (due.bits != 0).then_some((id_of(name, place)?, due))
     }
@@ -322,7 +325,7 @@ impl Popped {
         self.tables.read().kept.keys().cloned().collect()
     }
 
-    /// Messages that become visible until `now_ms` because this client no longer lives.
+    /// Messages that become visible until `now_ms` because this client no longer lives. Not those in order.
     pub fn left_by(
         &self,
         client: &RenewingClient,

@@ -44,13 +44,19 @@ impl Service<Uri> for Connection {
 pub struct Client {
     pub stub: MessagingServiceClient<Channel>,
     id: &'static str,
+    /// Receives as a push consumer.
+    pub auto_renew: bool,
 }
 
 impl Client {
     pub async fn new(addr: &str, id: &'static str) -> Self {
         let endpoint = Endpoint::from_shared(format!("http://{addr}")).unwrap();
         let stub = MessagingServiceClient::new(endpoint.connect().await.unwrap());
-        Self { stub, id }
+        Self {
+            stub,
+            id,
+            auto_renew: false,
+        }
     }
 
     /// Over a connection that is there.
@@ -59,7 +65,11 @@ impl Client {
         let connection = Connection(Some(TokioIo::new(tls)));
         let channel = endpoint.connect_with_connector(connection).await.unwrap();
         let stub = MessagingServiceClient::new(channel);
-        Self { stub, id }
+        Self {
+            stub,
+            id,
+            auto_renew: false,
+        }
     }
 
     pub fn ask<T>(&self, message: T) -> Request<T> {
@@ -112,6 +122,7 @@ impl Client {
             }),
             batch_size: 32,
             invisible_duration: Some(seconds(invisible_s)),
+            auto_renew: self.auto_renew,
             long_polling_timeout: Some(seconds(5)),
             ..Default::default()
         });

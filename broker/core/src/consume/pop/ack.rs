@@ -105,6 +105,9 @@ impl Pops {
             };
             if one.order.is_some() {
                 ordered.push(ByteStr::from(ack.id.topic.as_str()));
+                if one.renewed_for.is_some() {
+                    self.note_progress(&ack.id);
+                }
             }
             ack.bits = claims.take(role.term, Side::Consumer, &ack.id, one.bits & ack.bits);
             ack.bits != 0

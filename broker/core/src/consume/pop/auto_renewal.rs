@@ -6,7 +6,8 @@
 //!
 //! A connected client may lack messages: the answer was lost with a leader or a connection. Then the client has connected
 //! again. So messages that it popped shortly before a connection come back when their invisible time is over. The same holds
-//! for pops that were answered with an error before the log had them.
+//! for pops that were answered with an error before the log had them. For an ordered pop that time starts again with each
+//! acknowledgement, because a second consumer beside one that still works on the pop would break the order.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use parking_lot::Mutex;
 use raftmq_store::pops::{InFlight, MAX_KEPT_MS, PopId, Popped, RenewingClient};
 
 use super::Pops;
+use super::delivery::RENEWED_MS;
 use crate::clients::Clients;
 
 /// How long a client may be disconnected: two of its heartbeats.
@@ -46,6 +48,8 @@ struct ClientConnections {
     opened: HashMap<RenewingClient, i64>,
     /// Pops that were answered with an error, and may be in the log nevertheless.
     lost: VecDeque<PopId>,
+    /// The last acknowledgement of each ordered pop that is still in flight, ms since 1970.
+    acknowledged: HashMap<PopId, i64>,
 }
 
 impl ClientConnections {
@@ -53,6 +57,8 @@ impl ClientConnections {
         let now = Instant::now();
         let before = std::mem::take(self);
         self.checked = Some(now);
+        self.acknowledged = before.acknowledged;
+        self.acknowledged.retain(|id, _| popped.get(id).is_some());
         self.lost = before.lost;
         let oldest = now_ms - DOUBTED_MS;
         self.lost
@@ -126,10 +132,22 @@ impl Pops {
             client: client.clone(),
         };
         let state = self.auto_renewals.state.lock();
-        self.set.now_ms() < id.pop_time.saturating_add(MAX_KEPT_MS)
+        let (now_ms, acknowledged) = (self.set.now_ms(), state.acknowledged.get(id));
+        let makes_progress = acknowledged.is_some_and(|at| now_ms - at < RENEWED_MS);
+        now_ms < id.pop_time.saturating_add(MAX_KEPT_MS)
             && !state.lost.contains(id)
             && !state.is_gone(&client)
-            && !state.is_doubtful(&client, id.pop_time, one.visible_at)
+            && (makes_progress || !state.is_doubtful(&client, id.pop_time, one.visible_at))
+    }
+
+    /// Notes that a client works on an ordered pop.
+    pub(super) fn note_progress(&self, id: &PopId) {
+        let (id, now_ms) = (id.clone(), self.set.now_ms());
+        self.auto_renewals
+            .state
+            .lock()
+            .acknowledged
+            .insert(id, now_ms);
     }
 
     /// Notes pops that no consumer got. The log may have them.

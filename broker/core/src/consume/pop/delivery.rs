@@ -21,7 +21,7 @@ const REMOTING_MS: RangeInclusive<i64> = 1..=315_360_000_000;
 /// Over gRPC, ms: 10 s to 12 h, as at RocketMQ's proxy. Other times are refused.
 const GRPC_MS: RangeInclusive<i64> = 10_000..=12 * 3_600_000;
 /// Over gRPC with automatic renewal, ms: the time that is left when the client dies.
-const RENEWED_MS: i64 = 60_000;
+pub(super) const RENEWED_MS: i64 = 60_000;
 
 /// Time to make messages visible again that a consumer did not get.
 const GIVE_BACK: Duration = Duration::from_secs(1);

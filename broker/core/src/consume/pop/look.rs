@@ -69,8 +69,10 @@ fn is_free(
     look_at: &mut Option<i64>,
 ) -> bool {
     let free_at = match kept(id, one) {
-        // Until its client has gone.
-        true => now_ms + KEPT_LOOK_MS,
+        // Until its client has gone. It does not keep messages that were given back, or have a new invisible time.
+        true => one
+            .blocks_until(id.pop_time, true)
+            .min(now_ms + KEPT_LOOK_MS),
         false => one.blocks_until(id.pop_time, false),
     };
     let is_free = free_at <= now_ms;
@@ -214,6 +216,24 @@ impl QueueReader<'_> {
         }
         let popped = self.set.state().popped();
         let waits_for = popped.all_in_order(self.group, self.topic, self.queue_id);
+        let (rewound, waits_for): (Vec<_>, Vec<_>) = waits_for
+            .into_iter()
+            .partition(|(id, one)| self.rewound(id, one) == one.bits);
+        if self.takes && !rewound.is_empty() {
+            // First an entry has to end their flight.
+            look_again(look_at, self.set.now_ms());
+            let end = |(id, _): (PopId, InFlight)| Handing {
+                from: -1,
+                next: 0,
+                taken: InFlight::default(),
+                again: Some(id.pop_time),
+                id,
+            };
+            return Ok(rewound
+                .into_iter()
+                .map(|pop| (FoundMessages::default(), end(pop)))
+                .collect());
+        }
         let attempt_of = |one: &InFlight| one.order.clone().unwrap_or_default().attempt;
         let is_same = |one: &InFlight| !attempt.is_empty() && attempt_of(one) == attempt;
         for (id, one) in &waits_for {
@@ -271,7 +291,21 @@ impl QueueReader<'_> {
         Ok(all)
     }
 
-    /// Hands out messages again that were not acknowledged, except those that have expired.
+    /// The bits of an applied pop's messages that a reset has put ahead of the group again. They come in their turn, and must
+    /// neither block nor overtake earlier ones.
+    fn rewound(&self, id: &PopId, one: &InFlight) -> u64 {
+        // The round's cursor may be older than the pop.
+        let next = self
+            .set
+            .state()
+            .offset(self.group, self.topic, self.queue_id);
+        let ahead = one
+            .offsets(id.start)
+            .filter(|offset| next.is_some_and(|next| *offset >= next));
+        ahead.filter_map(|offset| bit(id.start, offset)).sum()
+    }
+
+    /// Hands out messages again that were not acknowledged, except those that have expired or are rewound.
     fn once_more(
         &self,
         id: PopId,
@@ -279,8 +313,10 @@ impl QueueReader<'_> {
         order: Option<InOrder>,
         look_at: &mut Option<i64>,
     ) -> Result<Again, OnDisk> {
-        let (mut found, expired) = self.read_these(id.start, &one)?;
-        let bits = one.bits & !expired;
+        let mut wanted = one.clone();
+        wanted.bits &= !self.rewound(&id, &one);
+        let (mut found, expired) = self.read_these(id.start, &wanted)?;
+        let bits = wanted.bits & !expired;
         if found.records.is_empty() && bits != 0 {
             look_again(look_at, self.set.now_ms() + KEPT_LOOK_MS);
             return Ok(Again::Repaired);

@@ -1,0 +1,235 @@
+//! A push consumer of an ordered group blocks a queue only while it may be working on its messages.
+
+use raftmq_proto::rocketmq::{
+    ChangeInvisibleDurationRequest, Code, Message, NotifyClientTerminationRequest,
+};
+use raftmq_remoting::codes::request;
+
+use crate::grpc::grpc_client::{Client, Presented, consumer, named, own, seconds};
+use crate::harness::{Cluster, Machine, PATIENCE, Send, eventually};
+
+const MESSAGES: usize = 40;
+/// Longer than the invisible time of a push consumer.
+const EXPIRED_MS: i64 = 65_000;
+
+struct Set {
+    cluster: Cluster,
+    machines: [Machine; 3],
+    ahead_ms: i64,
+}
+
+struct PushConsumer {
+    client: Client,
+    _stream: Presented,
+}
+
+impl Set {
+    /// One queue with more messages than fit into one response.
+    async fn start() -> Self {
+        let machines = [(); 3].map(|()| Machine::default());
+        let environments = machines.iter().map(Machine::environment).collect();
+        let cluster = Cluster::start_on(environments, |_| {}).await;
+        let client = cluster.client(cluster.wait_for_leader().await);
+        let group = r#"{"groupName":"G","consumeMessageOrderly":true}"#;
+        let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
+        client.ask_with_ok(code, &[], group).await;
+        for number in 0..MESSAGES {
+            client
+                .invoke_ok(Send::to("T").body(number.to_string()))
+                .await;
+        }
+        Self {
+            cluster,
+            machines,
+            ahead_ms: 0,
+        }
+    }
+
+    async fn connect(&self, id: &'static str) -> PushConsumer {
+        let addr = self.cluster.addr(self.cluster.wait_for_leader().await);
+        let mut client = Client::new(&addr, id).await;
+        client.auto_renew = true;
+        let mut stream = client.present(consumer("T")).await;
+        stream.hear().await;
+        PushConsumer {
+            client,
+            _stream: stream,
+        }
+    }
+
+    async fn pass_invisible_time(&mut self) {
+        let set = self.cluster.set(self.cluster.wait_for_leader().await);
+        let end = set.now_ms() + EXPIRED_MS;
+        self.ahead_ms += EXPIRED_MS;
+        for machine in &self.machines {
+            machine.set_clock(self.ahead_ms);
+        }
+        eventually("the time has passed", async || set.now_ms() >= end).await;
+    }
+
+    async fn fail_over(&mut self) {
+        let leader = self.cluster.wait_for_leader().await;
+        self.cluster.stop_one(leader).await;
+    }
+
+    async fn reset(&self, offset: &str) {
+        let client = self.cluster.client(self.cluster.wait_for_leader().await);
+        let fields = [
+            ("topic", "T"),
+            ("group", "G"),
+            ("timestamp", "0"),
+            ("isForce", "true"),
+            ("queueId", "0"),
+            ("offset", offset),
+        ];
+        client
+            .ask_ok(request::INVOKE_BROKER_TO_RESET_OFFSET, &fields)
+            .await;
+    }
+}
+
+impl PushConsumer {
+    async fn receive(&mut self) -> Vec<Message> {
+        let poll = async {
+            loop {
+                let (_, messages) = self.client.receive("T", 0).await;
+                if !messages.is_empty() {
+                    return messages;
+                }
+            }
+        };
+        let received = tokio::time::timeout(PATIENCE, poll).await;
+        received.expect("the queue is not blocked")
+    }
+
+    async fn ack(&mut self, messages: &[Message]) {
+        for message in messages {
+            assert_eq!(self.client.ack("T", message).await, Code::Ok);
+        }
+    }
+
+    async fn gets_nothing(&mut self) {
+        assert_eq!(self.client.receive("T", 0).await.1.len(), 0);
+    }
+
+    async fn consumes_in_order_from(&mut self, mut next: usize) {
+        while next < MESSAGES {
+            let messages = self.receive().await;
+            for message in &messages {
+                assert_eq!(message.body, next.to_string());
+                next += 1;
+            }
+            self.ack(&messages).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_keeps_its_queue_until_it_is_killed() {
+    let mut set = Set::start().await;
+    let (mut first, mut second) = (set.connect("a").await, set.connect("b").await);
+    // A pop in the millisecond of the connection counts as possibly lost.
+    set.pass_invisible_time().await;
+    first.receive().await;
+    set.pass_invisible_time().await;
+    second.gets_nothing().await;
+    drop(first);
+    second.consumes_in_order_from(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clean_stop_with_a_backlog_frees_the_queue() {
+    let mut set = Set::start().await;
+    let mut first = set.connect("a").await;
+    let messages = first.receive().await;
+    first.ack(&messages[..3]).await;
+    let group = Some(named("G"));
+    let stop = first.client.ask(NotifyClientTerminationRequest { group });
+    first
+        .client
+        .stub
+        .notify_client_termination(stop)
+        .await
+        .unwrap();
+    set.pass_invisible_time().await;
+    set.connect("b").await.consumes_in_order_from(3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_that_is_blocked_in_the_store_is_freed_after_a_start() {
+    let mut set = Set::start().await;
+    set.connect("a").await.receive().await;
+    for replica in 0..3 {
+        set.cluster.restart(replica).await;
+    }
+    set.pass_invisible_time().await;
+    set.connect("b").await.consumes_in_order_from(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_response_that_is_lost_in_a_fail_over_comes_again() {
+    let mut set = Set::start().await;
+    set.connect("a").await.receive().await;
+    set.fail_over().await;
+    let mut same = set.connect("a").await;
+    set.pass_invisible_time().await;
+    same.consumes_in_order_from(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_keeps_its_queue_after_a_fail_over_while_it_acknowledges() {
+    let mut set = Set::start().await;
+    let messages = set.connect("a").await.receive().await;
+    set.fail_over().await;
+    let (mut same, mut other) = (set.connect("a").await, set.connect("b").await);
+    set.pass_invisible_time().await;
+    same.ack(&messages[..1]).await;
+    other.gets_nothing().await;
+    // The other acknowledgements may have been lost with the leader.
+    set.pass_invisible_time().await;
+    other.consumes_in_order_from(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_that_a_live_consumer_gives_back_come_again() {
+    let set = Set::start().await;
+    let mut only = set.connect("a").await;
+    let messages = only.receive().await;
+    let (last, earlier) = messages.split_last().unwrap();
+    only.ack(earlier).await;
+    let change = only.client.ask(ChangeInvisibleDurationRequest {
+        group: Some(named("G")),
+        topic: Some(named("T")),
+        receipt_handle: own(last).receipt_handle().to_owned(),
+        invisible_duration: Some(seconds(0)),
+        ..Default::default()
+    });
+    only.client
+        .stub
+        .change_invisible_duration(change)
+        .await
+        .unwrap();
+    only.consumes_in_order_from(earlier.len()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reset_frees_the_messages_from_its_offset_on() {
+    let set = Set::start().await;
+    let (mut first, mut second) = (set.connect("a").await, set.connect("b").await);
+    let messages = first.receive().await;
+    set.reset("5").await;
+    second.gets_nothing().await;
+    first.ack(&messages[..5]).await;
+    assert_eq!(second.receive().await[0].body, "5");
+    set.reset("0").await;
+    first.consumes_in_order_from(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reset_into_the_messages_of_a_dead_consumer_keeps_the_order() {
+    let mut set = Set::start().await;
+    set.connect("a").await.receive().await;
+    set.reset("5").await;
+    set.pass_invisible_time().await;
+    set.connect("b").await.consumes_in_order_from(0).await;
+}
