@@ -298,6 +298,11 @@ async fn serve(
         shared.grpc.enter(&name, &grpc_door),
         shared.external_ports.enter(&at_external_ports),
     );
+    let doors = shared.remoting.clone();
+    let access_of_sets = move || {
+        let all = doors.all().into_iter();
+        all.map(|(_, door)| Some(door?.access.clone())).collect()
+    };
     let close_grpc = watch::Sender::new(false);
     let served = grpc::run(grpc_door.clone(), connections, close_grpc.subscribe());
     let grpc = (close_grpc, tokio::spawn(boxed(served)));
@@ -319,7 +324,7 @@ async fn serve(
         spawn(consume::locks::run(set.clone(), door.locks.clone())),
         spawn(clients::run(door.clients.clone())),
         spawn(remoting::share_clients(door.clone())),
-        spawn(access::run(door.access.clone())),
+        spawn(access::run_among(door.access.clone(), access_of_sets)),
         spawn(access::audit::run(door.access.clone())),
         spawn(schedule::run(door.timers.clone())),
         spawn(transaction::run(door.transactions.clone())),

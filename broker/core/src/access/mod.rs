@@ -13,6 +13,7 @@
 //! ([`Access::may_serve`]).
 
 pub mod audit;
+mod configured;
 mod directory;
 mod passwords;
 pub mod policy;
@@ -133,6 +134,9 @@ pub struct Access {
     /// Held during a change, because a new row depends on the old one.
     changing: tokio::sync::Mutex<()>,
 }
+
+/// Lists the sets of the process. None stands for a set that does not run.
+type Siblings = dyn Fn() -> Vec<Option<Arc<Access>>> + Send + Sync;
 
 /// The keys that encrypt passwords.
 ///
@@ -473,13 +477,22 @@ const AGAIN: Duration = Duration::from_secs(1);
 /// Whenever this replica becomes the leader: creates the users of the settings, and encrypts passwords with the first
 /// key. Runs for the life of the broker.
 pub async fn run(access: Arc<Access>) {
+    run_among(access, Vec::new).await;
+}
+
+/// As [`run`], in a process with several sets. `siblings` lists them, with None for one that does not run.
+pub async fn run_among(
+    access: Arc<Access>,
+    siblings: impl Fn() -> Vec<Option<Arc<Access>>> + Send + Sync + 'static,
+) {
     let mut role = access.set.replica.watch_role();
     loop {
         if role.wait_for(|role| role.serving).await.is_err() {
             return;
         }
+        access.wait_for_siblings(&siblings).await;
         let uses_comment = access.sealing_comment(&access.directory()).is_some();
-        match access.create_configured_users().await {
+        match access.create_configured_users(&siblings).await {
             Ok(_) => tokio::select! {
                 is_gone = async { role.wait_for(|role| !role.serving).await.is_err() } => if is_gone { return },
                 () = access.comment_ends(uses_comment) => {}

@@ -5,18 +5,17 @@ use std::sync::Arc;
 
 use raftmq_remoting::body::{AccessExplained, AclInfo, UserInfo};
 use raftmq_remoting::json;
-use raftmq_server::account::Account;
 use raftmq_store::Command;
 
 use super::directory::{Directory, POLICIES, USERS, User, UserRow};
 use super::passwords::{PasswordKeys, StoredPassword};
 use super::policy::{Action, Policies, Resource, ResourcePattern};
-use super::{Access, Requester, refuse};
+use super::{Access, Requester, Siblings, refuse};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::set::write::evidence::{Confirmed, confirmed};
 
 /// Users of a set. Each replica has all of them in memory.
-const MAX_USERS: usize = 10_000;
+pub(super) const MAX_USERS: usize = 10_000;
 /// Bytes of a name or a password.
 const MAX_TEXT: usize = 255;
 
@@ -37,7 +36,7 @@ fn user_of(subject: Option<&str>) -> Result<&str, Refusal> {
     }
 }
 
-fn put<T: serde::Serialize>(namespace: &str, key: &str, value: &T) -> Command {
+pub(super) fn put<T: serde::Serialize>(namespace: &str, key: &str, value: &T) -> Command {
     Command::PutKv {
         namespace: namespace.to_owned(),
         key: key.to_owned(),
@@ -75,7 +74,11 @@ fn one_of(text: Option<&str>, yes: &str, no: &str) -> Result<Option<bool>, Refus
     }
 }
 
-fn sealed(keys: &PasswordKeys, name: &str, password: &str) -> Result<StoredPassword, Refusal> {
+pub(super) fn sealed(
+    keys: &PasswordKeys,
+    name: &str,
+    password: &str,
+) -> Result<StoredPassword, Refusal> {
     let sealed = keys.seal(name, password);
     sealed.map_err(|why| Refusal::new(Reason::Other, why))
 }
@@ -141,7 +144,7 @@ impl Access {
                 is_super,
                 enabled,
             };
-            Ok(Some(vec![put(USERS, name, &row)]))
+            Ok(Some(self.store_user(directory, name, &row)))
         })
         .await
     }
@@ -168,7 +171,7 @@ impl Access {
                 is_super: is_super.unwrap_or(known.row.is_super),
                 enabled: enabled.unwrap_or(known.row.enabled),
             };
-            Ok((row != known.row).then(|| vec![put(USERS, name, &row)]))
+            Ok((row != known.row).then(|| self.store_user(directory, name, &row)))
         })
         .await
     }
@@ -362,32 +365,14 @@ impl Access {
         }
     }
 
-    /// Creates the missing users of the settings, and encrypts passwords with the current key.
-    pub(super) async fn create_configured_users(&self) -> Result<Confirmed, Failure> {
-        let config = self.set.config();
-        let accounts = [&config.init_user, &config.inner_client];
-        let accounts = accounts
-            .into_iter()
-            .filter(|account| !account.name.is_empty());
-        let accounts: Vec<Account> = accounts.cloned().collect();
-        drop(config);
+    /// Creates the new users of the settings, and encrypts passwords with the current key.
+    pub(super) async fn create_configured_users(
+        &self,
+        siblings: &Siblings,
+    ) -> Result<Confirmed, Failure> {
         self.change(|directory| {
-            let (keys, mut commands) = (self.sealing_keys(directory), Vec::new());
-            for account in &accounts {
-                if directory.users.contains_key(account.name.as_str()) {
-                    continue;
-                }
-                tracing::info!(
-                    name = account.name,
-                    "a super user from the settings is created"
-                );
-                let row = UserRow {
-                    password: sealed(keys, &account.name, &account.password)?,
-                    is_super: true,
-                    enabled: true,
-                };
-                commands.push(put(USERS, &account.name, &row));
-            }
+            let keys = self.sealing_keys(directory);
+            let mut commands = self.configured_users(directory, siblings)?;
             for user in directory.users.values() {
                 let old = &user.row.password;
                 if keys.is_current(old) {

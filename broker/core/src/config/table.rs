@@ -476,11 +476,11 @@ raftmq_server::settings! {
     authentication_whitelist: String = "authenticationWhitelist", String::new();
     /// The requests that every user may make, in the format of `authenticationWhitelist`. Default none.
     authorization_whitelist: String = "authorizationWhitelist", String::new();
-    /// A super user that the set creates if it has no user of that name: `{"username":"…","password":"…"}`. Default
+    /// A super user that the set creates unless it has had one of that name: `{"username":"…","password":"…"}`. Default
     /// none.
     init_user: Account = "initAuthenticationUser", Account::default();
     /// The super user for this broker's requests to other sets and name servers: `{"accessKey":"…","secretKey":"…"}`.
-    /// This set also creates the user if it has none of that name. Default none.
+    /// This set creates it like `initAuthenticationUser`. Default none.
     inner_client: Account = "innerClientAuthenticationCredentials", Account::default();
     /// A file with the keys that encrypt stored passwords, one per line. It must be the same on all replicas. The first
     /// key encrypts, and all keys decrypt. Default none: passwords are stored in plain text, as in RocketMQ.

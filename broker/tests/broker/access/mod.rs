@@ -1,5 +1,6 @@
 //! Users who have to prove who they are, and may do what their policies say.
 
+mod configured_users;
 mod fail_closed;
 pub mod peer_secret;
 mod permission_matrix;

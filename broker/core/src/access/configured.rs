@@ -1,0 +1,158 @@
+//! The super users of the settings: `initAuthenticationUser` and `innerClientAuthenticationCredentials`.
+//!
+//! A set records the name of every super user, and the settings create only a name that is not recorded. So a deleted user
+//! stays deleted, and a new name lets an operator in who has lost every password.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use raftmq_server::account::Account;
+use raftmq_store::Command;
+
+use super::directory::{Directory, USERS, UserRow};
+use super::users::{MAX_USERS, put, sealed};
+use super::{Access, Siblings};
+use crate::failure::Refusal;
+
+/// The namespace of the KV configs whose keys are the recorded names. Older binaries store it and ignore it.
+const USED_NAMES: &str = "usedUserNames";
+/// Beyond this number, only names from the settings are recorded.
+const MAX_USED_NAMES: usize = MAX_USERS;
+/// How long a new set waits for the other sets of its process to start. One of them may have failed.
+const MAX_SIBLING_WAIT: Duration = Duration::from_secs(60);
+const SIBLING_POLL: Duration = Duration::from_millis(20);
+
+fn super_users(directory: &Directory) -> impl Iterator<Item = String> {
+    let supers = directory.users.values().filter(|user| user.is_super);
+    supers.map(|user| user.name.to_string())
+}
+
+impl Access {
+    fn accounts(&self) -> Vec<Account> {
+        let config = self.set.config();
+        let both = [&config.inner_client, &config.init_user].into_iter();
+        both.filter(|one| !one.name.is_empty()).cloned().collect()
+    }
+
+    fn recorded_names(&self) -> BTreeSet<String> {
+        let rows = self.set.state().kvs(USED_NAMES).into_iter();
+        rows.map(|(name, _)| name).collect()
+    }
+
+    /// The names that the settings must not create.
+    fn used_names(&self, directory: &Directory) -> BTreeSet<String> {
+        let mut names = self.recorded_names();
+        // An older binary has made these super users. It recorded no names, so a missing user counts as deleted.
+        if names.is_empty() && super_users(directory).next().is_some() {
+            names.extend(self.accounts().into_iter().map(|account| account.name));
+        }
+        names.extend(super_users(directory).take(MAX_USED_NAMES.saturating_sub(names.len())));
+        names
+    }
+
+    fn record(&self, names: &BTreeSet<String>) -> Vec<Command> {
+        let recorded = self.recorded_names();
+        let new = names.difference(&recorded);
+        new.map(|name| put(USED_NAMES, name, &true)).collect()
+    }
+
+    /// The commands that store a user. The name of a super user may be in another replica's settings, so it is recorded.
+    pub(super) fn store_user(
+        &self,
+        directory: &Directory,
+        name: &str,
+        row: &UserRow,
+    ) -> Vec<Command> {
+        let mut commands = vec![put(USERS, name, row)];
+        if row.is_super {
+            let mut names = self.used_names(directory);
+            if names.len() < MAX_USED_NAMES {
+                names.insert(name.to_owned());
+            }
+            commands.extend(self.record(&names));
+        }
+        commands
+    }
+
+    /// Whether no leader has recorded the names of this set's super users yet.
+    fn lacks_records(&self) -> bool {
+        self.recorded_names().is_empty() && super_users(&self.directory()).next().is_some()
+    }
+
+    fn needs_first_users(&self) -> bool {
+        !self.accounts().is_empty() && !self.has_users() && self.recorded_names().is_empty()
+    }
+
+    /// A set that knows what has become of the users of these settings.
+    fn older_sibling(&self, siblings: &Siblings) -> Option<Arc<Self>> {
+        siblings().into_iter().flatten().find(|other| {
+            other.set.config().cluster == self.set.config().cluster
+                && other.accounts() == self.accounts()
+                // Names are applied after their users, so these are complete.
+                && !other.recorded_names().is_empty()
+        })
+    }
+
+    /// An empty set opens faster than the older ones beside it.
+    pub(super) async fn wait_for_siblings(&self, siblings: &Siblings) {
+        let began = Instant::now();
+        while self.needs_first_users()
+            && siblings()
+                .iter()
+                .any(|other| other.as_ref().is_none_or(|other| other.lacks_records()))
+            && self.older_sibling(siblings).is_none()
+            && began.elapsed() < MAX_SIBLING_WAIT
+        {
+            tokio::time::sleep(SIBLING_POLL).await;
+        }
+    }
+
+    /// The commands that create the users of the settings. A set that is added to a process first inherits the present super
+    /// users and the used names, because the settings may be outdated.
+    pub(super) fn configured_users(
+        &self,
+        directory: &Directory,
+        siblings: &Siblings,
+    ) -> Result<Vec<Command>, Refusal> {
+        let (keys, mut commands) = (self.sealing_keys(directory), Vec::new());
+        let mut present = BTreeSet::from_iter(directory.users.keys().map(ToString::to_string));
+        let mut used = self.used_names(directory);
+        let mut create = |name: &str, password: &str, enabled| {
+            let row = UserRow {
+                password: sealed(keys, name, password)?,
+                is_super: true,
+                enabled,
+            };
+            commands.push(put(USERS, name, &row));
+            Ok::<_, Refusal>(name.to_owned())
+        };
+        if self.needs_first_users()
+            && let Some(older) = self.older_sibling(siblings)
+        {
+            // Its cached directory may be older than its recorded names.
+            let theirs = Directory::read(older.set.state(), &older.keys, &older.directory(), 0);
+            used = older.used_names(&theirs);
+            for user in theirs.users.values().filter(|user| user.is_super) {
+                if let Some(password) = older.keys.open(&user.name, &user.row.password) {
+                    present.insert(create(&user.name, &password, user.row.enabled)?);
+                }
+            }
+        }
+        for Account { name, password } in self.accounts() {
+            match (used.insert(name.clone()), present.contains(&name)) {
+                (_, true) => {}
+                (true, false) => {
+                    tracing::info!(name, "a super user from the settings is created");
+                    present.insert(create(&name, &password, true)?);
+                }
+                (false, false) => tracing::warn!(
+                    name,
+                    "a user from the settings counts as deleted and is not created: remove the setting, or run mqadmin createUser"
+                ),
+            }
+        }
+        commands.extend(self.record(&used));
+        Ok(commands)
+    }
+}
