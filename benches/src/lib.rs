@@ -5,6 +5,7 @@
 //! - [`alarm`] is a timer exact to some ten microseconds; [`samples`] computes percentiles of a few dozen times.
 //! - [`interval`] computes confidence intervals; [`page`] has the tables and charts of the HTML pages.
 //! - [`modes`] has the samples, figures and tables of a comparison of replication modes.
+//! - [`prepare`] creates the topics and groups of a load, and leaves existing ones alone.
 //! - [`scale`] is the format of the results of `mqscale`.
 //!
 //! Clusters of real processes and their load are in `raftmq-testbed`.
@@ -17,6 +18,7 @@ pub mod local;
 pub mod modes;
 pub mod page;
 pub mod page_cache;
+pub mod prepare;
 pub mod samples;
 pub mod scale;
 

@@ -48,7 +48,7 @@ struct Args {
     #[arg(short = 'n', long, default_value_t = namesrv(), hide_default_value = true)]
     namesrv: String,
 
-    /// Uses this topic, and creates it on every master that lacks it. --mode compare always uses mqbench-compare.
+    /// Uses this topic, and creates it on every master if none has it. --mode compare always uses mqbench-compare.
     #[arg(
         short = 't',
         long,
@@ -61,11 +61,15 @@ struct Args {
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     topics: u32,
 
-    /// Creates this many queues per topic on each master.
+    /// Creates this many queues per new topic on each master.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(i32).range(1..=1024))]
     queues: i32,
 
-    /// Sets the topic attribute duplicate.window in seconds; 0 disables it. Every message has a unique ID in any case.
+    /// Gives an existing topic --queues queues on every master. Messages in further queues become unreadable.
+    #[arg(long, conflicts_with = "raw_addr")]
+    update_topic: bool,
+
+    /// Sets the topic attribute duplicate.window in seconds, also of an existing topic; 0 disables it. Every message has a unique ID in any case.
     #[arg(long, value_name = "SECONDS", conflicts_with = "raw_addr")]
     duplicate_window: Option<u32>,
 

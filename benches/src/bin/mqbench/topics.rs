@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use raftmq_benches::prepare::{self, TopicOptions};
 use raftmq_client::{Admin, ClientConfig, ClientError};
-use raftmq_remoting::body::{DUPLICATE_WINDOW, TopicConfig};
 use raftmq_testbed::TestbedError;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::Args;
+use super::{Args, Mode};
 
 /// Pause after an error, and between two tries to connect.
 pub const PAUSE: Duration = Duration::from_millis(5);
@@ -175,7 +175,7 @@ pub async fn masters(
     Ok(masters.collect())
 }
 
-/// Creates all topics on every master that the name server knows, and waits for their routes.
+/// Creates the missing topics, and waits for their routes.
 ///
 /// # Errors
 /// A topic cannot be created.
@@ -184,30 +184,17 @@ pub async fn prepare_topics(args: &Args) -> Result<(), TestbedError> {
         return Ok(());
     }
     let admin = Arc::new(Admin::new(&args.namesrv)?);
-    let clusters: Vec<_> = admin
-        .cluster_info()
-        .await?
-        .cluster_addr_table
-        .into_keys()
-        .collect();
-    if clusters.is_empty() {
-        return Err(TestbedError::Failed("no broker is registered".to_owned()));
+    let mut options = TopicOptions::default();
+    (options.queues, options.update) = (args.queues, args.update_topic);
+    options.duplicate_window = args.duplicate_window;
+    if let Some(note) = prepare::topics(&admin, &topics(args), options).await?
+        && !matches!(args.mode, Mode::Probe)
+    {
+        eprintln!("mqbench: {note}");
     }
-    let (queues, window) = (args.queues, args.duplicate_window);
     for_each(&topics(args), |topic| {
-        let (admin, clusters) = (admin.clone(), clusters.clone());
+        let admin = admin.clone();
         async move {
-            let window = window.map(|seconds| (DUPLICATE_WINDOW.to_owned(), seconds.to_string()));
-            let config = TopicConfig {
-                attributes: window.into_iter().collect(),
-                topic_name: topic.clone(),
-                read_queue_nums: queues,
-                write_queue_nums: queues,
-                ..TopicConfig::default()
-            };
-            for cluster in &clusters {
-                admin.create_topic(cluster, &config).await?;
-            }
             let deadline = Instant::now() + ROUTE_LIMIT;
             while let Err(e) = admin.topic_route(&topic).await {
                 if Instant::now() >= deadline {

@@ -11,12 +11,12 @@ use bytes::Bytes;
 use clap::{Parser, ValueEnum};
 use hdrhistogram::Histogram;
 use parking_lot::Mutex;
+use raftmq_benches::prepare::{self, TopicOptions};
 use raftmq_client::Admin;
 use raftmq_proto::rocketmq::settings::PubSub;
 use raftmq_proto::rocketmq::{
     ClientType, Settings, Subscription, SubscriptionEntry, TelemetryCommand,
 };
-use raftmq_remoting::body::{SubscriptionGroupConfig, TopicConfig};
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::load::grpc::{GrpcClient, resource};
 use raftmq_testbed::proc_stat::ProcessUsage;
@@ -48,7 +48,7 @@ struct Args {
     #[arg(long, value_name = "HOST:PORT")]
     addr: String,
 
-    /// Name server for creating topic and group [default: they exist].
+    /// Name server for creating a missing topic and group [default: they exist].
     #[arg(short = 'n', long, value_name = "HOST:PORT")]
     namesrv: Option<String>,
 
@@ -61,6 +61,10 @@ struct Args {
     /// Queues of a new topic.
     #[arg(long, default_value_t = 8)]
     queues: i32,
+
+    /// Gives an existing topic --queues queues on every master. Messages in further queues become unreadable.
+    #[arg(long, requires = "namesrv")]
+    update_topic: bool,
 
     /// Calls in flight; with idle: clients.
     #[arg(short = 'w', long, default_value_t = 64)]
@@ -143,23 +147,15 @@ async fn run(args: &Args) -> Result<(), TestbedError> {
 
 async fn prepare(args: &Args, namesrv: &str) -> Result<(), TestbedError> {
     let admin = Admin::new(namesrv)?;
-    let topic = TopicConfig {
-        topic_name: args.topic.clone(),
-        read_queue_nums: args.queues,
-        write_queue_nums: args.queues,
-        ..TopicConfig::default()
-    };
-    let group = SubscriptionGroupConfig {
-        group_name: args.group.clone(),
-        ..SubscriptionGroupConfig::default()
-    };
-    for cluster in admin.cluster_info().await?.cluster_addr_table.keys() {
-        admin.create_topic(cluster, &topic).await?;
-        admin.create_group(cluster, &group).await?;
+    let mut options = TopicOptions::default();
+    (options.queues, options.update) = (args.queues, args.update_topic);
+    if let Some(note) = prepare::topics(&admin, std::slice::from_ref(&args.topic), options).await? {
+        eprintln!("mqgrpc: {note}");
     }
+    let has_consumed = prepare::group(&admin, &args.group, &args.topic).await?;
     // Until every name server and proxy knows the topic.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    if args.mode == Mode::Send {
+    if args.mode == Mode::Send && !has_consumed {
         // A new group begins at the end of a topic. So it must ask once before the messages are sent.
         let client = GrpcClient::new(&args.addr, "mqgrpc", TIMEOUT)?;
         let _known = present(args, &client).await?;

@@ -128,6 +128,7 @@ fn check_flags(args: &Args) -> Result<(), TestbedError> {
         ("--topics", args.topics > 1),
         ("--send-batch", args.send_batch > 1),
         ("--duplicate-window", args.duplicate_window.is_some()),
+        ("--update-topic", args.update_topic),
         ("--raw-addr", args.raw_addr.is_some()),
         ("--timeline", args.timeline.is_some()),
         ("--tags", args.tags.is_some()),
