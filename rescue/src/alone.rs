@@ -192,7 +192,7 @@ impl Survivor {
     fn survey(&self, name: &str, args: &Args) -> anyhow::Result<Survey> {
         let (dir, belongs) = (&self.directory.path, &self.belongs);
         let (index, term) = self.end.last.unwrap_or_default();
-        let marks_doubt = |name: &&str| dir.join(name).exists();
+        let marks_doubt = |name: &&str| dir.join(name).try_exists().unwrap_or(true);
         let own = LogCopy {
             name: belongs.name.clone(),
             place: dir.display().to_string(),
@@ -224,7 +224,7 @@ impl Survivor {
         };
         let url = args.bucket.clone().or_else(|| crate::tiered::url_in(dir));
         let mut survey = (args.reach).survey(surveyor, url.as_deref().zip(Some(&args.s3)))?;
-        if dir.join(REPLACED).exists() {
+        if dir.join(REPLACED).try_exists()? {
             survey.note_successor("its former slave");
         }
         Ok(survey)

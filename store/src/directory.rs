@@ -62,7 +62,7 @@ impl DirectoryLock {
     /// [`StoreError::Refused`] when there is no store of RaftMQ, or when another process has locked it; I/O.
     pub fn take_existing(dir: &Path) -> Result<Self> {
         refuse_foreign(dir)?;
-        if !is_ours(dir) {
+        if !has_own_files(dir)? {
             return Err(StoreError::Refused(format!(
                 "there is no store in {}",
                 dir.display()
@@ -103,14 +103,36 @@ fn lock_path(dir: &Path) -> PathBuf {
 }
 
 /// Whether a directory is a store of RaftMQ: it has the file with the constants of the log, or the one with the
-/// identity of the replica.
+/// identity of the replica. Also false if they cannot be read, so it is no reason to change or give up a directory.
 pub fn is_ours(dir: &Path) -> bool {
-    let begins = |path: PathBuf, with: &[u8]| {
-        let mut head = vec![0; with.len()];
-        let read = fs::File::open(path).and_then(|mut file| file.read_exact(&mut head));
-        read.is_ok() && head == with
+    has_own_files(dir).unwrap_or(false)
+}
+
+/// As [`is_ours`], but a read error is no answer.
+fn has_own_files(dir: &Path) -> Result<bool> {
+    use ErrorKind::{IsADirectory, NotADirectory, NotFound, UnexpectedEof};
+    let begins = |name: &str, with: &[u8]| {
+        let (path, mut head) = (dir.join(name), vec![0; with.len()]);
+        match fs::File::open(&path).and_then(|mut file| file.read_exact(&mut head)) {
+            Ok(()) => Ok(head == with),
+            Err(e)
+                if matches!(
+                    e.kind(),
+                    NotFound | NotADirectory | IsADirectory | UnexpectedEof
+                ) =>
+            {
+                Ok(false)
+            }
+            Err(e) => Err(StoreError::io(format!("read {}", path.display()), e)),
+        }
     };
-    begins(dir.join("commitlog/format"), b"version=") || begins(dir.join("identity"), b"{")
+    match (
+        begins("commitlog/format", b"version="),
+        begins("identity", b"{"),
+    ) {
+        (Ok(true), _) | (_, Ok(true)) => Ok(true),
+        (format, identity) => format.and(identity),
+    }
 }
 
 /// Refuses a directory that is neither empty nor a store of RaftMQ. Files of a first start that ended early count as
@@ -119,8 +141,19 @@ pub fn is_ours(dir: &Path) -> bool {
 /// # Errors
 /// [`StoreError::Refused`] with the names found and the next step; I/O.
 pub fn refuse_foreign(dir: &Path) -> Result<()> {
-    if is_ours(dir) {
+    if has_own_files(dir)? {
         return Ok(());
+    }
+    // RocketMQ has no such directory.
+    let segments = list(&dir.join("commitlog/segments")).unwrap_or_default();
+    if segments
+        .iter()
+        .any(|name| parse_segment_name(name).is_some())
+    {
+        return Err(StoreError::Refused(format!(
+            "{} has a log of RaftMQ, but commitlog/format and identity are missing or damaged: nothing was changed; check the disk, and keep the directory until its messages are recovered",
+            dir.display()
+        )));
     }
     let names = list(dir)?;
     let mut strange = Vec::new();

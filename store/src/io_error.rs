@@ -117,6 +117,11 @@ pub fn is_damage(error: &StoreError) -> bool {
     }
 }
 
+/// Whether the system has refused an operation, so that nothing is known about the file.
+pub(crate) fn is_refusal(error: &StoreError) -> bool {
+    matches!(error, StoreError::Io { source, .. } if meaning(source) == ErrorMeaning::Refused)
+}
+
 /// Whether the error means that the disk is full.
 pub fn is_no_space(error: &StoreError) -> bool {
     matches!(error, StoreError::Io { source, .. } if meaning(source) == ErrorMeaning::NoSpace)

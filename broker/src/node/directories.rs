@@ -29,6 +29,18 @@ pub fn membership(config: &Config) -> Option<OwnMembership> {
     identity.ok()??.membership
 }
 
+/// Refuses a root whose own set cannot be identified. That set would be left out, or created again below it.
+///
+/// # Errors
+/// The identity exists and cannot be read.
+pub(super) fn refuse_unreadable(root: &Path) -> Result<(), BrokerError> {
+    let read = Identity::read(&ReadOnlyFs, root);
+    read.map(drop).map_err(|error| BrokerError::ConfigFile {
+        path: root.join("identity"),
+        reason: error.to_string(),
+    })
+}
+
 /// Refuses to found a set at `dir` whose files lie in another directory below `root`.
 ///
 /// # Errors

@@ -69,7 +69,7 @@ impl HeldSets {
     /// The file is damaged or newer; I/O.
     pub fn read(root: &Path) -> Result<Option<Self>, BrokerError> {
         let path = root.join(FILE);
-        if !ReadOnlyFs.exists(&path) {
+        if let Ok(false) = ReadOnlyFs.try_exists(&path) {
             return Ok(None);
         }
         let unreadable = |reason: String| BrokerError::ConfigFile {

@@ -361,6 +361,9 @@ fn sets_of(said: &Said, notes: &mut Notes) -> Result<(Vec<SetSettings>, Root), B
     let dir = PathBuf::from(&base.store_dir);
     let held = HeldSets::read(&dir)?;
     let named = names(&base.broker_names)?;
+    if !named.is_empty() && held.is_none() {
+        directories::refuse_unreadable(&dir)?;
+    }
     if named.is_empty() && held.is_none() {
         if value_of(said, "brokerName").is_none() && base.raft_group.is_empty() {
             // The host may have another name than at the founding.

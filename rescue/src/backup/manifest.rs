@@ -55,15 +55,15 @@ impl Manifest {
         }
     }
 
-    /// Whether a directory has the file.
+    /// Whether a directory has the file. After an I/O error it may, and [`Self::load`] reports that.
     pub fn exists(dir: &Path) -> bool {
-        dir.join(NAME).exists()
+        ReadOnlyFs.try_exists(&dir.join(NAME)).unwrap_or(true)
     }
 
     /// Reads the file; `None` when it does not exist.
     pub fn load(dir: &Path) -> anyhow::Result<Option<Self>> {
         let path = dir.join(NAME);
-        if !path.exists() {
+        if let Ok(false) = ReadOnlyFs.try_exists(&path) {
             return Ok(None);
         }
         let bytes = ReadOnlyFs.read(&path);

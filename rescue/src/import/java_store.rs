@@ -205,8 +205,9 @@ fn read_json<T: DeserializeOwned>(path: &Path) -> anyhow::Result<Option<T>> {
 
 /// Up to which time, and up to which offset of their queue, messages with a time of their own were looked at.
 fn timer_checkpoint(path: &Path) -> anyhow::Result<(i64, i64)> {
-    let Ok(bytes) = std::fs::read(path) else {
-        return Ok((0, 0));
+    let bytes = match std::fs::read(path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok((0, 0)),
+        read => read.with_context(|| format!("read {}", path.display()))?,
     };
     let number = |at: usize| {
         let bytes = bytes
@@ -245,8 +246,16 @@ fn queue_ends(dir: &Path, topics: &[TopicConfig]) -> anyhow::Result<Vec<QueueEnd
     let mut ends = Vec::new();
     for config in topics {
         let topic = &config.topic_name;
-        let Ok(queues) = std::fs::read_dir(dir.join(topic)) else {
-            continue;
+        let queues = match std::fs::read_dir(dir.join(topic)) {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    std::io::ErrorKind::NotFound | std::io::ErrorKind::InvalidFilename
+                ) =>
+            {
+                continue;
+            }
+            read => read.with_context(|| format!("read {}", dir.join(topic).display()))?,
         };
         for queue in queues {
             let queue = queue?;

@@ -215,9 +215,9 @@ pub fn is_occupied(dir: &Path) -> bool {
 }
 
 /// A run that is killed after its last entry leaves the file in a store on which a broker starts. That store may have
-/// the only copy of new messages.
+/// the only copy of new messages, so an unreadable vote counts as an election.
 fn is_unfinished(dir: &Path) -> bool {
-    dir.join(UNFINISHED).exists() && !rescue::has_had_election(&ReadOnlyFs, dir).unwrap_or(false)
+    dir.join(UNFINISHED).exists() && !rescue::has_had_election(&ReadOnlyFs, dir).unwrap_or(true)
 }
 
 /// The store is complete.

@@ -43,7 +43,7 @@ impl SetList {
     /// The list in a root; an empty one if it has none.
     pub fn read(root: &Path) -> anyhow::Result<Self> {
         let path = root.join(LIST);
-        if !path.exists() {
+        if let Ok(false) = ReadOnlyFs.try_exists(&path) {
             return Ok(Self {
                 version: VERSION,
                 sets: Vec::new(),

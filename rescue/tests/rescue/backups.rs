@@ -279,6 +279,11 @@ async fn an_interrupted_restore_starts_over_only_until_a_broker_has_served_its_s
     serve(config).await.stop().await.unwrap();
     let why = mqstore(&[&"restore", &backup, &store]).refused();
     assert!(why.contains("is not empty"), "{why}");
+    // An unreadable vote does not show that nobody has served it.
+    let vote = store.join("commitlog/vote");
+    std::fs::remove_file(&vote).unwrap();
+    std::fs::create_dir(&vote).unwrap();
+    mqstore(&[&"restore", &backup, &store]).refused();
 }
 
 /// Messages of the queue that are kept: offset and the number each begins with.

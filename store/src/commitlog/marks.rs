@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::crc::crc32c;
 use crate::error::{Result, StoreError};
-use crate::vfs::FileSystem;
+use crate::vfs::{FileSystem, is_present};
 
 /// Content of `log_start` in a log that was never purged. The file exists from the beginning, because on a full disk it
 /// is overwritten in place. It is longer than a mark, so overwriting it needs no disk space.
@@ -72,7 +72,7 @@ impl Mark {
     /// # Errors
     /// [`StoreError::Corrupt`] for a bad checksum.
     pub fn load(fs: &dyn FileSystem, path: &Path) -> Result<Option<Mark>> {
-        if !fs.exists(path) {
+        if !is_present(fs, path)? {
             return Ok(None);
         }
         let bytes = fs

@@ -23,7 +23,7 @@ use super::{CommitLog, Driver, LogShared};
 use crate::crc::crc32c;
 use crate::error::{Result, StoreError};
 use crate::io_error::{ErrorMeaning, meaning};
-use crate::vfs::FileSystem;
+use crate::vfs::{FileSystem, is_present};
 
 impl CommitLog {
     /// Opens or creates the log in `dir` and starts its threads. `base` is where the oldest snapshot says that the log
@@ -172,7 +172,7 @@ fn check_constants(fs: &dyn FileSystem, dir: &std::path::Path, segment_size: u64
         .map_err(|e| StoreError::io(format!("make {}", dir.display()), e))?;
     let path = dir.join("format");
     let wanted = format!("version={FORMAT_VERSION}\nmappedFileSizeCommitLog={segment_size}\n");
-    if !fs.exists(&path) {
+    if !is_present(fs, &path)? {
         return fs
             .replace(&path, wanted.as_bytes())
             .map_err(|e| StoreError::io("write the format file", e));
@@ -195,7 +195,7 @@ fn check_constants(fs: &dyn FileSystem, dir: &std::path::Path, segment_size: u64
 /// an earlier version gets the file as soon as the disk has room.
 fn note_never_shortened(fs: &dyn FileSystem, dir: &Path, shared: &LogShared) -> Result<()> {
     let path = dir.join("log_start");
-    if fs.exists(&path) || shared.state.lock().purged.is_some() {
+    if is_present(fs, &path)? || shared.state.lock().purged.is_some() {
         return Ok(());
     }
     match fs.replace(&path, NEVER_SHORTENED) {

@@ -33,7 +33,8 @@ use super::segments::Segments;
 use super::tail::LogTail;
 use super::{LogShared, LogState};
 use crate::error::{Result, StoreError};
-use crate::vfs::FileSystem;
+use crate::io_error::is_refusal;
+use crate::vfs::{FileSystem, is_present, read_or_empty};
 
 /// The state of a log after recovery.
 pub(super) struct Recovered {
@@ -54,15 +55,13 @@ pub(super) fn recover(
 ) -> Result<Recovered> {
     let log_start = dir.join("log_start");
     // A purge replaces that file first. So if it still has its first content, a missing first segment is damage.
-    let begins_at_zero = || {
-        fs.exists(&dir.join("segments").join(segment_name(0)))
-            || is_never_shortened(fs.as_ref(), &log_start)
-    };
-    let purged = match readable(fs.as_ref(), &log_start) {
+    let begins_at_zero = is_present(fs.as_ref(), &dir.join("segments").join(segment_name(0)))?
+        || is_never_shortened(fs.as_ref(), &log_start);
+    let purged = match readable(fs.as_ref(), &log_start)? {
         Marked::Good(mark) => Some(mark),
-        Marked::Missing | Marked::Damaged => base.filter(|_| !begins_at_zero()),
+        Marked::Missing | Marked::Damaged => base.filter(|_| !begins_at_zero),
     };
-    let checkpoint = match readable(fs.as_ref(), &dir.join("checkpoint")) {
+    let checkpoint = match readable(fs.as_ref(), &dir.join("checkpoint"))? {
         Marked::Good(mark) => Some(mark),
         Marked::Missing | Marked::Damaged => None,
     };
@@ -87,7 +86,7 @@ pub(super) fn recover(
         committed_index: None,
     };
     // If the log ends before this bound, its end is damaged.
-    let marker = Marker::decode(&fs.read(&dir.join("marker")).unwrap_or_default());
+    let marker = Marker::decode(&read_or_empty(fs.as_ref(), &dir.join("marker"))?);
     let durable = checkpoint.map_or(0, |c| c.position + 1).max(marker.durable);
     let bound = marker.bound(boot).max(durable);
 
@@ -143,7 +142,7 @@ pub(super) fn recover(
     }
     let end = state.end();
     let doubt = doubt_path(dir);
-    let cut_short = end < bound || fs.exists(&doubt);
+    let cut_short = end < bound || is_present(fs.as_ref(), &doubt)?;
     if end < bound {
         // This comes first: the next steps remove the evidence.
         fs.replace(&doubt, b"the end of the log may be missing\n")
@@ -258,15 +257,16 @@ enum Marked {
     Damaged,
 }
 
-fn readable(fs: &dyn FileSystem, path: &Path) -> Marked {
-    match Mark::load(fs, path) {
+fn readable(fs: &dyn FileSystem, path: &Path) -> Result<Marked> {
+    Ok(match Mark::load(fs, path) {
         Ok(Some(mark)) => Marked::Good(mark),
         Ok(None) => Marked::Missing,
+        Err(error) if is_refusal(&error) => return Err(error),
         Err(error) => {
             tracing::warn!(%error, "a small file beside the log is damaged: its content is determined from other files");
             Marked::Damaged
         }
-    }
+    })
 }
 
 /// Clears everything behind the end of the log, so that no old bytes come back: the rest of a torn write, and later

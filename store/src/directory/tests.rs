@@ -132,3 +132,35 @@ fn an_empty_directory_and_a_half_made_one_become_a_store() {
         assert!(busy.to_string().contains("in use"), "{busy}");
     }
 }
+
+/// Unlike a permission, a link to itself also fails for root.
+fn make_unreadable(path: &Path) {
+    let _ = fs::remove_file(path);
+    std::os::unix::fs::symlink(path, path).unwrap();
+}
+
+#[test]
+fn an_unreadable_store_is_not_called_foreign() {
+    let dir = tempfile::tempdir().unwrap();
+    make(dir.path(), &[("commitlog/", ""), ("consumequeue/T/", "")]);
+    make_unreadable(&dir.path().join("commitlog/format"));
+    for take in [DirectoryLock::take, DirectoryLock::take_existing] {
+        let error = take(dir.path()).unwrap_err();
+        assert!(matches!(error, StoreError::Io { .. }), "{error}");
+    }
+    let segment = ("commitlog/segments/00000000000000000000", "");
+    let why = refused(&[segment, ("commitlog/format", ""), ("consumequeue/T/", "")]);
+    assert!(why.contains("has a log of RaftMQ"), "{why}");
+}
+
+#[test]
+fn an_unreadable_file_is_not_replaced_as_missing() {
+    for name in ["commitlog/format", "commitlog/log_start", "abort"] {
+        let dir = tempfile::tempdir().unwrap();
+        make(dir.path(), &[("identity", "{}"), ("commitlog/", "")]);
+        let path = dir.path().join(name);
+        make_unreadable(&path);
+        assert!(Store::open(dir.path(), &options()).is_err(), "{name}");
+        assert!(path.is_symlink(), "{name}");
+    }
+}

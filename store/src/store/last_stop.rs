@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::{Env, Store};
 use crate::commitlog::{FlushPolicy, LogOptions};
 use crate::error::{Result, StoreError};
-use crate::vfs::{FileSystem, replace_or_write_over};
+use crate::vfs::{FileSystem, is_present, read_or_empty, replace_or_write_over};
 
 /// How the last process with this directory ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,8 +29,8 @@ pub(super) fn mark_running(
     options: &LogOptions,
 ) -> Result<(Stop, FlushPolicy)> {
     let path = abort_path(dir);
-    if fs.exists(&path) {
-        let noted = fs.read(&path).unwrap_or_default();
+    if is_present(fs, &path)? {
+        let noted = read_or_empty(fs, &path)?;
         let noted = String::from_utf8_lossy(&noted);
         let (boot, mode) = noted.trim_end().split_once('\n').unwrap_or((&noted, ""));
         // Older versions did not write this line. The present mode counts for them.

@@ -51,7 +51,7 @@ use crate::repair;
 use crate::snapshots::Snapshots;
 use crate::state::AppliedState;
 use crate::version;
-use crate::vfs::{FileSystem, RealFs};
+use crate::vfs::{FileSystem, RealFs, is_present};
 
 /// Pause after the first attempt to open a store on a full disk. Each later pause is twice as long.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -236,8 +236,9 @@ impl Store {
         let installed = finish_install(log, &snapshots, &mut machine)?;
         // After a kill the marker says what was written. Metadata ahead of that was never acknowledged by this replica.
         let ahead = is_ahead(log, &machine)?;
-        let lost_end =
-            log.cut_short() || (ahead && stop == Stop::PowerLoss) || fs.exists(&doubt_path(dir));
+        let lost_end = log.cut_short()
+            || (ahead && stop == Stop::PowerLoss)
+            || is_present(fs.as_ref(), &doubt_path(dir))?;
         if lost_end {
             // This comes first: the next steps remove the evidence.
             fs.replace(&doubt_path(dir), b"the end of the log may be missing\n")
@@ -404,7 +405,7 @@ impl Store {
 /// Deletes index files after a power cut, from the segment on that contains `safe`: they may refer to messages that
 /// were never fsynced.
 fn drop_unsafe_index(fs: &dyn FileSystem, dir: &Path, segment_size: u64, safe: u64) -> Result<()> {
-    if !fs.exists(dir) {
+    if !is_present(fs, dir)? {
         return Ok(());
     }
     let failed = |e| StoreError::io("look through the key index", e);

@@ -157,6 +157,10 @@ impl FileSystem for FaultyFs {
         self.by_path.lock().check(FaultOp::Sync, dir)?;
         self.inner.sync_dir(dir)
     }
+    fn try_exists(&self, path: &Path) -> io::Result<bool> {
+        self.inner.try_exists(path)
+    }
+
     fn exists(&self, path: &Path) -> bool {
         self.inner.exists(path)
     }

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::error::StoreError;
 use crate::io_error::{ErrorMeaning, meaning};
 
 /// An open file. Each file has one descriptor for a long time, so that the fsync after a failed write reports the
@@ -78,8 +79,12 @@ pub trait FileSystem: Send + Sync {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Makes created, renamed and deleted names in `dir` durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Whether the path exists.
+    /// Whether the path exists. Also false after an I/O error.
     fn exists(&self, path: &Path) -> bool;
+    /// As [`FileSystem::exists`], for a caller that must not take an I/O error for a missing file.
+    fn try_exists(&self, path: &Path) -> io::Result<bool> {
+        Ok(self.exists(path))
+    }
     /// Makes everything on the file system that holds `dir` durable (`syncfs`).
     fn sync_all(&self, dir: &Path) -> io::Result<()>;
     /// Total and free space of the file system that holds `dir`.
@@ -130,6 +135,23 @@ pub trait FileSystem: Send + Sync {
             Some(dir) => self.sync_dir(dir),
             None => Ok(()),
         }
+    }
+}
+
+/// [`FileSystem::try_exists`], with the path in its error.
+pub(crate) fn is_present(fs: &dyn FileSystem, path: &Path) -> Result<bool, StoreError> {
+    fs.try_exists(path)
+        .map_err(|e| StoreError::io(format!("look at {}", path.display()), e))
+}
+
+/// Reads a small file that a start can do without. A missing or damaged one is empty. A refusal, such as too many open files,
+/// says nothing about the file and is an error.
+pub(crate) fn read_or_empty(fs: &dyn FileSystem, path: &Path) -> Result<Vec<u8>, StoreError> {
+    match fs.read(path) {
+        Err(e) if meaning(&e) == ErrorMeaning::Refused => {
+            Err(StoreError::io(format!("read {}", path.display()), e))
+        }
+        read => Ok(read.unwrap_or_default()),
     }
 }
 

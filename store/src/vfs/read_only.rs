@@ -53,6 +53,10 @@ impl FileSystem for ReadOnlyFs {
         refused()
     }
 
+    fn try_exists(&self, path: &Path) -> io::Result<bool> {
+        RealFs.try_exists(path)
+    }
+
     fn exists(&self, path: &Path) -> bool {
         path.exists()
     }

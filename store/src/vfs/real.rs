@@ -66,6 +66,13 @@ impl FileSystem for RealFs {
         with_room(|| fs::File::open(dir))?.sync_all()
     }
 
+    fn try_exists(&self, path: &Path) -> io::Result<bool> {
+        match path.try_exists() {
+            Err(e) if e.kind() == io::ErrorKind::NotADirectory => Ok(false),
+            found => found,
+        }
+    }
+
     fn exists(&self, path: &Path) -> bool {
         path.exists()
     }

@@ -122,9 +122,12 @@ pub fn check(config: &Config, founding: Founding) -> Result<Option<String>, Brok
 /// Whether a directory has no files, or does not exist. RocketMQ's guides create empty folders in it before the first start.
 pub fn is_empty(dir: &Path) -> bool {
     let is_empty_folder = |path: &Path| path.read_dir().is_ok_and(|mut all| all.next().is_none());
-    std::fs::read_dir(dir).map_or(true, |mut entries| {
-        entries.all(|entry| entry.is_ok_and(|entry| is_empty_folder(&entry.path())))
-    })
+    match std::fs::read_dir(dir) {
+        Ok(mut entries) => {
+            entries.all(|entry| entry.is_ok_and(|entry| is_empty_folder(&entry.path())))
+        }
+        Err(error) => error.kind() == std::io::ErrorKind::NotFound,
+    }
 }
 
 #[cfg(test)]

@@ -43,7 +43,7 @@ pub async fn run(
             })
         } else if let Err(obstacle) = finding {
             Some(obstacle.to_string())
-        } else if marker.exists() {
+        } else if marker.try_exists().unwrap_or(true) {
             Some(format!(
                 "the set existed before a restore. Start the broker on which it was restored; if it is lost for good, delete {}",
                 marker.display()

@@ -8,7 +8,7 @@ use crate::commitlog::marks::Mark;
 use crate::commitlog::progress::WriteProgress;
 use crate::error::{Result, StoreError};
 use crate::io_error::is_no_space;
-use crate::vfs::{FileSystem, replace_or_write_over};
+use crate::vfs::{FileSystem, is_present, replace_or_write_over};
 
 /// Replaces the log-start file, unless it names a later start already. On a full disk it is overwritten in place,
 /// because the purge makes space.
@@ -96,7 +96,7 @@ impl SegmentWriter {
 
     fn remove_checkpoint(&self) -> Result<()> {
         let path = self.dir.join("checkpoint");
-        if !self.fs.exists(&path) {
+        if !is_present(self.fs.as_ref(), &path)? {
             return Ok(());
         }
         let removed = self.fs.remove_file(&path);
