@@ -10,10 +10,14 @@ start_load orders
 kubectl exec "$BROKERS-0" -- mqstore backup localhost:10912 backup --peer-secret-file /etc/raftmq/peer
 
 mqadmin deleteTopic -c DefaultCluster -t ledger
-before_start "$BROKERS-0" 'rm -r store/sets/broker-b; mqstore restore backup store --set broker-b --raft-self-id n0 --replace'
+# shellcheck disable=SC2016 # the pod expands it
+before_start "$BROKERS-0" 'mqstore restore backup new/sets/broker-b --set broker-b --raft-self-id n0 --replace
+  mv store/sets/broker-b old-$(date +%s)
+  mv new/sets/broker-b store/sets; rm -r new'
 for n in 1 2; do
   kubectl wait --for=condition=Ready --timeout=240s "pod/$BROKERS-$((n - 1))"
-  before_start "$BROKERS-$n" 'rm -r store/sets/broker-b'
+  # shellcheck disable=SC2016
+  before_start "$BROKERS-$n" 'mv store/sets/broker-b old-$(date +%s)'
 done
 healthy
 finish_load 'the other sets'

@@ -18,6 +18,7 @@ mod damaged_backups;
 mod former_ids;
 mod generations;
 mod imports;
+mod kubernetes_page;
 mod looks;
 mod machines;
 mod moved_sets;
