@@ -5,11 +5,13 @@
 //! - [`alarm`] is a timer exact to some ten microseconds; [`samples`] computes percentiles of a few dozen times.
 //! - [`interval`] computes confidence intervals; [`page`] has the tables and charts of the HTML pages.
 //! - [`modes`] has the samples, figures and tables of a comparison of replication modes.
+//! - [`access`] reads the user and TLS settings of a load, and explains a refusal.
 //! - [`prepare`] creates the topics and groups of a load, and leaves existing ones alone.
 //! - [`scale`] is the format of the results of `mqscale`.
 //!
 //! Clusters of real processes and their load are in `raftmq-testbed`.
 
+pub mod access;
 pub mod alarm;
 mod error;
 pub mod feed;

@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use raftmq_client::{Admin, ClientConfig};
+use raftmq_client::{Admin, ClientConfig, ClientTls, Credentials};
 use raftmq_remoting::body::{DUPLICATE_WINDOW, SubscriptionGroupConfig, TopicConfig};
 use raftmq_testbed::cluster::loopback::{LoopbackMachines, address};
 
@@ -122,4 +122,59 @@ async fn a_load_changes_an_existing_topic_or_group_only_on_request() {
     load("--update-topic --queues 20");
     (wanted.read_queue_nums, wanted.write_queue_nums) = (20, 20);
     assert_eq!(cluster.orders().await, [Some(wanted.clone()), Some(wanted)]);
+}
+
+#[tokio::test]
+async fn every_mode_works_with_users_and_tls_and_explains_a_refusal() {
+    let settings = [
+        "tls.server.mode=enforcing",
+        "authenticationEnabled=true",
+        "authorizationEnabled=true",
+        r#"initAuthenticationUser={"username":"admin","password":"secret"}"#,
+    ];
+    let client = ClientConfig {
+        credentials: Some(Credentials::new("admin", "secret")),
+        tls: Some(ClientTls::new(None, None).unwrap()),
+        ..ClientConfig::new("")
+    };
+    let cluster = Cluster::start(&settings, client).await;
+    let file = cluster.machines.dir.path().join("tools.yml");
+    std::fs::write(file, "accessKey: admin\nsecretKey: secret\n").unwrap();
+    let (user, tls) = (("RAFTMQ_CREDENTIALS", "tools.yml"), ("RAFTMQ_TLS", "true"));
+
+    for flags in [
+        "--mode produce --keys --tags 2",
+        "--mode produce --binary --send-batch 3",
+        "--mode produce --size 200000",
+        "--mode end-to-end --verify",
+        "--mode consume --verify --binary",
+        "--mode pop",
+    ] {
+        let mut load = cluster.mqbench(&format!("{flags} --messages 5 --seconds 120 --json"));
+        let report = ends_with(0, load.envs([user, tls]));
+        assert!(report.contains(r#""errors":{}"#), "{flags}: {report}");
+    }
+    let compare = "--mode compare -y --levels leader,majority --rounds 2 --rates 100 --seconds 1 -s 16 --budget-mib 64";
+    for mut load in [
+        cluster.mqbench("--mode probe --seconds 120"),
+        cluster.mqbench("--mode masters"),
+        cluster.mqbench(compare),
+        cluster.mqgrpc(&format!("send -n {}", cluster.machines.name_server(0))),
+        cluster.mqgrpc("receive"),
+        cluster.mqgrpc("idle"),
+    ] {
+        ends_with(0, load.envs([user, tls]));
+    }
+
+    for (given, (missing, _)) in [(user, tls), (tls, user)] {
+        for mut load in [
+            cluster.mqbench("--rate 10 --seconds 1"),
+            cluster.mqbench("--mode consume"),
+            cluster.mqbench(compare),
+            cluster.mqgrpc("send"),
+        ] {
+            let text = ends_with(1, load.envs([given]));
+            assert!(text.contains(&format!("set {missing}")), "{load:?}: {text}");
+        }
+    }
 }

@@ -29,10 +29,19 @@ impl ClientConfig {
     /// A file that it names cannot be used.
     pub fn of_tool(namesrv_addrs: impl Into<String>) -> Result<Self, ClientError> {
         Ok(Self {
-            credentials: credentials().map_err(ClientError::Invalid)?,
+            credentials: Self::tool_user()?
+                .map(|(user, password)| Credentials::new(user, &password)),
             tls: tls().map_err(ClientError::Invalid)?,
             ..Self::new(namesrv_addrs)
         })
+    }
+
+    /// The name and password of [`Self::of_tool`], for a tool that signs gRPC calls.
+    ///
+    /// # Errors
+    /// The file cannot be used.
+    pub fn tool_user() -> Result<Option<(String, String)>, ClientError> {
+        credentials().map_err(ClientError::Invalid)
     }
 }
 
@@ -68,7 +77,7 @@ fn tls() -> Result<Option<ClientTls>, String> {
     ClientTls::new(trusted, chain.as_deref().zip(key.as_deref())).map(Some)
 }
 
-fn credentials() -> Result<Option<Credentials>, String> {
+fn credentials() -> Result<Option<(String, String)>, String> {
     let java = variable("ROCKETMQ_HOME").map(|home| home.join("conf/tools.yml"));
     let java = java.filter(|path: &PathBuf| path.exists());
     let Some(path) = variable("RAFTMQ_CREDENTIALS").or(java) else {
@@ -77,9 +86,8 @@ fn credentials() -> Result<Option<Credentials>, String> {
     read_file(&path).map_err(|why| format!("{}: {why}", path.display()))
 }
 
-fn read_file(path: &Path) -> Result<Option<Credentials>, String> {
-    let keys = read(&std::fs::read(path).map_err(|e| e.to_string())?)?;
-    Ok(keys.map(|(user, password)| Credentials::new(user, &password)))
+fn read_file(path: &Path) -> Result<Option<(String, String)>, String> {
+    read(&std::fs::read(path).map_err(|e| e.to_string())?)
 }
 
 #[derive(Default, Deserialize)]

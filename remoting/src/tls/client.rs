@@ -46,6 +46,14 @@ impl ClientTls {
         Ok(Self(Arc::new(Reloaded::new(files, make)?)))
     }
 
+    /// Opens a connection for a caller that writes remoting frames itself.
+    ///
+    /// # Errors
+    /// The server cannot be reached, or the handshake fails.
+    pub async fn connect(&self, addr: &str) -> io::Result<TlsStream<TcpStream>> {
+        handshake(self.0.get(), addr, |_| Ok(())).await
+    }
+
     /// Makes connections with it.
     pub fn connector(self) -> Connector {
         self.connector_with(|_| Ok(()))

@@ -172,7 +172,7 @@ const HOUSES: &[House] = &[
         "benches",
         &[
             "modes",
-            "alarm error feed interval local page page_cache prepare samples scale",
+            "access alarm error feed interval local page page_cache prepare samples scale",
         ],
     ),
     (

@@ -8,6 +8,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use raftmq_testbed::access::ClientAccess;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -45,6 +47,7 @@ pub struct Connection {
     pub set: String,
     pub shared: Arc<Shared>,
     pub routes: Arc<Routes>,
+    pub access: ClientAccess,
     /// Bytes after the head of every request.
     pub tail: Bytes,
     /// Longest wait for an answer.
@@ -55,31 +58,38 @@ impl Connection {
     /// Connects to the set's master, again after each error, until it is dropped.
     pub async fn run<T: RequestSource>(self, mut talk: T) {
         loop {
-            let addr = self.routes.addr(&self.set);
-            let connected = match &addr {
-                Some(addr) => connect(addr, self.shared.timeout).await,
-                None => None,
-            };
-            let (Some(stream), Some(addr)) = (connected, addr) else {
+            if self.connect_and_talk(&mut talk).await.is_none() {
                 self.shared.stats.lock().error("no connection", 1);
-                self.routes.ask();
-                sleep(PAUSE).await;
-                continue;
-            };
-            self.shared.connected.fetch_add(1, Ordering::Relaxed);
-            talk.connected(true, &mut self.shared.stats.lock());
-            self.talk(stream, &addr, &mut talk).await;
-            self.shared.connected.fetch_sub(1, Ordering::Relaxed);
-            talk.connected(false, &mut self.shared.stats.lock());
+            }
             self.routes.ask();
             sleep(PAUSE).await;
         }
     }
 
+    /// None: there was no connection. Each kind of stream gets its own code, so plain TCP pays nothing for TLS.
+    async fn connect_and_talk<T: RequestSource>(&self, talk: &mut T) -> Option<()> {
+        let (addr, limit) = (self.routes.addr(&self.set)?, self.shared.timeout);
+        match &self.access.tls {
+            Some(tls) => {
+                let stream = timeout(limit, tls.connect(&addr)).await.ok()?.ok()?;
+                self.talk(stream, &addr, talk).await;
+            }
+            None => self.talk(connect(&addr, limit).await?, &addr, talk).await,
+        }
+        Some(())
+    }
+
     /// Uses a connection until it is lost or the set has another master.
-    async fn talk<T: RequestSource>(&self, stream: TcpStream, addr: &str, talk: &mut T) {
+    async fn talk<T: RequestSource>(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin,
+        addr: &str,
+        talk: &mut T,
+    ) {
+        self.shared.connected.fetch_add(1, Ordering::Relaxed);
+        talk.connected(true, &mut self.shared.stats.lock());
         let reader = Reader::new(T::PULLS);
-        let mut link = FramedSocket::new(stream, self.tail.clone());
+        let mut link = FramedSocket::new(stream, self.tail.clone(), self.access.credentials());
         let sweep = (self.patience / 8).clamp(PAUSE, Duration::from_millis(500));
         let mut tick = pin!(sleep(sweep));
         let mut soon = false;
@@ -130,6 +140,8 @@ impl Connection {
             }
         })
         .await;
+        self.shared.connected.fetch_sub(1, Ordering::Relaxed);
+        talk.connected(false, &mut self.shared.stats.lock());
     }
 }
 

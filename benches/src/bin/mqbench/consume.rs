@@ -130,6 +130,7 @@ pub fn start(
                     set: (*set).to_owned(),
                     shared: shared.clone(),
                     routes: plan.routes.clone(),
+                    access: args.access.clone(),
                     tail: Default::default(),
                     patience: shared.timeout + Duration::from_millis(hold),
                 };

@@ -28,8 +28,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
+use raftmq_benches::access;
 use raftmq_client::Admin;
 use raftmq_testbed::TestbedError;
+use raftmq_testbed::access::ClientAccess;
 use raftmq_testbed::stop::StopSignal;
 
 /// Exit status after Ctrl-C, as shells have it.
@@ -38,7 +40,7 @@ const INTERRUPTED: u8 = 130;
 /// Measures throughput and latency: it sends with a fixed number of messages in flight or at a fixed rate, consumes, or does both.
 /// SIGUSR1 ends the measurement early.
 #[derive(Parser, Clone)]
-#[command(name = "mqbench", version)]
+#[command(name = "mqbench", version, after_help = access::HELP)]
 struct Args {
     /// Selects the workload or action.
     #[arg(long, value_enum, default_value_t = Mode::Produce)]
@@ -188,6 +190,9 @@ struct Args {
     #[arg(skip)]
     no_wait: bool,
 
+    #[arg(skip)]
+    access: ClientAccess,
+
     #[command(flatten)]
     compare: compare::Options,
 }
@@ -241,7 +246,7 @@ fn main() -> ExitCode {
             .build(),
     };
     let ended = match runtime {
-        Ok(runtime) => runtime.block_on(run(&args)),
+        Ok(runtime) => runtime.block_on(run_and_explain(args)),
         Err(source) => Err(TestbedError::Io {
             path: "threads".into(),
             source,
@@ -254,6 +259,27 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+async fn run_and_explain(mut args: Args) -> Result<ExitCode, TestbedError> {
+    if matches!(args.mode, Mode::Report) {
+        return run(&args).await;
+    }
+    args.access = access::of_tool()?;
+    let ended = run(&args).await;
+    // A refused one-way send looks like a successful one.
+    let may_be_refused = ended.as_ref().map_or(true, |code| {
+        *code == ExitCode::FAILURE || args.oneway && *code == ExitCode::SUCCESS
+    });
+    let refusal = match &args.raw_addr {
+        _ if !may_be_refused => None,
+        Some(addr) => access::remoting_refusal(&args.access, addr).await,
+        None => access::cluster_refusal(&args.access, &args.namesrv).await,
+    };
+    if let Some(refusal) = refusal {
+        eprintln!("mqbench: {refusal}");
+    }
+    ended
 }
 
 async fn run(args: &Args) -> Result<ExitCode, TestbedError> {

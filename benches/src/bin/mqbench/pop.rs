@@ -73,7 +73,7 @@ pub async fn run(args: &Args) -> Result<Report, TestbedError> {
         all_done: Notify::new(),
     });
     let clients =
-        (0..args.connections).map(|_| RemotingClient::new(ClientOptions::default(), None));
+        (0..args.connections).map(|_| args.access.remoting(ClientOptions::default(), None));
     let clients: Vec<_> = clients.collect();
     let sets: Vec<&String> = plan.sets.keys().collect();
     if (args.inflight as usize) < sets.len() * plan.topics.len() {

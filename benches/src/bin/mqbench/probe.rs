@@ -35,6 +35,7 @@ pub async fn run(args: &Args) -> Result<(), TestbedError> {
 async fn send_one(args: &Args) -> Result<(), TestbedError> {
     prepare_topics(args).await?;
     let mut config = ProducerConfig::new(&args.namesrv, "mqbench-probe");
+    config.client = args.access.config(&args.namesrv);
     config.send_timeout = Duration::from_secs(1);
     let producer = Producer::new(config)?;
     let sent = producer.send(Message::new(&args.topic, "probe")).await;

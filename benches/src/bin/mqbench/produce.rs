@@ -110,6 +110,7 @@ pub fn start(
             set: set.clone(),
             shared: shared.clone(),
             routes: plan.routes.clone(),
+            access: args.access.clone(),
             tail: shape.tail(),
             patience: shared.timeout,
         };

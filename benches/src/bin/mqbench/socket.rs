@@ -5,10 +5,10 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use bytes::Bytes;
-use raftmq_remoting::frame::MAX_FRAME_LENGTH;
+use bytes::{Buf, Bytes};
+use raftmq_client::Credentials;
+use raftmq_remoting::frame::{MAX_FRAME_LENGTH, decode_frame, encode};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 
 /// Most bytes of one read. A longer frame gets more room.
 const READ_BUFFER: usize = 64 << 10;
@@ -20,21 +20,24 @@ const PIECES: usize = 64;
 const WRITTEN_KEPT: usize = 256 << 10;
 
 /// An open connection.
-pub struct FramedSocket {
-    stream: TcpStream,
+pub struct FramedSocket<S> {
+    stream: S,
     input: Vec<u8>,
     filled: usize,
     pub out: RequestBuffer,
+    /// The user, and the requests that were taken from `out` and signed.
+    signed: Option<(Credentials, RequestBuffer)>,
 }
 
-impl FramedSocket {
+impl<S: AsyncRead + AsyncWrite + Unpin> FramedSocket<S> {
     /// `tail` follows the head of every request.
-    pub fn new(stream: TcpStream, tail: Bytes) -> Self {
+    pub fn new(stream: S, tail: Bytes, user: Option<Credentials>) -> Self {
         Self {
             stream,
             input: vec![0; READ_BUFFER],
             filled: 0,
             out: RequestBuffer::new(tail),
+            signed: user.map(|user| (user, RequestBuffer::new(Bytes::new()))),
         }
     }
 
@@ -85,17 +88,25 @@ impl FramedSocket {
     /// # Errors
     /// The connection is closed.
     pub fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while !self.out.is_empty() {
+        let out = match &mut self.signed {
+            Some((user, signed)) => {
+                self.out.sign_into(signed, user)?;
+                signed
+            }
+            None => &mut self.out,
+        };
+        while !out.is_empty() {
             let mut pieces = [IoSlice::new(&[]); PIECES];
-            let count = self.out.pieces(&mut pieces);
+            let count = out.pieces(&mut pieces);
             let stream = Pin::new(&mut self.stream);
             let written = ready!(stream.poll_write_vectored(cx, &pieces[..count]))?;
             if written == 0 {
                 return Poll::Ready(Err(ErrorKind::WriteZero.into()));
             }
-            self.out.advance(written);
+            out.advance(written);
         }
-        Poll::Ready(Ok(()))
+        // TLS has a buffer of its own.
+        Pin::new(&mut self.stream).poll_flush(cx)
     }
 }
 
@@ -153,6 +164,29 @@ impl RequestBuffer {
 
     pub fn is_empty(&self) -> bool {
         self.written == self.heads.len() && self.ends.is_empty()
+    }
+
+    /// Signs all requests and moves them to `signed`. A signature covers decoded values, so a template cannot be patched.
+    fn sign_into(&mut self, signed: &mut Self, user: &Credentials) -> io::Result<()> {
+        let mut frames = Vec::new();
+        while !self.is_empty() {
+            let (mut pieces, before) = ([IoSlice::new(&[]); PIECES], frames.len());
+            let count = self.pieces(&mut pieces);
+            for piece in &pieces[..count] {
+                frames.extend_from_slice(piece);
+            }
+            self.advance(frames.len() - before);
+        }
+        let (mut frames, mut frame) = (Bytes::from(frames), Vec::new());
+        while frames.has_remaining() {
+            let length = frames.get_u32() as usize;
+            let mut request = decode_frame(frames.split_to(length)).map_err(io::Error::other)?;
+            user.sign(&mut request);
+            frame.clear();
+            encode(&request, &mut frame).map_err(io::Error::other)?;
+            signed.push(&frame);
+        }
+        Ok(())
     }
 
     /// Collects the next pieces. Returns their number.

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use clap::{Parser, ValueEnum};
 use hdrhistogram::Histogram;
 use parking_lot::Mutex;
+use raftmq_benches::access;
 use raftmq_benches::prepare::{self, TopicOptions};
 use raftmq_client::Admin;
 use raftmq_proto::rocketmq::settings::PubSub;
@@ -18,6 +19,7 @@ use raftmq_proto::rocketmq::{
     ClientType, Settings, Subscription, SubscriptionEntry, TelemetryCommand,
 };
 use raftmq_testbed::TestbedError;
+use raftmq_testbed::access::ClientAccess;
 use raftmq_testbed::load::grpc::{GrpcClient, resource};
 use raftmq_testbed::proc_stat::ProcessUsage;
 use tokio::runtime::Builder;
@@ -39,7 +41,7 @@ const CONNECTING: usize = 64;
 /// Sends messages, or receives and acknowledges them, or only keeps clients connected. Prints one line. Or it is a bare
 /// server for such a load.
 #[derive(Parser, Clone)]
-#[command(name = "mqgrpc", version, args_override_self = true)]
+#[command(name = "mqgrpc", version, args_override_self = true, after_help = access::HELP)]
 struct Args {
     #[arg(value_enum)]
     mode: Mode,
@@ -88,6 +90,9 @@ struct Args {
     /// Process ids of the servers, separated by commas. Their processor time and memory are reported.
     #[arg(long, value_delimiter = ',')]
     pids: Vec<u32>,
+
+    #[arg(skip)]
+    access: ClientAccess,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -122,7 +127,7 @@ fn main() -> ExitCode {
         _ => Builder::new_current_thread(),
     };
     let ended = match runtime.enable_all().build() {
-        Ok(runtime) => runtime.block_on(run(&args)),
+        Ok(runtime) => runtime.block_on(run_and_explain(args)),
         Err(e) => Err(TestbedError::io("threads")(e)),
     };
     match ended {
@@ -132,6 +137,18 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+async fn run_and_explain(mut args: Args) -> Result<(), TestbedError> {
+    args.access = access::of_tool()?;
+    let ended = run(&args).await;
+    if ended.is_err()
+        && args.mode != Mode::Echo
+        && let Some(refusal) = access::grpc_refusal(&args.access, &args.addr).await
+    {
+        eprintln!("mqgrpc: {refusal}");
+    }
+    ended
 }
 
 async fn run(args: &Args) -> Result<(), TestbedError> {
@@ -157,7 +174,7 @@ async fn prepare(args: &Args, namesrv: &str) -> Result<(), TestbedError> {
     tokio::time::sleep(Duration::from_secs(1)).await;
     if args.mode == Mode::Send && !has_consumed {
         // A new group begins at the end of a topic. So it must ask once before the messages are sent.
-        let client = GrpcClient::new(&args.addr, "mqgrpc", TIMEOUT)?;
+        let client = GrpcClient::with_access(&args.addr, "mqgrpc", TIMEOUT, &args.access)?;
         let _known = present(args, &client).await?;
         let from = (args.group.as_str(), args.topic.as_str());
         let asked = client.receive(from, 1, INVISIBLE, POLL).await;
@@ -199,7 +216,7 @@ async fn load(args: &Args) -> Result<(), TestbedError> {
         errors: AtomicU64::new(0),
     });
     let clients: Vec<GrpcClient> = (0..args.connections.max(1))
-        .map(|n| GrpcClient::new(&args.addr, &format!("mqgrpc-{n}"), TIMEOUT))
+        .map(|n| GrpcClient::with_access(&args.addr, &format!("mqgrpc-{n}"), TIMEOUT, &args.access))
         .collect::<Result<_, _>>()?;
     let mut known = Vec::new();
     for client in &clients {
@@ -301,7 +318,8 @@ async fn idle(args: &Args) -> Result<(), TestbedError> {
         let (args, connected, places) = (args.clone(), connected.clone(), places.clone());
         clients.spawn(async move {
             let place = places.acquire_owned().await;
-            let client = GrpcClient::new(&args.addr, &format!("idle-{n}"), TIMEOUT)?;
+            let client =
+                GrpcClient::with_access(&args.addr, &format!("idle-{n}"), TIMEOUT, &args.access)?;
             let (say, _hears) = present(&args, &client).await?;
             let failed =
                 |failed: raftmq_testbed::load::grpc::GrpcFailure| TestbedError::Failed(failed.why);

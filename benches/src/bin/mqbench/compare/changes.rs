@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use raftmq_client::ClientError;
 use raftmq_remoting::body::TopicConfig;
+use raftmq_remoting::{RemotingCommand, request_code, response_code};
 use raftmq_testbed::TestbedError;
 use tokio::time::sleep;
 
@@ -111,6 +112,7 @@ impl<'a> Changes<'a> {
             write_queue_nums: self.args.queues,
             ..TopicConfig::default()
         };
+        self.check_route_deletion().await?;
         self.has_topic = true;
         admin.create_topic(&self.cluster.name, &config).await?;
         retry(async || {
@@ -120,6 +122,23 @@ impl<'a> Changes<'a> {
             }
         })
         .await
+    }
+
+    /// A protected name server accepts changes from one user only. The topic has no route yet, so this deletes nothing.
+    async fn check_route_deletion(&self) -> Result<(), TestbedError> {
+        let admin = &self.cluster.admin;
+        for addr in admin.name_servers() {
+            let request = RemotingCommand::request(request_code::DELETE_TOPIC_IN_NAMESRV)
+                .with_ext("topic", &self.args.topic);
+            if let Err(error) = admin.call(addr, request).await
+                && error.code() == Some(response_code::NO_PERMISSION)
+            {
+                return Err(failed(format!(
+                    "the topic could not be deleted afterwards: {error}. Put that user into RAFTMQ_CREDENTIALS"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Gives each set the `ackQuorum` that a level needs.

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use clap::ValueEnum;
 use raftmq_client::{Admin, ClientError};
 use raftmq_remoting::body::RaftStatus;
+use raftmq_remoting::response_code;
 use raftmq_testbed::TestbedError;
 use tokio::time::sleep;
 
@@ -94,19 +95,19 @@ impl Cluster {
 
 impl Set {
     async fn read(admin: &Admin, name: &str, master: &str) -> Result<Self, TestbedError> {
-        let status = admin.raft_status(master).await.map_err(|error| {
-            failed(format!(
-                "{name} reports no Raft status, which only RaftMQ has: {error}"
-            ))
-        })?;
+        let status = admin
+            .raft_status(master)
+            .await
+            .map_err(|error| match error.code() {
+                None | Some(response_code::NO_PERMISSION) => failed(format!("{name}: {error}")),
+                Some(_) => failed(format!(
+                    "{name} reports no Raft status, which only RaftMQ has: {error}"
+                )),
+            })?;
         check_health(&status)?;
         let (settings, runtime) =
             tokio::try_join!(admin.broker_config(master), admin.runtime_info(master))?;
         let setting = |key: &str| settings.get(key).map_or("", String::as_str);
-        if setting("authenticationEnabled") == "true" || setting("tls.server.mode") == "enforcing" {
-            let why = "demands users or TLS, and mqbench sends its messages without both";
-            return Err(failed(format!("{name} {why}")));
-        }
         let level = Level::from_str(setting(ACK_QUORUM), true);
         if setting("brokerRole") == "SLAVE" && level.is_err() {
             let why = "is led by a former slave, whose level is not known: set its ackQuorum first";
