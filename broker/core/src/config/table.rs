@@ -435,7 +435,7 @@ raftmq_server::settings! {
     // ---- console ------------------------------------------------------------------------------------------------
     /// The port of the console and its JSON API. Default 8088; 0 disables it.
     console_port: u16 = "consolePort", 8088, 0..=65535;
-    /// The local address of the console port. On any address other than 127.0.0.1, the console uses TLS, and only
+    /// The local address of the console port. Unless it is a loopback address, the console uses TLS, and only
     /// authenticated users can make changes. Default `127.0.0.1`.
     console_host: String = "consoleHost", "127.0.0.1".to_owned();
     /// Additional host names by which browsers reach the console, separated by `;`. IP addresses, `localhost`,
