@@ -139,3 +139,29 @@ async fn five_machines_serve_every_set_at_its_external_port() {
         .await;
     machines.stop_all();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_taken_external_port_is_logged_once() {
+    let mut machines = idle_machines(1);
+    let _other_program = std::net::TcpListener::bind(machines.external_addr(0, 0)).unwrap();
+    machines.start_as(
+        0,
+        &[
+            "--bootstrap",
+            &format!("externalAddress={}", machines.external_addr(0, 0)),
+        ],
+    );
+    let errors = || {
+        let log = std::fs::read_to_string(machines.store(0).with_extension("log"));
+        log.unwrap_or_default()
+            .matches("cannot listen for externalAddress")
+            .count()
+    };
+    eventually("the port is reported", async || {
+        (errors() > 0).then_some(())
+    })
+    .await;
+    // Time for further attempts.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(errors(), 1);
+}

@@ -24,7 +24,6 @@ use raftmq_broker_core::set::registration::external::{is_wanted, serves};
 use raftmq_broker_core::task::boxed;
 use raftmq_remoting::client::RemotingClient;
 use raftmq_remoting::handler::{Handler, Request};
-use raftmq_remoting::logging::LogLimit;
 use raftmq_remoting::server::{self, Adopter, Server, ServerOptions};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -181,7 +180,7 @@ impl Process {
 
     /// Keeps the ports open until no replica needs them.
     async fn listen(self: &Arc<Self>) {
-        static LIMIT: LogLimit = LogLimit::new();
+        let mut logged = None;
         let mut open: BTreeMap<u16, Server> = BTreeMap::new();
         let mut in_use = None;
         while let Some(replica) = self.any_replica() {
@@ -210,8 +209,13 @@ impl Process {
             while let Some((_, server)) = in_use.and_then(|_| open.pop_first()) {
                 server.shutdown().await;
             }
-            if let Some(error) = failure.as_deref().filter(|_| LIMIT.allow().is_some()) {
-                tracing::error!(error, "cannot listen for externalAddress");
+            // `mqadmin check` shows a failure for as long as it lasts.
+            if failure != logged {
+                match &failure {
+                    Some(error) => tracing::error!(error, "cannot listen for externalAddress"),
+                    None => tracing::info!("the ports for externalAddress are open"),
+                }
+                logged.clone_from(&failure);
             }
             self.report(failure);
             tokio::select! {
