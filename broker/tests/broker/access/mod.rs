@@ -522,11 +522,12 @@ async fn the_audit_can_be_read_as_a_topic() {
     let root = root(&addr).await;
     user(&root, "eve").await;
     let eve = Client::as_user(&addr, "eve", "evepass");
-    eve.invoke(Send::to("Orders"))
-        .await
-        .assert_code(response::NO_PERMISSION);
     let topic = "RMQ_SYS_AUDIT_TOPIC";
     eventually("both are recorded", async || {
+        // The wait for the first user may have used up this second's records of refusals.
+        eve.invoke(Send::to("Orders"))
+            .await
+            .assert_code(response::NO_PERMISSION);
         let mut lines = String::new();
         for offset in 0..5 {
             let answer = root.pull(topic, offset).await;
