@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use raftmq_store::StoreError;
 use raftmq_store::commitlog::CommitLog;
 use raftmq_store::commitlog::damage::Damage;
-use raftmq_store::vfs::FileSystem;
+use raftmq_store::vfs::{FileSystem, is_present};
 
 use crate::environment::{blocking, clock};
 use crate::log::pending_jump::PendingJump;
@@ -90,7 +90,7 @@ impl Eligibility {
     ) -> Result<Arc<Self>, StoreError> {
         let path = dir.join("quarantine");
         let failed = |e| StoreError::io(format!("write {}", path.display()), e);
-        let mut lost_end = lost_end || fs.exists(&path);
+        let mut lost_end = lost_end || is_present(fs.as_ref(), &path)?;
         let found_lost_end = lost_end;
         let jump = Arc::new(PendingJump::open(fs.clone(), dir));
         if lost_end {
@@ -101,7 +101,7 @@ impl Eligibility {
                 "acknowledged messages may be missing at the end of the log, and this replica starts without them"
             );
             lost_end = false;
-            if fs.exists(&path) {
+            if is_present(fs.as_ref(), &path)? {
                 fs.remove_file(&path).map_err(failed)?;
             }
         }

@@ -4,7 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
-use raftmq_store::vfs::FileSystem;
+use raftmq_store::vfs::{FileSystem, is_present};
 use raftmq_store::{Result, StoreError};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -76,7 +76,7 @@ impl Identity {
     /// [`StoreError::Corrupt`]; I/O.
     pub fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Identity>> {
         let path = Self::path(dir);
-        if !fs.exists(&path) {
+        if !is_present(fs, &path)? {
             return Ok(None);
         }
         let bytes = fs

@@ -38,7 +38,7 @@ impl PendingJump {
     /// Reads the state of a store directory.
     pub fn open(fs: Arc<dyn FileSystem>, dir: PathBuf) -> Self {
         Self {
-            is_pending: AtomicBool::new(fs.exists(&dir.join(FILE))),
+            is_pending: AtomicBool::new(fs.try_exists(&dir.join(FILE)).unwrap_or(true)),
             fs,
             dir: Mutex::new(dir),
         }

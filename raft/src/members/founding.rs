@@ -44,7 +44,8 @@ async fn connect(net: &Net, peer: &Peer) -> Result<PeerClient, String> {
 pub fn introduction(shared: &Shared) -> pb::HelloResponse {
     let identity = shared.identity.lock().clone();
     let marker = shared.options.store_dir.join(JOIN_ONLY);
-    let joins_only = identity.membership.is_none() && shared.environment.storage.fs.exists(&marker);
+    let fs = &shared.environment.storage.fs;
+    let joins_only = identity.membership.is_none() && fs.try_exists(&marker).unwrap_or(true);
     let will_not_found = joins_only.then(|| {
         format!(
             "the set existed before a restore, or is on another machine: start the broker that has it; if it is lost for \

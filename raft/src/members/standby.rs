@@ -39,7 +39,8 @@ pub fn check(shared: &Shared) -> Result<(), ChangeError> {
 /// Whether this standby was still catching up when it last heard a leader.
 pub fn was_far_behind(shared: &Shared) -> bool {
     let marker = shared.options.store_dir.join(CATCHING_UP);
-    shared.environment.storage.fs.exists(&marker)
+    let fs = &shared.environment.storage.fs;
+    fs.try_exists(&marker).unwrap_or(true)
 }
 
 /// Keeps the file [`CATCHING_UP`] up to date for the life of a standby. It is a file, because the event that takes the first site

@@ -170,7 +170,7 @@ fn open_store(
             "there is a log and no vote: a replica that forgot its vote must not vote; set this directory aside; a new replica has to take its place",
         );
     }
-    if store.log.bounds().1.is_some() && !Identity::exists(fs, &options.store_dir) {
+    if store.log.bounds().1.is_some() && Identity::read(fs, &options.store_dir)?.is_none() {
         return unusable(
             "there is a log and no identity: nobody knows which replica of which set this is; set this directory aside; a new replica has to take its place",
         );

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use raftmq_store::vfs::FileSystem;
+use raftmq_store::vfs::{FileSystem, is_present};
 use raftmq_store::{AppliedState, Command, StoreError};
 use serde::{Deserialize, Serialize};
 
@@ -122,7 +122,7 @@ pub(super) fn finish(fs: &dyn FileSystem, dir: &Path) -> Result<(), StoreError> 
     // Missing entries are lost now: no other replica can have more.
     for name in ["quarantine", CATCHING_UP, REPLACED, PROMOTED, PARENT] {
         let path = dir.join(name);
-        if fs.exists(&path) {
+        if is_present(fs, &path)? {
             let removed = fs.remove_file(&path);
             removed.map_err(|e| StoreError::io(format!("remove {}", path.display()), e))?;
         }

@@ -12,7 +12,7 @@ use std::path::Path;
 
 use raftmq_store::Result;
 use raftmq_store::commitlog::vote;
-use raftmq_store::vfs::FileSystem;
+use raftmq_store::vfs::{FileSystem, is_present};
 
 pub use crate::identity::{Identity, JOIN_ONLY, OwnMembership, new_id};
 pub use crate::log::pending_jump::write as write_pending_jump;
@@ -90,7 +90,7 @@ pub fn has_had_election(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
 
 fn read_vote(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Vote>> {
     let path = dir.join("commitlog/vote");
-    if !fs.exists(&path) {
+    if !is_present(fs, &path)? {
         return Ok(None);
     }
     let vote = vote::read(fs, &path)?;

@@ -7,7 +7,7 @@
 use std::path::Path;
 
 use raftmq_store::StoreError;
-use raftmq_store::vfs::FileSystem;
+use raftmq_store::vfs::{FileSystem, is_present};
 
 use super::alone::{Amend, start_generation_on};
 use super::generation::Origin;
@@ -23,8 +23,8 @@ use crate::options::ReplicaOptions;
 /// [`RaftError::Hopeless`]: the directory has a successor. As [`go_alone`](super::go_alone).
 pub fn before_start(environment: &Environment, options: &ReplicaOptions) -> Result<(), RaftError> {
     let (fs, dir) = (environment.storage.fs.as_ref(), &options.store_dir);
-    let is_promoted = fs.exists(&dir.join(PROMOTED));
-    if fs.exists(&dir.join(REPLACED)) {
+    let is_promoted = is_present(fs, &dir.join(PROMOTED))?;
+    if is_present(fs, &dir.join(REPLACED))? {
         // An older program has written only one of the two files.
         if !is_promoted {
             mark(fs, &dir.join(PROMOTED), GOING_BACK)?;

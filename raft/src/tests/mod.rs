@@ -26,6 +26,7 @@ mod slow_connections;
 mod standby;
 mod storage;
 mod support;
+mod unreadable_files;
 mod versions;
 mod waiting_room;
 mod witness;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use raftmq_proto::raft as pb;
 use raftmq_store::StoreError;
-use raftmq_store::vfs::FileSystem;
+use raftmq_store::vfs::{FileSystem, is_present};
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
@@ -76,7 +76,7 @@ impl Records {
         let path = dir.join(FILE);
         let failed = |e| StoreError::io(format!("use {}", path.display()), e);
         fs.make_dir(dir).map_err(failed)?;
-        let mut content = match fs.exists(&path) {
+        let mut content = match is_present(fs.as_ref(), &path)? {
             true => decode(&path, &fs.read(&path).map_err(failed)?)?,
             false => Content {
                 format: FORMAT,

@@ -139,7 +139,10 @@ pub trait FileSystem: Send + Sync {
 }
 
 /// [`FileSystem::try_exists`], with the path in its error.
-pub(crate) fn is_present(fs: &dyn FileSystem, path: &Path) -> Result<bool, StoreError> {
+///
+/// # Errors
+/// I/O.
+pub fn is_present(fs: &dyn FileSystem, path: &Path) -> Result<bool, StoreError> {
     fs.try_exists(path)
         .map_err(|e| StoreError::io(format!("look at {}", path.display()), e))
 }
