@@ -291,27 +291,34 @@ async fn a_slave_keeps_what_its_master_has_given_up() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slave_notices_a_master_on_an_old_copy_of_its_directory() {
-    master_on_an_old_copy_stores(5).await;
-}
-
-/// The master then sends no entry that the slave has.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_slave_notices_a_master_on_an_old_copy_with_a_much_longer_log() {
-    master_on_an_old_copy_stores(100).await;
-}
-
-async fn master_on_an_old_copy_stores(messages: usize) {
     let mut pair = Pair::start(AckLevel::Majority).await;
     pair.lose_tail().await;
     // Nothing tells the master, and it uses a term a second time.
     pair.machine.boots -= 1;
     pair.start_master(false).await;
-    for _ in 0..messages {
+    for _ in 0..5 {
         send(&pair.master, "in their place").await;
     }
     pair.slave = open_with(pair.of_slave.clone()).await;
     gives_up(&pair.slave, "differs from its master's").await;
     pair.has_all(&pair.slave).await;
+    pair.stop().await;
+}
+
+/// In its next term the master finds the slave's last log id in its own log, and sends only later entries.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slave_notices_a_master_on_an_old_copy_with_a_much_longer_log() {
+    let mut pair = Pair::start(AckLevel::Majority).await;
+    pair.lose_tail().await;
+    pair.machine.boots -= 1;
+    pair.start_master(false).await;
+    for _ in 0..100 {
+        send(&pair.master, "in their place").await;
+    }
+    pair.master.shutdown().await.expect("closes");
+    pair.start_master(false).await;
+    pair.slave = open_with(pair.of_slave.clone()).await;
+    gives_up(&pair.slave, "differs from its master's").await;
     pair.stop().await;
 }
 
