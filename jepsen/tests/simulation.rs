@@ -114,6 +114,11 @@ fn a_leader_that_finishes_its_own_removal_hands_over() {
 }
 
 #[test]
+fn entries_that_a_master_has_lost_reach_its_frozen_slave_late() {
+    pass_with_members(&["650"]);
+}
+
+#[test]
 fn pairs_lose_their_masters() {
     repeats_with_members("2", "8", &["promotions=", "lost_tails=", "swaps="]);
 }

@@ -14,17 +14,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use openraft::entry::RaftEntry;
+use openraft::raft::VoteRequest;
 use raftmq_proto::raft as pb;
 use raftmq_store::commitlog::format::{EntryKind, check_entry};
 use raftmq_store::commitlog::tail::RawEntry;
 use raftmq_store::commitlog::{Done, EntryId};
 use raftmq_store::{Store, StoreError};
+use tonic::Status;
 
 use crate::eligibility::LastEntry;
 use crate::environment::blocking;
 use crate::error::RaftError;
 use crate::identity::OwnMembership;
-use crate::log::types::{LeaderId, LogEntry, Membership, Vote, decode_stored, replicas};
+use crate::log::types::{LeaderId, LogEntry, Membership, Vote, decode_stored, log_id, replicas};
 use crate::log::vote::{decode_vote, encode_vote};
 use crate::members::pair::TERMS_AFTER_LOSS;
 use crate::options::Node;
@@ -113,6 +115,7 @@ pub async fn fetch(
             to: 0,
             compatibility: shared.compatibility.clone(),
         },
+        ended_term: own_term(shared)?,
         slaves_term: 0,
         has_grown: false,
     };
@@ -154,9 +157,39 @@ pub async fn fetch(
     Ok(!fetch.has_grown || shared.options.accept_data_loss)
 }
 
+fn own_term(shared: &Shared) -> Result<u64, StoreError> {
+    let vote = shared.store.log.vote().map(|bytes| decode_vote(&bytes));
+    Ok(vote.transpose()?.map_or(0, |vote| vote.leader_id.term))
+}
+
+/// Makes this slave refuse the entries of `master` up to `term`. Some may still be on their way. If they arrived after the master has
+/// read this log, the master would write others in their place.
+///
+/// # Errors
+/// No set can have this term, or the core has ended.
+pub async fn end_term(shared: &Shared, master: u64, term: u64) -> Result<(), Status> {
+    let Some((raft, _)) = shared.core.get().filter(|(_, own)| own.from != master) else {
+        return Ok(());
+    };
+    wire::check_bounds(term, 0)?;
+    let vote = Vote::new(term + 1, master);
+    wire::check_jump(
+        own_term(shared).map_err(|e| Status::internal(e.to_string()))?,
+        &vote,
+    )?;
+    // The core compares logs first. Only a later term, or the promise to another leader, may make it refuse.
+    let request = VoteRequest::new(vote, Some(log_id(term + 1, 0)));
+    let voted = raft.vote(request).await;
+    voted
+        .map(drop)
+        .map_err(|e| Status::unavailable(e.to_string()))
+}
+
 struct Fetch<'a> {
     shared: &'a Shared,
     call: Call,
+    /// The term of the own vote at the start. No lost entry has a later one.
+    ended_term: u64,
     /// The highest term in which a slave has voted.
     slaves_term: u64,
     /// The fetched entries have made the slaves voters.
@@ -219,11 +252,14 @@ impl Fetch<'_> {
         };
         let asked = async {
             let mut client = dial(&self.shared.environment.net, addr, ANSWER).await?;
-            let request = call.sign(pb::ReadTailRequest { from })?;
+            let request = call.sign(pb::ReadTailRequest {
+                from,
+                ended_term: Some(self.ended_term),
+            })?;
             let answer = client.read_tail(request).await?.into_inner();
             wire::check_bounds(answer.term, 0)?;
             wire::id_from(answer.last)?;
-            Ok::<_, tonic::Status>(answer)
+            Ok::<_, Status>(answer)
         };
         asked.await.map_err(|status| {
             let (name, why) = (&slave.name, status.message());
@@ -263,8 +299,7 @@ impl Fetch<'_> {
     /// Makes the own term that of the slaves at least, and adds `jump`.
     async fn raise_term(&self, jump: u64) -> Result<(), RaftError> {
         let log = &self.shared.store.log;
-        let voted = log.vote().map(|bytes| decode_vote(&bytes)).transpose()?;
-        let voted = voted.map_or(0, |vote| vote.leader_id.term);
+        let voted = own_term(self.shared)?;
         let term = voted.max(self.slaves_term) + jump;
         if term == voted {
             return Ok(());

@@ -375,7 +375,12 @@ async fn read_tail(
     call: &Call,
     from: Option<u64>,
 ) -> Option<pb::ReadTailResponse> {
-    let request = call.sign(pb::ReadTailRequest { from }).ok()?;
+    let request = call
+        .sign(pb::ReadTailRequest {
+            from,
+            ended_term: None,
+        })
+        .ok()?;
     Some(client.read_tail(request).await.ok()?.into_inner())
 }
 
