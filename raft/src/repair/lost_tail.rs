@@ -14,19 +14,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use openraft::entry::RaftEntry;
-use openraft::raft::VoteRequest;
 use raftmq_proto::raft as pb;
 use raftmq_store::commitlog::format::{EntryKind, check_entry};
 use raftmq_store::commitlog::tail::RawEntry;
 use raftmq_store::commitlog::{Done, EntryId};
 use raftmq_store::{Store, StoreError};
-use tonic::Status;
 
 use crate::eligibility::LastEntry;
 use crate::environment::blocking;
 use crate::error::RaftError;
 use crate::identity::OwnMembership;
-use crate::log::types::{LeaderId, LogEntry, Membership, Vote, decode_stored, log_id, replicas};
+use crate::log::types::{LeaderId, LogEntry, Membership, Vote, decode_stored, replicas};
 use crate::log::vote::{decode_vote, encode_vote};
 use crate::members::pair::TERMS_AFTER_LOSS;
 use crate::options::Node;
@@ -162,29 +160,6 @@ fn own_term(shared: &Shared) -> Result<u64, StoreError> {
     Ok(vote.transpose()?.map_or(0, |vote| vote.leader_id.term))
 }
 
-/// Makes this slave refuse the entries of `master` up to `term`. Some may still be on their way. If they arrived after the master has
-/// read this log, the master would write others in their place.
-///
-/// # Errors
-/// No set can have this term, or the core has ended.
-pub async fn end_term(shared: &Shared, master: u64, term: u64) -> Result<(), Status> {
-    let Some((raft, _)) = shared.core.get().filter(|(_, own)| own.from != master) else {
-        return Ok(());
-    };
-    wire::check_bounds(term, 0)?;
-    let vote = Vote::new(term + 1, master);
-    wire::check_jump(
-        own_term(shared).map_err(|e| Status::internal(e.to_string()))?,
-        &vote,
-    )?;
-    // The core compares logs first. Only a later term, or the promise to another leader, may make it refuse.
-    let request = VoteRequest::new(vote, Some(log_id(term + 1, 0)));
-    let voted = raft.vote(request).await;
-    voted
-        .map(drop)
-        .map_err(|e| Status::unavailable(e.to_string()))
-}
-
 struct Fetch<'a> {
     shared: &'a Shared,
     call: Call,
@@ -259,7 +234,7 @@ impl Fetch<'_> {
             let answer = client.read_tail(request).await?.into_inner();
             wire::check_bounds(answer.term, 0)?;
             wire::id_from(answer.last)?;
-            Ok::<_, Status>(answer)
+            Ok::<_, tonic::Status>(answer)
         };
         asked.await.map_err(|status| {
             let (name, why) = (&slave.name, status.message());

@@ -25,8 +25,7 @@ use crate::members::admission;
 use crate::members::campaign;
 use crate::members::founding::introduction;
 use crate::members::status::{decline_leadership, own_status};
-use crate::repair::lost_tail;
-use crate::service::replication::{replicate, voted_term};
+use crate::service::replication::{end_term, replicate, voted_term};
 use crate::service::{base_snapshot, founding, install_snapshot, queue_part};
 use crate::shared::Shared;
 use crate::wire::compatibility::Compatibility;
@@ -378,7 +377,7 @@ impl Peer for PeerService {
         let shared = self.shared()?;
         self.check_member(&shared, request.metadata())?;
         if let Some(term) = request.get_ref().ended_term {
-            lost_tail::end_term(&shared, wire::caller(request.metadata()), term).await?;
+            end_term(&shared, wire::caller(request.metadata()), term).await?;
         }
         let (log, from) = (shared.store.log.clone(), request.into_inner().from);
         let last = shared.eligibility.last_entry();

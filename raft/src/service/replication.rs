@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 use futures_util::{Stream, StreamExt};
-use openraft::raft::{AppendEntriesRequest, AppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult, VoteRequest};
 use raftmq_proto::raft as pb;
 use raftmq_store::commitlog::CommitLog;
 use tonic::Status;
@@ -14,7 +14,7 @@ use tonic::Status;
 use crate::agreed_time::AgreedTime;
 use crate::environment::clock;
 use crate::log::Raft;
-use crate::log::types::{LogId, TypeConfig};
+use crate::log::types::{LogId, TypeConfig, Vote, log_id};
 use crate::log::vote::decode_vote;
 use crate::service::own_copy;
 use crate::shared::Shared;
@@ -134,6 +134,26 @@ fn responses<E: Display + 'static>(
     }))
 }
 
+/// Makes this slave refuse the entries of `master` up to `term`. Some may still be on their way. If they arrived after the master has
+/// read this log, the master would write others in their place.
+///
+/// # Errors
+/// No set can have this term, or the core has ended.
+pub async fn end_term(shared: &Shared, master: u64, term: u64) -> Result<(), Status> {
+    let Some((raft, _)) = shared.core.get().filter(|(_, own)| own.from != master) else {
+        return Ok(());
+    };
+    wire::check_bounds(term, 0)?;
+    let vote = Vote::new(term + 1, master);
+    wire::check_jump(voted_term(&shared.store.log)?, &vote)?;
+    // The core compares logs first. Only a later term, or the promise to another leader, may make it refuse.
+    let request = VoteRequest::new(vote, Some(log_id(term + 1, 0)));
+    let voted = raft.vote(request).await;
+    voted
+        .map(drop)
+        .map_err(|e| Status::unavailable(e.to_string()))
+}
+
 /// The term in which this replica voted last; 0 when it never did.
 ///
 /// # Errors
@@ -152,7 +172,7 @@ mod tests {
 
     use super::*;
     use crate::environment::Environment;
-    use crate::log::types::{EntryBody, LeaderId, LogEntry, Vote, log_id};
+    use crate::log::types::{EntryBody, LeaderId, LogEntry};
     use crate::log::vote::encode_vote;
 
     #[test]

@@ -8,8 +8,10 @@ use std::process::Command as Program;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use raftmq_store::StoreError;
+
 use super::support::{
-    Counter, PATIENCE, bodies, message, options, peers, send, serving, transfer, until,
+    Counter, PATIENCE, bodies, message, options, peers, read_bodies, send, serving, transfer, until,
 };
 use crate::error::RaftError;
 use crate::members::membership::answers;
@@ -230,18 +232,23 @@ async fn check(replicas: &[Option<Replica>], sent: &[String]) {
     for replica in replicas.iter().flatten() {
         // A replica applies the last ones a little later, and its queues follow the log's start within a second or so.
         let deadline = Instant::now() + PATIENCE;
-        let min = loop {
+        let (min, stored) = loop {
             let (min, max) = replica.queue_range("T", 0).expect("a queue");
-            let first = replica.read_queue("T", 0, min, 1).expect("reads");
-            let start = replica.log_range().0;
-            let followed = first.first().is_none_or(|e| e.physical_offset >= start);
-            if followed && max == sent.len() as i64 {
-                break min;
+            // The last trim may take effect during the read.
+            match read_bodies(replica, 0, min..max) {
+                Ok(stored)
+                    if replica.queue_range("T", 0) == Some((min, max))
+                        && max == sent.len() as i64 =>
+                {
+                    break (min, stored);
+                }
+                Ok(_) | Err(StoreError::Expired { .. } | StoreError::NotLocal { .. }) => {}
+                Err(error) => panic!("{error}"),
             }
             assert!(Instant::now() < deadline, "{max} of {}", sent.len());
             tokio::time::sleep(Duration::from_millis(50)).await;
         };
-        assert!(bodies(replica, 0) == sent[min as usize..], "other messages");
+        assert!(stored == sent[min as usize..], "other messages");
     }
 }
 

@@ -231,19 +231,24 @@ pub async fn transfer(leader: &Replica, to: Option<&str>) -> Member {
 /// Bodies of a queue, as consumers read them.
 pub fn bodies(replica: &Replica, queue_id: i32) -> Vec<String> {
     let (min, max) = replica.queue_range("T", queue_id).unwrap_or((0, 0));
-    let entries = replica
-        .read_queue("T", queue_id, min, (max - min) as usize)
-        .expect("reads");
+    read_bodies(replica, queue_id, min..max).expect("reads")
+}
+
+/// As [`bodies`], for these offsets.
+pub fn read_bodies(
+    replica: &Replica,
+    queue_id: i32,
+    offsets: std::ops::Range<i64>,
+) -> raftmq_store::Result<Vec<String>> {
+    let entries = replica.read_queue("T", queue_id, offsets.start, offsets.count())?;
     let body = |entry: &crate::QueueEntry| {
-        let bytes = replica
-            .read_record(entry.physical_offset, entry.size)
-            .expect("reads");
+        let bytes = replica.read_record(entry.physical_offset, entry.size)?;
         let view = raftmq_remoting::message::StoredRecord::parse(&bytes).expect("a record");
         assert_eq!(
             (view.queue_offset(), view.physical_offset()),
             (entry.queue_offset, entry.physical_offset)
         );
-        String::from_utf8_lossy(view.body()).into_owned()
+        Ok(String::from_utf8_lossy(view.body()).into_owned())
     };
     entries.iter().map(body).collect()
 }
