@@ -67,6 +67,20 @@ impl Set {
         eventually("the time has passed", async || set.now_ms() >= end).await;
     }
 
+    /// The time counts from a request at which the leader knows of the new connection, and it checks those once a second.
+    async fn redelivers_from(&mut self, next: usize, consumer: &mut PushConsumer) {
+        for _ in 0..10 {
+            self.pass_invisible_time().await;
+            let (_, messages) = consumer.client.receive("T", 0).await;
+            if let Some(first) = messages.first() {
+                assert_eq!(first.body, next.to_string());
+                consumer.ack(&messages).await;
+                return consumer.consumes_in_order_from(next + messages.len()).await;
+            }
+        }
+        panic!("the queue is blocked");
+    }
+
     async fn fail_over(&mut self) {
         let leader = self.cluster.wait_for_leader().await;
         self.cluster.stop_one(leader).await;
@@ -172,8 +186,7 @@ async fn a_response_that_is_lost_in_a_fail_over_comes_again() {
     set.connect("a").await.receive().await;
     set.fail_over().await;
     let mut same = set.connect("a").await;
-    set.pass_invisible_time().await;
-    same.consumes_in_order_from(0).await;
+    set.redelivers_from(0, &mut same).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -183,11 +196,13 @@ async fn a_consumer_keeps_its_queue_after_a_fail_over_while_it_acknowledges() {
     set.fail_over().await;
     let (mut same, mut other) = (set.connect("a").await, set.connect("b").await);
     set.pass_invisible_time().await;
+    // This leader has seen no acknowledgement yet.
+    other.gets_nothing().await;
+    set.pass_invisible_time().await;
     same.ack(&messages[..1]).await;
     other.gets_nothing().await;
     // The other acknowledgements may have been lost with the leader.
-    set.pass_invisible_time().await;
-    other.consumes_in_order_from(1).await;
+    set.redelivers_from(1, &mut other).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

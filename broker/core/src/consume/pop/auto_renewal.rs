@@ -6,8 +6,8 @@
 //!
 //! A connected client may lack messages: the answer was lost with a leader or a connection. Then the client has connected
 //! again. So messages that it popped shortly before a connection come back when their invisible time is over. The same holds
-//! for pops that were answered with an error before the log had them. For an ordered pop that time starts again with each
-//! acknowledgement, because a second consumer beside one that still works on the pop would break the order.
+//! for pops that were answered with an error before the log had them. For an ordered pop that time starts again with the doubt, with
+//! each leader and with each acknowledgement, because a second delivery beside a consumer that still works would break the order.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -48,8 +48,8 @@ struct ClientConnections {
     opened: HashMap<RenewingClient, i64>,
     /// Pops that were answered with an error, and may be in the log nevertheless.
     lost: VecDeque<PopId>,
-    /// The last acknowledgement of each ordered pop that is still in flight, ms since 1970.
-    acknowledged: HashMap<PopId, i64>,
+    /// Doubtful ordered pops: the term, and the begin of the doubt or the last acknowledgement in it, ms since 1970.
+    progress: HashMap<PopId, (u64, i64)>,
 }
 
 impl ClientConnections {
@@ -57,8 +57,8 @@ impl ClientConnections {
         let now = Instant::now();
         let before = std::mem::take(self);
         self.checked = Some(now);
-        self.acknowledged = before.acknowledged;
-        self.acknowledged.retain(|id, _| popped.get(id).is_some());
+        self.progress = before.progress;
+        self.progress.retain(|id, _| popped.get(id).is_some());
         self.lost = before.lost;
         let oldest = now_ms - DOUBTED_MS;
         self.lost
@@ -131,23 +131,34 @@ impl Pops {
             group: id.group.clone(),
             client: client.clone(),
         };
-        let state = self.auto_renewals.state.lock();
-        let (now_ms, acknowledged) = (self.set.now_ms(), state.acknowledged.get(id));
-        let makes_progress = acknowledged.is_some_and(|at| now_ms - at < RENEWED_MS);
-        now_ms < id.pop_time.saturating_add(MAX_KEPT_MS)
-            && !state.lost.contains(id)
-            && !state.is_gone(&client)
-            && (makes_progress || !state.is_doubtful(&client, id.pop_time, one.visible_at))
+        let (mut state, now_ms) = (self.auto_renewals.state.lock(), self.set.now_ms());
+        let is_over = now_ms >= id.pop_time.saturating_add(MAX_KEPT_MS);
+        if is_over || state.lost.contains(id) || state.is_gone(&client) {
+            return false;
+        }
+        if one.order.is_none() {
+            return !state.is_doubtful(&client, id.pop_time, one.visible_at);
+        }
+        if !state.is_doubtful(
+            &client,
+            id.pop_time,
+            one.visible_at.saturating_add(RENEWED_MS),
+        ) {
+            return true;
+        }
+        let term = self.set.replica.role().term;
+        let progress = state.progress.entry(id.clone()).or_insert((term, now_ms));
+        if progress.0 != term {
+            *progress = (term, now_ms);
+        }
+        now_ms - progress.1 < RENEWED_MS
     }
 
     /// Notes that a client works on an ordered pop.
     pub(super) fn note_progress(&self, id: &PopId) {
-        let (id, now_ms) = (id.clone(), self.set.now_ms());
-        self.auto_renewals
-            .state
-            .lock()
-            .acknowledged
-            .insert(id, now_ms);
+        if let Some((_, at)) = self.auto_renewals.state.lock().progress.get_mut(id) {
+            *at = self.set.now_ms();
+        }
     }
 
     /// Notes pops that no consumer got. The log may have them.
