@@ -43,9 +43,11 @@ impl Access {
     /// The names that the settings must not create.
     fn used_names(&self, directory: &Directory) -> BTreeSet<String> {
         let mut names = self.recorded_names();
-        // An older binary has made these super users. It recorded no names, so a missing user counts as deleted.
+        // An older binary has made these super users. It recorded no names, so a missing administrator counts as deleted.
+        // The inner user may be new, and the brokers cannot work without it.
         if names.is_empty() && super_users(directory).next().is_some() {
-            names.extend(self.accounts().into_iter().map(|account| account.name));
+            let administrator = self.set.config().init_user.name.clone();
+            names.extend((!administrator.is_empty()).then_some(administrator));
         }
         names.extend(super_users(directory).take(MAX_USED_NAMES.saturating_sub(names.len())));
         names
@@ -148,7 +150,7 @@ impl Access {
                 }
                 (false, false) => tracing::warn!(
                     name,
-                    "a user from the settings counts as deleted and is not created: remove the setting, or run mqadmin createUser"
+                    "a user from the settings counts as deleted and is not created: remove the setting, give it a new name, or run mqadmin createUser"
                 ),
             }
         }

@@ -186,6 +186,9 @@ impl Access {
             if known.row.is_super {
                 self.only_super(by, "update")?;
             }
+            if name == self.set.config().inner_client.name {
+                tracing::warn!(name, "the brokers' own user is deleted: name another one in innerClientAuthenticationCredentials");
+            }
             Ok(Some(vec![delete(USERS, name), delete(POLICIES, name)]))
         })
         .await

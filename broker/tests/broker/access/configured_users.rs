@@ -100,9 +100,13 @@ async fn a_user_that_an_older_binary_deleted_stays_deleted() {
         |_| {},
     );
     eventually("no name is recorded", async || !has_records(&broker)).await;
+    broker.replica.change = Arc::new(accounts("root", "added"));
     broker.restart().await;
     eventually("the names are recorded", async || has_records(&broker)).await;
-    assert_eq!(users(&broker.addr(), "ops").await, ["inner", "ops"]);
+    assert_eq!(
+        users(&broker.addr(), "added").await,
+        ["added", "inner", "ops"]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
