@@ -169,6 +169,7 @@ async fn every_mode_works_with_users_and_tls_and_explains_a_refusal() {
     for (given, (missing, _)) in [(user, tls), (tls, user)] {
         for mut load in [
             cluster.mqbench("--rate 10 --seconds 1"),
+            cluster.mqbench("--rate 10 --seconds 1 --oneway"),
             cluster.mqbench("--mode consume"),
             cluster.mqbench(compare),
             cluster.mqgrpc("send"),

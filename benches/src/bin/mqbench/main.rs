@@ -278,6 +278,7 @@ async fn run_and_explain(mut args: Args) -> Result<ExitCode, TestbedError> {
     };
     if let Some(refusal) = refusal {
         eprintln!("mqbench: {refusal}");
+        return ended.and(Ok(ExitCode::FAILURE));
     }
     ended
 }
