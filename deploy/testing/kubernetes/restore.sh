@@ -11,13 +11,12 @@ kubectl exec "$BROKERS-0" -- mqstore backup localhost:10912 backup --peer-secret
 
 mqadmin deleteTopic -c DefaultCluster -t ledger
 # shellcheck disable=SC2016 # the pod expands it
-before_start "$BROKERS-0" 'mqstore restore backup new/sets/broker-b --set broker-b --raft-self-id n0 --replace
-  mv store/sets/broker-b old-$(date +%s)
+before_start "$BROKERS-0" 'rm -rf new; mqstore restore backup new/sets/broker-b --set broker-b --raft-self-id n0 --replace
+  [ ! -e store/sets/broker-b ] || mv store/sets/broker-b old-$(date +%s)
   mv new/sets/broker-b store/sets; rm -r new'
 for n in 1 2; do
   kubectl wait --for=condition=Ready --timeout=240s "pod/$BROKERS-$((n - 1))"
-  # shellcheck disable=SC2016
-  before_start "$BROKERS-$n" 'mv store/sets/broker-b old-$(date +%s)'
+  before_start "$BROKERS-$n" 'rm -r store/sets/broker-b'
 done
 healthy
 finish_load 'the other sets'

@@ -78,6 +78,8 @@ async fn a_failed_restore_leaves_the_store_unchanged_and_can_be_repeated() {
     assert!(!restores(volume.path()));
     assert!(tree(&store) == before, "the store has changed");
     repair();
+    std::fs::remove_dir_all(store.join("sets/broker-b")).unwrap();
+    assert!(restores(volume.path()), "of a set that is gone");
     assert!(restores(volume.path()));
     let _broker = TestProcess::broker(&store, &line);
     until_it_has(port, &["saved".to_owned()]).await;
