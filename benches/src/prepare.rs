@@ -11,7 +11,7 @@ use raftmq_testbed::TestbedError;
 /// Requests in flight.
 const AT_ONCE: usize = 16;
 
-/// What the command line says about topics.
+/// These options decide how a load tool creates or updates its topics.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct TopicOptions {

@@ -24,7 +24,7 @@ fn shell(dir: impl AsRef<std::path::Path>, line: &str) -> (i32, String) {
     )
 }
 
-/// What a cargo command would link into its binaries. Only an unstable flag prints that without a build.
+/// Returns the units that a cargo command links into its binaries. Only an unstable flag lists them without a build.
 fn linked_units(command: &str) -> Vec<Value> {
     let line = format!("RUSTC_BOOTSTRAP=1 {command} --offline -Z unstable-options --unit-graph");
     let graph: Value = serde_json::from_str(&shell(ROOT, &line).1).unwrap();
