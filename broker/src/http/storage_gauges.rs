@@ -32,6 +32,9 @@ pub fn observe(services: &Services) {
     );
     gauge!("rocketmq_storage_flush_behind_bytes", &STORAGE_LABELS).set(not_flushed as f64);
     gauge!("rocketmq_storage_dispatch_behind_bytes", &STORAGE_LABELS).set(not_applied as f64);
+    let (bytes, age) = replica.async_backlog();
+    gauge!("raftmq_async_uncommitted_bytes").set(bytes as f64);
+    gauge!("raftmq_async_uncommitted_seconds").set(age.as_secs_f64());
     if let oldest @ 0.. = services.oldest.get(set) {
         let age = (set.now_ms() - oldest).max(0) as f64;
         gauge!(

@@ -88,8 +88,6 @@ impl Shared {
     /// For a process that has its machine to itself: some bounds grow with that machine.
     pub(crate) fn sized_to_machine(environment: Environment) -> Self {
         let machine = MachineSize::of_process();
-        let entries = &environment.process.entries_in_flight;
-        entries.store(machine.entries_in_flight(), Ordering::Relaxed);
         Self {
             request_memory: Arc::new(Budget::new(machine.request_memory())),
             ..Self::new(environment)

@@ -25,6 +25,8 @@ pub type Micros = u64;
 const KEEP_ALIVE: Micros = 4_000_000;
 /// Shortest time between two hosts. A packet arrives in a later tick than it was sent.
 const SHORTEST: Micros = 1_000;
+/// A third of the runs have hosts at distances up to this, so that many entries are in flight when a fault begins.
+const FARTHEST: Micros = 8_000;
 
 /// The path of the calls that carry connections for entries.
 pub const ENTRIES: &str = "/entries";
@@ -132,6 +134,8 @@ struct NetworkState {
     /// By address.
     ports: Vec<Option<PeerPort>>,
     links: Vec<Vec<LinkQuality>>,
+    /// What each host adds to the delay of its packets, for the whole run.
+    distances: Vec<Micros>,
     /// Packets for each host, by arrival time.
     queues: Vec<BTreeMap<(Micros, u64), Packet>>,
     /// Packets that wait behind a cut, oldest first.
@@ -169,6 +173,8 @@ impl Net {
     /// A network of so many hosts. `addresses` are those of each host's first port, then of the second ones, and so on. No
     /// process runs yet.
     pub fn new(seed: u64, hosts: usize, addresses: Vec<String>) -> Arc<Self> {
+        let mut random = SimRandom::new(seed, 0xd157);
+        let farthest = if random.permille(330) { FARTHEST } else { 0 };
         Arc::new(Self {
             state: Mutex::new(NetworkState {
                 now: 0,
@@ -180,6 +186,7 @@ impl Net {
                 ports: addresses.iter().map(|_| None).collect(),
                 addresses,
                 links: vec![vec![LinkQuality::default(); hosts]; hosts],
+                distances: (0..hosts).map(|_| random.below(farthest + 1)).collect(),
                 queues: (0..hosts).map(|_| BTreeMap::new()).collect(),
                 held: VecDeque::new(),
                 calls: BTreeMap::new(),

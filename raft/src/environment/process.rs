@@ -16,8 +16,8 @@ use crate::environment::heartbeats::Heartbeats;
 use crate::environment::locks::Locks;
 use crate::environment::take_overs::TakeOvers;
 
-/// The entries that a leader has in flight on a small machine: disk, network and apply work on different ones.
-pub const ENTRIES_IN_FLIGHT: usize = 4;
+/// The entries that a leader may have in flight: those of 10 000 single sends a second, over a round trip of 100 ms.
+pub const ENTRIES_IN_FLIGHT: usize = 1024;
 
 /// See the module's text.
 pub struct Process {

@@ -3,6 +3,7 @@
 use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
     timerfd_settime,
@@ -13,19 +14,25 @@ use crate::environment::blocking::one_thread;
 use crate::environment::clock;
 
 /// A timer for one task. Without a file descriptor, or with a simulated clock, it uses the runtime's timers.
-pub struct ShortTimer(Option<AsyncFd<OwnedFd>>);
+pub struct ShortTimer {
+    fd: Option<AsyncFd<OwnedFd>>,
+    /// The time that the descriptor is set to. A repeated wait for it needs no system call.
+    armed: Mutex<Option<Instant>>,
+}
 
 impl ShortTimer {
     /// A timer of the runtime in which it is called.
     pub fn in_runtime() -> Self {
+        let armed = Mutex::default();
         if one_thread() {
-            return Self(None);
+            return Self { fd: None, armed };
         }
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
         let timer = timerfd_create(TimerfdClockId::Monotonic, flags).ok();
         // Deprecated for types whose file descriptor may change. This one does not change.
         #[allow(deprecated)]
-        Self(timer.and_then(|fd| AsyncFd::new(fd).ok()))
+        let fd = timer.and_then(|fd| AsyncFd::new(fd).ok());
+        Self { fd, armed }
     }
 
     /// Waits until a moment that is less than a second away. `None`: waits for ever.
@@ -33,7 +40,7 @@ impl ShortTimer {
         let Some(at) = at else {
             return std::future::pending().await;
         };
-        let Some(timer) = &self.0 else {
+        let Some(timer) = &self.fd else {
             return tokio::time::sleep_until(at.into()).await;
         };
         let left = at.saturating_duration_since(clock::now());
@@ -46,7 +53,9 @@ impl ShortTimer {
                 tv_nsec: left.subsec_nanos().into(),
             },
         };
-        if timerfd_settime(timer, TimerfdTimerFlags::empty(), &once).is_err() {
+        let is_armed = self.armed.lock().replace(at) == Some(at);
+        if !is_armed && timerfd_settime(timer, TimerfdTimerFlags::empty(), &once).is_err() {
+            *self.armed.lock() = None;
             return;
         }
         // An earlier wait may have ended without a read. Then the timer counts as readable, and the read says that it
@@ -57,6 +66,8 @@ impl ShortTimer {
                 .try_io(|fd| Ok(rustix::io::read(fd, &mut count)?))
                 .is_ok()
             {
+                ready.clear_ready();
+                *self.armed.lock() = None;
                 return;
             }
         }

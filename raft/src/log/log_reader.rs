@@ -14,17 +14,16 @@ use raftmq_store::sabotage::{self, Sabotage};
 
 use crate::environment::{blocking, clock};
 use crate::log::log_storage::LogStorage;
-use crate::log::propose::MAX_BYTES_IN_FLIGHT;
 use crate::log::types::{EntryBody, LeaderId, LogEntry, TypeConfig, Vote, log_id};
 use crate::log::vote::decode_vote;
+use crate::log::window;
 
-/// Bytes of entries in one replication request. With the number of requests in flight it limits the memory for each
-/// follower.
-const MAX_READ_BYTES: usize = 1024 * 1024;
-/// Bytes of committed entries that wait in memory to be applied. The requests of further entries end with an unknown outcome. A leader
-/// has so many only behind entries whose requests have timed out.
-pub const MAX_READ_AHEAD_BYTES: usize = 2 * MAX_BYTES_IN_FLIGHT;
-/// The same in reads. openraft itself reads at most half as many entries ahead, so only a full disk reaches this.
+/// Bytes of entries in one replication request.
+pub const MAX_READ_BYTES: usize = 1024 * 1024;
+/// Bytes of committed entries that wait in memory to be applied, beyond [`window::memory_limit`]. The requests of further entries end
+/// with an unknown outcome. A leader has so many only behind entries whose requests have timed out.
+const EXTRA_READ_AHEAD_BYTES: usize = 8 << 20;
+/// The limit in reads. openraft itself reads at most half as many entries ahead, so only a full disk reaches this.
 const MAX_READ_AHEAD_PIECES: usize = 2048;
 /// Pause before the next attempt to read damaged entries for a follower.
 const DAMAGED_PAUSE: Duration = Duration::from_millis(500);
@@ -150,7 +149,7 @@ impl RaftLogReader<TypeConfig> for LogStorage {
 
 impl LogStorage {
     /// openraft collects a whole range before it applies any of it, and after a start that may be more than memory holds. So one
-    /// placeholder stands for all entries beyond [`MAX_READ_AHEAD_BYTES`].
+    /// placeholder stands for all entries beyond [`EXTRA_READ_AHEAD_BYTES`].
     async fn read_to_apply(
         &mut self,
         mut from: u64,
@@ -165,7 +164,7 @@ impl LogStorage {
         self.read_ahead.retain(|(index, _)| Some(*index) > applied);
         let mut waiting: usize = self.read_ahead.iter().map(|(_, bytes)| bytes).sum();
         while from < to
-            && waiting < MAX_READ_AHEAD_BYTES
+            && waiting < window::memory_limit(&self.log) + EXTRA_READ_AHEAD_BYTES
             && self.read_ahead.len() < MAX_READ_AHEAD_PIECES
         {
             let mut bytes = 0;

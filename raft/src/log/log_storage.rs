@@ -15,7 +15,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
@@ -27,14 +27,19 @@ use raftmq_store::sabotage::{self, Sabotage};
 use raftmq_store::snapshots::Snapshots;
 use tokio::sync::watch;
 
+use crate::environment::clock;
 use crate::lease::Lease;
-use crate::log::applied::AppliedView;
+use crate::log::applied::{AppliedView, Observer};
+use crate::log::async_backlog::AsyncBacklog;
 use crate::log::catch_up_pace::CatchUpPace;
 use crate::log::single_copy::SingleCopy;
 use crate::log::throttle::Throttle;
 use crate::log::types::{EntryBody, LogEntry, LogId, TypeConfig, Vote, encode_membership, log_id};
 use crate::log::unreadable::UnreadableEntries;
 use crate::log::vote::{decode_vote, encode_vote};
+
+/// Entries whose commit no request waits for are sent to the followers together, at most this often.
+const ASYNC_INTERVAL: Duration = Duration::from_micros(900);
 
 /// The commitlog as openraft sees it.
 #[derive(Clone)]
@@ -46,10 +51,12 @@ pub struct LogStorage {
     pub(super) pace: Arc<CatchUpPace>,
     /// Messages that this replica has stored as leader since its start.
     stamped: Arc<AtomicU64>,
-    /// `asyncMaxUncommittedBytes`.
-    async_max_uncommitted: Arc<AtomicU64>,
-    /// Index of the last entry.
-    appended: watch::Sender<u64>,
+    /// Sends the responses of an entry together.
+    observer: Arc<dyn Observer>,
+    async_backlog: Arc<AsyncBacklog>,
+    /// See [`LogStorage::urgent`].
+    urgent: watch::Sender<u64>,
+    last_urgent: Instant,
     /// When the log last said that a follower needs damaged entries.
     pub(super) said_damaged: Arc<Mutex<Option<Instant>>>,
     /// Damaged entries that followers need.
@@ -74,12 +81,13 @@ impl LogStorage {
         lease: Arc<Lease>,
         catch_up_rate: u64,
         stamped: Arc<AtomicU64>,
-        async_max_uncommitted: Arc<AtomicU64>,
+        observer: Arc<dyn Observer>,
         now_ms: Arc<dyn Fn() -> i64 + Send + Sync>,
     ) -> Self {
         let last = log.bounds().1.map_or(0, |last| last.index);
         Self {
-            appended: watch::Sender::new(last),
+            urgent: watch::Sender::new(last),
+            last_urgent: clock::now(),
             said_damaged: Arc::default(),
             unreadable: Arc::default(),
             log,
@@ -88,7 +96,8 @@ impl LogStorage {
             catch_up: Arc::new(Throttle::new(catch_up_rate)),
             pace: Arc::default(),
             stamped,
-            async_max_uncommitted,
+            observer,
+            async_backlog: Arc::default(),
             now_ms,
             guesses: Arc::default(),
             applied: Arc::default(),
@@ -112,6 +121,14 @@ impl LogStorage {
         Self { applied, ..self }
     }
 
+    /// Acknowledges asynchronous sends within the bounds of this backlog.
+    pub fn with_async_backlog(self, async_backlog: Arc<AsyncBacklog>) -> Self {
+        Self {
+            async_backlog,
+            ..self
+        }
+    }
+
     /// Notes persisted entries there.
     pub fn persisting(self, single_copy: Arc<SingleCopy>) -> Self {
         Self {
@@ -128,9 +145,9 @@ impl LogStorage {
         self.guesses.clone()
     }
 
-    /// Watches the index of the last entry.
-    pub fn appended(&self) -> watch::Receiver<u64> {
-        self.appended.subscribe()
+    /// Watches the index of the last entry that the majority should get at once.
+    pub fn urgent(&self) -> watch::Receiver<u64> {
+        self.urgent.subscribe()
     }
 }
 
@@ -181,6 +198,7 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         if let Some(committed) = committed {
             self.applied.note_committed(committed.index);
+            self.async_backlog.note_committed(committed.index);
         }
         Ok(())
     }
@@ -198,13 +216,14 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
         let mut batch = self.log.append();
         let mut tickets = Vec::new();
         let mut newest = None;
-        let mut leader_alone = false;
+        let mut is_urgent = false;
         for entry in entries {
             let id = EntryId {
                 term: entry.log_id.leader_id.term,
                 index: entry.log_id.index,
             };
             newest = Some(entry.log_id);
+            is_urgent |= !matches!(entry.body, EntryBody::Proposed(_));
             match entry.body {
                 EntryBody::Stored(raw, _) => batch.push_encoded(id, raw)?,
                 EntryBody::Unread { .. } => {
@@ -228,44 +247,54 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
                     let (_, placed) = batch.push_draft(id, proposed.draft, now_ms)?;
                     self.stamped
                         .fetch_add(placed.len() as u64, Ordering::Relaxed);
-                    leader_alone |= proposed.ticket.appended(id.index, placed);
-                    tickets.push(proposed.ticket);
+                    let (has_async, awaits_commit) = proposed.ticket.appended(id.index, placed);
+                    is_urgent |= awaits_commit;
+                    if has_async || sabotage::on(Sabotage::AckBeforeCommit) {
+                        tickets.push((id.index, proposed.ticket));
+                    }
                 }
             }
         }
         let (lease, log) = (self.lease.clone(), self.log.clone());
-        let (most, single_copy) = (self.async_max_uncommitted.clone(), self.single_copy.clone());
+        let (backlog, single_copy) = (self.async_backlog.clone(), self.single_copy.clone());
+        let observer = self.observer.clone();
         let persisted = Box::new(move |result: Result<(), String>| {
             let persisted = result.is_ok();
             callback.io_completed(result.map_err(io::Error::other));
             if let Some(newest) = newest.filter(|_| persisted) {
                 single_copy.note_persisted(newest, log.progress().written.load(Ordering::Acquire));
             }
-            // With too many uncommitted bytes, sends of the leader level wait for the commit, too.
-            let bounded = || log.uncommitted() <= most.load(Ordering::Relaxed);
-            let may = || bounded() && lease.is_valid() || sabotage::on(Sabotage::AckBeforeCommit);
-            if persisted && !tickets.is_empty() && may() {
-                tickets
-                    .iter()
-                    .for_each(|ticket| ticket.persisted_under_lease());
+            if !persisted || tickets.is_empty() {
+                return;
             }
+            observer.answering(&mut || {
+                for (index, ticket) in &tickets {
+                    let bytes = ticket.bytes() as u64;
+                    let fits = || backlog.try_add(*index, bytes, log.uncommitted(), clock::now());
+                    if lease.is_valid() && fits() || sabotage::on(Sabotage::AckBeforeCommit) {
+                        ticket.persisted_under_lease();
+                    }
+                }
+            });
         });
-        match leader_alone {
-            // Persisting the entry answers these requests: the task of the core must not do that.
-            true => batch.submit_to_thread(persisted),
-            false => batch.submit(persisted),
-        }
-        if let Some(newest) = newest {
-            self.appended.send_replace(newest.index);
+        batch.submit(persisted);
+        let now = clock::now();
+        if let Some(newest) = newest
+            && (is_urgent || now >= self.last_urgent + ASYNC_INTERVAL)
+        {
+            self.last_urgent = now;
+            self.urgent.send_replace(newest.index);
         }
         Ok(())
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         let (done, wait) = waiter();
-        self.log
-            .truncate_after(last_log_id.map(|id| id.index), done)?;
-        wait.await
+        let last = last_log_id.map(|id| id.index);
+        self.log.truncate_after(last, done)?;
+        wait.await?;
+        self.async_backlog.truncate_after(last);
+        Ok(())
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {

@@ -4,7 +4,8 @@
 
 pub mod applied;
 pub mod apply;
-pub mod batch_delay;
+pub mod async_backlog;
+pub mod batching;
 pub mod catch_up_pace;
 pub mod full_disk;
 pub mod in_sync;
@@ -26,6 +27,7 @@ pub mod ticket;
 pub mod types;
 pub mod unreadable;
 pub mod vote;
+pub mod window;
 
 /// Handle of openraft's core.
 pub type Raft = openraft::Raft<types::TypeConfig, state_machine::StateMachine>;

@@ -1,4 +1,4 @@
-//! Proposals that are not in an entry yet. They wait for the entry in flight, or for a leader. Their number, size and
+//! Proposals that are not in an entry yet. They wait for the next entry, or for a leader. Their number, size and
 //! time are bounded. When another replica leads, they are returned to be forwarded.
 
 use std::collections::VecDeque;
@@ -6,16 +6,18 @@ use std::time::{Duration, Instant};
 
 use raftmq_store::commitlog::format::{HEADER_LEN, MAX_ENTRY_LEN};
 
-use crate::environment::clock;
 use crate::error::ProposeError;
+use crate::log::batching::{Awaits, Batching};
 use crate::log::proposal::Proposal;
 use crate::log::queued_proposal::{Limits, QueuedProposal};
-use crate::options::Member;
+use crate::options::{AckLevel, Member};
 
 /// Proposals that may wait, besides the limit in bytes.
 const MAX_WAITING: usize = 200_000;
 /// Bytes of the proposals in one entry. A single larger proposal still fits.
 const BATCH_BYTES: usize = 512 * 1024;
+/// So many waiting bytes start an entry at once: a larger one would save little.
+const ENOUGH_BYTES: usize = 384 * 1024;
 /// Proposals in one entry.
 const BATCH_REQUESTS: usize = 4096;
 /// Proposals that are returned at once. Before the next ones, the propose loop lets other tasks run.
@@ -23,29 +25,18 @@ const HANDED_BACK: usize = 1024;
 /// Shortest time between two checks of all proposals that wait for a leader. A proposal that expires out of order is
 /// answered later by so much at most.
 const SWEEP: Duration = Duration::from_millis(100);
-/// Longest time that an unhurried proposal waits for others.
-const UNHURRIED_WAIT: Duration = Duration::from_millis(2);
 
-/// An amount of proposals: it is reached by their number or by their bytes.
-#[derive(Clone, Copy, Default)]
-pub struct Amount {
-    /// How many.
-    pub requests: usize,
-    /// Their size.
-    pub bytes: usize,
-}
-
-impl Amount {
-    /// Reached by a single request.
-    pub const ANY: Self = Self {
-        requests: 1,
-        bytes: usize::MAX,
-    };
-    /// Never reached.
-    pub const NEVER: Self = Self {
-        requests: usize::MAX,
-        bytes: usize::MAX,
-    };
+/// What the propose loop does next while this replica can append.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum NextEntry {
+    Now,
+    /// It sleeps until this time at the latest.
+    At(Instant),
+    /// It sleeps until a proposal arrives.
+    #[default]
+    OnProposal,
+    /// Its window is full, so proposals do not wake it.
+    OnCommit,
 }
 
 /// Refused proposals. The caller answers them after it has released the lock of the queue.
@@ -56,8 +47,10 @@ pub type Refused = Vec<(ProposeError, QueuedProposal)>;
 pub struct Taken {
     /// In the order in which they came.
     pub proposals: Vec<QueuedProposal>,
-    /// The term that all of them are bound to.
+    /// The term that the entry is bound to.
     pub term: Option<u64>,
+    /// The results of [`Batching::start_entry`], by [`Awaits`].
+    pub earlier_requests: [u64; 2],
     /// Proposals whose deadline has passed.
     pub late: Vec<QueuedProposal>,
 }
@@ -70,22 +63,11 @@ pub struct ProposalQueue {
     stopped: bool,
     /// The number of the next proposal.
     next_number: u64,
-    /// Proposals that ever came, without the unhurried ones.
-    came: u64,
-    /// The waiting proposals that do not count as a reason for an entry yet.
-    unhurried: Option<Unhurried>,
-    /// The propose loop sleeps until so much waits.
-    wake_at: Amount,
+    /// By [`Awaits`].
+    batching: [Batching; 2],
+    planned: NextEntry,
     /// Set while this replica cannot append.
     closed: Option<Closed>,
-}
-
-/// It is dropped whenever a proposal leaves the queue. Then all others count.
-struct Unhurried {
-    count: usize,
-    until: Instant,
-    /// The propose loop has seen `until`.
-    is_timed: bool,
 }
 
 /// The queue while this replica cannot append. New proposals do not wake the propose loop then: they are answered at
@@ -125,11 +107,12 @@ impl Closed {
 }
 
 impl ProposalQueue {
-    /// Adds a proposal, or returns it with the reason why not.
+    /// Adds a proposal, or returns it with the reason why not. `default` is the configured acknowledgement level.
     pub fn admit(
         &mut self,
         mut pending: QueuedProposal,
         limits: &Limits,
+        default: AckLevel,
     ) -> Option<(ProposeError, QueuedProposal)> {
         let closed = self.closed.as_ref();
         let refusal = if self.stopped {
@@ -153,16 +136,11 @@ impl ProposalQueue {
         }
         pending.number = self.next_number;
         self.next_number += 1;
-        if pending.is_unhurried {
-            let first = || Unhurried {
-                count: 0,
-                until: clock::now() + UNHURRIED_WAIT,
-                is_timed: false,
-            };
-            self.unhurried.get_or_insert_with(first).count += 1;
-        } else {
-            self.came += 1;
-        }
+        let awaits = match pending.proposal.ack.unwrap_or(default) {
+            AckLevel::Leader => Awaits::LeaderWrite,
+            AckLevel::Majority | AckLevel::All => Awaits::Commit,
+        };
+        self.batching(awaits).note_request();
         self.bytes += pending.size;
         self.waiting.push_back(pending);
         None
@@ -210,7 +188,7 @@ impl ProposalQueue {
     /// Refuses new proposals from now on. Returns all that waited.
     pub fn stop(&mut self) -> VecDeque<QueuedProposal> {
         self.stopped = true;
-        (self.bytes, self.unhurried) = (0, None);
+        self.bytes = 0;
         std::mem::take(&mut self.waiting)
     }
 
@@ -219,51 +197,51 @@ impl ProposalQueue {
         self.stopped
     }
 
-    /// Number of waiting proposals, without the unhurried ones that may still wait.
+    #[cfg(test)]
     pub fn len(&self) -> usize {
-        let unhurried = self.unhurried.as_ref().map_or(0, |some| some.count);
-        self.waiting.len().saturating_sub(unhurried)
+        self.waiting.len()
     }
 
-    /// Lets the unhurried proposals count if their time is over.
-    pub fn end_unhurried(&mut self, now: Instant) {
-        self.unhurried.take_if(|some| some.until <= now);
+    pub fn batching(&mut self, awaits: Awaits) -> &mut Batching {
+        &mut self.batching[awaits as usize]
     }
 
-    /// When the time of the unhurried proposals is over. The propose loop sets its timer for that.
-    pub fn time_unhurried(&mut self) -> Option<Instant> {
-        let unhurried = self.unhurried.as_mut()?;
-        unhurried.is_timed = true;
-        Some(unhurried.until)
-    }
-
-    /// Proposals that ever came, without the unhurried ones.
-    pub fn came(&self) -> u64 {
-        self.came
-    }
-
-    /// This replica can append again. Whether so much waits; if not, [`Self::must_wake`] tells when it does.
-    pub fn has_or_sleeps(&mut self, amount: Amount) -> bool {
-        self.wake_at = amount;
+    /// This replica can append. [`Self::must_wake`] tells when the result is outdated.
+    pub fn plan(&mut self, is_window_open: bool, now: Instant) -> NextEntry {
         self.closed = None;
-        self.has(amount)
+        self.planned = match is_window_open {
+            true => self.next_entry(now),
+            false => NextEntry::OnCommit,
+        };
+        self.planned
     }
 
-    fn has(&self, amount: Amount) -> bool {
-        self.len() >= amount.requests || self.bytes >= amount.bytes
-    }
-
-    fn needs_timer(&self) -> bool {
-        self.unhurried.as_ref().is_some_and(|some| !some.is_timed)
+    fn next_entry(&self, now: Instant) -> NextEntry {
+        let arrived: u64 = self.batching.iter().map(Batching::waiting).sum();
+        // These were put back, or did not fit into the last entry.
+        let has_older = self.waiting.len() as u64 > arrived;
+        let is_due = |kind: &Batching| kind.waiting() > 0 && kind.holds_until(now).is_none();
+        let is_due = has_older || self.bytes >= ENOUGH_BYTES || self.batching.iter().any(is_due);
+        if is_due && !self.waiting.is_empty() {
+            return NextEntry::Now;
+        }
+        // A timer that is set before the first proposal arrives saves waking the loop for it.
+        let ends = self
+            .batching
+            .iter()
+            .filter_map(|kind| kind.holds_until(now));
+        ends.min().map_or(NextEntry::OnProposal, NextEntry::At)
     }
 
     /// Whether the propose loop has to be woken.
-    pub fn must_wake(&self) -> bool {
-        match &self.closed {
-            Some(closed) => closed.late,
-            // A loop that waits for more than one request has a timer, or an entry in flight whose answer wakes it.
-            None if self.wake_at.requests <= 1 && self.needs_timer() => true,
-            None => !self.waiting.is_empty() && self.has(self.wake_at),
+    pub fn must_wake(&self, now: Instant) -> bool {
+        if let Some(closed) = &self.closed {
+            return closed.late;
+        }
+        match (self.planned, self.next_entry(now)) {
+            (NextEntry::OnCommit, _) => false,
+            (NextEntry::At(timer), NextEntry::At(due)) => due < timer,
+            _ => !self.waiting.is_empty(),
         }
     }
 
@@ -275,7 +253,6 @@ impl ProposalQueue {
     /// This replica cannot append: returns proposals that another `leader` can take, and expired ones. Whether there
     /// are more to return.
     pub fn turn_away(&mut self, leader: Option<&Member>, now: Instant) -> (Refused, bool) {
-        self.unhurried = None;
         let mut refused = Vec::new();
         let known = self.closed.take();
         let known = known.filter(|c| c.leader.as_ref() == leader);
@@ -333,10 +310,13 @@ impl ProposalQueue {
         Some(first)
     }
 
-    /// Takes as many proposals as fit into one entry. All of them are bound to the same term, or to none.
-    pub fn take_what_fits(&mut self, limits: &Limits, now: Instant) -> Taken {
-        self.unhurried = None;
-        let mut taken = Taken::default();
+    /// Takes as many proposals as fit into one entry. Those for another term than `term` share no entry with the rest, because openraft
+    /// refuses the whole entry.
+    pub fn take_what_fits(&mut self, limits: &Limits, term: u64, now: Instant) -> Taken {
+        let mut taken = Taken {
+            earlier_requests: self.batching.each_mut().map(|kind| kind.start_entry(now)),
+            ..Taken::default()
+        };
         while self
             .waiting
             .front()
@@ -344,14 +324,16 @@ impl ProposalQueue {
         {
             taken.late.extend(self.pop());
         }
-        taken.term = self.waiting.front().and_then(|p| p.proposal.only_term);
         let mut size = HEADER_LEN;
         while let Some(next) = self.waiting.front() {
             let full = size + next.size > BATCH_BYTES.min(limits.max_entry)
                 || taken.proposals.len() >= BATCH_REQUESTS;
-            if !taken.proposals.is_empty() && (full || next.proposal.only_term != taken.term) {
+            let only_term = next.proposal.only_term;
+            let differs = only_term.unwrap_or(term) != taken.term.unwrap_or(term);
+            if !taken.proposals.is_empty() && (full || differs) {
                 break;
             }
+            taken.term = taken.term.or(only_term);
             size += next.entry_bytes();
             taken.proposals.extend(self.pop());
         }

@@ -1,8 +1,6 @@
 //! The propose loop: it makes one log entry of the waiting proposals, and gives it to openraft.
 //!
-//! While entries are in flight, proposals for the next one collect. Another entry is started beside them only when it is
-//! large enough ([`WORTH_AN_ENTRY`]). When the last entry in flight is answered, [`super::batch_delay`] decides how long
-//! the next one waits for further requests. A single request does not wait.
+//! Entries are pipelined. [`super::batching`] decides when the next one starts, and [`super::window`] how many may be in flight.
 
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -19,25 +17,17 @@ use crate::environment::short_timer::ShortTimer;
 use crate::error::ProposeError;
 use crate::lease::Lease;
 use crate::log::Raft;
-use crate::log::batch_delay::BatchDelay;
 use crate::log::pending_jump::PendingJump;
-use crate::log::proposal_queue::Amount;
+use crate::log::proposal_queue::NextEntry;
 use crate::log::proposer::{Proposer, refuse};
 use crate::log::queued_proposal::QueuedProposal;
 use crate::log::role::Role;
 use crate::log::ticket::{Acknowledge, InFlight, Ticket};
 use crate::log::types::{CommittedLeaderId, Proposed};
+use crate::log::window::CommitWindow;
 use crate::options::AckLevel;
 use crate::options::Member;
 
-/// Another entry is started beside one in flight only with so much in it. Fewer requests wait until that one is answered,
-/// and by then there are more.
-const WORTH_AN_ENTRY: Amount = Amount {
-    requests: 256,
-    bytes: 320 * 1024,
-};
-/// Bytes in flight at once.
-pub(super) const MAX_BYTES_IN_FLIGHT: usize = 8 * 1024 * 1024;
 /// openraft refuses entries a moment before this replica's role says that it no longer leads. The next entry waits for so
 /// long.
 const REFUSED_PAUSE: Duration = Duration::from_millis(1);
@@ -64,6 +54,8 @@ pub struct ProposeLoop {
     pub jump: Arc<PendingJump>,
     /// The set's version decides what may be proposed.
     pub state: Arc<AppliedState>,
+    /// Returns [`super::window::memory_limit`], which falls when the process gets more sets.
+    pub max_bytes: Box<dyn Fn() -> usize + Send + Sync>,
     /// The Raft core, once this replica belongs to a set.
     pub core: Arc<OnceLock<Raft>>,
     /// Entries in flight at once.
@@ -75,7 +67,7 @@ impl ProposeLoop {
     pub async fn run(self, mut role: watch::Receiver<Arc<Role>>) {
         let mut in_flight = InFlight::default();
         let mut led = false;
-        let mut delay = BatchDelay::new(clock::now());
+        let mut window = CommitWindow::default();
         let timer = ShortTimer::in_runtime();
         let mut later = CoarseTimer::default();
         loop {
@@ -86,15 +78,13 @@ impl ProposeLoop {
             }
             let now = clock::now();
             let present = role.borrow_and_update().clone();
-            let note = |bytes, took| {
+            in_flight.sweep(now, |bytes, took| {
+                window.note_commit(bytes, now);
                 let spare = spare_followers(&present, self.proposer.ack_level());
                 if spare > 0 {
                     (self.proposer.catch_up_pace).note_entry(bytes * spare, took, now);
                 }
-            };
-            if let Some((answered, came)) = in_flight.sweep(now, note) {
-                delay.answered(answered, came, now);
-            }
+            });
             let core = self.core.get().filter(|_| present.leads());
             if led && core.is_none() {
                 in_flight.fail_appended();
@@ -112,30 +102,16 @@ impl ProposeLoop {
                 in_flight.fail_appended();
                 return;
             }
-            let mut unhurried_until = None;
+            let mut next_entry = None;
             if let Some(raft) = core {
-                let worth = match in_flight.len() {
-                    0 => {
-                        let mut queue = self.proposer.queue();
-                        queue.end_unhurried(now);
-                        delay.worth(queue.len(), now).unwrap_or(Amount::ANY)
-                    }
-                    entries
-                        if entries < self.max_entries
-                            && in_flight.bytes() < MAX_BYTES_IN_FLIGHT =>
-                    {
-                        WORTH_AN_ENTRY
-                    }
-                    _ => Amount::NEVER,
-                };
-                let has = {
-                    let mut queue = self.proposer.queue();
-                    // Beside an entry in flight no timer is needed, because its answer wakes this loop.
-                    unhurried_until = queue.time_unhurried().filter(|_| in_flight.len() == 0);
-                    queue.has_or_sleeps(worth)
-                };
-                if has && let Some((proposed, term)) = self.next_entry() {
-                    delay.taken(self.proposer.came(), now);
+                let is_open = in_flight.len() < self.max_entries
+                    && window.is_open(in_flight.bytes(), &self.max_bytes, now);
+                let plan = self.proposer.queue().plan(is_open, now);
+                if let NextEntry::At(at) = plan {
+                    next_entry = Some(at);
+                } else if plan == NextEntry::Now
+                    && let Some((proposed, term)) = self.next_entry(present.term)
+                {
                     let ticket = proposed.ticket.clone();
                     in_flight.push(ticket.clone());
                     let write = raft.write(proposed).responder(Acknowledge::new(ticket));
@@ -149,12 +125,9 @@ impl ProposeLoop {
                     }
                     continue;
                 }
-            } else {
-                delay.end();
-                if self.turn_away(&present, now) {
-                    tokio::task::yield_now().await;
-                    continue;
-                }
+            } else if self.turn_away(&present, now) {
+                tokio::task::yield_now().await;
+                continue;
             }
             let deadline = in_flight.next_deadline();
             let expiry = if leads {
@@ -162,14 +135,15 @@ impl ProposeLoop {
             } else {
                 self.proposer.queue().next_look()
             };
-            // Neither the end of a lease nor a few proposals beside entries in flight wake the loop.
+            // The end of a lease does not wake the loop.
             let look_again = (led && (!leads || in_flight.len() > 0)).then(|| now + LEASE_CHECK);
             let next = deadline.into_iter().chain(expiry).chain(look_again).min();
             tokio::select! {
+                biased;
                 () = self.proposer.woken() => {}
                 changed = role.changed() => if changed.is_err() { return },
                 () = later.until(next) => {}
-                () = timer.until(delay.until().into_iter().chain(unhurried_until).min()) => {}
+                () = timer.until(next_entry) => {}
             }
         }
     }
@@ -185,12 +159,12 @@ impl ProposeLoop {
     }
 
     /// The next entry, and the term that it is bound to. `None`: no proposal waits.
-    fn next_entry(&self) -> Option<(Proposed, Option<u64>)> {
+    fn next_entry(&self, term: u64) -> Option<(Proposed, Option<u64>)> {
         loop {
-            let taken = self
-                .proposer
-                .queue()
-                .take_what_fits(&self.proposer.limits, clock::now());
+            let taken =
+                self.proposer
+                    .queue()
+                    .take_what_fits(&self.proposer.limits, term, clock::now());
             taken
                 .late
                 .into_iter()
@@ -198,14 +172,14 @@ impl ProposeLoop {
             if taken.proposals.is_empty() {
                 return None;
             }
-            if let Some(entry) = self.entry_of(taken.proposals) {
+            if let Some(entry) = self.entry_of(taken.proposals, taken.earlier_requests) {
                 return Some((entry, taken.term));
             }
         }
     }
 
     /// An entry of these proposals, without those that cannot be stored. `None`: no proposal is left, or the others wait again.
-    fn entry_of(&self, taken: Vec<QueuedProposal>) -> Option<Proposed> {
+    fn entry_of(&self, taken: Vec<QueuedProposal>, earlier_requests: [u64; 2]) -> Option<Proposed> {
         // The buffer has exactly the size of the entry, because the log keeps it in memory for a while.
         let size: usize = taken.iter().map(QueuedProposal::entry_bytes).sum();
         let mut draft = Draft::for_set(self.state.set_version(), HEADER_LEN + size);
@@ -260,6 +234,7 @@ impl ProposeLoop {
         let deadline = clock::now() + self.proposer.limits.ack_timeout;
         let ticket = Ticket::new(
             proposals,
+            earlier_requests,
             deadline,
             draft.len(),
             Arc::downgrade(&self.proposer),
@@ -296,6 +271,7 @@ mod tests {
             state: Arc::new(state),
             core: Arc::default(),
             max_entries: 1,
+            max_bytes: Box::new(|| 0),
         }
     }
 
@@ -329,9 +305,9 @@ mod tests {
         (0..300).for_each(|_| propose(300));
         propose(7);
         (0..300).for_each(|_| propose(300));
-        let (entry, _) = propose_loop.next_entry().expect("one is left");
+        let (entry, _) = propose_loop.next_entry(1).expect("one is left");
         assert_eq!(*refused.lock(), 601);
         assert!(entry.draft.len() < 1_000);
-        assert!(propose_loop.next_entry().is_none());
+        assert!(propose_loop.next_entry(1).is_none());
     }
 }

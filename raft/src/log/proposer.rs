@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 
 use crate::environment::clock;
 use crate::error::ProposeError;
+use crate::log::async_backlog::AsyncBacklog;
 use crate::log::catch_up_pace::CatchUpPace;
 use crate::log::in_sync::InSync;
 use crate::log::proposal::{Done, ForeignMessages, Proposal};
@@ -42,6 +43,8 @@ pub struct Proposer {
     refused: AtomicBool,
     /// Sends that wait for all in-sync voters.
     pub in_sync: InSync,
+    /// Sends that were acknowledged before their commit.
+    pub async_backlog: Arc<AsyncBacklog>,
     /// Learns how long entries are in flight.
     pub catch_up_pace: Arc<CatchUpPace>,
 }
@@ -58,6 +61,7 @@ impl Proposer {
             drained: AtomicBool::new(false),
             refused: AtomicBool::new(false),
             in_sync: InSync::default(),
+            async_backlog: Arc::default(),
             catch_up_pace: Arc::default(),
         })
     }
@@ -108,21 +112,10 @@ impl Proposer {
     /// As [`Self::propose`], with messages of another broker.
     pub fn propose_with(&self, foreign: Option<ForeignMessages>, proposal: Proposal, done: Done) {
         let pending = QueuedProposal::new(proposal, done, &self.limits);
-        self.propose_queued(match foreign {
+        let pending = match foreign {
             Some(foreign) => pending.with_foreign(foreign),
             None => pending,
-        });
-    }
-
-    /// As [`Self::propose`], for a proposal whose outcome no client waits for. It begins no entry for a moment, because a request
-    /// that follows it would have to wait for that entry first.
-    pub fn propose_unhurried(&self, proposal: Proposal, done: Done) {
-        let mut pending = QueuedProposal::new(proposal, done, &self.limits);
-        pending.is_unhurried = true;
-        self.propose_queued(pending);
-    }
-
-    fn propose_queued(&self, pending: QueuedProposal) {
+        };
         // Refused here, a proposal does not delay others. Some limits depend on the set's version: they are checked when
         // the entry is made.
         let mut commands = pending.proposal.commands.iter();
@@ -159,9 +152,9 @@ impl Proposer {
     fn admit(&self, proposals: impl IntoIterator<Item = QueuedProposal>) {
         let (refused, wake) = {
             let mut queue = self.queue.lock();
-            let refuse = |pending| queue.admit(pending, &self.limits);
+            let refuse = |pending| queue.admit(pending, &self.limits, self.ack_level());
             let refused: Refused = proposals.into_iter().filter_map(refuse).collect();
-            (refused, !self.is_quiet() && queue.must_wake())
+            (refused, !self.is_quiet() && queue.must_wake(clock::now()))
         };
         if wake {
             self.wake();
@@ -201,7 +194,7 @@ impl Proposer {
 
     /// Wakes the loop if enough proposals wait.
     pub fn wake_if_due(&self) {
-        if self.queue.lock().must_wake() {
+        if self.queue.lock().must_wake(clock::now()) {
             self.wake();
         }
     }
@@ -232,11 +225,6 @@ impl Proposer {
     /// Whether openraft refused an entry since the last call.
     pub fn was_refused(&self) -> bool {
         self.refused.swap(false, Ordering::SeqCst)
-    }
-
-    /// Proposals that ever came.
-    pub fn came(&self) -> u64 {
-        self.queue.lock().came()
     }
 
     /// Refuses all waiting proposals, and new ones.
@@ -272,7 +260,6 @@ mod tests {
     use raftmq_store::Command;
 
     use super::*;
-    use crate::log::proposal_queue::Amount;
 
     fn proposer() -> Arc<Proposer> {
         let limits = Limits {
@@ -299,7 +286,7 @@ mod tests {
         };
         let is_woken = |who: &Proposer| who.woken().now_or_never().is_some();
         for proposer in [&first, &second] {
-            proposer.queue().has_or_sleeps(Amount::ANY);
+            proposer.queue().plan(true, clock::now());
         }
         first.together(&mut || {
             propose(&first);
@@ -326,7 +313,10 @@ mod tests {
     }
 
     fn take_numbers(from: &Proposer, start: Instant) -> Vec<u64> {
-        let taken = from.queue().take_what_fits(&from.limits, start).proposals;
+        let taken = from
+            .queue()
+            .take_what_fits(&from.limits, 1, start)
+            .proposals;
         let number = |p: &QueuedProposal| (p.proposal.deadline - start).as_secs() - 100;
         taken.iter().map(number).collect()
     }
@@ -357,30 +347,6 @@ mod tests {
             (0..=MAX_DEFERRED as u64).for_each(|n| defer(&first, n));
             assert_eq!(first.queue().len(), MAX_DEFERRED);
         });
-    }
-
-    #[test]
-    fn an_unhurried_proposal_waits_for_another_one_or_for_its_time() {
-        let (proposer, start) = (proposer(), clock::now());
-        let is_woken = || proposer.woken().now_or_never().is_some();
-        let has_work = || proposer.queue().has_or_sleeps(Amount::ANY);
-        let unhurried = |n| proposer.propose_unhurried(numbered(start, n), Box::new(|_| {}));
-        assert!(!has_work());
-        unhurried(0);
-        assert!(is_woken(), "to set its timer");
-        assert!(proposer.queue().time_unhurried().is_some());
-        unhurried(1);
-        assert!(!is_woken() && !has_work());
-        proposer.propose(numbered(start, 2), Box::new(|_| {}));
-        assert!(is_woken() && has_work());
-        assert_eq!(take_numbers(&proposer, start), [0, 1, 2]);
-
-        unhurried(3);
-        let until = proposer.queue().time_unhurried().expect("one waits");
-        proposer.queue().end_unhurried(start);
-        assert!(!has_work());
-        proposer.queue().end_unhurried(until);
-        assert!(has_work());
     }
 
     #[test]

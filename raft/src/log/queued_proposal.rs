@@ -40,8 +40,6 @@ pub struct QueuedProposal {
     pub(super) number: u64,
     /// When it is refused if there is no leader.
     pub(super) expires: Instant,
-    /// No client waits for its outcome, so it waits a moment for other proposals ([`super::proposer::Proposer::propose_unhurried`]).
-    pub(super) is_unhurried: bool,
 }
 
 impl QueuedProposal {
@@ -54,7 +52,6 @@ impl QueuedProposal {
             size: messages.chain(commands).sum::<usize>() + REQUEST_OVERHEAD,
             foreign: None,
             number: 0,
-            is_unhurried: false,
             expires: proposal.deadline.min(clock::now() + limits.waiting_room),
             proposal,
             done,

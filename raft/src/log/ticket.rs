@@ -5,7 +5,6 @@
 use std::any::Any;
 use std::collections::VecDeque;
 use std::marker::PhantomData;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -18,6 +17,7 @@ use raftmq_store::sabotage::{self, Sabotage};
 
 use crate::environment::clock;
 use crate::error::ProposeError;
+use crate::log::batching::Awaits;
 use crate::log::proposal::{Done, Stored};
 use crate::log::proposer::Proposer;
 use crate::log::queued_proposal::QueuedProposal;
@@ -37,7 +37,6 @@ struct AppendedProposal {
     placed: Vec<PlacedMessage>,
     ack: AckLevel,
     done: Option<Done>,
-    is_unhurried: bool,
 }
 
 /// The requests of one entry.
@@ -46,10 +45,8 @@ pub struct Ticket {
     created: Instant,
     deadline: Instant,
     proposer: Weak<Proposer>,
-    /// Requests that were answered when the entry was applied, and not before.
-    answered: AtomicUsize,
-    /// Proposals that had ever come by then. It is read now, because answered senders send again at once.
-    came: AtomicU64,
+    /// The requests before this entry, by [`Awaits`].
+    earlier_requests: [u64; 2],
     bytes: usize,
 }
 
@@ -57,13 +54,13 @@ impl Ticket {
     /// For the proposals of one entry of `bytes`.
     pub fn new(
         proposals: Vec<QueuedProposal>,
+        earlier_requests: [u64; 2],
         deadline: Instant,
         bytes: usize,
         proposer: Weak<Proposer>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            answered: AtomicUsize::new(0),
-            came: AtomicU64::new(0),
+            earlier_requests,
             stage: Mutex::new(Stage::Proposed(proposals)),
             created: clock::now(),
             deadline,
@@ -92,11 +89,11 @@ impl Ticket {
     }
 
     /// The entry is in the log at this index, with its messages at these positions. Whether a request waits only until
-    /// this replica has persisted the entry.
-    pub fn appended(&self, index: u64, placed: Vec<PlacedMessage>) -> bool {
+    /// this replica has persisted the entry, and whether one waits for the commit.
+    pub fn appended(&self, index: u64, placed: Vec<PlacedMessage>) -> (bool, bool) {
         let mut stage = self.stage.lock();
         let Stage::Proposed(proposals) = std::mem::replace(&mut *stage, Stage::Settled) else {
-            return false;
+            return (false, false);
         };
         let default = self
             .proposer
@@ -110,12 +107,20 @@ impl Ticket {
                 .collect(),
             ack: pending.proposal.ack.unwrap_or(default),
             done: Some(pending.done),
-            is_unhurried: pending.is_unhurried,
         });
         let waiting: Vec<AppendedProposal> = waiting.collect();
         let leader_alone = waiting.iter().any(|w| w.ack == AckLevel::Leader);
+        let awaits_commit = waiting.iter().any(|w| w.ack != AckLevel::Leader);
         *stage = Stage::Appended(index, waiting);
-        leader_alone
+        (leader_alone, awaits_commit)
+    }
+
+    fn note_response(&self, awaits: Awaits) {
+        if let Some(proposer) = self.proposer.upgrade() {
+            let (earlier, now) = (self.earlier_requests[awaits as usize], clock::now());
+            let latency = now.saturating_duration_since(self.created);
+            (proposer.queue().batching(awaits)).note_response(earlier, latency, now);
+        }
     }
 
     /// This replica has persisted the entry under its lease: requests of the leader level are answered.
@@ -132,6 +137,7 @@ impl Ticket {
                 }
             }
         }
+        self.note_response(Awaits::LeaderWrite);
         for (done, placed) in ready {
             done(Ok(Stored {
                 placed,
@@ -140,17 +146,15 @@ impl Ticket {
         }
     }
 
-    fn applied(&self) {
+    fn applied(self: Arc<Self>) {
         let stage = std::mem::replace(&mut *self.stage.lock(), Stage::Settled);
         if let Stage::Appended(index, waiting) = stage {
             let proposer = self.proposer.upgrade();
-            let now = waiting
-                .iter()
-                .filter(|w| w.done.is_some() && !w.is_unhurried);
-            let now = now.filter(|w| w.ack != AckLevel::All).count();
-            self.answered.store(now, Ordering::Release);
-            let came = proposer.as_ref().map_or(0, |proposer| proposer.came());
-            self.came.store(came, Ordering::Release);
+            let has = |level| waiting.iter().any(|w| w.ack == level);
+            let mut notes_later = has(AckLevel::All).then(|| self.clone());
+            if notes_later.is_none() && has(AckLevel::Majority) {
+                self.note_response(Awaits::Commit);
+            }
             for one in waiting {
                 let Some(done) = one.done else { continue };
                 let stored = Stored {
@@ -159,6 +163,13 @@ impl Ticket {
                 };
                 match &proposer {
                     Some(proposer) if one.ack == AckLevel::All => {
+                        let done = match notes_later.take() {
+                            Some(ticket) => Box::new(move |result| {
+                                ticket.note_response(Awaits::Commit);
+                                done(result);
+                            }),
+                            None => done,
+                        };
                         proposer.in_sync.wait(index, self.deadline, stored, done);
                     }
                     _ => done(Ok(stored)),
@@ -271,29 +282,19 @@ impl InFlight {
     }
 
     /// Removes entries whose requests are answered, from the oldest on. Requests beyond their deadline get "outcome
-    /// unknown". When the last entry is removed, returns how many requests were answered, and how many proposals had
-    /// ever come by then. `settled` gets the bytes of each entry that was answered in time, and its time in flight.
-    pub fn sweep(
-        &mut self,
-        now: Instant,
-        settled: impl Fn(usize, Duration),
-    ) -> Option<(usize, u64)> {
-        let mut answered = None;
+    /// unknown". `settled` gets the bytes of each entry that was answered in time, and its time in flight.
+    pub fn sweep(&mut self, now: Instant, mut settled: impl FnMut(usize, Duration)) {
         while let Some(oldest) = self.tickets.front() {
             if oldest.is_settled() {
                 settled(oldest.bytes, now.saturating_duration_since(oldest.created));
             } else if oldest.deadline() > now {
-                return None;
+                return;
             } else {
                 oldest.unknown();
             }
             self.bytes -= oldest.bytes();
-            let before = answered.map_or(0, |(requests, _)| requests);
-            let requests = oldest.answered.load(Ordering::Acquire);
-            answered = Some((before + requests, oldest.came.load(Ordering::Acquire)));
             self.tickets.pop_front();
         }
-        answered
     }
 
     /// Leadership is lost: the outcome of appended entries is unknown. openraft will refuse the other ones, and their

@@ -19,7 +19,7 @@ mod survey;
 mod uploads;
 mod writes;
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -77,8 +77,6 @@ struct Controls {
     later_snapshots: Arc<LaterSnapshots>,
     /// Peer addresses at which the set may be found, for a replica that belongs to none yet.
     hints: watch::Sender<Vec<String>>,
-    /// `asyncMaxUncommittedBytes`.
-    async_max_uncommitted: Arc<AtomicU64>,
     /// New messages are refused: the disk is too full.
     disk_full: AtomicBool,
     closed: OnceLock<()>,
@@ -126,6 +124,7 @@ impl Replica {
                 return Ok(());
             }
             self.shared.proposer.stop();
+            self.commit_async_backlog().await;
             if let Some((raft, _)) = self.shared.core.get()
                 && let Err(error) = raft.shutdown().await
             {
@@ -253,9 +252,7 @@ impl Replica {
 
     /// Changes the settings of the set, for all entries from now on.
     pub fn set_policy(&self, policy: Policy) {
-        self.controls
-            .async_max_uncommitted
-            .store(policy.async_max_uncommitted, Ordering::Relaxed);
+        (self.shared.proposer.async_backlog).set_max_bytes(policy.async_max_uncommitted);
         *self.shared.policy.write() = policy;
         promises::apply(&self.shared);
     }

@@ -61,7 +61,13 @@ async fn jump(shared: &Shared, raft: &Raft, term: u64) -> Result<(), String> {
     }
     let commands = blocking::in_place(|| commands(store, now_ms));
     for draft in drafts(&commands, set_version).map_err(|e| e.to_string())? {
-        let ticket = Ticket::new(Vec::new(), clock::now(), draft.len(), Default::default());
+        let ticket = Ticket::new(
+            Vec::new(),
+            [0; 2],
+            clock::now(),
+            draft.len(),
+            Default::default(),
+        );
         let written = raft.client_write(Proposed { draft, ticket }).await;
         if written.map_err(|e| e.to_string())?.log_id.leader_id.term != term {
             return Err("another replica has led meanwhile".to_owned());

@@ -1,7 +1,7 @@
 //! From a directory to a running replica.
 
 use std::collections::HashSet;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
@@ -289,7 +289,8 @@ async fn run(
         lease.clone(),
         role.subscribe(),
     ));
-    let async_max_uncommitted = Arc::new(AtomicU64::new(options.policy.async_max_uncommitted));
+    let proposer = Proposer::new(options.policy.ack, limits);
+    (proposer.async_backlog).set_max_bytes(options.policy.async_max_uncommitted);
     let parts = CoreParts {
         observer,
         used_before,
@@ -297,7 +298,6 @@ async fn run(
         base_moved: Arc::new(Notify::new()),
         propose_to: Arc::default(),
         later_snapshots: later_snapshots.clone(),
-        async_max_uncommitted: async_max_uncommitted.clone(),
     };
     let (damaged, base_moved) = (parts.damaged.clone(), parts.base_moved.clone());
     let former = options.former_peer.clone();
@@ -309,7 +309,7 @@ async fn run(
                 .promising(options.election_max),
         ),
         time: Arc::new(AgreedTime::new(&environment, store.log.last_stored_ms())),
-        proposer: Proposer::new(options.policy.ack, limits),
+        proposer,
         policy: RwLock::new(options.policy.clone()),
         promises: Default::default(),
         replaced_by: Default::default(),
@@ -378,7 +378,6 @@ async fn run(
         housekeeping,
         later_snapshots,
         hints,
-        async_max_uncommitted,
         disk_full: AtomicBool::new(false),
         closed: OnceLock::new(),
     };

@@ -16,7 +16,7 @@
 //! - Without its debug assertions it accepts the acknowledgement of entries that it has not sent (`wire/witness.rs`, and the
 //!   later snapshots in `wire/replication.rs`).
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -99,8 +99,6 @@ pub struct CoreParts {
     pub propose_to: Arc<OnceLock<Raft>>,
     /// For followers that cannot get the log from its start.
     pub later_snapshots: Arc<LaterSnapshots>,
-    /// `asyncMaxUncommittedBytes`.
-    pub async_max_uncommitted: Arc<AtomicU64>,
 }
 
 /// Starts the core of a replica that belongs to a set.
@@ -195,11 +193,12 @@ async fn core(
             shared.lease.clone(),
             options.catch_up_rate,
             shared.lag.stamped(),
-            parts.async_max_uncommitted.clone(),
+            parts.observer.clone(),
             Arc::new(move || time.now_ms()),
         )
         .noting(parts.later_snapshots.unreadable.clone())
         .paced_by(shared.proposer.catch_up_pace.clone())
+        .with_async_backlog(shared.proposer.async_backlog.clone())
         .persisting(shared.witness.single_copy.clone())
         .committing(shared.applied.clone());
         let guesses = only_voter.then(|| log.guess_damaged());
@@ -216,7 +215,7 @@ async fn core(
             configured: options.peers.clone(),
             log: store.log.clone(),
             pacing: Pacing {
-                appended: log.appended(),
+                urgent: log.urgent(),
                 applied: shared.applied.clone(),
                 proposer: shared.proposer.clone(),
                 log: store.log.clone(),

@@ -15,6 +15,7 @@ use crate::identity::OwnMembership;
 use crate::log::Raft;
 use crate::log::applied::Observer;
 use crate::log::propose::ProposeLoop;
+use crate::log::window;
 use crate::members::{founding, join, lone_founding};
 use crate::options::{Node, ReplicaOptions};
 use crate::repair::lost_tail;
@@ -43,11 +44,13 @@ pub async fn start(
     shared
         .tasks
         .spawn(crate::agreed_time::run(shared.time.clone()));
+    let log = shared.store.log.clone();
     let propose = ProposeLoop {
         proposer: shared.proposer.clone(),
         lease: shared.lease.clone(),
         jump: shared.eligibility.jump.clone(),
         state: shared.store.state.clone(),
+        max_bytes: Box::new(move || window::memory_limit(&log)),
         core: parts.propose_to.clone(),
         max_entries: shared
             .environment

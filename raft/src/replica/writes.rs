@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use raftmq_store::Command;
 use tokio::sync::oneshot;
@@ -13,6 +14,9 @@ use crate::log::proposal::{Done, ForeignMessages, Proposal, Stored};
 use crate::log::proposer::Proposer;
 use crate::options::AckLevel;
 use crate::replica::Replica;
+
+/// How often a stopping leader checks whether its asynchronous sends are committed.
+const BACKLOG_CHECK: Duration = Duration::from_millis(2);
 
 impl Replica {
     /// Runs code that calls [`Replica::propose`] many times, and wakes the propose loop once after it.
@@ -52,16 +56,13 @@ impl Replica {
         self.submit(proposal, Box::new(done), Proposer::propose_deferred);
     }
 
-    /// As [`Replica::propose`], for a proposal whose outcome no client waits for. It waits up to 2 ms to share an entry with
-    /// a later proposal. The order of proposals stays.
+    /// The same as [`Replica::propose`].
     pub fn propose_unhurried(
         &self,
         proposal: Proposal,
         done: impl FnOnce(Result<Stored, ProposeError>) + Send + 'static,
     ) {
-        self.submit(proposal, Box::new(done), |to, proposal, done| {
-            to.propose_unhurried(proposal, done)
-        });
+        self.propose(proposal, done);
     }
 
     /// Refuses a proposal that this replica cannot take now, and passes any other to `enqueue`.
@@ -149,6 +150,26 @@ impl Replica {
             let _ = tx.send(result);
         });
         rx.await.map_err(|_| ProposeError::Stopped)?.map(|_| ())
+    }
+
+    /// The entries with acknowledged sends that are not committed yet: their bytes, and the age of the oldest.
+    pub fn async_backlog(&self) -> (u64, Duration) {
+        self.shared.proposer.async_backlog.size(clock::now())
+    }
+
+    /// Waits until the acknowledged sends are committed, while that is possible. A leader may stop without a leadership transfer.
+    pub(super) async fn commit_async_backlog(&self) {
+        self.shared.proposer.async_backlog.close();
+        let deadline = clock::now() + self.shared.options.ack_timeout;
+        while let (bytes @ 1.., _) = self.async_backlog() {
+            if clock::now() >= deadline || !self.shared.lease.is_valid() {
+                return tracing::warn!(
+                    bytes,
+                    "the replica stops before its last asynchronous sends are committed: they may be lost"
+                );
+            }
+            tokio::time::sleep(BACKLOG_CHECK).await;
+        }
     }
 
     /// Whether new messages are refused because the disk is full.

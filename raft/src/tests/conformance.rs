@@ -20,7 +20,6 @@ use tempfile::TempDir;
 
 use super::support::Counter;
 use crate::lease::Lease;
-use crate::log::log_reader::MAX_READ_AHEAD_BYTES;
 use crate::log::log_storage::{LogStorage, waiter};
 use crate::log::state_machine::StateMachine;
 use crate::log::types::{EntryBody, LogEntry, LogId, TypeConfig, Vote, log_id};
@@ -87,6 +86,7 @@ impl StoreBuilder<TypeConfig, Anchored, StateMachine, TempDir> for Builder {
     async fn build(&self) -> Result<(TempDir, Anchored, StateMachine), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().expect("temp dir");
         let options = LogOptions::new(self.segment_size, FlushPolicy::Async);
+        options.tail_budget.limit_to(16 << 20);
         let (store, _lock) = Store::open(dir.path(), &options).expect("opens");
         let lease = Arc::new(Lease::new(Duration::from_secs(1)));
         let log = store.log.clone();
@@ -104,7 +104,7 @@ impl StoreBuilder<TypeConfig, Anchored, StateMachine, TempDir> for Builder {
                 lease,
                 0,
                 Arc::default(),
-                Arc::default(),
+                Arc::<Counter>::default(),
                 Arc::new(|| 0),
             ),
             log,
@@ -130,6 +130,7 @@ fn openraft_storage_conformance() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_backlog_is_applied_whole_but_not_held_in_memory() {
     const ENTRY_BYTES: usize = 512 << 10;
+    const MAX_READ_AHEAD_BYTES: usize = 16 << 20;
     let count = (3 * MAX_READ_AHEAD_BYTES / ENTRY_BYTES) as u64;
     let segment_size = 16 << 20;
     let built = Builder { segment_size }.build().await;

@@ -18,6 +18,7 @@ mod offset_jumps;
 mod older_leader;
 mod pair;
 mod peer_secret;
+mod pipelining;
 mod reserved_ports;
 mod restarted_leader;
 mod several_sets;

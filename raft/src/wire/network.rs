@@ -1,6 +1,6 @@
 //! openraft's network. Heartbeats and entries have separate connections to each member, so that a heartbeat never waits
-//! for entries ([`crate::wire::entries`]). Replication is one long stream in both directions: a few requests of at most
-//! 1 MiB are in flight, and each response lets the next one be read from the log. The calls themselves are in
+//! for entries ([`crate::wire::entries`]). Replication is one long stream in both directions: requests of at most
+//! 1 MiB are pipelined ([`crate::wire::replication`]). The calls themselves are in
 //! [`crate::wire::member_client`].
 
 use std::future::Future;

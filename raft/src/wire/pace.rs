@@ -1,8 +1,9 @@
 //! When the leader sends its next request to a follower.
 //!
-//! A request costs both sides much, and an entry in it costs little. So two kinds of requests wait for [`DELAY`]:
+//! A request costs both sides much, and an entry in it costs little. So three kinds of requests wait for [`DELAY`]:
 //!
 //! - A request with a commit alone. Usually the next entry comes first, and carries the commit.
+//! - A request with only asynchronous sends, shortly after another one (`log/log_storage.rs`).
 //! - A request to a *spare* follower: its last entries were committed before it answered. The majority does not wait for
 //!   this follower, so it gets several entries at once, writes them with one call and answers once. When another
 //!   follower becomes slow or dies, the spare one answers before the commit, and is not spare any more.
@@ -29,8 +30,8 @@ const FULL: usize = 256 << 10;
 /// The state of the leader that sets the pace of all its followers.
 #[derive(Clone)]
 pub struct Pacing {
-    /// Index of the last entry of the own log.
-    pub appended: watch::Receiver<u64>,
+    /// Index of the last entry that the majority should get at once.
+    pub urgent: watch::Receiver<u64>,
     pub applied: Arc<AppliedView>,
     /// Has the acknowledgement level.
     pub proposer: Arc<Proposer>,
@@ -52,7 +53,7 @@ impl Pacing {
 
 /// The pace of one stream of requests.
 pub struct Pace {
-    appended: watch::Receiver<u64>,
+    urgent: watch::Receiver<u64>,
     is_spare: watch::Receiver<bool>,
     /// Index of the last entry of the last request, and the bytes of its entries. `None`: it had none.
     sent: Option<(u64, usize)>,
@@ -60,10 +61,10 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// `appended` is the index of the last entry of the own log.
-    pub fn new(appended: watch::Receiver<u64>, is_spare: watch::Receiver<bool>) -> Self {
+    /// See [`Pacing::urgent`].
+    pub fn new(urgent: watch::Receiver<u64>, is_spare: watch::Receiver<bool>) -> Self {
         Self {
-            appended,
+            urgent,
             is_spare,
             sent: None,
             timer: CoarseTimer::default(),
@@ -83,7 +84,7 @@ impl Pace {
         let is_needed = async {
             loop {
                 let _ = self.is_spare.wait_for(|is| !is || bytes >= FULL).await;
-                let _ = self.appended.wait_for(|last| *last > newest).await;
+                let _ = self.urgent.wait_for(|last| *last > newest).await;
                 // The answer to the last request may have come meanwhile.
                 let is_spare = *self.is_spare.borrow() && self.is_spare.has_changed().is_ok();
                 if !is_spare || bytes >= FULL {
@@ -107,16 +108,16 @@ mod tests {
 
     /// How long the next request waits after one with entry 1 and so many bytes. `meanwhile` runs after a millisecond.
     async fn wait(
-        (is_spare, appended, bytes): (bool, u64, usize),
+        (is_spare, urgent, bytes): (bool, u64, usize),
         meanwhile: fn(&watch::Sender<bool>, &watch::Sender<u64>),
     ) -> u128 {
-        let (is_spare, appended) = (watch::Sender::new(is_spare), watch::Sender::new(appended));
-        let mut pace = Pace::new(appended.subscribe(), is_spare.subscribe());
+        let (is_spare, urgent) = (watch::Sender::new(is_spare), watch::Sender::new(urgent));
+        let mut pace = Pace::new(urgent.subscribe(), is_spare.subscribe());
         pace.sent(Some(1), bytes);
         let began = Instant::now();
         let other = async {
             tokio::time::sleep(Duration::from_millis(1)).await;
-            meanwhile(&is_spare, &appended);
+            meanwhile(&is_spare, &urgent);
             std::future::pending().await
         };
         tokio::select! {
@@ -132,9 +133,9 @@ mod tests {
         assert_eq!(wait((true, 2, 100), |_, _| {}).await, delay);
         let needed = wait((true, 2, 100), |spare, _| _ = spare.send_replace(false));
         assert_eq!(needed.await, 1);
-        let late_answer = wait((false, 1, 100), |spare, appended| {
+        let late_answer = wait((false, 1, 100), |spare, urgent| {
             spare.send_replace(true);
-            appended.send_replace(2);
+            urgent.send_replace(2);
         });
         assert_eq!(late_answer.await, delay);
     }
@@ -147,7 +148,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_commit_waits_for_the_next_entry() {
         assert_eq!(wait((false, 1, 100), |_, _| {}).await, DELAY.as_millis());
-        let next = wait((false, 1, 100), |_, appended| _ = appended.send_replace(2));
+        let next = wait((false, 1, 100), |_, urgent| _ = urgent.send_replace(2));
         assert_eq!(next.await, 1);
     }
 }

@@ -15,14 +15,16 @@ use tokio::sync::{Semaphore, watch};
 use tonic::Status;
 
 use crate::environment::clock;
+use crate::log::log_reader::MAX_READ_BYTES;
 use crate::log::types::{TypeConfig, Vote};
+use crate::log::window::memory_limit;
 use crate::wire;
 use crate::wire::AppendStream;
 use crate::wire::member_client::{Error, MemberClient, unreachable};
 use crate::wire::pace::{Pace, Pacing};
 
-/// Requests in flight to one follower.
-const WINDOW: usize = 8;
+/// A request counts as at least this many bytes, which bounds the number of requests in flight.
+const MIN_REQUEST_BYTES: usize = 4 << 10;
 /// A replication stream that answers nothing for so long, with requests in flight, is replaced.
 const STALL: Duration = Duration::from_secs(5);
 
@@ -32,11 +34,13 @@ struct Unanswered {
     sent: Instant,
     /// Index of its last entry.
     last: Option<u64>,
+    /// The permits that it holds.
+    permits: usize,
 }
 
 /// What both halves of a stream share.
 struct Window {
-    /// Permits for further requests. Closed when the requests end, or the answers are dropped.
+    /// Permits for further bytes. Closed when the requests end, or the answers are dropped.
     permits: Semaphore,
     /// Oldest first.
     unanswered: Mutex<VecDeque<Unanswered>>,
@@ -53,7 +57,8 @@ impl Drop for StreamAnswers {
     }
 }
 
-/// Splits a stream into requests and answers. At most [`WINDOW`] requests are in flight.
+/// Splits a stream into requests and answers. At most [`memory_limit`] bytes are in flight, because the follower holds them in memory
+/// until they are written. Below that limit, TCP follows bandwidth times delay.
 pub fn halves<S>(
     input: S,
     pacing: &Pacing,
@@ -65,15 +70,22 @@ where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
     let shared = Arc::new(Window {
-        permits: Semaphore::new(WINDOW),
+        permits: Semaphore::new(memory_limit(&pacing.log)),
         unanswered: Mutex::default(),
         is_spare: watch::Sender::new(false),
     });
     let answers = StreamAnswers(shared.clone());
-    let pace = Pace::new(pacing.appended.clone(), shared.is_spare.subscribe());
+    let pace = Pace::new(pacing.urgent.clone(), shared.is_spare.subscribe());
     let requests = futures_util::stream::unfold((input, shared, pace), |state| async move {
         let (mut input, shared, mut pace) = state;
-        shared.permits.acquire().await.ok()?.forget();
+        // The size of the next request is unknown, and openraft should build it as late as possible.
+        drop(
+            shared
+                .permits
+                .acquire_many(MAX_READ_BYTES as u32)
+                .await
+                .ok()?,
+        );
         pace.ready().await;
         if shared.permits.is_closed() {
             // The next stream continues.
@@ -84,13 +96,16 @@ where
             return None;
         };
         let last = request.entries.last().map(|entry| entry.log_id.index);
+        let vote = request.vote;
+        let request = wire::append_to(request);
+        let bytes: usize = request.entries.iter().map(|entry| entry.len()).sum();
         shared.unanswered.lock().push_back(Unanswered {
-            vote: request.vote,
+            vote,
             sent: clock::now(),
             last,
+            permits: shared.permits.forget_permits(bytes.max(MIN_REQUEST_BYTES)),
         });
-        let request = wire::append_to(request);
-        pace.sent(last, request.entries.iter().map(|entry| entry.len()).sum());
+        pace.sent(last, bytes);
         Some((request, (input, shared, pace)))
     });
     (requests, answers)
@@ -149,9 +164,8 @@ impl StreamAnswers {
         promise: Option<Duration>,
         result: &AppendResult<TypeConfig>,
     ) -> Option<AppendResult<TypeConfig>> {
-        let asked = self.0.unanswered.lock().pop_front();
-        self.0.permits.add_permits(1);
-        let asked = asked?;
+        let asked = self.0.unanswered.lock().pop_front()?;
+        self.0.permits.add_permits(asked.permits);
         if !matches!(result, Err(AppendError::HigherVote(_))) {
             let term = asked.vote.leader_id.term;
             let lease = &client.network.lease;

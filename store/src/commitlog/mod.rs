@@ -244,6 +244,11 @@ impl CommitLog {
         &self.shared.progress
     }
 
+    /// The bytes at the end of the log that stay in memory.
+    pub fn tail_limit(&self) -> usize {
+        self.shared.state.lock().tail.limit()
+    }
+
     /// Bytes of log that are written but not committed.
     pub fn uncommitted(&self) -> u64 {
         let written = self.shared.progress.written.load(Ordering::Acquire);

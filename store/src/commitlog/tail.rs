@@ -94,6 +94,10 @@ impl LogTail {
         }
     }
 
+    pub(super) fn limit(&self) -> usize {
+        self.limit.min(self.budget.share())
+    }
+
     /// Adds the new last entry. Drops old entries that lie below `written`.
     pub fn push(&mut self, entry: RawEntry, written: u64) {
         self.push_parsed(entry, None, written);
@@ -104,7 +108,7 @@ impl LogTail {
         let entry = TailEntry { raw, parsed };
         self.bytes += entry.memory();
         self.entries.push_back(entry);
-        let limit = self.limit.min(self.budget.share());
+        let limit = self.limit();
         while self.bytes > limit
             && self.entries.len() > 1
             && let Some(front) = self.entries.front()

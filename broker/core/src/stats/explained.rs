@@ -214,6 +214,14 @@ pub const METRICS: &[(&str, &str)] = &[
         "Bytes of log that are written and not yet applied",
     ),
     (
+        "raftmq_async_uncommitted_bytes",
+        "Bytes of uncommitted entries with acknowledged sends",
+    ),
+    (
+        "raftmq_async_uncommitted_seconds",
+        "Age of the oldest acknowledged send that is not committed",
+    ),
+    (
         "rocketmq_storage_message_reserve_time_milliseconds",
         "Age of the oldest message",
     ),

@@ -67,6 +67,7 @@ impl NetworkState {
         }
         let mut delay =
             self.random.within(SHORTEST, 2 * SHORTEST) + self.random.below(link.slow + 1);
+        delay += self.distances[from] + self.distances[to];
         if self.random.permille(link.loss) {
             delay += self.random.within(200_000, 1_000_000);
         }

@@ -31,11 +31,15 @@ fn entries_that_are_refused_one_after_the_other_come_back_in_their_order() {
     let mut room = ProposalQueue::default();
     let admit = |room: &mut ProposalQueue| {
         assert!(
-            room.admit(pending(None, now + Duration::from_secs(60)), &LIMITS)
-                .is_none()
+            room.admit(
+                pending(None, now + Duration::from_secs(60)),
+                &LIMITS,
+                AckLevel::Majority
+            )
+            .is_none()
         );
     };
-    let take = |room: &mut ProposalQueue| room.take_what_fits(&LIMITS, now).proposals;
+    let take = |room: &mut ProposalQueue| room.take_what_fits(&LIMITS, 1, now).proposals;
     admit(&mut room);
     admit(&mut room);
     let first = take(&mut room);
@@ -56,7 +60,7 @@ fn a_closed_room_answers_at_once_what_another_takes_and_keeps_the_rest_until_it_
     let at = |s| now + Duration::from_secs(s);
     let mut room = ProposalQueue::default();
     let admit = |room: &mut ProposalQueue, only_term, wait| {
-        let refused = room.admit(pending(only_term, at(wait)), &LIMITS);
+        let refused = room.admit(pending(only_term, at(wait)), &LIMITS, AckLevel::Majority);
         refused.map(|(error, _)| error)
     };
     assert_eq!(admit(&mut room, None, 9), None);
@@ -70,7 +74,10 @@ fn a_closed_room_answers_at_once_what_another_takes_and_keeps_the_rest_until_it_
     assert!(!more);
     assert_eq!(admit(&mut room, Some(7), 9), Some(ProposeError::WrongTerm));
     assert_eq!(admit(&mut room, None, 3), None);
-    assert!(room.must_wake(), "the loop sleeps until the ninth second");
+    assert!(
+        room.must_wake(now),
+        "the loop sleeps until the ninth second"
+    );
     assert_eq!(admit(&mut room, None, 20), None);
     assert_eq!(errors(room.turn_away(None, at(2)).0), []);
     let refused = errors(room.turn_away(None, at(4)).0);
@@ -93,9 +100,12 @@ fn what_waited_beyond_its_deadline_is_not_stored() {
     let now = clock::now();
     let mut room = ProposalQueue::default();
     for deadline in [now, now + Duration::from_secs(60), now] {
-        assert!(room.admit(pending(None, deadline), &LIMITS).is_none());
+        assert!(
+            room.admit(pending(None, deadline), &LIMITS, AckLevel::Majority)
+                .is_none()
+        );
     }
-    let taken = room.take_what_fits(&LIMITS, now);
+    let taken = room.take_what_fits(&LIMITS, 1, now);
     // The last one was behind the one with time left, and went with it.
     assert_eq!((taken.late.len(), taken.proposals.len()), (1, 2));
     assert_eq!((room.bytes, room.len()), (0, 0));
@@ -109,10 +119,15 @@ fn what_has_no_room_is_refused_and_nobody_else() {
         ..LIMITS
     };
     let mut room = ProposalQueue::default();
-    let mut admit = || room.admit(pending(None, far), &limits).map(|(e, _)| e);
+    let mut admit = || {
+        room.admit(pending(None, far), &limits, AckLevel::Majority)
+            .map(|(e, _)| e)
+    };
     assert_eq!([admit(), admit(), admit()], [None, None, None]);
     assert_eq!(admit(), Some(ProposeError::Busy));
     assert_eq!(room.stop().len(), 3);
-    let after = room.admit(pending(None, far), &limits).map(|(e, _)| e);
+    let after = room
+        .admit(pending(None, far), &limits, AckLevel::Majority)
+        .map(|(e, _)| e);
     assert_eq!(after, Some(ProposeError::Stopped));
 }

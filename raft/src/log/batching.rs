@@ -1,0 +1,104 @@
+//! Decides when the next entry starts.
+//!
+//! An entry is expensive, and a request in it is cheap, so a busy set needs large entries. But an entry must not wait for the commit of
+//! the previous one, because distance alone is no reason to batch. The rule: the next entry starts one *interval* after the previous
+//! one, or earlier if all recent senders are in it.
+//!
+//! The interval follows the queueing delay, which is the part of an entry's latency above the recent minimum. The round trip and the
+//! disk are in that minimum. So the interval grows with the load on any replica that senders wait for, and not with its distance.
+
+use std::time::{Duration, Instant};
+
+/// The interval is this multiple of the queueing delay, because requests and responses queue outside Raft, too.
+const DELAY_FACTOR: u32 = 3;
+/// The CPU time of an entry on three replicas. The interval is at most the time that it saves, so jitter delays no light load.
+const ENTRY_COST: Duration = Duration::from_micros(200);
+const MAX_INTERVAL: Duration = Duration::from_millis(4);
+/// An entry does not wait for the last one in this many senders.
+const LATE_SENDERS: u64 = 16;
+/// A timer costs more than a shorter interval saves.
+const MIN_INTERVAL: Duration = Duration::from_micros(50);
+/// The minimum latency is that of one or two such periods, so it follows a longer route or a slower disk.
+const MINIMUM_PERIOD: Duration = Duration::from_secs(2);
+/// The moving averages cover about this many entries.
+const SMOOTHING: u32 = 8;
+
+/// What a request waits for. Each kind has its own [`Batching`], so that no follower can delay an asynchronous send.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Awaits {
+    LeaderWrite,
+    Commit,
+}
+
+/// The shortest recent latency.
+struct Minimum {
+    since: Instant,
+    current: Duration,
+    previous: Duration,
+}
+
+/// The rule for the requests of one kind.
+#[derive(Default)]
+pub struct Batching {
+    /// Requests that have arrived, and those of them that had arrived when the last entry started.
+    arrived: u64,
+    started: u64,
+    /// The recent peak of the requests without a response.
+    senders: u64,
+    minimum: Option<Minimum>,
+    queueing_delay: Duration,
+    /// The cost of the entries that one entry has saved, as a moving average.
+    saved: Duration,
+    interval_end: Option<Instant>,
+}
+
+impl Batching {
+    pub fn note_request(&mut self) {
+        self.arrived += 1;
+    }
+
+    /// Requests that have arrived since the last entry started.
+    pub fn waiting(&self) -> u64 {
+        self.arrived - self.started
+    }
+
+    /// The time until which the waiting requests, or the next one, wait for others. `None`: they start an entry at once.
+    pub fn holds_until(&self, now: Instant) -> Option<Instant> {
+        let enough = self.senders - self.senders / LATE_SENDERS;
+        self.interval_end
+            .filter(|end| now < *end && self.waiting().max(1) < enough)
+    }
+
+    /// An entry starts with the waiting requests. Returns the number of earlier requests, for [`Self::note_response`].
+    pub fn start_entry(&mut self, now: Instant) -> u64 {
+        if let Some(further) = self.waiting().checked_sub(1) {
+            let saved = ENTRY_COST.saturating_mul(further.try_into().unwrap_or(u32::MAX));
+            self.saved = average(self.saved, saved.min(MAX_INTERVAL));
+            let interval = self.saved.min(self.queueing_delay * DELAY_FACTOR);
+            self.interval_end = (interval >= MIN_INTERVAL).then(|| now + interval);
+        }
+        std::mem::replace(&mut self.started, self.arrived)
+    }
+
+    /// Call it before the requests of an entry get their responses, because their senders may send again at once.
+    pub fn note_response(&mut self, earlier_requests: u64, latency: Duration, now: Instant) {
+        let decayed = self.senders - self.senders.div_ceil(SMOOTHING.into());
+        self.senders = decayed.max(self.arrived - earlier_requests);
+        let minimum = self.minimum.get_or_insert(Minimum {
+            since: now,
+            current: latency,
+            previous: latency,
+        });
+        if now >= minimum.since + MINIMUM_PERIOD {
+            minimum.since = now;
+            minimum.previous = std::mem::replace(&mut minimum.current, latency);
+        }
+        minimum.current = minimum.current.min(latency);
+        let delay = latency - minimum.current.min(minimum.previous);
+        self.queueing_delay = average(self.queueing_delay, delay.min(MAX_INTERVAL));
+    }
+}
+
+fn average(mean: Duration, sample: Duration) -> Duration {
+    (mean * (SMOOTHING - 1) + sample) / SMOOTHING
+}
