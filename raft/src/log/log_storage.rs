@@ -15,7 +15,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
@@ -38,8 +38,13 @@ use crate::log::types::{EntryBody, LogEntry, LogId, TypeConfig, Vote, encode_mem
 use crate::log::unreadable::UnreadableEntries;
 use crate::log::vote::{decode_vote, encode_vote};
 
-/// Entries whose commit no request waits for are sent to the followers together, at most this often.
-const ASYNC_INTERVAL: Duration = Duration::from_micros(900);
+/// The end of the log, as indexes.
+#[derive(Clone, Copy)]
+pub struct Appended {
+    pub last: u64,
+    /// The last entry that has more than asynchronous sends.
+    pub awaited: u64,
+}
 
 /// The commitlog as openraft sees it.
 #[derive(Clone)]
@@ -54,9 +59,7 @@ pub struct LogStorage {
     /// Sends the responses of an entry together.
     observer: Arc<dyn Observer>,
     async_backlog: Arc<AsyncBacklog>,
-    /// See [`LogStorage::urgent`].
-    urgent: watch::Sender<u64>,
-    last_urgent: Instant,
+    appended: watch::Sender<Appended>,
     /// When the log last said that a follower needs damaged entries.
     pub(super) said_damaged: Arc<Mutex<Option<Instant>>>,
     /// Damaged entries that followers need.
@@ -86,8 +89,10 @@ impl LogStorage {
     ) -> Self {
         let last = log.bounds().1.map_or(0, |last| last.index);
         Self {
-            urgent: watch::Sender::new(last),
-            last_urgent: clock::now(),
+            appended: watch::Sender::new(Appended {
+                last,
+                awaited: last,
+            }),
             said_damaged: Arc::default(),
             unreadable: Arc::default(),
             log,
@@ -145,9 +150,9 @@ impl LogStorage {
         self.guesses.clone()
     }
 
-    /// Watches the index of the last entry that the majority should get at once.
-    pub fn urgent(&self) -> watch::Receiver<u64> {
-        self.urgent.subscribe()
+    /// Watches the end of the log.
+    pub fn appended(&self) -> watch::Receiver<Appended> {
+        self.appended.subscribe()
     }
 }
 
@@ -216,14 +221,14 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
         let mut batch = self.log.append();
         let mut tickets = Vec::new();
         let mut newest = None;
-        let mut is_urgent = false;
+        let mut is_awaited = false;
         for entry in entries {
             let id = EntryId {
                 term: entry.log_id.leader_id.term,
                 index: entry.log_id.index,
             };
             newest = Some(entry.log_id);
-            is_urgent |= !matches!(entry.body, EntryBody::Proposed(_));
+            is_awaited |= !matches!(entry.body, EntryBody::Proposed(_));
             match entry.body {
                 EntryBody::Stored(raw, _) => batch.push_encoded(id, raw)?,
                 EntryBody::Unread { .. } => {
@@ -248,7 +253,7 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
                     self.stamped
                         .fetch_add(placed.len() as u64, Ordering::Relaxed);
                     let (has_async, awaits_commit) = proposed.ticket.appended(id.index, placed);
-                    is_urgent |= awaits_commit;
+                    is_awaited |= awaits_commit;
                     if has_async || sabotage::on(Sabotage::AckBeforeCommit) {
                         tickets.push((id.index, proposed.ticket));
                     }
@@ -278,12 +283,13 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
             });
         });
         batch.submit(persisted);
-        let now = clock::now();
-        if let Some(newest) = newest
-            && (is_urgent || now >= self.last_urgent + ASYNC_INTERVAL)
-        {
-            self.last_urgent = now;
-            self.urgent.send_replace(newest.index);
+        if let Some(newest) = newest {
+            self.appended.send_modify(|appended| {
+                appended.last = newest.index;
+                if is_awaited {
+                    appended.awaited = newest.index;
+                }
+            });
         }
         Ok(())
     }

@@ -215,7 +215,8 @@ async fn core(
             configured: options.peers.clone(),
             log: store.log.clone(),
             pacing: Pacing {
-                urgent: log.urgent(),
+                appended: log.appended(),
+                role: shared.role.subscribe(),
                 applied: shared.applied.clone(),
                 proposer: shared.proposer.clone(),
                 log: store.log.clone(),

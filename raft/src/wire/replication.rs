@@ -75,7 +75,7 @@ where
         is_spare: watch::Sender::new(false),
     });
     let answers = StreamAnswers(shared.clone());
-    let pace = Pace::new(pacing.urgent.clone(), shared.is_spare.subscribe());
+    let pace = Pace::new(pacing.appended.clone(), shared.is_spare.subscribe());
     let requests = futures_util::stream::unfold((input, shared, pace), |state| async move {
         let (mut input, shared, mut pace) = state;
         // The size of the next request is unknown, and openraft should build it as late as possible.
