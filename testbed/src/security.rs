@@ -12,11 +12,16 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 
 use crate::access::ClientAccess;
 use crate::error::TestbedError;
+use crate::programs::ServerCommand;
 
 /// The super user.
 const USER: &str = "admin";
 const PASSWORD: &str = "password-of-the-testbed";
 const INNER_USER: &str = r#"{"accessKey":"inner","secretKey":"inner-password"}"#;
+/// RocketMQ has no default for them.
+const JAVA_USER_STORES: &str = "\
+    authenticationMetadataProvider=org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider\n\
+    authorizationMetadataProvider=org.apache.rocketmq.auth.authorization.provider.LocalAuthorizationMetadataProvider\n";
 
 const PEER_SECRET: &str = "peer.secret";
 const PASSWORD_KEY: &str = "passwords.key";
@@ -122,6 +127,21 @@ impl Security {
             ]);
         }
         settings
+    }
+
+    /// Gives a broker or name server of RocketMQ the same protection of clients. It reads TLS settings from system properties.
+    pub(crate) fn protect_java_server(&self, command: &mut ServerCommand) {
+        let mut properties = "JDK_JAVA_OPTIONS=-Dtls.test.mode.enable=false".to_owned();
+        for setting in self.broker_settings() {
+            match setting.starts_with("tls.") {
+                true => properties += &format!(" \"-D{setting}\""),
+                false => command.settings += &format!("{setting}\n"),
+            }
+        }
+        if self.access.user.is_some() {
+            command.settings += JAVA_USER_STORES;
+        }
+        command.wrap(&["/usr/bin/env".to_owned(), properties]);
     }
 
     /// The environment variables of `mqadmin` and the other tools.

@@ -19,6 +19,7 @@ use crate::netns::{IP, NetworkNamespaces};
 use crate::process::ServerProcess;
 use crate::programs::{BrokerPlace, CONSOLE_PORT, ServerCommand, Servers};
 pub use crate::programs::{CLUSTER_NAME, MAX_REPLICAS};
+use crate::security::Security;
 
 mod cluster_line;
 pub mod loopback;
@@ -396,6 +397,20 @@ impl Cluster {
     /// # Errors
     /// A port is taken, a file cannot be written, or a program cannot be started. No process is left running then.
     pub fn start(options: ClusterOptions) -> Result<Self, TestbedError> {
+        Self::start_with_files(options, None)
+    }
+
+    /// As [`Self::start`]. Only RocketMQ's servers get their security this way.
+    pub(crate) fn start_with_files(
+        options: ClusterOptions,
+        java_security: Option<&Security>,
+    ) -> Result<Self, TestbedError> {
+        let start = |name, mut command| {
+            if let Some(security) = java_security {
+                security.protect_java_server(&mut command);
+            }
+            options.start(name, command)
+        };
         if options.layout == Layout::Nodes && !matches!(options.servers, Servers::RaftMq(_)) {
             let why = "a Java broker holds one replica of one set";
             return Err(TestbedError::Failed(why.to_owned()));
@@ -415,11 +430,11 @@ impl Cluster {
         if let Some(addr) = options.controller_addr() {
             command.add_controller(&options.dir, &addr);
         }
-        let namesrv = options.start("namesrv".to_owned(), command)?;
+        let namesrv = start("namesrv".to_owned(), command)?;
         let mut processes = Vec::new();
         for (name, sets, replica) in options.processes() {
             if let Some(command) = options.process(&name, sets, replica) {
-                processes.push(options.start(name, command)?);
+                processes.push(start(name, command)?);
             }
         }
         let brokers = (0..options.sets * options.replicas).filter_map(|broker| {
@@ -430,7 +445,10 @@ impl Cluster {
             })
         });
         let brokers = brokers.collect();
-        let client = options.client()?;
+        let client = match java_security {
+            Some(security) => security.access().config(&options.namesrv_addr()),
+            None => options.client()?,
+        };
         let admin = Admin::with_config(ClientConfig {
             request_timeout: Duration::from_secs(2),
             ..client.clone()

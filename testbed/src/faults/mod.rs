@@ -263,11 +263,11 @@ impl FaultyCluster {
             peers_listen_behind: 0,
             wrappers,
         };
-        let cluster = match &security {
-            Some(security) => Cluster::start_with_cluster_line(cluster, security)?,
-            None => {
+        let cluster = match security.clone() {
+            Some(security) if !is_java => Cluster::start_with_cluster_line(cluster, &security)?,
+            security => {
                 cluster.choose_ports()?;
-                blocking(move || Cluster::start(cluster)).await?
+                blocking(move || Cluster::start_with_files(cluster, security.as_ref())).await?
             }
         };
         let mut ready = cluster.wait_ready(READY_LIMIT).await;

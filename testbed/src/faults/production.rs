@@ -8,7 +8,9 @@
 //! | connect | [`FaultyCluster::access`], [`FaultyCluster::admin`], [`FaultyCluster::mqadmin`], [`FaultyCluster::environment`] |
 //! | end and start a machine | [`FaultyCluster::kill`], [`FaultyCluster::start_replicas`], [`FaultyCluster::wait_whole`] |
 //! | cut links | [`FaultyCluster::network`] |
-//! | change the delay of a link, or disturb its packets | [`FaultyCluster::relay`] |
+//! | change the delay of a link, or disturb its packets | [`FaultyCluster::set_round_trip`], [`FaultyCluster::relay`] |
+//!
+//! For comparisons, [`Servers::JavaMaster`] runs one set of RocketMQ on the same links, with the same users and TLS.
 
 use std::io;
 use std::path::PathBuf;
@@ -23,6 +25,7 @@ use crate::netns::NetworkNamespaces;
 use crate::programs::Servers;
 use crate::s3_mock::S3Mock;
 use crate::security::Security;
+use crate::system::blocking;
 
 pub const MACHINES: usize = 3;
 /// The default of `brokerClusterName`.
@@ -73,11 +76,15 @@ impl ProductionOptions {
     pub async fn start(&self) -> Result<FaultyCluster, TestbedError> {
         let mut cluster = self.cluster.clone();
         let has_other_roles = cluster.master_and_slaves || cluster.witness || cluster.standby;
-        if has_other_roles
-            || cluster.replicas != MACHINES
-            || !(1..=MACHINES).contains(&cluster.sets)
-        {
-            let why = "the production cluster has one to three sets of three voters";
+        let fits = match cluster.servers {
+            Servers::RaftMq(_) => {
+                cluster.replicas == MACHINES && (1..=MACHINES).contains(&cluster.sets)
+            }
+            Servers::JavaMaster(_) => cluster.sets == 1,
+            Servers::JavaDledger(_) => false,
+        };
+        if has_other_roles || !fits {
+            let why = "the production cluster has one to three sets of three voters, or one RocketMQ master with its slaves";
             return Err(TestbedError::Failed(why.to_owned()));
         }
         cluster.network = true;
@@ -111,6 +118,26 @@ impl ProductionOptions {
                 .transpose()
                 .map_err(TestbedError::io("the S3 mock"))?,
         ))
+    }
+}
+
+impl FaultyCluster {
+    /// Changes the round trip between any two machines. Connections stay open.
+    ///
+    /// # Errors
+    /// The cluster has no network, or the routing rules cannot be created.
+    pub fn set_round_trip(&self, round_trip: Duration) -> Result<(), TestbedError> {
+        self.relay()?
+            .set_delay(&self.network()?.links_between_nodes(), round_trip / 2)
+    }
+
+    /// Lets machine N lead set N again, and waits until every name server knows that.
+    ///
+    /// # Errors
+    /// It takes longer than `limit`, or a process has ended by itself.
+    pub async fn spread_leaders(&self, limit: Duration) -> Result<(), TestbedError> {
+        let (cluster, runtime) = (self.cluster.clone(), tokio::runtime::Handle::current());
+        blocking(move || runtime.block_on(cluster.lock().spread_leaders_in_all_routes(limit))).await
     }
 }
 

@@ -23,6 +23,12 @@ pub enum Case {
     Raftmq3Delayed,
     /// Only `--modes` has it.
     JavaAsync2,
+    Raftmq1Before,
+    Raftmq3AsyncBefore,
+    Raftmq3DelayedBefore,
+    Raftmq3Secret,
+    /// It is the last, because it needs more ports than the others.
+    Raftmq3Sets,
 }
 
 /// The programs that a cluster runs.
@@ -37,7 +43,7 @@ pub enum System {
 }
 
 impl Case {
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 22] = [
         Self::Raftmq1,
         Self::Raftmq3Sync,
         Self::Raftmq3Async,
@@ -55,6 +61,11 @@ impl Case {
         Self::Bare,
         Self::Raftmq3Delayed,
         Self::JavaAsync2,
+        Self::Raftmq1Before,
+        Self::Raftmq3AsyncBefore,
+        Self::Raftmq3DelayedBefore,
+        Self::Raftmq3Secret,
+        Self::Raftmq3Sets,
     ];
 
     /// Its name in tables, results and directories.
@@ -77,6 +88,11 @@ impl Case {
             Self::RaftmqPair => ("raftmq-pair", "RaftMQ, a SYNC_MASTER and its SLAVE"),
             Self::Raftmq3EarlyPop => ("raftmq-3-early-pop", "raftmq-3-sync with popAnswerBeforeCommit=true"),
             Self::Raftmq3Before => ("raftmq-3-before", "raftmq-3-sync of another build (--before)"),
+            Self::Raftmq1Before => ("raftmq-1-before", "raftmq-1 of another build (--before)"),
+            Self::Raftmq3AsyncBefore => ("raftmq-3-async-before", "raftmq-3-async of another build (--before)"),
+            Self::Raftmq3DelayedBefore => ("raftmq-3-delayed-before", "raftmq-3-delayed of another build (--before)"),
+            Self::Raftmq3Secret => ("raftmq-3-secret", "raftmq-3-sync with the replicas' secret"),
+            Self::Raftmq3Sets => ("raftmq-3-sets", "raftmq-3-secret with three sets in the three processes"),
             Self::Raftmq3JavaClient => ("raftmq-3-java-client", "raftmq-3-sync, loaded by RocketMQ's Java client"),
             Self::JavaAsync => ("java-async", "RocketMQ 5.3.3, one broker"),
             Self::JavaAsync2 => ("java-async2", "RocketMQ 5.3.3, an ASYNC_MASTER and its SLAVE"),
@@ -86,6 +102,32 @@ impl Case {
             Self::Nats => ("nats", "NATS JetStream 2.15.3, three replicas in files, loaded by nats.go 1.56.0"),
             Self::Bare => ("mqfloor", "a bare TCP server that writes what it gets to a file"),
             Self::Raftmq3Delayed => ("raftmq-3-delayed", "raftmq-3-sync with 2 ms between the replicas"),
+        }
+    }
+
+    /// The same cluster without the binaries of `--before`.
+    pub fn of_this_build(self) -> Self {
+        match self {
+            Self::Raftmq1Before => Self::Raftmq1,
+            Self::Raftmq3Before => Self::Raftmq3Sync,
+            Self::Raftmq3AsyncBefore => Self::Raftmq3Async,
+            Self::Raftmq3DelayedBefore => Self::Raftmq3Delayed,
+            _ => self,
+        }
+    }
+
+    pub fn is_before(self) -> bool {
+        self != self.of_this_build()
+    }
+
+    /// The case whose processes it uses. In namespaces the modes share them, so that only one pair of JVMs is warmed up.
+    pub fn runs_on(self, topology: Topology) -> Self {
+        match self {
+            _ if topology == Topology::Loopback => self,
+            Self::Raftmq3Async | Self::Raftmq3All => Self::Raftmq3Sync,
+            Self::Raftmq3AsyncBefore => Self::Raftmq3Before,
+            Self::JavaAsync2 => Self::JavaSync2,
+            _ => self,
         }
     }
 
@@ -118,7 +160,7 @@ impl Case {
 
     /// Processes that store messages.
     pub fn replicas(self) -> usize {
-        match self {
+        match self.of_this_build() {
             Self::Raftmq1 | Self::JavaAsync | Self::Bare => 1,
             Self::RaftmqPair | Self::JavaAsync2 | Self::JavaSync2 => 2,
             _ => 3,
@@ -127,7 +169,7 @@ impl Case {
 
     /// The delay between its replicas.
     pub fn peer_delay(self, conditions: Conditions) -> Duration {
-        match self {
+        match self.of_this_build() {
             Self::Raftmq3Delayed => Duration::from_millis(2),
             _ => conditions.peer_delay,
         }
@@ -139,7 +181,7 @@ impl Case {
             Self::Raftmq3Flush => Flush::Sync,
             _ => flush,
         };
-        let own: &[_] = match self {
+        let own: &[_] = match self.of_this_build() {
             Self::Raftmq1 | Self::Raftmq3Async => &[("brokerRole", "ASYNC_MASTER")],
             Self::JavaAsync2 => &[("brokerRole", "ASYNC_MASTER"), ("inSyncReplicas", "1")],
             Self::Raftmq3All => &[("ackQuorum", "all")],
@@ -160,12 +202,58 @@ impl Case {
     }
 }
 
-/// All clusters that take turns share this flush mode and this delay.
+/// All clusters that take turns share them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Conditions {
+    pub topology: Topology,
     pub flush: Flush,
     /// Between two replicas, in each direction.
     pub peer_delay: Duration,
+}
+
+impl Conditions {
+    /// Whether running clusters can change to `next`. The relay of packets takes a new delay, and `mqdelay` does not.
+    pub fn can_change_to(self, next: Self) -> bool {
+        (self.topology, self.flush) == (next.topology, next.flush)
+            && (self.topology != Topology::Loopback || self.peer_delay == next.peer_delay)
+    }
+}
+
+/// Where the brokers run, and how they are protected.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum Topology {
+    /// One set on loopback, without a secret, users or TLS.
+    #[default]
+    Loopback,
+    /// One set with its secret in network namespaces, without users or TLS. It needs root.
+    OneSet,
+    /// Three sets with their secret in network namespaces, with users and TLS. It needs root.
+    Production,
+}
+
+impl Topology {
+    /// Its group in the results.
+    pub fn group(self) -> &'static str {
+        match self {
+            Self::Loopback => "modes",
+            Self::OneSet => "modes-one-set",
+            Self::Production => "modes-production",
+        }
+    }
+
+    pub fn description(self) -> &'static str {
+        match self {
+            Self::Loopback => {
+                "One set on loopback. The delay is between two replicas, in each direction."
+            }
+            Self::OneSet => {
+                "One set with its secret and RocketMQ's pair, on the same links, without users or TLS."
+            }
+            Self::Production => {
+                "Three sets with their secret and RocketMQ's pair, on the same links, with users and TLS."
+            }
+        }
+    }
 }
 
 /// `flushDiskType` of all brokers.

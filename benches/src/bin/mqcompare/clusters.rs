@@ -73,6 +73,13 @@ impl Load {
         }
     }
 
+    /// Half a second saves minutes in a run of short loads, and it is enough where nothing is compiled at run time.
+    pub fn with_lead_in(mut self, case: Case) -> Self {
+        let brief = self.seconds < 5 && case.system() == System::RaftMq && case.driver().is_none();
+        self.lead_in = Duration::from_millis(if brief { 500 } else { 1000 });
+        self
+    }
+
     pub fn of(work: &Work, seconds: u64) -> Self {
         Self {
             batch: work.batch,
@@ -117,6 +124,24 @@ impl<'a> RunningCases<'a> {
     /// # Errors
     /// It does not start or recover, or its first load fails.
     pub async fn activate(&mut self, case: Case) -> Result<(), TestbedError> {
+        let shared = self.runs_on(case);
+        self.start_or_resume(shared).await?;
+        if shared != case && case.is_java() && self.first_time(shared, case.name()) {
+            // Another mode takes paths that the JVM has not compiled yet.
+            self.get(case)?.adjust(case, Duration::ZERO).await?;
+            self.load_until_steady(case).await?;
+            self.write_back()?;
+        }
+        self.get(case)?
+            .adjust(case, self.conditions.peer_delay)
+            .await
+    }
+
+    fn runs_on(&self, case: Case) -> Case {
+        case.runs_on(self.conditions.topology)
+    }
+
+    async fn start_or_resume(&mut self, case: Case) -> Result<(), TestbedError> {
         let others = self.running.iter_mut().filter(|(other, _)| **other != case);
         others.for_each(|(_, running)| running.pause());
         self.write_back()?;
@@ -135,6 +160,8 @@ impl<'a> RunningCases<'a> {
 
     async fn start(&mut self, case: Case) -> Result<(), TestbedError> {
         let (running, _) = Running::start(self.paths, case, self.conditions).await?;
+        // A JVM compiles by the number of calls, so it warms up sooner without a delay.
+        running.adjust(case, Duration::ZERO).await?;
         self.running.insert(case, running);
         // After a restart, the lead-in of the next load is enough unless there is a new JVM.
         let new_driver = case.driver().is_some() && !self.drivers.contains_key(&case);
@@ -187,6 +214,7 @@ impl<'a> RunningCases<'a> {
             let report = self.load(case, &load).await?;
             rates.push(report["messages_per_second"].as_f64().unwrap_or(0.0));
         }
+        eprintln!("mqcompare: {} warms up, sends/s: {rates:.0?}", case.name());
         match is_rising(&rates) {
             true => Err(TestbedError::Failed(format!(
                 "the rate of {} is still rising: raise --first-load",
@@ -219,6 +247,7 @@ impl<'a> RunningCases<'a> {
         let running = self.get(case)?;
         let pids: Vec<_> = running.pids().iter().map(u32::to_string).collect();
         let (addr, pids) = (running.addr.clone(), pids.join(","));
+        let environment = running.environment();
         let Load {
             size,
             in_flight,
@@ -255,7 +284,7 @@ impl<'a> RunningCases<'a> {
             if !args.iter().any(|arg| arg == "-t") {
                 args.extend(["-t", TOPIC].map(str::to_owned));
             }
-            self.paths.tool("mqbench", &args, limit).await
+            self.paths.tool("mqbench", &args, &environment, limit).await
         };
         // The figures of a cluster that has lost a replica would look better than they are.
         self.get(case)?.check()?;
@@ -266,12 +295,12 @@ impl<'a> RunningCases<'a> {
     /// The cluster does not run.
     pub fn get(&self, case: Case) -> Result<&Running, TestbedError> {
         let missing = || TestbedError::Failed(format!("{} does not run", case.name()));
-        self.running.get(&case).ok_or_else(missing)
+        self.running.get(&self.runs_on(case)).ok_or_else(missing)
     }
 
     /// Frees the disk after a load. Deleted files need no write-back either.
     pub async fn make_room(&mut self, case: Case) {
-        let Some(running) = self.running.get(&case) else {
+        let Ok(running) = self.get(case) else {
             return;
         };
         if matches!(case.system(), System::Kafka | System::Nats) {
@@ -294,14 +323,18 @@ impl<'a> RunningCases<'a> {
 
     /// Kills a cluster and removes its data.
     pub fn end(&mut self, case: Case) {
+        let case = self.runs_on(case);
         self.running.remove(&case);
         self.prepared.retain(|(of, _)| *of != case);
     }
 
-    /// Ends all clusters that are not needed any more, or have other conditions.
+    /// Ends all clusters that are not needed any more, or cannot change to these conditions.
     pub fn keep_only(&mut self, conditions: Conditions, needed: &BTreeSet<Case>) {
         for case in Case::ALL {
-            if conditions != self.conditions || !needed.contains(&case) {
+            let is_needed = needed
+                .iter()
+                .any(|other| self.runs_on(*other) == self.runs_on(case));
+            if !self.conditions.can_change_to(conditions) || !is_needed {
                 self.end(case);
                 self.drivers.remove(&case);
             }

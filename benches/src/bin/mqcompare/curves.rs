@@ -13,7 +13,7 @@ const POINTS: [&str; 3] = [SINGLE, BASE, DEEP];
 
 /// The marker and the colour of each curve. The colours are Okabe and Ito's, which colour-blind readers can tell apart.
 /// The markers of other systems are hollow.
-const LOOKS: [(Case, &str, &str); 14] = [
+const LOOKS: [(Case, &str, &str); 17] = [
     (Case::Raftmq1, HOURGLASS, "#56b4e9"),
     (Case::Raftmq3Sync, CIRCLE, "#0072b2"),
     (Case::Raftmq3Async, UP, "#009e73"),
@@ -21,6 +21,9 @@ const LOOKS: [(Case, &str, &str); 14] = [
     (Case::Raftmq3Flush, DOWN, "#cc79a7"),
     (Case::RaftmqPair, DIAMOND, "#d55e00"),
     (Case::Raftmq3Before, BOW, "#888888"),
+    (Case::Raftmq3AsyncBefore, UP, "#888888"),
+    (Case::Raftmq3Secret, SQUARE, "#0072b2"),
+    (Case::Raftmq3Sets, DIAMOND, "#0072b2"),
     (Case::Raftmq3JavaClient, PLUS, "#0072b2"),
     (Case::JavaAsync, HOURGLASS, "var(--text)"),
     (Case::JavaAsync2, UP, "var(--text)"),

@@ -5,7 +5,7 @@ use raftmq_benches::page::number;
 use super::case::Case;
 use super::results::Results;
 use super::table::rounds_of;
-use super::works::{BATCHES, DEEP, FAN_OUT, Figure, LARGE, POPPED};
+use super::works::{BASE, BATCHES, DEEP, FAN_OUT, Figure, LARGE, POPPED};
 
 /// A bound for our figure divided by the best of theirs: an upper one if less is better, otherwise a lower one.
 struct Goal {
@@ -17,7 +17,7 @@ struct Goal {
 }
 
 #[rustfmt::skip]
-const GOALS: [Goal; 8] = [
+const GOALS: [Goal; 11] = [
     Goal { work: BATCHES, figure: Figure::Cpu, ours: Case::Raftmq3Sync, theirs: &[Case::Kafka], bound: 0.5 },
     Goal { work: BATCHES, figure: Figure::Cpu, ours: Case::Raftmq3JavaClient, theirs: &[Case::Kafka], bound: 0.5 },
     Goal { work: DEEP, figure: Figure::Sends, ours: Case::Raftmq3Sync, theirs: &[Case::JavaAsync], bound: 2.5 },
@@ -26,6 +26,9 @@ const GOALS: [Goal; 8] = [
     Goal { work: POPPED, figure: Figure::Consumed, ours: Case::Raftmq1, theirs: &[Case::JavaAsync], bound: 1.75 },
     Goal { work: POPPED, figure: Figure::Consumed, ours: Case::Raftmq3EarlyPop, theirs: &[Case::Raftmq3Before], bound: 1.5 },
     Goal { work: FAN_OUT, figure: Figure::EndToEnd99, ours: Case::Raftmq1, theirs: &[Case::JavaAsync], bound: 0.5 },
+    Goal { work: BASE, figure: Figure::Sends, ours: Case::Raftmq3Sets, theirs: &[Case::JavaAsync], bound: 1.5 },
+    Goal { work: DEEP, figure: Figure::Sends, ours: Case::Raftmq3Sets, theirs: &[Case::JavaAsync], bound: 2.5 },
+    Goal { work: DEEP, figure: Figure::Sends, ours: Case::Raftmq3Secret, theirs: &[Case::Raftmq3Sync], bound: 0.9 },
 ];
 
 /// Whether a goal compares this cell.

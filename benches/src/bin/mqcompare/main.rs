@@ -3,8 +3,9 @@
 //! [`works`] lists what is measured, [`case`] the clusters, and [`plan`] chooses among them. [`servers`] starts one cluster,
 //! [`clusters`] keeps them all, and [`run`] loads them in turn, with mqbench or a [`driver`]. [`results`] stores the reports,
 //! [`table`] and [`page`] show them, and [`goals`] judges them. [`scale_tables`] adds the figures of `mqscale` to the page.
-//! [`modes`] is another comparison on the same clusters.
+//! [`modes`] is another comparison on the same clusters, or on the [`production`] cluster. [`before`] compares two builds.
 
+mod before;
 mod case;
 mod clusters;
 mod curves;
@@ -13,6 +14,7 @@ mod goals;
 mod modes;
 mod page;
 mod plan;
+mod production;
 mod results;
 mod rivals;
 mod run;
@@ -62,7 +64,11 @@ struct Args {
     #[arg(long)]
     rivals: bool,
 
-    /// Also three replicas of another build: the folder with its mqbroker and mqnamesrv.
+    /// The directory with mqbroker, mqnamesrv, mqbench, mqdelay and mqfloor [default: that of this binary].
+    #[arg(long, value_name = "DIR", value_parser = build_dir)]
+    bin_dir: Option<PathBuf>,
+
+    /// Also clusters of another build: the directory with its mqbroker and mqnamesrv.
     #[arg(long, value_name = "DIR", value_parser = build_dir)]
     before: Option<PathBuf>,
 
@@ -190,7 +196,7 @@ async fn run(args: Args) -> Result<ExitCode, TestbedError> {
         .tempdir()
         .map_err(TestbedError::io(std::env::temp_dir()))?;
     let paths = Paths {
-        bin_dir: own_bin_dir()?,
+        bin_dir: args.bin_dir.clone().map_or_else(own_bin_dir, Ok)?,
         java_run: std::path::absolute(&args.java_run).map_err(TestbedError::io(&args.java_run))?,
         rivals_run: std::path::absolute(&args.rivals_run)
             .map_err(TestbedError::io(&args.rivals_run))?,

@@ -6,7 +6,7 @@ use super::case::Case;
 use super::clusters::FirstLoads;
 use super::results::Measurement;
 use super::works::{self, Group, WORKS, Work};
-use super::{Args, goals};
+use super::{Args, before, goals};
 
 /// The rounds of a work that matters less, unless `--rounds` or `--full` is given.
 const FEW_ROUNDS: u32 = 2;
@@ -71,13 +71,16 @@ impl Plan {
 }
 
 fn is_wanted(args: &Args, work: &Work, case: Case) -> bool {
-    let available = match case {
-        Case::Raftmq3Before => args.before.is_some(),
-        _ => args.rivals || case.driver().is_none(),
+    let available = match case.is_before() {
+        true => args.before.is_some(),
+        false => args.rivals || case.driver().is_none(),
     };
     let in_group = args.only.is_empty()
         || args.only.contains(&work.group)
-        || args.only.contains(&Group::Goals) && goals::need(work.name, case);
+        || args.only.contains(&Group::Goals) && goals::need(work.name, case)
+        || args.only.contains(&Group::Before)
+            && args.before.is_some()
+            && before::pairs(work).any(|pair| pair.contains(&case));
     let left_out = args
         .without
         .iter()
@@ -134,7 +137,7 @@ mod tests {
 
     #[test]
     fn flags_choose_the_cells() {
-        let needs_more = |case: &Case| case.driver().is_some() || *case == Case::Raftmq3Before;
+        let needs_more = |case: &Case| case.driver().is_some() || case.is_before();
         assert!(!cells(&[]).iter().any(needs_more));
         assert!(
             Case::ALL
@@ -142,7 +145,7 @@ mod tests {
                 .all(|case| cells(&["--rivals"]).contains(case) != (*case == Case::JavaAsync2))
         );
         assert!(cells(&["--table-only"]).is_empty());
-        assert_eq!(cells(&["--rivals", "--only", "goals"]).len(), 15);
+        assert_eq!(cells(&["--rivals", "--only", "goals"]).len(), 19);
         let picked = [
             "--rivals",
             "--pick",

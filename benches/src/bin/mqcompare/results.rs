@@ -62,6 +62,13 @@ impl Cell {
     pub fn divided_by(self, other: Self) -> Option<f64> {
         Some(self.value / other.value).filter(|ratio| self.run == other.run && ratio.is_finite())
     }
+
+    pub fn times_better_than(self, other: Self, figure: Figure) -> Option<f64> {
+        match figure.facts().less_is_better {
+            true => other.divided_by(self),
+            false => self.divided_by(other),
+        }
+    }
 }
 
 impl Results {

@@ -8,7 +8,7 @@ use raftmq_testbed::TestbedError;
 use raftmq_testbed::proc_stat::ProcessUsage;
 use serde_json::{Value, json};
 
-use super::case::{Case, Conditions, System};
+use super::case::{Case, Conditions};
 use super::clusters::{Load, REHEARSAL_BODY, RunningCases};
 use super::plan::{Job, Plan};
 use super::results::Results;
@@ -145,10 +145,7 @@ impl<'a> Run<'a> {
             self.running.load(case, &rehearsal).await?;
             self.running.write_back()?;
         }
-        // Half a second saves minutes in a run of short loads, and it is enough where nothing is compiled at run time.
-        let brief = load.seconds < 5 && case.system() == System::RaftMq && case.driver().is_none();
-        load.lead_in = Duration::from_millis(if brief { 500 } else { 1000 });
-        let report = self.running.load(case, &load).await?;
+        let report = self.running.load(case, &load.with_lead_in(case)).await?;
         self.running.make_room(case).await;
         Ok(report)
     }

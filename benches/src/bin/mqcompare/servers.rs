@@ -6,14 +6,16 @@ use std::time::{Duration, Instant};
 
 use raftmq_benches::page_cache::evict;
 use raftmq_client::{Message, Producer, ProducerConfig, SendStatus};
+use raftmq_testbed::faults::FaultyCluster;
 use raftmq_testbed::process::{Program, ServerProcess};
-use raftmq_testbed::programs::{CLUSTER_NAME, Servers};
+use raftmq_testbed::programs::{CLUSTER_NAME, ServerCommand, Servers};
+use raftmq_testbed::security::Security;
 use raftmq_testbed::{Cluster, ClusterOptions, Layout, TestbedError};
 use serde_json::Value;
 use tokio::net::TcpStream;
 
-use super::case::{Case, Conditions, Flush, System};
-use super::rivals;
+use super::case::{Case, Conditions, Flush, System, Topology};
+use super::{production, rivals};
 
 /// From the start of the processes to the first accepted message; JVMs are slow.
 pub const START_LIMIT: Duration = Duration::from_secs(120);
@@ -47,6 +49,15 @@ pub struct Paths {
 }
 
 impl Paths {
+    pub fn servers(&self, case: Case) -> Servers {
+        match &self.before {
+            _ if case == Case::JavaDledger => Servers::JavaDledger(self.java_run.clone()),
+            _ if case.system() == System::RocketMq => Servers::JavaMaster(self.java_run.clone()),
+            Some(before) if case.is_before() => Servers::RaftMq(before.clone()),
+            _ => Servers::RaftMq(self.bin_dir.clone()),
+        }
+    }
+
     /// Runs a program of `bin_dir`, at most for `limit`. Returns the JSON in its last line.
     ///
     /// # Errors
@@ -55,15 +66,29 @@ impl Paths {
         &self,
         name: &str,
         args: &[String],
+        environment: &[(&str, String)],
         limit: Duration,
     ) -> Result<Value, TestbedError> {
         let log = self.work.join(format!("{name}.out"));
         // The program appends to this file.
         let _ = std::fs::remove_file(&log);
-        let process = ServerProcess::start(Program {
-            name: name.to_owned(),
+        let variables = environment
+            .iter()
+            .map(|(key, value)| format!("{key}={value}"));
+        let mut command = ServerCommand {
             path: self.bin_dir.join(name),
             args: args.to_vec(),
+            settings: String::new(),
+        };
+        if !environment.is_empty() {
+            command.wrap(&Vec::from_iter(
+                std::iter::once("/usr/bin/env".to_owned()).chain(variables),
+            ));
+        }
+        let process = ServerProcess::start(Program {
+            name: name.to_owned(),
+            path: command.path,
+            args: command.args,
             log: log.clone(),
         })?;
         let deadline = Instant::now() + limit;
@@ -102,8 +127,10 @@ pub struct Running {
     pub addr: String,
     /// The processes that store messages.
     servers: Vec<ServerProcess>,
-    /// None for the systems that have no name server.
+    /// A cluster with a name server on loopback.
     cluster: Option<Cluster>,
+    /// A cluster in namespaces.
+    production: Option<FaultyCluster>,
     /// The relay between its replicas.
     _relay: Option<ServerProcess>,
     paused: bool,
@@ -133,6 +160,9 @@ impl Running {
     ) -> Result<(Self, Duration), TestbedError> {
         let dir = DataDir(paths.work.join(case.name()));
         std::fs::create_dir_all(&dir.0).map_err(TestbedError::io(&dir.0))?;
+        if conditions.topology != Topology::Loopback {
+            return Self::start_in_namespaces(paths, case, conditions, dir).await;
+        }
         let mut options = options(paths, case, conditions.flush, &dir.0)?;
         let delay = Some(case.peer_delay(conditions)).filter(|delay| !delay.is_zero());
         options.peers_listen_behind = delay.map_or(0, |_| BEHIND_RELAY);
@@ -159,6 +189,7 @@ impl Running {
             addr,
             servers,
             cluster,
+            production: None,
             // The cluster has checked that these ports are free, so it starts first.
             _relay: delay.map(|delay| relay(paths, &ports, delay)).transpose()?,
             paused: false,
@@ -171,6 +202,61 @@ impl Running {
         let took = began.elapsed();
         running.wait_healthy().await?;
         Ok((running, took))
+    }
+
+    async fn start_in_namespaces(
+        paths: &Paths,
+        case: Case,
+        conditions: Conditions,
+        dir: DataDir,
+    ) -> Result<(Self, Duration), TestbedError> {
+        let began = Instant::now();
+        let cluster = production::start(paths, case, conditions, &dir.0).await?;
+        let running = Self {
+            addr: cluster.namesrv_addr(),
+            servers: (0..cluster.replicas())
+                .map(|replica| cluster.process(replica).clone())
+                .collect(),
+            cluster: None,
+            production: Some(cluster),
+            _relay: None,
+            paused: false,
+            dir,
+        };
+        running.while_alive(running.first_contact(paths)).await?;
+        let took = began.elapsed();
+        running.wait_healthy().await?;
+        if let Some(cluster) = &running.production {
+            production::check_protection(cluster).await?;
+        }
+        Ok((running, took))
+    }
+
+    /// Gives a cluster in namespaces this delay and the mode of `case`. One on loopback has had both since its start.
+    ///
+    /// # Errors
+    /// The cluster refuses, or is not whole in time.
+    pub async fn adjust(&self, case: Case, peer_delay: Duration) -> Result<(), TestbedError> {
+        let Some(cluster) = &self.production else {
+            return Ok(());
+        };
+        cluster.set_round_trip(peer_delay * 2)?;
+        // An asynchronous load leaves followers behind, and a pause may move the leaders.
+        cluster.wait_whole(START_LIMIT).await?;
+        cluster.spread_leaders(START_LIMIT).await?;
+        self.while_alive(production::set_mode(cluster, case)).await
+    }
+
+    /// The user and the CA for mqbench.
+    pub fn environment(&self) -> Vec<(&'static str, String)> {
+        self.production
+            .iter()
+            .flat_map(FaultyCluster::environment)
+            .collect()
+    }
+
+    fn has_name_server(&self) -> bool {
+        self.cluster.is_some() || self.production.is_some()
     }
 
     /// Lets RocketMQ's master advertise the relay's port, before its slave can learn another one. A slave of 5.3.3 that is given
@@ -199,14 +285,14 @@ impl Running {
     }
 
     async fn first_contact(&self, paths: &Paths) -> Result<(), TestbedError> {
-        if self.cluster.is_some() {
+        if self.has_name_server() {
             let seconds = START_LIMIT.as_secs() - 10;
             let flags = format!(
                 "--mode probe -t {TOPIC} --seconds {seconds} -n {}",
                 self.addr
             );
             return paths
-                .tool("mqbench", &words(&flags), START_LIMIT)
+                .tool("mqbench", &words(&flags), &self.environment(), START_LIMIT)
                 .await
                 .map(drop);
         }
@@ -249,12 +335,17 @@ impl Running {
 
     /// The drivers of Kafka and NATS wait for all replicas themselves, before each load.
     async fn wait_healthy(&self) -> Result<(), TestbedError> {
-        let Some(cluster) = &self.cluster else {
+        if !self.has_name_server() {
             return Ok(());
-        };
+        }
         self.while_alive(async {
-            cluster.wait_ready(START_LIMIT).await?;
+            if let Some(cluster) = &self.cluster {
+                cluster.wait_ready(START_LIMIT).await?;
+            }
             while self.servers.len() > 1 && !self.sends_steadily().await? {}
+            if let Some(cluster) = self.cluster.as_ref().filter(|c| c.sets().len() > 1) {
+                cluster.spread_leaders(START_LIMIT).await?;
+            }
             Ok(())
         })
         .await
@@ -262,6 +353,9 @@ impl Running {
 
     async fn sends_steadily(&self) -> Result<bool, TestbedError> {
         let mut config = ProducerConfig::new(&self.addr, "mqcompare");
+        if let Some(cluster) = &self.production {
+            config.client = cluster.access().config(&self.addr);
+        }
         config.send_timeout = Duration::from_secs(1);
         let producer = Producer::new(config)?;
         let mut good = 0;
@@ -330,21 +424,15 @@ fn options(
     dir: &Path,
 ) -> Result<ClusterOptions, TestbedError> {
     let mut options = ClusterOptions {
-        servers: match (case, &paths.before) {
-            (Case::JavaDledger, _) => Servers::JavaDledger(paths.java_run.clone()),
-            (Case::JavaAsync | Case::JavaAsync2 | Case::JavaSync2, _) => {
-                Servers::JavaMaster(paths.java_run.clone())
-            }
-            (Case::Raftmq3Before, Some(before)) => Servers::RaftMq(before.clone()),
-            _ => Servers::RaftMq(paths.bin_dir.clone()),
-        },
+        servers: paths.servers(case),
         dir: dir.to_owned(),
         namesrv_port: 0,
         port_base: 0,
-        sets: 1,
+        sets: if case == Case::Raftmq3Sets { 3 } else { 1 },
         replicas: case.replicas(),
         layout: match case {
             Case::RaftmqPair | Case::JavaAsync2 => Layout::MasterAndSlaves,
+            Case::Raftmq3Sets => Layout::Nodes,
             _ => Layout::Replicas,
         },
         settings: case.settings(flush),
@@ -352,6 +440,10 @@ fn options(
         peers_listen_behind: 0,
         wrappers: Vec::new(),
     };
+    if matches!(case, Case::Raftmq3Secret | Case::Raftmq3Sets) {
+        let file = Security::create(dir)?.peer_secret();
+        options.settings.push(("peerSecretFile".to_owned(), file));
+    }
     match paths.port {
         Some(first) => {
             options.namesrv_port = first.saturating_add(case as u16 * PORT_STEP);

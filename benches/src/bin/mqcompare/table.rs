@@ -9,12 +9,12 @@ use raftmq_testbed::TestbedError;
 use raftmq_benches::page::number;
 
 use super::case::Case;
-use super::goals;
 use super::results::{Cell, Results};
 use super::works::{BASE, DEEP, Figure, Pace, WORKS, Work};
+use super::{before, goals};
 
 /// These clusters get a ratio to the first of [`BASELINES`] that their work has.
-const WITH_RATIO: [Case; 2] = [Case::Raftmq1, Case::Raftmq3Sync];
+const WITH_RATIO: [Case; 3] = [Case::Raftmq1, Case::Raftmq3Sync, Case::Raftmq3Sets];
 const BASELINES: [Case; 2] = [Case::JavaAsync, Case::Bare];
 /// The title of the list of goals.
 pub const GOALS: &str = "Goals";
@@ -87,15 +87,13 @@ fn row(results: &Results, work: &Work, figure: Figure) -> Option<Row> {
         for &(case, cell) in run {
             let baseline =
                 baseline.filter(|_| WITH_RATIO.contains(&case) && has_ratio(work, figure));
-            let ratio = baseline.and_then(|baseline| match figure.facts().less_is_better {
-                true => baseline.divided_by(cell),
-                false => cell.divided_by(baseline),
-            });
+            let ratio = baseline.and_then(|baseline| cell.times_better_than(baseline, figure));
             let ratio = ratio.map_or_else(String::new, |r| format!(" ×{}", number(r)));
             let text = format!("{}{mark}{ratio}", number(cell.value));
             // The work's name says what is special about this cluster, so it needs no column of its own.
             let column = match case {
                 Case::Raftmq3Delayed => Case::Raftmq3Sync,
+                Case::Raftmq3DelayedBefore => Case::Raftmq3Before,
                 _ => case,
             };
             entries.insert(column, Entry { cell, text });
@@ -110,7 +108,7 @@ fn row(results: &Results, work: &Work, figure: Figure) -> Option<Row> {
 }
 
 /// The client's cost and a rate that was fixed say nothing about a server.
-fn has_ratio(work: &Work, figure: Figure) -> bool {
+pub fn has_ratio(work: &Work, figure: Figure) -> bool {
     match figure {
         Figure::ClientCpu => false,
         Figure::Consumed => work.pace == Pace::Most,
@@ -161,6 +159,10 @@ pub fn markdown(
 pub fn notes(results: &Results) -> impl Iterator<Item = (&'static str, Vec<String>)> {
     let lists = [
         (GOALS, goals::verdicts(results)),
+        (
+            "How many times better than the build of --before",
+            before::ratios(results),
+        ),
         ("Failures", failures(results)),
     ];
     lists.into_iter().filter(|(_, lines)| !lines.is_empty())

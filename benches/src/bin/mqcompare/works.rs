@@ -29,6 +29,8 @@ pub enum Group {
     Flush,
     /// Only the cells of other groups that the goals compare.
     Goals,
+    /// Only the cells of other groups that compare this build with that of --before.
+    Before,
 }
 
 impl Group {
@@ -45,6 +47,7 @@ impl Group {
             Self::Floor => "floor",
             Self::Flush => "flush",
             Self::Goals => "goals",
+            Self::Before => "before",
         }
     }
 }
@@ -148,8 +151,9 @@ pub const POPPED: &str = "a backlog popped by 16 consumers";
 pub const COLD: &str = "a backlog read from disk";
 
 use Case::{
-    Bare, JavaAsync, JavaDledger, JavaSync2, Kafka, Nats, Raftmq1, Raftmq3All, Raftmq3Async,
-    Raftmq3Before, Raftmq3Delayed, Raftmq3EarlyPop, Raftmq3Flush, Raftmq3JavaClient, Raftmq3Sync,
+    Bare, JavaAsync, JavaDledger, JavaSync2, Kafka, Nats, Raftmq1, Raftmq1Before, Raftmq3All,
+    Raftmq3Async, Raftmq3AsyncBefore, Raftmq3Before, Raftmq3Delayed, Raftmq3DelayedBefore,
+    Raftmq3EarlyPop, Raftmq3Flush, Raftmq3JavaClient, Raftmq3Secret, Raftmq3Sets, Raftmq3Sync,
     RaftmqPair,
 };
 use Figure::{
@@ -159,17 +163,17 @@ use Figure::{
 /// Each list is in the order of the turns. Clusters that are compared most stand next to each other.
 #[rustfmt::skip]
 const MODES: &[Case] = &[
-    Raftmq1, JavaAsync, Raftmq3Sync, Raftmq3Before, JavaDledger, JavaSync2, RaftmqPair, Raftmq3Async, Raftmq3All, Raftmq3Flush,
-    Raftmq3JavaClient, Kafka, Nats,
+    Raftmq1, Raftmq3Sets, JavaAsync, Raftmq3Sync, Raftmq3Before, Raftmq3Secret, JavaDledger, JavaSync2, RaftmqPair, Raftmq3Async,
+    Raftmq3AsyncBefore, Raftmq3All, Raftmq3Flush, Raftmq3JavaClient, Kafka, Nats,
 ];
 #[rustfmt::skip]
 const SYSTEMS: &[Case] = &[Raftmq1, JavaAsync, Raftmq3Before, Raftmq3Sync, Kafka, Nats, Raftmq3JavaClient];
 #[rustfmt::skip]
 const POPPING: &[Case] = &[Raftmq1, JavaAsync, Raftmq3Sync, Raftmq3EarlyPop, Raftmq3Before];
-const THREE: &[Case] = &[Raftmq1, JavaAsync, Raftmq3Sync];
-const OURS: &[Case] = &[Raftmq1, Raftmq3Sync];
-const ONE_EACH: &[Case] = &[Raftmq1, JavaAsync];
-const FLOOR: &[Case] = &[Raftmq1, Bare];
+const THREE: &[Case] = &[Raftmq1, JavaAsync, Raftmq3Sync, Raftmq3Before];
+const OURS: &[Case] = &[Raftmq1, Raftmq3Sync, Raftmq3Before];
+const ONE_EACH: &[Case] = &[Raftmq1Before, Raftmq1, JavaAsync];
+const FLOOR: &[Case] = &[Raftmq1Before, Raftmq1, Bare];
 /// At a fixed rate this limit only matters when the cluster cannot keep up.
 const PACED: u32 = 4096;
 
@@ -225,8 +229,8 @@ pub const WORKS: &[Work] = &[
     work(Group::Backlog, COLD, ONE_EACH, 64, "--mode consume", &[Consumed]),
     work(Group::Scale, "10 000 queues, 64 in flight", OURS, 64, "-t many --topics 1250", &[Sends]),
     work(Group::Scale, "1000 connections, 1024 in flight", OURS, 1024, "-c 1000", &[Sends]),
-    work(Group::Delay, "4096 in flight", &[Raftmq3Sync], 4096, "", &[Sends]),
-    work(Group::Delay, "4096 in flight, 2 ms between replicas", &[Raftmq3Delayed], 4096, "", &[Sends]),
+    work(Group::Delay, "4096 in flight", &[Raftmq3Sync, Raftmq3Before], 4096, "", &[Sends]),
+    work(Group::Delay, "4096 in flight, 2 ms between replicas", &[Raftmq3Delayed, Raftmq3DelayedBefore], 4096, "", &[Sends]),
     // Few connections with many messages show the server's own cost, many connections with one message each that of the network.
     work(Group::Floor, "4 connections, 64 in flight on each, beside a bare server", FLOOR, 256, "-c 4", &[Sends]),
     work(Group::Floor, "1000 connections, 1 in flight on each, beside a bare server", FLOOR, 1000, "-c 1000", &[Sends]),
@@ -253,7 +257,7 @@ mod tests {
         }
         for group in Group::value_variants()
             .iter()
-            .filter(|g| **g != Group::Goals)
+            .filter(|g| !matches!(g, Group::Goals | Group::Before))
         {
             assert!(of(*group).next().is_some(), "{}", group.name());
         }

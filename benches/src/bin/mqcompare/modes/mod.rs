@@ -1,6 +1,6 @@
 //! `--modes` measures the cost of sync and async replication in RaftMQ and RocketMQ, for each flush mode and delay between the replicas.
 //!
-//! The clusters take turns under one set of conditions, and then all start again under the next. So the [`report`] compares only
+//! The clusters take turns under one set of conditions, and then under the next. So the [`report`] compares only
 //! within a set of conditions.
 
 mod report;
@@ -11,9 +11,10 @@ use std::time::{Duration, Instant};
 use clap::value_parser;
 use raftmq_benches::modes::Load;
 use raftmq_testbed::TestbedError;
+use raftmq_testbed::system::is_root;
 use serde_json::{Value, json};
 
-use super::case::{Case, Conditions, Flush};
+use super::case::{Case, Conditions, Flush, Topology};
 use super::clusters::{self, RunningCases};
 use super::results::Results;
 use super::run::summary;
@@ -22,17 +23,18 @@ use super::{Args, facts, table};
 use report::Report;
 
 /// In the order of the columns.
-const CASES: [Case; 6] = [
+const CASES: [Case; 8] = [
     Case::Raftmq3Async,
     Case::Raftmq3Sync,
     Case::Raftmq3All,
     Case::JavaAsync2,
     Case::JavaSync2,
     Case::JavaDledger,
+    Case::Raftmq3AsyncBefore,
+    Case::Raftmq3Before,
 ];
 const ROUNDS: u32 = 5;
 const SECONDS: u64 = 10;
-const LEAD_IN: Duration = Duration::from_secs(1);
 /// At a fixed rate this limit only matters when the cluster cannot keep up.
 const MAX_IN_FLIGHT: u32 = 1024;
 
@@ -40,8 +42,12 @@ const MAX_IN_FLIGHT: u32 = 1024;
 #[command(next_help_heading = "The cost of the replication modes")]
 pub struct Options {
     /// Measures that instead, by default in 5 rounds of 10 s, which take 80 minutes. --pick and --without choose clusters.
-    #[arg(id = "modes", long = "modes", conflicts_with_all = ["only", "rivals", "before", "full", "short", "append", "list"])]
+    #[arg(id = "modes", long = "modes", conflicts_with_all = ["only", "rivals", "full", "short", "append", "list"])]
     pub is_wanted: bool,
+
+    /// RaftMQ's cluster. RocketMQ gets the same links and the same protection of clients; DLedger runs only on loopback.
+    #[arg(long, requires = "modes", default_value = "loopback")]
+    cluster: Topology,
 
     /// The flush modes.
     #[arg(
@@ -55,6 +61,10 @@ pub struct Options {
     /// The delays between two replicas in each direction, ms.
     #[arg(long, requires = "modes", value_delimiter = ',', default_value = "0,0.5,2", value_parser = delay)]
     delay_ms: Vec<Duration>,
+
+    /// Other delays for SYNC_FLUSH [default: those of --delay-ms].
+    #[arg(long, requires = "modes", value_delimiter = ',', value_parser = delay)]
+    sync_flush_delay_ms: Option<Vec<Duration>>,
 
     /// The rates at which latency is measured, messages a second.
     #[arg(long, requires = "modes", value_delimiter = ',', default_value = "1000", value_parser = value_parser!(u32).range(1..=2_000_000))]
@@ -74,8 +84,16 @@ fn delay(text: &str) -> Result<Duration, &'static str> {
 impl Options {
     fn conditions(&self) -> Vec<Conditions> {
         let with = |flush: Flush| {
-            let delays = self.delay_ms.iter().copied();
-            delays.map(move |peer_delay| Conditions { flush, peer_delay })
+            let own = self
+                .sync_flush_delay_ms
+                .as_ref()
+                .filter(|_| flush == Flush::Sync);
+            let delays = own.unwrap_or(&self.delay_ms).iter().copied();
+            delays.map(move |peer_delay| Conditions {
+                topology: self.cluster,
+                flush,
+                peer_delay,
+            })
         };
         self.flush.iter().copied().flat_map(with).collect()
     }
@@ -90,7 +108,11 @@ impl Options {
 /// `SYNC_FLUSH, 0.5 ms`
 fn name_of(conditions: Conditions) -> String {
     let ms = conditions.peer_delay.as_micros() as f64 / 1e3;
-    format!("{}, {ms} ms", conditions.flush.name())
+    let flush = conditions.flush.name();
+    match conditions.topology {
+        Topology::Loopback => format!("{flush}, {ms} ms"),
+        _ => format!("{flush}, {} ms round trip", ms * 2.0),
+    }
 }
 
 /// The name of a load in the results.
@@ -105,11 +127,20 @@ pub async fn run(args: &Args, paths: &Paths) -> Result<(), TestbedError> {
     let is_wanted = |case: &Case| {
         (args.pick.is_empty() || is_in(&args.pick, case)) && !is_in(&args.without, case)
     };
-    let cases = Vec::from_iter(CASES.into_iter().filter(is_wanted));
+    let on_loopback = args.modes.cluster == Topology::Loopback;
+    let available = CASES.into_iter().filter(|case| match case {
+        Case::JavaDledger => on_loopback,
+        _ => !case.is_before() || args.before.is_some(),
+    });
+    let cases = Vec::from_iter(available.clone().filter(is_wanted));
     if cases.is_empty() || args.rounds == Some(1) {
-        let names = CASES.map(Case::name).join(", ");
+        let names = Vec::from_iter(available.map(Case::name)).join(", ");
         let why = format!("--modes needs two rounds or more, and some of these clusters: {names}");
         return Err(TestbedError::Failed(why));
+    }
+    if !(on_loopback || args.table_only || is_root()) {
+        let why = "this --cluster needs root for its network namespaces";
+        return Err(TestbedError::Failed(why.to_owned()));
     }
     let mut results = Results::open(&args.results, &args.commit, args.table_only, |_| false)?;
     if !args.table_only {
@@ -137,12 +168,13 @@ async fn measure(
     let mut running = RunningCases::new(paths, args.first_loads());
     let (began, seconds) = (Instant::now(), args.seconds.unwrap_or(SECONDS));
     for conditions in args.modes.conditions() {
-        running.keep_only(conditions, &BTreeSet::new());
+        running.keep_only(conditions, &BTreeSet::from_iter(cases.iter().copied()));
         for round in 1..=args.rounds.unwrap_or(ROUNDS) {
-            for load in args.modes.loads() {
-                // Another cluster begins each round, so that none always follows the same load.
-                let turns = cases.iter().cycle().skip(round as usize - 1);
-                for case in turns.take(cases.len()).copied() {
+            // Another cluster begins each round, so that none is always the first.
+            let turns = cases.iter().cycle().skip(round as usize - 1);
+            for case in turns.take(cases.len()).copied() {
+                // A turn has all loads, because a cluster needs time to recover from each pause.
+                for load in args.modes.loads() {
                     let report = turn(&mut running, case, load, seconds).await;
                     let report = report.unwrap_or_else(|error| {
                         running.end(case);
@@ -155,8 +187,10 @@ async fn measure(
                         case.name(),
                         summary(&report)
                     );
-                    results.push(("modes", &work), case, round, Some(seconds), report)?;
+                    let names = (conditions.topology.group(), work.as_str());
+                    results.push(names, case, round, Some(seconds), report)?;
                 }
+                running.make_room(case).await;
             }
         }
     }
@@ -175,11 +209,8 @@ async fn turn(
     };
     let sends = clusters::Load {
         flags,
-        lead_in: LEAD_IN,
         ..clusters::Load::sends(1024, in_flight, seconds)
     };
     running.activate(case).await?;
-    let report = running.load(case, &sends).await?;
-    running.make_room(case).await;
-    Ok(report)
+    running.load(case, &sends.with_lead_in(case)).await
 }

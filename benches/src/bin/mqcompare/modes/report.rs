@@ -1,5 +1,6 @@
 //! The cost of the replication modes as text, Markdown and HTML.
 
+use raftmq_benches::interval::Interval;
 use raftmq_benches::modes::figures::{Figure, LATENCIES, Series, latencies};
 use raftmq_benches::modes::table::{Table, ratio_text};
 use raftmq_benches::modes::{Load, Sample};
@@ -13,12 +14,15 @@ use crate::results::{Measurement, Results};
 use crate::table::failures;
 
 /// Each first cluster is divided by the second.
-const RATIOS: [(Case, Case); 5] = [
+const RATIOS: [(Case, Case); 8] = [
     (Case::Raftmq3Sync, Case::Raftmq3Async),
     (Case::Raftmq3All, Case::Raftmq3Sync),
     (Case::JavaSync2, Case::JavaAsync2),
+    (Case::Raftmq3Async, Case::JavaAsync2),
     (Case::Raftmq3Sync, Case::JavaSync2),
     (Case::Raftmq3Sync, Case::JavaDledger),
+    (Case::Raftmq3Async, Case::Raftmq3AsyncBefore),
+    (Case::Raftmq3Sync, Case::Raftmq3Before),
 ];
 
 pub struct Report {
@@ -54,8 +58,9 @@ impl Report {
         let rounds = results.all.iter().map(|line| line.round).max().unwrap_or(0);
         let seconds = results.all.iter().find_map(|line| line.seconds);
         let method = format!(
-            "Messages of 1 KiB, {rounds} rounds of {} s. The delay is between two replicas, in each direction.",
-            seconds.unwrap_or(0)
+            "Messages of 1 KiB, {rounds} rounds of {} s. {}",
+            seconds.unwrap_or(0),
+            options.cluster.description()
         );
         Self {
             facts: [facts, vec![method]].concat(),
@@ -73,29 +78,26 @@ impl Report {
         let ratio_titles = ratios
             .iter()
             .map(|(a, b)| format!("{} : {}", name(*a), name(*b)));
-        let ratio_cells = |figure: &Figure| {
+        let ratio_cells = |figure: &Figure, text: fn(Option<Interval>) -> String| {
             let ratio =
                 |(a, b): &(usize, usize)| Some(figure.values[*a]?.divided_by(figure.values[*b]?));
-            ratios.iter().map(ratio).map(ratio_text).collect()
+            Vec::from_iter(ratios.iter().map(ratio).map(text))
         };
         let mean_titles = self.cases.iter().map(|case| case.name().to_owned());
-        let mean_cells = |figure: &Figure| {
-            let means = figure
-                .values
-                .iter()
-                .map(|value| value.map(|v| number(v.mean)));
-            means
-                .map(|mean| mean.unwrap_or_else(|| "-".to_owned()))
-                .collect()
+        let summary_cells = |figure: &Figure| {
+            let means = figure.values.iter().copied().map(mean_text);
+            means.chain(ratio_cells(figure, short_ratio_text)).collect()
         };
         [
             Table {
                 heading: "Ratios, with confidence intervals of at least 95 %",
-                rows: self.rows(ratio_titles, ratio_cells),
+                rows: self.rows(ratio_titles.clone(), |figure| {
+                    ratio_cells(figure, ratio_text)
+                }),
             },
             Table {
-                heading: "Geometric means of the rounds",
-                rows: self.rows(mean_titles, mean_cells),
+                heading: "Geometric means of the rounds, and their ratios (~: the 95 % intervals overlap)",
+                rows: self.rows(mean_titles.chain(ratio_titles), summary_cells),
             },
         ]
     }
@@ -126,18 +128,18 @@ impl Report {
         self.cases.iter().map(describe).chain(failed).collect()
     }
 
-    fn with_tables_as(&self, form: fn(&Table) -> String) -> String {
-        let tables: String = self.tables().iter().map(form).collect();
+    fn with_tables(&self, tables: &str) -> String {
         let notes = self.notes().join("\n- ");
         format!("{}\n{tables}\n- {notes}\n", self.facts.join("\n"))
     }
 
     pub fn text(&self) -> String {
-        self.with_tables_as(Table::text)
+        self.with_tables(&String::from_iter(self.tables().iter().map(Table::text)))
     }
 
     pub fn markdown(&self) -> String {
-        self.with_tables_as(Table::markdown)
+        let [_, summary] = self.tables();
+        self.with_tables(&summary.markdown())
     }
 
     pub fn html(&self) -> String {
@@ -159,6 +161,17 @@ impl Report {
     }
 }
 
+fn mean_text(value: Option<Interval>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| number(value.mean))
+}
+
+fn short_ratio_text(ratio: Option<Interval>) -> String {
+    match ratio.is_some_and(|ratio| ratio.includes(1.0)) {
+        true => format!("~{}", mean_text(ratio)),
+        false => mean_text(ratio),
+    }
+}
+
 /// A round that has failed lacks its sample, so that the figure is missing. Without that round it would look better than it is.
 fn series(
     options: &Options,
@@ -169,7 +182,11 @@ fn series(
     let mut rounds = std::collections::BTreeMap::<u32, Vec<Sample>>::new();
     for load in options.loads() {
         let work = work_name(conditions, load);
-        let is_of_cell = |line: &&Measurement| line.work == work && line.subject == case.name();
+        let is_of_cell = |line: &&Measurement| {
+            line.group == conditions.topology.group()
+                && line.work == work
+                && line.subject == case.name()
+        };
         for line in results.all.iter().filter(is_of_cell) {
             let round = rounds.entry(line.round).or_default();
             round.extend(sample(load, &line.report));
@@ -227,12 +244,19 @@ mod tests {
                 }
             }
         }
-        let text = Report::new(&options, &cases, &results, Vec::new()).markdown();
+        let report = Report::new(&options, &cases, &results, Vec::new());
+        for ratio in [
+            "no measurable difference (0.95 to 1.05)",
+            "3.00 (2.85 to 3.15)",
+        ] {
+            assert!(report.text().contains(ratio), "{ratio}");
+        }
+        let text = report.markdown();
         for line in [
-            "| flush mode, delay | figure | raftmq-3-sync : raftmq-3-async |",
-            "| SYNC_FLUSH, 0 ms | p50 at 1 000/s, ms | no measurable difference (0.95 to 1.05) |",
-            "| SYNC_FLUSH, 0.5 ms | p50 at 1 000/s, ms | 3.00 (2.85 to 3.15) |",
-            "|  | sends/s, 256 in flight | - |",
+            "| flush mode, delay | figure | raftmq-3-async | raftmq-3-sync | raftmq-3-sync : raftmq-3-async |",
+            "| SYNC_FLUSH, 0 ms | p50 at 1 000/s, ms | 0.10 | 0.10 | ~1.00 |",
+            "| SYNC_FLUSH, 0.5 ms | p50 at 1 000/s, ms | 0.10 | 0.30 | 3.00 |",
+            "|  | sends/s, 256 in flight | - | - | - |",
             "- No figure for SYNC_FLUSH, 0.5 ms, 256 in flight, raftmq-3-sync, round 3: it has ended",
         ] {
             assert!(text.lines().any(|l| l == line), "{line} in\n{text}");
