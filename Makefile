@@ -4,6 +4,7 @@
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p;T;q' Cargo.toml)
 COMMIT := $(shell git describe --always --dirty --exclude '*' 2>/dev/null)
 NAMED := RAFTMQ_VERSION="$(VERSION)$(if $(COMMIT), ($(COMMIT)))"
+PRODUCTION_MODES := --cluster production --sync-flush-delay-ms 0.5 --in-flight 1,64,1024 --rounds 3 --seconds 2
 build:            ## binaries mqbroker, mqnamesrv and the tools; --version tells their commit
 	$(NAMED) cargo build --release --workspace
 test:             ## Rust tests
@@ -29,8 +30,8 @@ bench-gate:       ## instructions and allocations of a message against the accep
 	./benches/gate
 bench-compare:    ## every mode beside the Java broker; RIVALS=1: and beside Kafka and NATS; FULL=1: more and longer rounds
 	./benches/compare $(if $(FULL),--full) $(if $(RIVALS),--rivals)
-bench-modes:      ## what sync and async cost, by flush mode and distance, beside the Java broker's modes
-	./benches/compare --modes
+bench-modes:      ## what sync and async cost, by flush mode and distance, beside the Java broker's modes; PRODUCTION=1: README's figures, as root
+	./benches/compare --modes $(if $(PRODUCTION),$(PRODUCTION_MODES))
 bench-scale:      ## production size: many topics, groups, timers and connections; SYSTEM=raftmq,raftmq-bucket,rocketmq
 	./benches/scale $(if $(SYSTEM),--system $(SYSTEM))
 bench-store:      ## the storage without a broker around it

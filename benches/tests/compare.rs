@@ -1,5 +1,7 @@
 //! `mqbench --mode compare` against README's cluster: it measures, and leaves the cluster as it found it.
+//! `mqcompare --modes` starts such a cluster itself.
 
+use std::io::Write as _;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
@@ -182,4 +184,41 @@ async fn nothing_is_changed_without_a_confirmation_or_with_a_replica_down() {
     .await;
     cluster.is_back_at("role role role").await;
     assert!(cluster.log_bytes().await < 1 << 20);
+}
+
+/// A busy machine only adds to a latency, so the lower bound holds everywhere.
+#[test]
+fn mqcompare_changes_the_delay_and_the_mode_of_one_protected_cluster() {
+    if !raftmq_testbed::system::is_privileged() {
+        // `eprintln!` would be captured.
+        let _ = writeln!(
+            std::io::stderr(),
+            "skipped: root is needed, with CAP_SYS_ADMIN and CAP_NET_ADMIN"
+        );
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let flags = "--modes --cluster production --pick raftmq-3-all --flush async --delay-ms 0,20 --rates 50 --in-flight 1 \
+        --rounds 2 --seconds 1 --own-first-load 1";
+    let child = Command::new(env!("CARGO_BIN_EXE_mqcompare"))
+        .args(flags.split(' '))
+        .current_dir(dir.path())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn();
+    let (out, err) = ends_with(0, child.unwrap());
+    assert!(out.contains("ASYNC_FLUSH, 40 ms round trip"), "{out}");
+    assert!(err.contains("an unsigned send is refused"), "{err}");
+    assert!(err.contains("a plaintext request is refused"), "{err}");
+    let results = std::fs::read_to_string(dir.path().join("modes.jsonl")).unwrap();
+    let distant = results
+        .lines()
+        .filter(|line| line.contains("40 ms round trip"));
+    let medians = distant.filter_map(|line| {
+        let line: Value = serde_json::from_str(line).unwrap();
+        line["report"]["latency_us"]["p50"]
+            .as_f64()
+            .filter(|us| *us > 0.0)
+    });
+    assert!(medians.reduce(f64::min) >= Some(40_000.0), "{err}");
 }

@@ -35,6 +35,20 @@ impl ProcessUsage {
     }
 }
 
+/// The CPU time of the living threads of a process whose names contain `part`. Linux cuts a name to 15 bytes.
+pub fn cpu_of_threads(pid: u32, part: &str) -> Duration {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let stats =
+        threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("stat")).ok());
+    stats
+        .filter(|stat| stat.contains(part))
+        .filter_map(|stat| cpu_of(&stat))
+        .sum()
+}
+
 /// Fields 14 and 15. Field 2, the name, may hold blanks and brackets, so counting begins after its last bracket.
 fn cpu_of(stat: &str) -> Option<Duration> {
     let (_, rest) = stat.rsplit_once(')')?;

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use raftmq_testbed::TestbedError;
+use raftmq_testbed::proc_stat::{ProcessUsage, cpu_of_threads};
 use serde_json::Value;
 
-use super::case::{Case, Conditions, System};
+use super::case::{Case, Conditions, System, Topology};
 use super::driver::Driver;
 use super::servers::{LOOK_EVERY, Paths, Running, TOPIC, words};
 use super::works::Work;
@@ -18,6 +19,8 @@ const ASIDE: Duration = Duration::from_secs(60);
 /// more while the disk has room, because a new JVM must be warmed up first.
 const MOST_KEPT: u64 = 2 << 30;
 const MOST_KEPT_JAVA: u64 = 20 << 30;
+/// A start in namespaces takes seconds, and several modes fill one cluster.
+const MOST_KEPT_IN_NAMESPACES: u64 = 6 << 30;
 const LEAST_FREE: u64 = 20 << 30;
 /// Kafka and NATS have deleted a load's messages when they store less than this.
 const EMPTY: u64 = 64 << 20;
@@ -32,6 +35,8 @@ const DRIVER_REHEARSALS: [(u32, u32, u64); 4] = [(64, 1, 4), (1024, 1, 3), (64, 
 /// The loads after a JVM's first one, until its rate has stopped rising.
 const WARMING_SECONDS: u64 = 3;
 const MAX_WARMING_LOADS: usize = 60;
+/// JVMs are still cold while their compilers take more of their CPU time. The rate alone can stall long before its peak.
+const MAX_COMPILER_SHARE: f64 = 0.05;
 
 /// Whether one of the last two rates is more than 5 % above all before them, or there are too few.
 fn is_rising(rates: &[f64]) -> bool {
@@ -208,13 +213,27 @@ impl<'a> RunningCases<'a> {
 
     /// How long a JVM compiles depends on the machine, so no fixed time is enough.
     async fn load_until_steady(&mut self, case: Case) -> Result<(), TestbedError> {
-        let mut rates = Vec::new();
-        while is_rising(&rates) && rates.len() < MAX_WARMING_LOADS {
+        let pids = self.get(case)?.pids();
+        let cpu = || {
+            let compilers = pids.iter().map(|pid| cpu_of_threads(*pid, "CompilerThre"));
+            [compilers.sum(), ProcessUsage::of_all(&pids).cpu].map(|time| time.as_secs_f64())
+        };
+        let (mut rates, mut compiler_share) = (Vec::new(), 1.0);
+        while (is_rising(&rates) || compiler_share > MAX_COMPILER_SHARE)
+            && rates.len() < MAX_WARMING_LOADS
+        {
+            let before = cpu();
             let load = Load::sends(REHEARSAL_BODY, 64, WARMING_SECONDS);
             let report = self.load(case, &load).await?;
-            rates.push(report["messages_per_second"].as_f64().unwrap_or(0.0));
+            let (rate, after) = (report["messages_per_second"].as_f64().unwrap_or(0.0), cpu());
+            rates.push(rate);
+            compiler_share = (after[0] - before[0]) / (after[1] - before[1]);
+            eprintln!(
+                "mqcompare: {} warms up: {rate:.0} sends/s, {:.0} % of its CPU time compiles",
+                case.name(),
+                compiler_share * 100.0
+            );
         }
-        eprintln!("mqcompare: {} warms up, sends/s: {rates:.0?}", case.name());
         match is_rising(&rates) {
             true => Err(TestbedError::Failed(format!(
                 "the rate of {} is still rising: raise --first-load",
@@ -314,6 +333,7 @@ impl<'a> RunningCases<'a> {
             rustix::fs::statvfs(&self.paths.work).map_or(0, |disk| disk.f_bavail * disk.f_frsize);
         let most = match case.system() {
             System::RocketMq if free >= LEAST_FREE => MOST_KEPT_JAVA,
+            _ if self.conditions.topology != Topology::Loopback => MOST_KEPT_IN_NAMESPACES,
             _ => MOST_KEPT,
         };
         if running.stored_bytes() > most {

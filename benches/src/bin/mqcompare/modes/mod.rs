@@ -173,6 +173,14 @@ async fn measure(
             // Another cluster begins each round, so that none is always the first.
             let turns = cases.iter().cycle().skip(round as usize - 1);
             for case in turns.take(cases.len()).copied() {
+                if case.is_java()
+                    && running.first_time(case.runs_on(conditions.topology), "all loads")
+                {
+                    for load in args.modes.loads() {
+                        // A new kind of load makes a JVM compile again. A lasting failure is recorded below.
+                        let _ = turn(&mut running, case, load, 1).await;
+                    }
+                }
                 // A turn has all loads, because a cluster needs time to recover from each pause.
                 for load in args.modes.loads() {
                     let report = turn(&mut running, case, load, seconds).await;
@@ -213,4 +221,28 @@ async fn turn(
     };
     running.activate(case).await?;
     running.load(case, &sends.with_lead_in(case)).await
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::*;
+
+    #[test]
+    fn in_namespaces_only_another_flush_mode_restarts_the_clusters() {
+        let kept = |cluster| {
+            let flags = [
+                "mqcompare",
+                "--modes",
+                "--sync-flush-delay-ms=0.5",
+                "--cluster",
+                cluster,
+            ];
+            let all = Args::parse_from(flags).modes.conditions();
+            Vec::from_iter(all.windows(2).map(|pair| pair[0].can_change_to(pair[1])))
+        };
+        assert_eq!(kept("production"), [true, true, false]);
+        assert_eq!(kept("loopback"), [false; 3]);
+    }
 }
