@@ -141,7 +141,10 @@ impl Security {
         if self.access.user.is_some() {
             command.settings += JAVA_USER_STORES;
         }
-        command.wrap(&["/usr/bin/env".to_owned(), properties]);
+        // Outside its test mode, a server without a certificate does not start.
+        if self.access.tls.is_some() {
+            command.wrap(&["/usr/bin/env".to_owned(), properties]);
+        }
     }
 
     /// The environment variables of `mqadmin` and the other tools.
