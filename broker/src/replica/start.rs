@@ -298,10 +298,10 @@ async fn serve(
         shared.grpc.enter(&name, &grpc_door),
         shared.external_ports.enter(&at_external_ports),
     );
-    let doors = shared.remoting.clone();
+    let sets = shared.remoting.clone();
     let access_of_sets = move || {
-        let all = doors.all().into_iter();
-        all.map(|(_, door)| Some(door?.access.clone())).collect()
+        let all = sets.all().into_iter();
+        all.map(|(_, set)| Some(set?.access.clone())).collect()
     };
     let close_grpc = watch::Sender::new(false);
     let served = grpc::run(grpc_door.clone(), connections, close_grpc.subscribe());

@@ -38,7 +38,7 @@ impl PendingJump {
     /// Reads the state of a store directory.
     pub fn open(fs: Arc<dyn FileSystem>, dir: PathBuf) -> Self {
         Self {
-            is_pending: AtomicBool::new(fs.try_exists(&dir.join(FILE)).unwrap_or(true)),
+            is_pending: AtomicBool::new(fs.has_marker(&dir.join(FILE))),
             fs,
             dir: Mutex::new(dir),
         }

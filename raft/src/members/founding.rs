@@ -45,7 +45,7 @@ pub fn introduction(shared: &Shared) -> pb::HelloResponse {
     let identity = shared.identity.lock().clone();
     let marker = shared.options.store_dir.join(JOIN_ONLY);
     let fs = &shared.environment.storage.fs;
-    let joins_only = identity.membership.is_none() && fs.try_exists(&marker).unwrap_or(true);
+    let joins_only = identity.membership.is_none() && fs.has_marker(&marker);
     let will_not_found = joins_only.then(|| {
         format!(
             "the set existed before a restore, or is on another machine: start the broker that has it; if it is lost for \

@@ -40,7 +40,7 @@ pub fn check(shared: &Shared) -> Result<(), ChangeError> {
 pub fn was_far_behind(shared: &Shared) -> bool {
     let marker = shared.options.store_dir.join(CATCHING_UP);
     let fs = &shared.environment.storage.fs;
-    fs.try_exists(&marker).unwrap_or(true)
+    fs.has_marker(&marker)
 }
 
 /// Keeps the file [`CATCHING_UP`] up to date for the life of a standby. It is a file, because the event that takes the first site

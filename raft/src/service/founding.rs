@@ -28,7 +28,7 @@ pub fn accept(shared: &Shared, request: pb::FoundRequest) -> Result<Option<Strin
     // A founder with an older program does not heed the objection in this replica's introduction.
     let marker = shared.options.store_dir.join(JOIN_ONLY);
     let fs = &shared.environment.storage.fs;
-    if fs.try_exists(&marker).unwrap_or(true) {
+    if fs.has_marker(&marker) {
         return Ok(Some(format!("it has the file {}", marker.display())));
     }
     if let Some(why) = malformed(&request) {

@@ -13,6 +13,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use raftmq_remoting::logging::LogLimit;
+
 use crate::error::StoreError;
 use crate::io_error::{ErrorMeaning, meaning};
 
@@ -84,6 +86,17 @@ pub trait FileSystem: Send + Sync {
     /// As [`FileSystem::exists`], for a caller that must not take an I/O error for a missing file.
     fn try_exists(&self, path: &Path) -> io::Result<bool> {
         Ok(self.exists(path))
+    }
+    /// Whether a marker file exists. An I/O error is logged and counts as yes, because a marker forbids something unsafe.
+    fn has_marker(&self, path: &Path) -> bool {
+        static LIMIT: LogLimit = LogLimit::new();
+        self.try_exists(path).unwrap_or_else(|error| {
+            if LIMIT.allow().is_some() {
+                let path = path.display();
+                tracing::warn!(%path, %error, "cannot check for a marker file, assuming that it exists");
+            }
+            true
+        })
     }
     /// Makes everything on the file system that holds `dir` durable (`syncfs`).
     fn sync_all(&self, dir: &Path) -> io::Result<()>;

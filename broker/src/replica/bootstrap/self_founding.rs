@@ -9,6 +9,7 @@ use raftmq_broker_core::set::BrokerSet;
 use raftmq_broker_core::set::registration::find_set;
 use raftmq_raft::rescue::JOIN_ONLY;
 use raftmq_remoting::client::RemotingClient;
+use raftmq_store::vfs::{FileSystem, RealFs};
 use tokio::sync::watch;
 
 use super::set_inquiry::{Absence, Inquiry, Obstacle, ROUND, SEEN_LATELY};
@@ -43,7 +44,7 @@ pub async fn run(
             })
         } else if let Err(obstacle) = finding {
             Some(obstacle.to_string())
-        } else if marker.try_exists().unwrap_or(true) {
+        } else if RealFs.has_marker(&marker) {
             Some(format!(
                 "the set existed before a restore. Start the broker on which it was restored; if it is lost for good, delete {}",
                 marker.display()
