@@ -25,6 +25,7 @@ use raftmq_remoting::client::{ClientOptions, RemotingClient};
 use raftmq_remoting::command::{RemotingCommand, SerializeType};
 use raftmq_remoting::handler::Handler;
 use raftmq_remoting::message::sysflag::pull::COMMIT_OFFSET;
+use raftmq_remoting::stream::Connector;
 
 use super::Door;
 use super::call::{Call, Home, OUTCOME_UNKNOWN};
@@ -81,6 +82,10 @@ impl Forwarder {
             current: ArcSwapOption::empty(),
             connecting: Mutex::default(),
         }
+    }
+
+    pub fn connect_with(&mut self, connector: Connector) {
+        self.client = RemotingClient::through(ClientOptions::default(), None, connector);
     }
 
     /// The connection to the leader. None: there is none yet, and this has started to connect.

@@ -78,6 +78,7 @@ use raftmq_broker_core::forward::hop;
 use raftmq_broker_core::forward::routes::Routes;
 use raftmq_broker_core::forward::siblings::Siblings;
 use raftmq_raft::PeerSecret;
+use raftmq_raft::environment::Net;
 use raftmq_remoting::channel::{Channel, corked};
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::{LanguageCode, RemotingCommand};
@@ -145,6 +146,16 @@ impl Door {
             forwarding: Mutex::default(),
             external_clients: external::ExternalClients::default(),
         }
+    }
+
+    /// Forwards requests over the replica's network, if that is simulated.
+    pub(crate) fn on_network(mut self, net: &Net) -> Self {
+        if let Net::Simulated(network) = net
+            && let Some(connector) = network.client_connector()
+        {
+            self.forwarder.connect_with(connector);
+        }
+        self
     }
 
     /// Whether a client has made this connection, and not another replica.

@@ -233,12 +233,15 @@ async fn serve(
         routes.clone(),
         peer_secret.clone(),
     ));
-    let door = Arc::new(Door::new(
-        Services::clone(&services),
-        shared.remoting.clone(),
-        routes.clone(),
-        peer_secret.clone(),
-    ));
+    let door = Arc::new(
+        Door::new(
+            Services::clone(&services),
+            shared.remoting.clone(),
+            routes.clone(),
+            peer_secret.clone(),
+        )
+        .on_network(&shared.environment.net),
+    );
 
     let tls = options::server_tls(&set.config())?;
     let (grpc, connections) = grpc::entry();

@@ -20,6 +20,7 @@ mod produce;
 mod registration;
 mod replica;
 mod retention;
+mod round_trips;
 mod schedule;
 mod tiered;
 mod transactions;

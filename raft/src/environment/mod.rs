@@ -25,6 +25,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::future::BoxFuture;
 use raftmq_proto::raft::peer_client;
+use raftmq_remoting::stream::Connector;
 use raftmq_store::commitlog::Drive;
 use raftmq_store::commitlog::marks::boot_id;
 use raftmq_store::{Env, version};
@@ -108,6 +109,10 @@ pub trait SimulatedNetwork: Send + Sync {
     fn connect(&self, to: &str) -> BoxFuture<'static, io::Result<DuplexStream>>;
     /// Opens this replica's own peer port.
     fn listen(&self, calls: PeerPort, entries: EntriesPort);
+    /// Connects a follower's broker to the leader's client port. `None`: the simulation has no client ports.
+    fn client_connector(&self) -> Option<Connector> {
+        None
+    }
 }
 
 /// A client for one peer.

@@ -11,6 +11,7 @@ use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::handler::{Handler, Request};
 use raftmq_remoting::header::SendMessageResponseHeader;
 use raftmq_remoting::signature::Credentials;
+use raftmq_remoting::stream::Connector;
 use raftmq_remoting::tls::ClientTls;
 use raftmq_remoting::{ClientOptions, RemotingClient};
 use tokio::sync::mpsc;
@@ -54,9 +55,13 @@ impl Client {
     /// Over TLS, with the certificate and key of these files.
     pub fn certified(addr: &str, certificate: &Path, key: &Path) -> Self {
         let tls = ClientTls::new(None, Some((certificate, key))).expect("files");
+        Self::through(addr, tls.connector())
+    }
+
+    pub fn through(addr: &str, connector: Connector) -> Self {
         let (tx, pushes) = mpsc::unbounded_channel();
         let pushed = Some(Arc::new(Pushes(tx)) as _);
-        let remoting = RemotingClient::through(ClientOptions::default(), pushed, tls.connector());
+        let remoting = RemotingClient::through(ClientOptions::default(), pushed, connector);
         Self {
             remoting,
             addr: addr.to_owned(),
