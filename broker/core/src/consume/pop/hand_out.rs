@@ -1,7 +1,7 @@
 //! The end of a round: it proposes everything that its consumers get, and answers them when that is committed.
 //!
 //! The next round usually begins at once, behind the proposed pops ([`super::proposed`]). With `popAnswerBeforeCommit`
-//! the consumers of such a round are answered at once, too.
+//! the consumers of such a round are answered at once, too, unless it has an ordered pop.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -70,16 +70,16 @@ impl Pops {
             return self.end_round(&group, rest, look_at);
         }
         // Only plain pops of local messages overlap. The next round needs applied state after a group's first offset, messages
-        // that are handed out again or in order, and the turns of cold queues.
-        let is_plain = |pop: &Handing| pop.from >= 0 && pop.taken.order.is_none();
-        let are_plain = moves.iter().all(is_plain);
+        // that are handed out again, and the turns of cold queues.
+        let are_plain = moves.iter().all(|pop| pop.from >= 0);
         let overlaps = are_plain && !takers.is_empty() && backlog_moves.is_empty();
         if are_plain {
             // Moves over messages that no filter wants were collected apart. Each pop must follow the one it was read behind.
             moves.sort_by_key(|pop| pop.from);
         }
         let of = (group.name.clone(), group.topic.clone());
-        let mut is_early = overlaps && self.may_answer_early(term, &moves);
+        let is_ordered = moves.iter().any(|pop| pop.taken.order.is_some());
+        let mut is_early = overlaps && !is_ordered && self.may_answer_early(term, &moves);
         let round = {
             let mut proposed = self.proposed.lock();
             if proposed.is_paused(group.name.as_str()) {

@@ -95,12 +95,14 @@ impl Pops {
         from_end: bool,
     ) -> QueueCursor {
         let (_, topic, queue_id) = queue;
+        // Checked before any applied state is read, so that a pop which is being applied is not missed.
+        let blocked = self.proposed.lock().has_ordered(queue);
         let Progress { offset, in_flight } = self.progress(term, queue);
         QueueCursor {
             from: offset.unwrap_or(-1),
             next: offset.unwrap_or_else(|| self.first_offset(topic, queue_id, from_end)),
             in_flight,
-            blocked: false,
+            blocked,
         }
     }
 

@@ -33,6 +33,8 @@ pub struct ProposedRound {
     pub of: GroupTopic,
     pub term: u64,
     pub is_exclusive: bool,
+    /// It blocks a queue for later rounds, whose consumers have to read it again afterwards.
+    blocks_queue: bool,
     number: u64,
     queues: Vec<QueueName>,
 }
@@ -68,13 +70,12 @@ fn queue_of(id: &PopId) -> QueueName {
 }
 
 impl ProposedPops {
-    /// Whether a round may begin. One that `needs_applied` state waits for all earlier ones. After a refusal,
-    /// [`Self::remove`] reports when to ask again.
-    pub fn may_begin(&mut self, of: &GroupTopic, needs_applied: bool) -> bool {
+    /// Whether a round may begin. After a refusal, [`Self::remove`] reports when to ask again.
+    pub fn may_begin(&mut self, of: &GroupTopic) -> bool {
         let Some(rounds) = self.rounds.get_mut(of) else {
             return true;
         };
-        let waits = needs_applied || rounds.is_exclusive || rounds.count >= MAX_ROUNDS;
+        let waits = rounds.is_exclusive || rounds.count >= MAX_ROUNDS;
         rounds.is_awaited |= waits;
         !waits
     }
@@ -99,6 +100,12 @@ impl ProposedPops {
             }
         }
         progress
+    }
+
+    /// Whether an ordered pop of this queue is proposed. It blocks the queue, as it will when it is applied.
+    pub fn has_ordered(&self, (group, topic, queue_id): (&str, &str, i32)) -> bool {
+        let all = self.of_queue(|| (group.to_owned(), topic.to_owned(), queue_id));
+        all.iter().any(|one| one.pop.taken.order.is_some())
     }
 
     fn of_queue(&self, name: impl FnOnce() -> QueueName) -> &[ProposedPop] {
@@ -135,12 +142,13 @@ impl ProposedPops {
             of,
             term,
             is_exclusive,
+            blocks_queue: !is_exclusive && pops.iter().any(|pop| pop.taken.order.is_some()),
             number: round,
             queues,
         }
     }
 
-    /// Removes a round that is applied, or never will be in its term. Returns whether consumers wait for that.
+    /// Removes a round that is applied, or never will be in its term. Returns whether consumers may wait for that.
     pub fn remove(&mut self, round: &ProposedRound) -> bool {
         for name in &round.queues {
             if let Some(all) = self.queues.get_mut(name) {
@@ -158,7 +166,7 @@ impl ProposedPops {
         if rounds.count == 0 {
             self.rounds.remove(&round.of);
         }
-        is_awaited
+        is_awaited || round.blocks_queue
     }
 
     pub fn pause(&mut self, groups: &[String]) {

@@ -132,9 +132,8 @@ impl LongPolling for Pops {
         if pops.is_empty() {
             return;
         }
-        let in_order = pops.iter().any(|pop| pop.request.in_order.is_some());
         let of = (group.name.clone(), group.topic.clone());
-        let may_begin = self.proposed.lock().may_begin(&of, in_order);
+        let may_begin = self.proposed.lock().may_begin(&of);
         if may_begin {
             self.round(group.clone(), pops, false);
         } else if group.end_round(pops, None) {

@@ -62,7 +62,7 @@ fn the_prediction_is_what_the_log_applies_and_no_message_is_skipped_or_doubled()
         let mut ended: Vec<ProposedRound> = Vec::new();
         for step in 0..300 {
             match below(20) {
-                0..=8 if table.may_begin(&of(), false) => {
+                0..=8 if table.may_begin(&of()) => {
                     let from = table.progress(term, QUEUE, model.progress()).offset;
                     let pop = pop(from, 1 + below(3) as i64, step);
                     let round = table.add(of(), term, std::slice::from_ref(&pop), false);
@@ -125,19 +125,18 @@ fn a_reset_ends_the_chain() {
 }
 
 #[test]
-fn rounds_wait_for_the_limit_for_an_exclusive_round_and_for_applied_state() {
+fn rounds_wait_for_the_limit_and_for_an_exclusive_round() {
     let mut table = ProposedPops::default();
     let mut rounds = Vec::new();
-    while table.may_begin(&of(), false) {
+    while table.may_begin(&of()) {
         rounds.push(table.add(of(), 1, &[], false));
     }
     assert_eq!(rounds.len(), MAX_ROUNDS);
     let awaited: Vec<bool> = rounds[1..].iter().map(|one| table.remove(one)).collect();
     assert_eq!(awaited[..2], [true, false]);
-    assert!(table.may_begin(&of(), false) && !table.may_begin(&of(), true));
-    assert!(table.remove(&rounds[0]));
-    assert!(table.may_begin(&of(), true));
+    assert!(table.may_begin(&of()));
+    assert!(!table.remove(&rounds[0]));
     let exclusive = table.add(of(), 1, &[], true);
-    assert!(!table.may_begin(&of(), false));
-    assert!(table.remove(&exclusive) && table.may_begin(&of(), false));
+    assert!(!table.may_begin(&of()));
+    assert!(table.remove(&exclusive) && table.may_begin(&of()));
 }
