@@ -12,7 +12,7 @@ use crate::failure::Failure;
 use crate::message::duplicates;
 use crate::schedule::recall;
 use crate::set::duplicates::first_copy::FirstCopy;
-use crate::set::duplicates::{Candidate, Verdict};
+use crate::set::duplicates::{Candidate, CheckedRequest, Verdict};
 
 /// How a send is checked for being a repeat.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,6 +35,53 @@ impl RepeatCheck {
     }
 }
 
+struct CheckedSend<F> {
+    produce: Arc<Produce>,
+    send: Send,
+    arrived: Instant,
+    deadline: Instant,
+    done: F,
+}
+
+impl<F: FnOnce(Result<Sent, Failure>) + std::marker::Send + 'static> CheckedRequest
+    for CheckedSend<F>
+{
+    fn has_first_copy(&self) -> bool {
+        self.first_copy().is_some()
+    }
+
+    fn go_on(self: Box<Self>, verdict: Verdict) -> bool {
+        let first = match verdict {
+            Verdict::New => None,
+            Verdict::Compare => self.first_copy(),
+            Verdict::Refused(error) => {
+                self.produce.set.stats.put_failed();
+                (self.done)(Err(error.into()));
+                return false;
+            }
+        };
+        let (produce, send, deadline) = (self.produce, self.send, self.deadline);
+        let is_new = first.is_none();
+        match first {
+            None => produce.propose(send, self.arrived, deadline, self.done),
+            Some(first) => produce.answer_repeat(send, first, deadline, Box::new(self.done)),
+        }
+        is_new
+    }
+}
+
+impl<F> CheckedSend<F> {
+    fn first_copy(&self) -> Option<FirstCopy> {
+        let RepeatCheck::Hash(hash) = self.send.repeat_check else {
+            return None;
+        };
+        let Send {
+            topic, messages, ..
+        } = &self.send;
+        self.produce.set.first_copy(topic, hash, messages)
+    }
+}
+
 impl Produce {
     pub(super) fn propose_unless_repeated(
         self: &Arc<Self>,
@@ -53,26 +100,14 @@ impl Produce {
             hash,
             is_suspected: false,
         };
-        let produce = self.clone();
-        self.set.check_duplicate(candidate, move |verdict| {
-            let first = match verdict {
-                Verdict::New => None,
-                Verdict::Compare => {
-                    hash.and_then(|hash| produce.set.first_copy(&send.topic, hash, &send.messages))
-                }
-                Verdict::Refused(error) => {
-                    produce.set.stats.put_failed();
-                    done(Err(error.into()));
-                    return false;
-                }
-            };
-            let is_new = first.is_none();
-            match first {
-                None => produce.propose(send, arrived, deadline, done),
-                Some(first) => produce.answer_repeat(send, first, deadline, Box::new(done)),
-            }
-            is_new
-        });
+        let request = CheckedSend {
+            produce: self.clone(),
+            send,
+            arrived,
+            deadline,
+            done,
+        };
+        self.set.check_request(candidate, Box::new(request));
     }
 
     /// Answers when an empty entry is stored as this send asks. The first copy lies before that entry, so it is on as many

@@ -2,7 +2,8 @@
 //!
 //! A send whose hash the set has not seen lately ([`raftmq_store::recent_sends`]) goes on at once. Otherwise its first copy
 //! may still be on its way into the log. So the send waits for an empty entry. When that is applied, every earlier proposal
-//! is applied or lost for good, and the caller can read the first copy ([`super::duplicates::first_copy`]).
+//! is applied or lost for good, and the caller can read the first copy ([`super::duplicates::first_copy`]). The entry is not
+//! needed if that copy is applied already.
 //!
 //! A send that waits may turn out to be new. So later sends of its connection wait behind it, and keep their order.
 
@@ -48,9 +49,26 @@ pub enum Verdict {
     Refused(ProposeError),
 }
 
+/// The request behind a [`Candidate`].
+pub(crate) trait CheckedRequest: Send + 'static {
+    /// Whether the applied log shows that it is a repeat. May read the disk.
+    fn has_first_copy(&self) -> bool {
+        false
+    }
+
+    /// Returns whether it has proposed the message.
+    fn go_on(self: Box<Self>, verdict: Verdict) -> bool;
+}
+
+impl<F: FnOnce(Verdict) -> bool + Send + 'static> CheckedRequest for F {
+    fn go_on(self: Box<Self>, verdict: Verdict) -> bool {
+        self(verdict)
+    }
+}
+
 struct Waiting {
     candidate: Candidate,
-    go_on: Box<dyn FnOnce(Verdict) -> bool + Send>,
+    request: Box<dyn CheckedRequest>,
 }
 
 #[derive(Default)]
@@ -96,8 +114,17 @@ impl BrokerSet {
     /// Calls `go_on` once: at once for nearly every send. It returns whether it has proposed the message.
     pub fn check_duplicate(
         self: &Arc<Self>,
-        mut candidate: Candidate,
+        candidate: Candidate,
         go_on: impl FnOnce(Verdict) -> bool + Send + 'static,
+    ) {
+        self.check_request(candidate, Box::new(go_on));
+    }
+
+    /// As [`Self::check_duplicate`].
+    pub(crate) fn check_request(
+        self: &Arc<Self>,
+        mut candidate: Candidate,
+        request: Box<dyn CheckedRequest>,
     ) {
         let (check, recent) = (&self.duplicates, self.state().recent_sends());
         if check.has_waiting(candidate.sender) {
@@ -108,12 +135,11 @@ impl BrokerSet {
             let _proposing = check.proposing.read_recursive();
             candidate.is_suspected |= candidate.hash.is_some_and(|hash| recent.claim(hash));
             if !candidate.is_suspected {
-                go_on(Verdict::New);
+                request.go_on(Verdict::New);
                 return;
             }
         }
-        let go_on = Box::new(go_on);
-        self.hold_back(Waiting { candidate, go_on });
+        self.hold_back(Waiting { candidate, request });
     }
 
     fn hold_back(self: &Arc<Self>, send: Waiting) {
@@ -121,7 +147,7 @@ impl BrokerSet {
         let mut queue = check.queue.lock();
         if check.count.load(Ordering::Acquire) >= MAX_WAITING {
             drop(queue);
-            (send.go_on)(Verdict::Refused(ProposeError::Busy));
+            send.request.go_on(Verdict::Refused(ProposeError::Busy));
             return;
         }
         if let Some(sender) = send.candidate.sender {
@@ -138,18 +164,26 @@ impl BrokerSet {
 async fn work_through(set: Arc<BrokerSet>) {
     let mut round = set.duplicates.next_round(Vec::new(), Vec::new());
     while !round.is_empty() {
-        // Sends that only wait for their turn need no entry. Otherwise a busy connection would never stop waiting.
-        let has_suspects = round.iter().any(|send| send.candidate.is_suspected);
-        let settled = match has_suspects {
+        let Some((needs_entry, sends)) = blocking(move || (needs_entry(&round), round)).await
+        else {
+            return;
+        };
+        let settled = match needs_entry {
             true => settle(&set).await,
             false => Ok(()),
         };
         let shared = set.clone();
-        let Some(next) = blocking(move || release(&shared, round, &settled)).await else {
+        let Some(next) = blocking(move || release(&shared, sends, &settled)).await else {
             return;
         };
         round = next;
     }
+}
+
+/// Sends that only wait for their turn need no entry. Otherwise a busy connection would never stop waiting.
+fn needs_entry(round: &[Waiting]) -> bool {
+    let mut suspects = round.iter().filter(|send| send.candidate.is_suspected);
+    suspects.any(|send| !send.request.has_first_copy())
 }
 
 /// Waits until the table has every message that was proposed so far and is ever committed.
@@ -201,7 +235,7 @@ fn release(
             left.push(send);
             continue;
         };
-        if (send.go_on)(verdict) {
+        if send.request.go_on(verdict) {
             proposed.extend(hash);
         }
         gone.push(sender);
