@@ -2,6 +2,9 @@
 //!
 //! In a route a broker set is one broker with the addresses of all replicas, the leader's first. So a client that loses
 //! one replica uses the next, and needs no new route. [`super::endpoints`] says when a client gets other addresses.
+//!
+//! The Java client shuffles the addresses once, so it returns to the same follower after a GOAWAY. Repeating the leader's
+//! address would steer it, but a client at the leader needs about 30 s to leave a machine that has lost power.
 
 use std::sync::Arc;
 
