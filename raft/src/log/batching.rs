@@ -10,7 +10,7 @@
 use std::time::{Duration, Instant};
 
 /// The interval is this multiple of the queueing delay, because requests and responses queue outside Raft, too.
-const DELAY_FACTOR: u32 = 3;
+const DELAY_FACTOR: u32 = 2;
 /// The CPU time of an entry on three replicas. The interval is at most the time that it saves, so jitter delays no light load.
 const ENTRY_COST: Duration = Duration::from_micros(200);
 const MAX_INTERVAL: Duration = Duration::from_millis(4);
@@ -101,4 +101,84 @@ impl Batching {
 
 fn average(mean: Duration, sample: Duration) -> Duration {
     (mean * (SMOOTHING - 1) + sample) / SMOOTHING
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use super::*;
+
+    const STEP: Duration = Duration::from_micros(10);
+
+    enum Load {
+        Senders(u64),
+        PerSecond(u32),
+    }
+
+    #[derive(Debug, Default)]
+    struct Outcome {
+        responses: u64,
+        /// The longest time for which a request was held.
+        longest_wait: Duration,
+    }
+
+    /// One second on a CPU that needs [`ENTRY_COST`] for an entry and [`STEP`] for a request. The network adds up to `jitter_us`.
+    fn run(load: &Load, round_trip_ms: u64, jitter_us: u64) -> Outcome {
+        let began = Instant::now();
+        let (mut batching, mut outcome) = (Batching::default(), Outcome::default());
+        let mut in_flight: VecDeque<(Instant, Instant, u64, u64)> = VecDeque::new();
+        let (mut cpu_free, mut first_request, mut is_starting) = (began, None, false);
+        for step in 0..100_000 {
+            let now = began + STEP * step;
+            if let Some(&(ends, started, earlier, requests)) = in_flight.front()
+                && ends <= now
+            {
+                in_flight.pop_front();
+                batching.note_response(earlier, now - started, now);
+                outcome.responses += requests;
+            }
+            let arrives = match load {
+                Load::Senders(count) => batching.arrived - outcome.responses < *count,
+                Load::PerSecond(rate) => step % (100_000 / rate) == 0,
+            };
+            if arrives {
+                batching.note_request();
+                first_request.get_or_insert(now);
+            }
+            // The propose loop needs a step to wake.
+            if std::mem::take(&mut is_starting) {
+                let requests = batching.waiting();
+                cpu_free = cpu_free.max(now) + ENTRY_COST + STEP * requests as u32;
+                let jitter = u64::from(step) * 7919 % (jitter_us + 1);
+                let ends = cpu_free + Duration::from_micros(round_trip_ms * 1000 + jitter);
+                in_flight.push_back((ends, now, batching.start_entry(now), requests));
+                let waited = now - STEP - first_request.take().expect("one waits");
+                outcome.longest_wait = outcome.longest_wait.max(waited);
+            } else {
+                is_starting = batching.waiting() > 0 && batching.holds_until(now).is_none();
+            }
+        }
+        outcome
+    }
+
+    #[test]
+    fn a_light_load_is_not_held_at_any_distance_or_jitter() {
+        for load in [Load::Senders(1), Load::PerSecond(1000)] {
+            for (round_trip_ms, jitter_us) in [(0, 0), (4, 0), (80, 0), (4, 3000)] {
+                let outcome = run(&load, round_trip_ms, jitter_us);
+                assert!(outcome.responses > 0 && outcome.longest_wait.is_zero());
+            }
+        }
+    }
+
+    /// Without an interval, this CPU would manage less than 10 000 requests.
+    #[test]
+    fn a_heavy_load_gets_large_entries_at_any_distance() {
+        for (senders, round_trip_ms) in [(64, 0), (512, 4), (4096, 40)] {
+            let outcome = run(&Load::Senders(senders), round_trip_ms, 0);
+            assert!(outcome.responses > 35_000, "{senders}: {outcome:?}");
+            assert!(outcome.longest_wait <= MAX_INTERVAL, "{outcome:?}");
+        }
+    }
 }

@@ -131,3 +131,37 @@ fn what_has_no_room_is_refused_and_nobody_else() {
         .map(|(e, _)| e);
     assert_eq!(after, Some(ProposeError::Stopped));
 }
+
+#[test]
+fn only_a_proposal_for_another_term_ends_an_entry() {
+    let (now, mut queue) = (clock::now(), ProposalQueue::default());
+    for term in [None, Some(7), None, Some(6), None] {
+        let proposal = pending(term, now + Duration::from_secs(60));
+        assert!(queue.admit(proposal, &LIMITS, AckLevel::Majority).is_none());
+    }
+    for expected in [(3, Some(7)), (1, Some(6)), (1, None)] {
+        assert_eq!(queue.plan(true, now), NextEntry::Now);
+        let taken = queue.take_what_fits(&LIMITS, 7, now);
+        assert_eq!((taken.proposals.len(), taken.term), expected);
+    }
+}
+
+#[test]
+fn slow_commits_hold_no_asynchronous_send() {
+    let (now, mut queue) = (clock::now(), ProposalQueue::default());
+    let admit = |queue: &mut ProposalQueue, level| {
+        let proposal = pending(None, now + Duration::from_secs(60));
+        assert!(queue.admit(proposal, &LIMITS, level).is_none());
+    };
+    for ms in 1..5 {
+        (0..64).for_each(|_| admit(&mut queue, AckLevel::Majority));
+        queue.take_what_fits(&LIMITS, 1, now);
+        (queue.batching(Awaits::Commit)).note_response(0, Duration::from_millis(ms), now);
+    }
+    assert!(matches!(queue.plan(true, now), NextEntry::At(_)));
+    admit(&mut queue, AckLevel::Majority);
+    assert!(!queue.must_wake(now));
+    admit(&mut queue, AckLevel::Leader);
+    assert!(queue.must_wake(now));
+    assert_eq!(queue.plan(true, now), NextEntry::Now);
+}

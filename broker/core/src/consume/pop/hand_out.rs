@@ -140,8 +140,7 @@ impl Pops {
         let (pops, term) = (self.clone(), round.term);
         let takers = Arc::new(Mutex::new(takers));
         let unanswered = takers.clone();
-        // A quick acknowledgement then shares its entry, instead of waiting for two commits.
-        self.set.write_unhurried(proposal, move |result| {
+        self.set.write(proposal, move |result| {
             let takers = std::mem::take(&mut *unanswered.lock());
             pops.settle(round, takers, &[], &result);
         });

@@ -185,14 +185,13 @@ impl BrokerSet {
         self.replica.propose_deferred(proposal, done);
     }
 
-    /// As [`Self::write`], for a proposal whose outcome no client waits for ([`raftmq_raft::Replica::propose_unhurried`]).
+    /// The same as [`Self::write`].
     pub fn write_unhurried(
         &self,
         proposal: Proposal,
         done: impl FnOnce(Result<Written, ProposeError>) + Send + 'static,
     ) {
-        let done = move |result: Result<Stored, _>| done(result.map(Written::new));
-        self.replica.propose_unhurried(proposal, done);
+        self.write(proposal, done);
     }
 
     /// As [`Self::write`], and waits for the outcome; `None`: the replica has ended.
