@@ -106,6 +106,10 @@ fn has_sharding_key(batch_body: &[u8]) -> bool {
 
 /// Searches the replicas of this process for the timer that a call recalls, and starts the call again.
 pub fn find_timer(asked: &Arc<Door>, call: Call, recalled: RecalledMessage) {
+    search_timer(asked, call, recalled, false);
+}
+
+fn search_timer(asked: &Arc<Door>, call: Call, recalled: RecalledMessage, has_caught_up: bool) {
     let door = asked.clone();
     let search = move |mut call: Call| {
         let all = door.set.homes.candidates(&door.set);
@@ -116,6 +120,18 @@ pub fn find_timer(asked: &Arc<Door>, call: Call, recalled: RecalledMessage) {
             sibling.is_some_and(|one| is_current(&one.set) && recalled.is_pending_in(&one.set))
         };
         let found = candidates.iter().find(has_timer);
+        if found.is_none() && !has_caught_up {
+            // A follower applies a timer some milliseconds after its acknowledgement.
+            door.set.runtime.clone().spawn(async move {
+                for (_, sibling) in door.siblings.all() {
+                    if let Some(sibling) = sibling.filter(|one| is_current(&one.set)) {
+                        sibling.set.catch_up_with_leader().await;
+                    }
+                }
+                search_timer(&door, call, recalled, true);
+            });
+            return;
+        }
         call.timer_set = found.map_or(TimerSet::NotFound, |set| TimerSet::Found(set.name.clone()));
         door.dispatch(call);
     };

@@ -221,6 +221,7 @@ impl Service {
             if tokio::time::timeout(LEAVE, &mut closed).await.is_err() {
                 closed.abort();
             }
+            set.replica.finish_writes().await;
             set.tiered.finish_backup().await;
             for task in self.tasks {
                 task.abort();

@@ -69,9 +69,9 @@ impl AsyncBacklog {
         (self.state.lock().entries).retain(|entry| Some(entry.index) <= last);
     }
 
-    /// Lets all further sends wait for their commit.
-    pub fn close(&self) {
-        self.state.lock().is_closed = true;
+    /// Lets all further sends wait for their commit. Returns false if they do already.
+    pub fn close(&self) -> bool {
+        !std::mem::replace(&mut self.state.lock().is_closed, true)
     }
 
     /// Its bytes, and the time since its oldest acknowledgement.

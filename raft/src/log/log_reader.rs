@@ -149,7 +149,7 @@ impl RaftLogReader<TypeConfig> for LogStorage {
 
 impl LogStorage {
     /// openraft collects a whole range before it applies any of it, and after a start that may be more than memory holds. So one
-    /// placeholder stands for all entries beyond [`EXTRA_READ_AHEAD_BYTES`].
+    /// placeholder stands for all entries beyond the limits of the read-ahead.
     async fn read_to_apply(
         &mut self,
         mut from: u64,

@@ -330,7 +330,9 @@ impl ProposalQueue {
                 || taken.proposals.len() >= BATCH_REQUESTS;
             let only_term = next.proposal.only_term;
             let differs = only_term.unwrap_or(term) != taken.term.unwrap_or(term);
-            if !taken.proposals.is_empty() && (full || differs) {
+            // The log empties an entry whose imported messages it has already.
+            let follows_import = taken.proposals.last().is_some_and(|p| p.foreign.is_some());
+            if !taken.proposals.is_empty() && (full || differs || follows_import) {
                 break;
             }
             taken.term = taken.term.or(only_term);

@@ -123,8 +123,7 @@ impl Replica {
             if self.controls.closed.set(()).is_err() {
                 return Ok(());
             }
-            self.shared.proposer.stop();
-            self.commit_async_backlog().await;
+            self.finish_writes().await;
             if let Some((raft, _)) = self.shared.core.get()
                 && let Err(error) = raft.shutdown().await
             {

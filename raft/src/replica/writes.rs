@@ -157,15 +157,39 @@ impl Replica {
         self.shared.proposer.async_backlog.size(clock::now())
     }
 
-    /// Waits until the acknowledged sends are committed, while that is possible. A leader may stop without a leadership transfer.
-    pub(super) async fn commit_async_backlog(&self) {
-        self.shared.proposer.async_backlog.close();
-        let deadline = clock::now() + self.shared.options.ack_timeout;
-        while let (bytes @ 1.., _) = self.async_backlog() {
-            if clock::now() >= deadline || !self.shared.lease.is_valid() {
+    /// Whether sends are acknowledged before their commit, unless they ask for another level.
+    pub fn is_async(&self) -> bool {
+        self.shared.proposer.ack_level() == AckLevel::Leader
+    }
+
+    /// For a leader that stops without a leadership transfer. It refuses further proposals, and waits until the
+    /// acknowledged ones are applied. The master of a pair waits until its slave has them, if that responds.
+    pub async fn finish_writes(&self) {
+        let shared = &self.shared;
+        shared.proposer.stop();
+        if !shared.proposer.async_backlog.close() {
+            return;
+        }
+        let (Some((raft, own)), Some(last)) = (shared.core.get(), shared.store.log.bounds().1)
+        else {
+            return;
+        };
+        let (role, has_backlog) = (self.role(), self.async_backlog().0 > 0);
+        let is_unapplied = || has_backlog && self.applied().is_none_or(|at| at.index < last.index);
+        let slave_lags = || {
+            let progress = shared.lag.progress(raft, own.from);
+            let mut slaves = role
+                .slaves()
+                .filter_map(|slave| progress.get(&slave.node_id));
+            slaves.any(|slave| {
+                slave.matched < last.index && slave.silent_for() < shared.options.election_min
+            })
+        };
+        let deadline = clock::now() + shared.options.ack_timeout;
+        while is_unapplied() || slave_lags() {
+            if clock::now() >= deadline || !shared.lease.is_valid() {
                 return tracing::warn!(
-                    bytes,
-                    "the replica stops before its last asynchronous sends are committed: they may be lost"
+                    "the replica stops before its last entries are replicated: asynchronous sends may be lost"
                 );
             }
             tokio::time::sleep(BACKLOG_CHECK).await;

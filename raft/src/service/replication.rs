@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_util::{Stream, StreamExt};
 use openraft::raft::{AppendEntriesRequest, AppendResult, VoteRequest};
@@ -18,8 +18,10 @@ use crate::log::types::{LogId, TypeConfig, Vote, log_id};
 use crate::log::vote::decode_vote;
 use crate::service::own_copy;
 use crate::shared::Shared;
-use crate::wire::pace::DELAY;
 use crate::wire::{self, AppendStream};
+
+/// A follower applies a committed entry later by up to this time.
+const DELAY: Duration = Duration::from_millis(2);
 
 type Append = AppendEntriesRequest<TypeConfig>;
 
@@ -83,7 +85,7 @@ pub fn replicate(
     responses(results, own_log, leaders_term, own_time)
 }
 
-/// Lets a follower apply several entries at once. Each request has the commit of the entry before its own. Applying that entry
+/// Lets a follower apply several entries at once. Most requests have a new commit. Applying its entries
 /// would delay the answer, for which a sender waits.
 #[derive(Default)]
 struct CommitBatches {

@@ -801,9 +801,7 @@ async fn the_leaders_own_word_is_bounded() {
             replica.shutdown().await.expect("closes");
         }
     }
-    // Large enough for an entry of its own: a small proposal waits until the entries in flight are answered.
-    let large = "x".repeat(330 << 10);
-    let (result, _) = stored(&led, &large).await;
+    let (result, _) = stored(&led, "async").await;
     assert!(result.is_ok(), "{result:?}");
     let strict = Policy {
         ack: AckLevel::Leader,
@@ -811,6 +809,6 @@ async fn the_leaders_own_word_is_bounded() {
         ..Policy::default()
     };
     led.set_policy(strict);
-    let (result, _) = stored_within(Duration::from_secs(3), &led, &large).await;
+    let (result, _) = stored_within(Duration::from_secs(3), &led, "async").await;
     assert_eq!(result, Err(ProposeError::Unknown));
 }

@@ -8,6 +8,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use super::membership::newcomer;
 use super::support::{
     bodies, founded, message, open_with, options, peers, send, serving, transfer, until,
 };
@@ -60,6 +61,12 @@ async fn relay(listener: TcpListener, to: String, held: Held) {
     }
 }
 
+async fn put_behind_relay(addr: &mut String, held: Held) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let front = listener.local_addr().expect("an address").to_string();
+    tokio::spawn(relay(listener, std::mem::replace(addr, front), held));
+}
+
 struct Set {
     leader: Replica,
     followers: Vec<Option<Replica>>,
@@ -72,10 +79,7 @@ impl Set {
         let (dir, listening) = (tempfile::tempdir().expect("temp dir"), peers(3));
         let (mut known, held) = (listening.clone(), watch::Sender::new(None));
         for peer in &mut known {
-            let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-            let front = listener.local_addr().expect("an address").to_string();
-            let to = std::mem::replace(&mut peer.addr, front);
-            tokio::spawn(relay(listener, to, held.subscribe()));
+            put_behind_relay(&mut peer.addr, held.subscribe()).await;
         }
         let mut followers = Vec::new();
         for (nth, own) in known.iter().enumerate() {
@@ -208,5 +212,38 @@ async fn a_stop_without_a_transfer_waits_for_acknowledged_async_sends() {
     stopped.await.expect("closes");
     assert_eq!(set.leader.async_backlog().0, 0);
     assert_eq!(set.bodies_of_next_leader().await, ["async"]);
+    set.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopping_master_waits_for_its_slave() {
+    let (dir, held) = (
+        tempfile::tempdir().expect("temp dir"),
+        watch::Sender::new(None),
+    );
+    let of_master = options(dir.path(), &peers(1), 0);
+    let leader = open_with(of_master.clone()).await;
+    founded(&[Some(leader.clone())]).await;
+    let mut of_slave = newcomer(dir.path(), 1);
+    of_slave.policy.slave_id = Some(1);
+    put_behind_relay(&mut of_slave.peer_advertise, held.subscribe()).await;
+    let slave = open_with(of_slave).await;
+    slave.suggest_peers(vec![of_master.peer_advertise]);
+    until("the slave has joined", || {
+        leader.role().is_pair_master() && log_end(&slave) == log_end(&leader)
+    })
+    .await;
+    held.send_replace(Some(Direction::Entries));
+    let set = Set {
+        leader: leader.clone(),
+        followers: vec![Some(slave.clone())],
+        held,
+        _dir: dir,
+    };
+    set.send_async("async").await;
+    let end = log_end(&leader);
+    let stopped = set.release_for(tokio::spawn(async move { leader.shutdown().await }));
+    stopped.await.expect("closes");
+    assert!(log_end(&slave) >= end);
     set.stop().await;
 }

@@ -24,12 +24,15 @@ use crate::log::proposer::Proposer;
 use crate::log::role::Role;
 use crate::options::AckLevel;
 
-/// Consumers on a follower see a message later by this time. When a follower fails, one commit waits for so long.
+/// A follower learns of a commit later by up to this time. When a follower fails, one commit waits for so long.
 pub const DELAY: Duration = Duration::from_millis(8);
 /// Consumers see an asynchronous send later by this time, and it has a single copy for so much longer.
 const ASYNC_DELAY: Duration = Duration::from_millis(1);
 /// After a request with so many bytes of entries the next one does not wait. A follower that catches up gets such requests.
 const FULL: usize = 256 << 10;
+/// A follower's openraft works on 64 requests at once. With more than half as many in flight, requests are spaced so that this number
+/// covers the follower's response time. Otherwise a slow fsync would let thousands of small requests queue.
+const MAX_UNSPACED: u32 = 32;
 
 /// The state of the leader that sets the pace of all its followers.
 #[derive(Clone)]
@@ -61,6 +64,8 @@ struct SentRequest {
     /// Index of the last entry that the stream has sent.
     last: u64,
     is_full: bool,
+    /// The least time until the next request.
+    spacing: Duration,
     at: Instant,
 }
 
@@ -83,10 +88,20 @@ impl Pace {
         }
     }
 
-    /// Notes a request: the index of its last entry, and the bytes of all.
-    pub fn sent(&mut self, last: Option<u64>, bytes: usize) {
+    /// Notes a request: the index of its last entry, and the bytes of all. `in_flight` requests have no response, and the first of them
+    /// was sent at `oldest`.
+    pub fn sent(&mut self, last: Option<u64>, bytes: usize, in_flight: usize, oldest: Instant) {
         let (is_full, at) = (bytes >= FULL, clock::now());
-        self.sent = last.map(|last| SentRequest { last, is_full, at });
+        let spacing = match in_flight > MAX_UNSPACED as usize {
+            true => DELAY.min(at.saturating_duration_since(oldest) / MAX_UNSPACED),
+            false => Duration::ZERO,
+        };
+        self.sent = last.map(|last| SentRequest {
+            last,
+            is_full,
+            spacing,
+            at,
+        });
     }
 
     /// Returns when the next request may be made. Until then openraft must not be asked for one.
@@ -99,10 +114,12 @@ impl Pace {
             let is_spare = *self.is_spare.borrow_and_update() && !sent.is_full;
             let due = if is_spare || appended.last <= sent.last {
                 sent.at + DELAY
-            } else if sent.is_full || appended.awaited > sent.last {
+            } else if sent.is_full {
                 return;
+            } else if appended.awaited > sent.last {
+                sent.at + sent.spacing
             } else {
-                sent.at + ASYNC_DELAY
+                sent.at + sent.spacing.max(ASYNC_DELAY)
             };
             if clock::now() >= due {
                 return;
@@ -135,7 +152,7 @@ mod tests {
     ) -> u128 {
         let (is_spare, appended) = (watch::Sender::new(is_spare), watch::Sender::new(appended));
         let mut pace = Pace::new(appended.subscribe(), is_spare.subscribe());
-        pace.sent(Some(1), bytes);
+        pace.sent(Some(1), bytes, 1, clock::now());
         let began = Instant::now();
         let other = async {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -179,6 +196,19 @@ mod tests {
             _ = appended.send_replace(sync(2))
         });
         assert_eq!(next.await, 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_to_a_slow_follower_are_spaced() {
+        let mut pace = Pace::new(watch::channel(sync(2)).1, watch::channel(false).1);
+        for (in_flight, expected_ms) in [(32, 0), (33, 3)] {
+            let oldest = clock::now();
+            tokio::time::sleep(Duration::from_millis(96)).await;
+            pace.sent(Some(1), 100, in_flight, oldest);
+            let began = Instant::now();
+            pace.ready().await;
+            assert_eq!(began.elapsed().as_millis(), expected_ms);
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -79,13 +79,8 @@ where
     let requests = futures_util::stream::unfold((input, shared, pace), |state| async move {
         let (mut input, shared, mut pace) = state;
         // The size of the next request is unknown, and openraft should build it as late as possible.
-        drop(
-            shared
-                .permits
-                .acquire_many(MAX_READ_BYTES as u32)
-                .await
-                .ok()?,
-        );
+        let room = shared.permits.acquire_many(MAX_READ_BYTES as u32).await;
+        drop(room.ok()?);
         pace.ready().await;
         if shared.permits.is_closed() {
             // The next stream continues.
@@ -99,13 +94,15 @@ where
         let vote = request.vote;
         let request = wire::append_to(request);
         let bytes: usize = request.entries.iter().map(|entry| entry.len()).sum();
-        shared.unanswered.lock().push_back(Unanswered {
+        let mut unanswered = shared.unanswered.lock();
+        unanswered.push_back(Unanswered {
             vote,
             sent: clock::now(),
             last,
             permits: shared.permits.forget_permits(bytes.max(MIN_REQUEST_BYTES)),
         });
-        pace.sent(last, bytes);
+        pace.sent(last, bytes, unanswered.len(), unanswered[0].sent);
+        drop(unanswered);
         Some((request, (input, shared, pace)))
     });
     (requests, answers)

@@ -222,7 +222,7 @@ where
         let remark = "the message's properties leave no room for a retry";
         return done(Err(Refusal::new(Reason::IllegalMessage, remark).into()));
     }
-    let proposal = set.messages(vec![message], true, deadline);
+    let proposal = set.retries(vec![message], deadline);
     let shared = set.clone();
     let (topic, group) = (record.topic().to_owned(), back.sent.group.clone());
     let origin = record

@@ -10,6 +10,7 @@ use raftmq_store::commitlog::draft::PlacedMessage;
 
 use super::{Prepared, Produce, RepeatCheck, Send, bad_timer};
 use crate::failure::{Failure, Reason, Refusal};
+use crate::names::{DLQ_PREFIX, RETRY_PREFIX};
 use crate::schedule::recall::{RecallError, RecalledMessage};
 use crate::set::quotas::{Sender, Sending, Turn};
 use crate::set::write::evidence::{Confirmed, Written};
@@ -166,7 +167,13 @@ impl Produce {
         let bytes: usize = messages.iter().map(|m| m.body.len()).sum();
         let exporter = self.set.stats.exporter.as_ref();
         let counted = exporter.map(|_| CountedSend::of(&messages, self.set.now_ms()));
-        let proposal = self.set.messages(messages, send.wait, deadline);
+        let proposal = match [RETRY_PREFIX, DLQ_PREFIX]
+            .iter()
+            .any(|prefix| send.topic.starts_with(prefix))
+        {
+            true => self.set.retries(messages, deadline),
+            false => self.set.messages(messages, send.wait, deadline),
+        };
         let produce = self.clone();
         self.under_way.fetch_add(1, Ordering::Relaxed);
         // With a check for repeats or a quota, another thread may propose something that has to come after this send.

@@ -223,7 +223,11 @@ impl Timers {
                 .unwrap_or(Err(ProposeError::Stopped))
                 .map_err(RecallError::Refused)
         };
-        let mut keys = self.claim(term, wanted).await?;
+        // While the message may be unapplied, a search could find another one with its id.
+        let mut keys = match self.set.replica.applied_position() < self.set.replica.log().end() {
+            true => Vec::new(),
+            false => self.claim(term, wanted).await?,
+        };
         if keys.is_empty() {
             // With ASYNC_MASTER a send is answered before it is applied; it is applied when an entry behind it is.
             let barrier = ended(self.set.written(entry(Vec::new(), Vec::new())).await)?;

@@ -265,6 +265,14 @@ impl BrokerSet {
         }
     }
 
+    /// A proposal of retries or dead letters. It is never asynchronous, because the consumer then moves its offset past the original.
+    pub(crate) fn retries(&self, messages: Vec<NewMessage>, deadline: Instant) -> Proposal {
+        Proposal {
+            ack: self.replica.is_async().then_some(AckLevel::Majority),
+            ..self.messages(messages, true, deadline)
+        }
+    }
+
     /// A proposal of state changes.
     pub fn commands(&self, commands: Vec<Command>, deadline: Instant) -> Proposal {
         Proposal {

@@ -1,7 +1,7 @@
 //! The commit or rollback of a transaction by its producer.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use raftmq_raft::{AckLevel, Proposal, ProposeError};
@@ -23,34 +23,9 @@ use crate::set::write::evidence::{Confirmed, confirmed};
 use crate::task::boxed;
 
 const MISSING: &str = "Find prepared transaction message failed";
-/// Pause between two checks whether a half message is applied. Waiting for an empty entry would take a whole round trip.
-const APPLY_CHECK: Duration = Duration::from_millis(1);
 
 fn missing(why: &dyn std::fmt::Display) -> Refusal {
     Refusal::new(Reason::Other, format!("{MISSING}: {why}"))
-}
-
-fn is_applied(set: &BrokerSet, position: i64) -> bool {
-    position < set.replica.applied_position() as i64
-}
-
-/// For a position beyond the log, this waits only for the entries that the log has now.
-async fn wait_until_applied(
-    set: &BrokerSet,
-    position: i64,
-    deadline: Instant,
-) -> Result<(), Failure> {
-    let last = set.replica.log().bounds().1.map(|entry| entry.index);
-    while !is_applied(set, position) && set.replica.applied().map(|mark| mark.index) < last {
-        tokio::time::sleep(APPLY_CHECK).await;
-        if !set.leads() {
-            return Err(Failure::NotMaster);
-        }
-        if Instant::now() >= deadline {
-            return Err(ProposeError::Late.into());
-        }
-    }
-    Ok(())
 }
 
 impl Transactions {
@@ -61,17 +36,12 @@ impl Transactions {
         deadline: Instant,
         done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
-        if is_applied(&self.set, end.position) {
-            return self.find_and_decide(end, deadline, done);
-        }
-        // An asynchronous half message is acknowledged before it is applied.
-        let shared = self.clone();
-        self.set.runtime.spawn(boxed(async move {
-            match wait_until_applied(&shared.set, end.position, deadline).await {
-                Ok(()) => shared.find_and_decide(end, deadline, done),
-                Err(failure) => done(Err(failure)),
-            }
-        }));
+        let (shared, position) = (self.clone(), end.position);
+        let resume = move |applied| match applied {
+            Ok(()) => shared.find_and_decide(end, deadline, done),
+            Err(failure) => done(Err(failure)),
+        };
+        (self.early_ends).when_applied(&self.set, position, deadline, resume);
     }
 
     fn find_and_decide(

@@ -15,6 +15,7 @@
 
 mod check;
 mod decision;
+mod early_ends;
 mod end;
 mod find;
 pub mod moves;
@@ -59,6 +60,7 @@ pub struct Transactions {
     set: Arc<BrokerSet>,
     clients: Arc<Clients>,
     claimed: Mutex<PerTerm<ClaimedTransactions>>,
+    early_ends: Arc<early_ends::EarlyEnds>,
     /// Closes when the last commit that waits for its twin has gone on.
     last_waiting: Mutex<Option<oneshot::Receiver<()>>>,
 }
@@ -69,6 +71,7 @@ impl Transactions {
             set,
             clients,
             claimed: Mutex::default(),
+            early_ends: Arc::default(),
             last_waiting: Mutex::default(),
         }
     }

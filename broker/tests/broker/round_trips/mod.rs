@@ -1,6 +1,7 @@
 //! Checks the table "Round trips" of `docs/ARCHITECTURE.md`. The clock is paused, so computing takes no time, and the
 //! time of a request is the time that it has waited for the network.
 
+mod async_master;
 mod network;
 mod operations;
 mod ordered_pops;

@@ -165,3 +165,17 @@ fn slow_commits_hold_no_asynchronous_send() {
     assert!(queue.must_wake(now));
     assert_eq!(queue.plan(true, now), NextEntry::Now);
 }
+
+#[test]
+fn no_proposal_follows_imported_messages_in_their_entry() {
+    let (now, mut queue) = (clock::now(), ProposalQueue::default());
+    let far = now + Duration::from_secs(60);
+    let imported = pending(Some(7), far).with_foreign(crate::log::proposal::ForeignMessages {
+        source: 0,
+        messages: Default::default(),
+    });
+    for proposal in [imported, pending(None, far)] {
+        assert!(queue.admit(proposal, &LIMITS, AckLevel::Majority).is_none());
+    }
+    assert_eq!(queue.take_what_fits(&LIMITS, 7, now).proposals.len(), 1);
+}

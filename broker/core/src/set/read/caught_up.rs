@@ -21,7 +21,7 @@ pub(crate) struct LastCatchUp(tokio::sync::Mutex<Option<Instant>>);
 
 impl BrokerSet {
     /// Waits until this replica has applied what its leader has now, or for about two seconds.
-    pub(crate) async fn catch_up_with_leader(&self) {
+    pub async fn catch_up_with_leader(&self) {
         if self.leads() {
             return;
         }
