@@ -25,7 +25,7 @@ pub type Micros = u64;
 const KEEP_ALIVE: Micros = 4_000_000;
 /// Shortest time between two hosts. A packet arrives in a later tick than it was sent.
 const SHORTEST: Micros = 1_000;
-/// A third of the runs have hosts at distances up to this, so that many entries are in flight when a fault begins.
+/// The longest delay that [`Net::spread_hosts`] gives a host.
 const FARTHEST: Micros = 8_000;
 
 /// The path of the calls that carry connections for entries.
@@ -173,8 +173,6 @@ impl Net {
     /// A network of so many hosts. `addresses` are those of each host's first port, then of the second ones, and so on. No
     /// process runs yet.
     pub fn new(seed: u64, hosts: usize, addresses: Vec<String>) -> Arc<Self> {
-        let mut random = SimRandom::new(seed, 0xd157);
-        let farthest = if random.permille(330) { FARTHEST } else { 0 };
         Arc::new(Self {
             state: Mutex::new(NetworkState {
                 now: 0,
@@ -186,7 +184,7 @@ impl Net {
                 ports: addresses.iter().map(|_| None).collect(),
                 addresses,
                 links: vec![vec![LinkQuality::default(); hosts]; hosts],
-                distances: (0..hosts).map(|_| random.below(farthest + 1)).collect(),
+                distances: vec![0; hosts],
                 queues: (0..hosts).map(|_| BTreeMap::new()).collect(),
                 held: VecDeque::new(),
                 calls: BTreeMap::new(),
@@ -254,6 +252,11 @@ impl Net {
         let mut state = self.state.lock();
         let link = &mut state.links[from][to];
         (link.slow, link.loss) = (slow, loss);
+    }
+
+    /// Puts the hosts at different distances, so that many entries are in flight when a fault begins.
+    pub fn spread_hosts(&self, random: &mut SimRandom) {
+        (self.state.lock().distances).fill_with(|| random.below(FARTHEST + 1));
     }
 
     /// Sets how many votes of a thousand arrive twice.

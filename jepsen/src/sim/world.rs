@@ -159,6 +159,10 @@ impl World {
         // The last host is for a copy.
         let addresses = (0..sets).flat_map(|set| (0..=replicas).map(move |n| address(set, n)));
         let net = Net::new(seed, replicas + 1, addresses.collect());
+        let mut distances = SimRandom::new(seed, 0xd157);
+        if options.only.is_none() && distances.permille(330) {
+            net.spread_hosts(&mut distances);
+        }
         let mut kinds = Fault::draw(&mut random, SimRandom::new(seed, 0xe1ec));
         if let Some(only) = &options.only {
             kinds.clone_from(only);
