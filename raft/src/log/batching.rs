@@ -2,20 +2,18 @@
 //!
 //! An entry is expensive, and a request in it is cheap, so a busy set needs large entries. But an entry must not wait for the commit of
 //! the previous one, because distance alone is no reason to batch. The rule: the next entry starts one *interval* after the previous
-//! one, or earlier if all recent senders are in it.
+//! one, or earlier if half of the recent senders are in it. Clients and replicas then work on different halves at the same time.
 //!
 //! The interval follows the queueing delay, which is the part of an entry's latency above the recent minimum. The round trip and the
 //! disk are in that minimum. So the interval grows with the load on any replica that senders wait for, and not with its distance.
 
 use std::time::{Duration, Instant};
 
-/// The interval is this multiple of the queueing delay, because requests and responses queue outside Raft, too.
+/// The interval is this multiple of an entry's cost and queueing delay, because requests and responses queue outside Raft, too.
 const DELAY_FACTOR: u32 = 2;
 /// The CPU time of an entry on three replicas. The interval is at most the time that it saves, so jitter delays no light load.
 const ENTRY_COST: Duration = Duration::from_micros(200);
 const MAX_INTERVAL: Duration = Duration::from_millis(4);
-/// An entry does not wait for the last one in this many senders.
-const LATE_SENDERS: u64 = 16;
 /// A timer costs more than a shorter interval saves.
 const MIN_INTERVAL: Duration = Duration::from_micros(50);
 /// The minimum latency is that of one or two such periods, so it follows a longer route or a slower disk.
@@ -64,7 +62,7 @@ impl Batching {
 
     /// The time until which the waiting requests, or the next one, wait for others. `None`: they start an entry at once.
     pub fn holds_until(&self, now: Instant) -> Option<Instant> {
-        let enough = self.senders - self.senders / LATE_SENDERS;
+        let enough = self.senders.div_ceil(2);
         self.interval_end
             .filter(|end| now < *end && self.waiting().max(1) < enough)
     }
@@ -74,7 +72,9 @@ impl Batching {
         if let Some(further) = self.waiting().checked_sub(1) {
             let saved = ENTRY_COST.saturating_mul(further.try_into().unwrap_or(u32::MAX));
             self.saved = average(self.saved, saved.min(MAX_INTERVAL));
-            let interval = self.saved.min(self.queueing_delay * DELAY_FACTOR);
+            let interval = self
+                .saved
+                .min((ENTRY_COST + self.queueing_delay) * DELAY_FACTOR);
             self.interval_end = (interval >= MIN_INTERVAL).then(|| now + interval);
         }
         std::mem::replace(&mut self.started, self.arrived)
