@@ -157,6 +157,7 @@ impl GrpcDoor {
         let host = |address: &'_ Address| address.host.trim_start_matches("ipv4:").to_owned();
         let hosts: Vec<String> = asked.addresses.iter().map(host).collect();
         let found = join_all(hosts.iter().map(|host| self.hosts.of(host))).await;
+        let mut own = None;
         for ((address, host), ips) in asked.addresses.iter().zip(&hosts).zip(found) {
             // A replica has three client ports and registers one. A client of another port must learn the addresses of
             // the other replicas. Without other replicas it keeps its port, which may be the only one that a container
@@ -175,8 +176,20 @@ impl GrpcDoor {
             if replicas.any(|(known, port)| is_port(*port) && is_host(known)) {
                 return None;
             }
+            if !has_others
+                && host_and_port(&self.set.client_addr).is_some_and(|(host, _)| is_host(host))
+            {
+                own.get_or_insert(address);
+            }
         }
-        Some(asked.clone())
+        // Some clients use only the first address. After a recovery, the others may be those of lost machines.
+        // The prefix of a Node.js client's list has to stay in front.
+        let own = own.filter(|_| !asked.addresses[0].host.starts_with("ipv4:"));
+        let mut endpoints = asked.clone();
+        endpoints
+            .addresses
+            .sort_by_key(|address| Some(address) != own);
+        Some(endpoints)
     }
 
     /// A broker set as a route for this client describes it: with the addresses of its replicas, or with the `only` one

@@ -726,6 +726,8 @@ async fn a_client_of_a_lone_broker_keeps_the_port_it_came_by() {
     // Only the habitual port of gRPC is published, perhaps.
     let told = route_by(&mut client, &[("127.0.0.1", 8081)]).await;
     assert_eq!(told, [("127.0.0.1".to_owned(), 8081)]);
+    let addresses = route_by(&mut client, &[("127.0.0.9", 8081), ("127.0.0.1", 8081)]).await;
+    assert_eq!(addresses[0].0, "127.0.0.1", "the other machine may be lost");
     broker.stop().await;
 }
 
