@@ -134,7 +134,7 @@ struct NetworkState {
     /// By address.
     ports: Vec<Option<PeerPort>>,
     links: Vec<Vec<LinkQuality>>,
-    /// What each host adds to the delay of its packets, for the whole run.
+    /// Each host adds this delay to its packets, for the whole run.
     distances: Vec<Micros>,
     /// Packets for each host, by arrival time.
     queues: Vec<BTreeMap<(Micros, u64), Packet>>,

@@ -1,4 +1,4 @@
-//! The entries with acknowledged sends that are not committed yet: what the loss of this leader would lose.
+//! Tracks the uncommitted entries that have acknowledged sends. A fail-over can lose them.
 //!
 //! Beyond its bounds, an asynchronous send waits for its commit. The lease is no such bound, because heartbeats may pass a link that
 //! entries do not.

@@ -21,7 +21,7 @@ const MINIMUM_PERIOD: Duration = Duration::from_secs(2);
 /// The moving averages cover about this many entries.
 const SMOOTHING: u32 = 8;
 
-/// What a request waits for. Each kind has its own [`Batching`], so that no follower can delay an asynchronous send.
+/// A request waits for this event. Each kind has its own [`Batching`], so that no follower can delay an asynchronous send.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Awaits {
     LeaderWrite,

@@ -16,7 +16,7 @@ use crate::options::{AckLevel, Member};
 const MAX_WAITING: usize = 200_000;
 /// Bytes of the proposals in one entry. A single larger proposal still fits.
 const BATCH_BYTES: usize = 512 * 1024;
-/// So many waiting bytes start an entry at once: a larger one would save little.
+/// An entry starts at once when this many bytes wait, because a larger entry would save little.
 const ENOUGH_BYTES: usize = 384 * 1024;
 /// Proposals in one entry.
 const BATCH_REQUESTS: usize = 4096;
@@ -26,7 +26,7 @@ const HANDED_BACK: usize = 1024;
 /// answered later by so much at most.
 const SWEEP: Duration = Duration::from_millis(100);
 
-/// What the propose loop does next while this replica can append.
+/// Tells the propose loop when to start the next entry.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum NextEntry {
     Now,

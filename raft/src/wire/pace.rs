@@ -50,7 +50,7 @@ impl Pacing {
     /// Whether a follower that confirms the entries up to `index` now is spare.
     ///
     /// With `ackQuorum=all` senders wait for every follower. With `SYNC_FLUSH` every disk has slow moments, and the
-    /// quickest follower changes from entry to entry. What an only voter has committed has no second copy yet.
+    /// quickest follower changes from entry to entry. A single voter commits entries before they have a second copy.
     pub fn is_spare(&self, index: u64) -> bool {
         self.log.progress().flush_policy() == FlushPolicy::Async
             && self.proposer.ack_level() != AckLevel::All
