@@ -16,6 +16,7 @@
 //! | 7 | committed messages keep `TRAN_MSG`, and every leader knows that one which is sent on begins no transaction |
 //! | 8 | a witness in the membership |
 //! | 9 | standbys, which no leader makes voters |
+//! | 10 | apply records the position of each deletion of a topic or group; a topic's successor may start above offset 0 |
 
 /// The version of replicas that do not tell one.
 pub const FIRST: u32 = 0;
@@ -41,5 +42,7 @@ pub const MARKED_COMMITS: u32 = 7;
 pub const WITNESS: u32 = 8;
 /// From this version on, a member can be a standby at a second site.
 pub const STANDBY: u32 = 9;
+/// From this version on, apply records where topics and groups were deleted.
+pub const DELETIONS: u32 = 10;
 /// The newest version that this program supports.
-pub const NEWEST: u32 = 9;
+pub const NEWEST: u32 = 10;

@@ -359,6 +359,25 @@ fn a_standby() {
 }
 
 #[test]
+fn a_set_with_deletions() {
+    let (store, ..) = serves("v10/deletions");
+    assert_eq!(store.state.set_version(), 10);
+    assert_eq!(store.queues.get("again", 0).expect("a queue").min(), 1_000);
+    assert!(store.state.group_deletion("gone") > store.state.topic_deletion("again"));
+    let timers = store.state.timers().before(u64::MAX).expect("timers");
+    let are_dropped = timers.iter().map(|timer| {
+        let bytes = store
+            .log
+            .read_record_at(timer.physical_offset as u64)
+            .expect("a message");
+        store
+            .state
+            .predates_deletion(&StoredRecord::parse(&bytes).expect("a record"))
+    });
+    assert_eq!(Vec::from_iter(are_dropped), [true, false]);
+}
+
+#[test]
 fn a_set_with_a_tiered_store() {
     let (store, ..) = serves("v6/tiered");
     assert_eq!(store.state.set_version(), 6);

@@ -119,7 +119,8 @@ pub enum Command {
         /// Proposer's clock, for the data version.
         now_ms: i64,
     },
-    /// Deletes a topic, its queues and its consumer offsets. If it is created again, its queues start at offset 0.
+    /// Deletes a topic, its queues and its consumer offsets. If it is created again, its queues start at offset 0, unless
+    /// [`Command::StartQueue`] says otherwise.
     DeleteTopic {
         /// Name.
         topic: String,

@@ -70,8 +70,8 @@ impl EarlierEntries {
         Ok(())
     }
 
-    /// Adds the entries of the next message. A topic that was deleted later gets none: it has no queues, or new ones
-    /// that begin at 0.
+    /// Adds the entries of the next message. The caller leaves out a topic that was deleted later, if its new queues may
+    /// begin above 0.
     ///
     /// # Errors
     /// I/O.

@@ -25,6 +25,7 @@ use crate::consume_queue::{EarlierEntries, TableCut};
 use crate::error::{Result, StoreError};
 use crate::snapshots::Snapshot;
 use crate::state::AppliedState;
+use crate::stored::queued_view;
 
 /// A part that is being collected.
 pub(super) struct EarlierLog {
@@ -46,10 +47,13 @@ impl EarlierLog {
 
     fn queue(&mut self, entry: &RawEntry, state: &AppliedState) -> Result<()> {
         let position = entry.header.position;
+        // The command that made a message void, or deleted its topic, may lie behind the part.
+        let is_gone = |at: usize, bytes: &[u8]| {
+            let deletion = queued_view(bytes).and_then(|view| state.topic_deletion(view.topic()));
+            state.is_void(position + at as u64) || deletion > Some(entry.end())
+        };
         for record in records(&entry.bytes).filter_map(Result::ok) {
-            // The command that made a message void may lie behind the part.
-            if !matches!(record, Record::Message { at, .. } if state.is_void(position + at as u64))
-            {
+            if !matches!(record, Record::Message { at, bytes } if is_gone(at, bytes)) {
                 self.queues.add_record(position, record)?;
             }
         }

@@ -189,6 +189,7 @@ impl Machine {
         let (state, at) = (&self.parts.state, header.position);
         let log_ms = self.applied.map_or(0, |applied| applied.store_timestamp);
         state.apply_to_manifest(&command, (at, log_ms), &mut self.batch)?;
+        state.record_deletion(&command, end, &mut self.batch);
         state.apply(command, at, &mut self.batch, &mut effects.touched)
     }
 

@@ -3,6 +3,9 @@
 use super::{AppliedState, Touched};
 use crate::kv::{Batch, Family};
 
+/// Namespaces with this prefix change whenever groups start. No observer reads them, so none is notified.
+const UNOBSERVED: &str = "raftmq.pops.";
+
 pub(super) fn kv_key(namespace: &str, key: &str) -> Vec<u8> {
     format!("{namespace}\0{key}").into_bytes()
 }
@@ -34,8 +37,8 @@ impl AppliedState {
     ) {
         let row = kv_key(&namespace, &key);
         self.put(batch, Family::KvConfig, &row, value.as_bytes());
+        touched.kv |= !namespace.starts_with(UNOBSERVED);
         self.kv_config.write().insert((namespace, key), value);
-        touched.kv = true;
     }
 
     pub(super) fn delete_kv(
@@ -46,7 +49,7 @@ impl AppliedState {
         touched: &mut Touched,
     ) {
         batch.delete(Family::KvConfig, kv_key(&namespace, &key));
+        touched.kv |= !namespace.starts_with(UNOBSERVED);
         self.kv_config.write().remove(&(namespace, key));
-        touched.kv = true;
     }
 }

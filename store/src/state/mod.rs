@@ -3,6 +3,7 @@
 //! here.
 
 mod attachment;
+mod deletions;
 mod groups;
 mod import;
 mod kv_config;

@@ -392,3 +392,42 @@ fn queues_that_are_rebuilt_without_the_base_snapshot_have_all_messages_of_the_lo
         }
     }
 }
+
+#[test]
+fn a_fetch_puts_no_message_of_a_deleted_topic_in_front_of_its_successor() {
+    const START: i64 = 1_000_000;
+    let mut short = Shortened::new(6, false, 2);
+    let mut commands = vec![Command::SetVersion {
+        version: version::DELETIONS,
+    }];
+    for topic in ["A", "B", "C"].map(String::from) {
+        commands.push(Command::DeleteTopic {
+            topic: topic.clone(),
+            now_ms: 7,
+        });
+        commands.push(Command::StartQueue {
+            topic,
+            queue_id: 0,
+            next: START,
+        });
+    }
+    let mut draft = Draft::for_set(version::NEWEST, 0);
+    commands
+        .iter()
+        .try_for_each(|command| draft.push_command(command))
+        .expect("fits");
+    short.world.push(draft).expect("appends");
+    short.world.step();
+    short.world.apply_all();
+    short.fetch(None, |_| {}).expect("fetches");
+    let first = |topic| {
+        short
+            .world
+            .store()
+            .queues
+            .get(topic, 0)
+            .expect("a queue")
+            .min()
+    };
+    assert_eq!(["A", "B", "C"].map(first), [START; 3]);
+}

@@ -27,7 +27,7 @@ impl Copied<'_> {
         while let Some((&position, _)) = left.first_key_value() {
             let entries = self.reader.entries_around(position);
             let entries = self.source.runtime.block_on(entries)?.unwrap_or_default();
-            append(pending::moves(&entries, &mut left, version)?)?;
+            append(pending::moves(&entries, &mut left, state)?)?;
             lost.extend(left.remove_entry(&position));
         }
         let mut losses = Vec::from_iter(lost_pending(&lost));

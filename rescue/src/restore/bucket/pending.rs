@@ -47,7 +47,7 @@ pub fn outside_log(
 pub fn moves(
     entries: &[RawEntry],
     pending: &mut BTreeMap<u64, Pending>,
-    set_version: u32,
+    state: &AppliedState,
 ) -> anyhow::Result<Vec<Draft>> {
     let mut drafts = Vec::new();
     for entry in entries {
@@ -57,8 +57,10 @@ pub fn moves(
                 && !is_cold_topic(record.topic())
                 && let Some(one) = pending.remove(&(entry.header.position + at as u64))
             {
-                let mut draft = Draft::for_set(set_version, bytes.len());
-                draft.push_message(&one.copy(entry, &record))?;
+                let mut draft = Draft::for_set(state.set_version(), bytes.len());
+                if !state.predates_deletion(&record) {
+                    draft.push_message(&one.copy(entry, &record))?;
+                }
                 draft.push_command(&one.end())?;
                 drafts.push(draft);
             }
