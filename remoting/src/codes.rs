@@ -198,6 +198,8 @@ pub mod request {
         RESEND_DEAD_LETTERS = 7030;
         /// Between the replicas of a set.
         SHARE_CLIENTS = 7040;
+        /// Between the replicas of a cluster.
+        QUERY_TOPIC_GROUPS = 7045;
         POP_MESSAGE = 200050;
         ACK_MESSAGE = 200051;
         PEEK_MESSAGE = 200052;

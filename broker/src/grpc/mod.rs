@@ -14,6 +14,7 @@ mod call;
 mod caller;
 mod calls;
 mod clients;
+mod cluster_receive;
 mod codes;
 mod connection;
 mod dispatch;
@@ -68,6 +69,7 @@ pub struct GrpcDoor {
     siblings: Arc<Siblings<GrpcDoor>>,
     routes: Arc<Routes>,
     sessions: Sessions,
+    waiting_receives: Arc<cluster_receive::WaitingReceives>,
     forwarder: Forwarder,
     other_processes: OtherProcesses,
     proposals: Arc<BatchedProposals>,
@@ -103,6 +105,7 @@ impl GrpcDoor {
             siblings,
             routes,
             sessions: Sessions::default(),
+            waiting_receives: Arc::default(),
             hosts: HostLookup::default(),
             hops_need_secret: peer_secret.is_some(),
             forwarder: Forwarder::new(peer_secret.clone(), &name),

@@ -101,7 +101,6 @@ impl Listed for PullMessageRequest {
             FilterType::Sql => "SQL92",
             _ => "TAG",
         };
-        let expression = Some(filter.expression).filter(|text| !text.is_empty());
         let checked = door.pulls.check(PullRequest {
             group: ByteStr::from(group.as_str()),
             topic: ByteStr::from(queue.topic),
@@ -109,7 +108,7 @@ impl Listed for PullMessageRequest {
             offset: self.offset,
             count: self.batch_size.clamp(1, MAX_MESSAGES),
             suspend: wait_of(caller, self.long_polling_timeout.as_ref()),
-            selector: Selector::Expression(kind.to_owned(), expression),
+            selector: Selector::Exact(kind.to_owned(), filter.expression),
             lite: true,
             consumer: caller.addr,
         });

@@ -31,6 +31,11 @@ use super::route::{group_of, topic_of};
 
 /// How long a consumer waits for a message, ms.
 const POLL_MS: std::ops::RangeInclusive<i64> = 5_000..=20_000;
+/// The polling time of a receive that another replica sends for a consumer that waits there. No client sends a negative one.
+pub const NO_WAIT: Length = Length {
+    seconds: -1,
+    nanos: -1,
+};
 /// A consumer that has less time than this has none.
 const SHORTEST_POLL: Duration = Duration::from_secs(1);
 /// An answer that has more bytes has no further messages.
@@ -124,6 +129,7 @@ async fn hand_out(
         topic: topic.clone(),
         bytes: caller.bytes,
     };
+    door.set.note_group_request(&group, &topic, caller.arrived);
     door.pops.run(request, Box::new(poll));
     let handed = hears.await.map_err(|_| Refused::Elsewhere)??;
     match handed {
@@ -153,7 +159,10 @@ pub fn bad_invisible_time(bad: BadInvisibleTime) -> Refused {
 }
 
 /// How long this consumer waits for a message.
-fn wait_of(caller: &Caller, wanted: Option<&Length>) -> Result<Duration, Refused> {
+pub fn wait_of(caller: &Caller, wanted: Option<&Length>) -> Result<Duration, Refused> {
+    if wanted == Some(&NO_WAIT) {
+        return Ok(Duration::ZERO);
+    }
     let left = caller.left().saturating_sub(WAY_BACK);
     if left < SHORTEST_POLL {
         let why =

@@ -7,7 +7,7 @@ use raftmq_proto::rocketmq::*;
 use tonic::{Request, Response, Status as Failed, Streaming};
 
 use super::caller::Answers;
-use super::{GrpcDoor, ack, fan_out};
+use super::{GrpcDoor, ack, cluster_receive, fan_out};
 
 /// See the module's text.
 pub struct Service(pub Arc<GrpcDoor>);
@@ -41,7 +41,7 @@ impl MessagingService for Service {
         &self,
         call: Request<ReceiveMessageRequest>,
     ) -> Answer<Self::ReceiveMessageStream> {
-        self.0.dispatch_listed(call).await
+        cluster_receive::serve(&self.0, call).await
     }
 
     async fn ack_message(&self, call: Request<AckMessageRequest>) -> Answer<AckMessageResponse> {

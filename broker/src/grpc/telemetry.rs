@@ -12,8 +12,9 @@ use prost::Message;
 use raftmq_broker_core::clients::line::Line;
 use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_broker_core::task::boxed;
+use raftmq_proto::rocketmq::settings::PubSub;
 use raftmq_proto::rocketmq::telemetry_command::Command;
-use raftmq_proto::rocketmq::{Settings, TelemetryCommand};
+use raftmq_proto::rocketmq::{ClientType, Settings, TelemetryCommand};
 use tokio::sync::futures::Notified;
 use tokio::sync::mpsc;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -45,6 +46,9 @@ const MAX_SETTINGS: usize = 256 << 10;
 /// Changes within this time are sent together, so that a thousand new groups do not cause a thousand messages to each
 /// client.
 const GATHER: Duration = Duration::from_secs(1);
+
+/// Topics in which one client's group is started at the same time.
+const MAX_STARTS: usize = 64;
 
 /// Sends commands to a client.
 pub type ToClient = mpsc::Sender<Result<TelemetryCommand, Failed>>;
@@ -208,6 +212,12 @@ impl Stream {
                 let _ = self.to_client.try_send(Err(failed(refused)));
                 break;
             }
+            let (set, consumer) = (&door, self.caller.addr);
+            let starts = futures_util::stream::iter(self.note_subscriptions(&settings));
+            let start = |(group, topic): (String, String)| async move {
+                set.pops.start_subscriber(&group, &topic, consumer).await;
+            };
+            Box::pin(starts.for_each_concurrent(MAX_STARTS, start)).await;
             let answer = merged(&door, self.caller.language, settings.clone());
             self.settings = Some(settings);
             told = Some(answer.clone());
@@ -218,6 +228,31 @@ impl Stream {
         door.sessions.close(&self.caller.client_id, &session);
         door.clients.line_closed(line.id());
         end
+    }
+
+    /// Notes permitted settings as a request of a group that pops. Returns the group with each of its topics.
+    fn note_subscriptions(&self, settings: &Settings) -> Vec<(String, String)> {
+        let (
+            ClientType::SimpleConsumer | ClientType::PushConsumer,
+            Some(PubSub::Subscription(subscription)),
+        ) = (settings.client_type(), &settings.pub_sub)
+        else {
+            return Vec::new();
+        };
+        // The first settings may have waited for a leader.
+        let at = self
+            .settings
+            .as_ref()
+            .map_or(self.caller.arrived, |_| Instant::now());
+        let pairs = subscription.subscriptions.iter().filter_map(|entry| {
+            let (group, topic) = (
+                &subscription.group.as_ref()?.name,
+                &entry.topic.as_ref()?.name,
+            );
+            self.door.set.note_group_request(group, topic, at);
+            Some((group.clone(), topic.clone()))
+        });
+        pairs.collect()
     }
 
     /// Whether the settings are too large. Tells the client so.
@@ -267,6 +302,9 @@ impl Stream {
                     if let Some(Command::Settings(settings)) = &command.command {
                         if self.is_too_large(settings) {
                             return End::Over;
+                        }
+                        if door.permit_settings(&self.caller, settings).is_ok() {
+                            self.note_subscriptions(settings);
                         }
                         self.settings = Some(settings.clone());
                     }

@@ -77,6 +77,7 @@ use parking_lot::Mutex;
 use raftmq_broker_core::forward::hop;
 use raftmq_broker_core::forward::routes::Routes;
 use raftmq_broker_core::forward::siblings::Siblings;
+use raftmq_broker_core::forward::topic_groups::TopicGroupQueries;
 use raftmq_raft::PeerSecret;
 use raftmq_raft::environment::Net;
 use raftmq_remoting::channel::{Channel, corked};
@@ -103,6 +104,7 @@ pub struct Door {
     siblings: Arc<Siblings<Door>>,
     forwarder: Forwarder,
     sharing: Sharing,
+    topic_groups: Arc<TopicGroupQueries>,
     /// Only a connection that has proved to be a replica's may forward requests.
     hops_need_secret: bool,
     routes: Arc<Routes>,
@@ -137,6 +139,12 @@ impl Door {
         Self {
             hops_need_secret: peer_secret.is_some(),
             sharing: Sharing::new(peer_secret.clone()),
+            topic_groups: TopicGroupQueries::new(
+                services.set.clone(),
+                routes.clone(),
+                peer_secret.clone(),
+                &services.pops,
+            ),
             forwarder: Forwarder::new(peer_secret, services.set.config().group()),
             services,
             siblings,
@@ -176,6 +184,7 @@ impl Door {
     /// Stops forwarding requests.
     pub fn close(&self) {
         self.forwarder.close();
+        self.topic_groups.close();
     }
 }
 
@@ -256,7 +265,10 @@ impl Handler for ClientPort {
         if call.is_passed_on {
             self.door.forwarding.lock().insert(call.channel().id());
             // The few places are for connections that carry messages.
-            if call.cmd.code != request::SHARE_CLIENTS {
+            if !matches!(
+                call.cmd.code,
+                request::SHARE_CLIENTS | request::QUERY_TOPIC_GROUPS
+            ) {
                 call.channel().mark_peer();
             }
         } else if carries_messages(call.cmd.code) && call.channel().mark_used() {

@@ -90,6 +90,10 @@ pub fn pop(door: &Arc<Door>, call: Call) {
         purpose: PopPurpose::Take,
         consumer: call.client,
     };
+    if request.from_end {
+        door.set
+            .note_group_request(&request.group, &request.topic, call.arrived);
+    }
     run(door, call, request, None);
 }
 

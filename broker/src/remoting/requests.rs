@@ -207,6 +207,7 @@ pub const REQUESTS: &[RequestRow] = &[
     // The handler also checks the dead letter topic, and the topic of the copies.
     row(RESEND_DEAD_LETTERS,                      resend::serve,              Leader, Once,   Small, Named(&[GROUP], &[Sub, Get])),
     local!(SHARE_CLIENTS,                         sharing::take,              Any,    Once,   Small, Replica),
+    local!(QUERY_TOPIC_GROUPS,                    topics::groups,             Any,    Once,   Small, Replica),
     row(POP_MESSAGE,                              pop::pop,                   Any,    Repeat, Poll,  Named(&[GROUP, TOPIC], &[Sub])),
     row(ACK_MESSAGE,                              pop::ack,                   Leader, Repeat, Small, Named(&[GROUP, TOPIC], &[Sub])),
     row(PEEK_MESSAGE,                             pop::peek,                  Any,    Repeat, Poll,  Named(&[GROUP, TOPIC], &[Sub])),

@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use futures_util::{StreamExt, stream};
 use raftmq_broker_core::access::policy::{Action, Resource};
 use raftmq_broker_core::admin::reserve_time;
 use raftmq_broker_core::admin::topics::{self, TopicAttributes};
+use raftmq_broker_core::forward::topic_groups::TopicGroups;
 use raftmq_broker_core::names;
 use raftmq_broker_core::set::topics::new_queues::CONSUMER_GROUPS;
 use raftmq_broker_core::set::write::evidence::LocalState;
+use raftmq_broker_core::task::boxed;
 use raftmq_remoting::body::{
     CreateTopicListRequestBody, DeleteTopicListRequestBody, TopicConfig, TopicFilterType, TopicList,
 };
@@ -20,6 +23,9 @@ use raftmq_remoting::header::{
 use super::Door;
 use super::call::Call;
 use super::response;
+
+/// Topics of one request whose groups are queried at the same time.
+const MAX_QUERIES: usize = 64;
 
 /// UPDATE_AND_CREATE_TOPIC.
 pub fn put(door: &Arc<Door>, call: Call) {
@@ -64,13 +70,42 @@ pub fn put_list(door: &Arc<Door>, call: Call) {
 }
 
 fn put_all(door: &Arc<Door>, call: Call, all: Vec<(TopicConfig, TopicAttributes)>) {
+    if let Some(groups) = call.cmd.ext.get(CONSUMER_GROUPS) {
+        let groups: Vec<_> = groups.split_terminator(',').map(str::to_owned).collect();
+        return put_with_consumers(door, call, all, |_| &groups);
+    }
+    let names = all.iter().map(|(config, _)| config.topic_name.clone());
+    let new = Vec::from_iter(names.filter(|name| door.set.state().topic(name).is_none()));
+    if new.is_empty() || !door.set.config().has_name_servers() {
+        return put_with_consumers(door, call, all, |_| &[]);
+    }
+    // RocketMQ's tools do not name the groups that consume a topic in other sets.
+    let shared = door.clone();
+    door.set.runtime.spawn(boxed(async move {
+        let queries = &shared.topic_groups;
+        let query = |topic: String| async move { (topic.clone(), queries.groups(&topic).await) };
+        let found = stream::iter(new).map(query).buffer_unordered(MAX_QUERIES);
+        let found: BTreeMap<_, _> = found
+            .take_until(tokio::time::sleep(call.left() / 2))
+            .collect()
+            .await;
+        put_with_consumers(&shared, call, all, |topic| {
+            found.get(topic).map_or(&[], Vec::as_slice)
+        });
+    }));
+}
+
+fn put_with_consumers<'a>(
+    door: &Arc<Door>,
+    call: Call,
+    all: Vec<(TopicConfig, TopicAttributes)>,
+    consumers: impl Fn(&str) -> &'a [String],
+) {
     let (shared, deadline) = (door.clone(), call.deadline);
-    let consumers = call.cmd.ext.get(CONSUMER_GROUPS).unwrap_or_default();
-    let consumers: Vec<_> = consumers.split_terminator(',').map(str::to_owned).collect();
     let names = Vec::from_iter(all.iter().map(|(config, _)| config.topic_name.clone()));
     let mut configs = all.iter().map(|(config, _)| config);
     let hidden = configs.find_map(|config| topics::hiding_warning(&door.set, config));
-    topics::put(&door.set, all, &consumers, deadline, move |put| {
+    topics::put_with_consumers(&door.set, all, consumers, deadline, move |put| {
         let reserve = reserve_time::warning(&shared.set, &names).filter(|_| put.is_ok());
         if let Some(warning) = &reserve {
             tracing::warn!("{warning}");
@@ -113,6 +148,12 @@ fn delete_all(door: &Arc<Door>, call: Call, all: BTreeSet<String>) {
     topics::delete(&door.set, &door.clients, all, deadline, move |deleted| {
         shared.finish(call, deleted)
     });
+}
+
+/// QUERY_TOPIC_GROUPS.
+pub fn groups(door: &Arc<Door>, call: Call, local: LocalState) {
+    let found = TopicGroups::of_process(&door.set, &call.cmd);
+    call.found(local, &found);
 }
 
 /// GET_TOPIC_CONFIG.

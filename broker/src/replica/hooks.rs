@@ -59,6 +59,7 @@ impl Observer for Hooks {
         }
         if let Some(pops) = self.pops.get().and_then(Weak::upgrade) {
             pops.waiting.arrived(arrived);
+            pops.watchers.arrived(arrived);
         }
     }
 
@@ -66,7 +67,8 @@ impl Observer for Hooks {
         let pulls = self.pulls.get().and_then(Weak::upgrade);
         let pops = || self.pops.get().and_then(Weak::upgrade);
         pulls.is_some_and(|pulls| !pulls.waiting.account.is_empty())
-            || pops().is_some_and(|pops| !pops.waiting.account.is_empty())
+            || pops()
+                .is_some_and(|pops| !pops.waiting.account.is_empty() || !pops.watchers.is_empty())
     }
 
     fn answering(&self, run: &mut dyn FnMut()) {

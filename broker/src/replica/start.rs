@@ -319,6 +319,7 @@ async fn serve(
         spawn(consume::waiting::watch(door.pops.clone())),
         spawn(consume::pop::revive::run(door.pops.clone())),
         spawn(consume::pop::set_back::run(door.pops.clone())),
+        spawn(consume::pop::upkeep::run(door.pops.clone())),
         spawn(consume::offsets::run(door.offsets.clone())),
         spawn(consume::slave_offsets::run(door.offsets.of_slave.clone())),
         spawn(consume::slave_offsets::save_applied(set.clone())),

@@ -385,8 +385,8 @@ pub fn pull_mode_warning(set: &BrokerSet, group: &str, topic: &str) -> Option<St
     let messages = SkippedRetries::of(set, group, topic).messages;
     (messages > 0).then(|| {
         format!(
-            "no pull delivers the messages of {topic} that {group} has popped and not acknowledged ({messages}): consume them \
-             by POP first, or reset the group to an earlier time"
+            "only a push consumer gets the messages of {topic} that {group} has popped and not acknowledged ({messages}): \
+             before another kind pulls, consume them by POP, or reset the group to an earlier time"
         )
     })
 }

@@ -14,7 +14,8 @@ use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
 use crate::set::BrokerSet;
 use crate::set::topics::creation::with_retry_queues;
-use crate::set::topics::new_queues::{self, NewQueues};
+use crate::set::topics::deletions;
+use crate::set::topics::new_queues::TopicChanges;
 use crate::set::topics::retry_topics::{self, Removal};
 use crate::set::write::evidence::Confirmed;
 
@@ -87,20 +88,14 @@ pub fn put(
         let topic = set.state().topic(&names::retry_topic(&group.group_name))?;
         with_retry_queues(&topic, group.retry_queue_nums)
     });
-    let (mut queues, mut commands) = (Vec::new(), Vec::new());
-    for config in retry_topics {
-        queues.extend(NewQueues::of_retry_topic(set, &config));
-        commands.push(Command::PutTopic { config, now_ms });
-    }
-    let topics_change = !commands.is_empty();
+    let mut changes = TopicChanges::default();
+    retry_topics.for_each(|config| changes.put(set, config, &[]));
+    let topics_change = !changes.commands.is_empty();
     let put = |config| Command::PutGroup { config, now_ms };
-    commands.extend(groups.into_iter().map(put));
+    changes.commands.extend(groups.into_iter().map(put));
     match topics_change {
-        true => {
-            let done = Box::new(set.after_registration(done));
-            new_queues::propose(set, queues, commands, deadline, done)
-        }
-        false => set.commit(commands, deadline, done),
+        true => changes.propose(set, deadline, set.after_registration(done)),
+        false => changes.propose(set, deadline, done),
     }
 }
 
@@ -141,9 +136,9 @@ pub fn delete(
         done(result);
     };
     commands.extend(groups.into_iter().map(delete));
-    commands.extend(topics::deletion(set, BTreeSet::new(), retries));
+    commands.extend(topics::deletion(set, BTreeSet::new(), retries, |_| false));
     match topics_change {
-        true => set.propose_topics(commands, deadline, done),
-        false => set.commit(commands, deadline, done),
+        true => deletions::commit(set, commands, deadline, set.after_registration(done)),
+        false => deletions::commit(set, commands, deadline, done),
     }
 }

@@ -18,9 +18,9 @@ use crate::names;
 use crate::set::BrokerSet;
 use crate::set::duplicates::home_sets::HomeSets;
 use crate::set::read::lookup::{Queued, read_local};
-use crate::set::topics::new_queues::{self, NewQueues};
+use crate::set::topics::new_queues::TopicChanges;
 use crate::set::topics::retry_topics::{self, Removal};
-use crate::set::topics::{deleted_topics, fewer_queues, fifo_sets};
+use crate::set::topics::{deleted_topics, deletions, fewer_queues, fifo_sets};
 use crate::set::write::evidence::Confirmed;
 
 /// Queues of one topic. Each queue has files at every replica.
@@ -79,6 +79,14 @@ fn check_duplicate_window(set: &BrokerSet, topic: &str) -> Result<(), Failure> {
     members_know(set, DUPLICATE_WINDOW, version::DUPLICATE_WINDOW)
 }
 
+fn check_groups(groups: &[String]) -> Result<(), Refusal> {
+    let Some(group) = groups.iter().find(|group| !names::is_group_name(group)) else {
+        return Ok(());
+    };
+    let remark = format!("no consumer group can have the name {group:?}");
+    Err(Refusal::new(Reason::InvalidParameter, remark))
+}
+
 /// The attributes of a topic in a request.
 pub enum TopicAttributes {
     /// Changes as text: `+key=value,-key`.
@@ -97,6 +105,17 @@ pub fn put(
     deadline: Instant,
     done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
 ) {
+    put_with_consumers(set, topics, |_| consumers, deadline, done);
+}
+
+/// As [`put`], with the groups of each topic.
+pub fn put_with_consumers<'a>(
+    set: &Arc<BrokerSet>,
+    topics: Vec<(TopicConfig, TopicAttributes)>,
+    consumers: impl Fn(&str) -> &'a [String],
+    deadline: Instant,
+    done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
+) {
     if topics.is_empty() {
         return done(set.nothing_to_change());
     }
@@ -104,16 +123,12 @@ pub fn put(
         let remark = format!("at most {MAX_TOPICS} topics in one request");
         return done(Err(Refusal::new(Reason::InvalidParameter, remark).into()));
     }
-    if let Some(group) = consumers.iter().find(|group| !names::is_group_name(group)) {
-        let remark = format!("no consumer group can have the name {group:?}");
-        return done(Err(Refusal::new(Reason::InvalidParameter, remark).into()));
-    }
     let is_new = |name: &&String| set.state().topic(name).is_none();
     let names = topics.iter().map(|(config, _)| &config.topic_name);
     if let Err(refusal) = set.check_room_for_topics(names.filter(is_new).count()) {
         return done(Err(refusal.into()));
     }
-    let (mut commands, mut queues) = (Vec::new(), Vec::new());
+    let mut entry = TopicChanges::default();
     let checked = topics.into_iter().try_for_each(|(mut config, attributes)| {
         check(set, &config)?;
         let current = set.state().topic(&config.topic_name);
@@ -143,22 +158,17 @@ pub fn put(
                 "fewer read queues hide messages that a group has not consumed: raise readQueueNums again to deliver them"
             );
         }
-        queues.extend(NewQueues::of(set, &config, consumers));
+        let commands = &mut entry.commands;
         commands.extend(fifo_sets::with_change(set, &config));
         commands.extend(reserve_time::with_change(set, &config, changes));
         commands.extend(HomeSets::with_change(set, &config));
-        let now_ms = set.now_ms();
-        commands.push(Command::PutTopic { config, now_ms });
+        let groups = consumers(&config.topic_name);
+        check_groups(groups)?;
+        entry.put(set, config, groups);
         Ok(())
     });
     match checked {
-        Ok(()) => new_queues::propose(
-            set,
-            queues,
-            commands,
-            deadline,
-            Box::new(set.after_registration(done)),
-        ),
+        Ok(()) => entry.propose(set, deadline, set.after_registration(done)),
         Err(failure) => done(Err(failure)),
     }
 }
@@ -261,12 +271,19 @@ pub fn delete(
         groups.dedup();
         running.insert(topic.clone(), groups);
     }
-    let mut commands = deletion(set, topics, Removal::of(set, &consumers));
+    let has_consumers = |topic: &str| {
+        running.get(topic).is_some_and(|groups| {
+            !groups.is_empty()
+                || !clients.groups_of_topic(topic).is_empty()
+                || clients.is_pulled(topic)
+        })
+    };
+    let mut commands = deletion(set, topics, Removal::of(set, &consumers), has_consumers);
     if commands.is_empty() {
         return done(set.nothing_to_change());
     }
     commands.extend(deleted_topics::record(set, &running));
-    set.propose_topics(commands, deadline, done);
+    deletions::commit(set, commands, deadline, set.after_registration(done));
 }
 
 /// The commands that delete these topics and retries.
@@ -274,6 +291,7 @@ pub(super) fn deletion(
     set: &BrokerSet,
     mut gone: BTreeSet<String>,
     retries: Removal,
+    has_consumers: impl Fn(&str) -> bool,
 ) -> Vec<Command> {
     let state = set.state();
     gone.extend(retries.topics);
@@ -285,6 +303,8 @@ pub(super) fn deletion(
     let mut commands: Vec<_> = gone.iter().flat_map(forget).flatten().collect();
     let forget = |topic: &String| note_reserve_time(state, topic, None);
     commands.extend(gone.iter().filter_map(forget));
+    let ends = |topic: &String| deletions::record_ends(set, topic, has_consumers(topic));
+    commands.extend(gone.iter().filter_map(ends));
     let delete = |topic| Command::DeleteTopic { topic, now_ms };
     commands.extend(gone.into_iter().map(delete));
     if !offsets.is_empty() {

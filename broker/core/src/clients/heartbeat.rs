@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use raftmq_remoting::body::HeartbeatData;
+use raftmq_remoting::body::{HeartbeatData, MessageRequestMode};
 use raftmq_remoting::message::{perm, sysflag};
 
 use super::line::{Line, Notice};
@@ -80,6 +80,15 @@ impl Clients {
             let Some(group) = self.set.find_or_create_group(&name) else {
                 continue;
             };
+            for topic in consumer.subscription_data_set.iter().map(|one| &one.topic) {
+                if self
+                    .set
+                    .consume_mode(&name, topic)
+                    .is_some_and(|one| one.mode == MessageRequestMode::Pop)
+                {
+                    self.set.note_group_request(&name, topic, seen.now);
+                }
+            }
             let unit = consumer.unit_mode;
             let members = self.consumer_seen(consumer, keep, seen).map_err(full)?;
             self.ensure_retry_topic(&name, group.retry_queue_nums, unit);

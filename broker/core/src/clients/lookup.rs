@@ -9,6 +9,8 @@ use raftmq_remoting::clock::machine_ms;
 
 use super::line::{Line, Notice};
 use super::{Client, Clients, listed};
+use crate::filter::Expression;
+use crate::names::retry_topic;
 
 /// A connected consumer.
 #[derive(Clone)]
@@ -84,6 +86,40 @@ impl Clients {
         let tables = self.tables.read();
         let found = tables.consumers.get(group)?.subscriptions.get(topic)?;
         Some(found.data.clone())
+    }
+
+    /// The valid filters of a group's connected members for a topic, `limit` at most.
+    pub(crate) fn expressions(&self, group: &str, topic: &str, limit: usize) -> Vec<Expression> {
+        let tables = self.tables.read();
+        let all = tables
+            .consumers
+            .get(group)
+            .into_iter()
+            .flat_map(|group| group.subscriptions.all(topic));
+        let valid = all.filter(|one| one.filter.is_ok()).take(limit);
+        valid
+            .map(|one| Expression::new(&one.data.expression_type, &one.data.sub_string))
+            .collect()
+    }
+
+    /// The groups that subscribe to their retry topic and have no gRPC member, each with its topics.
+    pub(crate) fn groups_that_pull_retries(&self) -> Vec<(String, Vec<String>)> {
+        let tables = self.tables.read();
+        let pulling = tables.consumers.iter().filter(|(name, group)| {
+            group
+                .clients
+                .values()
+                .all(|client| client.line.protocol() == "remoting")
+                && group.subscriptions.has(&retry_topic(name))
+        });
+        pulling
+            .map(|(name, group)| {
+                (
+                    name.clone(),
+                    group.subscriptions.topics().cloned().collect(),
+                )
+            })
+            .collect()
     }
 
     /// Whether a group is online and does not subscribe to a topic any more: then its offsets there are old.

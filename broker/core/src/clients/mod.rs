@@ -17,6 +17,7 @@ pub mod lookup;
 pub mod lost;
 pub mod memberships;
 pub mod overview;
+mod recent_pulls;
 pub mod sharing;
 mod subscriptions;
 mod tables;
@@ -56,6 +57,7 @@ pub struct Clients {
     has_lost: AtomicBool,
     /// Ids of the open connections that have sent or requested messages.
     with_traffic: Mutex<HashSet<u64>>,
+    recent_pulls: recent_pulls::RecentPulls,
 }
 
 impl Clients {
@@ -67,6 +69,7 @@ impl Clients {
             feeds: Feeds::default(),
             has_lost: AtomicBool::new(false),
             with_traffic: Mutex::default(),
+            recent_pulls: Default::default(),
         }
     }
 
@@ -124,6 +127,7 @@ impl Clients {
     pub fn expire(&self, now: Instant) {
         let limit = Duration::from_millis(self.set.config().channel_expired_ms);
         self.expire_unconfirmed(now, limit);
+        self.expire_pulls(now);
         let is_silent = |client: &&Client| now.duration_since(client.seen) > limit;
         let silent: Vec<Client> = {
             let tables = self.tables.read();

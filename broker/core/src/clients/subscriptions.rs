@@ -240,6 +240,15 @@ impl Subscriptions {
         })
     }
 
+    /// The different subscriptions of the members to a topic.
+    pub fn all(&self, topic: &str) -> impl Iterator<Item = &Subscription> {
+        self.0
+            .get(topic)
+            .into_iter()
+            .flatten()
+            .map(|variant| &*variant.subscription)
+    }
+
     pub fn topics(&self) -> impl Iterator<Item = &String> {
         self.0.keys()
     }

@@ -133,13 +133,23 @@ impl ConsumerCheck<'_> {
         MessageFilter::new(kind, text).map_err(|error| unreadable(&error))
     }
 
+    /// As [`Self::filter`], but it compares the text of tags.
+    pub(crate) fn exact_filter(
+        &self,
+        kind: &str,
+        text: &str,
+    ) -> Result<MessageFilter, ConsumerRefusal> {
+        self.filter_type(kind)?;
+        MessageFilter::exact(kind, text).map_err(|error| unreadable(&error))
+    }
+
     /// Adds to a filter that the group gets only its own messages, if the topic is a retry topic of the group.
     pub fn without_foreign_retries(&self, wanted: MessageFilter) -> MessageFilter {
         let state = self.set.state();
         if !policy::retries(self.topic, self.group, |name| state.group(name).is_some()) {
             return wanted;
         }
-        retry_topics::own_messages(state, self.group, self.topic, &wanted).unwrap_or(wanted)
+        retry_topics::live_messages(state, self.group, self.topic, wanted)
     }
 }
 

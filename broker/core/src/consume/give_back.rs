@@ -206,6 +206,9 @@ where
         let remark = format!("another message is at the offset {position}");
         return done(Err(Refusal::new(Reason::Busy, remark).into()));
     }
+    if set.state().predates_deletion(&record) {
+        return done(set.nothing_to_change());
+    }
     let tries = Tries::of_sent_back(&record, &back.sent.group).own;
     let level = match back.sent.delay_level {
         0 => FIRST_RETRY_LEVEL.saturating_add(tries),

@@ -12,6 +12,7 @@ use raftmq_store::OffsetCommit;
 
 use super::offsets;
 use crate::clients::Clients;
+use crate::names::RETRY_PREFIX;
 use crate::set::BrokerSet;
 use crate::set::read::expiring::{self, Location};
 
@@ -53,9 +54,11 @@ pub(crate) fn topics(set: &BrokerSet, clients: &Clients, group: &str) -> BTreeSe
     all.map(|one| one.topic).collect()
 }
 
-/// Whether a group is connected and consumes a topic no longer. Nobody subscribes to the retry topic of popped messages.
+/// Whether a group is connected and consumes a topic no longer. Nobody subscribes to the retry topic of popped messages,
+/// and the retries of pulled ones follow a group that pops.
 pub(crate) fn has_left(set: &BrokerSet, clients: &Clients, group: &str, topic: &str) -> bool {
-    clients.has_unsubscribed(group, topic)
+    topic.strip_prefix(RETRY_PREFIX) != Some(group)
+        && clients.has_unsubscribed(group, topic)
         && clients.has_unsubscribed(group, set.popped_topic(group, topic))
 }
 

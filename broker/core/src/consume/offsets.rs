@@ -10,6 +10,7 @@
 //! of the consumer are older than the reset, and no leader stores them.
 
 use std::collections::{HashMap, HashSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -20,11 +21,12 @@ use raftmq_remoting::ByteStr;
 use raftmq_store::{Command, OffsetCommit, storable};
 use tokio::sync::oneshot;
 
+use super::lag::next_offset;
 use super::slave_offsets::SlaveOffsets;
 use crate::clients::Clients;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::filter::{MessageFilter, TagFilter};
-use crate::names::PopTopic;
+use crate::names::{PopTopic, retry_topic};
 use crate::set::BrokerSet;
 use crate::set::read::lookup::{Queued, read_local};
 use crate::set::topics::deleted_topics;
@@ -322,7 +324,7 @@ impl Offsets {
     }
 }
 
-/// A group's committed offsets, and 0 for the queues of its POP retry topics that it has not read yet.
+/// A group's committed offsets, and 0 for the queues of its retry topics that it has not read yet.
 pub(crate) fn of_group(set: &BrokerSet, group: &str) -> Vec<OffsetCommit> {
     let state = set.state();
     let mut offsets = state.offsets_of(group);
@@ -330,7 +332,9 @@ pub(crate) fn of_group(set: &BrokerSet, group: &str) -> Vec<OffsetCommit> {
     let retry_topics = |topic: &String| {
         [PopTopic::RetryV1, PopTopic::RetryV2].map(|retry| retry.topic(group, topic))
     };
-    for topic in topics.iter().flat_map(retry_topics) {
+    // Every heartbeat creates this one, so it counts only with messages.
+    let pulled = Some(retry_topic(group)).filter(|topic| has_unread(set, group, topic));
+    for topic in topics.iter().flat_map(retry_topics).chain(pulled) {
         if begins_with_foreign_retry(set, group, &topic) {
             continue;
         }
@@ -344,6 +348,21 @@ pub(crate) fn of_group(set: &BrokerSet, group: &str) -> Vec<OffsetCommit> {
         }));
     }
     offsets
+}
+
+/// The offsets of a queue that a group has not read.
+pub(crate) fn unread(set: &BrokerSet, group: &str, topic: &str, queue_id: i32) -> Range<i64> {
+    let offset = set.state().offset(group, topic, queue_id).unwrap_or(0);
+    let end = set.local_queue_range(topic, queue_id).1;
+    match offset < end {
+        true => next_offset(set, topic, queue_id, offset)..end,
+        false => end..end,
+    }
+}
+
+/// Whether a topic has messages that a group has not read.
+pub(crate) fn has_unread(set: &BrokerSet, group: &str, topic: &str) -> bool {
+    (set.read_queues(topic)).any(|queue_id| !unread(set, group, topic, queue_id).is_empty())
 }
 
 /// Whether another group with a retry topic of the same name has stored its oldest message.
@@ -380,6 +399,9 @@ fn drain(pending: &mut PendingCommits) -> Vec<OffsetCommit> {
 fn commits(set: &BrokerSet, mut offsets: Vec<OffsetCommit>) -> Vec<Command> {
     // Checked only now, because a topic may be deleted and created again while a commit is pending.
     offsets.retain(|commit| !deleted_topics::is_leftover(set, commit));
+    for commit in &mut offsets {
+        commit.offset = set.in_successor(&commit.topic, commit.queue_id, commit.offset);
+    }
     batches(offsets, |offsets| Command::CommitOffsets { offsets })
 }
 

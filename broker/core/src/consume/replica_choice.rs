@@ -16,6 +16,11 @@ pub fn is_first_offset(offset: i64) -> bool {
     offset == 0 || offset_jump::is_target(offset)
 }
 
+/// Whether no message has expired in a queue that begins at `min`.
+pub(crate) fn is_whole_queue(set: &BrokerSet, topic: &str, min: i64) -> bool {
+    is_first_offset(min) || set.successor_start(topic) == Some(min)
+}
+
 /// See the module's text.
 pub struct ReplicaChoice {
     set: Arc<BrokerSet>,
@@ -41,7 +46,7 @@ impl ReplicaChoice {
     /// Whether a queue still has its first message, and has it in memory.
     pub fn starts_in_memory(&self, topic: &str, queue_id: i32) -> bool {
         let (min, max) = self.set.queue_range(topic, queue_id);
-        if !is_first_offset(min) || min == max {
+        if !is_whole_queue(&self.set, topic, min) || min == max {
             return false;
         }
         match self.set.queue_entries(topic, queue_id, min, 1) {

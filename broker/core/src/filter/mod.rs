@@ -1,8 +1,11 @@
 //! Filters of consumers: a tag expression, or SQL92 over the properties (`enablePropertyFilter`).
 //!
-//! Queue entries hold the hashes of tags, so a tag filter does not read the messages. Clients compare the tags themselves again.
+//! Queue entries hold the hashes of tags, so a tag filter does not read unwanted messages. Remoting clients compare the tags again,
+//! and gRPC clients do not.
 //! SQL92 reads the messages, and clients do not check the result.
 
+mod expression;
+mod live_retries;
 mod retries;
 mod sql;
 mod tags;
@@ -11,9 +14,11 @@ use std::sync::Arc;
 
 use raftmq_remoting::message::{StoredRecord, properties};
 
+pub(crate) use expression::Expression;
+pub use live_retries::LiveRetries;
 pub use retries::OwnRetries;
 pub(crate) use retries::retried_by;
-pub use tags::TagFilter;
+pub use tags::{ExactTags, TagFilter};
 
 /// See the module's text.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,6 +27,9 @@ pub enum MessageFilter {
     Sql(Arc<sql::Filter>),
     /// The broker puts this one around a consumer's filter.
     Retries(Arc<OwnRetries>),
+    /// The broker puts this one around a consumer's filter, too.
+    Live(Arc<LiveRetries>),
+    ExactTags(Arc<ExactTags>),
 }
 
 /// The answer to a consumer that selects messages by a class of its own. RocketMQ has had no filter servers since 4.3, and its
@@ -52,11 +60,23 @@ impl MessageFilter {
             .map_err(|e| BadFilter(format!("Invalid MessageSelector. {e}")))
     }
 
+    /// As [`Self::new`], but it also leaves out other tags with the same hash.
+    pub(crate) fn exact(kind: &str, expression: &str) -> Result<Self, BadFilter> {
+        Ok(match Self::new(kind, Some(expression))? {
+            Self::Tags(codes @ TagFilter::Codes(_)) => {
+                Self::ExactTags(Arc::new(ExactTags::new(codes, expression)))
+            }
+            other => other,
+        })
+    }
+
     /// The memory of its tags, bytes.
     pub(crate) fn tag_bytes(&self) -> usize {
         match self {
             Self::Tags(TagFilter::Codes(codes)) => size_of_val(codes.as_slice()),
             Self::Retries(own) => own.wanted.tag_bytes(),
+            Self::Live(live) => live.wanted.tag_bytes(),
+            Self::ExactTags(tags) => tags.bytes(),
             _ => 0,
         }
     }
@@ -70,6 +90,8 @@ impl MessageFilter {
     pub fn may_match(&self, tags_code: i64) -> bool {
         match self {
             Self::Tags(tags) => tags.matches(tags_code),
+            Self::ExactTags(tags) => tags.codes.matches(tags_code),
+            Self::Live(live) => live.wanted.may_match(tags_code),
             Self::Sql(_) => true,
             Self::Retries(own) => own.wanted.may_match(tags_code),
         }
@@ -80,6 +102,8 @@ impl MessageFilter {
         let filter = match self {
             Self::Tags(_) => return true,
             Self::Retries(own) => return own.matches(record),
+            Self::Live(live) => return live.matches(record),
+            Self::ExactTags(tags) => return tags.matches(record),
             Self::Sql(filter) => filter,
         };
         // A record that cannot be read does not match.

@@ -1,8 +1,6 @@
 //! Tag expressions: RocketMQ's `TAG` subscriptions.
-//!
-//! The broker compares only the hashes of tags. Clients compare the tags themselves, and drop messages whose hashes collide.
 
-use raftmq_remoting::message::java_hash;
+use raftmq_remoting::message::{StoredRecord, java_hash, properties};
 
 /// Tags in one expression. Clients have no limit; this one is about what fits into the header of a request.
 const MAX_TAGS: usize = 1 << 17;
@@ -29,13 +27,7 @@ impl TagFilter {
         if text.split("||").all(str::is_empty) {
             return Err(BadExpression);
         }
-        let codes: Vec<i32> = text
-            .split("||")
-            .map(str::trim)
-            .filter(|t| !t.is_empty())
-            .take(MAX_TAGS + 1)
-            .map(java_hash)
-            .collect();
+        let codes: Vec<i32> = split(text).take(MAX_TAGS + 1).map(java_hash).collect();
         if codes.len() > MAX_TAGS {
             return Err(BadExpression);
         }
@@ -55,6 +47,40 @@ impl TagFilter {
             Self::All => true,
             Self::Codes(codes) => codes.binary_search(&(tags_code as i32)).is_ok(),
         }
+    }
+}
+
+fn split(expression: &str) -> impl Iterator<Item = &str> {
+    expression
+        .split("||")
+        .map(str::trim)
+        .filter(|tag| !tag.is_empty())
+}
+
+/// Tags that are compared by their hash first, and then by their text.
+#[derive(Debug, PartialEq, Eq)]
+pub struct ExactTags {
+    pub(super) codes: TagFilter,
+    /// Sorted.
+    tags: Vec<Box<str>>,
+}
+
+impl ExactTags {
+    pub(super) fn new(codes: TagFilter, expression: &str) -> Self {
+        let mut tags: Vec<Box<str>> = split(expression).map(Box::from).collect();
+        tags.sort_unstable();
+        Self { codes, tags }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        let each = size_of::<(i32, Box<str>)>();
+        self.tags.iter().map(|tag| each + tag.len()).sum()
+    }
+
+    pub(super) fn matches(&self, bytes: &[u8]) -> bool {
+        let record = StoredRecord::parse(bytes).ok();
+        let tag = record.and_then(|record| record.property(properties::TAGS));
+        tag.is_some_and(|tag| self.tags.binary_search_by(|own| (**own).cmp(tag)).is_ok())
     }
 }
 

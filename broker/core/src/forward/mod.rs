@@ -4,3 +4,4 @@ pub mod hop;
 pub mod peer_connector;
 pub mod routes;
 pub mod siblings;
+pub mod topic_groups;

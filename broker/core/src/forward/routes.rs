@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select_ok};
 use parking_lot::Mutex;
 use raftmq_raft::rescue::Registered;
 use raftmq_remoting::body::{BrokerData, QueueData, TopicRouteData};
@@ -13,9 +13,11 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{GetRouteInfoRequestHeader, extra};
 use raftmq_remoting::json;
+use tokio::sync::Semaphore;
 
 use crate::set::BrokerSet;
 use crate::set::registration::find_set::{BrokerClients, OF_RAFTMQ, brokers};
+use crate::task::boxed;
 
 /// How long to wait for an answer.
 const ANSWER: Duration = Duration::from_secs(1);
@@ -29,6 +31,11 @@ const MAX_KNOWN: usize = 1_024;
 pub const MAX_PEERS: usize = 16;
 /// How long a route is cached. Thousands of clients ask for the same topic, most of all when a broker has died.
 const FRESH: Duration = Duration::from_secs(2);
+/// How old a route may be for a consumer, which reads its own routes no more often.
+const RECENT: Duration = Duration::from_secs(30);
+/// Queries that run in the background, and how long a caller waits for one if it has no older result.
+const MAX_REFRESHES: usize = 8;
+const FIRST_RESULT: Duration = Duration::from_millis(200);
 /// Topics in the cache of routes.
 const MAX_ROUTES: usize = 4_096;
 
@@ -72,6 +79,7 @@ pub struct Routes {
     topics: Mutex<HashMap<String, (Arc<TopicRouteData>, Instant)>>,
     /// Peer addresses of other sets, and until when they are cached.
     peers: Mutex<HashMap<String, (Vec<String>, Instant)>>,
+    refreshes: Arc<Semaphore>,
 }
 
 impl Routes {
@@ -85,6 +93,7 @@ impl Routes {
             kinds: Mutex::default(),
             topics: Mutex::default(),
             peers: Mutex::default(),
+            refreshes: Arc::new(Semaphore::new(MAX_REFRESHES)),
         }
     }
 
@@ -165,6 +174,64 @@ impl Routes {
     pub fn known(&self, topic: &str) -> Option<Arc<TopicRouteData>> {
         let topics = self.topics.lock();
         topics.get(topic).map(|(route, _)| route.clone())
+    }
+
+    /// As [`Self::known`], and it renews an old route in the background.
+    pub async fn recent(self: &Arc<Self>, topic: &str) -> Option<Arc<TopicRouteData>> {
+        let age = self.topics.lock().get(topic).map(|(_, at)| at.elapsed());
+        if age.is_none_or(|age| age > RECENT) && self.set.config().has_name_servers() {
+            let (routes, topic) = (self.clone(), topic.to_owned());
+            self.refresh(
+                age.is_none(),
+                async move { drop(routes.topic(&topic).await) },
+            )
+            .await;
+        }
+        self.known(topic)
+    }
+
+    /// Whether [`Self::peers_of`] has found addresses of a set. It renews an old result in the background.
+    pub async fn has_peers(self: &Arc<Self>, set: &str) -> bool {
+        let until = self.peers.lock().get(set).map(|(_, until)| *until);
+        if until.is_none_or(|until| until <= Instant::now()) {
+            let (routes, set) = (self.clone(), set.to_owned());
+            self.refresh(
+                until.is_none(),
+                async move { drop(routes.peers_of(&set).await) },
+            )
+            .await;
+        }
+        self.peers
+            .lock()
+            .get(set)
+            .is_some_and(|(peers, _)| !peers.is_empty())
+    }
+
+    async fn refresh(&self, is_first: bool, query: impl Future<Output = ()> + Send + 'static) {
+        let Ok(permit) = self.refreshes.clone().try_acquire_owned() else {
+            return;
+        };
+        let task = tokio::spawn(boxed(async move {
+            query.await;
+            drop(permit);
+        }));
+        if is_first {
+            drop(tokio::time::timeout(FIRST_RESULT, task).await);
+        }
+    }
+
+    /// The route of a topic at the name server that responds first. It is not cached, because the caller may be about to change it.
+    pub(super) async fn latest(&self, topic: &str) -> Option<TopicRouteData> {
+        let query = |name_server| {
+            Box::pin(async move {
+                match self.ask(vec![name_server], topic).await {
+                    Err(NoRoute::NoTopic) => Ok(None),
+                    other => other.map(Some),
+                }
+            })
+        };
+        let name_servers = Some(self.set.name_servers()).filter(|all| !all.is_empty())?;
+        select_ok(name_servers.into_iter().map(query)).await.ok()?.0
     }
 
     async fn ask(&self, name_servers: Vec<String>, topic: &str) -> Result<TopicRouteData, NoRoute> {

@@ -14,7 +14,7 @@ pub const MAX_BATCH: usize = 256;
 /// The message of a due timer.
 pub enum DueMessage {
     Deliver(Box<NewMessage>),
-    /// Its topic does not exist, or it names none: the timer ends without a message.
+    /// Its topic was deleted, or it names none: the timer ends without a message.
     Drop,
     /// It cannot be read now, and is tried again.
     Unreadable,
@@ -40,7 +40,7 @@ impl TimerBatch {
 }
 
 /// Reads the messages of these timers, as many as fit into one proposal. `make` turns each into the message to store. It
-/// gets the timer, the message's bytes and the message.
+/// gets the timer, the message's bytes and the message. The caller holds the set's `deletion_lock` until it has proposed the batch.
 pub fn read_batch(
     set: &BrokerSet,
     timers: Vec<TimerKey>,
@@ -79,6 +79,7 @@ fn read(
         }
     };
     match StoredRecord::parse(&bytes) {
+        Ok(record) if set.state().predates_deletion(&record) => DueMessage::Drop,
         Ok(record) => make(set, key, &bytes, &record),
         Err(e) => {
             tracing::error!(position, error = %e, "a delayed message cannot be decoded");

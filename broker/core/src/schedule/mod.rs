@@ -135,6 +135,7 @@ impl Timers {
 
     /// Delivers a batch. False: the caller should pause.
     async fn deliver(&self, term: u64, due: Vec<TimerKey>, claims: &mut TimerClaims) -> bool {
+        let _no_deletion = self.set.deletion_lock.hold().await;
         let shared = self.set.clone();
         let Some(mut batch) = blocking(move || read_batch(&shared, due, restore)).await else {
             return false;

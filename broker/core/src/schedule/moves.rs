@@ -147,6 +147,7 @@ async fn move_batch(
     timers: Vec<TimerKey>,
     claims: &mut TimerClaims,
 ) -> Option<MoveResult> {
+    let _no_deletion = set.deletion_lock.hold().await;
     let shared = set.clone();
     let mut batch = blocking(move || read_batch(&shared, timers, again)).await?;
     let mut result = MoveResult {

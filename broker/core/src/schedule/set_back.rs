@@ -76,6 +76,7 @@ async fn hasten_some(
             sooner(set, bytes, record, step)
         })
     };
+    let _no_deletion = timers.set.deletion_lock.hold().await;
     let batch = blocking(read).await?;
     let seen = batch.keys.len() + batch.unreadable.len();
     let rest = pending.split_off(seen.min(pending.len()));

@@ -10,6 +10,7 @@ pub mod clock_steps;
 pub mod counting;
 pub mod duplicates;
 pub mod following;
+pub(crate) mod group_starts;
 pub mod health;
 mod last_copy;
 pub(crate) mod per_term;
@@ -97,6 +98,8 @@ pub struct BrokerSet {
     pub tiered: Arc<TieredSet>,
     pub changes: Arc<StateChanges>,
     pub creations: Creations,
+    pub(crate) deletion_lock: topics::deletions::DeletionLock,
+    first_requests: group_starts::FirstRequests,
     pub cold_reads: ColdReads,
     pub disk: Disk,
     pub homes: HomeTable,
@@ -165,6 +168,8 @@ impl BrokerSet {
             tiered,
             changes,
             creations: Creations::default(),
+            deletion_lock: Default::default(),
+            first_requests: Default::default(),
             cold_reads: ColdReads::new(runtime.clone()),
             disk: Disk::default(),
             homes: HomeTable::default(),
@@ -197,6 +202,13 @@ impl BrokerSet {
     /// The sets that run in this process, this one among them once it has started.
     pub fn siblings(&self) -> Vec<Arc<Self>> {
         self.siblings.get().map_or_else(Vec::new, |list| list())
+    }
+
+    /// The other sets of this process that can be in a route with this one.
+    pub(crate) fn others_in_routes(&self) -> Vec<Arc<Self>> {
+        let mut others = self.siblings();
+        others.retain(|other| !std::ptr::eq(&**other, self) && other.shares_routes_with(self));
+        others
     }
 
     /// The settings in force. They may change: call this once where two settings must fit together.
@@ -244,6 +256,14 @@ impl BrokerSet {
     /// First offset of a queue in the set and the next one to be written; 0 and 0 for one that is not there.
     pub fn queue_range(&self, topic: &str, queue_id: i32) -> (i64, i64) {
         self.replica.queue_range(topic, queue_id).unwrap_or((0, 0))
+    }
+
+    /// The ids of the queues that consumers see. A missing topic has none.
+    pub(crate) fn read_queues(&self, topic: &str) -> std::ops::Range<i32> {
+        0..self
+            .state()
+            .topic(topic)
+            .map_or(0, |one| one.read_queue_nums)
     }
 
     /// The topic whose unacknowledged messages this POP retry topic of the group holds. For other topics: that itself.

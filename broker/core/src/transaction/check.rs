@@ -18,6 +18,7 @@ use crate::clients::line::{HalfMessage, Line, Notice};
 use crate::message::copy;
 use crate::names;
 use crate::set::topics::creation::plain_topic;
+use crate::set::topics::new_queues;
 use crate::set::write::entry_room::EntryRoom;
 use crate::set::{BrokerSet, blocking, settings};
 
@@ -135,7 +136,7 @@ struct CheckBatch {
     /// With this check counted.
     checked: Vec<PendingTransaction>,
     questions: Vec<(Arc<dyn Line>, Notice)>,
-    /// Checked often enough. They end, and their messages go to TRANS_CHECK_MAX_TIME_TOPIC.
+    /// Checked often enough. They end, and their messages go to TRANS_CHECK_MAX_TIME_TOPIC. Those of deleted topics only end.
     given_up: Vec<i64>,
     messages: Vec<NewMessage>,
 }
@@ -183,6 +184,10 @@ impl CheckBatch {
             tracing::error!(position, "a half message cannot be decoded");
             return;
         };
+        if of.set.state().predates_deletion(&record) {
+            self.claims.push(claim);
+            return self.given_up.push(position);
+        }
         let config = of.set.config();
         let immune = record
             .property(prop::CHECK_IMMUNITY_TIME_IN_SECONDS)
@@ -288,12 +293,9 @@ async fn check(of: &Arc<Transactions>, term: u64, batch: CheckBatch) -> bool {
     } = batch;
     let mut commands = vec![Command::TransactionChecked { pending: checked }];
     if !given_up.is_empty() {
-        if of.set.state().topic(names::CHECK_MAX_TIME_TOPIC).is_none() {
+        if !messages.is_empty() && of.set.state().topic(names::CHECK_MAX_TIME_TOPIC).is_none() {
             let config = plain_topic(names::CHECK_MAX_TIME_TOPIC, 1, perm::READ | perm::WRITE);
-            commands.push(Command::PutTopic {
-                config,
-                now_ms: of.set.now_ms(),
-            });
+            commands.extend(new_queues::within_entry(&of.set, config));
         }
         commands.push(Command::TransactionDone {
             positions: given_up,

@@ -104,6 +104,13 @@ impl Transactions {
         let Some(position) = found else {
             return done(Err(Refusal::new(Reason::Other, MISSING).into()));
         };
+        let Some(no_deletion) = self.set.deletion_lock.try_hold() else {
+            let (shared, end) = (self.clone(), end.clone());
+            return drop(self.set.runtime.spawn(boxed(async move {
+                drop(shared.set.deletion_lock.hold().await);
+                shared.find_and_decide(end, deadline, done);
+            })));
+        };
         // A check or a move has the claim, or the half message has just moved.
         let claim = TransactionClaim::take(self, role.term, position);
         let pending = self.set.state().transaction(position).transpose();
@@ -125,6 +132,8 @@ impl Transactions {
             Some(_) => deadline + repeats::MAX_WAIT,
             None => deadline,
         };
+        // A long wait must not delay deletions, so the topic is checked again after it.
+        let no_deletion = wait.is_none().then_some(no_deletion);
         let term = role.term;
         let (set, is_commit) = (self.set.clone(), end.commit);
         let go_on = move |verdict| {
@@ -137,8 +146,10 @@ impl Transactions {
                     return false;
                 }
             };
+            let is_stored =
+                !is_repeat && set.state().topic_deletion(&topic) <= Some(position as u64);
             let proposal = Proposal {
-                messages: message.into_iter().filter(|_| !is_repeat).collect(),
+                messages: message.into_iter().filter(|_| is_stored).collect(),
                 commands: vec![Command::TransactionDone {
                     positions: vec![position],
                 }],
@@ -158,7 +169,8 @@ impl Transactions {
                 drop(claim);
                 done(confirmed(result));
             });
-            !is_repeat
+            drop(no_deletion);
+            is_stored
         };
         match (candidate, wait) {
             (Some(candidate), Some(wait)) => {
@@ -246,6 +258,11 @@ fn real(set: &BrokerSet, bytes: &Bytes, record: &StoredRecord<'_>) -> Result<New
     let Some(config) = set.state().topic(topic) else {
         return Err(wrong(format!("topic[{topic}] not exist")));
     };
+    if set.state().predates_deletion(record) {
+        return Err(wrong(format!(
+            "topic[{topic}] was deleted after this transaction began"
+        )));
+    }
     let stored = record.properties();
     let mut dropped = vec![prop::TRAN_MSG, prop::TRANSACTION_CHECK_TIMES, DELIVERED];
     let mut add = Vec::new();

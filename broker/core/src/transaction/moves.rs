@@ -40,6 +40,7 @@ pub async fn move_all(of: &Arc<Transactions>, term: u64, position: u64) -> bool 
 
 /// Moves some half messages. Gives back where the next ones begin; `None`: there are no more, or these could not be moved.
 async fn move_some(of: &Arc<Transactions>, term: u64, from: i64, before: u64) -> Option<i64> {
+    let _no_deletion = of.set.deletion_lock.hold().await;
     let shared = of.clone();
     let read = blocking(move || read_to_move(&shared, term, from, before)).await?;
     let (mut claims, messages, times, next) = read;
@@ -115,6 +116,10 @@ fn read_to_move(
         let Ok(record) = StoredRecord::parse(&bytes) else {
             continue;
         };
+        if of.set.state().predates_deletion(&record) {
+            claims.push(claim);
+            continue;
+        }
         if !room.take(bytes.len()) {
             next = Some(pending.position);
             break;

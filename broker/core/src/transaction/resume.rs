@@ -92,6 +92,9 @@ fn unreadable(error: &dyn std::fmt::Display) -> String {
 
 fn resumption(set: &BrokerSet, position: i64, bytes: &Bytes) -> Result<Resumption, String> {
     let record = StoredRecord::parse(bytes).map_err(|e| unreadable(&e))?;
+    if set.state().predates_deletion(&record) {
+        return Err("the transaction's topic was deleted".to_owned());
+    }
     let id = record.property(prop::UNIQ_KEY).unwrap_or_default();
     let group = record.property(prop::PGROUP).unwrap_or_default();
     match record.topic() {

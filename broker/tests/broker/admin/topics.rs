@@ -3,8 +3,9 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::SendMessageResponseHeader;
 
 use crate::clients::answering::{Answering, NEW, silent};
+use crate::consume::successors::consume_from;
 use crate::harness::{
-    Pull, ResponseExt, Send, TestBroker, creation, header, records, remark, text, with_console,
+    ResponseExt, Send, TestBroker, creation, header, records, remark, text, with_console,
 };
 
 async fn config_of(broker: &TestBroker, topic: &str) -> Option<TopicConfig> {
@@ -161,11 +162,7 @@ async fn a_running_consumer_is_sent_to_the_start_of_a_topic_that_is_created_agai
     }
     // The consumer still has its old offset.
     broker.commit("G", "T", 1).await;
-    let moved = broker.invoke(Pull::of("T").group("G").offset(1)).await;
-    moved.assert_code(response::PULL_OFFSET_MOVED);
-    assert_eq!(moved.ext.get("nextBeginOffset"), Some("0"));
-    let pulled = broker.invoke(Pull::of("T").group("G")).await;
-    assert_eq!(pulled.bodies(), ["a", "b"]);
+    assert_eq!(consume_from(&broker, "T", 0, 1).await, ["a", "b"]);
     let state = broker.service().set().state();
     assert_eq!(state.groups_with_offsets("T"), ["G"]);
 }

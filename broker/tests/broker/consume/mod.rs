@@ -1,5 +1,6 @@
 //! Pulls, POP, retries, and the offsets of groups.
 
+pub mod changing_members;
 mod dead_letters;
 mod lag;
 mod locks;
@@ -14,3 +15,4 @@ mod resets;
 pub mod retries;
 mod retry_owners;
 mod skips;
+pub mod successors;

@@ -4,6 +4,7 @@ use raftmq_remoting::codes::{request, response};
 use serde_json::json;
 use tempfile::TempDir;
 
+use super::successors::consume_from;
 use crate::harness::{Client, Pull, ResponseExt, Send, command, got, offset_commit, pop};
 use crate::process::{Process, address, file};
 
@@ -40,7 +41,7 @@ async fn join_group(client: &Client, colour: &str, group: &str, model: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disconnected_group_is_reset_when_its_topic_is_created_again_after_a_restart() {
+async fn a_disconnected_group_skips_nothing_when_its_topic_is_created_again_after_a_restart() {
     let dir = TempDir::new().expect("a directory");
     let (process, addr) = start(&dir, &["--bootstrap"]).await;
     let (client, consumer) = (Client::new(&addr), Client::new(&addr));
@@ -65,22 +66,11 @@ async fn a_disconnected_group_is_reset_when_its_topic_is_created_again_after_a_r
         client.send("T", body).await;
     }
     client.commit("G", "T", 1).await;
-    let moved = client.invoke(Pull::of("T").group("G").offset(1)).await;
-    moved.assert_code(response::PULL_OFFSET_MOVED);
-    assert_eq!(moved.ext.get("nextBeginOffset"), Some("0"));
-    let pulled = client.invoke(Pull::of("T").group("G")).await;
-    assert_eq!(pulled.bodies(), ["a", "b"]);
-
-    // A consumer that begins at 0 by itself is served at once.
-    client
-        .invoke_ok(Send::to("T").queue(1).body("c").command())
-        .await;
-    let pulled = client.invoke(Pull::of("T").group("G").queue(1)).await;
-    assert_eq!(pulled.bodies(), ["c"]);
+    assert_eq!(consume_from(&client, "T", 0, 1).await, ["a", "b"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_clustering_group_without_a_commit_is_reset_when_its_topic_is_created_again() {
+async fn a_clustering_group_without_a_commit_skips_nothing_when_its_topic_is_created_again() {
     let dir = TempDir::new().expect("a directory");
     let (_process, addr) = start(&dir, &["--bootstrap"]).await;
     let client = Client::new(&addr);
@@ -93,9 +83,7 @@ async fn a_clustering_group_without_a_commit_is_reset_when_its_topic_is_created_
     for body in ["a", "b"] {
         client.send("T", body).await;
     }
-    let moved = client.invoke(Pull::of("T").group("G").offset(1)).await;
-    moved.assert_code(response::PULL_OFFSET_MOVED);
-    assert_eq!(moved.ext.get("nextBeginOffset"), Some("0"));
+    assert_eq!(consume_from(&client, "T", 0, 1).await, ["a", "b"]);
 
     let fields = [("topic", "T"), ("withOffsets", "true")];
     let groups = client
@@ -106,7 +94,7 @@ async fn a_clustering_group_without_a_commit_is_reset_when_its_topic_is_created_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_is_reset_in_the_queues_that_a_topic_gets_back_later() {
+async fn a_group_skips_nothing_in_the_queues_that_a_topic_gets_back_later() {
     let dir = TempDir::new().expect("a directory");
     let (_process, addr) = start(&dir, &["--bootstrap"]).await;
     let client = Client::new(&addr);
@@ -126,10 +114,7 @@ async fn a_group_is_reset_in_the_queues_that_a_topic_gets_back_later() {
         let send = Send::to("T").queue(7).body(body);
         client.invoke_ok(send.command()).await;
     }
-    let outdated = Pull::of("T").group("G").queue(7).offset(1);
-    let moved = client.invoke(outdated).await;
-    moved.assert_code(response::PULL_OFFSET_MOVED);
-    assert_eq!(moved.ext.get("nextBeginOffset"), Some("0"));
+    assert_eq!(consume_from(&client, "T", 7, 1).await, ["a", "b"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

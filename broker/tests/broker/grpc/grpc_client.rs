@@ -46,6 +46,8 @@ pub struct Client {
     id: &'static str,
     /// Receives as a push consumer.
     pub auto_renew: bool,
+    pub tags: &'static str,
+    pub poll_seconds: i64,
 }
 
 impl Client {
@@ -56,6 +58,8 @@ impl Client {
             stub,
             id,
             auto_renew: false,
+            tags: "*",
+            poll_seconds: 5,
         }
     }
 
@@ -69,6 +73,8 @@ impl Client {
             stub,
             id,
             auto_renew: false,
+            tags: "*",
+            poll_seconds: 5,
         }
     }
 
@@ -91,6 +97,23 @@ impl Client {
     pub async fn receive(&mut self, topic: &str, invisible_s: i64) -> (Code, Vec<Message>) {
         self.receive_from(named("G"), named(topic), invisible_s)
             .await
+    }
+
+    /// Receives until there are messages.
+    pub async fn receive_some(&mut self, topic: &str) -> Vec<Message> {
+        for _ in 0..6 {
+            if let (Code::Ok, messages) = self.receive(topic, 600).await {
+                return messages;
+            }
+        }
+        panic!("no message of {topic} arrives");
+    }
+
+    fn filter(&self) -> Option<FilterExpression> {
+        Some(FilterExpression {
+            r#type: FilterType::Tag.into(),
+            expression: self.tags.to_owned(),
+        })
     }
 
     pub async fn receive_from(
@@ -116,14 +139,11 @@ impl Client {
         let request = self.ask(ReceiveMessageRequest {
             group: Some(group),
             message_queue: Some(queue),
-            filter_expression: Some(FilterExpression {
-                r#type: FilterType::Tag.into(),
-                expression: "*".to_owned(),
-            }),
+            filter_expression: self.filter(),
             batch_size: 32,
             invisible_duration: Some(seconds(invisible_s)),
             auto_renew: self.auto_renew,
-            long_polling_timeout: Some(seconds(5)),
+            long_polling_timeout: Some(seconds(self.poll_seconds)),
             ..Default::default()
         });
         let answer = self.stub.receive_message(request).await.unwrap();
@@ -150,6 +170,7 @@ impl Client {
             group: Some(named("G")),
             message_queue: queue,
             offset,
+            filter_expression: self.filter(),
             batch_size: 32,
             ..Default::default()
         });

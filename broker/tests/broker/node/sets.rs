@@ -3,6 +3,7 @@
 mod dead_letters;
 mod further_sets;
 mod home_sets;
+mod one_group;
 mod repeated_commits;
 mod spread_topics;
 

@@ -95,7 +95,7 @@ async fn keep_pulling(client: Client, go_on: Arc<AtomicBool>) -> usize {
 }
 
 /// Fills the topic `T`, and deletes the expired messages on every replica.
-async fn fill_and_expire(cluster: &Cluster, leader: usize, count: usize) {
+pub async fn fill_and_expire(cluster: &Cluster, leader: usize, count: usize) {
     fill(&cluster.client(leader), "T", count).await;
     // The manual delete arrives at a follower and is the master's to do; another master would have to be asked again.
     let through = cluster.client((leader + 1) % 3);

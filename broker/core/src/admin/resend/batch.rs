@@ -18,7 +18,7 @@ use crate::set::BrokerSet;
 use crate::set::read::expiring::{self, Location};
 use crate::set::read::lookup::{Lookup, Queued, read_local};
 use crate::set::topics::creation::plain_topic;
-use crate::set::topics::new_queues::{self, NewQueues};
+use crate::set::topics::new_queues;
 use crate::set::topics::retry_topics;
 use crate::set::write::entry_room::EntryRoom;
 
@@ -194,13 +194,9 @@ impl<'a> Destination<'a> {
             let is_pulled = topic == names::retry_topic(self.group);
             let queues = if is_pulled { self.retry_queues } else { 1 };
             let config = plain_topic(topic, queues, perm::READ | perm::WRITE);
-            let new = NewQueues::of_retry_topic(self.set, &config);
-            let (resets, _) = new_queues::assignments(self.set, new.as_slice());
-            batch.commands.extend(resets);
-            batch.commands.push(Command::PutTopic {
-                config,
-                now_ms: self.set.now_ms(),
-            });
+            batch
+                .commands
+                .extend(new_queues::within_entry(self.set, config));
         }
     }
 

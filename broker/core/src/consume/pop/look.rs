@@ -108,7 +108,7 @@ impl Pops {
 
     /// Where a new group begins. As in RocketMQ, a group that begins at the end gets a whole queue while its first message is
     /// likely in the machine's memory, and otherwise its last message.
-    fn first_offset(&self, topic: &str, queue_id: i32, from_end: bool) -> i64 {
+    pub(super) fn first_offset(&self, topic: &str, queue_id: i32, from_end: bool) -> i64 {
         let (min, max) = self.set.queue_range(topic, queue_id);
         if !from_end && expiring::locate(&self.set, topic, queue_id, 0) == Location::Member {
             return 0;
@@ -132,6 +132,8 @@ pub struct QueueReader<'a> {
     pub filter: &'a MessageFilter,
     /// The filters of the group's other members, whose messages it must not pass.
     pub reserved: &'a [MessageFilter],
+    /// Set to the index of the one for whose message it has stopped.
+    pub stopped_for: &'a Cell<Option<usize>>,
     /// The messages are for consuming, not only to be seen.
     pub takes: bool,
     /// Messages, at most.
@@ -422,6 +424,7 @@ impl QueueReader<'_> {
             // An offset that has just expired is passed by the next round.
             Location::Expired => {}
         }
+        self.stopped_for.set(scan.stopped_for);
         Ok(FoundMessages {
             offsets: scan.offsets,
             records: scan.records,

@@ -16,6 +16,7 @@
 
 mod ack;
 mod auto_renewal;
+pub mod backlog;
 mod bury;
 mod claims;
 mod cold;
@@ -27,12 +28,15 @@ mod member_filters;
 mod pause;
 mod proposed;
 mod request;
+mod retry_moves;
 pub mod revive;
 mod round;
 pub mod set_back;
+mod start;
+pub mod upkeep;
 mod waiting;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use parking_lot::Mutex;
@@ -55,7 +59,7 @@ use super::replica_choice::ReplicaChoice;
 use super::waiting::{ConsumerRequest, WaitingConsumer, WaitingConsumers};
 use crate::clients::Clients;
 use crate::failure::{Failure, Reason, Refusal};
-use crate::filter::MessageFilter;
+use crate::filter::{Expression, MessageFilter};
 use crate::names;
 use crate::set::BrokerSet;
 
@@ -75,6 +79,10 @@ pub struct Pops {
     auto_renewals: AutoRenewals,
     cold: ColdPops,
     filters: MemberFilters,
+    clients: Arc<Clients>,
+    age_query: OnceLock<start::AgeQuery>,
+    /// Consumers that wait for several sets.
+    pub watchers: backlog::Watchers,
 }
 
 impl Pops {
@@ -85,9 +93,12 @@ impl Pops {
             waiting: waiting::waiting_pops(),
             claims: Mutex::default(),
             proposed: Mutex::default(),
-            auto_renewals: AutoRenewals::new(clients),
+            auto_renewals: AutoRenewals::new(clients.clone()),
             cold: ColdPops::default(),
             filters: MemberFilters::default(),
+            clients,
+            age_query: OnceLock::new(),
+            watchers: backlog::Watchers::default(),
         }
     }
 
@@ -124,7 +135,7 @@ impl Pops {
         check.topic().map_err(|refused| refused.refusal)?;
         check.group().map_err(|refused| refused.refusal)?;
         let filter = match &request.expression {
-            Some((kind, text)) => check.filter(kind, Some(text)),
+            Some((kind, text)) => check.exact_filter(kind, text),
             None => check.filter("TAG", None),
         };
         let filter = filter.map_err(|refused| refused.refusal)?;
@@ -150,9 +161,12 @@ impl Pops {
         let Some(seat) = self.waiting.account.seat(0) else {
             return requester.answer(Ok(PopOutcome::Full));
         };
+        let expression = request.expression.as_ref();
         let mut pop = WaitingPop {
             until: Instant::now() + request.wait,
-            filter_bytes: waiting::filter_bytes(&request, &filter),
+            expression: expression.map_or_else(Expression::default, |(kind, text)| {
+                Expression::new(kind, text)
+            }),
             request,
             filter,
             requester,
@@ -161,14 +175,14 @@ impl Pops {
             waits_for_bucket: false,
         };
         let Some(owed) = set.owes(&pop.request.group) else {
-            return self.enter(pop);
+            return self.start_and_enter(pop);
         };
         if !pop.charge() {
             return pop.requester.answer(Ok(PopOutcome::Full));
         }
         let (pops, longest) = (self.clone(), pop.request.wait);
         let enter = move |may_read: bool| match may_read && !pop.is_gone() {
-            true => pops.enter(pop),
+            true => pops.start_and_enter(pop),
             false => pop.requester.answer(Ok(PopOutcome::Nothing)),
         };
         set.wait_for_quota(owed, longest, enter);

@@ -115,7 +115,7 @@ impl ColdRevivals {
     }
 }
 
-async fn revive_cold(pops: Arc<Pops>, term: u64, due: Due) {
+pub(super) async fn revive_cold(pops: Arc<Pops>, term: u64, due: Due) {
     let pops = &pops;
     let revive = |(id, one): (PopId, InFlight)| async move {
         let (topic, queue_id) = (&id.topic, id.queue_id);
@@ -165,6 +165,7 @@ impl Pops {
             return false;
         }
         self.claims.lock().keep(|id| self.in_flight(id).is_some());
+        let _no_deletion = self.set.deletion_lock.hold().await;
         let pops = self.clone();
         let Some(batch) = blocking(move || pops.read(term, due, &cold)).await else {
             return false;

@@ -4,15 +4,14 @@
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use raftmq_store::pops::{InFlight, Pop as Handing, PopId};
 
+use super::Pops;
 use super::look::{OnDisk, QueueCursor, QueueReader, look_again};
 use super::request::{PopPurpose, PopRequest, PoppedPart};
 use super::waiting::{PopGroup, WaitingPop};
-use super::{Pops, pop_id};
 use crate::consume::waiting::LongPolling;
 use crate::failure::{Reason, Refusal};
 use crate::filter::MessageFilter;
@@ -42,6 +41,8 @@ pub struct Round {
     cursors: HashMap<Queue, QueueCursor>,
     /// The filters of the group's members, if they differ.
     filters: Vec<MessageFilter>,
+    /// Those of them for whose messages other members have stopped.
+    awaited: Vec<MessageFilter>,
     pub shares: Vec<Share>,
     /// Consumers that get nothing.
     pub rest: Vec<WaitingPop>,
@@ -99,15 +100,10 @@ impl Pops {
         waiting: Vec<WaitingPop>,
         disk: bool,
     ) -> Result<Round, (Vec<WaitingPop>, OnDisk)> {
-        // A member that reads only some queues would never come for a message in the others.
-        let members = waiting
-            .iter()
-            .filter(|pop| pop.request.purpose == PopPurpose::Take && pop.request.queue_id < 0);
-        let filters = members.map(|pop| (&pop.filter, pop.filter_bytes));
         let of = (group.name.clone(), group.topic.clone());
         let mut round = Round {
             term,
-            filters: self.filters.note(&of, filters, Instant::now()),
+            filters: self.member_filters(&of, term, &waiting),
             ..Round::default()
         };
         let mut waiting = waiting.into_iter();
@@ -149,33 +145,18 @@ impl Pops {
             // A consumer may have stopped at a message that a later one has taken.
             look_again(&mut round.look_at, self.set.now_ms());
         }
+        // A member that was in this round has come for its messages.
+        for share in &round.shares {
+            round.awaited.retain(|filter| *filter != share.pop.filter);
+        }
+        if !round.awaited.is_empty() {
+            self.filters.note_awaited(&of, &round.awaited);
+        }
         if round.has_missed.get() {
             round.rest.iter_mut().for_each(WaitingPop::miss_cold);
             look_again(&mut round.look_at, self.set.now_ms() + COLD_LOOK_MS);
         }
         Ok(round)
-    }
-
-    /// Gives the group an offset in each queue in which it has none. A pop stops reading when it is full, and a start that is
-    /// chosen later would skip the messages that have arrived meanwhile.
-    fn start_queues(&self, group: &PopGroup, round: &mut Round) {
-        let (state, name, topic) = (self.set.state(), group.name.as_str(), group.topic.as_str());
-        let queues = state.topic(topic).map_or(0, |one| one.read_queue_nums);
-        for queue_id in state.queues_without_offset(name, topic, queues) {
-            let (term, queue) = (round.term, (name, topic, queue_id));
-            let cursor = round.cursors.entry((PopTopic::Own, queue_id));
-            let cursor = cursor.or_insert_with(|| self.cursor(term, queue, true));
-            if cursor.from < 0 {
-                round.moves.push(Handing {
-                    id: pop_id(name, topic, queue_id, cursor.next, 0),
-                    from: cursor.from,
-                    next: cursor.next,
-                    taken: InFlight::default(),
-                    again: None,
-                });
-                cursor.from = cursor.next;
-            }
-        }
     }
 
     /// The messages that one consumer gets, and how many are left.
@@ -187,9 +168,6 @@ impl Pops {
         disk: bool,
     ) -> Result<(Vec<(PoppedPart, Handing)>, i64), OnDisk> {
         let request = &pop.request;
-        if request.from_end && request.purpose == PopPurpose::Take {
-            self.start_queues(group, round);
-        }
         let (mut parts, mut rest) = (Vec::new(), 0);
         let mut count = request.count.max(1) as usize;
         let mut room = self.set.config().max_bytes_memory;
@@ -200,10 +178,12 @@ impl Pops {
                 PopTopic::Own | PopTopic::RetryV2 => None,
             };
             let own = for_topic(&pop.filter);
-            let others = round.filters.iter().filter(|one| **one != pop.filter);
+            let mut others = round.filters.iter().filter(|one| **one != pop.filter);
             let reserved: Vec<MessageFilter> = others
+                .clone()
                 .map(|one| for_topic(one).unwrap_or_else(|| one.clone()))
                 .collect();
+            let stopped_for = Cell::new(None);
             let look = QueueReader {
                 set: &self.set,
                 pops: self,
@@ -212,6 +192,7 @@ impl Pops {
                 queue_id,
                 filter: own.as_ref().unwrap_or(&pop.filter),
                 reserved: &reserved,
+                stopped_for: &stopped_for,
                 takes: request.purpose == PopPurpose::Take,
                 count,
                 room,
@@ -229,6 +210,11 @@ impl Pops {
                 Some(attempt) => look.in_order(cursor, attempt, kept, &mut round.look_at)?,
                 None => Vec::from_iter(look.any(cursor, kept, &mut round.look_at)?),
             };
+            if let Some(awaited) = stopped_for.get().and_then(|nth| others.nth(nth))
+                && !round.awaited.contains(awaited)
+            {
+                round.awaited.push(awaited.clone());
+            }
             let before = parts.len();
             for (found, handing) in got {
                 rest += found.left;

@@ -12,17 +12,16 @@ use crate::consume::waiting::{
     ConsumerRequest, LongPolling, WaitingConsumer, WaitingConsumers, WaitingGroup,
 };
 use crate::failure::{Failure, Reason, Refusal};
-use crate::filter::MessageFilter;
+use crate::filter::{Expression, MessageFilter};
 use crate::names::PopTopic;
 use crate::set::BrokerSet;
+use crate::task::boxed;
 
 /// Pops of one group and topic that may wait.
 const MAX_IN_GROUP: usize = 1_024;
 /// All pops that may wait, and the bytes that they may take. Each takes about a KiB.
 const MAX_WAITING: usize = 100_000;
 const MAX_WAITING_BYTES: usize = 128 << 20;
-/// Bytes of a compiled SQL92 expression for each byte of its text, roughly.
-const COMPILED: usize = 8;
 /// How long a peek waits for messages from the bucket. Clients wait 3 s.
 const PEEK_WAIT: Duration = Duration::from_secs(2);
 
@@ -33,7 +32,7 @@ pub type PopGroup = WaitingGroup<WaitingPop>;
 pub struct WaitingPop {
     pub(super) request: PopRequest,
     pub(super) filter: MessageFilter,
-    pub(super) filter_bytes: usize,
+    pub(super) expression: Expression,
     pub(super) requester: Box<dyn ConsumerRequest<PopOutcome>>,
     pub(super) until: Instant,
     pub(super) seat: Seat,
@@ -94,20 +93,8 @@ impl WaitingPop {
         request.group = ByteStr::from(request.group.as_str());
         request.topic = ByteStr::from(request.topic.as_str());
         request.expression = None;
-        let bytes = size_of::<Self>() + self.requester.bytes() + self.filter_bytes;
+        let bytes = size_of::<Self>() + self.requester.bytes() + self.expression.filter_bytes();
         self.seat.charge(bytes)
-    }
-}
-
-/// The memory of a request's filter, roughly.
-pub fn filter_bytes(request: &PopRequest, filter: &MessageFilter) -> usize {
-    let text = request
-        .expression
-        .as_ref()
-        .map_or(0, |(_, text)| text.len());
-    match filter {
-        MessageFilter::Sql(_) => COMPILED * text,
-        MessageFilter::Tags(_) | MessageFilter::Retries(_) => text,
     }
 }
 
@@ -160,8 +147,30 @@ impl LongPolling for Pops {
 }
 
 impl Pops {
+    /// As [`Self::enter`], after it has given a new group its first offsets.
+    pub(super) fn start_and_enter(self: &Arc<Self>, mut pop: WaitingPop) {
+        let request = &pop.request;
+        let may_start = request.from_end && request.purpose == PopPurpose::Take;
+        let Some(start) = may_start
+            .then(|| self.own_start(&request.group, &request.topic))
+            .flatten()
+        else {
+            return self.enter(pop);
+        };
+        if !pop.charge() {
+            return pop.requester.answer(Ok(PopOutcome::Full));
+        }
+        let pops = self.clone();
+        self.set.runtime.spawn(boxed(async move {
+            match pops.start(start).await {
+                Ok(()) => pops.enter(pop),
+                Err(failure) => pop.requester.answer(Err(failure)),
+            }
+        }));
+    }
+
     /// Lets a pop wait with its group, which is served at once.
-    pub(super) fn enter(self: &Arc<Self>, pop: WaitingPop) {
+    fn enter(self: &Arc<Self>, pop: WaitingPop) {
         match self.waiting.enter(pop) {
             Ok(group) => self.serve(&group),
             Err(pop) => pop.requester.answer(Ok(PopOutcome::Full)),

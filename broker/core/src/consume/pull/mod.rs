@@ -84,6 +84,8 @@ impl Pulls {
         let topic = check.topic()?;
         let filter = self.filter(&check, &request.selector, &group)?;
         let filter = check.without_foreign_retries(filter);
+        let held = request.suspend.unwrap_or_default();
+        self.clients.note_pull(&request.group, &request.topic, held);
         Ok(CheckedPull {
             group: request.group,
             topic: request.topic,
@@ -108,6 +110,7 @@ impl Pulls {
         let puller = match selector {
             Selector::Class => return Err(unreadable(&BY_CLASS)),
             Selector::Expression(kind, text) => return check.filter(kind, text.as_deref()),
+            Selector::Exact(kind, text) => return check.exact_filter(kind, text),
             Selector::Subscribed(puller) => *puller,
         };
         let online = self.clients.group_view(check.group, check.topic, puller);

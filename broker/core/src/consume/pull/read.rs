@@ -10,7 +10,7 @@ use raftmq_store::StoreError;
 
 use super::Pulls;
 use super::request::{CheckedPull, PullStatus, QueuePosition};
-use crate::consume::replica_choice::is_first_offset;
+use crate::consume::replica_choice::is_whole_queue;
 use crate::set::read::entries::Entries;
 use crate::set::read::expiring::{self, Location};
 use crate::set::read::scan::{Interruption, MAX_FILTERED_ENTRIES, Scan};
@@ -78,23 +78,24 @@ impl Pulls {
         }
         let (_, max) = set.local_queue_range(&pull.topic, pull.queue_id);
         let first = (set.replica).first_offset(&pull.topic, pull.queue_id, local_first);
-        let not_local = self.not_local(pull.offset, (first, local_first), max.max(first));
+        let not_local = self.not_local(pull, (first, local_first), max.max(first));
         Ok(not_local.unwrap_or_else(|| self.retry_at(pull, pull.offset)))
     }
 
     /// Returns the outcome for an offset that the local log must not answer for.
     fn not_local(
         &self,
-        offset: i64,
+        pull: &CheckedPull,
         (min, local_first): (i64, i64),
         max: i64,
     ) -> Option<ReadOutcome> {
+        let offset = pull.offset;
         let (status, name) = match expiring::locate_between(&self.set, offset, min, local_first) {
             Location::Local => return None,
             Location::Bucket => return Some(ReadOutcome::InBucket),
             Location::Member => return Some(ReadOutcome::AtMember),
             // Nothing has expired. After PULL_OFFSET_MOVED a Java consumer would leave the queue alone for up to 30 s.
-            Location::Expired if offset >= 0 && is_first_offset(min) => {
+            Location::Expired if offset >= 0 && is_whole_queue(&self.set, &pull.topic, min) => {
                 (PullStatus::Retry, "NO_MATCHED_MESSAGE")
             }
             Location::Expired => (PullStatus::Moved, "OFFSET_TOO_SMALL"),
@@ -158,7 +159,9 @@ impl Pulls {
             };
             return nothing(status, "NO_MESSAGE_IN_QUEUE", 0);
         }
-        if set.is_foreign_offset(&pull.topic, pull.queue_id, offset) {
+        // A stopped broadcasting consumer keeps the offsets of a deleted topic in a file.
+        let is_of_deleted = offset > max && set.state().topic_deletion(&pull.topic).is_some();
+        if is_of_deleted || set.is_foreign_offset(&pull.topic, pull.queue_id, offset) {
             // Commits of such offsets are ignored, so the group's last one is from this log. Without one, nothing is known.
             let committed = set.state().offset(&pull.group, &pull.topic, pull.queue_id);
             let is_own =
@@ -166,7 +169,7 @@ impl Pulls {
             let next = committed.filter(is_own).unwrap_or(min);
             return nothing(PullStatus::Moved, "OFFSET_OVERFLOW_BADLY", next);
         }
-        if let Some(outcome) = self.not_local(offset, (min, local_first), max) {
+        if let Some(outcome) = self.not_local(pull, (min, local_first), max) {
             return Ok(outcome);
         }
         if offset == max {

@@ -33,6 +33,8 @@ pub enum Selector {
     Subscribed(Puller),
     /// Those of an expression, with its type.
     Expression(String, Option<String>),
+    /// The same, for a client that does not compare tags itself.
+    Exact(String, String),
     /// Those that a class of the consumer's own selects.
     Class,
 }

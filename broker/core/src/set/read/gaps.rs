@@ -56,6 +56,7 @@ impl BrokerSet {
         consumed: i64,
         later: [i64; N],
     ) -> (i64, [i64; N]) {
+        let consumed = self.in_successor(topic, queue_id, consumed);
         let (min, max) = self.queue_range(topic, queue_id);
         let gaps = self.replica.queue_gaps(topic, queue_id).into_iter();
         let pass = |at: i64, gap: Range<i64>| if gap.contains(&at) { gap.end } else { at };

@@ -45,6 +45,8 @@ pub(crate) struct Scan<'a> {
     pub next: i64,
     /// The log position of the last record.
     pub last_position: i64,
+    /// The index of the reserved filter for whose message the scan has stopped.
+    pub stopped_for: Option<usize>,
 }
 
 impl<'a> Scan<'a> {
@@ -67,6 +69,7 @@ impl<'a> Scan<'a> {
             messages: 0,
             next: from,
             last_position: 0,
+            stopped_for: None,
         }
     }
 
@@ -168,8 +171,9 @@ impl<'a> Scan<'a> {
     }
 
     /// Whether a message that the consumer does not want is reserved for another one.
-    fn stops_at(&self, wants: impl Fn(&MessageFilter) -> bool) -> bool {
-        self.reserved.iter().any(wants)
+    fn stops_at(&mut self, wants: impl Fn(&MessageFilter) -> bool) -> bool {
+        self.stopped_for = self.reserved.iter().position(wants);
+        self.stopped_for.is_some()
     }
 
     fn reaches(&self, offset: i64) -> bool {

@@ -12,7 +12,7 @@ use raftmq_remoting::body::{SubscriptionGroupConfig, TopicConfig};
 use raftmq_remoting::json::Limits;
 use raftmq_store::Command;
 
-use super::new_queues::{self, NewQueues};
+use super::new_queues::TopicChanges;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
 use crate::set::BrokerSet;
@@ -128,17 +128,10 @@ impl BrokerSet {
 }
 
 fn propose_topic(set: &Arc<BrokerSet>, name: String, config: TopicConfig) {
-    // Other sets may have the topic, and consumers of it.
-    let queues = match name.starts_with(names::RETRY_PREFIX) {
-        true => NewQueues::of_retry_topic(set, &config),
-        false => NewQueues::of(set, &config, &[]),
-    };
-    let command = Command::PutTopic {
-        config,
-        now_ms: set.now_ms(),
-    };
+    let mut changes = TopicChanges::default();
+    changes.put(set, config, &[]);
     let shared = set.clone();
-    let done = Box::new(move |result| {
+    changes.propose(set, set.own_deadline(), move |result| {
         let waiters = shared.creations.topics.lock().remove(&name);
         let waiters = waiters.unwrap_or_default();
         let again =
@@ -162,8 +155,6 @@ fn propose_topic(set: &Arc<BrokerSet>, name: String, config: TopicConfig) {
             }
         }
     });
-    let queues = Vec::from_iter(queues);
-    new_queues::propose(set, queues, vec![command], set.own_deadline(), done);
 }
 
 /// The answer to a request that waited: nothing of it was stored, whether or not the topic was created.

@@ -1,8 +1,8 @@
-//! The groups whose consumers may still have offsets of a deleted topic in their memory. [`super::new_queues`] resets them when
-//! the topic is created again. They are KV configs, so that every later leader knows them.
+//! The groups that were running when a topic was deleted. [`super::new_queues`] starts them at the first message of its successor.
+//! They are KV configs, so that every later leader knows them.
 //!
-//! A jump of offsets would protect broadcasting consumers, too. But the store relies on the new queues beginning at 0: a replica
-//! that fetches an earlier part of the log would put the deleted messages before a higher first offset.
+//! Before set version 10 every successor starts at offset 0, so these groups are also reset. That protects only push consumers
+//! in clustering mode. See [`super::deletions`] for later versions.
 
 use std::collections::{BTreeMap, BTreeSet};
 

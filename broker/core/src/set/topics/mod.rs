@@ -3,6 +3,7 @@
 pub mod consume_modes;
 pub mod creation;
 pub(crate) mod deleted_topics;
+pub(crate) mod deletions;
 pub(crate) mod fewer_queues;
 pub mod fifo_sets;
 pub mod new_queues;

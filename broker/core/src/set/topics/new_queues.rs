@@ -1,10 +1,8 @@
-//! Consumer offsets for the queues that a topic gets.
+//! Creates the queues of topics, with the consumer offsets in them. Only an import bypasses this, because its source decides both.
 //!
 //! A group without an offset in a queue counts as a new group, and may start at the queue's end. So every group that
-//! already consumes the topic gets the offset 0 there, before clients can see the queue.
-//!
-//! A topic that is created again starts at the offset 0, but a running consumer still has the offset of the deleted topic in its
-//! memory. So its group gets the offset 0 as a reset (`deleted_topics`).
+//! already consumes the topic gets the queue's first offset, before clients can see the queue. That is 0, except in the successor of
+//! a deleted topic (`deletions`).
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -16,6 +14,7 @@ use raftmq_store::{Command, OffsetCommit};
 
 use super::deleted_topics;
 use crate::failure::Failure;
+use crate::names;
 use crate::set::BrokerSet;
 use crate::set::write::evidence::Confirmed;
 
@@ -30,9 +29,13 @@ const MAX_OFFSETS: usize = 1_024;
 /// The queues that a change adds to a topic, and the groups that start at their first message.
 pub struct NewQueues {
     topic: String,
+    /// The queues that consumers see from now on.
     ids: Range<i32>,
+    /// The topic's number of queues, with those that only producers see.
+    count: i32,
+    first_offset: i64,
     groups: BTreeSet<String>,
-    /// Those of the groups whose consumers may still have offsets of a deleted topic of this name.
+    /// Those of the groups that need a reset, because the topic reuses the offsets that they have from a deleted one.
     outdated: BTreeSet<String>,
 }
 
@@ -43,32 +46,46 @@ impl NewQueues {
         let topic = config.topic_name.clone();
         let before = set.state().topic(&topic);
         let ids = before.map_or(0, |before| before.read_queue_nums)..config.read_queue_nums;
-        if ids.is_empty() {
+        let count = config.read_queue_nums.max(config.write_queue_nums);
+        let first_offset = set.successor_start(&topic).unwrap_or(0);
+        if ids.is_empty() && first_offset == 0 {
             return None;
         }
-        let mut siblings = set.siblings();
-        siblings.retain(|other| other.shares_routes_with(set));
+        let siblings = set.others_in_routes();
         let sets = siblings.iter().map(Arc::as_ref).chain([set]);
         let groups = sets.flat_map(|set| set.state().groups_with_offsets(&topic));
         let mut groups: BTreeSet<String> = groups.chain(elsewhere.iter().cloned()).collect();
+        if names::is_retry_topic(&topic) {
+            // Clients read a retry topic from its beginning.
+            groups.clear();
+        }
         let mut outdated = deleted_topics::groups(set, &topic);
         // Also when the topic exists: a send may have created it again with fewer queues than it had.
         outdated.retain(|group| set.has_group(group));
         groups.extend(outdated.iter().cloned());
+        if first_offset > 0 {
+            outdated.clear();
+        }
         Some(Self {
             topic,
             ids,
+            count,
+            first_offset,
             groups,
             outdated,
         })
     }
 
-    /// A retry topic is consumed from its beginning, so it needs offsets only if its consumers have those of a deleted one.
-    pub(crate) fn of_retry_topic(set: &BrokerSet, config: &TopicConfig) -> Option<Self> {
-        match deleted_topics::groups(set, &config.topic_name).is_empty() {
-            true => None,
-            false => Self::of(set, config, &[]),
-        }
+    /// The commands for the queues that do not reach their first offset yet.
+    fn starts<'a>(&'a self, set: &'a BrokerSet) -> impl Iterator<Item = Command> + 'a {
+        let is_below = |id: &i32| set.queue_range(&self.topic, *id).1 < self.first_offset;
+        (0..self.count)
+            .filter(is_below)
+            .map(|queue_id| Command::StartQueue {
+                topic: self.topic.clone(),
+                queue_id,
+                next: self.first_offset,
+            })
     }
 
     /// The offsets that are not stored yet. A queue that the topic had once before may have some.
@@ -80,17 +97,51 @@ impl NewQueues {
                 group: group.clone(),
                 topic: self.topic.clone(),
                 queue_id,
-                offset: 0,
+                offset: self.first_offset,
             })
     }
 }
 
-/// The commands that store the first [`MAX_OFFSETS`] missing offsets of new queues, and the number of these offsets.
-pub(crate) fn assignments(set: &BrokerSet, queues: &[NewQueues]) -> (Vec<Command>, usize) {
+/// Topics to create or change, and other commands for the same entry.
+#[derive(Default)]
+pub(crate) struct TopicChanges {
+    queues: Vec<NewQueues>,
+    pub commands: Vec<Command>,
+}
+
+impl TopicChanges {
+    /// `elsewhere` are groups that consume the topic in sets of other processes.
+    pub fn put(&mut self, set: &BrokerSet, config: TopicConfig, elsewhere: &[String]) {
+        self.queues.extend(NewQueues::of(set, &config, elsewhere));
+        let now_ms = set.now_ms();
+        self.commands.push(Command::PutTopic { config, now_ms });
+    }
+
+    pub fn propose(
+        self,
+        set: &Arc<BrokerSet>,
+        deadline: Instant,
+        done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
+    ) {
+        propose(set, self.queues, self.commands, deadline, Box::new(done));
+    }
+}
+
+/// The commands that create one of the broker's own topics within another entry, which has room for [`MAX_OFFSETS`] offsets.
+pub(crate) fn within_entry(set: &BrokerSet, config: TopicConfig) -> Vec<Command> {
+    let mut changes = TopicChanges::default();
+    changes.put(set, config, &[]);
+    [assignments(set, &changes.queues).0, changes.commands].concat()
+}
+
+/// The commands that store the first [`MAX_OFFSETS`] missing offsets of new queues and of their groups, and the number of these offsets.
+fn assignments(set: &BrokerSet, queues: &[NewQueues]) -> (Vec<Command>, usize) {
+    let starts = queues.iter().flat_map(|new| new.starts(set));
+    let mut assign: Vec<Command> = starts.take(MAX_OFFSETS).collect();
     let mut plain: Vec<OffsetCommit> = Vec::new();
     let mut resets: Vec<OffsetCommit> = Vec::new();
     for new in queues {
-        let room = MAX_OFFSETS - plain.len() - resets.len();
+        let room = MAX_OFFSETS - assign.len() - plain.len() - resets.len();
         for one in new.missing(set).take(room) {
             match new.outdated.contains(&one.group) {
                 true => resets.push(one),
@@ -98,8 +149,7 @@ pub(crate) fn assignments(set: &BrokerSet, queues: &[NewQueues]) -> (Vec<Command
             }
         }
     }
-    let count = plain.len() + resets.len();
-    let mut assign = Vec::new();
+    let count = assign.len() + plain.len() + resets.len();
     for (offsets, reset) in [(plain, false), (resets, true)] {
         if !offsets.is_empty() {
             assign.push(Command::AssignOffsets { offsets, reset });

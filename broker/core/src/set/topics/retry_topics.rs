@@ -10,7 +10,7 @@ use std::sync::Arc;
 use raftmq_remoting::body::TopicConfig;
 use raftmq_store::{AppliedState, OffsetCommit};
 
-use crate::filter::{MessageFilter, OwnRetries};
+use crate::filter::{LiveRetries, MessageFilter, OwnRetries};
 use crate::names::{PopTopic, RETRY_PREFIX, retry_topic};
 use crate::set::BrokerSet;
 
@@ -81,6 +81,19 @@ pub(crate) fn own_messages(
             wanted: wanted.clone(),
         }))
     })
+}
+
+/// As [`own_messages`], and without the retries of deleted topics and groups.
+pub(crate) fn live_messages(
+    state: &Arc<AppliedState>,
+    group: &str,
+    name: &str,
+    wanted: MessageFilter,
+) -> MessageFilter {
+    MessageFilter::Live(Arc::new(LiveRetries {
+        wanted: own_messages(state, group, name, &wanted).unwrap_or(wanted),
+        state: state.clone(),
+    }))
 }
 
 /// The existing topics in which a group finds its retries of `topic`.

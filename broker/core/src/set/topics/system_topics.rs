@@ -6,6 +6,7 @@ use std::time::Duration;
 use raftmq_store::Command;
 
 use super::creation::{default_group, plain_topic};
+use super::new_queues;
 use crate::names;
 use crate::set::registration::name_claim;
 use crate::set::{BrokerSet, settings};
@@ -22,10 +23,10 @@ fn missing(set: &BrokerSet) -> Vec<Command> {
             .topic(&name)
             .is_some_and(|t| name != names::SCHEDULE_TOPIC || t.write_queue_nums >= queues);
         if !enough {
-            commands.push(Command::PutTopic {
-                config: plain_topic(&name, queues, perm),
-                now_ms: set.now_ms(),
-            });
+            commands.extend(new_queues::within_entry(
+                set,
+                plain_topic(&name, queues, perm),
+            ));
         }
     }
     // While a route has the template topic, clients create topics by sending.

@@ -297,8 +297,10 @@ impl Rows<'_> {
             FREE_BUCKET,
         ];
         self.refused(&others, "shop", "orders", NotRefused);
-        let as_replica = command(SHARE_CLIENTS, &[("__RAFTMQ_HOP", "1")]);
-        self.add(as_replica, Refusal, Control::Refused);
+        for code in [SHARE_CLIENTS, QUERY_TOPIC_GROUPS] {
+            let as_replica = command(code, &[("__RAFTMQ_HOP", "1")]);
+            self.add(as_replica, Refusal, Control::Refused);
+        }
         self.add(command(RAFT_DRAIN, &[("undo", "true")]), Refusal, Succeeds);
         let policy = json!({"policies": [{"entries": [{"resource": "*", "actions": ["All"], "decision": "Allow"}]}]});
         let password = json!({"password": "new"});

@@ -1,0 +1,68 @@
+//! The topics that groups have pulled lately. A consumer that chooses its queues itself names no topic in its heartbeats.
+
+use std::time::{Duration, Instant};
+
+use ahash::HashMap;
+use parking_lot::Mutex;
+use raftmq_remoting::ByteStr;
+
+use super::Clients;
+use crate::names;
+
+/// Pairs of a group and a topic. Further ones are not noted.
+const MAX_PAIRS: usize = 100_000;
+/// How long the pull of a group without connections is remembered.
+const REMEMBERED: Duration = Duration::from_secs(600);
+/// Clients repeat a failed pull after 3 s.
+const BETWEEN_PULLS: Duration = Duration::from_secs(4);
+
+/// For each group and topic, the time until which its last pull may be held.
+#[derive(Default)]
+pub(super) struct RecentPulls(Mutex<HashMap<(ByteStr, ByteStr), Instant>>);
+
+impl Clients {
+    pub(crate) fn note_pull(&self, group: &ByteStr, topic: &ByteStr, held: Duration) {
+        let until = Instant::now() + held;
+        let mut all = self.recent_pulls.0.lock();
+        if let Some(known) = all.get_mut(&(group.clone(), topic.clone())) {
+            *known = until;
+        } else if all.len() < MAX_PAIRS && !names::is_system_group(group) {
+            // The copies keep no request's memory alive.
+            all.insert((group.as_str().into(), topic.as_str().into()), until);
+        }
+    }
+
+    /// Whether a consumer that has pulled a topic may still be running.
+    pub(crate) fn is_pulled(&self, topic: &str) -> bool {
+        let groups: Vec<(ByteStr, Instant)> = {
+            let all = self.recent_pulls.0.lock();
+            let of_topic = all.iter().filter(|((_, name), _)| name.as_str() == topic);
+            of_topic
+                .map(|((group, _), until)| (group.clone(), *until))
+                .collect()
+        };
+        groups.iter().any(|(group, until)| {
+            self.may_be_running(group) || Instant::now() < *until && self.events(group).is_empty()
+        })
+    }
+
+    /// Whether a group reads a topic now. Without heartbeats, its recent pulls show that.
+    pub(crate) fn pulls(&self, group: &str, topic: &str) -> bool {
+        let last = self
+            .recent_pulls
+            .0
+            .lock()
+            .get(&(group.into(), topic.into()))
+            .copied();
+        self.subscription(group, topic).is_some()
+            || last.is_some_and(|until| Instant::now() < until + BETWEEN_PULLS)
+                && !self.has_unsubscribed(group, topic)
+    }
+
+    pub(super) fn expire_pulls(&self, now: Instant) {
+        let tables = self.tables.read();
+        self.recent_pulls.0.lock().retain(|(group, _), until| {
+            now < *until + REMEMBERED || tables.consumers.contains_key(group.as_str())
+        });
+    }
+}

@@ -1,0 +1,118 @@
+//! The first offsets of a group that starts at the end of a topic. It gets all messages since its first request to any set
+//! ([`crate::set::group_starts`]).
+//!
+//! All queues start in one entry. A pop stops reading when it is full, so some queues would otherwise start later.
+
+use std::net::SocketAddr;
+
+use futures_util::future::BoxFuture;
+use raftmq_raft::Boundary;
+use raftmq_store::pops::{InFlight, Pop};
+use raftmq_store::{Command, version};
+
+use super::{Pops, pop_id};
+use crate::consume::check::{ConsumerCheck, ReadKind};
+use crate::failure::Failure;
+use crate::set::group_starts;
+use crate::set::read::expiring;
+
+/// A start that another replica reports is made earlier by so much. A message gets its store time before its acknowledgement.
+const COMMIT_MARGIN_MS: i64 = 20;
+
+/// Queries the other replicas of the cluster for the age of a group in a topic, in ms.
+pub(crate) type AgeQuery =
+    Box<dyn Fn(String, String) -> BoxFuture<'static, Option<i64>> + Send + Sync>;
+
+/// The start that this replica would choose by itself.
+pub(super) struct OwnStart {
+    group: String,
+    topic: String,
+    at_ms: i64,
+    /// The queues without an offset, each with its first one.
+    offsets: Vec<(i32, i64)>,
+}
+
+impl Pops {
+    /// Says, once, how to query the other replicas for the age of a group in a topic.
+    pub(crate) fn query_ages_with(&self, query: AgeQuery) {
+        let _ = self.age_query.set(query);
+    }
+
+    /// Starts a group whose consumer has subscribed to a topic. After a failure, its first pop does that.
+    pub async fn start_subscriber(&self, group: &str, topic: &str, consumer: SocketAddr) {
+        let check = ConsumerCheck {
+            set: &self.set,
+            kind: ReadKind::Pop,
+            group,
+            topic,
+            queue_id: -1,
+            consumer,
+        };
+        // A set that follows another broker gets its offsets from there.
+        let may_pop = self.set.state().set_version() >= version::POPS && !self.set.follows();
+        if may_pop
+            && check.broker().and(check.topic()).and(check.group()).is_ok()
+            && let Some(start) = self.own_start(group, topic)
+            && let Err(failure) = self.start(start).await
+        {
+            tracing::debug!(group, topic, ?failure, "a group has not started yet");
+        }
+    }
+
+    /// None: the group has an offset in every queue.
+    pub(super) fn own_start(&self, group: &str, topic: &str) -> Option<OwnStart> {
+        let set = &self.set;
+        let queues = set
+            .state()
+            .queues_without_offset(group, topic, set.read_queues(topic).end);
+        let first = |queue_id| (queue_id, self.first_offset(topic, queue_id, true));
+        (!queues.is_empty()).then(|| OwnStart {
+            group: group.to_owned(),
+            topic: topic.to_owned(),
+            at_ms: set.now_ms() - set.group_age_ms(group, topic).unwrap_or(0),
+            offsets: queues.into_iter().map(first).collect(),
+        })
+    }
+
+    /// Stores the first offsets. One that a reset or another pop has stored meanwhile stays.
+    pub(super) async fn start(&self, mut start: OwnStart) -> Result<(), Failure> {
+        let (set, group, topic) = (&self.set, &start.group, &start.topic);
+        let term = set.replica.role().term;
+        let skips = |(queue_id, offset): &(i32, i64)| *offset > set.queue_range(topic, *queue_id).0;
+        // The own offsets already include the messages that were not applied at `at_ms`.
+        let mut since_ms = start.at_ms + 1;
+        if start.offsets.iter().any(skips)
+            && let Some(query) = self.age_query.get()
+        {
+            let now_ms = set.now_ms();
+            if let Some(age_ms) = query(group.clone(), topic.clone()).await {
+                since_ms = since_ms.min((now_ms - COMMIT_MARGIN_MS).saturating_sub(age_ms));
+            }
+        }
+        for (queue_id, offset) in start.offsets.iter_mut().filter(|queue| skips(queue)) {
+            let search = expiring::search_offset(set, topic, *queue_id, since_ms, Boundary::Lower);
+            *offset = match search.await {
+                Ok(found) => found.min(*offset),
+                // Other members cannot be searched by time, and the group must not wait until the log is complete again.
+                Err(_) if set.replica.lacks_messages() => set.queue_range(topic, *queue_id).0,
+                Err(failure) => return Err(failure),
+            };
+        }
+        let pops = start.offsets.iter().map(|&(queue_id, next)| Pop {
+            id: pop_id(group, topic, queue_id, next, 0),
+            from: -1,
+            next,
+            taken: InFlight::default(),
+            again: None,
+        });
+        let mut commands = vec![Command::Pop {
+            pops: pops.collect(),
+        }];
+        if set.state().offset(group, topic, 0).is_none() {
+            commands.insert(0, group_starts::store(group, topic, start.at_ms));
+        }
+        let outcome = set.proposed(set.entry(term, Vec::new(), commands)).await;
+        outcome.ok_or(Failure::NotMaster)??;
+        Ok(())
+    }
+}

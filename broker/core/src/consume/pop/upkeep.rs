@@ -1,0 +1,39 @@
+//! The periodic work for groups that pop, or have popped.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::Pops;
+use super::member_filters::RESERVATION;
+use crate::set::group_starts;
+
+/// The shortest pause between two rounds.
+const PAUSE: Duration = Duration::from_secs(1);
+/// With very many groups, the pause is this long for each of them.
+const PAUSE_PER_GROUP: Duration = Duration::from_millis(1);
+/// KV configs that one entry removes.
+const MAX_REMOVED: usize = 1_024;
+
+/// Runs for the life of the set.
+pub async fn run(pops: Arc<Pops>) {
+    let (set, mut groups, mut last_removal) = (&pops.set, 0, Instant::now());
+    loop {
+        tokio::time::sleep(PAUSE.max(PAUSE_PER_GROUP * groups as u32)).await;
+        set.expire_group_requests();
+        let (popping, role) = (pops.filters.sweep(), set.replica.role());
+        if !role.serving || set.follows() {
+            // A new leader keeps the stored filters until their members have had time to reconnect.
+            (groups, last_removal) = (0, Instant::now());
+            continue;
+        }
+        groups = pops.move_retries(role.term, popping).await;
+        if last_removal.elapsed() > 2 * RESERVATION {
+            last_removal = Instant::now();
+            let expired = Vec::from_iter(group_starts::expired(set).chain(pops.expired_filters()));
+            for commands in expired.chunks(MAX_REMOVED) {
+                set.proposed(set.entry(role.term, Vec::new(), commands.to_vec()))
+                    .await;
+            }
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! QUERY_TOPIC_GROUPS: a set learns from the other replicas of the cluster which groups consume a topic, or when one has started.
+//!
+//! A replica responds for all sets of its process, and needs no leader for that. Replicas that do not respond in time, or run an
+//! older binary, are left out.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, StreamExt, stream};
+use parking_lot::Mutex;
+use raftmq_raft::PeerSecret;
+use raftmq_remoting::body::BrokerData;
+use raftmq_remoting::client::{ClientOptions, RemotingClient};
+use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::command::RemotingCommand;
+use raftmq_remoting::json;
+use serde::{Deserialize, Serialize};
+
+use super::hop;
+use super::peer_connector::peer_connector;
+use super::routes::{MAX_PEERS, Routes};
+use crate::consume::pop::Pops;
+use crate::names;
+use crate::set::BrokerSet;
+
+/// How long a query waits for its responses.
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// Sets to which connections are kept, and requests that one query has under way.
+const MAX_SETS: usize = 256;
+
+const TOPIC: &str = "topic";
+const GROUP: &str = "consumerGroup";
+
+/// The response's body.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct TopicGroups {
+    /// The groups with offsets, if the request names no group.
+    groups: BTreeSet<String>,
+    /// The time since the first request of the named group.
+    age_ms: Option<i64>,
+}
+
+impl TopicGroups {
+    /// The response to a request that has reached a replica of `set`.
+    pub fn of_process(set: &Arc<BrokerSet>, request: &RemotingCommand) -> Self {
+        let topic = request.ext.get(TOPIC).unwrap_or_default();
+        let mut found = Self::default();
+        // A set without users may take the request from anybody.
+        let mut others = set.others_in_routes();
+        others.retain(|other| set.config().authentication || !other.config().authentication);
+        for set in others.iter().chain([set]) {
+            match request.ext.get(GROUP) {
+                Some(group) => found.age_ms = found.age_ms.max(set.group_age_ms(group, topic)),
+                None => found.groups.extend(set.state().groups_with_offsets(topic)),
+            }
+        }
+        found
+    }
+}
+
+/// An address, and the name of a set that has a replica there.
+type Target = (String, String);
+
+/// Sends the queries of one set.
+pub struct TopicGroupQueries {
+    set: Arc<BrokerSet>,
+    routes: Arc<Routes>,
+    /// None: requests go to client ports.
+    peer_secret: Option<PeerSecret>,
+    /// By set, because a connection to a peer port names one.
+    clients: Mutex<HashMap<String, RemotingClient>>,
+}
+
+impl TopicGroupQueries {
+    /// `pops` uses the result when it starts a group.
+    pub fn new(
+        set: Arc<BrokerSet>,
+        routes: Arc<Routes>,
+        peer_secret: Option<PeerSecret>,
+        pops: &Pops,
+    ) -> Arc<Self> {
+        let queries = Arc::new(Self {
+            set,
+            routes,
+            peer_secret,
+            clients: Mutex::default(),
+        });
+        let shared = queries.clone();
+        pops.query_ages_with(Box::new(move |group, topic| {
+            shared.clone().age_ms(group, topic).boxed()
+        }));
+        queries
+    }
+
+    /// The groups that have offsets of a topic in the sets of other processes.
+    pub async fn groups(&self, topic: &str) -> Vec<String> {
+        let responses = self.query(topic, None, BTreeMap::new()).await;
+        let groups = responses.into_iter().flat_map(|found| found.groups);
+        groups.filter(|group| names::is_group_name(group)).collect()
+    }
+
+    /// The highest age of a group at any replica but this one.
+    async fn age_ms(self: Arc<Self>, group: String, topic: String) -> Option<i64> {
+        let others = self.set.others_in_routes();
+        let local = others
+            .iter()
+            .filter_map(|set| set.group_age_ms(&group, &topic))
+            .max();
+        let mut members = BTreeMap::new();
+        for set in others.iter().chain([&self.set]) {
+            let role = set.replica.role();
+            for member in role
+                .members_without_standbys()
+                .filter(|one| one.node_id != role.me.node_id)
+            {
+                let addr = match self.peer_secret {
+                    Some(_) => &member.peer_addr,
+                    None => &member.client_addr,
+                };
+                members.insert(addr.clone(), set.config().group().to_owned());
+            }
+        }
+        let responses = self.query(&topic, Some(&group), members).await;
+        responses
+            .iter()
+            .filter_map(|found| found.age_ms)
+            .max()
+            .max(local)
+    }
+
+    /// Sends a request to `members`, and to the topic's sets that have no replica in this process.
+    async fn query(
+        &self,
+        topic: &str,
+        group: Option<&str>,
+        members: BTreeMap<String, String>,
+    ) -> Vec<TopicGroups> {
+        let mut request = RemotingCommand::request(request::QUERY_TOPIC_GROUPS)
+            .with_ext(hop::COUNT, "1")
+            .with_ext(TOPIC, topic);
+        if let Some(group) = group {
+            request.ext.set(GROUP, group);
+        }
+        let remote = stream::once(self.remote_sets(topic)).flat_map(stream::iter);
+        let remote = remote
+            .map(|set| self.replicas(set))
+            .buffer_unordered(MAX_SETS);
+        let targets = stream::iter(members).chain(remote.flat_map(stream::iter));
+        let responses = targets.map(|target| self.send(target, request.clone()));
+        let responses = responses
+            .buffer_unordered(MAX_SETS)
+            .take_until(tokio::time::sleep(TIMEOUT));
+        responses
+            .filter_map(std::future::ready)
+            .collect()
+            .boxed()
+            .await
+    }
+
+    async fn remote_sets(&self, topic: &str) -> Vec<BrokerData> {
+        let mut sets = self
+            .routes
+            .latest(topic)
+            .await
+            .map_or_else(Vec::new, |route| route.broker_datas);
+        let local = self.set.others_in_routes();
+        sets.retain(|remote| {
+            local
+                .iter()
+                .chain([&self.set])
+                .all(|set| set.config().name != remote.broker_name)
+        });
+        sets
+    }
+
+    async fn replicas(&self, set: BrokerData) -> Vec<Target> {
+        let addrs = match self.peer_secret {
+            Some(_) => self.routes.peers_of(&set.broker_name).await,
+            None => set.broker_addrs.into_values().take(MAX_PEERS).collect(),
+        };
+        addrs
+            .into_iter()
+            .map(|addr| (addr, set.broker_name.clone()))
+            .collect()
+    }
+
+    fn send(
+        &self,
+        (addr, set): Target,
+        request: RemotingCommand,
+    ) -> BoxFuture<'static, Option<TopicGroups>> {
+        let mut clients = self.clients.lock();
+        if clients.len() >= MAX_SETS {
+            clients.drain().for_each(|(_, client)| client.close());
+        }
+        let client = clients
+            .entry(set)
+            .or_insert_with_key(|set| match self.peer_secret.clone() {
+                Some(secret) => RemotingClient::through(
+                    ClientOptions::default(),
+                    None,
+                    peer_connector(secret, set),
+                ),
+                None => RemotingClient::new(ClientOptions::default(), None),
+            });
+        let client = client.clone();
+        Box::pin(async move {
+            let reply = client.invoke(&addr, request, TIMEOUT).await.ok()?;
+            (reply.code == response::SUCCESS)
+                .then(|| json::from_slice(&reply.body.to_bytes()).ok())?
+        })
+    }
+
+    /// Closes the connections.
+    pub fn close(&self) {
+        self.clients
+            .lock()
+            .drain()
+            .for_each(|(_, client)| client.close());
+    }
+}
