@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::access::{allow, root, user};
 use crate::console::{ask, change, console, get};
+use crate::consume::successors::consume_from;
 use crate::grpc::grpc_client::{self, message, named, own};
 use crate::harness::{
     Client, Cluster, Pull, ResponseExt, Send, TestBroker, eventually, got, pop, records, send_back,
@@ -176,28 +177,19 @@ async fn delete_retry_topic_of_running_group(client: &Client) {
     client.delete_topic("%RETRY%G").await;
 }
 
-async fn assert_is_reset(client: &Client, queue: i32) {
-    let outdated = Pull::of("%RETRY%G").group("G").queue(queue).offset(1);
-    let moved = client.invoke(outdated).await;
-    moved.assert_code(response::PULL_OFFSET_MOVED);
-    assert_eq!(moved.ext.get("nextBeginOffset"), Some("0"));
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_group_is_reset_when_a_resend_creates_its_retry_topic_again() {
+async fn a_running_group_skips_nothing_when_a_resend_creates_its_retry_topic_again() {
     let mut broker = TestBroker::start_with(with_console).await;
     pulled_dead_letters(&broker.client, 2).await;
     delete_retry_topic_of_running_group(&broker.client).await;
     change(broker.service(), "POST /dead/G/resend", json!({})).await;
     assert_eq!(job(broker.service(), "done").await["sent"], "2");
-    assert_is_reset(&broker.client, 0).await;
-    let pulled = broker.client.invoke(Pull::of("%RETRY%G").group("G")).await;
-    assert_eq!(pulled.bodies(), ["0", "1"]);
+    assert_eq!(consume_from(&broker, "%RETRY%G", 0, 1).await, ["0", "1"]);
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_group_is_reset_in_the_retry_queues_that_it_gets_back_later() {
+async fn a_running_group_skips_nothing_in_the_retry_queues_that_it_gets_back_later() {
     let mut broker = TestBroker::start().await;
     let client = &broker.client;
     group(client, json!({"groupName": "G"})).await;
@@ -209,7 +201,7 @@ async fn a_running_group_is_reset_in_the_retry_queues_that_it_gets_back_later() 
         let send = Send::to("%RETRY%G").queue(3).body(body);
         client.invoke_ok(send.command()).await;
     }
-    assert_is_reset(client, 3).await;
+    assert_eq!(consume_from(client, "%RETRY%G", 3, 1).await, ["a", "b"]);
     broker.stop().await;
 }
 

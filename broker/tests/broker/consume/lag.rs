@@ -94,7 +94,7 @@ async fn messages_in_a_queue_that_consumers_no_longer_see_are_lag() {
     assert_lag_everywhere(&broker, 1).await;
 
     // The group's only live consumer reads another topic.
-    broker.send("U", "a").await;
+    broker.put_topic("U", &[]).await;
     let mut member = grpc_client::Client::new(&broker.addr(), "c").await;
     let mut stream = member.present(grpc_client::consumer("U")).await;
     stream.hear().await;

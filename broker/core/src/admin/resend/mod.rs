@@ -202,7 +202,17 @@ impl Resends {
             if entry.commands.is_empty() {
                 return Ok((lease, result));
             }
-            let proposal = self.set.entry(term, entry.messages, entry.commands);
+            // The messages of an entry precede its commands, so a new queue must get its first offset in an earlier one.
+            let is_start = |command: &Command| matches!(command, Command::StartQueue { .. });
+            let (starts, commands): (Vec<_>, _) = entry.commands.into_iter().partition(is_start);
+            if !starts.is_empty() {
+                let started = self
+                    .set
+                    .proposed(self.set.entry(term, Vec::new(), starts))
+                    .await;
+                started.ok_or(ProposeError::Stopped)??;
+            }
+            let proposal = self.set.entry(term, entry.messages, commands);
             let outcome = self.set.written(proposal).await;
             *in_doubt = matches!(outcome, None | Some(Err(ProposeError::Unknown)));
             return Ok((outcome.ok_or(ProposeError::Unknown)??.confirmed, result));
