@@ -7,7 +7,8 @@ use raftmq_remoting::codes::request;
 use super::successors::{consume_from, join, leave, position};
 use crate::grpc::grpc_client::{self, consumer, named, own};
 use crate::harness::{
-    Client, Cluster, ResponseExt, Send, TestBroker, eventually, got, pop, records, send_back, text,
+    Client, Cluster, Host, ResponseExt, Send, TestBroker, eventually, got, pop, records, send_back,
+    text,
 };
 
 pub fn bodies(messages: &[Message]) -> Vec<String> {
@@ -150,4 +151,21 @@ async fn unacknowledged_messages_follow_a_group_from_pops_to_pulls() {
         .map(|one| (one.body.as_str(), one.property("RETRY_TOPIC")));
     assert_eq!(Vec::from_iter(found), [("T", Some("T")), ("U", Some("U"))]);
     assert!(pop_tag(&broker, "*").await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_further_set_keeps_the_messages_of_a_member_that_does_not_know_it_yet() {
+    let process = Host::start(&["a", "b"], |_| {}).await;
+    let (old, new) = (process.admin("a"), process.admin("b"));
+    old.put_topic("T", &[]).await;
+    for tag in ["x", "y"] {
+        assert!(pop_tag(&old, tag).await.is_empty());
+    }
+    for set in [&old, &new] {
+        send_tags(set, &["x", "y"]).await;
+    }
+    assert_eq!(
+        [pop_tag(&new, "x").await, pop_tag(&new, "y").await],
+        [["x"], ["y"]]
+    );
 }

@@ -6,6 +6,7 @@
 //! - for [`RESERVATION`] after its last pop.
 //! - while its member is connected, until a message has waited that long for it. A member that waits at another set sends no pops.
 //! - for [`RESERVATION`] under a new leader, because its member may have to reconnect. For that, filters that differ are stored.
+//!   A set that is new to the group takes them from the other sets, because members connect to it only with their next route.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use super::request::PopPurpose;
 use super::waiting::WaitingPop;
 use crate::consume::account::{Account, Seat};
 use crate::filter::{Expression, MessageFilter};
+use crate::set::BrokerSet;
 use crate::set::group_starts::pair_key;
 use crate::set::per_term::PerTerm;
 
@@ -160,6 +162,12 @@ fn delete(key: String) -> Command {
     Command::DeleteKv { namespace, key }
 }
 
+fn stored_filters(set: &BrokerSet, (group, topic): &GroupTopic) -> Vec<Expression> {
+    let json = set.state().kv(NAMESPACE, &pair_key(group, topic));
+    json.and_then(|json| serde_json::from_str(&json).ok())
+        .unwrap_or_default()
+}
+
 impl Pops {
     /// Notes the pops of a round. Returns the filters of the group's members if they differ, and otherwise none.
     pub(super) fn member_filters(
@@ -189,16 +197,18 @@ impl Pops {
         };
         let account = &self.filters.account;
         let group = groups.entry(of.clone()).or_insert_with(|| {
-            let stored = self.set.state().kv(NAMESPACE, &pair_key(&of.0, &of.1));
-            let stored: Vec<Expression> = stored
-                .and_then(|json| serde_json::from_str(&json).ok())
-                .unwrap_or_default();
+            let stored = stored_filters(&self.set, of);
             let mut group = Group {
                 filters: Vec::new(),
                 popped: now,
                 stored: stored.clone(),
             };
-            group.note(stored.iter(), &[], account, now);
+            group.note(
+                stored.iter().chain(&self.inherited_filters(of)),
+                &[],
+                account,
+                now,
+            );
             group
         });
         let (expressions, filters) = group.note(popped, &connected, account, now);
@@ -207,6 +217,21 @@ impl Pops {
             group.stored = expressions;
         }
         filters
+    }
+
+    /// The filters that other sets have stored, if the group has consumed nothing here. Later, sets would keep reviving each
+    /// other's outdated filters.
+    fn inherited_filters(&self, of: &GroupTopic) -> Vec<Expression> {
+        let (set, (group, topic)) = (&self.set, of);
+        let has_consumed =
+            |id| set.state().offset(group, topic, id) > Some(set.queue_range(topic, id).0);
+        if set.read_queues(topic).any(has_consumed) {
+            return Vec::new();
+        }
+        let others = set.others_in_routes().into_iter();
+        others
+            .flat_map(|other| stored_filters(&other, of))
+            .collect()
     }
 
     fn store_filters(&self, of: &GroupTopic, term: u64, expressions: &[Expression]) {

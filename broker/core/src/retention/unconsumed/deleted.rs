@@ -16,6 +16,8 @@ use crate::set::BrokerSet;
 struct QueueStart {
     /// The first offset in the set.
     first: i64,
+    /// The offsets before this one belong to a deleted topic of the same name.
+    origin: i64,
     /// In order.
     gaps: Vec<Range<i64>>,
     /// How many of the gaps lie before the local log. Only a deletion or a jump makes those.
@@ -27,7 +29,7 @@ impl QueueStart {
         let cold_gaps = self.gaps[..self.cold_gaps].iter();
         let cold_gaps = cold_gaps.map(|gap| gap.start.max(self.first)..gap.end);
         let mut deleted = Vec::new();
-        for missing in std::iter::once(0..self.first).chain(cold_gaps) {
+        for missing in std::iter::once(self.origin..self.first).chain(cold_gaps) {
             let mut from = missing.start.max(before.first);
             for known in &before.gaps {
                 deleted.push(from..known.start.min(missing.end));
@@ -79,6 +81,7 @@ impl QueueStarts {
             };
             let start = QueueStart {
                 first: set.queue_range(&topic, id).0,
+                origin: set.in_successor(&topic, id, 0),
                 cold_gaps: gaps.partition_point(|gap| gap.end <= local_first),
                 gaps,
             };
@@ -117,6 +120,7 @@ mod tests {
         let gaps = gaps.iter().map(|(start, end)| *start..*end).collect();
         QueueStart {
             first,
+            origin: 0,
             gaps,
             cold_gaps,
         }
@@ -158,5 +162,17 @@ mod tests {
         assert_eq!([5, 25, 30].map(|at| lost(&whole, &hole, at)), [10, 5, 0]);
         assert_eq!(lost(&hole, &wider, 5), 15);
         assert_eq!(lost(&wider, &queue(50, &[], 0), 5), 20);
+    }
+
+    #[test]
+    fn the_offsets_before_a_successor_had_no_messages() {
+        let successor = |first| QueueStart {
+            origin: 1_000,
+            ..queue(first, &[], 0)
+        };
+        assert_eq!(
+            [1_000, 1_004].map(|first| lost(&queue(2, &[], 0), &successor(first), 3)),
+            [0, 4]
+        );
     }
 }

@@ -214,3 +214,14 @@ async fn a_group_gets_offsets_when_rocketmqs_tool_brings_its_topic_to_another_pr
     b.put_topic("T", &[]).await;
     expect_later_messages(&b).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_receive_gets_nothing_from_a_topic_that_has_become_write_only() {
+    let process = Host::start(&["a"], |_| {}).await;
+    let admin = process.admin("a");
+    admin.put_topic("T", &[]).await;
+    let receive = waiting_receive(&process, "a").await;
+    admin.put_topic("T", &[("perm", "2")]).await;
+    admin.send("T", "x").await;
+    assert!(receive.await.unwrap().is_empty());
+}
