@@ -236,6 +236,12 @@ impl LoopbackMachines {
         self.running[machine] = None;
     }
 
+    /// Freezes a machine's broker with SIGSTOP, or lets it continue.
+    pub fn hold(&self, machine: usize, hold: bool) {
+        let broker = self.running[machine].as_ref().expect("it runs");
+        broker.process.hold(hold);
+    }
+
     pub fn kill_all(&mut self) {
         self.running.fill_with(|| None);
     }
