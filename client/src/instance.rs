@@ -238,7 +238,21 @@ impl Shared {
         cmd: RemotingCommand,
         timeout: Duration,
     ) -> Result<RemotingCommand, ClientError> {
-        let answer = self.remoting.invoke(addr, cmd, timeout).await?;
+        /// The pause before a change is sent again to a broker that has just woken up.
+        const PAUSE: Duration = Duration::from_millis(200);
+        let (began, mut left) = (tokio::time::Instant::now(), timeout);
+        let answer = loop {
+            let response = self.remoting.invoke(addr, cmd.clone(), left).await?;
+            left = timeout.saturating_sub(began.elapsed() + PAUSE);
+            if left < PAUSE
+                || !response
+                    .ext
+                    .contains(raftmq_remoting::header::extra::MAY_BE_STALE)
+            {
+                break response;
+            }
+            tokio::time::sleep(PAUSE).await;
+        };
         match answer.code {
             response_code::SUCCESS => Ok(answer),
             code => Err(ClientError::Broker {

@@ -192,6 +192,8 @@ pub mod request {
         ATTACH_STATUS = 7009;
         ATTACH = 7010;
         FREE_BUCKET = 7011;
+        RECORD_REMOVED_SET = 7012;
+        STOP_REMOVED_SET = 7013;
         ADMIN_QUESTION = 7020;
         /// Also of name servers.
         RECENT_LOG = 7021;

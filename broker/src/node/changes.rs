@@ -34,6 +34,11 @@ impl Node {
         let mut new = self.settings.lock().clone();
         let added = new.add(settings).map_err(refused)?;
         let name = added.config.name.clone();
+        if self.was_removed(&added.config) || super::removed_sets::is_marked(&added.config) {
+            return Err(refused(format!(
+                "{name} was removed from the cluster: choose another name"
+            )));
+        }
         if self.states.0.borrow().contains_key(&name) {
             return Err(refused(format!(
                 "the former replica of {name} still serves its clients: try it again in a minute"
@@ -114,7 +119,7 @@ impl Node {
     }
 
     /// Stops a set, which does not start again. The returned task ends when it has stopped.
-    fn forget(self: &Arc<Self>, name: &str) -> Result<JoinHandle<()>, Refusal> {
+    pub(super) fn forget(self: &Arc<Self>, name: &str) -> Result<JoinHandle<()>, Refusal> {
         let mut new = self.settings.lock().clone();
         new.remove(name);
         new.write().map_err(refused)?;
@@ -135,6 +140,8 @@ impl Node {
                 |states: &BTreeMap<String, SetState>| states.get(&name).is_some_and(SetState::runs);
             let _ = states.wait_for(|states| !runs(states)).await;
             drop(states);
+            // A set that was starting may have entered its name again.
+            node.shared.forget(&name);
             node.wishes.lock().remove(&name);
             node.states
                 .0
@@ -143,7 +150,11 @@ impl Node {
     }
 
     /// Waits until a set has left a state, but not for ever.
-    async fn state_after(&self, name: &str, before: impl Fn(&SetState) -> bool) -> SetState {
+    pub(super) async fn state_after(
+        &self,
+        name: &str,
+        before: impl Fn(&SetState) -> bool,
+    ) -> SetState {
         let mut states = self.states.0.subscribe();
         let left = states.wait_for(|states| !states.get(name).is_some_and(&before));
         let _ = timeout(CHANGE, left).await;

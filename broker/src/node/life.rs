@@ -184,7 +184,12 @@ impl Life {
             reason = service.failed() => return Err(self.ended(service, reason.into()).await),
         }
         self.enter(SetState::Stops);
-        service.stop().await.map_err(|error| self.failed(error))?;
+        let is_removed = *self.wish.borrow() == Wish::Remove;
+        let stopped = match is_removed {
+            true => service.stop_removed().await,
+            false => service.stop().await,
+        };
+        stopped.map_err(|error| self.failed(error))?;
         Ok(RunEnd::Stopped)
     }
 

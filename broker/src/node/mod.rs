@@ -10,6 +10,7 @@
 //! | [`second_site`] | a standby, and a machine that joins a promoted one, create no set and find further sets |
 //! | `peer_address` | added sets follow the process to another address |
 //! | `changes` | a set is added to the running process, or taken out |
+//! | `removed_sets` | a set that was removed from the cluster stops, and never starts again |
 //! | `life` | one set: it starts, serves, and starts again after a failure |
 //!
 //! Invariants: a failure stays in its set. The process ends when no set runs, with the error that fits. A process with one set behaves as one that
@@ -23,6 +24,7 @@ mod held;
 mod life;
 mod peer_address;
 pub mod rejoin;
+mod removed_sets;
 pub mod second_site;
 pub mod settings;
 mod survey;
@@ -80,6 +82,8 @@ enum Wish {
     Drain,
     /// Stop without waiting for clients.
     Stop,
+    /// Stop permanently, because the set was removed from the cluster.
+    Remove,
 }
 
 /// The state of a set.
@@ -176,8 +180,13 @@ impl Node {
     /// Starts all sets. Returns at once; [`Node::serves`] waits.
     ///
     /// # Errors
-    /// The list of the sets cannot be written.
-    pub fn start(settings: NodeSettings, start: Start, say: Say) -> Result<Arc<Self>, BrokerError> {
+    /// The list of the sets cannot be written, or all of them were removed.
+    pub fn start(
+        mut settings: NodeSettings,
+        start: Start,
+        say: Say,
+    ) -> Result<Arc<Self>, BrokerError> {
+        removed_sets::leave_out(&mut settings)?;
         settings.write()?;
         let is_new = rejoin::is_new(&settings);
         let sets = settings.sets.clone();
@@ -210,6 +219,7 @@ impl Node {
         for set in sets {
             node.begin(set, start);
         }
+        tokio::spawn(boxed(removed_sets::watch(Arc::downgrade(&node))));
         if is_new {
             tokio::spawn(rejoin::after_start(Arc::downgrade(&node)));
         }

@@ -9,7 +9,7 @@ use super::home_set::{self, Next};
 use super::permission::Permission;
 use super::requests::{self, AnswerSize, Handler, LostAnswer, RunsOn};
 use super::response;
-use super::{Door, clients, forward};
+use super::{Door, clients, forward, stale_changes};
 use crate::services::home_set::Choice;
 
 impl Door {
@@ -20,6 +20,9 @@ impl Door {
         let Some(row) = requests::find(call.cmd.code) else {
             return call.not_supported();
         };
+        if stale_changes::is_change(row) && stale_changes::may_be_stale(self, &call) {
+            return stale_changes::refuse(call);
+        }
         let next = match home_set::choose(self, &mut call) {
             Next::Chosen(Choice::Other(home)) => return home.dispatch(call),
             next => next,

@@ -261,6 +261,7 @@ fn pass_on(door: &Arc<Door>, call: Call, leader: &Member, term: u64) {
         hop::USER,
         call.requester.user.as_deref().unwrap_or_default(),
     );
+    super::stale_changes::add_deadline(door, &call, &mut cmd);
     match &call.home {
         Home::Open => {}
         Home::Asked => cmd.ext.set(hop::HOME, hop::ASKED_SET),

@@ -52,6 +52,7 @@ mod pull;
 mod questions;
 mod queues;
 mod reads;
+mod removed_sets;
 mod reply;
 pub mod requests;
 mod resend;
@@ -62,6 +63,7 @@ mod send;
 mod settings;
 mod sharing;
 mod slave_offsets;
+pub(crate) mod stale_changes;
 mod stats;
 mod topics;
 mod transactions;
@@ -71,7 +73,7 @@ mod without_access_control;
 use std::collections::HashSet;
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use raftmq_broker_core::forward::hop;
@@ -113,6 +115,9 @@ pub struct Door {
     /// Ids of the connections over which other replicas and the console pass on requests.
     forwarding: Mutex<HashSet<u64>>,
     external_clients: external::ExternalClients,
+    interruptions: Mutex<stale_changes::Interruptions>,
+    /// An operator has removed the set, and the process should stop this replica.
+    pub(crate) is_removed: AtomicBool,
 }
 
 /// So that handlers write `door.set` instead of `door.services.set`.
@@ -145,6 +150,8 @@ impl Door {
             closing: AtomicU64::new(0),
             forwarding: Mutex::default(),
             external_clients: external::ExternalClients::default(),
+            interruptions: Mutex::default(),
+            is_removed: AtomicBool::new(false),
         }
     }
 
@@ -273,7 +280,7 @@ impl Handler for ClientPort {
         if !self.main && requests::find(call.cmd.code).is_some_and(is_poll) {
             return call.not_supported();
         }
-        door.dispatch(call);
+        stale_changes::admit(&door, call);
     }
 
     fn together(&self, run: &mut dyn FnMut()) {

@@ -49,7 +49,7 @@ use super::response::{self, Response};
 
 impl Permission {
     /// Whether the request changes topics, groups, settings or users: more than messages and offsets.
-    fn is_administrative(&self) -> bool {
+    pub(super) fn is_administrative(&self) -> bool {
         match self {
             AnyUser | Replica => false,
             Cluster(actions) | Named(_, actions) | ByHandler(actions, _) => actions

@@ -22,6 +22,7 @@ use raftmq_broker_core::admin::views::pending::{
     self, AskFlying, AskHalves, AskPending, AskTimers,
 };
 use raftmq_broker_core::admin::views::question::{self, Question};
+use raftmq_broker_core::admin::views::removal::{self, AskBacklog, AskRemoval};
 use raftmq_broker_core::admin::views::reports::{self, AskGroupProgress, AskTopicUsage};
 use raftmq_broker_core::admin::views::settings_view::{self, AskSettings};
 use raftmq_broker_core::admin::views::topic_view::{self, AskProducers, AskTopic};
@@ -228,6 +229,24 @@ fn pass(door: &Arc<Door>, call: Call, local: LocalState, lookup: &Lookup) -> Opt
             call,
             |_| Reads::Cluster,
             |door, _| Ok(written(&pending::here(&door.set))),
+        ),
+        AskRemoval::NAME => answer::<AskRemoval>(
+            door,
+            call,
+            |_| Reads::Cluster,
+            |door, _| Ok(written(&removal::state(&door.set))),
+        ),
+        AskBacklog::NAME => answer::<AskBacklog>(
+            door,
+            call,
+            |_| Reads::Cluster,
+            |door, question| {
+                Ok(written(&removal::backlog(
+                    &door.set,
+                    &door.clients,
+                    question,
+                )?))
+            },
         ),
         AskTimers::NAME => answer::<AskTimers>(
             door,

@@ -11,6 +11,7 @@ mod hooks;
 mod machine_size;
 mod options;
 mod peer_port;
+mod removal;
 mod set_list;
 pub mod shared;
 mod start;

@@ -355,6 +355,7 @@ async fn serve(
         spawn(shared.external_ports.follow(&set)),
         spawn(remoting::external::follow_port(door.clone())),
         spawn(remoting::external::follow_contact(door.clone())),
+        spawn(remoting::stale_changes::watch(door.clone())),
         spawn(remoting::cut_off_slave::run(door.clone(), client.clone())),
         spawn(grpc::store_fifo_sets(grpc_door)),
         spawn(counting::samples(set.clone())),

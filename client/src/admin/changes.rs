@@ -43,6 +43,13 @@ impl TopicOutcome {
     }
 }
 
+/// The value that most sets have, and the first one of equally frequent values. A set that lacks a topic, group or user starts from it.
+pub fn most_common<'a, T: PartialEq>(values: impl IntoIterator<Item = &'a T>) -> Option<&'a T> {
+    let values = Vec::from_iter(values);
+    let count = |value: &&T| values.iter().filter(|other| *other == value).count();
+    values.iter().copied().rev().max_by_key(count)
+}
+
 fn send_to_all<'a>(
     transport: &'a dyn Transport,
     sets: &'a [BrokerSet],
@@ -151,8 +158,10 @@ pub fn delete_topic<'a>(
             sets: send_to_all(transport, sets, &cmd).await,
             ..TopicOutcome::default()
         };
-        if !sets.is_empty() && outcome.sets.failed.is_empty() {
-            let only = others_keep_it.then_some(sets);
+        let mut sets = sets.to_vec();
+        sets.retain(|set| outcome.sets.accepted.iter().any(|one| one.name == set.name));
+        if !sets.is_empty() {
+            let only = (others_keep_it || !outcome.sets.failed.is_empty()).then_some(&sets[..]);
             let mut failed = routes::delete(transport, cluster, topic, only).await;
             let gone = BTreeMap::from_iter(sets.iter().map(|set| (set.name.clone(), None)));
             failed.extend(routes::update_order_conf(transport, topic, gone).await.1);

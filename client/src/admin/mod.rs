@@ -16,6 +16,7 @@ mod messages;
 mod name_servers;
 mod process;
 mod raft;
+pub mod removal;
 mod reports;
 mod routes;
 mod survey;

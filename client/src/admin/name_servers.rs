@@ -46,10 +46,7 @@ impl Admin {
     /// # Errors
     /// No name server responds.
     pub async fn remembered_sets(&self) -> Result<BTreeSet<String>, ClientError> {
-        let namespace = set_memory::NAMESPACE.to_owned();
-        let header = GetKVListByNamespaceRequestHeader { namespace };
-        let cmd = RemotingCommand::request_with(request_code::GET_KVLIST_BY_NAMESPACE, &header);
-        let responses = gather(self.to_name_servers(&cmd)).await;
+        let responses = gather(self.to_name_servers(&remembered_request())).await;
         let mut names = BTreeSet::new();
         for response in &responses.accepted {
             names.extend(response.body::<KVTable>()?.table.into_keys());
@@ -79,8 +76,25 @@ impl Admin {
     }
 
     async fn change_kv(&self, cmd: RemotingCommand) -> Result<(), ClientError> {
-        let mut failures = gather(self.to_name_servers(&cmd)).await.failed.into_iter();
-        failures.next().map_or(Ok(()), |(_, error)| Err(error))
+        let responses = gather(self.to_name_servers(&cmd)).await;
+        let mut failures = responses.failed.into_iter();
+        let Some((_, mut error)) = failures.next() else {
+            return Ok(());
+        };
+        // The first error alone would read as if no name server had changed.
+        if let ClientError::NotSent { why }
+        | ClientError::Unknown { why }
+        | ClientError::Broker { remark: why, .. } = &mut error
+        {
+            why.extend(failures.map(|(addr, error)| format!("; {addr}: {error}")));
+            why.extend(
+                responses
+                    .accepted
+                    .iter()
+                    .map(|one| format!("; {} has made the change", one.addr)),
+            );
+        }
+        Err(error)
     }
 
     /// The settings of one name server, by key.
@@ -128,6 +142,12 @@ impl Admin {
             answer.header().map_err(ClientError::header(addr))?;
         Ok(header.add_topic_count)
     }
+}
+
+pub(super) fn remembered_request() -> RemotingCommand {
+    let namespace = set_memory::NAMESPACE.to_owned();
+    let header = GetKVListByNamespaceRequestHeader { namespace };
+    RemotingCommand::request_with(request_code::GET_KVLIST_BY_NAMESPACE, &header)
 }
 
 pub(super) fn get_kv_request(namespace: &str, key: &str) -> RemotingCommand {

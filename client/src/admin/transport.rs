@@ -16,6 +16,15 @@ pub struct BrokerSet {
 }
 
 impl BrokerSet {
+    /// The error of a set, from the reason for each of its addresses. A set that is wholly down has none.
+    pub fn not_reached(reasons: &[String]) -> ClientError {
+        let why = match reasons {
+            [] => "none of its brokers is registered; start one, or run mqadmin removeSet if the set is gone permanently".to_owned(),
+            _ => reasons.join("; "),
+        };
+        ClientError::NotSent { why }
+    }
+
     /// The broker at an address. The address is its name.
     pub fn alone(addr: &str) -> Self {
         Self {
@@ -56,8 +65,7 @@ impl Transport for Admin {
                     response => return Ok((addr.clone(), response?)),
                 }
             }
-            let why = unreachable.join("; ");
-            Err(ClientError::NotSent { why })
+            Err(BrokerSet::not_reached(&unreachable))
         })
     }
 

@@ -198,6 +198,25 @@ impl Replica {
         self.is_serving() || other()
     }
 
+    /// Frees the set's place at its witness, if it has one. Call this only after [`Self::shutdown`], when this replica can never
+    /// start again: the witness forgets its vote.
+    ///
+    /// # Errors
+    /// The text says why the witness keeps the record.
+    pub async fn release_witness(&self) -> std::result::Result<(), String> {
+        let (Some(witness), Some(cluster_id)) = (self.role().witness.clone(), self.cluster_id())
+        else {
+            return Ok(());
+        };
+        let target = raftmq_proto::raft::WitnessTarget {
+            set: self.shared.options.set.clone(),
+            cluster_id,
+            incarnation: witness.incarnation,
+        };
+        let released = self.shared.witness.release(&witness.addr, target).await;
+        released.map_err(|status| status.to_string())
+    }
+
     /// Waits until this replica serves or knows another leader; `None` at the deadline.
     pub async fn wait_leader(&self, deadline: Instant) -> Option<Leadership> {
         let mut role = self.watch_role();

@@ -13,6 +13,7 @@ use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRespon
 use parking_lot::Mutex;
 use raftmq_proto::raft as pb;
 use raftmq_proto::raft::witness_client;
+use raftmq_proto::raft::witness_records_client::WitnessRecordsClient;
 use raftmq_remoting::survey::WitnessRecord;
 use tonic::{Response, Status};
 
@@ -94,7 +95,11 @@ impl WitnessLink {
 
     /// A client that connects with its first call, and again after a failure.
     fn connect(&self, addr: &str) -> Result<Stub, Status> {
-        let channel = match &self.net {
+        self.channel(addr).map(Stub::new)
+    }
+
+    fn channel(&self, addr: &str) -> Result<PeerChannel, Status> {
+        Ok(match &self.net {
             Net::Tcp(secret) => {
                 let unusable = |e| Status::unavailable(format!("{addr}: {e}"));
                 let connector = PeerConnector::new(secret.as_ref(), addr, self.tcp_timeout);
@@ -106,8 +111,18 @@ impl WitnessLink {
                 to: addr.to_owned(),
                 patience: None,
             },
-        };
-        Ok(Stub::new(channel))
+        })
+    }
+
+    /// Makes the witness at `addr` delete a record.
+    ///
+    /// # Errors
+    /// The witness does not respond, is another one, or is older than this call.
+    pub async fn release(&self, addr: &str, target: pb::WitnessTarget) -> Result<(), Status> {
+        let mut client = WitnessRecordsClient::new(self.channel(addr)?);
+        within(SURVEY_RESPONSE, client.release(target))
+            .await
+            .map(drop)
     }
 
     fn stub(&self, witness: &WitnessNode) -> Result<Stub, Status> {

@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 use tonic::codegen::Service;
 
 use self::records::Records;
-use self::service::WitnessService;
+use self::service::{ReleaseService, WitnessService};
 use crate::environment::peer_secret::PeerSecret;
 use crate::environment::peer_stream::{Accepted, KEEP_ALIVE};
 use crate::environment::{Environment, Net, PeerPort};
@@ -85,6 +85,7 @@ impl Witness {
             .http2_keepalive_interval(Some(KEEP_ALIVE))
             .http2_keepalive_timeout(Some(KEEP_ALIVE))
             .add_service(service)
+            .add_service(ReleaseService::server(records.clone()))
             // When no more connections can come, the present ones are told to end.
             .serve_with_incoming_shutdown(connections, std::future::pending());
         let server = tokio::spawn(async move {

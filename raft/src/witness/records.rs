@@ -1,5 +1,5 @@
 //! The records of all sets of a witness, in one file. The file also has the witness's incarnation, so no record can be lost while
-//! the witness keeps its identity. For the same reason no record is ever deleted.
+//! the witness keeps its identity. For the same reason a record is deleted only when its set was removed.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -122,6 +122,22 @@ impl Records {
         }
         self.begin_checkpoint();
         Ok(result)
+    }
+
+    /// Deletes a record. One of the set's two replicas never runs again, so the other one has no rival for a forgotten vote.
+    ///
+    /// # Errors
+    /// The call is for another witness, or invalid; I/O.
+    pub async fn release(self: &Arc<Self>, target: pb::WitnessTarget) -> Result<(), Status> {
+        let id = target.cluster_id.clone();
+        self.change(target, |_| Ok(()))?;
+        {
+            let mut content = self.content.lock();
+            content.sets.remove(&id);
+            content.changed_in.remove(&id);
+        }
+        let saved = tokio::spawn(self.clone().save(self.next_version())).await;
+        saved.map_err(|e| Status::unavailable(e.to_string()))?
     }
 
     /// # Errors

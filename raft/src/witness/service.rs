@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use raftmq_proto::raft as pb;
+use raftmq_proto::raft::witness_records_server::{WitnessRecords, WitnessRecordsServer};
 use raftmq_proto::raft::witness_server::{Witness, WitnessServer};
 use tonic::{Request, Response, Status};
 
@@ -138,5 +139,25 @@ impl Witness for WitnessService {
         let target = Some(request.into_inner());
         let response = self.respond(target, |_, _| Ok(false)).await?;
         self.records.check_disk().map(|()| response)
+    }
+}
+
+/// Frees the places of removed sets.
+pub struct ReleaseService(Arc<Records>);
+
+impl ReleaseService {
+    pub fn server(records: Arc<Records>) -> WitnessRecordsServer<Self> {
+        WitnessRecordsServer::new(Self(records)).max_decoding_message_size(MAX_REQUEST)
+    }
+}
+
+#[tonic::async_trait]
+impl WitnessRecords for ReleaseService {
+    async fn release(
+        &self,
+        request: Request<pb::WitnessTarget>,
+    ) -> Result<Response<pb::ReleaseResponse>, Status> {
+        self.0.release(request.into_inner()).await?;
+        Ok(Response::new(pb::ReleaseResponse {}))
     }
 }

@@ -41,12 +41,16 @@ pub mod set_memory {
     /// A set of this name is registered in another cluster.
     pub const OTHER_CLUSTER: &str = "otherCluster";
     /// DELETE_KV_CONFIG with this namespace and a set's name erases [`REPLICATED`], and the ids that were replaced under that name.
-    /// GET_KVLIST_BY_NAMESPACE lists the names.
+    /// GET_KVLIST_BY_NAMESPACE lists the names, each with its cluster or [`UNKNOWN_CLUSTER`].
     pub const NAMESPACE: &str = "REPLICATED_SETS";
+    /// The set is one of RocketMQ, or an older name server has stored its name.
+    pub const UNKNOWN_CLUSTER: &str = "true";
 }
 
 /// Extension fields that may come with any request.
 pub mod extra {
+    /// The response refuses a change because its age is unknown. A caller that still waits should send it again.
+    pub const MAY_BE_STALE: &str = "__RAFTMQ_MAY_BE_STALE";
     /// Broker name the client believes it talks to.
     pub const BROKER_NAME: &str = "bname";
     pub const NAMESPACE: &str = "ns";

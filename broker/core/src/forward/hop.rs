@@ -9,6 +9,9 @@ pub const COUNT: &str = "__RAFTMQ_HOP";
 pub const TERM: &str = "__RAFTMQ_TERM";
 /// Time left until the request's deadline, ms.
 pub const LEFT_MS: &str = "__RAFTMQ_LEFT_MS";
+/// The deadline of an administrative change in the set's agreed time, ms since 1970. Unlike [`LEFT_MS`] it also counts the time on
+/// the way.
+pub const UNTIL_MS: &str = "__RAFTMQ_UNTIL_MS";
 /// The client's address, which is stored with a message as its born host. Without [`COUNT`] the request comes from the
 /// console, and is served like a client's.
 pub const CLIENT: &str = "__RAFTMQ_CLIENT";
@@ -31,7 +34,7 @@ pub const USUAL_BYTES: usize = 192;
 /// A request as the client sent it.
 pub fn without(cmd: &RemotingCommand) -> RemotingCommand {
     let mut cmd = cmd.clone();
-    for name in FIELDS {
+    for name in FIELDS.into_iter().chain([UNTIL_MS]) {
         cmd.ext.remove(name);
     }
     cmd

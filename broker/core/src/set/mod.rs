@@ -16,6 +16,7 @@ pub(crate) mod per_term;
 pub mod quotas;
 pub mod read;
 pub mod registration;
+pub mod removed_sets;
 mod same_cluster;
 pub mod settings;
 mod survey;

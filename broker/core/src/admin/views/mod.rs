@@ -8,6 +8,7 @@ pub mod lags;
 pub mod life;
 pub mod pending;
 pub mod question;
+pub mod removal;
 pub mod reports;
 pub mod settings_view;
 pub mod topic_view;

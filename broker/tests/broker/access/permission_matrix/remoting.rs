@@ -189,6 +189,8 @@ impl Rows<'_> {
             "unconsumed",
             "groupProgress",
             "topicUsage",
+            "removal",
+            "backlog",
         ] {
             self.question(name, json!({}), Refusal, Succeeds);
         }
@@ -295,6 +297,8 @@ impl Rows<'_> {
             ATTACH_STATUS,
             ATTACH,
             FREE_BUCKET,
+            RECORD_REMOVED_SET,
+            STOP_REMOVED_SET,
         ];
         self.refused(&others, "shop", "orders", NotRefused);
         let as_replica = command(SHARE_CLIENTS, &[("__RAFTMQ_HOP", "1")]);
