@@ -123,19 +123,21 @@ impl KnownSets {
         self.file.as_ref()?.namespace(set_memory::NAMESPACE)
     }
 
-    /// Notes whether a set has several members.
-    pub fn note_replicated(&self, name: &str, is_replicated: bool) {
-        if self.is_replicated(name) != Some(!is_replicated) {
+    /// Notes the cluster of a set that has several members. `None`: it has one member.
+    pub fn note_replicated(&self, name: &str, cluster: Option<&str>) {
+        let stored = (self.file.as_ref()).and_then(|file| file.get(set_memory::NAMESPACE, name));
+        let knows_more = stored.is_some() && cluster == Some(set_memory::UNKNOWN_CLUSTER);
+        if stored.as_deref() == cluster || knows_more || self.is_replicated(name).is_none() {
             return;
         }
         let (namespace, key) = (set_memory::NAMESPACE.to_owned(), name.to_owned());
-        self.write(match is_replicated {
-            true => KvChange::Put {
+        self.write(match cluster {
+            Some(cluster) => KvChange::Put {
                 namespace,
                 key,
-                value: true.to_string(),
+                value: cluster.to_owned(),
             },
-            false => KvChange::Delete { namespace, key },
+            None => KvChange::Delete { namespace, key },
         });
     }
 

@@ -138,9 +138,11 @@ impl NamesrvHandler {
                 .len()
         };
         if members.map_or_else(|| registered() > 1, |members| members > 1) {
-            self.known_sets.note_replicated(&h.broker_name, true);
+            let cluster = members.map_or(set_memory::UNKNOWN_CLUSTER, |_| &cluster);
+            self.known_sets
+                .note_replicated(&h.broker_name, Some(cluster));
         } else if members.is_some() && h.broker_id == MASTER_ID && !stale {
-            self.known_sets.note_replicated(&h.broker_name, false);
+            self.known_sets.note_replicated(&h.broker_name, None);
         }
         if let Some(change) = min_id_change {
             self.notify(change);
