@@ -144,6 +144,9 @@ impl<S: Spread> TopicSets<S> {
     /// sets of this process.
     pub fn updated(mut self, set: &BrokerSet, siblings: &[Arc<BrokerSet>], topic: &str) -> Self {
         let own = name(set);
+        let is_here = |other: &String| siblings.iter().any(|set| set.config().name == *other);
+        self.sets
+            .retain(|other| is_here(other) || set.removed_set(other).is_none());
         for other in siblings {
             let name = name(other);
             if !other.is_in_cluster_of(set) {

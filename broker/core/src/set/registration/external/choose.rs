@@ -91,6 +91,11 @@ async fn next(
     if age >= KEEP_FORMER_PORT {
         next.others.remove(&config.name);
     }
+    let free_before_ms = set.now_ms() - KEEP_FORMER_PORT.as_millis() as i64;
+    next.others.retain(|name, _| {
+        set.removed_set(name)
+            .is_none_or(|record| record.removed_ms > free_before_ms)
+    });
     let current = next.confirmed.then_some(next.index);
     if let Some(index) = pinned.filter(|index| current != Some(*index)) {
         let is_taken = others.iter().any(|(name, Entry { port, .. })| {
