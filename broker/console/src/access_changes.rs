@@ -2,6 +2,7 @@
 
 use raftmq_broker_core::access::policy::{Policies, ResourcePattern};
 use raftmq_broker_core::admin::views::values::{Text, requests};
+use raftmq_client::admin::{BrokerSet, send_each};
 use raftmq_remoting::body::{AclInfo, PolicyEntryInfo, PolicyInfo, UserInfo};
 use raftmq_remoting::codes::request;
 use raftmq_remoting::command::RemotingCommand;
@@ -10,7 +11,7 @@ use serde_json::json;
 
 use super::access::{PolicyView, policies_of_all};
 use super::asked::{Asked, Reply};
-use super::changes::{self, ChangedValue, Undo, difference};
+use super::changes::{self, ChangedValue, LeftOut, Undo, difference};
 use super::reply::Problem;
 use super::{SLOW_ANSWER, encoded};
 
@@ -19,20 +20,23 @@ const HIDDEN: &str = "…";
 
 /// Sends the same request to all sets.
 async fn send(asked: &Asked, request: RemotingCommand) -> Result<(), Problem> {
-    let lines = asked.console.lines().await;
+    let lines = changes::chosen(asked, None).await?;
     let requests = lines.iter().map(|line| (&**line, request.clone()));
     changes::send(asked, requests.collect()).await
 }
 
 /// The user whom a path names, in each set.
-async fn users(asked: &Asked) -> Result<Vec<(String, Option<UserInfo>)>, Problem> {
+async fn users(asked: &Asked) -> Result<(Vec<(String, Option<UserInfo>)>, LeftOut), Problem> {
     let question =
         RemotingCommand::request(request::AUTH_GET_USER).with_ext("username", asked.name());
-    let mut found = Vec::new();
-    for line in asked.console.lines().await {
+    let (mut found, mut left_out) = (Vec::new(), LeftOut::default());
+    for line in changes::chosen(asked, None).await? {
         let told = line
             .invoke(&asked.viewer, question.clone(), SLOW_ANSWER)
-            .await?;
+            .await;
+        let Some(told) = left_out.unless_silent(&line, told)? else {
+            continue;
+        };
         let user = match told.body.is_empty() {
             true => None,
             false => json::from_slice(&told.body.to_bytes())
@@ -40,7 +44,7 @@ async fn users(asked: &Asked) -> Result<Vec<(String, Option<UserInfo>)>, Problem
         };
         found.push((line.name.clone(), user));
     }
-    Ok(found)
+    Ok((found, left_out))
 }
 
 requests! {
@@ -95,7 +99,7 @@ pub async fn put_user(asked: Asked) -> Result<Reply, Problem> {
             "type={kind:?} is not Normal or Super"
         )));
     }
-    let before = users(&asked).await?;
+    let (before, left_out) = users(&asked).await?;
     if wanted.password.is_none() && before.iter().any(|(_, user)| user.is_none()) {
         return Err(Problem::bad(format!(
             "{name} is a new user, who needs a password"
@@ -105,7 +109,7 @@ pub async fn put_user(asked: Asked) -> Result<Reply, Problem> {
         let all = before
             .iter()
             .flat_map(|(set, user)| wanted.compare(set, name, user.as_ref()));
-        return changes::preview(all.collect(), Vec::new());
+        return changes::preview(all.collect(), left_out.warnings());
     }
     let info = UserInfo {
         password: wanted.password.clone(),
@@ -115,18 +119,17 @@ pub async fn put_user(asked: Asked) -> Result<Reply, Problem> {
             .map(|on| if on { "enable" } else { "disable" }.to_owned()),
         username: Some(name.to_owned()),
     };
-    let lines = asked.console.lines().await;
-    let requests = lines.iter().map(|line| {
-        let is_known =
-            |(set, user): &(String, Option<UserInfo>)| *set == line.name && user.is_some();
-        let code = match before.iter().any(is_known) {
-            true => request::AUTH_UPDATE_USER,
-            false => request::AUTH_CREATE_USER,
+    let sets = Vec::from_iter(before.iter().map(|(set, _)| BrokerSet::alone(set)));
+    let mut requests = Vec::new();
+    for (set, (_, known)) in sets.iter().zip(&before) {
+        let code = match known {
+            Some(_) => request::AUTH_UPDATE_USER,
+            None => request::AUTH_CREATE_USER,
         };
         let request = RemotingCommand::request(code).with_ext("username", name);
-        (&**line, request.with_body(json::to_bytes(&info)))
-    });
-    changes::send(&asked, requests.collect()).await?;
+        requests.push((set, request.with_body(json::to_bytes(&info))));
+    }
+    left_out.all_accepted(send_each(&asked, requests).await)?;
     let users: Vec<Option<UserInfo>> = before.into_iter().map(|(_, user)| user).collect();
     let is_new = users.iter().all(Option::is_none);
     let back = Undo::to(format!("/users/{}", encoded(name)), &users, |old| {
@@ -142,7 +145,7 @@ pub async fn put_user(asked: Asked) -> Result<Reply, Problem> {
 pub async fn delete_user(asked: Asked) -> Result<Reply, Problem> {
     let name = asked.name();
     if asked.is_preview() {
-        let before = users(&asked).await?;
+        let (before, left_out) = users(&asked).await?;
         let known = before.iter().filter(|(_, user)| user.is_some());
         let gone =
             known.filter_map(|(set, _)| difference(set, "user", Some(name.to_owned()), None));
@@ -152,7 +155,10 @@ pub async fn delete_user(asked: Asked) -> Result<Reply, Problem> {
             "{policies} {policies|policy of the user is|policies of the user are} deleted, too.";
         let warning = Text::new("losesPolicies", &[("policies", &policies)], sentence);
         let warnings = (policies > 0).then_some(warning);
-        return changes::preview(gone.collect(), warnings.into_iter().collect());
+        return changes::preview(
+            gone.collect(),
+            warnings.into_iter().chain(left_out.warnings()).collect(),
+        );
     }
     let request = RemotingCommand::request(request::AUTH_DELETE_USER);
     send(&asked, request.with_ext("username", name)).await?;
@@ -273,7 +279,7 @@ pub async fn put_policy(asked: Asked) -> Result<Reply, Problem> {
     let old = policies(&asked, Some(&resource)).await;
     let sets = names_of_sets(&asked).await;
     if asked.is_preview() {
-        let known = users(&asked).await?;
+        let (known, _) = users(&asked).await?;
         if let Some((set, _)) = known.iter().find(|(_, user)| user.is_none()) {
             let name = asked.name();
             return Err(Problem::not_found(format!("{set} has no user {name}")));

@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use hyper::StatusCode;
 use hyper::header::IF_NONE_MATCH;
 use raftmq_broker_core::admin::views::question::Question;
 use raftmq_broker_core::admin::views::values::{Text, answers};
+use raftmq_client::admin::removal::missing_sets;
 use raftmq_client::admin::{Responses, send_each};
 use raftmq_remoting::command::RemotingCommand;
 use serde_json::{Value, json};
@@ -76,7 +78,7 @@ pub fn differences(
     changed.collect()
 }
 
-/// The sets that a request names; without names all of them.
+/// The sets that a request names; without names all of them, also those that are wholly down.
 ///
 /// # Errors
 /// One of them is not known.
@@ -86,6 +88,16 @@ pub async fn chosen(asked: &Asked, sets: Option<&[String]>) -> Result<Vec<Arc<Se
         return Err(Problem::no_leader("no set of this process runs"));
     }
     let Some(sets) = sets else {
+        if let Some(own) = asked.console.own.doors().first() {
+            let cluster = own.set.config().cluster.clone();
+            let known = Vec::from_iter(lines.iter().map(|line| line.target()));
+            let missing = missing_sets(asked, Some(&cluster), &known).await;
+            lines.extend(
+                missing
+                    .keys()
+                    .map(|name| Arc::new(own.line_to(name, Vec::new()))),
+            );
+        }
         return Ok(lines);
     };
     let is_known = |set: &&String| lines.iter().any(|line| line.name == **set);
@@ -110,7 +122,12 @@ pub async fn check_is_new<Q: Question>(
         return Ok(());
     }
     for line in asked.console.lines().await {
-        if exists(&line.ask_before_change(asked, question).await?) {
+        let found = match line.ask_before_change(asked, question).await {
+            // The change leaves this set out, and says so.
+            Err(problem) if problem.is_silence() => continue,
+            found => found?,
+        };
+        if exists(&found) {
             return Err(Problem {
                 status: StatusCode::PRECONDITION_FAILED,
                 code: "exists",
@@ -178,16 +195,93 @@ pub async fn send(
 
 /// The sets are independent: an error says which of them have changed.
 pub fn all_accepted(responses: Responses) -> Result<(), Problem> {
-    let Some((set, error)) = responses.failed.into_iter().next() else {
-        return Ok(());
-    };
-    let mut problem = Problem::from(error);
-    let changed = Vec::from_iter(responses.accepted.into_iter().map(|one| one.name)).join(", ");
-    if !changed.is_empty() {
-        problem.message = format!(
-            "{set}: {}. The change was made in {changed}.",
-            problem.message
-        );
+    LeftOut::default().all_accepted(responses)
+}
+
+/// The sets that a change leaves out, because it could not read their state.
+#[derive(Default)]
+pub(crate) struct LeftOut(Vec<(String, Problem)>);
+
+impl LeftOut {
+    /// Keeps the result of a read, or notes the silence of its set.
+    ///
+    /// # Errors
+    /// The set has refused the read.
+    pub fn unless_silent<T>(
+        &mut self,
+        line: &SetLine,
+        read: Result<T, Problem>,
+    ) -> Result<Option<T>, Problem> {
+        match read {
+            Err(problem) if problem.is_silence() => {
+                // Only the read has an unknown outcome. The set gets no change.
+                self.0
+                    .push((line.name.clone(), Problem::no_leader(problem.message)));
+                Ok(None)
+            }
+            read => read.map(Some),
+        }
     }
-    Err(problem)
+
+    /// The warnings for a preview.
+    pub fn warnings(&self) -> Vec<Text> {
+        let sentence =
+            "{set} does not respond, and is left out. Repeat the change when it is back.";
+        let sets = self.0.iter();
+        sets.map(|(set, _)| Text::new("setLeftOut", &[("set", set)], sentence))
+            .collect()
+    }
+
+    /// The problem when no responding set has the topic or group. A silent one may have it.
+    pub fn or_not_found(self, message: String) -> Problem {
+        let silent = self.all_accepted(Responses::default()).err();
+        silent.unwrap_or_else(|| Problem::not_found(message))
+    }
+
+    /// Fails unless the change is whole. The problem names every set that lacks it, and those that have it.
+    pub fn all_accepted(self, responses: Responses) -> Result<(), Problem> {
+        let failed = responses
+            .failed
+            .into_iter()
+            .map(|(set, error)| (set, Problem::from(error)));
+        let is_refused_by_all = self.0.is_empty() && responses.accepted.is_empty();
+        let failed = Vec::from_iter(failed.chain(self.0));
+        let Some((_, mut problem)) = failed.first().cloned() else {
+            return Ok(());
+        };
+        if is_refused_by_all && failed.iter().all(|(_, one)| one.message == problem.message) {
+            return Err(problem);
+        }
+        let mut parts = Vec::from_iter(
+            failed
+                .iter()
+                .map(|(set, one)| format!("{set}: {}.", one.message.trim_end_matches('.'))),
+        );
+        let changed = Vec::from_iter(responses.accepted.into_iter().map(|one| one.name)).join(", ");
+        parts.extend((!changed.is_empty()).then(|| format!("The change was made in {changed}.")));
+        problem.message = parts.join(" ");
+        Err(problem)
+    }
+}
+
+/// Splits the sets into those that respond to a question, and the others.
+///
+/// # Errors
+/// A set refuses the question.
+pub(crate) async fn responding<Q: Question>(
+    asked: &Asked,
+    lines: Vec<Arc<SetLine>>,
+    question: &Q,
+) -> Result<(Vec<Arc<SetLine>>, LeftOut), Problem> {
+    let reads = join_all(
+        lines
+            .iter()
+            .map(|line| line.ask_before_change(asked, question)),
+    )
+    .await;
+    let (mut responding, mut left_out) = (Vec::new(), LeftOut::default());
+    for (line, read) in lines.into_iter().zip(reads) {
+        responding.extend(left_out.unless_silent(&line, read)?.map(|_| line));
+    }
+    Ok((responding, left_out))
 }

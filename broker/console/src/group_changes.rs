@@ -8,14 +8,15 @@ use raftmq_broker_core::admin::views::group_view::AskGroup;
 use raftmq_broker_core::admin::views::values::{
     Big, Maybe, Schemas, Shape, Text, answers, requests,
 };
-use raftmq_client::admin::changes::{Change, delete_group, put_group, reset_offsets};
+use raftmq_client::admin::Responses;
+use raftmq_client::admin::changes::{Change, delete_group, most_common, put_group, reset_offsets};
 use raftmq_remoting::body::SubscriptionGroupConfig;
 use raftmq_remoting::header::ResetOffsetRequestHeader;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::asked::{Asked, Reply};
-use super::changes::{self, CHANGE_TIME, ChangedValue, Undo, difference, differences};
+use super::changes::{self, CHANGE_TIME, ChangedValue, LeftOut, Undo, difference, differences};
 use super::reply::Problem;
 use super::sets::{At, SetLine};
 
@@ -95,18 +96,32 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
         group: name.to_owned(),
     };
     changes::check_is_new(&asked, &question, |group| group.config.is_some()).await?;
-    let (mut sets, mut all) = (Vec::new(), Vec::new());
+    let (mut found, mut left_out) = (Vec::new(), LeftOut::default());
     for line in &lines {
-        let config = line.ask_before_change(&asked, &question).await?.config;
-        let before = config.and_then(|config| serde_json::from_value(config).ok());
-        let (set, after) = (line.target(), wanted.applied(name, before.as_ref()));
+        let read = line.ask_before_change(&asked, &question).await;
+        if let Some(group) = left_out.unless_silent(line, read)? {
+            found.push((
+                line,
+                group
+                    .config
+                    .and_then(|config| serde_json::from_value(config).ok()),
+            ));
+        }
+    }
+    let usual = most_common(found.iter().flat_map(|(_, before)| before)).cloned();
+    let (mut sets, mut all) = (Vec::new(), Vec::new());
+    for (line, before) in found {
+        let (set, after) = (
+            line.target(),
+            wanted.applied(name, before.as_ref().or(usual.as_ref())),
+        );
         all.extend(compare(&line.name, before.as_ref(), &after));
         sets.push(Change { set, before, after });
     }
     if asked.is_preview() {
-        return changes::preview(all, Vec::new());
+        return changes::preview(all, left_out.warnings());
     }
-    changes::all_accepted(put_group(&asked, &sets).await)?;
+    left_out.all_accepted(put_group(&asked, &sets).await)?;
     let path = format!("/groups/{}", super::encoded(name));
     let before = Vec::from_iter(sets.into_iter().map(|set| set.before));
     let back = Undo::to(path, &before, |old| values(old).into());
@@ -117,10 +132,11 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
 pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
     let name = asked.name();
     let clean_offset = asked.query.flag("offsets");
-    let lines = asked.console.lines().await;
+    let lines = changes::chosen(&asked, None).await?;
     let question = AskGroup {
         group: name.to_owned(),
     };
+    let (lines, left_out) = changes::responding(&asked, lines, &question).await?;
     let (mut here, mut members) = (Vec::new(), 0);
     for line in &lines {
         let group = line.ask_before_change(&asked, &question).await?;
@@ -130,9 +146,9 @@ pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
         }
     }
     if here.is_empty() {
-        return Err(Problem::not_found(format!("there is no group {name}")));
+        return Err(left_out.or_not_found(format!("there is no group {name}")));
     }
-    let mut warnings = Vec::new();
+    let mut warnings = left_out.warnings();
     if members > 0 {
         let sentence = "{members} {members|consumer is|consumers are} connected. The group is created again if autoCreateSubscriptionGroup allows it.";
         warnings.push(Text::new("hasMembers", &[("members", &members)], sentence));
@@ -147,7 +163,7 @@ pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
             .filter_map(|set| difference(&set.name, "group", Some(name.to_owned()), None));
         return changes::preview(gone.collect(), warnings);
     }
-    changes::all_accepted(delete_group(&asked, &here, name, clean_offset).await)?;
+    left_out.all_accepted(delete_group(&asked, &here, name, clean_offset).await)?;
     changes::done(None, warnings)
 }
 
@@ -251,8 +267,8 @@ async fn moves<'a>(
     asked: &Asked,
     reset: &Reset,
     lines: &'a [Arc<SetLine>],
-) -> Result<Vec<Move<'a>>, Problem> {
-    let mut all = Vec::new();
+) -> Result<(Vec<Move<'a>>, LeftOut), Problem> {
+    let (mut all, mut left_out) = (Vec::new(), LeftOut::default());
     for line in lines {
         let question = AskReset {
             group: asked.name().to_owned(),
@@ -262,28 +278,30 @@ async fn moves<'a>(
         };
         let told = line
             .ask(&asked.viewer, At::Leader, &question, CHANGE_TIME)
-            .await?;
-        let queues = told.into_iter().flatten();
+            .await;
+        let queues = left_out
+            .unless_silent(line, told)?
+            .flatten()
+            .into_iter()
+            .flatten();
         all.extend(queues.map(|queue| (&**line, queue)));
     }
-    Ok(all)
+    Ok((all, left_out))
 }
 
 /// POST /groups/{group}/reset
 pub async fn reset(asked: Asked) -> Result<Reply, Problem> {
     let group = asked.name();
     let wanted: Reset = asked.json()?;
-    let lines = asked.console.lines().await;
-    let moves = moves(&asked, &wanted, &lines).await?;
+    let lines = changes::chosen(&asked, None).await?;
+    let (moves, left_out) = moves(&asked, &wanted, &lines).await?;
     if moves.is_empty() {
         let topic = &wanted.topic;
-        return Err(Problem::not_found(format!(
-            "{group} has no such queue in {topic}"
-        )));
+        return Err(left_out.or_not_found(format!("{group} has no such queue in {topic}")));
     }
     // No offset brings these messages back alone.
     let retries: i64 = moves.iter().map(|(_, queue)| queue.retries).sum();
-    let mut warnings = Vec::new();
+    let mut warnings = left_out.warnings();
     if retries > 0 {
         let sentence = "{messages} unacknowledged {messages|message is|messages are} skipped, too. This reset cannot be undone.";
         warnings.push(Text::new(
@@ -332,12 +350,23 @@ pub async fn reset(asked: Asked) -> Result<Reply, Problem> {
     if wanted.queues.is_none() && header.is_force {
         let mut sets = Vec::from_iter(moves.iter().map(|(line, _)| line.target()));
         sets.dedup();
-        changes::all_accepted(reset_offsets(&asked, &sets, &header).await)?;
+        left_out.all_accepted(reset_offsets(&asked, &sets, &header).await)?;
     } else {
+        let mut all = Responses::default();
         for (line, queue) in &moves {
             (header.queue_id, header.offset) = (Some(queue.queue), Some(queue.to));
-            changes::all_accepted(reset_offsets(&asked, &[line.target()], &header).await)?;
+            // Each further queue of a silent set would wait for its own timeout.
+            if all.failed.iter().any(|(set, _)| *set == line.name) {
+                continue;
+            }
+            let responses = reset_offsets(&asked, &[line.target()], &header).await;
+            all.failed.extend(responses.failed);
+            for mut one in responses.accepted {
+                one.name = format!("queue {} of {}", queue.queue, line.name);
+                all.accepted.push(one);
+            }
         }
+        left_out.all_accepted(all)?;
     }
     let known = moves.iter().filter_map(|(line, queue)| {
         let offset = Big(queue.committed?);

@@ -190,7 +190,7 @@ pub async fn status(asked: Asked) -> Result<Reply, Problem> {
 
 /// DELETE /dead/{group}/resend
 pub async fn cancel(asked: Asked) -> Result<Reply, Problem> {
-    let sets = asked.console.lines().await;
+    let sets = changes::chosen(&asked, None).await?;
     let cancel = command(asked.name(), &ResendRequest::Cancel);
     let cancels = sets.iter().map(|set| (&**set, cancel.clone()));
     changes::send(&asked, cancels.collect()).await?;

@@ -90,6 +90,7 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
     let wanted: Wanted = asked.json()?;
     let only = (wanted.set != "*").then_some(std::slice::from_ref(&wanted.set));
     let lines = changes::chosen(&asked, only).await?;
+    let (lines, left_out) = changes::responding(&asked, lines, &AskSettings {}).await?;
     let (mut all, mut before) = (Vec::new(), BTreeMap::new());
     for line in &lines {
         let known = line
@@ -117,14 +118,14 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
         }
     }
     if asked.is_preview() {
-        return changes::preview(all, Vec::new());
+        return changes::preview(all, left_out.warnings());
     }
     let sets = Vec::from_iter(lines.iter().map(|line| line.target()));
     let values = wanted.values.iter();
     let values =
         Vec::from_iter(values.map(|(key, value)| (&key[..], value.as_deref().unwrap_or_default())));
     let update = update_settings(&asked, &sets, &values)?;
-    changes::all_accepted(update.await)?;
+    left_out.all_accepted(update.await)?;
     let body = json!({"set": wanted.set, "values": before});
     let back = Undo::new("PUT", "/settings".to_owned(), body);
     changes::done(Some(back), Vec::new())

@@ -10,7 +10,7 @@ use raftmq_remoting::message::perm;
 use serde_json::json;
 
 use super::asked::{Asked, Reply};
-use super::changes::{self, ChangedValue, Undo, difference, differences};
+use super::changes::{self, ChangedValue, LeftOut, Undo, difference, differences};
 use super::merged::OF_LISTS;
 use super::reply::Problem;
 
@@ -109,12 +109,12 @@ fn compare(set: &str, before: Option<&TopicConfig>, after: &TopicConfig) -> Vec<
 }
 
 /// The warnings about a change that all sets have accepted.
-fn warnings_of(outcome: TopicOutcome) -> Result<Vec<Text>, Problem> {
+fn warnings_of(outcome: TopicOutcome, left_out: LeftOut) -> Result<Vec<Text>, Problem> {
     let of_sets = outcome.warnings().into_iter().map(|(set, why)| {
         let sentence = "{set} has accepted the change with a warning: {why}.";
         Text::new("setWarns", &[("set", &set), ("why", &why)], sentence)
     });
-    changes::all_accepted(outcome.sets)?;
+    left_out.all_accepted(outcome.sets)?;
     let groups = outcome.groups_unknown.iter().map(|(set, _)| {
         let sentence = "{set} does not respond. A consumer group that is known only there may skip the first messages of the new queues.";
         Text::new("groupsUnknown", &[("set", set)], sentence)
@@ -138,6 +138,7 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
     let question = AskTopic {
         topic: name.to_owned(),
     };
+    let (lines, left_out) = changes::responding(&asked, lines, &question).await?;
     changes::check_is_new(&asked, &question, Option::is_some).await?;
     let (mut sets, mut all, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
     for line in &lines {
@@ -160,11 +161,13 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
         sets.push(Change { set, before, after });
     }
     if asked.is_preview() {
+        warnings.extend(left_out.warnings());
         return changes::preview(all, warnings);
     }
     let order = wanted.order == Some(true);
     warnings.extend(warnings_of(
         put_topic(&asked, name, &sets, None, order).await,
+        left_out,
     )?);
     let path = format!("/topics/{}", super::encoded(name));
     let before = Vec::from_iter(sets.into_iter().map(|set| set.before));
@@ -188,11 +191,12 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
 pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
     let name = asked.name();
     let only = asked.query.get("set");
-    let mut lines = asked.console.lines().await;
+    let mut lines = changes::chosen(&asked, None).await?;
     lines.retain(|line| only.is_none_or(|set| set == line.name));
     let question = AskTopic {
         topic: name.to_owned(),
     };
+    let (lines, left_out) = changes::responding(&asked, lines, &question).await?;
     let (mut sets, mut messages) = (Vec::new(), 0);
     let mut connected: BTreeSet<String> = BTreeSet::new();
     for line in &lines {
@@ -205,12 +209,12 @@ pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
         }
     }
     if sets.is_empty() {
-        return Err(Problem::not_found(format!("there is no topic {name}")));
+        return Err(left_out.or_not_found(format!("there is no topic {name}")));
     }
     let merged = asked.console.board(&asked.viewer, OF_LISTS).await;
     let topic = merged.topics.iter().find(|topic| topic.name == name);
     let groups = topic.map_or(0, |topic| topic.groups.len());
-    let mut warnings = Vec::new();
+    let mut warnings = left_out.warnings();
     if messages > 0 {
         let sentence = "{messages} {messages|message is|messages are} lost.";
         warnings.push(Text::new(
@@ -237,7 +241,8 @@ pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
     let own = asked.console.own.doors();
     let cluster = own.first().map(|own| own.set.config().cluster.clone());
     let cluster = cluster.ok_or_else(|| Problem::no_leader("no set of this process runs"))?;
-    let outcome = delete_topic(&asked, &cluster, &sets, name, only.is_some()).await;
-    warnings.extend(warnings_of(outcome)?);
+    let others_keep_it = only.is_some() || !left_out.warnings().is_empty();
+    let outcome = delete_topic(&asked, &cluster, &sets, name, others_keep_it).await;
+    warnings.extend(warnings_of(outcome, left_out)?);
     changes::done(None, warnings)
 }
