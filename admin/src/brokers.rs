@@ -1,7 +1,7 @@
 //! The broker sets that a command addresses, and the requests to each of them.
 
 use anyhow::{anyhow, bail};
-use raftmq_client::admin::{Failure, Responses};
+use raftmq_client::admin::{Failure, Responses, removal};
 use raftmq_client::{Admin, ClientError};
 use raftmq_remoting::body::{ClusterInfo, TopicRouteData};
 use raftmq_remoting::response_code;
@@ -31,7 +31,10 @@ impl Brokers {
     /// # Errors
     /// No name server answers, or there is no such cluster or set.
     pub async fn sets(&self, admin: &Admin) -> anyhow::Result<Vec<BrokerSet>> {
-        chosen(admin, self.addr.as_deref(), self.cluster.as_deref()).await
+        match self.cluster() {
+            Some(cluster) => whole_cluster(admin, cluster).await,
+            None => chosen(admin, self.addr.as_deref(), None).await,
+        }
     }
 
     /// Every replica as a set of its own.
@@ -41,7 +44,11 @@ impl Brokers {
     pub async fn replicas(&self, admin: &Admin) -> anyhow::Result<Vec<BrokerSet>> {
         let sets = self.sets(admin).await?;
         let addrs = sets.iter().flat_map(|set| &set.addrs);
-        Ok(addrs.map(|addr| BrokerSet::alone(addr)).collect())
+        let down = sets.iter().filter(|set| set.addrs.is_empty()).cloned();
+        Ok(addrs
+            .map(|addr| BrokerSet::alone(addr))
+            .chain(down)
+            .collect())
     }
 }
 
@@ -98,6 +105,39 @@ pub async fn chosen(
 /// No name server answers, nothing is registered, or there is no such cluster.
 pub async fn registered(admin: &Admin, cluster: Option<&str>) -> anyhow::Result<Vec<BrokerSet>> {
     sets::of_cluster(&cluster_info(admin).await?, cluster)
+}
+
+/// The sets of a cluster. Those that are wholly down have no addresses, so that every request to them is a reported failure.
+///
+/// # Errors
+/// As [`registered`].
+pub async fn whole_cluster(admin: &Admin, cluster: &str) -> anyhow::Result<Vec<BrokerSet>> {
+    let mut sets = registered(admin, Some(cluster)).await?;
+    let missing = removal::missing_sets(admin, Some(cluster), &sets).await;
+    sets.extend(missing.into_keys().map(|name| BrokerSet {
+        name,
+        addrs: Vec::new(),
+    }));
+    Ok(sets)
+}
+
+/// As [`of_topic`], with the sets of the topic's clusters that are wholly down: no route says whether they have the topic.
+///
+/// # Errors
+/// As [`of_topic`].
+pub async fn of_topic_to_change(
+    admin: &Admin,
+    topic: &str,
+    cluster: Option<&str>,
+) -> anyhow::Result<Vec<BrokerSet>> {
+    let mut sets = of_topic(admin, topic, cluster).await?;
+    for (cluster, names) in cluster_info(admin).await?.cluster_addr_table {
+        if sets.iter().any(|set| names.contains(&set.name)) {
+            let all = whole_cluster(admin, &cluster).await?.into_iter();
+            sets.extend(all.filter(|set| set.addrs.is_empty()));
+        }
+    }
+    Ok(sets)
 }
 
 /// All clusters.
@@ -200,6 +240,21 @@ pub fn complete(failures: &[Failure]) -> anyhow::Result<()> {
         why => format!("{name}: {why}"),
     };
     sets::none_failed(&Vec::from_iter(failures.iter().map(line)))
+}
+
+/// Ends a change that prints no line for each set.
+///
+/// # Errors
+/// There are failures. The error also names the sets that have made the change.
+pub fn whole(responses: &Responses) -> anyhow::Result<()> {
+    let changed = Vec::from_iter(responses.accepted.iter().map(|one| one.name.as_str()));
+    complete(&responses.failed).map_err(|error| match changed.is_empty() {
+        true => error,
+        false => anyhow!(
+            "{error}\nThe change was made in {}. Repeat the command for the rest",
+            changed.join(", ")
+        ),
+    })
 }
 
 /// Prints a line for the address of each set that has accepted a change.

@@ -104,8 +104,7 @@ pub async fn reach<T>(
             answer => return answer.map(|found| (addr.as_str(), found)),
         }
     }
-    let why = unreachable.join("; ");
-    Err(ClientError::NotSent { why })
+    Err(BrokerSet::not_reached(&unreachable))
 }
 
 /// Sends a change to the first address that takes it.

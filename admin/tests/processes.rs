@@ -14,8 +14,14 @@ mod console_and_mqadmin;
 mod elect_master;
 #[path = "processes/external_address.rs"]
 mod external_address;
+#[path = "processes/late_changes.rs"]
+mod late_changes;
 #[path = "processes/new_sets.rs"]
 mod new_sets;
+#[path = "processes/partial_changes.rs"]
+mod partial_changes;
+#[path = "processes/removed_sets.rs"]
+mod removed_sets;
 #[path = "processes/replaced_machines.rs"]
 mod replaced_machines;
 #[path = "processes/second_site.rs"]

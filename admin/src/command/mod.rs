@@ -71,6 +71,8 @@ pub enum Command {
     DrainMachine(process::drain::Args),
     /// Creates another broker set on running processes, with the topics that all other sets have
     AddSet(process::add_set::Args),
+    /// Stops the sends to a broker set, and retires it when no message waits there; its files stay
+    RemoveSet(process::remove_set::Args),
     /// Moves a replica of a set to another process
     MoveReplica(process::move_replica::Args),
     /// Starts a broker in a running process, from a configuration file on its machine
@@ -134,6 +136,7 @@ pub async fn run(admin: &Admin, command: &Command) -> anyhow::Result<ExitCode> {
         Command::Rebalance(args) => process::rebalance::run(admin, args).await,
         Command::DrainMachine(args) => process::drain::run(admin, args).await,
         Command::AddSet(args) => process::add_set::run(admin, args).await,
+        Command::RemoveSet(args) => process::remove_set::run(admin, args).await,
         Command::MoveReplica(args) => process::move_replica::run(admin, args).await,
         Command::AddBroker(args) => process::containers::add(admin, args).await,
         Command::RemoveBroker(args) => process::containers::remove(admin, args).await,

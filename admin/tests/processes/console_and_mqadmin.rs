@@ -11,7 +11,7 @@ use super::*;
 const SETS: [&str; 3] = ["broker-a", "broker-b", "broker-c"];
 
 /// Three machines with three sets. Returns the port of n0's console, too.
-async fn three_machines() -> (LoopbackMachines, u16) {
+pub async fn three_machines() -> (LoopbackMachines, u16) {
     let mut machines = idle_machines(3);
     let console = machines.ports[0] + CONSOLE_PORT;
     let mut line = machines.cluster_line(0, 3);
@@ -28,7 +28,7 @@ async fn three_machines() -> (LoopbackMachines, u16) {
 }
 
 /// The status and the body of the console's response.
-async fn request(port: u16, what: &str, body: &Value) -> (u16, Value) {
+pub async fn request(port: u16, what: &str, body: &Value) -> (u16, Value) {
     let (method, path) = what.split_once(' ').unwrap();
     let body = body.to_string();
     let text = format!(

@@ -1,12 +1,13 @@
 //! Users and what they may do: RocketMQ's ACL 2.0.
 
 mod plain;
-pub mod policies;
-pub mod users;
+mod policies;
+pub mod tables;
+mod users;
 
 use raftmq_client::{Admin, ClientError};
 
-use crate::brokers::{self, Brokers};
+use crate::brokers::{self, Answers, Brokers};
 
 #[derive(clap::Subcommand)]
 #[command(rename_all = "camelCase")]
@@ -85,12 +86,22 @@ fn listed(text: &str) -> Vec<String> {
         .collect()
 }
 
-/// The answers of several sets, each different one once.
-fn once<'a, T: Clone + PartialEq + 'a>(said: impl Iterator<Item = &'a T>) -> Vec<T> {
+/// The users or policies of several sets, each different one once. A warning names those that some sets lack.
+fn once<T: Clone + PartialEq>(responses: &Answers<'_, Vec<T>>, name: fn(&T) -> String) -> Vec<T> {
     let mut all: Vec<T> = Vec::new();
-    for one in said {
-        if !all.contains(one) {
-            all.push(one.clone());
+    for one in responses.found.iter().flat_map(|set| &set.found) {
+        if all.contains(one) {
+            continue;
+        }
+        let having = responses.found.iter().filter(|set| set.found.contains(one));
+        let having = Vec::from_iter(having.map(|response| response.set.name.as_str()));
+        all.push(one.clone());
+        if having.len() < responses.found.len() {
+            eprintln!(
+                "mqadmin: the sets differ: {} is only in {}",
+                name(one),
+                having.join(", ")
+            );
         }
     }
     all

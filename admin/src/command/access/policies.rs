@@ -119,8 +119,12 @@ pub async fn list(admin: &Admin, args: &ListArgs) -> anyhow::Result<()> {
         admin.all_policies_at(addr, subject, resource).await
     };
     let answers = brokers::ask_each(&sets, list).await;
-    let all = answers.found.iter().flat_map(|answer| &answer.found);
-    show(once(all))?;
+    show(once(&answers, |info| {
+        format!(
+            "a list of policies of {}",
+            info.subject.as_deref().unwrap_or("-")
+        )
+    }))?;
     answers.complete()
 }
 
@@ -170,17 +174,6 @@ pub struct CopyArgs {
     /// User:NAME, comma-separated [default: all]
     #[arg(short = 's', long = "subjects", value_name = "SUBJECTS")]
     subjects: Option<String>,
-}
-
-impl CopyArgs {
-    /// The policies of all users.
-    pub fn all(from: &str, to: &str) -> Self {
-        Self {
-            from: from.to_owned(),
-            to: to.to_owned(),
-            subjects: None,
-        }
-    }
 }
 
 pub async fn copy(admin: &Admin, args: &CopyArgs) -> anyhow::Result<()> {

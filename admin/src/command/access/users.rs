@@ -124,8 +124,11 @@ pub async fn list(admin: &Admin, args: &ListArgs) -> anyhow::Result<()> {
     let sets = args.brokers.sets(admin).await?;
     let list = async |addr: &str| admin.users_at(addr, &args.filter).await;
     let answers = brokers::ask_each(&sets, list).await;
-    let all = answers.found.iter().flat_map(|answer| &answer.found);
-    show(once(all))?;
+    show(once(&answers, |user| {
+        let [name, kind, status] = [&user.username, &user.user_type, &user.user_status]
+            .map(|text| text.as_deref().unwrap_or("-"));
+        format!("the user {name} ({kind}, {status})")
+    }))?;
     answers.complete()
 }
 
@@ -161,17 +164,6 @@ pub struct CopyArgs {
     /// Names, comma-separated [default: all]
     #[arg(short = 'u', long = "usernames", value_name = "USERS")]
     names: Option<String>,
-}
-
-impl CopyArgs {
-    /// All users.
-    pub fn all(from: &str, to: &str) -> Self {
-        Self {
-            from: from.to_owned(),
-            to: to.to_owned(),
-            names: None,
-        }
-    }
 }
 
 /// # Errors

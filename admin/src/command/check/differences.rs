@@ -2,7 +2,7 @@
 //!
 //! Operators make sets differ on purpose, so a difference is reported as OK, with the command that removes it. Only what
 //! a set lacks when it was added and never filled is a warning: all topics, or a setting that protects messages. So are
-//! different [`retentions`] in a bucket.
+//! different [`retentions`] in a bucket, and different types of a topic or group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,7 +58,7 @@ pub async fn look(
             continue;
         }
         let mut sets = Vec::new();
-        for (done, (set, addr)) in leaders.enumerate() {
+        for (done, (set, addr)) in leaders.clone().enumerate() {
             status_line::reading("topics and groups", cluster, done, count);
             match contents(admin, info, set, addr).await {
                 Ok(contents) => sets.push(Contents {
@@ -73,6 +73,7 @@ pub async fn look(
             }
         }
         findings.extend(judge(cluster, &sets));
+        findings.extend(super::access::look(admin, cluster, leaders).await);
     }
     findings
 }
@@ -117,6 +118,7 @@ fn judge(cluster: &str, sets: &[Contents]) -> Vec<Finding> {
         findings.extend(missing_topics(set, sets));
         findings.extend(missing_groups(set, sets));
     }
+    findings.extend(different_types(cluster, sets));
     let topics = unequal(sets.iter().map(|set| &set.topics));
     let groups = unequal(sets.iter().map(|set| &set.groups));
     for (names, check, noun, command, flag) in [
@@ -142,8 +144,54 @@ fn judge(cluster: &str, sets: &[Contents]) -> Vec<Finding> {
     findings
 }
 
+/// With these differences, sends fail or messages lose their order in some sets.
+fn different_types(cluster: &str, sets: &[Contents]) -> Vec<Finding> {
+    let topics = Vec::from_iter(sets.iter().map(|set| {
+        BTreeMap::from_iter(set.topics.iter().map(|(name, topic)| {
+            let kind = topic
+                .attributes
+                .get("message.type")
+                .map_or("NORMAL", String::as_str);
+            (
+                name.clone(),
+                format!("-a +message.type={kind} -o {}", topic.order),
+            )
+        }))
+    }));
+    let groups = Vec::from_iter(sets.iter().map(|set| {
+        let groups = set.groups.iter();
+        BTreeMap::from_iter(groups.map(|(name, group)| {
+            (
+                name.clone(),
+                format!("-o {}", group.consume_message_orderly),
+            )
+        }))
+    }));
+    let mut findings = Vec::new();
+    for (tables, check, noun, command) in [
+        (topics, "topics", "topic", "updateTopic -t"),
+        (groups, "groups", "consumer group", "updateSubGroup -g"),
+    ] {
+        let names = unequal(tables.iter());
+        let Some(first) = names.first() else {
+            continue;
+        };
+        let each = sets.iter().zip(&tables);
+        let each = each
+            .filter_map(|(set, table)| Some(format!("{} has {}", set.name, table.get(*first)?)));
+        let text = format!(
+            "the sets of {cluster} have different types for {}: for {first}, {}. To correct one: mqadmin {command} {first} -b SET with the \
+             wanted options",
+            named(&names, noun),
+            Vec::from_iter(each).join(", ")
+        );
+        findings.push(Finding::new(Level::Warn, check, text));
+    }
+    findings
+}
+
 /// `7 topics (a, b, c, d, e, …)`.
-fn named(names: &[&str], noun: &str) -> String {
+pub(super) fn named(names: &[&str], noun: &str) -> String {
     let shown = names[..names.len().min(MAX_NAMES)].join(", ");
     let more = if names.len() > MAX_NAMES { ", …" } else { "" };
     format!("{} ({shown}{more})", counted(names.len(), noun))

@@ -3,6 +3,7 @@
 //! It checks name servers ([`names`]), the [`health`] of each set, how the sets differ ([`differences`]), the lag of
 //! consumers ([`groups`]), and what they lose by it ([`unconsumed`]). The checks are functions of the responses, so that tests run them without a cluster.
 
+mod access;
 mod differences;
 mod external_ports;
 pub mod groups;
@@ -11,14 +12,15 @@ mod next_step;
 mod retentions;
 mod unconsumed;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use raftmq_client::Admin;
 use raftmq_client::admin::health::{self, SetState, StoreState};
 pub use raftmq_client::admin::health::{Finding, Level};
-use raftmq_client::admin::members;
+use raftmq_client::admin::{members, removal};
 use raftmq_remoting::body::{RaftStatus, TieredStatus};
+use raftmq_remoting::header::set_memory::{NAMESPACE, UNKNOWN_CLUSTER};
 
 use self::next_step::Stopped;
 use crate::output;
@@ -95,7 +97,20 @@ async fn look(admin: &Admin, args: &Args) -> (Vec<Finding>, Vec<(String, Stopped
     let (has_name_server, info) = (info.is_some(), info.unwrap_or_default());
     let mut stopped = Vec::new();
     let is_there = |name: &String| info.broker_addr_table.contains_key(name);
-    for name in args.expected.iter().filter(|name| !is_there(name)) {
+    let mut expected = BTreeSet::from_iter(args.expected.iter().cloned());
+    let registered = sets::of_cluster(&info, None).unwrap_or_default();
+    for (name, cluster) in removal::missing_sets(admin, args.cluster.as_deref(), &registered).await
+    {
+        if cluster != UNKNOWN_CLUSTER {
+            expected.insert(name);
+        } else if !expected.contains(&name) {
+            let text = format!(
+                "a name server remembers a set {name}, and no broker of it is registered. If it was retired: mqadmin deleteKvConfig -s {NAMESPACE} -k {name}"
+            );
+            findings.push(Finding::new(Level::Warn, "leader", text));
+        }
+    }
+    for name in expected.iter().filter(|name| !is_there(name)) {
         let text = format!("{name} is missing: no broker of it is registered");
         findings.push(Finding::new(Level::Fail, "leader", text));
         match has_name_server {

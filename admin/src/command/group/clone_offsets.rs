@@ -28,12 +28,12 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let Args {
         from, to, topic, ..
     } = args;
-    let sets = brokers::of_topic(admin, topic, None).await?;
+    let sets = brokers::of_topic_to_change(admin, topic, None).await?;
     let groups = brokers::ask_each(&sets, async |addr: &str| admin.groups_at(addr).await).await;
-    groups.complete()?;
     for group in [from, to] {
         let mut known = groups.found.iter();
         if !known.any(|answer| answer.found.contains_key(group)) {
+            groups.complete()?;
             bail!("there is no consumer group {group}");
         }
     }
@@ -45,7 +45,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     };
     let responses = changes::clone_offsets(admin, &sets, &header).await;
     brokers::print_warnings(&responses);
-    brokers::complete(&responses.failed)?;
+    brokers::whole(&responses)?;
     output::print(&format!(
         "clone group offset success. srcGroup[{from}], destGroup=[{to}], topic[{topic}]\n"
     ))

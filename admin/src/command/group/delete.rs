@@ -1,12 +1,13 @@
 //! `deleteSubGroup`.
 
 use raftmq_client::Admin;
-use raftmq_client::admin::changes;
+use raftmq_client::admin::{Failure, changes};
 use raftmq_remoting::names::{dlq_topic, retry_topic};
 use raftmq_remoting::response_code;
 
 use crate::brokers::{self, Brokers};
-use crate::output;
+use crate::command::topic::delete::report;
+use crate::sets::none_failed;
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -25,7 +26,7 @@ pub struct Args {
 pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let group = &args.group;
     let remove_offset = args.remove_offset.unwrap_or_default();
-    let sets = args.brokers.sets(admin).await?;
+    let mut sets = args.brokers.sets(admin).await?;
     let responses = changes::delete_group(admin, &sets, group, remove_offset).await;
     let place = match args.brokers.cluster() {
         Some(cluster) => format!(" in cluster [{cluster}]"),
@@ -34,21 +35,31 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     brokers::print_accepted(&responses, |addr| {
         format!("delete subscription group [{group}] from broker [{addr}]{place} success.")
     })?;
-    brokers::complete(&responses.failed)?;
-    if let Some(cluster) = args.brokers.cluster() {
+    let mut failures = Vec::from_iter(
+        brokers::complete(&responses.failed)
+            .err()
+            .map(|error| error.to_string()),
+    );
+    // A set that keeps the group keeps its topics, too.
+    sets.retain(|set| responses.accepted.iter().any(|one| one.name == set.name));
+    let is_partial = !failures.is_empty();
+    if let Some(cluster) = args.brokers.cluster().filter(|_| !sets.is_empty()) {
         for topic in [retry_topic(group), dlq_topic(group)] {
-            match admin.delete_topic(cluster, &topic).await {
-                // The POP retries of another group can have the same topic.
-                Err(error) if error.code() == Some(response_code::ILLEGAL_OPERATION) => {
-                    eprintln!("mqadmin: {topic} is not deleted: {error}");
-                    continue;
-                }
-                deleted => deleted?,
+            let outcome = changes::delete_topic(admin, cluster, &sets, &topic, is_partial).await;
+            let failed = &outcome.sets.failed;
+            // The POP retries of another group can have the same topic.
+            let is_shared =
+                |(_, error): &Failure| error.code() == Some(response_code::ILLEGAL_OPERATION);
+            if let Some((_, error)) = failed.first().filter(|_| failed.iter().all(is_shared)) {
+                eprintln!("mqadmin: {topic} is not deleted: {error}");
+            } else if is_partial && failed.is_empty() {
+                brokers::print_accepted(&outcome.sets, |addr| {
+                    format!("delete topic [{topic}] from broker [{addr}] success.")
+                })?;
+            } else if let Err(error) = report(&outcome, cluster, &topic) {
+                failures.push(format!("{topic}: {error}"));
             }
-            output::print(&format!(
-                "delete topic [{topic}] from cluster [{cluster}] success.\n"
-            ))?;
         }
     }
-    Ok(())
+    none_failed(&failures)
 }

@@ -8,7 +8,7 @@ use raftmq_remoting::header::ResetOffsetRequestHeader;
 use raftmq_remoting::offset_jump;
 use serde::Serialize;
 
-use crate::sets::BrokerSet;
+use crate::sets::{BrokerSet, none_failed};
 use crate::{brokers, output, table, times};
 
 /// The timestamp that stands for the end of each queue.
@@ -62,14 +62,28 @@ pub struct Args {
 /// # Errors
 /// There is no such topic or group, the answer was no, or a set refuses. The other sets have done it then.
 pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
-    let sets = match &args.addr {
+    let mut sets = match &args.addr {
         Some(place) => vec![brokers::at(admin, place).await?],
-        None => brokers::of_topic(admin, &args.topic, args.cluster.as_deref()).await?,
+        None => brokers::of_topic_to_change(admin, &args.topic, args.cluster.as_deref()).await?,
     };
+    let mut failures = Vec::new();
     if !args.yes {
         let mut preview = Vec::new();
-        for set in &sets {
-            preview.append(&mut look(admin, set, args).await?);
+        // A set is reset only if its part was in the preview.
+        for set in std::mem::take(&mut sets) {
+            match look(admin, &set, args).await {
+                Ok(mut changes) => {
+                    preview.append(&mut changes);
+                    sets.push(set);
+                }
+                Err(error) => failures.push(format!("{error:#}")),
+            }
+        }
+        if sets.is_empty() {
+            return none_failed(&failures);
+        }
+        for failure in &failures {
+            eprintln!("mqadmin: left out: {failure}");
         }
         if !output::is_json() {
             output::print(&render_preview(&preview))?;
@@ -91,7 +105,12 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         offsets.extend(body.offset_table.iter().map(Offset::of));
     }
     output::show(&offsets, |offsets| render(offsets))?;
-    brokers::complete(&responses.failed)
+    failures.extend(
+        brokers::complete(&responses.failed)
+            .err()
+            .map(|error| error.to_string()),
+    );
+    none_failed(&failures)
 }
 
 /// A queue before its offset is changed.

@@ -1,4 +1,5 @@
-//! `updateSubGroup`: creates a consumer group, or changes some settings of an existing one.
+//! `updateSubGroup`: creates a consumer group, or changes some settings of an existing one. A set that lacks the group starts from
+//! its settings in the other sets.
 
 use std::collections::BTreeMap;
 
@@ -9,6 +10,7 @@ use raftmq_remoting::body::{GroupRetryPolicy, SubscriptionGroupConfig};
 use super::config::described;
 use crate::brokers::{self, Brokers};
 use crate::output;
+use crate::sets::BrokerSet;
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -84,10 +86,37 @@ fn attributes(text: &str) -> Result<Attributes, String> {
 pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let sets = args.brokers.sets(admin).await?;
     let known = brokers::ask_each(&sets, async |addr| admin.groups_at(addr).await).await;
-    let mut changes = Vec::from_iter(known.found.iter().map(|one| Change {
-        set: one.set.clone(),
-        before: one.found.get(&args.group).cloned(),
-        after: args.change(one.found.get(&args.group).cloned()),
+    let mut present = Vec::from_iter(
+        known
+            .found
+            .iter()
+            .filter_map(|one| one.found.get(&args.group).cloned()),
+    );
+    if let ([set], [], None) = (&sets[..], &present[..], args.brokers.cluster()) {
+        present = in_other_sets(admin, set, &args.group).await;
+    }
+    let usual = changes::most_common(&present);
+    let mut changes = Vec::from_iter(known.found.iter().map(|one| {
+        let before = one.found.get(&args.group).cloned();
+        let mut after = args.change(before.clone().or_else(|| usual.cloned()));
+        // A new group has no attribute that a change could delete.
+        for (name, value) in usual
+            .iter()
+            .filter(|_| before.is_none())
+            .flat_map(|usual| &usual.attributes)
+        {
+            if after.attributes.remove(&format!("-{name}")).is_none() {
+                after
+                    .attributes
+                    .entry(format!("+{name}"))
+                    .or_insert_with(|| value.clone());
+            }
+        }
+        Change {
+            set: one.set.clone(),
+            before,
+            after,
+        }
     }));
     let responses = changes::put_group(admin, &changes).await;
     brokers::print_accepted(&responses, |addr| {
@@ -101,6 +130,33 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     });
     output::print_different(changes.iter().map(|change| described(&change.after)))?;
     brokers::complete(&[known.failures, responses.failed].concat())
+}
+
+/// The group's settings in the other sets of a set's cluster, as far as they respond. `-b ADDR` works without a name server.
+async fn in_other_sets(
+    admin: &Admin,
+    own: &BrokerSet,
+    group: &str,
+) -> Vec<SubscriptionGroupConfig> {
+    let all = admin
+        .cluster_info()
+        .await
+        .unwrap_or_default()
+        .broker_addr_table
+        .into_values();
+    let (own, mut others): (Vec<_>, Vec<_>) = all.partition(|set| {
+        set.broker_addrs
+            .values()
+            .any(|addr| own.addrs.contains(addr))
+    });
+    others.retain(|set| own.iter().any(|own| own.cluster == set.cluster));
+    let others = Vec::from_iter(others.into_iter().map(BrokerSet::from));
+    let known = brokers::ask_each(&others, async |addr| admin.groups_at(addr).await).await;
+    known
+        .found
+        .into_iter()
+        .filter_map(|mut one| one.found.remove(group))
+        .collect()
 }
 
 impl Args {

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use raftmq_client::Admin;
-use raftmq_client::admin::members;
+use raftmq_client::admin::{members, removal};
 use raftmq_remoting::body::{ClusterInfo, ProcessStatus};
 
 use super::fill_set;
 use crate::output;
 use crate::progress::{self, Found};
-use crate::sets::{listed, told};
+use crate::sets::{self, listed, told};
 
 /// Longest time without progress until the new set has a leader.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -49,6 +49,13 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     }
     let known = admin.cluster_info().await?;
     check(name, &processes, &known)?;
+    let others = sets::of_cluster(&known, Some(&processes[0].cluster)).unwrap_or_default();
+    if removal::removed_sets(admin, &others)
+        .await
+        .contains_key(name)
+    {
+        bail!("{name} was removed from the cluster: choose another name");
+    }
     // A set that is registered and has passed the check is only continued.
     let may_create = args.accepts_loss || known.broker_addr_table.contains_key(name);
     if !may_create && admin.remembered_sets().await?.contains(name) {

@@ -6,7 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftmq_client::Admin;
-use raftmq_client::admin::changes::consumer_groups;
+use raftmq_client::admin::changes::{consumer_groups, most_common};
+use raftmq_client::admin::removal;
 use raftmq_remoting::body::{SetMessageRequestModeRequestBody, TopicConfig};
 use raftmq_remoting::names::{
     SYSTEM_TOPIC_PREFIX, SYSTEM_TOPICS, is_client_group, is_dlq_topic, is_retry_topic,
@@ -16,7 +17,7 @@ use raftmq_remoting::response_code;
 
 use super::set_settings;
 use crate::brokers;
-use crate::command::access::{policies, users};
+use crate::command::access::tables;
 use crate::output;
 use crate::sets::{self, BrokerSet, told};
 use crate::words::counted;
@@ -31,14 +32,20 @@ type Topics = BTreeMap<String, TopicConfig>;
 pub async fn run(admin: &Admin, cluster: &str, name: &str, to: &str) -> anyhow::Result<()> {
     let mut others = sets::of_cluster(&brokers::cluster_info(admin).await?, Some(cluster))?;
     others.retain(|set| set.name != name);
-    let Some(first) = others.first().and_then(|set| set.addrs.first()) else {
+    if others.is_empty() {
         return output::print(&format!(
             "{cluster} has no other set: {name} has no topics\n"
         ));
-    };
+    }
+    for record in removal::removed_sets(admin, &others).await.values() {
+        brokers::complete(
+            &removal::record(admin, &[BrokerSet::alone(to)], record)
+                .await
+                .failed,
+        )?;
+    }
     copy_settings(admin, &others, name, to).await?;
-    users::copy(admin, &users::CopyArgs::all(first, to)).await?;
-    policies::copy(admin, &policies::CopyArgs::all(first, to)).await?;
+    copy_access(admin, &others, name, to).await?;
     copy_groups(admin, &others, to).await?;
     copy_consume_modes(admin, &others, to).await?;
 
@@ -99,6 +106,60 @@ async fn copy_settings(
     Ok(())
 }
 
+/// Gives the set the users and policies that most other sets have. A user of fewer sets may be left from an incomplete deletion.
+async fn copy_access(
+    admin: &Admin,
+    others: &[BrokerSet],
+    name: &str,
+    to: &str,
+) -> anyhow::Result<()> {
+    let responses = brokers::ask_each(others, async |addr| tables::at(admin, addr).await).await;
+    responses.complete()?;
+    let (sets, present) = (&responses.found, tables::at(admin, to).await?.users);
+    let config = admin.broker_config(to).await?;
+    let authenticates = config
+        .get("authenticationEnabled")
+        .is_some_and(|on| on == "true");
+    for user in BTreeSet::from_iter(sets.iter().flat_map(|set| set.found.users.keys())) {
+        let versions = Vec::from_iter(
+            sets.iter()
+                .map(|set| (set.found.users.get(user), set.found.policies.get(user))),
+        );
+        let having = versions.iter().filter(|(info, _)| info.is_some());
+        let is_usual = 2 * having.clone().count() >= sets.len();
+        let Some(usual @ (Some(info), policies)) = most_common(having).filter(|_| is_usual) else {
+            eprintln!("mqadmin: the user {user} is not copied, because most sets lack it");
+            continue;
+        };
+        let from = sets[versions.iter().position(|one| one == usual).unwrap_or(0)].addr;
+        match (&info.password, present.contains_key(user)) {
+            // Clients would be refused as soon as the set has their topics.
+            (None, _) if authenticates => anyhow::bail!(
+                "{from} returns the password of {user} to super users only: repeat the command as one"
+            ),
+            (None, false) => {
+                eprintln!(
+                    "mqadmin: the user {user} is not copied, because brokers return no password while authentication is off. Before you turn \
+                     it on, run `mqadmin createUser -b {name} -u {user} -p PASSWORD`, and repeat this command for the policies"
+                );
+                continue;
+            }
+            (_, true) => admin.update_user_at(to, info).await?,
+            (_, false) => admin.create_user_at(to, info).await?,
+        }
+        output::print(&format!(
+            "copy user of {user} from {from} to {to} success.\n"
+        ))?;
+        if let Some(policies) = policies {
+            admin.put_policies_at(to, policies).await?;
+            output::print(&format!(
+                "copy acl of User:{user} from {from} to {to} success.\n"
+            ))?;
+        }
+    }
+    Ok(())
+}
+
 /// Gives the set every consume mode that another set has and it has not.
 async fn copy_consume_modes(admin: &Admin, others: &[BrokerSet], to: &str) -> anyhow::Result<()> {
     let ask = async |addr: &str| match admin.consume_modes_at(addr).await {
@@ -111,7 +172,11 @@ async fn copy_consume_modes(admin: &Admin, others: &[BrokerSet], to: &str) -> an
     let key =
         |mode: &SetMessageRequestModeRequestBody| (mode.consumer_group.clone(), mode.topic.clone());
     let mut present: BTreeSet<_> = ask(to).await?.iter().map(key).collect();
+    let mut versions: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for mode in asked.found.iter().flat_map(|answer| &answer.found) {
+        versions.entry(key(mode)).or_default().push(mode);
+    }
+    for mode in versions.into_values().filter_map(most_common) {
         if present.insert(key(mode)) {
             let set = admin.set_consume_mode_at(to, mode).await;
             set.map_err(|e| anyhow::anyhow!("{}: {}", mode.consumer_group, told(&e)))?;
@@ -124,24 +189,34 @@ async fn copy_consume_modes(admin: &Admin, others: &[BrokerSet], to: &str) -> an
 async fn copy_groups(admin: &Admin, others: &[BrokerSet], to: &str) -> anyhow::Result<()> {
     let asked = brokers::ask_each(others, async |addr| admin.groups_at(addr).await).await;
     asked.complete()?;
-    let mut present = admin.groups_at(to).await?;
-    for (name, group) in asked.found.into_iter().flat_map(|answer| answer.found) {
+    let present = admin.groups_at(to).await?;
+    for (name, group) in usual(&Vec::from_iter(
+        asked.found.into_iter().map(|answer| answer.found),
+    )) {
         if is_system_group(&name) || is_client_group(&name) || present.contains_key(&name) {
             continue;
         }
         let made = admin.create_group_at(to, &group).await;
         made.map_err(|e| anyhow::anyhow!("{name}: {}", told(&e)))?;
-        present.insert(name, group);
     }
     Ok(())
 }
 
-/// The topics that every set has, as the first set has them.
-fn on_all(mut sets: Vec<Topics>) -> Topics {
-    let mut all = match sets.is_empty() {
-        true => Topics::new(),
-        false => sets.remove(0),
+/// Every topic or group of these sets, with its most common settings.
+fn usual<T: Clone + PartialEq>(sets: &[BTreeMap<String, T>]) -> BTreeMap<String, T> {
+    let names = BTreeSet::from_iter(sets.iter().flat_map(BTreeMap::keys));
+    let with_settings = |name: &String| {
+        Some((
+            name.clone(),
+            most_common(sets.iter().filter_map(|set| set.get(name)))?.clone(),
+        ))
     };
+    names.into_iter().filter_map(with_settings).collect()
+}
+
+/// The topics that every set has, with their most common settings.
+fn on_all(sets: Vec<Topics>) -> Topics {
+    let mut all = usual(&sets);
     all.retain(|name, _| sets.iter().all(|topics| topics.contains_key(name)));
     all
 }

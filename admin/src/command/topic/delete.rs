@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use raftmq_client::admin::changes::{self, TopicOutcome};
 use raftmq_client::{Admin, ClientError};
 use raftmq_remoting::body::TopicOffset;
 use raftmq_remoting::offset_jump;
@@ -41,11 +42,35 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
             output::confirm(&question(admin, args).await, false)?;
         }
     }
-    admin.delete_topic(cluster, topic).await?;
+    let sets = brokers::whole_cluster(admin, cluster).await?;
+    let outcome = changes::delete_topic(admin, cluster, &sets, topic, false).await;
+    report(&outcome, cluster, topic)?;
+    match outcome.name_servers.is_empty() {
+        true => output::print(&format!(
+            "delete topic [{topic}] from NameServer success.\n"
+        )),
+        false => Ok(()),
+    }
+}
+
+/// Prints the outcome of a deletion. A name server that cannot be reached is only a warning, because it gets its routes from the sets.
+///
+/// # Errors
+/// A set may still have the topic, or a name server has refused.
+pub fn report(outcome: &TopicOutcome, cluster: &str, topic: &str) -> anyhow::Result<()> {
+    let failures = outcome.name_servers.iter().cloned();
+    let (refused, silent): (Vec<_>, Vec<_>) =
+        failures.partition(|(_, error)| error.code().is_some());
+    for (addr, error) in silent {
+        eprintln!(
+            "mqadmin: name server {addr} may keep the route or order configuration of {topic}: {error}"
+        );
+    }
+    brokers::whole(&outcome.sets)?;
     output::print(&format!(
-        "delete topic [{topic}] from cluster [{cluster}] success.\n\
-         delete topic [{topic}] from NameServer success.\n"
-    ))
+        "delete topic [{topic}] from cluster [{cluster}] success.\n"
+    ))?;
+    brokers::complete(&refused)
 }
 
 /// The groups whose connected consumers subscribe to the topic, as far as its sets respond.

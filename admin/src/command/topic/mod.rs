@@ -3,7 +3,7 @@
 mod allocate;
 mod clusters;
 mod consume_queue;
-mod delete;
+pub mod delete;
 pub mod list;
 mod order;
 mod perm;

@@ -1,0 +1,80 @@
+//! A change whose caller has given up does not run later.
+
+use raftmq_remoting::client::{ClientOptions, RemotingClient};
+use raftmq_remoting::{RemotingCommand, request_code};
+
+use super::partial_changes::three_lone_sets;
+use super::*;
+
+fn delete_logs() -> RemotingCommand {
+    RemotingCommand::request(request_code::DELETE_TOPIC_IN_BROKER).with_ext("topic", "logs")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_frozen_leader_refuses_the_changes_in_its_sockets() {
+    let machines = two_sets().await;
+    let admin = machines.admin();
+    let status = machines.status("a").await;
+    let old: usize = status.leader_name[1..].parse().unwrap();
+    let (frozen, other) = (machines.addr(old), machines.addr((old + 1) % 3));
+    machines.hold(old, true);
+    // This connection stays open, as that of a dashboard does. The one of mqadmin is closed.
+    let client = RemotingClient::new(ClientOptions::default(), None);
+    let late = client.invoke(&frozen, delete_logs(), 2 * PATIENCE);
+    let meanwhile = async {
+        let output = machines
+            .refused(&format!("createUser -b {frozen} -u ann -p p"))
+            .await;
+        assert!(output.contains("outcome unknown"), "{output}");
+        let is_new = |now: &RaftStatus| ![0, status.leader_id].contains(&now.leader_id);
+        eventually("another replica leads", async || {
+            admin.raft_status(&other).await.ok().filter(is_new)
+        })
+        .await;
+        machines
+            .done(&format!("updateTopic -b {other} -t logs"))
+            .await;
+        machines.hold(old, false);
+    };
+    let refusal = tokio::join!(late, meanwhile).0.unwrap();
+    assert!(
+        refusal
+            .remark
+            .as_ref()
+            .is_some_and(|why| why.contains("may be old")),
+        "{refusal:?}"
+    );
+    machines
+        .until(&format!("createUser -b {frozen} -u bob -p p"), |output| {
+            output.contains("success")
+        })
+        .await;
+    assert_eq!(admin.users_at(&other, "ann").await.unwrap(), []);
+    assert!(admin.topics_at(&other).await.unwrap().contains_key("logs"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forwarded_change_is_refused_after_its_deadline() {
+    let machines = three_lone_sets().await;
+    machines.done("updateTopic -b a -t logs").await;
+    let (client, addr) = (
+        RemotingClient::new(ClientOptions::default(), None),
+        machines.addr(0),
+    );
+    for (left_ms, stays) in [(-60_000, true), (600_000, false)] {
+        let until = raftmq_remoting::clock::machine_ms() + left_ms;
+        let forwarded = delete_logs()
+            .with_ext("__RAFTMQ_HOP", "1")
+            .with_ext("__RAFTMQ_UNTIL_MS", until.to_string());
+        client.invoke(&addr, forwarded, PATIENCE).await.unwrap();
+        assert_eq!(
+            machines
+                .admin()
+                .topics_at(&addr)
+                .await
+                .unwrap()
+                .contains_key("logs"),
+            stays
+        );
+    }
+}
