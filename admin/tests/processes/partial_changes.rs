@@ -29,9 +29,8 @@ pub async fn until_masters(machines: &LoopbackMachines, count: usize) {
     eventually("all sets have masters", masters).await;
 }
 
-/// As [`three_lone_sets`], with the topic logs, the groups g and h, and a fourth set x that is wholly down.
-pub async fn with_a_set_down() -> LoopbackMachines {
-    let mut machines = three_lone_sets().await;
+/// Starts the set x on the second and third machine.
+pub async fn start_x(machines: &mut LoopbackMachines) {
     let peers = format!(
         "raftPeers=n1-{};n2-{}",
         machines.peer_addr(1),
@@ -40,7 +39,13 @@ pub async fn with_a_set_down() -> LoopbackMachines {
     for n in 1..3 {
         machines.start_as(n, &["brokerName=x", &format!("raftSelfId=n{n}"), &peers]);
     }
-    until_masters(&machines, 4).await;
+    until_masters(machines, 4).await;
+}
+
+/// As [`three_lone_sets`], with the topic logs, the groups g and h, and a fourth set x that is wholly down.
+pub async fn with_a_set_down() -> LoopbackMachines {
+    let mut machines = three_lone_sets().await;
+    start_x(&mut machines).await;
     until_remembered(&machines, &["x"]).await;
     for command in [
         "updateTopic -t logs",

@@ -6,7 +6,9 @@ use raftmq_remoting::{RemotingCommand, request_code};
 use raftmq_testbed::cluster::loopback::address;
 
 use super::console_and_mqadmin::three_machines;
-use super::partial_changes::{assert_has, three_lone_sets, until_masters, with_a_set_down};
+use super::partial_changes::{
+    assert_has, start_x, three_lone_sets, until_masters, with_a_set_down,
+};
 use super::*;
 
 async fn send(machines: &LoopbackMachines, topic: &str, sys_flag: &str, properties: &str) {
@@ -204,6 +206,13 @@ async fn a_set_in_the_root_directory_is_removed_and_processes_without_a_set_end(
         &machines.broker(1, &line(1)).refusal(),
         &["a was removed from the cluster"],
     );
+    machines.delete_store(1);
+    machines.start_as(1, &["brokerName=a"]);
+    eventually("an empty broker does not create the set", async || {
+        let log = std::fs::read_to_string(machines.store(1).with_extension("log")).ok()?;
+        log.contains("this set was removed").then_some(())
+    })
+    .await;
     machines.start_as(0, &line(0));
     until_holds(&machines, 0, &["b"]).await;
     machines
@@ -215,7 +224,7 @@ async fn a_set_in_the_root_directory_is_removed_and_processes_without_a_set_end(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_set_is_removed_only_with_the_flag() {
-    let machines = with_a_set_down().await;
+    let mut machines = with_a_set_down().await;
     assert_has(
         &machines.refused("removeSet x -y").await,
         &["cannot be counted"],
@@ -223,6 +232,14 @@ async fn a_lost_set_is_removed_only_with_the_flag() {
     machines.done("removeSet x -y --accept-data-loss").await;
     machines.done("check").await;
     machines.done("deleteTopic -c DefaultCluster -t logs").await;
+
+    // Its processes hold no other set that could tell them.
+    start_x(&mut machines).await;
+    machines
+        .until("check", |output| {
+            output.contains("WARN  x was removed, but")
+        })
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

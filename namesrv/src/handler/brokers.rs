@@ -185,7 +185,9 @@ impl NamesrvHandler {
         if let Some(silence) = silence {
             response = response.with_ext(extra::MASTER_SILENT_MS, silence.as_millis().to_string());
         }
+        let removed_from = self.kv.get(set_memory::REMOVED_NAMESPACE, &h.broker_name);
         let memory = match self.known_sets.is_replicated(&h.broker_name) {
+            _ if removed_from.as_ref() == Some(&h.cluster_name) => set_memory::REMOVED,
             None => return Ok(response),
             Some(_) if is_elsewhere => set_memory::OTHER_CLUSTER,
             Some(true) => set_memory::REPLICATED,

@@ -43,6 +43,9 @@ pub mod set_memory {
     /// DELETE_KV_CONFIG with this namespace and a set's name erases [`REPLICATED`], and the ids that were replaced under that name.
     /// GET_KVLIST_BY_NAMESPACE lists the names, each with its cluster or [`UNKNOWN_CLUSTER`].
     pub const NAMESPACE: &str = "REPLICATED_SETS";
+    /// An operator has removed the set: its name is a key in the KV namespace [`REMOVED_NAMESPACE`].
+    pub const REMOVED: &str = "removed";
+    pub const REMOVED_NAMESPACE: &str = "REMOVED_SETS";
     /// The set is one of RocketMQ, or an older name server has stored its name.
     pub const UNKNOWN_CLUSTER: &str = "true";
 }

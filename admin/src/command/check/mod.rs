@@ -149,6 +149,25 @@ async fn look(admin: &Admin, args: &Args) -> (Vec<Finding>, Vec<(String, Stopped
             }
         }
     }
+    for names in info
+        .cluster_addr_table
+        .values()
+        .filter(|names| names.len() > 1)
+    {
+        let led = leaders.iter().filter(|(set, _)| names.contains(set));
+        let led = Vec::from_iter(led.map(|(_, addr)| sets::BrokerSet::alone(addr)));
+        for name in removal::removed_sets(admin, &led)
+            .await
+            .keys()
+            .filter(|name| names.contains(*name))
+        {
+            let text = format!(
+                "{name} was removed, but a broker of it runs: repeat mqadmin removeSet {name}"
+            );
+            findings.push(Finding::new(Level::Warn, "sets", text));
+            stopped.retain(|(set, _)| set != name);
+        }
+    }
     let mut states = Vec::new();
     for status in &statuses {
         states.push(with_stores(admin, status, &mut findings).await);

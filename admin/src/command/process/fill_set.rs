@@ -106,14 +106,25 @@ async fn copy_settings(
     Ok(())
 }
 
-/// Gives the set the users and policies that most other sets have. A user of fewer sets may be left from an incomplete deletion.
+/// Gives the set the users and policies that at least half of the other sets have. A user of fewer sets may be left from an incomplete deletion.
 async fn copy_access(
     admin: &Admin,
     others: &[BrokerSet],
     name: &str,
     to: &str,
 ) -> anyhow::Result<()> {
-    let responses = brokers::ask_each(others, async |addr| tables::at(admin, addr).await).await;
+    let mut responses = brokers::ask_each(others, async |addr| tables::at(admin, addr).await).await;
+    // RocketMQ's brokers without ACL 2.0 respond with these codes.
+    let no_users = [
+        response_code::REQUEST_CODE_NOT_SUPPORTED,
+        response_code::SYSTEM_ERROR,
+    ]
+    .map(Some);
+    if !responses.found.is_empty() {
+        responses
+            .failures
+            .retain(|(_, error)| !no_users.contains(&error.code()));
+    }
     responses.complete()?;
     let (sets, present) = (&responses.found, tables::at(admin, to).await?.users);
     let config = admin.broker_config(to).await?;

@@ -9,7 +9,7 @@ use anyhow::{Context, anyhow, bail, ensure};
 use raftmq_client::admin::removal;
 use raftmq_client::{Admin, ClientError};
 use raftmq_remoting::body::{RaftStatus, RemovedSet};
-use raftmq_remoting::header::set_memory::{NAMESPACE, UNKNOWN_CLUSTER};
+use raftmq_remoting::header::set_memory::{NAMESPACE, REMOVED_NAMESPACE, UNKNOWN_CLUSTER};
 use raftmq_remoting::response_code;
 
 use super::add_set::process_at;
@@ -79,7 +79,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     };
     match args.dry_run {
         true => output::print(&format!("{name} can be removed. Nothing was changed\n")),
-        false => finish(admin, &record, &addrs, &others).await,
+        false => finish(admin, &cluster, &record, &addrs, &others).await,
     }
 }
 
@@ -225,6 +225,7 @@ async fn drain(
 /// Stores the record in the other sets, and stops the replicas.
 async fn finish(
     admin: &Admin,
+    cluster: &str,
     record: &RemovedSet,
     registered: &[String],
     others: &[BrokerSet],
@@ -234,6 +235,10 @@ async fn finish(
     if recorded.accepted.is_empty() {
         return brokers::complete(&recorded.failed)
             .context("no other set has confirmed the removal; repeat the command");
+    }
+    // An empty broker whose settings name only this set has no other source for the removal.
+    if let Err(error) = admin.put_kv_config(REMOVED_NAMESPACE, name, cluster).await {
+        eprintln!("mqadmin: a name server may let an empty broker create {name} again: {error}");
     }
     let addrs = BTreeSet::from_iter(record.directories.keys().chain(registered));
     let stopped = async || {

@@ -44,7 +44,7 @@ pub async fn choose(config: &Config, say: impl Fn(&str)) -> Result<(String, Abse
         let now = Instant::now();
         of_host.note(&own, now);
         let why = match (of_default.note(&default, now), default) {
-            (_, Err(Obstacle::Registered(_) | Obstacle::Remembered(_))) => {
+            (_, Err(Obstacle::Registered(_) | Obstacle::Remembered(_) | Obstacle::Removed)) => {
                 break (config.name.clone(), of_default);
             }
             (Some(Duration::ZERO), _) | (_, Err(Obstacle::OtherCluster(_))) => {

@@ -24,6 +24,8 @@ pub const SEEN_LATELY: Duration = Duration::from_secs(30);
 pub enum Obstacle {
     /// The broker at this address is registered under the name.
     Registered(String),
+    /// An operator has removed the set from the cluster.
+    Removed,
     /// A name server remembers that the set has several members. With the command that erases this.
     Remembered(String),
     /// This name server has the name in another cluster.
@@ -41,6 +43,9 @@ impl fmt::Display for Obstacle {
                 f,
                 "the set exists, with a broker at {addr}. For a further set choose another brokerName"
             ),
+            Self::Removed => {
+                f.write_str("this set was removed from the cluster. Choose another brokerName")
+            }
             Self::Remembered(command) => write!(
                 f,
                 "the name servers remember this set with several members. Start one of the others. If all their data is lost for good: {command}"
@@ -92,6 +97,7 @@ impl Inquiry {
         self.refuse_others(queries::members(&reply).ok_or_else(silent)?.into_values())?;
         match memory {
             set_memory::NONE => Ok(RECONNECT),
+            set_memory::REMOVED => Err(Obstacle::Removed),
             set_memory::OTHER_CLUSTER => Err(Obstacle::OtherCluster(addr.to_owned())),
             _ => Err(Obstacle::Remembered(name_claim::erase_command(all, name))),
         }
