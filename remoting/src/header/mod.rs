@@ -56,6 +56,8 @@ pub mod extra {
     pub const REGISTER_PERIOD: &str = "__RAFTMQ_PERIOD_MS";
     /// REGISTER_BROKER has only the topics that changed since the last one on its connection. In the response: the next one may.
     pub const PARTIAL_TOPICS: &str = "__RAFTMQ_PARTIAL_TOPICS";
+    /// REGISTER_BROKER with [`PARTIAL_TOPICS`]: the topics that were deleted, separated by commas.
+    pub const DELETED_TOPICS: &str = "__RAFTMQ_DELETED_TOPICS";
     /// REGISTER_BROKER comes from a standby at a second site, to which routes do not lead clients.
     pub const STANDBY: &str = "__RAFTMQ_STANDBY";
     /// The response that refuses a REGISTER_BROKER because another set has the name: the address of one of its brokers.
@@ -67,6 +69,8 @@ pub mod extra {
     pub const EXTERNAL_PORT: &str = "__RAFTMQ_EXTERNAL_PORT";
     /// GET_ROUTEINFO_BY_TOPIC: the route must have the brokers' own addresses. The value says who asks: `admin` or `broker`.
     pub const OWN_ADDRESSES: &str = "__RAFTMQ_OWN_ADDRESSES";
+    /// GET_ROUTEINFO_BY_TOPIC with [`OWN_ADDRESSES`]: a broker passes the route on to a remoting client.
+    pub const FOR_CLIENT: &str = "__RAFTMQ_FOR_CLIENT";
     /// The response to GET_BROKER_MEMBER_GROUP of a name server that remembers sets: a value of [`super::set_memory`].
     pub const SET_MEMORY: &str = "__RAFTMQ_SET_MEMORY";
     /// The response to GET_BROKER_MEMBER_GROUP: how long ago the name server last heard from the master, ms.
