@@ -6,7 +6,7 @@
 //!
 //! Sets of several members are also remembered without a time limit, so that a member whose disk was replaced founds no second set while
 //! the others are down. That ends when the set registers with one member, or when an operator erases it. The same holds for
-//! the ids of [replaced sets](crate::replaced_sets), which only an operator erases.
+//! the ids of [replaced sets](crate::replaced_sets), which only an operator erases. The file also has each set's ordered topics.
 //!
 //! The file is a hint. Without it, or with a damaged one, the name server starts and waits for nobody.
 
@@ -26,6 +26,8 @@ use crate::route_table::RouteTable;
 const NAMESPACE: &str = "registerPeriodMs";
 /// The namespace with the [`ReplacedSets`] of each broker name, as JSON.
 const REPLACED: &str = "replacedSets";
+/// The namespace with the ordered topics of each broker name, as JSON.
+const ORDERED: &str = "orderedQueues";
 /// Namespace and key of an entry that is written at the start. It is there only if the file can be written.
 const WRITABLE: (&str, &str) = ("file", "writable");
 /// The period of a broker that does not name its own: RocketMQ's default.
@@ -139,6 +141,27 @@ impl KnownSets {
         });
     }
 
+    /// Creates the route table, with the ordered topics from before the start.
+    pub fn route_table(&self) -> RouteTable {
+        let saved = self.file.as_ref().and_then(|file| file.namespace(ORDERED));
+        RouteTable::with_ordered(saved.unwrap_or_default())
+    }
+
+    /// Writes the ordered topics that have changed in the table.
+    pub fn save_ordered(&self, routes: &RouteTable) {
+        routes.save_ordered(|key, record| {
+            let namespace = ORDERED.to_owned();
+            self.write(match record {
+                Some(value) => KvChange::Put {
+                    namespace,
+                    key,
+                    value,
+                },
+                None => KvChange::Delete { namespace, key },
+            });
+        });
+    }
+
     /// The replaced sets of a name.
     pub fn replaced(&self, name: &str) -> Option<ReplacedSets> {
         self.replaced.lock().get(name).cloned()
@@ -165,12 +188,14 @@ impl KnownSets {
     }
 
     /// Returns the file if an operator's change erases the memory of a set, and forgets the sets that were replaced under its
-    /// name. The caller makes the change, which is written after that.
-    pub fn erase(&self, change: &KvChange) -> Option<&KvConfig> {
+    /// name and its ordered topics. The caller makes the change, which is written after that.
+    pub fn erase(&self, change: &KvChange, routes: &RouteTable) -> Option<&KvConfig> {
         let name = match change {
             KvChange::Delete { namespace, key } if namespace == set_memory::NAMESPACE => key,
             _ => return None,
         };
+        routes.forget_ordered(name);
+        self.save_ordered(routes);
         let mut all = self.replaced.lock();
         if all.remove(name).is_some() {
             self.write(KvChange::Delete {

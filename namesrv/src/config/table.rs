@@ -25,7 +25,7 @@ raftmq_server::settings! {
     controller_self_id: String = "controllerDLegerSelfId", "n0".to_owned();
     /// The witness keeps its file in the subdirectory `witness-PORT` of this directory.
     controller_store_path: PathBuf = "controllerStorePath", home().join("controller");
-    /// Whether the name server removes a set's queues from a topic when the master no longer registers that topic.
+    /// Whether the name server removes a set's queues from a topic when a RocketMQ master no longer registers it.
     @live delete_topic_with_broker_registration: bool = "deleteTopicWithBrokerRegistration", false;
     /// Whether the name server serves `GET_ALL_TOPIC_LIST_FROM_NAMESERVER`.
     @live enable_all_topic_list: bool = "enableAllTopicList", true;

@@ -17,7 +17,7 @@ use raftmq_remoting::{Channel, RemotingCommand, json, request_code};
 
 use super::{Answer, NamesrvHandler, Refused, json_body, parse, refusal, success};
 use crate::config::NamesrvConfig;
-use crate::kv_config::ORDER_TOPIC_CONFIG;
+use crate::kv_config::{KvChange, ORDER_TOPIC_CONFIG};
 use crate::replaced_sets::{MAX_TEXT, Successor};
 use crate::route_table::{
     MASTER_ID, MinIdChange, PROBE_TIMEOUT, Registered, Registration, RegistrationError,
@@ -113,15 +113,24 @@ impl NamesrvHandler {
             external: external.transpose()?,
             body,
         };
+        let deleted = cmd.ext.get(extra::DELETED_TOPICS).unwrap_or_default();
+        let deleted = deleted.split_terminator(',').collect();
+        let result = self
+            .routes
+            .register_deleting(registration, &deleted, Instant::now());
+        let (registered, gone) = match result {
+            Ok(done) => done,
+            Err(error) => return Ok(self.refuse_registration(&error)),
+        };
+        self.known_sets.save_ordered(&self.routes);
+        gone.into_iter()
+            .for_each(|topic| self.delete_order_conf(topic));
         let Registered {
             master,
             min_id_change,
             stale,
             replaced,
-        } = match self.routes.register(registration, Instant::now()) {
-            Ok(registered) => registered,
-            Err(error) => return Ok(self.refuse_registration(&error)),
-        };
+        } = registered;
         // These brokers register again at once, and learn that they must take no more messages.
         for channel in self.channels_of(&replaced) {
             channel.close("another set has the name of its broker now");
@@ -150,7 +159,7 @@ impl NamesrvHandler {
             ha_server_addr,
             master_addr,
         });
-        // A partial registration cannot say that a topic is gone.
+        // The partial registration of an older broker cannot say that a topic is gone.
         if !stale && !config.delete_topic_with_broker_registration {
             response = response.with_ext(extra::PARTIAL_TOPICS, "true");
         }
@@ -160,6 +169,28 @@ impl NamesrvHandler {
             response = response.with_body(json::to_bytes(&KVTable { table }));
         }
         Ok(response)
+    }
+
+    /// Deletes the order configuration of a topic that no set has any more, unless it names a set that cannot say so now.
+    fn delete_order_conf(&self, topic: String) {
+        let Some(conf) = self.kv.get(ORDER_TOPIC_CONFIG, &topic) else {
+            return;
+        };
+        let mut sets = conf.split(';').filter_map(|part| part.split_once(':'));
+        if sets.all(|(set, _)| self.routes.has_master(set)) {
+            let namespace = ORDER_TOPIC_CONFIG.to_owned();
+            self.kv.change(
+                KvChange::Delete {
+                    namespace,
+                    key: topic,
+                },
+                |written| {
+                    if let Err(error) = written {
+                        tracing::warn!(%error, "the order configuration of a deleted topic stays");
+                    }
+                },
+            );
+        }
     }
 
     /// Lists the members of a set. An empty broker also learns here whether it may found the set.

@@ -121,13 +121,14 @@ impl NamesrvHandler {
         for (key, value) in &kept {
             tracing::info!("setting {key}={value}, as updateNamesrvConfig said");
         }
+        let known_sets = KnownSets::open(config.sets_path().as_deref(), Instant::now());
         Self {
-            known_sets: KnownSets::open(config.sets_path().as_deref(), Instant::now()),
+            routes: known_sets.route_table(),
+            known_sets,
             warm_up: warm_up::WarmUp::default(),
             stale_connections: Mutex::default(),
             config: Arc::new(ArcSwap::from_pointee(config.with(&kept))),
             changes,
-            routes: RouteTable::default(),
             kv,
             started: Instant::now(),
             channels: Mutex::default(),
@@ -224,6 +225,7 @@ impl NamesrvHandler {
                     &h.topic,
                     h.cluster_name.as_deref().filter(|c| !c.is_empty()),
                 );
+                self.known_sets.save_ordered(&self.routes);
                 Ok(success())
             }
             code::WIPE_WRITE_PERM_OF_BROKER => {
@@ -272,6 +274,9 @@ impl NamesrvHandler {
         }
         if !cmd.ext.contains(extra::OWN_ADDRESSES) {
             self.routes.use_external_addresses(&mut route);
+        }
+        if !cmd.ext.contains(extra::OWN_ADDRESSES) || cmd.ext.contains(extra::FOR_CLIENT) {
+            self.routes.keep_queues(&h.topic, &mut route);
         }
         zones::keep_near(&mut route, cmd);
         let response = match self.note_route(channel.id(), &route) {
@@ -429,7 +434,10 @@ impl Handler for NamesrvHandler {
                 match Self::kv_change(&request.cmd) {
                     Err(e) => request.reply(refusal(e)),
                     Ok(change) => {
-                        let file = self.known_sets.erase(&change).unwrap_or(&self.kv);
+                        let file = self
+                            .known_sets
+                            .erase(&change, &self.routes)
+                            .unwrap_or(&self.kv);
                         file.change(change, move |kept| request.reply(kept_or_refused(kept)));
                     }
                 }

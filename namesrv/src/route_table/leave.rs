@@ -108,8 +108,13 @@ impl Registrations {
         Some((id, member.ha_addr))
     }
 
-    /// Removes the queues at a set from the topics that `is_dropped` selects.
-    pub(super) fn drop_queues(&mut self, broker_name: &str, is_dropped: impl Fn(&str) -> bool) {
+    /// Removes the queues at a set from the topics that `is_dropped` selects. Returns those that have no set left.
+    pub(super) fn drop_queues(
+        &mut self,
+        broker_name: &str,
+        is_dropped: impl Fn(&str) -> bool,
+    ) -> Vec<String> {
+        let mut gone = Vec::new();
         self.topics.retain(|topic, brokers| {
             if is_dropped(topic)
                 && let Some(dropped) = brokers.remove(broker_name)
@@ -118,9 +123,11 @@ impl Registrations {
             }
             if brokers.is_empty() {
                 self.bytes -= topic_bytes(topic);
+                gone.push(topic.clone());
             }
             !brokers.is_empty()
         });
+        gone
     }
 
     /// Changes the permission of every topic at a set; returns how many topics the set has.

@@ -2,6 +2,7 @@
 //!
 //! One lock over plain maps. No code waits or does I/O under it. The time is a parameter, so tests check every rule without a network.
 //! [`register`] adds brokers, [`claims`] chooses between two sets with one name, [`leave`] removes them, [`query`] reads, [`topics`] edits topics.
+//! [`kept_queues`] keeps the queues of a set without a master in the routes of clients.
 //!
 //! Invariants, checked by `Registrations::check` in tests:
 //! - a broker set has at least one member, and an address in it has one id;
@@ -10,6 +11,7 @@
 
 mod claims;
 mod external;
+mod kept_queues;
 mod leave;
 mod query;
 mod queues;
@@ -56,6 +58,7 @@ struct Registrations {
     topics: BTreeMap<String, Queues>,
     /// The memory of `topics`.
     bytes: usize,
+    ordered: kept_queues::OrderedTopics,
 }
 
 /// The brokers that share a name: a master and its followers.
@@ -77,6 +80,8 @@ struct BrokerSet {
     probed: Option<Instant>,
     /// For how long the set has had no master.
     outage: Option<external::Outage>,
+    /// The address of the last master, if that was RaftMQ's.
+    last_leader: Option<String>,
 }
 
 /// One registered broker process.
@@ -88,6 +93,8 @@ struct Member {
     /// The last registration had only some topics, so the next whole table counts as a change.
     was_partial: bool,
     is_standby: bool,
+    /// It offers to act as master, as the slave of a pair does.
+    is_slave: bool,
     /// The last registration, heartbeat or version query.
     seen: Instant,
     timeout: Duration,

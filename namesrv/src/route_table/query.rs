@@ -125,6 +125,11 @@ impl RouteTable {
         self.state.read().sets.contains_key(broker_name)
     }
 
+    pub(crate) fn has_master(&self, broker_name: &str) -> bool {
+        (self.state.read().sets.get(broker_name))
+            .is_some_and(|set| set.members.contains_key(&MASTER_ID))
+    }
+
     /// The cluster in which a set is registered.
     pub fn cluster_of(&self, broker_name: &str) -> Option<String> {
         Some(self.state.read().sets.get(broker_name)?.cluster.clone())

@@ -1,5 +1,6 @@
 //! REGISTER_BROKER: a broker registers itself and the topics of its set.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -102,10 +103,22 @@ impl RouteTable {
     ///   with another id.
     /// - The topics of a set are those of its master. In a set with an acting master they are those of the lowest id, without write
     ///   permission; `external.rs` has the exception. They replace the known ones if the id is new, if the data version differs, or if the set did not have the topic.
+    /// - The whole table of a RaftMQ leader removes the set from all other topics.
     ///
     /// # Errors
     /// The table is unchanged, except that the address may have lost its older id, and another set the name.
     pub fn register(&self, r: Registration, now: Instant) -> Result<Registered, RegistrationError> {
+        Ok(self.register_deleting(r, &BTreeSet::new(), now)?.0)
+    }
+
+    /// As [`Self::register`], with the topics that a partial registration names as deleted. It also returns the topics that
+    /// have lost their last set.
+    pub(crate) fn register_deleting(
+        &self,
+        r: Registration,
+        deleted: &BTreeSet<&str>,
+        now: Instant,
+    ) -> Result<(Registered, Vec<String>), RegistrationError> {
         for (what, text) in [
             ("the cluster name", &r.cluster),
             ("the broker name", &r.broker_name),
@@ -141,7 +154,9 @@ impl RouteTable {
         if r.body.filter_server_list.len() > MAX_FILTER_SERVERS {
             return Err(RegistrationError::TooManyFilterServers);
         }
-        self.state.write().register(r, now)
+        let mut gone = Vec::new();
+        let registered = self.state.write().register(r, deleted, &mut gone, now)?;
+        Ok((registered, gone))
     }
 }
 
@@ -149,6 +164,8 @@ impl Registrations {
     fn register(
         &mut self,
         mut r: Registration,
+        deleted: &BTreeSet<&str>,
+        gone: &mut Vec<String>,
         now: Instant,
     ) -> Result<Registered, RegistrationError> {
         let wrapper = std::mem::take(&mut r.body.topic_config_serialize_wrapper);
@@ -164,12 +181,15 @@ impl Registrations {
         if !self.has_room_for(&r.broker_name, &wrapper) {
             return Err(RegistrationError::TooManyTopics);
         }
+        // RocketMQ's brokers name no members. They register single topics without marking that.
+        let is_leader = r.broker_id == MASTER_ID && r.claim.members > 0;
         let member = Member {
             addr: r.addr.clone(),
             ha_addr: std::mem::take(&mut r.ha_addr),
             data_version: version,
             was_partial: r.is_partial,
             is_standby: r.is_standby,
+            is_slave: r.enable_acting_master == Some(true),
             seen: now,
             timeout: r.timeout.unwrap_or(DEFAULT_HEARTBEAT_TIMEOUT),
             connection: r.connection,
@@ -188,6 +208,10 @@ impl Registrations {
             .and_then(|id| set?.members.get(&id))
             .filter(|m| !m.was_partial)
             .map(|m| m.data_version);
+        // A registration on a broken connection may arrive after a later one.
+        let age = |version: &DataVersion| (version.state_version, version.counter);
+        let master = set.and_then(|s| s.members.get(&MASTER_ID));
+        let is_newest = master.is_none_or(|m| age(&m.data_version) <= age(&version));
         let claim = set.map_or(Claim::Granted, |s| claim(s, &r, &version));
         if !holds_id && wrapper.topic_config_table.len() == 1 {
             tracing::warn!(broker = %r.broker_name, id = r.broker_id, addr = %r.addr, "a new broker registered a single topic and not its whole topic table: refused");
@@ -234,6 +258,16 @@ impl Registrations {
         let is_master = r.broker_id == MASTER_ID;
         if is_master {
             set.outage = None;
+            set.last_leader = is_leader.then(|| r.addr.clone());
+        }
+        let is_deleted = |topic: &str| match r.is_partial {
+            true => deleted.contains(topic),
+            false => !wrapper.topic_config_table.contains_key(topic),
+        };
+        if is_leader && is_newest {
+            (self.ordered).register(set, &wrapper.topic_config_table, is_deleted);
+        } else if is_master && !is_leader {
+            self.ordered.forget_set(&name);
         }
         let is_prime_slave =
             !is_master && r.enable_acting_master.is_some() && set.min_id() == Some(r.broker_id);
@@ -254,13 +288,13 @@ impl Registrations {
         if is_master || is_prime_slave {
             // The Java name server compares only versions. Here a broker that replaces another one is a change, too.
             let changed = old_id != Some(r.broker_id) || old_version != Some(version);
-            if r.delete_absent_topics
+            if is_leader && is_newest && changed && (!r.is_partial || !deleted.is_empty()) {
+                *gone = self.drop_queues(&r.broker_name, is_deleted);
+            } else if r.delete_absent_topics
                 && !r.is_partial
                 && wrapper.topic_queue_mapping_info_map.is_empty()
             {
-                self.drop_queues(&r.broker_name, |topic| {
-                    !wrapper.topic_config_table.contains_key(topic)
-                });
+                self.drop_queues(&r.broker_name, is_deleted);
             }
             for (topic, mut config) in wrapper.topic_config_table {
                 if without_write {

@@ -11,6 +11,7 @@ impl RouteTable {
     pub fn delete_topic(&self, topic: &str, cluster: Option<&str>) {
         let mut state = self.state.write();
         let state = &mut *state;
+        state.ordered.forget_topic(topic, cluster);
         let Some(mut brokers) = state.topics.remove(topic) else {
             return;
         };
