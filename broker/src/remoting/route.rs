@@ -50,7 +50,7 @@ async fn find(door: &Door, topic: &str) -> Result<TopicRouteData, (Code, String)
                 .map(|other| &*other.routes),
             topic,
         ),
-        false => door.routes.topic(topic).await,
+        false => door.routes.for_client(topic).await,
     };
     let route = route.map_err(|missing| match missing {
         NoRoute::NoTopic => (

@@ -66,13 +66,6 @@ where
         let remark = format!("subscription group not exist, {} {FAQ}", asked.group);
         return done(refused(Reason::NoGroup, remark));
     };
-    if !set.writable() {
-        let remark = format!(
-            "the broker[{}] sending message is forbidden",
-            set.config().ip1
-        );
-        return done(refused(Reason::NoPermission, remark));
-    }
     if group.retry_queue_nums <= 0 {
         return done(set.nothing_to_change());
     }

@@ -58,6 +58,8 @@ pub fn of_process<'a>(
     all.map(Arc::new).ok_or(NoRoute::NoTopic)
 }
 
+type Cache = Mutex<HashMap<String, (Arc<TopicRouteData>, Instant)>>;
+
 /// See the module's text.
 pub struct Routes {
     set: Arc<BrokerSet>,
@@ -69,7 +71,8 @@ pub struct Routes {
     brokers: BrokerClients,
     /// Whether the broker at an address is of RaftMQ, and until when that is cached.
     kinds: Mutex<HashMap<String, (bool, Instant)>>,
-    topics: Mutex<HashMap<String, (Arc<TopicRouteData>, Instant)>>,
+    topics: Cache,
+    for_clients: Cache,
     /// Peer addresses of other sets, and until when they are cached.
     peers: Mutex<HashMap<String, (Vec<String>, Instant)>>,
 }
@@ -84,6 +87,7 @@ impl Routes {
             unsigned,
             kinds: Mutex::default(),
             topics: Mutex::default(),
+            for_clients: Mutex::default(),
             peers: Mutex::default(),
         }
     }
@@ -137,6 +141,23 @@ impl Routes {
     /// # Errors
     /// [`NoRoute`].
     pub async fn topic(&self, topic: &str) -> Result<Arc<TopicRouteData>, NoRoute> {
+        self.cached(topic, false).await
+    }
+
+    /// As [`Self::topic`], for a remoting client. It keeps the queues of a set without a master, so that no key moves.
+    ///
+    /// # Errors
+    /// [`NoRoute`].
+    pub async fn for_client(&self, topic: &str) -> Result<Arc<TopicRouteData>, NoRoute> {
+        self.cached(topic, true).await
+    }
+
+    async fn cached(&self, topic: &str, for_client: bool) -> Result<Arc<TopicRouteData>, NoRoute> {
+        let cache = if for_client {
+            &self.for_clients
+        } else {
+            &self.topics
+        };
         let name_servers = self.set.name_servers();
         if name_servers.is_empty() {
             return self
@@ -144,14 +165,14 @@ impl Routes {
                 .map(Arc::new)
                 .ok_or(NoRoute::NoTopic);
         }
-        let known = self.topics.lock().get(topic).cloned();
+        let known = cache.lock().get(topic).cloned();
         if let Some((route, at)) = known
             && at.elapsed() < FRESH
         {
             return Ok(route);
         }
-        let route = Arc::new(self.ask(name_servers, topic).await?);
-        let mut topics = self.topics.lock();
+        let route = Arc::new(self.ask(name_servers, topic, for_client).await?);
+        let mut topics = cache.lock();
         if topics.len() >= MAX_ROUTES {
             topics.retain(|_, (_, at)| at.elapsed() < FRESH);
         }
@@ -167,7 +188,12 @@ impl Routes {
         topics.get(topic).map(|(route, _)| route.clone())
     }
 
-    async fn ask(&self, name_servers: Vec<String>, topic: &str) -> Result<TopicRouteData, NoRoute> {
+    async fn ask(
+        &self,
+        name_servers: Vec<String>,
+        topic: &str,
+        for_client: bool,
+    ) -> Result<TopicRouteData, NoRoute> {
         let header = GetRouteInfoRequestHeader {
             topic: topic.to_owned(),
             ..Default::default()
@@ -175,7 +201,10 @@ impl Routes {
         let mut missing = NoRoute::Unknown;
         for name_server in name_servers {
             let request = RemotingCommand::request_with(request::GET_ROUTEINFO_BY_TOPIC, &header);
-            let request = request.with_ext(extra::OWN_ADDRESSES, ASKED_BY_BROKER);
+            let mut request = request.with_ext(extra::OWN_ADDRESSES, ASKED_BY_BROKER);
+            if for_client {
+                request.ext.set(extra::FOR_CLIENT, "true");
+            }
             let answer = self.client.invoke(&name_server, request, ANSWER).await;
             let Ok(answer) = answer else { continue };
             if answer.code == response::TOPIC_NOT_EXIST {

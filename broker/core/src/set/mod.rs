@@ -105,6 +105,7 @@ pub struct BrokerSet {
     member_reads: read::member_reads::MemberReads,
     /// Addresses of name servers that were found by a search, not in the settings.
     found_name_servers: Mutex<Vec<String>>,
+    read_only_since: Mutex<Option<Instant>>,
     /// The version of the topic table at each name server.
     pub registrations: Registrations,
     pub external: registration::external::ExternalState,
@@ -172,6 +173,7 @@ impl BrokerSet {
             last_catch_up: read::caught_up::LastCatchUp::default(),
             member_reads: read::member_reads::MemberReads::default(),
             found_name_servers: Mutex::default(),
+            read_only_since: Mutex::default(),
             registrations: Registrations::default(),
             external: registration::external::ExternalState::default(),
             status: StatusCache::default(),

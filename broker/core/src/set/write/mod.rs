@@ -4,3 +4,4 @@ pub mod disk;
 pub mod drain;
 pub(crate) mod entry_room;
 pub mod evidence;
+mod read_only;
