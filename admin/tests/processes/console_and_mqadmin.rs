@@ -11,7 +11,7 @@ use super::*;
 const SETS: [&str; 3] = ["broker-a", "broker-b", "broker-c"];
 
 /// Three machines with three sets. Returns the port of n0's console, too.
-async fn three_machines() -> (LoopbackMachines, u16) {
+pub async fn three_machines() -> (LoopbackMachines, u16) {
     let mut machines = idle_machines(3);
     let console = machines.ports[0] + CONSOLE_PORT;
     let mut line = machines.cluster_line(0, 3);
@@ -50,7 +50,7 @@ async fn request(port: u16, what: &str, body: &Value) -> (u16, Value) {
 }
 
 /// Repeats a request while it gets a server error, as it does during a change of a leader. Returns the last response.
-async fn settled(port: u16, what: &str, body: Value) -> (u16, Value) {
+pub async fn settled(port: u16, what: &str, body: Value) -> (u16, Value) {
     let end = Instant::now() + PATIENCE;
     loop {
         let (status, response) = request(port, what, &body).await;

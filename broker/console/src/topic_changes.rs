@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftmq_broker_core::admin::views::topic_view::{AskTopic, perm_name, type_of};
 use raftmq_broker_core::admin::views::values::{Text, requests};
 use raftmq_client::admin::changes::{Change, TopicOutcome, delete_topic, put_topic};
+use raftmq_client::admin::topic_plan::{self, BySet};
 use raftmq_remoting::body::{DUPLICATE_WINDOW, TopicConfig};
 use raftmq_remoting::message::perm;
 use serde_json::json;
@@ -57,10 +58,7 @@ impl Wanted {
             topic_name: name.to_owned(),
             ..TopicConfig::default()
         });
-        config.read_queue_nums = self
-            .read_queues
-            .or(self.write_queues.filter(|_| before.is_none()))
-            .unwrap_or(config.read_queue_nums);
+        config.read_queue_nums = self.read_queues.unwrap_or(config.read_queue_nums);
         config.write_queue_nums = self.write_queues.unwrap_or(config.write_queue_nums);
         config.order = self.order.unwrap_or(config.order);
         if let Some(text) = &self.perm {
@@ -140,10 +138,40 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
     };
     changes::check_is_new(&asked, &question, Option::is_some).await?;
     let (mut sets, mut all, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
+    let mut existing = BySet::new();
+    for line in asked.console.lines().await {
+        match line.ask_before_change(&asked, &question).await {
+            Ok(here) => {
+                let config = here.and_then(|here| serde_json::from_value(here.config).ok());
+                existing.extend(config.map(|config| (line.name.clone(), config)));
+            }
+            Err(problem) if lines.iter().any(|one| one.name == line.name) => return Err(problem),
+            Err(_) => {}
+        }
+    }
+    let mut changed = existing.clone();
     for line in &lines {
-        let here = line.ask_before_change(&asked, &question).await?;
-        let before = here.and_then(|here| serde_json::from_value::<TopicConfig>(here.config).ok());
-        let (set, after) = (line.target(), wanted.applied(name, before.as_ref())?);
+        let before = existing.get(&line.name).cloned();
+        let start = before.as_ref().or(topic_plan::template(&existing));
+        let (set, mut after) = (line.target(), wanted.applied(name, start)?);
+        if before.is_none() {
+            after.read_queue_nums = wanted
+                .read_queues
+                .or(wanted.write_queues)
+                .unwrap_or(after.read_queue_nums);
+        }
+        if before.is_none()
+            && let Some(start) = start
+        {
+            // A set that has the topic keeps the attributes that a request does not name, so a further set needs them, too.
+            after.attributes = start
+                .attributes
+                .clone()
+                .into_iter()
+                .chain(after.attributes)
+                .collect();
+        }
+        changed.insert(line.name.clone(), after.clone());
         all.extend(compare(&line.name, before.as_ref(), &after));
         let (from, to) = (
             before.as_ref().map(|old| old.read_queue_nums),
@@ -158,6 +186,14 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
             ));
         }
         sets.push(Change { set, before, after });
+    }
+    if let Some(new) = topic_plan::spreads_order(&existing, &sets) {
+        let sentence = "Adding this ordered topic to {sets} moves keys to other queues, where new messages can overtake those that are not consumed yet.";
+        warnings.push(Text::new("spreadsOrder", &[("sets", &new)], sentence));
+    }
+    if topic_plan::window_moves_keys(&existing, &changed) {
+        let sentence = "With a duplicate window the id of a message chooses its set and queue, so queue selectors do not keep the order. For ordered messages, make the topic ordered or FIFO.";
+        warnings.push(Text::new("windowMovesKeys", &[], sentence));
     }
     if asked.is_preview() {
         return changes::preview(all, warnings);

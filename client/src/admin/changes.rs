@@ -87,8 +87,10 @@ pub fn put_topic<'a>(
             (groups, outcome.groups_unknown) = consumer_groups(transport, &sets, topic).await;
         }
         let mut requests = Vec::new();
-        for Change { set, before, after } in changes {
-            let cmd = topics::put_request(before.as_ref(), after, attributes, &groups);
+        for change @ Change { set, before, after } in changes {
+            let text =
+                attributes.map(|text| super::topic_plan::attributes_for(text, change, changes));
+            let cmd = topics::put_request(before.as_ref(), after, text.as_deref(), &groups);
             requests.push((set, cmd));
         }
         outcome.sets = send_each(transport, requests).await;

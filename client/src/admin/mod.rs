@@ -20,6 +20,7 @@ mod reports;
 mod routes;
 mod survey;
 mod tiered;
+pub mod topic_plan;
 mod topics;
 mod transport;
 

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use raftmq_remoting::body::{ClusterInfo, TopicRouteData};
 use raftmq_remoting::header::{
     DeleteTopicFromNamesrvRequestHeader, GetKVConfigResponseHeader, RegisterTopicRequestHeader,
+    extra,
 };
 use raftmq_remoting::{RemotingCommand, json, request_code, response_code};
 use serde::de::DeserializeOwned;
 
 use super::name_servers::{get_kv_request, put_kv_request};
 use super::transport::{BrokerSet, Failure, Transport, gather};
-use crate::name_servers::route_request;
 
 /// The KV namespace of order configurations. The key is the topic.
 pub const ORDER_NAMESPACE: &str = "ORDER_TOPIC_CONFIG";
@@ -34,6 +34,11 @@ pub fn parse_order_conf(conf: &str) -> Option<BTreeMap<String, i32>> {
 async fn lookup<T: DeserializeOwned>(transport: &dyn Transport, cmd: RemotingCommand) -> Option<T> {
     let responses = gather(transport.to_name_servers(&cmd)).await;
     responses.accepted.first()?.body().ok()
+}
+
+/// Requests the route as it is registered, without the queues that name servers keep for producers.
+fn route_request(topic: &str) -> RemotingCommand {
+    crate::name_servers::route_request(topic).with_ext(extra::OWN_ADDRESSES, "admin")
 }
 
 /// The sets in a topic's route.
