@@ -5,11 +5,11 @@
 //! set, or leaves one, moves only the groups of that set. Then it has a queue of that set, as in RocketMQ's proxy.
 //!
 //! The sets are stored with the topic ([`raftmq_broker_core::set::topics::topic_sets`]). A set that starts, has stopped or has no replica in this
-//! process keeps its groups. Another process serves them, or they are refused.
+//! process keeps its groups. Another process serves them, or they are refused. A read-only set keeps them, too, and refuses them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use raftmq_broker_core::names::is_retry_topic;
 use raftmq_broker_core::set::BrokerSet;
@@ -35,7 +35,7 @@ pub fn of(messages: &[Message]) -> Option<&str> {
     is_shared.then_some(group)
 }
 
-fn of_one(message: &Message) -> Option<&str> {
+pub fn of_one(message: &Message) -> Option<&str> {
     let own = message.system_properties.as_ref()?;
     own.message_group
         .as_deref()
@@ -102,6 +102,7 @@ pub async fn store_fifo_sets(here: Arc<GrpcDoor>) {
     loop {
         tokio::time::sleep(LOOK).await;
         here.set.homes.look_for_leaders(&here.set);
+        here.set.note_permission(Instant::now());
         let role = here.set.replica.role();
         if !role.serving {
             continue;
@@ -112,7 +113,11 @@ pub async fn store_fifo_sets(here: Arc<GrpcDoor>) {
         let versions = siblings.iter().map(|set| {
             let stored = set.changes.kv_configs.load(Ordering::Acquire);
             let is_open = (set.writable(), ById::is_open(set));
-            (stored, is_open, set.replica.has_caught_up())
+            let cluster = (
+                set.is_in_cluster_of(&here.set),
+                set.is_apart_from(&here.set),
+            );
+            (stored, is_open, cluster, set.replica.has_caught_up())
         });
         let seen = Some((role.term, complete, versions.collect::<Vec<_>>()));
         let now = siblings

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use raftmq_broker_core::failure::Failure;
+use raftmq_broker_core::failure::{Failure, Refusal};
 use raftmq_broker_core::message::compression::gunzip;
 use raftmq_broker_core::message::properties::DELIVERED;
 use raftmq_broker_core::produce::{Outgoing, Sent};
@@ -15,7 +15,7 @@ use raftmq_proto::rocketmq::{
 };
 use raftmq_raft::Short;
 use raftmq_remoting::ByteStr;
-use raftmq_remoting::message::{perm, properties as prop, sysflag};
+use raftmq_remoting::message::{properties as prop, sysflag};
 use raftmq_remoting::names::AUTO_CREATE_TOPIC;
 
 use super::call::{Unary, outcome};
@@ -89,8 +89,8 @@ impl Unary for SendMessageRequest {
         }
         let topic = ByteStr::from(topic_of(door, first.topic.as_ref())?);
         let types = accepted(door, &topic);
-        let queue_id = queue_of(door, &topic, &self.messages);
         let refused = |refusal| Refused::from(Failure::Refused(refusal));
+        let queue_id = queue_of(door, &topic, &self.messages).map_err(refused)?;
         let mut all = Vec::with_capacity(self.messages.len());
         let mut unpacked = 0;
         for message in &self.messages {
@@ -155,15 +155,21 @@ impl Unary for SendMessageRequest {
 }
 
 /// The queue for a request's messages: that of their message group, else a random one.
-fn queue_of(door: &GrpcDoor, topic: &str, messages: &[Message]) -> i32 {
+fn queue_of(door: &GrpcDoor, topic: &str, messages: &[Message]) -> Result<i32, Refusal> {
     let Some(topic) = door.set.state().topic(topic) else {
-        return -1;
+        return Ok(-1);
     };
-    let queues = topic.write_queue_nums.max(1);
-    match message_group::of(messages) {
-        Some(group) if perm::is_writable(topic.perm) => message_group::queue(group, queues),
-        _ => random_below(queues),
+    if messages
+        .iter()
+        .any(|one| message_group::of_one(one).is_some())
+    {
+        door.set.check_ordered_send(&topic)?;
     }
+    let queues = topic.write_queue_nums.max(1);
+    Ok(match message_group::of(messages) {
+        Some(group) => message_group::queue(group, queues),
+        None => random_below(queues),
+    })
 }
 
 fn own(message: &Message) -> Option<&SystemProperties> {

@@ -95,8 +95,8 @@ impl OfOneSet for calls::SendMessageRequest {
         }
         let set = match group {
             Some(group) => message_group::set_of(here, topic, group),
-            // By the address the client has chosen the set. While that has no master, another set takes the message.
-            None if told.is_empty() && here.set.replica.hears_leader() => return None,
+            // By the address the client has chosen the set. While that has no master or is read-only, another set takes the message.
+            None if told.is_empty() && here.takes_sends(topic) => return None,
             None => here.any_with(topic),
         };
         let set = set.or_else(|| here.any_elsewhere(topic, group, told));
@@ -149,6 +149,16 @@ impl GrpcDoor {
             }
         }
         doors
+    }
+
+    fn takes_sends(&self, topic: &str) -> bool {
+        let set = &self.set;
+        set.replica.hears_leader()
+            && set.writable()
+            && set
+                .state()
+                .topic(topic)
+                .is_none_or(|topic| perm::is_writable(topic.perm))
     }
 
     /// A set that has the topic, those with more queues more often. Sets without a master are left out if there are

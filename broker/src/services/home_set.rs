@@ -55,7 +55,9 @@ pub fn choose<D: Deref<Target = Services>>(
         let door = (!is_asked).then(|| siblings.get(name)).flatten();
         let replica = door.as_ref().map(|door| &door.set);
         let takes_share = match replica.or(is_asked.then_some(set)) {
-            Some(other) if !other.is_in_cluster_of(set) => false,
+            Some(other) if !other.is_in_cluster_of(set) => {
+                candidate.is_listed && !other.is_apart_from(set)
+            }
             Some(set) if HomeSets::takes_share(set, topic) => true,
             Some(set) if is_current(set) => false,
             _ => candidate.is_listed,

@@ -122,6 +122,7 @@ impl Produce {
     pub fn prepare(&self, out: Outgoing) -> Result<Prepared, Refusal> {
         let set = &self.set;
         light_queues::refuse(set, &out.topic, out.properties.as_bytes())?;
+        set.check_send(&out.topic)?;
         let topic = match find_topic(set, &out)? {
             Found::Topic(topic) => topic,
             Found::Create(config) => return Ok(Prepared::CreateFirst(config)),
@@ -151,7 +152,7 @@ pub enum Found {
 }
 
 /// The topic a send goes to, or how to create it. As in RocketMQ a permission is for the route: a broker or a topic that becomes
-/// read-only takes what clients send until they have read that, and no send fails.
+/// read-only takes what clients send until they have read that, and no send fails. An ordered topic stays in the route, and refuses.
 pub fn find_topic(set: &BrokerSet, out: &Outgoing) -> Result<Found, Refusal> {
     if let Some(why) = set.registrations.conflicts.refusal() {
         return Err(Refusal::new(Reason::Unavailable, why));
@@ -159,12 +160,8 @@ pub fn find_topic(set: &BrokerSet, out: &Outgoing) -> Result<Found, Refusal> {
     let name = out.topic.as_str();
     // A topic that exists has a good name.
     let existing = set.state().topic(name);
-    if !set.writable() && existing.as_ref().is_some_and(|topic| topic.order) {
-        let remark = format!(
-            "the broker[{}] sending message is forbidden",
-            set.config().ip1
-        );
-        return Err(Refusal::new(Reason::NoPermission, remark));
+    if let Some(topic) = existing.as_ref().filter(|topic| topic.order) {
+        set.check_ordered_send(topic)?;
     }
     if existing.is_none() {
         names::check_topic(name).map_err(|why| Refusal::new(Reason::InvalidParameter, why))?;

@@ -20,8 +20,27 @@ impl BrokerSet {
         self.is_in_cluster_of(other) || self.shares_name_server(other)
     }
 
+    /// Whether the sets are known to be in different clusters. Until both have reached their name servers, different
+    /// addresses may be two spellings of the same one.
+    pub fn is_apart_from(&self, other: &Self) -> bool {
+        let has_reached_all = |set: &Self| {
+            (set.name_servers().iter()).all(|addr| set.registrations.is_registered_at(addr))
+        };
+        // The last test is repeated because a registration may have ended since the first one.
+        self.config().cluster != other.config().cluster
+            || !self.is_in_cluster_of(other)
+                && has_reached_all(self)
+                && has_reached_all(other)
+                && !self.is_in_cluster_of(other)
+    }
+
     fn shares_name_server(&self, other: &Self) -> bool {
         let theirs = other.name_servers();
-        self.name_servers().iter().any(|own| theirs.contains(own))
+        self.name_servers().iter().any(|own| {
+            theirs.contains(own)
+                || self.registrations.reached_at(own).is_some_and(|socket| {
+                    (theirs.iter()).any(|addr| other.registrations.reached_at(addr) == Some(socket))
+                })
+        })
     }
 }

@@ -3,6 +3,7 @@
 mod dead_letters;
 mod further_sets;
 mod home_sets;
+mod kept_keys;
 mod repeated_commits;
 mod spread_topics;
 

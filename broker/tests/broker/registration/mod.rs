@@ -1,3 +1,4 @@
+mod deleted_topics;
 mod large_tables;
 mod member_name_servers;
 mod name_server_restarts;

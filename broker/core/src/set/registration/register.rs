@@ -15,7 +15,7 @@
 //! or two periods. In between, a name server that offers it gets only the changes of a large table. The others get the whole table,
 //! less often the larger it is: with `deleteTopicWithBrokerRegistration` they would delete the topics that are left out.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -73,6 +73,9 @@ const MASTER_ID: i64 = 0;
 /// A table of so many topics is always sent whole, which also repairs routes that were changed at the name server.
 const SMALL_TABLE: usize = 500;
 
+/// A partial registration names at most so many deleted topics in its header.
+const MAX_DELETED: usize = 100;
+
 /// After a registration, a change that needs the whole table waits this long for each topic.
 const PAUSE_PER_TOPIC: Duration = Duration::from_micros(15);
 
@@ -113,6 +116,8 @@ struct NameServer {
 #[derive(Default)]
 pub struct Registrations {
     versions: Mutex<HashMap<String, i64>>,
+    /// The socket address at which each name server was last reached.
+    reached: Mutex<HashMap<String, SocketAddr>>,
     changed: Notify,
     table: WholeTable,
     pub conflicts: NameConflicts,
@@ -125,7 +130,18 @@ impl Registrations {
         self.changed.notify_waiters();
     }
 
+    /// The socket address at which a name server was last reached.
+    pub(crate) fn reached_at(&self, addr: &str) -> Option<SocketAddr> {
+        self.reached.lock().get(addr).copied()
+    }
+
+    /// Whether the last registration at a name server has succeeded.
+    pub(crate) fn is_registered_at(&self, addr: &str) -> bool {
+        self.versions.lock().contains_key(addr)
+    }
+
     pub fn forget(&self, addr: &str) {
+        self.reached.lock().remove(addr);
         self.conflicts.note(addr, None);
         self.failed(addr, None);
     }
@@ -290,6 +306,7 @@ impl NameServer {
             let connected = self.client.channel(&self.addr).await;
             let channel = connected.map_err(|e| e.to_string())?;
             self.connection = Some(channel.clone());
+            (self.set.registrations.reached.lock()).insert(self.addr.clone(), channel.remote());
             let state = TableState::of(&self.set, term);
             let registered = self.register(&channel, id, state).await;
             self.tried_at = Instant::now();
@@ -393,8 +410,9 @@ impl NameServer {
             // Clients find a new leader before its table is encoded and read.
             let _ = self.send(channel, state, partial(Body::empty(state))).await;
         } else if let Some(base) = base
-            && let Some(changes) = self.changes(base.state, state).await
-            && self.send(channel, state, partial(changes)).await.is_ok()
+            && let Some((changes, deleted)) = self.changes(base.state, state).await
+            && let request = partial(changes).with_ext(extra::DELETED_TOPICS, deleted)
+            && self.send(channel, state, request).await.is_ok()
         {
             return Ok(());
         }
@@ -404,8 +422,8 @@ impl NameServer {
             .await
     }
 
-    /// The topics that have changed between two states. None: the whole table is needed, or due.
-    async fn changes(&self, before: TableState, now: TableState) -> Option<Body> {
+    /// The topics that have changed between two states, and the names of the deleted ones. None: the whole table is needed, or due.
+    async fn changes(&self, before: TableState, now: TableState) -> Option<(Body, String)> {
         let period = Duration::from_millis(self.set.config().register_period_ms);
         if self.whole_at?.elapsed() >= period
             || before.permission != now.permission
@@ -418,7 +436,10 @@ impl NameServer {
             let names = applied.topics_changed_since(before.version.counter)?;
             let topics = names.iter().filter_map(|name| applied.topic(name));
             let topics = topics.map(|topic| (topic.topic_name.clone(), (*topic).clone()));
-            Some(Body::of(now, topics.collect()))
+            let topics = BTreeMap::from_iter(topics);
+            let deleted =
+                Vec::from_iter(names.into_iter().filter(|name| !topics.contains_key(name)));
+            (deleted.len() <= MAX_DELETED).then(|| (Body::of(now, topics), deleted.join(",")))
         };
         blocking(encode).await?
     }

@@ -14,6 +14,7 @@ pub struct ByGroup;
 
 impl Spread for ByGroup {
     const NAMESPACE: &'static str = "fifoSets";
+    const KEEPS_SHARE: bool = true;
 
     fn applies(topic: &TopicConfig) -> bool {
         let message_type = topic.attributes.get("message.type");

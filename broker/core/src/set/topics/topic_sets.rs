@@ -27,6 +27,9 @@ pub trait Spread: Clone + PartialEq + 'static {
     /// The namespace of the KV configs. The key is the topic.
     const NAMESPACE: &'static str;
 
+    /// Whether a set that becomes read-only keeps its share, and refuses those messages, until it has no write queues.
+    const KEEPS_SHARE: bool = false;
+
     /// Whether a topic is spread for this reason.
     fn applies(topic: &TopicConfig) -> bool;
 
@@ -130,6 +133,16 @@ impl<S: Spread> TopicSets<S> {
         set.state().topic(topic).is_some_and(takes) && S::is_open(set)
     }
 
+    /// Whether a set keeps its share although it is read-only. Its own record says whether it had one, so all sets agree.
+    fn keeps_share(set: &BrokerSet, topic: &str) -> bool {
+        S::KEEPS_SHARE
+            && set
+                .state()
+                .topic(topic)
+                .is_some_and(|t| t.write_queue_nums > 0)
+            && Self::stored(set, topic).is_some_and(|own| own.sets.contains(&name(set)))
+    }
+
     /// The stored record of a topic.
     pub fn stored(set: &BrokerSet, topic: &str) -> Option<Self> {
         serde_json::from_str(&set.state().kv(S::NAMESPACE, topic)?).ok()
@@ -148,16 +161,22 @@ impl<S: Spread> TopicSets<S> {
             let name = name(other);
             if !other.is_in_cluster_of(set) {
                 // Older programs have made such sets partners.
-                self.sets.remove(&name);
-            } else if Self::takes_share(other, topic) {
+                if other.is_apart_from(set) {
+                    self.sets.remove(&name);
+                }
+            } else if Self::takes_share(other, topic) || Self::keeps_share(other, topic) {
                 let lists_this = |theirs: Self| theirs.partners.contains(&own);
                 if self.partners.contains(&name)
                     || Self::stored(other, topic).is_some_and(lists_this)
                 {
                     self.sets.insert(name);
                 }
-            } else if self.sets.contains(&name) && is_current(other) {
+            } else if is_current(other) {
                 self.sets.remove(&name);
+                // A set is read-only before it is retired. If it stays after all, its own record makes it a partner again.
+                if !other.writable() && set.writable() {
+                    self.partners.remove(&name);
+                }
             }
         }
         self
@@ -208,7 +227,11 @@ impl<S: Spread> TopicSets<S> {
             .merged(set, siblings, topic)
             .updated(set, siblings, topic);
         // The topic is not applied here yet.
-        new.sets.insert(name(set));
+        if perm::is_writable(config.perm) && set.writable() {
+            new.sets.insert(name(set));
+        } else {
+            new.sets.remove(&name(set));
+        }
         Some(new.put(topic))
     }
 

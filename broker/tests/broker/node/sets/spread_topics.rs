@@ -111,7 +111,8 @@ async fn only_the_groups_of_a_set_that_gives_up_the_topic_move() {
     }
     let (a, c) = (process.addr("a"), process.admin("c"));
     let before = places(&process, &a).await;
-    c.put_topic("F", &[("perm", "4")]).await;
+    c.put_topic("F", &[("perm", "4"), ("writeQueueNums", "0")])
+        .await;
     let without_c = places(&process, &a).await;
     for (now, then) in without_c.iter().zip(&before) {
         assert!(*now < 4 && (now == then || *then >= 4), "{without_c:?}");

@@ -119,3 +119,31 @@ async fn the_answer_to_a_check_waits_for_the_set_with_its_twin() {
     assert!(crate::produce::duplicates::bodies(&a).await.is_empty());
     process.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recall_finds_a_timer_that_the_local_replica_has_not_applied_yet() {
+    let sets = ["a", "b"];
+    let cluster = Host::cluster(&sets, "", |_| {}).await;
+    for name in sets {
+        put(&leading_host(&cluster, name).await.admin(name), &[WINDOW]).await;
+    }
+    for process in &cluster {
+        until_listed(process, &sets).await;
+    }
+    let leader = leading_host(&cluster, "b").await.admin("b");
+    let follower = cluster
+        .iter()
+        .find(|one| !one.leads("b"))
+        .unwrap()
+        .admin("a");
+    let (id, due) = (id_of("a"), (machine_ms() + 3_600_000).to_string());
+    let (due, named) = (("TIMER_DELIVER_MS", &*due), format!("T+{id}"));
+    let delayed = Send::to("T").properties(&[("UNIQ_KEY", &id), ("__SHARDINGKEY", "k"), due]);
+    let recall = [("UNIQ_KEY", "R"), ("TIMER_DEL_UNIQKEY", &named), due];
+    let recall = Send::to("T").properties(&recall);
+    // A follower learns of a commit with the next entry or heartbeat, so most rounds find it behind.
+    for _ in 0..5 {
+        assert_eq!(set_in(&leader.invoke(&delayed).await, "b"), "b");
+        assert_eq!(set_in(&follower.invoke(&recall).await, "a"), "b");
+    }
+}
