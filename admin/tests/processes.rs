@@ -20,6 +20,8 @@ mod new_sets;
 mod replaced_machines;
 #[path = "processes/second_site.rs"]
 mod second_site;
+#[path = "processes/topic_updates.rs"]
+mod topic_updates;
 
 /// Longest wait for something that happens by itself.
 const PATIENCE: Duration = Duration::from_secs(60);

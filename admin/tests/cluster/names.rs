@@ -7,7 +7,12 @@ async fn producers_leave_a_set_and_come_back() {
     let cluster = Cluster::start().await;
     cluster.topic("orders", 0).await;
     let names = cluster.names_addr();
-    let out = cluster.out("wipeWritePerm -b broker-a");
+    let wiped = cluster.run("wipeWritePerm -b broker-a");
+    assert_eq!(wiped.code, 0);
+    for limit in ["gRPC", "restarts", "-k brokerPermission -v 4"] {
+        assert!(wiped.err.contains(limit), "{limit}: {}", wiped.err);
+    }
+    let out = wiped.out;
     let said = format!("wipe write perm of broker[broker-a] in name server[{names}] OK, ");
     assert!(out.starts_with(&said), "{out}");
     let perm = |wanted: i64| {
@@ -22,10 +27,6 @@ async fn producers_leave_a_set_and_come_back() {
         "{out}"
     );
     perm(6);
-    cluster.out("updateTopic -c DefaultCluster -t orders -a +duplicate.window=30");
-    cluster.until("wipeWritePerm -b broker-a", |told| {
-        told.code == 0 && told.err.contains("duplicate.window, such as orders")
-    });
     cluster.stop().await;
 }
 

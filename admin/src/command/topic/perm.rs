@@ -1,6 +1,6 @@
 //! `updateTopicPerm`: whether a topic can be written and read.
 
-use anyhow::{anyhow, bail};
+use anyhow::anyhow;
 use raftmq_client::Admin;
 use raftmq_remoting::body::TopicConfig;
 
@@ -50,7 +50,8 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     }
     for answer in &answers.found {
         let Some(PermChange { before, after }) = &answer.found else {
-            bail!("{} has no topic {topic}", answer.addr);
+            // A topic need not be in every set of its cluster.
+            continue;
         };
         output::print(&match before == perm {
             true => "new perm equals to the old one!\n".to_owned(),

@@ -21,8 +21,18 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let topics = output::read_list(&args.file, "topic", |topic: &TopicConfig| &topic.topic_name)?;
     let sets = args.brokers.sets(admin).await?;
     let put = async |addr: &str| admin.put_topics_at(addr, topics.clone()).await;
-    brokers::change_each(&sets, put, |addr, ()| {
+    let result = brokers::change_each(&sets, put, |addr, ()| {
         format!("submit batch of topic config to {addr} success, please check the result later.")
     })
-    .await
+    .await;
+    for topic in &topics {
+        if topic
+            .attributes
+            .keys()
+            .any(|key| super::update::spreads_messages(key))
+        {
+            super::update::print_notes(admin, &topic.topic_name).await;
+        }
+    }
+    result
 }

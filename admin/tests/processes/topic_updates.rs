@@ -1,0 +1,109 @@
+//! `updateTopic` and the console start from the settings that a topic has in other sets, and warn when keys will move.
+
+use serde_json::json;
+
+use super::console_and_mqadmin::{settled, three_machines};
+use super::*;
+
+async fn update(machines: &LoopbackMachines, args: &str) -> String {
+    let command = format!("updateTopic {args}");
+    eventually(&command, async || {
+        let (code, said) = machines.run(&command).await;
+        (code == 0).then_some(said)
+    })
+    .await
+}
+
+/// The write queues and attributes that a topic has in every set.
+async fn settings(machines: &LoopbackMachines, topic: &str) -> String {
+    let (admin, mut all) = (machines.admin(), Vec::new());
+    for set in admin
+        .cluster_info()
+        .await
+        .unwrap()
+        .broker_addr_table
+        .values()
+    {
+        let addr = set.broker_addrs.values().next().unwrap();
+        let read = async || admin.topic_config_at(addr, topic).await.ok()?;
+        let config = eventually("the set has the topic", read).await;
+        all.push(format!(
+            "{} {:?}",
+            config.write_queue_nums, config.attributes
+        ));
+    }
+    all.dedup();
+    all.join(" or ")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn further_sets_get_the_settings_of_the_others() {
+    let (mut machines, console) = three_machines().await;
+    let fifo = r#"3 {"message.type": "FIFO"}"#;
+    for topic in ["cli", "web"] {
+        let create = format!("-b broker-b -t {topic} -r 3 -w 3 -a +message.type=FIFO");
+        assert!(!update(&machines, &create).await.contains("mqadmin:"));
+    }
+    let perm = "updateTopicPerm -c DefaultCluster -t cli -p 4";
+    eventually(perm, async || {
+        (machines.run(perm).await.0 == 0).then_some(())
+    })
+    .await;
+    update(&machines, "-b broker-b -t cli -a +reserve.time=5").await;
+    let said = update(&machines, "-b broker-c -t cli -a -reserve.time").await;
+    assert!(said.contains("to broker-c moves keys"), "{said}");
+    // One set has this change already, and one lacks the topic.
+    update(&machines, "-c DefaultCluster -t cli -a -reserve.time").await;
+    assert_eq!(settings(&machines, "cli").await, fifo);
+
+    let (_, preview) = settled(console, "PUT /topics/web?preview=true", json!({})).await;
+    assert_eq!(preview["warnings"][0]["code"], "spreadsOrder", "{preview}");
+    settled(
+        console,
+        "PUT /topics/web",
+        json!({"sets": ["broker-a", "broker-c"]}),
+    )
+    .await;
+    assert_eq!(settings(&machines, "web").await, fifo);
+
+    for place in ["-b broker-a", "-c DefaultCluster"] {
+        update(
+            &machines,
+            &format!("{place} -t fixed -a +queue.type=SimpleCQ"),
+        )
+        .await;
+    }
+    machines.stop_all();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_way_to_a_window_that_moves_keys_warns() {
+    let (mut machines, console) = three_machines().await;
+    let warning = "queue selectors do not keep the order";
+    let change = async |args| update(&machines, &format!("-c DefaultCluster -t T {args}")).await;
+    assert!(
+        !change("-o true -a +duplicate.window=9")
+            .await
+            .contains(warning)
+    );
+    change("-r 9 -w 9").await;
+    let conf = machines.done("updateOrderConf -m get -t T").await;
+    assert!(change("-o false").await.contains(warning));
+    assert!(conf.contains("broker-a:9;broker-b:9;broker-c:9"), "{conf}");
+
+    let window = json!({"duplicateWindow": 9});
+    let (_, preview) = settled(console, "PUT /topics/web?preview=true", window).await;
+    assert!(preview.to_string().contains(warning), "{preview}");
+
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let list = json!([{"topicName": "L", "attributes": {"+duplicate.window": "9"}}]);
+    std::fs::write(&file, list.to_string()).unwrap();
+    let command = format!(
+        "updateTopicList -c DefaultCluster -f {}",
+        file.path().display()
+    );
+    machines
+        .until(&command, |said| said.contains(warning))
+        .await;
+    machines.stop_all();
+}
