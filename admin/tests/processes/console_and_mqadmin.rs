@@ -50,7 +50,7 @@ pub async fn request(port: u16, what: &str, body: &Value) -> (u16, Value) {
 }
 
 /// Repeats a request while it gets a server error, as it does during a change of a leader. Returns the last response.
-async fn settled(port: u16, what: &str, body: Value) -> (u16, Value) {
+pub async fn settled(port: u16, what: &str, body: Value) -> (u16, Value) {
     let end = Instant::now() + PATIENCE;
     loop {
         let (status, response) = request(port, what, &body).await;
