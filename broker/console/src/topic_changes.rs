@@ -265,7 +265,7 @@ pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
     }
     if !connected.is_empty() {
         let names = Vec::from_iter(connected).join(", ");
-        let sentence = "Consumers of these groups are connected: {groups}. Stop them before the topic is created again: it then starts at offset 0, and they may skip its first messages.";
+        let sentence = "Consumers of these groups are connected: {groups}. If a set is below version 10, stop them before the topic is created again, or they may skip its first messages.";
         warnings.push(Text::new("hasConsumers", &[("groups", &names)], sentence));
     }
     if asked.is_preview() {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raftmq_remoting::body::TopicConfig;
 
-use super::changes::Change;
+use super::changes::{Change, most_common};
 use super::transport::BrokerSet;
 
 /// Brokers refuse these attributes for an existing topic, even with their present value.
@@ -15,8 +15,7 @@ pub type BySet = BTreeMap<String, TopicConfig>;
 
 /// The settings from which a further set starts: those of most sets, and among equally many those of the first.
 pub fn template(existing: &BySet) -> Option<&TopicConfig> {
-    let count = |one: &&TopicConfig| existing.values().filter(|other| other == one).count();
-    existing.values().rev().max_by_key(count)
+    most_common(existing.values())
 }
 
 /// Whether a topic takes messages with a message group.

@@ -34,8 +34,8 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         let groups = Vec::from_iter(connected_groups(admin, args).await).join(", ");
         if !groups.is_empty() {
             eprintln!(
-                "mqadmin: consumers of these groups are connected: {groups}. Stop them before {topic} is created again: it then \
-                 starts at offset 0, and they may skip its first messages"
+                "mqadmin: consumers of these groups are connected: {groups}. If a set is below version 10, stop them before \
+                 {topic} is created again, or they may skip its first messages"
             );
         }
         if asks {

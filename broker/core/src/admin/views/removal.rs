@@ -45,7 +45,7 @@ pub fn state(set: &BrokerSet) -> RemovalState {
     let bucket = set.state().tiered_store_url().zip(set.replica.cluster_id());
     state.objects =
         bucket.map(|(url, id)| format!("{}/{}/{id}/", url.trim_end_matches('/'), config.name));
-    state.takes_sends = set.writable();
+    state.takes_sends = !set.refuses_sends();
     state.removed = set.removed_sets();
     state
 }
