@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftmq_broker_core::admin::views::topic_view::{AskTopic, perm_name, type_of};
 use raftmq_broker_core::admin::views::values::{Text, requests};
 use raftmq_client::admin::changes::{Change, TopicOutcome, delete_topic, put_topic};
+use raftmq_client::admin::topic_plan::{self, BySet};
 use raftmq_remoting::body::{DUPLICATE_WINDOW, TopicConfig};
 use raftmq_remoting::message::perm;
 use serde_json::json;
 
 use super::asked::{Asked, Reply};
-use super::changes::{self, ChangedValue, Undo, difference, differences};
+use super::changes::{self, ChangedValue, LeftOut, Undo, difference, differences};
 use super::merged::OF_LISTS;
 use super::reply::Problem;
 
@@ -57,10 +58,7 @@ impl Wanted {
             topic_name: name.to_owned(),
             ..TopicConfig::default()
         });
-        config.read_queue_nums = self
-            .read_queues
-            .or(self.write_queues.filter(|_| before.is_none()))
-            .unwrap_or(config.read_queue_nums);
+        config.read_queue_nums = self.read_queues.unwrap_or(config.read_queue_nums);
         config.write_queue_nums = self.write_queues.unwrap_or(config.write_queue_nums);
         config.order = self.order.unwrap_or(config.order);
         if let Some(text) = &self.perm {
@@ -109,12 +107,12 @@ fn compare(set: &str, before: Option<&TopicConfig>, after: &TopicConfig) -> Vec<
 }
 
 /// The warnings about a change that all sets have accepted.
-fn warnings_of(outcome: TopicOutcome) -> Result<Vec<Text>, Problem> {
+fn warnings_of(outcome: TopicOutcome, left_out: LeftOut) -> Result<Vec<Text>, Problem> {
     let of_sets = outcome.warnings().into_iter().map(|(set, why)| {
         let sentence = "{set} has accepted the change with a warning: {why}.";
         Text::new("setWarns", &[("set", &set), ("why", &why)], sentence)
     });
-    changes::all_accepted(outcome.sets)?;
+    left_out.all_accepted(outcome.sets)?;
     let groups = outcome.groups_unknown.iter().map(|(set, _)| {
         let sentence = "{set} does not respond. A consumer group that is known only there may skip the first messages of the new queues.";
         Text::new("groupsUnknown", &[("set", set)], sentence)
@@ -138,12 +136,43 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
     let question = AskTopic {
         topic: name.to_owned(),
     };
+    let (lines, left_out) = changes::responding(&asked, lines, &question).await?;
     changes::check_is_new(&asked, &question, Option::is_some).await?;
     let (mut sets, mut all, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
+    let mut existing = BySet::new();
+    for line in asked.console.lines().await {
+        match line.ask_before_change(&asked, &question).await {
+            Ok(here) => {
+                let config = here.and_then(|here| serde_json::from_value(here.config).ok());
+                existing.extend(config.map(|config| (line.name.clone(), config)));
+            }
+            Err(problem) if lines.iter().any(|one| one.name == line.name) => return Err(problem),
+            Err(_) => {}
+        }
+    }
+    let mut changed = existing.clone();
     for line in &lines {
-        let here = line.ask_before_change(&asked, &question).await?;
-        let before = here.and_then(|here| serde_json::from_value::<TopicConfig>(here.config).ok());
-        let (set, after) = (line.target(), wanted.applied(name, before.as_ref())?);
+        let before = existing.get(&line.name).cloned();
+        let start = before.as_ref().or(topic_plan::template(&existing));
+        let (set, mut after) = (line.target(), wanted.applied(name, start)?);
+        if before.is_none() {
+            after.read_queue_nums = wanted
+                .read_queues
+                .or(wanted.write_queues)
+                .unwrap_or(after.read_queue_nums);
+        }
+        if before.is_none()
+            && let Some(start) = start
+        {
+            // A set that has the topic keeps the attributes that a request does not name, so a further set needs them, too.
+            after.attributes = start
+                .attributes
+                .clone()
+                .into_iter()
+                .chain(after.attributes)
+                .collect();
+        }
+        changed.insert(line.name.clone(), after.clone());
         all.extend(compare(&line.name, before.as_ref(), &after));
         let (from, to) = (
             before.as_ref().map(|old| old.read_queue_nums),
@@ -159,12 +188,22 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
         }
         sets.push(Change { set, before, after });
     }
+    if let Some(new) = topic_plan::spreads_order(&existing, &sets) {
+        let sentence = "Adding this ordered topic to {sets} moves keys to other queues, where new messages can overtake those that are not consumed yet.";
+        warnings.push(Text::new("spreadsOrder", &[("sets", &new)], sentence));
+    }
+    if topic_plan::window_moves_keys(&existing, &changed) {
+        let sentence = "With a duplicate window the id of a message chooses its set and queue, so queue selectors do not keep the order. For ordered messages, make the topic ordered or FIFO.";
+        warnings.push(Text::new("windowMovesKeys", &[], sentence));
+    }
     if asked.is_preview() {
+        warnings.extend(left_out.warnings());
         return changes::preview(all, warnings);
     }
     let order = wanted.order == Some(true);
     warnings.extend(warnings_of(
         put_topic(&asked, name, &sets, None, order).await,
+        left_out,
     )?);
     let path = format!("/topics/{}", super::encoded(name));
     let before = Vec::from_iter(sets.into_iter().map(|set| set.before));
@@ -188,11 +227,12 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
 pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
     let name = asked.name();
     let only = asked.query.get("set");
-    let mut lines = asked.console.lines().await;
+    let mut lines = changes::chosen(&asked, None).await?;
     lines.retain(|line| only.is_none_or(|set| set == line.name));
     let question = AskTopic {
         topic: name.to_owned(),
     };
+    let (lines, left_out) = changes::responding(&asked, lines, &question).await?;
     let (mut sets, mut messages) = (Vec::new(), 0);
     let mut connected: BTreeSet<String> = BTreeSet::new();
     for line in &lines {
@@ -205,12 +245,12 @@ pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
         }
     }
     if sets.is_empty() {
-        return Err(Problem::not_found(format!("there is no topic {name}")));
+        return Err(left_out.or_not_found(format!("there is no topic {name}")));
     }
     let merged = asked.console.board(&asked.viewer, OF_LISTS).await;
     let topic = merged.topics.iter().find(|topic| topic.name == name);
     let groups = topic.map_or(0, |topic| topic.groups.len());
-    let mut warnings = Vec::new();
+    let mut warnings = left_out.warnings();
     if messages > 0 {
         let sentence = "{messages} {messages|message is|messages are} lost.";
         warnings.push(Text::new(
@@ -225,7 +265,7 @@ pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
     }
     if !connected.is_empty() {
         let names = Vec::from_iter(connected).join(", ");
-        let sentence = "Consumers of these groups are connected: {groups}. Stop them before the topic is created again: it then starts at offset 0, and they may skip its first messages.";
+        let sentence = "Consumers of these groups are connected: {groups}. If a set is below version 10, stop them before the topic is created again, or they may skip its first messages.";
         warnings.push(Text::new("hasConsumers", &[("groups", &names)], sentence));
     }
     if asked.is_preview() {
@@ -237,7 +277,8 @@ pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
     let own = asked.console.own.doors();
     let cluster = own.first().map(|own| own.set.config().cluster.clone());
     let cluster = cluster.ok_or_else(|| Problem::no_leader("no set of this process runs"))?;
-    let outcome = delete_topic(&asked, &cluster, &sets, name, only.is_some()).await;
-    warnings.extend(warnings_of(outcome)?);
+    let others_keep_it = only.is_some() || !left_out.warnings().is_empty();
+    let outcome = delete_topic(&asked, &cluster, &sets, name, others_keep_it).await;
+    warnings.extend(warnings_of(outcome, left_out)?);
     changes::done(None, warnings)
 }

@@ -16,10 +16,12 @@ mod messages;
 mod name_servers;
 mod process;
 mod raft;
+pub mod removal;
 mod reports;
 mod routes;
 mod survey;
 mod tiered;
+pub mod topic_plan;
 mod topics;
 mod transport;
 

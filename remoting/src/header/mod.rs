@@ -41,12 +41,19 @@ pub mod set_memory {
     /// A set of this name is registered in another cluster.
     pub const OTHER_CLUSTER: &str = "otherCluster";
     /// DELETE_KV_CONFIG with this namespace and a set's name erases [`REPLICATED`], and the ids that were replaced under that name.
-    /// GET_KVLIST_BY_NAMESPACE lists the names.
+    /// GET_KVLIST_BY_NAMESPACE lists the names, each with its cluster or [`UNKNOWN_CLUSTER`].
     pub const NAMESPACE: &str = "REPLICATED_SETS";
+    /// An operator has removed the set: its name is a key in the KV namespace [`REMOVED_NAMESPACE`].
+    pub const REMOVED: &str = "removed";
+    pub const REMOVED_NAMESPACE: &str = "REMOVED_SETS";
+    /// The set is one of RocketMQ, or an older name server has stored its name.
+    pub const UNKNOWN_CLUSTER: &str = "true";
 }
 
 /// Extension fields that may come with any request.
 pub mod extra {
+    /// The response refuses a change because its age is unknown. A caller that still waits should send it again.
+    pub const MAY_BE_STALE: &str = "__RAFTMQ_MAY_BE_STALE";
     /// Broker name the client believes it talks to.
     pub const BROKER_NAME: &str = "bname";
     pub const NAMESPACE: &str = "ns";
@@ -56,6 +63,8 @@ pub mod extra {
     pub const REGISTER_PERIOD: &str = "__RAFTMQ_PERIOD_MS";
     /// REGISTER_BROKER has only the topics that changed since the last one on its connection. In the response: the next one may.
     pub const PARTIAL_TOPICS: &str = "__RAFTMQ_PARTIAL_TOPICS";
+    /// REGISTER_BROKER with [`PARTIAL_TOPICS`]: the topics that were deleted, separated by commas.
+    pub const DELETED_TOPICS: &str = "__RAFTMQ_DELETED_TOPICS";
     /// REGISTER_BROKER comes from a standby at a second site, to which routes do not lead clients.
     pub const STANDBY: &str = "__RAFTMQ_STANDBY";
     /// The response that refuses a REGISTER_BROKER because another set has the name: the address of one of its brokers.
@@ -67,6 +76,8 @@ pub mod extra {
     pub const EXTERNAL_PORT: &str = "__RAFTMQ_EXTERNAL_PORT";
     /// GET_ROUTEINFO_BY_TOPIC: the route must have the brokers' own addresses. The value says who asks: `admin` or `broker`.
     pub const OWN_ADDRESSES: &str = "__RAFTMQ_OWN_ADDRESSES";
+    /// GET_ROUTEINFO_BY_TOPIC with [`OWN_ADDRESSES`]: a broker passes the route on to a remoting client.
+    pub const FOR_CLIENT: &str = "__RAFTMQ_FOR_CLIENT";
     /// The response to GET_BROKER_MEMBER_GROUP of a name server that remembers sets: a value of [`super::set_memory`].
     pub const SET_MEMORY: &str = "__RAFTMQ_SET_MEMORY";
     /// The response to GET_BROKER_MEMBER_GROUP: how long ago the name server last heard from the master, ms.
