@@ -57,11 +57,23 @@ impl Security {
     /// A file cannot be written.
     pub fn add_users(&mut self) -> Result<(), TestbedError> {
         self.write_secret(PASSWORD_KEY)?;
+        self.sign_as(USER, PASSWORD)
+    }
+
+    /// Makes the tools and new clients sign as this user, which the caller has created.
+    ///
+    /// # Errors
+    /// The tools' file cannot be written.
+    pub fn sign_as(&mut self, user: &str, password: &str) -> Result<(), TestbedError> {
+        if self.access.user.is_some() {
+            let path = self.dir.join(CREDENTIALS);
+            std::fs::remove_file(&path).map_err(TestbedError::io(path))?;
+        }
         self.write(
             CREDENTIALS,
-            &format!("accessKey: {USER}\nsecretKey: {PASSWORD}\n"),
+            &format!("accessKey: {user}\nsecretKey: {password}\n"),
         )?;
-        self.access.user = Some((USER.to_owned(), PASSWORD.to_owned()));
+        self.access.user = Some((user.to_owned(), password.to_owned()));
         Ok(())
     }
 

@@ -15,6 +15,7 @@ use serde_json::Value;
 
 use super::programs;
 use crate::checker::verdict::Valid;
+use crate::week::plan::everyday::EverydayStep;
 use crate::week::plan::setup::{Feature, Layout, Setup};
 use crate::week::plan::shrink::shrink;
 use crate::week::plan::{ChosenStep, Plan};
@@ -51,6 +52,11 @@ pub struct WeekArgs {
     /// them [default: eight, by the seed].
     #[arg(long, value_delimiter = ',')]
     steps: Vec<ChosenStep>,
+
+    /// Does everyday steps on README's cluster instead, and checks that its sets behave like one broker. Takes
+    /// STEP[@TARGET][:quiet] as in a printed plan; jepsen/README.md lists them [default: eight, by the seed].
+    #[arg(long, value_name = "STEPS", value_delimiter = ',', num_args = 0..=1, conflicts_with_all = ["steps", "old_bin_dir"])]
+    everyday: Option<Vec<EverydayStep>>,
 
     /// The machines [default: by the seed; three with --steps, --with or --settings].
     #[arg(long)]
@@ -170,7 +176,10 @@ fn plan(args: &WeekArgs, seed: u64) -> Result<Plan, TestbedError> {
         layout: args.layout.unwrap_or_default(),
         features: features.into_iter().collect(),
     });
-    let mut plan = Plan::with(seed, setup, &args.steps)?;
+    let mut plan = match &args.everyday {
+        Some(chosen) => Plan::everyday(seed, setup, chosen)?,
+        None => Plan::with(seed, setup, &args.steps)?,
+    };
     if let Some(file) = &args.settings {
         plan.settings_file = Some(file.canonicalize().map_err(TestbedError::io(file))?);
     }

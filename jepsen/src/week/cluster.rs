@@ -274,6 +274,15 @@ impl Cluster {
         }
     }
 
+    /// Freezes the process of a machine, or lets it continue.
+    pub fn hold(&self, machine: usize, hold: bool) {
+        let signal = if hold { "STOP" } else { "CONT" };
+        self.action(&format!("machine {machine}: kill -{signal}"));
+        if let Some(process) = self.machines.lock().process(machine) {
+            process.hold(hold);
+        }
+    }
+
     pub fn kill_each(&self, machines: &[usize]) {
         machines.iter().for_each(|machine| self.kill(*machine));
     }

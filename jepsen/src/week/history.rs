@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use raftmq_remoting::clock::machine_ms;
 use serde::Serialize;
 
+use super::facts::Fact;
 use super::plan::Step;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -163,6 +164,7 @@ pub enum Event {
     StepSkipped {
         step: Step,
     },
+    Everyday(Fact),
     MayLose(AllowedLoss),
     /// The wait for the groups has ended. A message that appears later may reach only some.
     CaughtUp,
@@ -194,6 +196,10 @@ impl History {
     pub fn add(&self, event: Event) {
         let ms = machine_ms();
         self.0.lock().push(Entry { ms, event });
+    }
+
+    pub fn note(&self, fact: Fact) {
+        self.add(Event::Everyday(fact));
     }
 
     pub fn read<T>(&self, reader: impl FnOnce(&[Entry]) -> T) -> T {

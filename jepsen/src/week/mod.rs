@@ -1,12 +1,14 @@
 //! The operator's week: a cluster goes through faults and the manual's operations while applications use it.
 //!
 //! The [`plan`] follows from a seed. The `operator` does its steps on the `cluster` with the real programs. The `clients`
-//! write a `history`, and the `checker` judges what the consumer groups received.
+//! write a `history`, and the `checker` judges what the consumer groups received. A plan of everyday steps has
+//! clients that come and go, and is judged by a model of one broker.
 
 mod balancer;
 mod checker;
 mod clients;
 mod cluster;
+mod facts;
 mod history;
 mod operator;
 pub mod plan;
@@ -57,7 +59,10 @@ pub async fn run(plan: &Plan, bin_dir: &Path, dir: &Path) -> Result<Valid, Testb
         checker::check_open_files(&String::from_utf8_lossy(&text), &mut found);
     }
     let steps: Vec<_> = plan.steps.iter().map(|planned| planned.step).collect();
-    let verdict = history.read(|all| checker::check(all, &GROUPS, &steps, found));
+    let verdict = history.read(|all| match plan.is_everyday() {
+        true => checker::one_broker::check(all, found),
+        false => checker::check(all, &GROUPS, &steps, found),
+    });
     let verdict = verdict.with("compared-replicas", compared);
     let path = dir.join(RESULTS);
     std::fs::write(&path, format!("{:#}\n", verdict.json())).map_err(TestbedError::io(&path))?;
@@ -70,6 +75,10 @@ async fn operate(
     plan: &Plan,
     history: &Arc<History>,
 ) -> Result<(Vec<&'static str>, Vec<usize>), TestbedError> {
+    if plan.is_everyday() {
+        let stores = Operator::run_everyday(cluster, plan, history.clone()).await;
+        return Ok(record(history, None, stores)?.unwrap_or_default());
+    }
     let started = Operator::start(cluster, plan, history.clone()).await;
     let Some(mut operator) = record(history, None, started)? else {
         return Ok(Default::default());

@@ -9,9 +9,10 @@ use raftmq_proto::rocketmq::telemetry_command::Command;
 use raftmq_proto::rocketmq::{
     AckMessageEntry, AckMessageRequest, ClientType, Code, Encoding, EndTransactionRequest,
     Endpoints, FilterExpression, FilterType, HeartbeatRequest, Message, MessageQueue, MessageType,
-    PullMessageRequest, QueryOffsetPolicy, QueryOffsetRequest, QueryRouteRequest,
-    ReceiveMessageRequest, Resource, SendMessageRequest, SendResultEntry, Settings, Status,
-    SystemProperties, TelemetryCommand, pull_message_response, receive_message_response,
+    NotifyClientTerminationRequest, PullMessageRequest, QueryOffsetPolicy, QueryOffsetRequest,
+    QueryRouteRequest, ReceiveMessageRequest, Resource, SendMessageRequest, SendResultEntry,
+    Settings, Status, SystemProperties, TelemetryCommand, pull_message_response,
+    receive_message_response,
 };
 use raftmq_remoting::signature::Key;
 use tokio::sync::mpsc;
@@ -82,10 +83,11 @@ fn length(of: Duration) -> Option<raftmq_proto::Duration> {
     })
 }
 
-fn everything() -> Option<FilterExpression> {
+/// Returns the filter for a tag expression, such as `*`.
+pub fn tag_filter(tags: &str) -> Option<FilterExpression> {
     Some(FilterExpression {
         r#type: FilterType::Tag.into(),
-        expression: "*".to_owned(),
+        expression: tags.to_owned(),
     })
 }
 
@@ -241,6 +243,17 @@ impl GrpcClient {
             .await
     }
 
+    /// Unregisters a consumer.
+    ///
+    /// # Errors
+    /// The call failed.
+    pub async fn leave(&self, group: &str) -> Result<(), GrpcFailure> {
+        let group = Some(resource(group));
+        let request = self.ask(NotifyClientTerminationRequest { group }, Duration::ZERO);
+        let response = self.stub.clone().notify_client_termination(request).await;
+        succeeded(response.map_err(lost)?.into_inner().status)
+    }
+
     async fn heartbeat(&self, group: Option<&str>, kind: ClientType) -> Result<(), GrpcFailure> {
         let heartbeat = HeartbeatRequest {
             group: group.map(resource),
@@ -291,7 +304,22 @@ impl GrpcClient {
     /// As [`Self::receive`].
     pub async fn receive_from(
         &self,
+        from: (&str, Option<MessageQueue>),
+        count: i32,
+        invisible: Duration,
+        wait: Duration,
+    ) -> Result<Vec<Message>, GrpcFailure> {
+        self.receive_tagged(from, "*", count, invisible, wait).await
+    }
+
+    /// As [`Self::receive_from`], with a tag expression.
+    ///
+    /// # Errors
+    /// As [`Self::receive`].
+    pub async fn receive_tagged(
+        &self,
         (group, message_queue): (&str, Option<MessageQueue>),
+        tags: &str,
         count: i32,
         invisible: Duration,
         wait: Duration,
@@ -299,7 +327,7 @@ impl GrpcClient {
         let asked = ReceiveMessageRequest {
             group: Some(resource(group)),
             message_queue,
-            filter_expression: everything(),
+            filter_expression: tag_filter(tags),
             batch_size: count,
             invisible_duration: length(invisible),
             long_polling_timeout: length(wait),
@@ -364,7 +392,7 @@ impl GrpcClient {
             message_queue: queue(topic, id),
             offset,
             batch_size: count,
-            filter_expression: everything(),
+            filter_expression: tag_filter("*"),
             long_polling_timeout: None,
         };
         let request = self.ask(asked, Duration::ZERO);

@@ -14,6 +14,7 @@
 //!
 //! A message may be delivered more than once. One that was not acknowledged may be delivered or not.
 
+pub mod one_broker;
 pub mod stores;
 #[cfg(test)]
 mod tests;

@@ -29,13 +29,14 @@ const BATCH: i32 = 32;
 /// One in so many delayed messages is not acknowledged at its first delivery.
 const DROP_EVERY: i64 = 8;
 /// The shortest time that brokers accept.
-const INVISIBLE: Duration = Duration::from_secs(10);
+pub const INVISIBLE: Duration = Duration::from_secs(10);
 const LONG_POLL: Duration = Duration::from_secs(10);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(500);
 
 /// The routes and connections of all gRPC clients of a run.
 pub struct GrpcClients {
+    client_id: String,
     access_points: Endpoints,
     access: ClientAccess,
     /// The sets of each topic, by name.
@@ -47,7 +48,7 @@ pub struct GrpcClients {
 }
 
 impl GrpcClients {
-    pub fn new(hosts: &[String], access: ClientAccess) -> Self {
+    pub fn new(client_id: String, hosts: &[String], access: ClientAccess) -> Self {
         let address = |host: &String| Address {
             host: host.clone(),
             port: PORT,
@@ -57,6 +58,7 @@ impl GrpcClients {
                 scheme: AddressScheme::DomainName.into(),
                 addresses: hosts.iter().map(address).collect(),
             },
+            client_id,
             access,
             routes: Mutex::default(),
             connections: Mutex::default(),
@@ -78,22 +80,26 @@ impl GrpcClients {
         }
     }
 
-    async fn read_route(&self, topic: Topic, failures: usize) -> Option<BTreeMap<String, Broker>> {
+    pub async fn queues(&self, topic: &str, failures: usize) -> Option<Vec<MessageQueue>> {
         let client = self.connection(&self.access_points, failures)?;
-        let queues = client.route(topic.name(), self.access_points.clone()).await;
-        let brokers = queues.ok()?.into_iter().filter_map(|queue| queue.broker);
+        client.route(topic, self.access_points.clone()).await.ok()
+    }
+
+    async fn read_route(&self, topic: Topic, failures: usize) -> Option<BTreeMap<String, Broker>> {
+        let queues = self.queues(topic.name(), failures).await?;
+        let brokers = queues.into_iter().filter_map(|queue| queue.broker);
         Some(brokers.map(|set| (set.name.clone(), set)).collect())
     }
 
     /// The connection to the first of these addresses, or to a later one after failures.
-    fn connection(&self, endpoints: &Endpoints, failures: usize) -> Option<GrpcClient> {
+    pub fn connection(&self, endpoints: &Endpoints, failures: usize) -> Option<GrpcClient> {
         let addresses = &endpoints.addresses;
         let address = addresses.get(failures % addresses.len().max(1))?;
         let address = format!("{}:{}", address.host, address.port);
         let mut connections = self.connections.lock();
         if !connections.contains_key(&address) {
             let client =
-                GrpcClient::with_access(&address, "week@grpc", REQUEST_TIMEOUT, &self.access)
+                GrpcClient::with_access(&address, &self.client_id, REQUEST_TIMEOUT, &self.access)
                     .ok()?;
             connections.insert(address.clone(), client);
         }

@@ -1,6 +1,7 @@
 //! The applications of a week: a producer for each topic and protocol, and the consumer groups. They are given the DNS
 //! names of the first three machines and of a standby, and learn everything else from routes.
 
+pub mod everyday;
 mod grpc;
 mod own_offsets;
 mod producer;
@@ -89,7 +90,7 @@ impl Clients {
         };
         let mut clients = Self {
             remoting: Arc::new(RemotingProducer::new(&config, &access).await?),
-            grpc: Arc::new(GrpcClients::new(&hosts, access)),
+            grpc: Arc::new(GrpcClients::new("week@grpc".to_owned(), &hosts, access)),
             config,
             setup: setup.clone(),
             history,

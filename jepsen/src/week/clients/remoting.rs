@@ -19,7 +19,7 @@ use crate::workload::half_messages::{self, Checks};
 use crate::workload::transaction::is_committed;
 use crate::workload::value;
 
-const MASTER_ID: i64 = 0;
+pub const MASTER_ID: i64 = 0;
 
 pub struct RemotingProducer {
     producer: Producer,
@@ -85,7 +85,7 @@ impl RemotingProducer {
     }
 }
 
-fn acknowledged(sent: Result<SendResult, ClientError>) -> Result<SendResult, String> {
+pub fn acknowledged(sent: Result<SendResult, ClientError>) -> Result<SendResult, String> {
     match sent {
         Ok(sent) if sent.status == SendStatus::Ok => Ok(sent),
         Ok(sent) => Err(format!("{:?}", sent.status)),

@@ -170,11 +170,7 @@ impl Operator<'_> {
     }
 
     fn hold(&self, machine: usize, hold: bool) {
-        let signal = if hold { "STOP" } else { "CONT" };
-        (self.cluster).action(&format!("machine {machine}: kill -{signal}"));
-        if let Some(process) = self.cluster.machines.lock().process(machine) {
-            process.hold(hold);
-        }
+        self.cluster.hold(machine, hold);
         self.allow_unreplicated_loss();
     }
 

@@ -6,6 +6,7 @@
 
 mod claims;
 mod commands;
+mod everyday;
 mod faults;
 mod procedures;
 mod recoveries;
@@ -27,12 +28,10 @@ use super::cluster::{CLUSTER, Cluster, POLL, RECOVERY_LIMIT, StepError};
 use super::history::{AllowedLoss, Event, GROUPS, History, Protocol, Schedule, Topic};
 use super::plan::model::Model;
 use super::plan::setup::{Feature, Layout};
-use super::plan::{Kind, Plan, PlannedStep, Step};
+use super::plan::{ADDED_SET, Kind, Plan, PlannedStep, SETS, Step};
 
 /// Queues of a topic in each set, at first.
 const QUEUES: i32 = 2;
-const SETS: [&str; 3] = ["broker-a", "broker-b", "broker-c"];
-const ADDED_SET: &str = "broker-d";
 /// [`Step::ChangeSettings`] sets these values.
 const SETTINGS: [(&str, &str); 2] = [
     ("fileReservedTime", "720"),
@@ -51,9 +50,9 @@ const MAX_FAULT_DELAY: Duration = Duration::from_millis(250);
 /// How long groups get to receive everything in the end: three rounds of `transactionCheckInterval`.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(100);
 
-pub struct Operator<'a> {
+pub struct Operator<'a, C = Clients> {
     cluster: &'a Cluster,
-    clients: Clients,
+    clients: C,
     history: Arc<History>,
     seed: u64,
     /// The state before the step that is under way.
@@ -67,6 +66,47 @@ pub struct Operator<'a> {
     backup_ms: Option<i64>,
 }
 
+/// Returns the sets when they are healthy.
+async fn start_cluster(cluster: &Cluster, plan: &Plan) -> Result<Vec<&'static str>, StepError> {
+    let model = Model::new(&plan.setup);
+    let sets = match plan.setup.layout {
+        Layout::Three | Layout::Standby => SETS.to_vec(),
+        Layout::Single | Layout::Pair => SETS[..1].to_vec(),
+        Layout::Witness => SETS[..2].to_vec(),
+    };
+    cluster.start_name_server()?;
+    cluster.start_each(&model.running())?;
+    cluster.settings.lock().is_first_start = false;
+    claims::wait_until_healthy(cluster, &model, &sets, RECOVERY_LIMIT).await?;
+    Ok(sets)
+}
+
+impl<'a, C> Operator<'a, C> {
+    fn new(
+        cluster: &'a Cluster,
+        plan: &Plan,
+        sets: Vec<&'static str>,
+        clients: C,
+        history: Arc<History>,
+    ) -> Self {
+        Self {
+            cluster,
+            clients,
+            history,
+            seed: plan.seed,
+            model: Model::new(&plan.setup),
+            sets,
+            healthy_ms: machine_ms(),
+            bucket_down_ms: 0,
+            backup_ms: None,
+        }
+    }
+
+    async fn wait_until_healthy(&self) -> Result<(), StepError> {
+        claims::wait_until_healthy(self.cluster, &self.model, &self.sets, RECOVERY_LIMIT).await
+    }
+}
+
 impl<'a> Operator<'a> {
     /// Starts the cluster, creates topics and groups, and starts the consumers.
     pub async fn start(
@@ -74,16 +114,7 @@ impl<'a> Operator<'a> {
         plan: &Plan,
         history: Arc<History>,
     ) -> Result<Self, StepError> {
-        let model = Model::new(&plan.setup);
-        let sets = match plan.setup.layout {
-            Layout::Three | Layout::Standby => SETS.to_vec(),
-            Layout::Single | Layout::Pair => SETS[..1].to_vec(),
-            Layout::Witness => SETS[..2].to_vec(),
-        };
-        cluster.start_name_server()?;
-        cluster.start_each(&model.running())?;
-        cluster.settings.lock().is_first_start = false;
-        claims::wait_until_healthy(cluster, &model, &sets, RECOVERY_LIMIT).await?;
+        let sets = start_cluster(cluster, plan).await?;
         cluster.mqadmin(&update_topic(BULK_TOPIC, 1)).await?;
         for topic in Topic::ALL {
             let message_type = match topic {
@@ -108,17 +139,9 @@ impl<'a> Operator<'a> {
             cluster.mqadmin(&update).await?;
         }
         let config = cluster.client_config();
-        let operator = Self {
-            clients: Clients::start(config, cluster.access(), &plan.setup, history.clone()).await?,
-            cluster,
-            history,
-            seed: plan.seed,
-            model,
-            sets,
-            healthy_ms: machine_ms(),
-            bucket_down_ms: 0,
-            backup_ms: None,
-        };
+        let clients =
+            Clients::start(config, cluster.access(), &plan.setup, history.clone()).await?;
+        let operator = Self::new(cluster, plan, sets, clients, history);
         operator.wait_for_standby().await?;
         if plan.setup.has(Feature::LargeTable) {
             operator.many_topics().await?;
@@ -279,10 +302,6 @@ impl<'a> Operator<'a> {
         self.cluster.machines.lock().delay_dns(Duration::ZERO);
         self.healthy_ms = machine_ms();
         Ok(())
-    }
-
-    async fn wait_until_healthy(&self) -> Result<(), StepError> {
-        claims::wait_until_healthy(self.cluster, &self.model, &self.sets, RECOVERY_LIMIT).await
     }
 
     /// Stops the producers, and gives all groups the time to receive what they lack. The checker names the rest.

@@ -1,5 +1,6 @@
 //! The cluster of a week, its steps and their machines. They follow from the seed.
 
+pub(crate) mod everyday;
 pub(crate) mod model;
 pub(crate) mod setup;
 pub(crate) mod shrink;
@@ -13,6 +14,7 @@ use clap::ValueEnum;
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::random::Random;
 
+use everyday::EverydayStep;
 use model::Model;
 use setup::Setup;
 pub(crate) use step::Kind;
@@ -20,6 +22,8 @@ pub use step::Step;
 
 /// The machines in the list of `--cluster`. A fourth one comes with [`Step::MoveSets`] or [`Step::Evict`].
 pub const FOUNDERS: usize = 3;
+pub(crate) const SETS: [&str; 3] = ["broker-a", "broker-b", "broker-c"];
+pub(crate) const ADDED_SET: &str = "broker-d";
 /// The number of steps that a seed chooses.
 const STEPS: usize = 8;
 /// The slow groups work after this share of the steps. Otherwise their backlog is there during the next step, too.
@@ -92,6 +96,8 @@ impl FromStr for ChosenStep {
 pub struct Plan {
     pub seed: u64,
     pub steps: Vec<PlannedStep>,
+    /// A plan has either these or `steps`.
+    pub(crate) everyday: Vec<EverydayStep>,
     pub(crate) setup: Setup,
     /// A `broker.conf` of the user's, for all brokers.
     pub(crate) settings_file: Option<PathBuf>,
@@ -145,6 +151,7 @@ impl Plan {
         Ok(Self {
             seed,
             steps,
+            everyday: Vec::new(),
             setup,
             settings_file: None,
             old_bin_dir: None,
@@ -162,7 +169,7 @@ impl Plan {
         let mut flags = vec![
             format!("--seed={}", self.seed),
             format!("--layout={}", name_of(&self.setup.layout)),
-            format!("--steps={}", self.step_list()),
+            format!("--{}={}", self.step_flag(), self.step_list()),
         ];
         if !self.setup.features.is_empty() {
             flags.push(format!("--with={}", joined(&self.setup.features)));
@@ -175,15 +182,33 @@ impl Plan {
     }
 
     fn step_list(&self) -> String {
-        Vec::from_iter(self.steps.iter().map(ToString::to_string)).join(",")
+        let steps = self.steps.iter().map(ToString::to_string);
+        let steps = steps.chain(self.everyday.iter().map(ToString::to_string));
+        Vec::from_iter(steps).join(",")
+    }
+
+    fn step_flag(&self) -> &str {
+        if self.is_everyday() {
+            "everyday"
+        } else {
+            "steps"
+        }
+    }
+
+    pub(crate) fn is_everyday(&self) -> bool {
+        !self.everyday.is_empty()
+    }
+
+    fn has_steps(&self) -> bool {
+        self.is_everyday() || !self.steps.is_empty()
     }
 }
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (layout, with) = (name_of(&self.setup.layout), joined(&self.setup.features));
-        let (seed, steps) = (self.seed, self.step_list());
-        write!(f, "seed={seed} steps={steps} layout={layout} with={with}")
+        let (seed, flag, steps) = (self.seed, self.step_flag(), self.step_list());
+        write!(f, "seed={seed} {flag}={steps} layout={layout} with={with}")
     }
 }
 

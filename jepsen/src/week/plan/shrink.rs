@@ -2,6 +2,7 @@
 
 use futures_util::{StreamExt, stream};
 
+use super::everyday::{self, Inventory};
 use super::setup::Feature;
 use super::{Plan, allowed_steps};
 
@@ -9,6 +10,7 @@ use super::{Plan, allowed_steps};
 #[derive(Clone, Copy)]
 enum Part {
     Step(usize),
+    Everyday(usize),
     Interruption(usize),
     SlowGroups(usize),
     Feature(Feature),
@@ -24,7 +26,7 @@ pub(crate) async fn shrink(
 ) -> Plan {
     loop {
         let mut parts = parts(&plan);
-        parts.retain(|part| !without(&plan, &[*part]).steps.is_empty());
+        parts.retain(|part| without(&plan, &[*part]).has_steps());
         parts.truncate(runs);
         runs -= parts.len();
         let tries = stream::iter(parts)
@@ -35,7 +37,7 @@ pub(crate) async fn shrink(
         let mut count = needless.len();
         while count > 1 {
             let shorter = without(&plan, &needless[..count]);
-            if runs > 0 && !shorter.steps.is_empty() {
+            if runs > 0 && shorter.has_steps() {
                 runs -= 1;
                 if fails(&shorter).await {
                     break;
@@ -57,7 +59,10 @@ fn parts(plan: &Plan) -> Vec<Part> {
     parts.extend(interrupted.map(|(n, _)| Part::Interruption(n)));
     let with_slow_groups = steps().filter(|(_, planned)| planned.slow_groups_work);
     parts.extend(with_slow_groups.map(|(n, _)| Part::SlowGroups(n)));
-    parts.extend(plan.setup.features.iter().copied().map(Part::Feature));
+    parts.extend((0..plan.everyday.len()).rev().map(Part::Everyday));
+    let is_optional = |one: &Feature| !plan.is_everyday() || !everyday::FEATURES.contains(one);
+    let features = plan.setup.features.iter().copied();
+    parts.extend(features.filter(is_optional).map(Part::Feature));
     parts
 }
 
@@ -65,9 +70,11 @@ fn parts(plan: &Plan) -> Vec<Part> {
 fn without(plan: &Plan, parts: &[Part]) -> Plan {
     let mut setup = plan.setup.clone();
     let mut steps = Vec::from_iter(plan.steps.iter().copied().map(Some));
+    let mut everyday = Vec::from_iter(plan.everyday.iter().copied().map(Some));
     for part in parts {
         match *part {
             Part::Step(n) => steps[n] = None,
+            Part::Everyday(n) => everyday[n] = None,
             Part::Interruption(n) => steps[n].iter_mut().for_each(|one| one.during = None),
             Part::SlowGroups(n) => steps[n]
                 .iter_mut()
@@ -77,7 +84,9 @@ fn without(plan: &Plan, parts: &[Part]) -> Plan {
     }
     let before = setup.clone();
     setup.features.retain(|one| before.obstacle(*one).is_none());
+    let (mut inventory, everyday) = (Inventory::new(&setup), everyday.into_iter().flatten());
     Plan {
+        everyday: everyday.filter(|step| inventory.apply(*step)).collect(),
         steps: allowed_steps(&setup, steps.into_iter().flatten()),
         setup,
         ..plan.clone()
