@@ -19,7 +19,7 @@ const OVERLOOKED_MS: i64 = 3000;
 /// In an ordered group, or one with several filters, a message may wait for the invisible time of another one.
 const BLOCKED_POLLS: usize = 2;
 /// A response that was sent before a deletion may arrive this much later.
-pub const IN_TRANSIT_MS: i64 = 1000;
+const IN_TRANSIT_MS: i64 = 1000;
 
 type Name = &'static str;
 

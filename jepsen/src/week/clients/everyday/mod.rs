@@ -20,13 +20,13 @@ use tokio::task::JoinHandle;
 use crate::week::facts::Fact;
 use crate::week::history::History;
 use crate::week::plan::everyday::{ConsumerKind, Subscriber};
-pub use producers::{DELAY, Producers};
+pub use producers::Producers;
 pub use routes::NameServers;
 
 /// The manual advises ordered producers to read their routes this often.
 pub const ROUTE_INTERVAL: Duration = Duration::from_secs(1);
 /// Brokers let a gRPC consumer wait at least this long.
-const LONG_POLL: Duration = Duration::from_secs(5);
+pub const LONG_POLL: Duration = Duration::from_secs(5);
 const BATCH: i32 = 32;
 /// [`Applications::reject_next`] makes a consumer reject so many messages.
 const REJECTIONS: usize = 6;

@@ -31,7 +31,7 @@ use crate::week::plan::everyday::{EVENTS, FIFO, HASHED, ORDERED, TAGS};
 use crate::workload::{half_messages, value};
 
 /// A timer is due this long after its send.
-pub const DELAY: Duration = Duration::from_secs(3);
+const DELAY: Duration = Duration::from_secs(3);
 const KEYS: usize = 6;
 /// A burst without keys has so many messages, so that each queue gets several.
 const BURST: usize = 18;

@@ -1,14 +1,11 @@
 //! The everyday steps that change topics.
 
-use std::time::Duration;
-
 use raftmq_client::{MessageQueue, SendResult};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{Everyday, TICK, eventually};
-use crate::week::checker::one_broker::IN_TRANSIT_MS;
 use crate::week::clients::BULK_TOPIC;
-use crate::week::clients::everyday::{DELAY, ROUTE_INTERVAL};
+use crate::week::clients::everyday::{LONG_POLL, ROUTE_INTERVAL};
 use crate::week::cluster::{CLUSTER, StepError};
 use crate::week::facts::Fact;
 use crate::week::operator::{BULK_BYTES, Operator, update_topic};
@@ -71,16 +68,17 @@ impl Operator<'_, Everyday> {
                 halves.push(self.send_deferred(set).await?);
             }
         }
-        let timers_due = Instant::now() + DELAY;
         self.delete_topic(topic).await?;
-        let none_in_transit = Instant::now() + Duration::from_millis(IN_TRANSIT_MS as u64);
         self.create_topic(topic).await?;
+        // By then the timers are due, and each consumer has polled the successor.
+        let settled = Instant::now() + LONG_POLL;
         self.spread_routes().await?;
-        sleep_until(none_in_transit).await;
         for half in &halves {
             // The broker may refuse the commit, or drop the message.
             let _ = self.clients.applications.producers.commit(half).await;
-            sleep_until(timers_due).await;
+        }
+        if topic == EVENTS {
+            sleep_until(settled).await;
         }
         Ok(())
     }
