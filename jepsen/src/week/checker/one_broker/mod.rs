@@ -104,6 +104,12 @@ impl OneBroker {
             .sum()
     }
 
+    pub fn has_start(history: &[Entry], group: Name) -> bool {
+        Self::replay(history, Anomalies::default())
+            .group(group)
+            .has_start
+    }
+
     fn replay(history: &[Entry], found: Anomalies) -> Self {
         let mut model = Self {
             found,

@@ -22,7 +22,7 @@ use crate::week::facts::Fact;
 use crate::week::history::History;
 use crate::week::plan::Plan;
 use crate::week::plan::everyday::{
-    Action, EVENTS, EverydayStep, FIFO, Inventory, OPERATOR, USED_TOPICS,
+    Action, EVENTS, EverydayStep, FIFO, GroupState, Inventory, OPERATOR, USED_TOPICS,
 };
 use crate::week::plan::setup::Feature;
 
@@ -252,10 +252,17 @@ impl<'a> Operator<'a, Everyday> {
 
     /// Starts the groups that should run and do not.
     async fn start_groups(&self) -> Result<(), StepError> {
+        self.start_groups_if(|state| state.is_running).await
+    }
+
+    async fn start_groups_if(
+        &self,
+        is_wanted: impl Fn(&GroupState) -> bool,
+    ) -> Result<(), StepError> {
         let applications = &self.clients.applications;
         let groups = self.clients.inventory.groups.iter();
         let started =
-            groups.filter(|(_, state)| state.is_running && applications.start(state.subscriber));
+            groups.filter(|(_, state)| is_wanted(state) && applications.start(state.subscriber));
         for (group, state) in Vec::from_iter(started) {
             let goal = format!("start the group {group}");
             // A message ends the first long poll.
@@ -265,6 +272,22 @@ impl<'a> Operator<'a, Everyday> {
             )
             .await?;
             self.history.note(Fact::Started { group });
+        }
+        Ok(())
+    }
+
+    /// Lets the stopped groups catch up, too. `check` rightly warns when their messages expire.
+    async fn consume_backlogs(&self) -> Result<(), StepError> {
+        let has_offsets = |state: &GroupState| {
+            self.history
+                .read(|all| OneBroker::has_start(all, state.subscriber.group))
+        };
+        self.start_groups_if(has_offsets).await?;
+        self.wait_for_groups().await;
+        for (group, state) in &self.clients.inventory.groups {
+            if !state.is_running {
+                self.clients.applications.stop(group).await;
+            }
         }
         Ok(())
     }

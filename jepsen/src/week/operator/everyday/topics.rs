@@ -141,7 +141,7 @@ impl Operator<'_, Everyday> {
 
     /// Lets the messages so far expire. Until then, a new group gets a whole queue wherever it means to start.
     pub(super) async fn expire(&self) -> Result<(), StepError> {
-        self.wait_for_groups().await;
+        self.consume_backlogs().await?;
         let producers = &self.clients.applications.producers;
         self.run(update_topic(BULK_TOPIC, 1)).await?;
         let segment_bytes = self.cluster.settings.lock().segment_bytes();
