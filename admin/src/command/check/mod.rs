@@ -107,7 +107,7 @@ async fn look(admin: &Admin, args: &Args) -> (Vec<Finding>, Vec<(String, Stopped
             let text = format!(
                 "a name server remembers a set {name}, and no broker of it is registered. If it was retired: mqadmin deleteKvConfig -s {NAMESPACE} -k {name}"
             );
-            findings.push(Finding::new(Level::Warn, "leader", text));
+            findings.push(Finding::new(Level::Ok, "leader", text));
         }
     }
     for name in expected.iter().filter(|name| !is_there(name)) {

@@ -20,7 +20,7 @@ pub async fn wipe(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     eprintln!(
         "mqadmin: wipeWritePerm does not drain {set}. It changes only the routes of the name servers in -n, and each forgets that \
          when it restarts. The set still gets gRPC sends, sends to ordered topics or fixed queues, and sends to topics with \
-         duplicate.window. To stop all sends, run `mqadmin updateBrokerConfig -b {set} -k brokerPermission -v 4`"
+         duplicate.window. To drain it, run `mqadmin updateBrokerConfig -b {set} -k brokerPermission -v 4`"
     );
     wiped
 }

@@ -119,7 +119,12 @@ impl Drain<'_> {
 
     pub async fn stop_sends(&self) -> anyhow::Result<()> {
         let set = std::slice::from_ref(self.set);
-        let responses = changes::update_settings(self.admin, set, &[(PERMISSION, "4")])?.await;
+        let responses = changes::update_settings(
+            self.admin,
+            set,
+            &[(PERMISSION, "4"), ("refuseSendsWhenReadOnly", "true")],
+        )?
+        .await;
         brokers::complete(&responses.failed)?;
         output::print(&format!(
             "{} is read-only. To undo that: {}\n",

@@ -10,6 +10,7 @@ use serde::Deserialize;
 /// process.
 const OF_ONE_SET: &[&str] = &[
     "brokerPermission",
+    "refuseSendsWhenReadOnly",
     "externalPortIndex",
     "importBytesPerSecond",
     "logLevel",

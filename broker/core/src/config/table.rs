@@ -343,6 +343,9 @@ raftmq_server::settings! {
     revive_queues: i32 = "reviveQueueNum", 8, 1..=1024;
     /// Whether clients may write (2), read (4) or do both (6) on this broker. Default 6, from 0 to 7.
     @live permission: i32 = "brokerPermission", 6, 0..=7;
+    /// Whether a set refuses sends once `brokerPermission` has forbidden them for 40 s. Otherwise it only leaves the producers'
+    /// routes, as in RocketMQ. `mqadmin removeSet` sets it. Default false.
+    @live refuse_when_read_only: bool = "refuseSendsWhenReadOnly", false;
 
     // ---- messages ---------------------------------------------------------------------------------------------
     /// The maximum size of a message body, in bytes. Default 4 MiB, from 1 KiB to 15 MiB (a frame holds 16 MiB).

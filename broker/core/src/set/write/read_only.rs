@@ -1,4 +1,4 @@
-//! Ends the sends to a set whose `brokerPermission` forbids writing.
+//! Ends the sends to a set whose `brokerPermission` forbids writing, if it has `refuseSendsWhenReadOnly`.
 //!
 //! Remoting clients learn of that from their next route, and not all of them retry a refused send at another set. So the set
 //! accepts their sends for a while. After that it refuses them, or a producer with a fixed queue would never let it drain.
@@ -33,6 +33,7 @@ impl BrokerSet {
     /// Whether the set has been read-only for so long that it refuses every new message.
     pub fn refuses_sends(&self) -> bool {
         !self.writable()
+            && self.config().refuse_when_read_only
             && self
                 .read_only_since
                 .lock()

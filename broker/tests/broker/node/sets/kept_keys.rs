@@ -124,6 +124,8 @@ async fn a_read_only_set_finishes_its_messages_and_then_takes_no_new_ones() {
     a.configure("brokerPermission=4").await;
     let long_ago = Instant::now() - Duration::from_secs(40);
     process.services["a"].set().note_permission(long_ago);
+    a.send("Other", "as in RocketMQ").await;
+    a.configure("refuseSendsWhenReadOnly=true").await;
     a.invoke(Send::to("T"))
         .await
         .assert_code(response::NO_PERMISSION);
