@@ -271,9 +271,11 @@ pub fn delete(
         groups.dedup();
         running.insert(topic.clone(), groups);
     }
+    let has_unknown_consumer = clients.has_unknown_consumer();
     let has_consumers = |topic: &str| {
         running.get(topic).is_some_and(|groups| {
-            !groups.is_empty()
+            has_unknown_consumer
+                || !groups.is_empty()
                 || !clients.groups_of_topic(topic).is_empty()
                 || clients.is_pulled(topic)
         })

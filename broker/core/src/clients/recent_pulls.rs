@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use ahash::HashMap;
+use ahash::{HashMap, HashSet};
 use parking_lot::Mutex;
 use raftmq_remoting::ByteStr;
+use raftmq_remoting::names::{is_client_group, is_retry_topic, is_system_group};
 
 use super::Clients;
-use crate::names;
 
 /// Pairs of a group and a topic. Further ones are not noted.
 const MAX_PAIRS: usize = 100_000;
@@ -20,13 +20,17 @@ const BETWEEN_PULLS: Duration = Duration::from_secs(4);
 #[derive(Default)]
 pub(super) struct RecentPulls(Mutex<HashMap<(ByteStr, ByteStr), Instant>>);
 
+fn is_of_application(group: &str) -> bool {
+    !is_system_group(group) && !is_client_group(group)
+}
+
 impl Clients {
     pub(crate) fn note_pull(&self, group: &ByteStr, topic: &ByteStr, held: Duration) {
         let until = Instant::now() + held;
         let mut all = self.recent_pulls.0.lock();
         if let Some(known) = all.get_mut(&(group.clone(), topic.clone())) {
             *known = until;
-        } else if all.len() < MAX_PAIRS && !names::is_system_group(group) {
+        } else if all.len() < MAX_PAIRS && is_of_application(group) {
             // The copies keep no request's memory alive.
             all.insert((group.as_str().into(), topic.as_str().into()), until);
         }
@@ -43,6 +47,20 @@ impl Clients {
         };
         groups.iter().any(|(group, until)| {
             self.may_be_running(group) || Instant::now() < *until && self.events(group).is_empty()
+        })
+    }
+
+    /// Whether a connected group has neither subscribed to a topic nor pulled one here. It may have paused under an earlier leader.
+    pub(crate) fn has_unknown_consumer(&self) -> bool {
+        let (tables, pulls) = (self.tables.read(), self.recent_pulls.0.lock());
+        let known = HashSet::from_iter(pulls.keys().map(|(group, _)| group.as_str()));
+        tables.consumers.iter().any(|(name, group)| {
+            is_of_application(name)
+                && !known.contains(name.as_str())
+                && group
+                    .subscriptions
+                    .topics()
+                    .all(|topic| is_retry_topic(topic))
         })
     }
 

@@ -241,3 +241,38 @@ async fn retries_reach_neither_the_successor_of_their_topic_nor_that_of_their_gr
         cluster.stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_that_has_paused_under_an_earlier_leader_skips_nothing() {
+    let mut broker = TestBroker::start().await;
+    send_all(&broker, &["old"]).await;
+    assert_eq!(consume_from(&broker, "T", 0, 0).await, ["old"]);
+    broker.restart().await;
+    join(&broker, "CLUSTERING", &[]).await;
+    create_again(&broker).await;
+    send_all(&broker, &["a", "b"]).await;
+    assert_eq!(consume_from(&broker, "T", 0, 1).await, ["a", "b"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sends_that_race_with_a_deletion_do_not_reach_the_successor() {
+    let cluster = Cluster::start_with(|config| config.auto_create_topic = false).await;
+    let leader = cluster.wait_for_leader().await;
+    let client = cluster.client(leader);
+    for round in 0..10 {
+        client.put_topic("T", &[]).await;
+        assert_eq!(
+            cluster.set(leader).queue_range("T", 0),
+            (0, 0),
+            "round {round}"
+        );
+        let sends = (0..16).map(|_| async {
+            while client.invoke(Send::to("T")).await.code == response::SUCCESS {}
+        });
+        tokio::join!(
+            futures_util::future::join_all(sends),
+            client.delete_topic("T")
+        );
+    }
+    cluster.stop().await;
+}

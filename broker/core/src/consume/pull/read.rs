@@ -160,7 +160,8 @@ impl Pulls {
             return nothing(status, "NO_MESSAGE_IN_QUEUE", 0);
         }
         // A stopped broadcasting consumer keeps the offsets of a deleted topic in a file.
-        let is_of_deleted = offset > max && set.state().topic_deletion(&pull.topic).is_some();
+        let is_of_deleted =
+            offset > max && min == 0 && set.state().topic_deletion(&pull.topic).is_some();
         if is_of_deleted || set.is_foreign_offset(&pull.topic, pull.queue_id, offset) {
             // Commits of such offsets are ignored, so the group's last one is from this log. Without one, nothing is known.
             let committed = set.state().offset(&pull.group, &pull.topic, pull.queue_id);

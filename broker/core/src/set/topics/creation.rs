@@ -16,6 +16,7 @@ use super::new_queues::TopicChanges;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
 use crate::set::BrokerSet;
+use crate::task::boxed;
 
 /// Creations under way at once; each is one small proposal.
 const MAX_CREATIONS: usize = 4_096;
@@ -128,6 +129,13 @@ impl BrokerSet {
 }
 
 fn propose_topic(set: &Arc<BrokerSet>, name: String, config: TopicConfig) {
+    let Some(_no_deletion) = set.deletion_lock.try_hold() else {
+        let shared = set.clone();
+        return drop(set.runtime.spawn(boxed(async move {
+            drop(shared.deletion_lock.hold().await);
+            propose_topic(&shared, name, config);
+        })));
+    };
     let mut changes = TopicChanges::default();
     changes.put(set, config, &[]);
     let shared = set.clone();

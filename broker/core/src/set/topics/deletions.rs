@@ -7,12 +7,13 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use raftmq_raft::{Proposal, ProposeError};
 use raftmq_store::{AppliedState, Command, version};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock};
 
 use crate::failure::{Failure, Reason, Refusal};
 use crate::set::BrokerSet;
-use crate::set::write::evidence::Confirmed;
+use crate::set::write::evidence::{Confirmed, confirmed};
 use crate::task::boxed;
 
 /// The key is a deleted topic. The value is its highest offset and the log position at which that was read.
@@ -24,7 +25,8 @@ const MIN_MESSAGE_BYTES: u64 = 8;
 /// A successor starts at a multiple of this, which people recognize.
 const OFFSET_STEP: i64 = 1_000;
 
-/// Keeps deletions from coming between the read of a pending message and the proposal of its copy.
+/// Keeps deletions from coming between the read of a pending message and the proposal of its copy. The creation of a topic by
+/// a send waits for it, too.
 #[derive(Default)]
 pub(crate) struct DeletionLock(Arc<RwLock<()>>);
 
@@ -106,10 +108,25 @@ pub(crate) fn commit(
                 "nothing was deleted, because earlier entries are not committed: try again";
             return done(Err(Refusal::new(Reason::Busy, remark).into()));
         };
-        shared.commit(all, deadline, move |result| {
-            drop(guard);
-            done(result);
-        });
+        let (mut again, term) = (all.clone(), shared.replica.role().term);
+        let outcome = shared.written(shared.commands(all, deadline)).await;
+        let outcome = outcome.unwrap_or(Err(ProposeError::Unknown));
+        // Sends that were checked before the deletion was applied lie behind it in the log. A second one removes them.
+        let state = shared.state();
+        again.retain(
+            |one| matches!(one, Command::DeleteTopic { topic, .. } if state.topic(topic).is_none()),
+        );
+        if outcome.is_ok() && !again.is_empty() && state.set_version() >= version::DELETIONS {
+            let only_term = Some(term);
+            shared
+                .proposed(Proposal {
+                    only_term,
+                    ..shared.commands(again, deadline)
+                })
+                .await;
+        }
+        drop(guard);
+        done(confirmed(outcome));
     }));
 }
 
