@@ -35,7 +35,11 @@ fn leader(set: &str, topics: &[&str]) -> RemotingCommand {
 }
 
 async fn two_sets() -> Fixture {
-    let f = start(&format!("listenPort={}", free_port::free_port())).await;
+    let f = start(&format!(
+        "scanNotActiveBrokerInterval=600000\nlistenPort={}",
+        free_port::free_port()
+    ))
+    .await;
     for set in ["a", "b"] {
         f.call(leader(set, &["O", "T", "U"])).await;
         f.call(member(set, 1, &[], (6, 8))).await;

@@ -195,3 +195,53 @@ fn keep_ordered(route: &mut TopicRouteData, name: &str, set: &OrderedQueues, que
         addrs.insert(MASTER_ID, member.unwrap_or_else(|| set.master.clone()));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, Instant};
+
+    use super::*;
+    use crate::route_table::Registration;
+
+    #[test]
+    fn only_an_ordered_topic_keeps_a_set_that_elects_nobody() {
+        let (table, start) = (RouteTable::default(), Instant::now());
+        for (set, id) in [("a", 0), ("a", 1), ("b", 0)] {
+            let mut registration = Registration {
+                cluster: "c".to_owned(),
+                broker_name: set.to_owned(),
+                addr: format!("{set}:{id}"),
+                broker_id: id,
+                ..Registration::default()
+            };
+            registration.claim.members = 3;
+            let topics = [("T", false), ("O", true)].map(|(topic, order)| {
+                (
+                    topic.to_owned(),
+                    TopicConfig {
+                        order,
+                        ..TopicConfig::default()
+                    },
+                )
+            });
+            registration
+                .body
+                .topic_config_serialize_wrapper
+                .topic_config_table = topics.into();
+            table.register(registration, start).unwrap();
+        }
+        table.unregister("a", "a:0");
+        for (seconds, expected) in [(0, ["a:0"; 2]), (5, ["a:0"; 2]), (10, ["", "a:1"])] {
+            table.evict(start + Duration::from_secs(seconds));
+            let masters = ["T", "O"].map(|topic| {
+                let mut route = table.route(topic, false).unwrap();
+                table.keep_queues(topic, &mut route);
+                route.broker_datas[0]
+                    .broker_addrs
+                    .remove(&MASTER_ID)
+                    .unwrap_or_default()
+            });
+            assert_eq!(masters, expected, "{seconds}");
+        }
+    }
+}

@@ -118,7 +118,7 @@ async fn a_read_only_set_finishes_its_messages_and_then_takes_no_new_ones() {
     a.create_group("G").await;
     let sent = a.invoke(Send::to("T")).await;
     let position = i64::from_str_radix(&sent.ext.get("msgId").unwrap()[16..], 16).unwrap();
-    let open = send_half(&a, &half("T", "x").queue(0)).await;
+    let open = send_half(&a, &half("T", "x")).await;
     let delayed = Send::to("T").properties(&[("TIMER_DELAY_MS", "1000")]);
     a.invoke_ok(delayed).await;
     a.configure("brokerPermission=4").await;
@@ -138,7 +138,9 @@ async fn a_read_only_set_finishes_its_messages_and_then_takes_no_new_ones() {
     a.ask_ok(request::CONSUMER_SEND_MSG_BACK, &back).await;
     a.invoke_ok(Send::to("%RETRY%G")).await;
     eventually("the timer, the commit and the retries arrive", async || {
-        ["T", "%RETRY%G"].map(|topic| process.stored("a", topic).iter().sum::<i64>()) == [3, 2]
+        let set = process.services["a"].set();
+        [("T", 0), ("T", 2), ("%RETRY%G", 0)].map(|(topic, id)| set.queue_range(topic, id).1)
+            == [2, 1, 2]
     })
     .await;
     a.configure("brokerPermission=6").await;
