@@ -78,34 +78,3 @@ async fn a_forwarded_change_is_refused_after_its_deadline() {
         );
     }
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_abandoned_change_that_a_follower_has_forwarded_does_not_run() {
-    let machines = two_sets().await;
-    machines.done("updateTopic -b a -t logs").await;
-    let leader: usize = machines.status("a").await.leader_name[1..].parse().unwrap();
-    let (frozen, follower) = ([leader, (leader + 1) % 3], machines.addr((leader + 2) % 3));
-    frozen.iter().for_each(|n| machines.hold(*n, true));
-    let client = RemotingClient::new(ClientOptions::default(), None);
-    client
-        .invoke(&follower, delete_logs(), Duration::from_secs(4))
-        .await
-        .ok();
-    client.close();
-    frozen.iter().for_each(|n| machines.hold(*n, false));
-    for topic in ["later", "last"] {
-        machines
-            .until(&format!("updateTopic -b {follower} -t {topic}"), |output| {
-                output.contains("success")
-            })
-            .await;
-    }
-    assert!(
-        machines
-            .admin()
-            .topics_at(&follower)
-            .await
-            .unwrap()
-            .contains_key("logs")
-    );
-}

@@ -72,6 +72,8 @@ pub struct Call {
     pub deadline: Instant,
     /// The request may be sent to the leader again after the answer was lost.
     pub is_repeatable: bool,
+    /// The request is an administrative change, which must not run after its deadline.
+    pub(super) is_change: bool,
     /// A send that is repeated after its answer was lost. No refusal may claim that nothing is stored.
     pub may_be_stored: bool,
     /// How often the request has started again, for example after its topic was created.
@@ -129,6 +131,7 @@ impl Call {
             arrived,
             deadline: arrived + left,
             is_repeatable: false,
+            is_change: false,
             may_be_stored: false,
             restarts: 0,
             large: None,

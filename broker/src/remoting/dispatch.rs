@@ -20,7 +20,8 @@ impl Door {
         let Some(row) = requests::find(call.cmd.code) else {
             return call.not_supported();
         };
-        if stale_changes::is_change(row) && stale_changes::may_be_stale(self, &call) {
+        call.is_change = stale_changes::is_change(row);
+        if call.is_change && stale_changes::may_be_stale(self, &call) {
             return stale_changes::refuse(call);
         }
         let next = match home_set::choose(self, &mut call) {

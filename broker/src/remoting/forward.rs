@@ -24,6 +24,7 @@ use raftmq_remoting::channel::{Channel, RemotingError};
 use raftmq_remoting::client::{ClientOptions, RemotingClient};
 use raftmq_remoting::command::{RemotingCommand, SerializeType};
 use raftmq_remoting::handler::Handler;
+use raftmq_remoting::header::extra;
 use raftmq_remoting::message::sysflag::pull::COMMIT_OFFSET;
 use raftmq_remoting::stream::Connector;
 
@@ -261,7 +262,11 @@ fn pass_on(door: &Arc<Door>, call: Call, leader: &Member, term: u64) {
         hop::USER,
         call.requester.user.as_deref().unwrap_or_default(),
     );
-    super::stale_changes::add_deadline(door, &call, &mut cmd);
+    // An older leader that verifies the signature itself would include this field in it.
+    if call.is_change && (call.requester.user.is_some() || !cmd.ext.contains(extra::SIGNATURE)) {
+        let until = door.set.now_ms() + left.as_millis() as i64;
+        cmd.ext.set_display(hop::UNTIL_MS, until);
+    }
     match &call.home {
         Home::Open => {}
         Home::Asked => cmd.ext.set(hop::HOME, hop::ASKED_SET),

@@ -16,7 +16,6 @@ use std::time::{Duration, Instant};
 use raftmq_broker_core::forward::hop;
 use raftmq_broker_core::task::boxed;
 use raftmq_remoting::codes::request;
-use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::extra;
 
 use super::Door;
@@ -120,15 +119,4 @@ pub(super) fn refuse(call: Call) {
         refusal = refusal.with_ext(hop::REFUSED, "true");
     }
     call.reply(refusal);
-}
-
-/// Adds the deadline to a change that is forwarded.
-pub(super) fn add_deadline(door: &Door, call: &Call, forwarded: &mut RemotingCommand) {
-    // An older leader that verifies the signature itself would include the field.
-    let leader_may_verify =
-        || call.requester.user.is_none() && call.cmd.ext.contains(extra::SIGNATURE);
-    if requests::find(call.cmd.code).is_some_and(is_change) && !leader_may_verify() {
-        let until = door.set.now_ms() + call.left().as_millis() as i64;
-        forwarded.ext.set_display(hop::UNTIL_MS, until);
-    }
 }
