@@ -7,12 +7,14 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use raftmq_broker_core::clients::HeartbeatSender;
 use raftmq_broker_core::clients::line::Line;
+use raftmq_broker_core::clients::memberships::Step;
 use raftmq_broker_core::failure::Failure;
 use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_proto::rocketmq::settings::PubSub;
 use raftmq_proto::rocketmq::{
-    ClientType, FilterType, HeartbeatRequest, HeartbeatResponse, NotifyClientTerminationRequest,
-    NotifyClientTerminationResponse, Settings, Status, SubscriptionEntry,
+    ClientType, FilterExpression, FilterType, HeartbeatRequest, HeartbeatResponse,
+    NotifyClientTerminationRequest, NotifyClientTerminationResponse, Settings, Status,
+    SubscriptionEntry,
 };
 use raftmq_remoting::body::{
     ConsumeFromWhere, ConsumeType, ConsumerData, HeartbeatData, MessageModel, ProducerData,
@@ -26,10 +28,13 @@ use super::call::Unary;
 use super::caller::Caller;
 use super::codes::{self, Code, Refused};
 use super::line::GrpcLine;
+use super::message::resource;
 use super::route::{group_of, topic_of};
 
 /// Telemetry streams of one client. It opens one to each address that it knows.
 const MAX_STREAMS: usize = 16;
+/// A longer filter waits for the client's next settings, whose size is bounded. In bytes.
+const MAX_UPDATED_FILTER: usize = 1_024;
 
 /// A client's telemetry stream and its settings.
 pub struct Session {
@@ -95,6 +100,35 @@ impl GrpcDoor {
         };
         session.said.lock().clone_from(&data);
         self.beat(caller, session)
+    }
+
+    /// Takes the filter of a receive as the client's subscription. After a change, clients send their settings only minutes later.
+    pub fn update_filter(&self, caller: &Caller, topic: &str, filter: Option<&FilterExpression>) {
+        let text = filter.map_or("", |filter| filter.expression.trim());
+        let text = if text.is_empty() { "*" } else { text };
+        for session in self.sessions.of(caller) {
+            let mut data = session.said.lock();
+            let mut all = data
+                .consumer_data_set
+                .iter_mut()
+                .flat_map(|one| &mut one.subscription_data_set);
+            let Some(outdated) = all.find(|one| one.topic == topic && one.sub_string != text)
+            else {
+                continue;
+            };
+            let entry = SubscriptionEntry {
+                topic: Some(resource(topic)),
+                expression: filter.cloned(),
+            };
+            if text.len() <= MAX_UPDATED_FILTER
+                && let Ok(current) = subscription_data(self, &entry)
+            {
+                *outdated = current;
+                drop(data);
+                // After a refusal the tables keep the old filter.
+                drop(self.beat(caller, &session));
+            }
+        }
     }
 
     fn beat(&self, caller: &Caller, session: &Session) -> Result<(), Refused> {
@@ -234,7 +268,8 @@ impl Unary for NotifyClientTerminationRequest {
         }
         for session in sessions {
             // The end of the stream closes the line again, which has no effect then.
-            door.clients.line_closed(session.line.id());
+            door.clients
+                .remove_line(session.line.id(), Step::Unregistered);
             *session.said.lock() = HeartbeatData::default();
         }
         Ok(self.refuse(codes::ok(LocalState::of(self))))

@@ -27,7 +27,7 @@ use super::call::{Listed, copy, list};
 use super::caller::{Answers, Caller, has_hopped, metadata_bytes};
 use super::codes::{self, Code};
 use super::permission::RequiresPermission;
-use super::receive::{NO_WAIT, wait_of};
+use super::receive::{FILTERS_DIFFER, NO_WAIT, wait_of};
 
 /// The pause before a set is tried again that had a backlog and no message for the consumer. It doubles up to the second value.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
@@ -92,11 +92,15 @@ struct Source {
     tried: Option<Backlog>,
     next_attempt: Instant,
     pause: Duration,
+    /// The set is tried once even without a backlog, so that it reserves messages for this filter.
+    must_try: bool,
 }
 
 enum Outcome {
     Messages(Responses),
     Empty,
+    /// As `Empty`, and the group's members have different filters.
+    FiltersDiffer,
     /// The set is busy or unreachable.
     Failed(Responses),
     Refused(Responses),
@@ -170,12 +174,12 @@ async fn from_any_set(
         sources,
     };
     // The polled set is tried even without a backlog, because it validates the call.
-    if receive.sources[0].has_leader()
-        && let Outcome::Messages(responses)
-        | Outcome::Failed(responses)
-        | Outcome::Refused(responses) = receive.attempt(0).await
-    {
-        return Some(responses);
+    match receive.attempt(0).await {
+        Outcome::Messages(all) | Outcome::Failed(all) | Outcome::Refused(all) => return Some(all),
+        Outcome::FiltersDiffer => receive.sources[1..]
+            .iter_mut()
+            .for_each(|other| other.must_try = true),
+        Outcome::Empty => {}
     }
     let (topics, equal) = (
         GroupTopics::new(group, topic),
@@ -192,7 +196,7 @@ async fn from_any_set(
     Some(responses)
 }
 
-/// The polled set, and the other readable sets of a topic to which this process can forward receives and acknowledgements.
+/// The polled set, and the other sets of a topic to which this process can forward receives and acknowledgements.
 async fn sources(
     nearest: &Arc<GrpcDoor>,
     polled: Result<Arc<GrpcDoor>, String>,
@@ -200,10 +204,7 @@ async fn sources(
 ) -> Vec<Source> {
     let mut all = vec![Source::new(polled)];
     for other in nearest.siblings.doors() {
-        let config = other.set.state().topic(topic);
-        let is_readable =
-            config.is_some_and(|config| perm::is_readable(config.perm)) && other.set.readable();
-        if is_readable
+        if other.set.state().topic(topic).is_some()
             && other.set.config().name != all[0].name
             && other.set.shares_routes_with(&nearest.set)
         {
@@ -239,6 +240,7 @@ impl Source {
             pause: if set.is_ok() { FIRST_PAUSE } else { MAX_PAUSE },
             local: set.ok(),
             tried: None,
+            must_try: false,
             next_attempt: Instant::now(),
         }
     }
@@ -256,7 +258,9 @@ impl Source {
             if std::mem::replace(&mut self.tried, backlog) != backlog {
                 (self.next_attempt, self.pause) = (now, FIRST_PAUSE);
             }
-            backlog?;
+            if backlog.is_none() && !std::mem::take(&mut self.must_try) {
+                return None;
+            }
         }
         Some(self.next_attempt)
     }
@@ -317,16 +321,13 @@ impl Receive<'_> {
                 continue;
             };
             if due <= now {
-                let outcome = match self.sources[nth].has_leader() {
-                    true => self.attempt(nth).await,
-                    false => Outcome::Empty,
-                };
+                let outcome = self.attempt(nth).await;
                 let source = &mut self.sources[nth];
                 source.next_attempt = Instant::now() + source.pause;
                 source.pause = MAX_PAUSE.min(2 * source.pause);
                 match outcome {
                     Outcome::Messages(responses) => return Ok(responses),
-                    Outcome::Empty | Outcome::Failed(_) => {}
+                    Outcome::Empty | Outcome::FiltersDiffer | Outcome::Failed(_) => {}
                     // The client gets this refusal when it polls that set.
                     Outcome::Refused(_) => (source.local, source.next_attempt) = (None, self.until),
                 }
@@ -338,6 +339,9 @@ impl Receive<'_> {
 
     /// Receives from one set without waiting for messages.
     async fn attempt(&self, nth: usize) -> Outcome {
+        if !self.sources[nth].has_leader() {
+            return Outcome::Empty;
+        }
         let mut request = copy(self.request);
         request.set_timeout(self.caller.left().min(SET_TIMEOUT));
         let call = request.get_mut();
@@ -360,6 +364,9 @@ impl Receive<'_> {
         };
         match status.code() {
             rocketmq::Code::Ok => Outcome::Messages(responses),
+            rocketmq::Code::MessageNotFound if status.message == FILTERS_DIFFER => {
+                Outcome::FiltersDiffer
+            }
             rocketmq::Code::MessageNotFound => Outcome::Empty,
             rocketmq::Code::InternalServerError
             | rocketmq::Code::TooManyRequests

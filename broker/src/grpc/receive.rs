@@ -36,6 +36,8 @@ pub const NO_WAIT: Length = Length {
     seconds: -1,
     nanos: -1,
 };
+/// The status message for such a receive, if the consumer has to pop in every set to keep its messages from other members.
+pub const FILTERS_DIFFER: &str = "no new message; the filters of the group differ";
 /// A consumer that has less time than this has none.
 const SHORTEST_POLL: Duration = Duration::from_secs(1);
 /// An answer that has more bytes has no further messages.
@@ -130,6 +132,7 @@ async fn hand_out(
         bytes: caller.bytes,
     };
     door.set.note_group_request(&group, &topic, caller.arrived);
+    door.update_filter(caller, &topic, asked.filter_expression.as_ref());
     door.pops.run(request, Box::new(poll));
     let handed = hears.await.map_err(|_| Refused::Elsewhere)??;
     match handed {
@@ -143,6 +146,12 @@ async fn hand_out(
             Ok((messages.confirmed, consumer.deliverable(door, messages)))
         }
         PopOutcome::Full => Err(Refused::new(Code::TooManyRequests, "polling full")),
+        PopOutcome::Nothing
+            if asked.long_polling_timeout == Some(NO_WAIT)
+                && door.pops.have_different_filters(&group, &topic) =>
+        {
+            Err(Refused::new(Code::MessageNotFound, FILTERS_DIFFER))
+        }
         PopOutcome::Available | PopOutcome::Nothing => {
             Err(Refused::new(Code::MessageNotFound, "no new message"))
         }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use raftmq_broker_core::consume::broadcast_start;
 use raftmq_broker_core::consume::resets::{self, NewOffsets, ResetRequest};
 use raftmq_broker_core::failure::Failure;
 use raftmq_broker_core::set::read::expiring;
@@ -161,7 +162,16 @@ pub fn max(door: &Arc<Door>, call: Call) {
     door.set.when_caught_up(move || {
         with_lease_or_as_slave(&shared, call, |call, lease| {
             let (_, offset) = shared.set.queue_range(&h.topic, h.queue_id);
-            call.told(lease, &GetMaxOffsetResponseHeader { offset });
+            let (set, queue) = (&shared.set, (&*h.topic, h.queue_id));
+            let Some(start) =
+                broadcast_start::instead_of_end(set, &shared.clients, call.channel().id(), queue)
+            else {
+                return call.told(lease, &GetMaxOffsetResponseHeader { offset });
+            };
+            set.runtime.spawn(boxed(async move {
+                let offset = start.await.unwrap_or(offset);
+                call.told(lease, &GetMaxOffsetResponseHeader { offset });
+            }));
         });
     });
 }

@@ -112,6 +112,24 @@ impl Clients {
         subscribed.map(|(name, _)| name.clone()).collect()
     }
 
+    /// Since when a connection has had a broadcasting push consumer of a topic, in ms since 1970.
+    pub(crate) fn broadcasting_since(&self, line: u64, topic: &str) -> Option<i64> {
+        let tables = self.tables.read();
+        let groups = tables
+            .groups_of(line)
+            .1
+            .into_iter()
+            .filter_map(|name| tables.consumers.get(&name));
+        let pushed = groups.filter(|group| {
+            (group.model, group.consume_type)
+                == (MessageModel::Broadcasting, ConsumeType::Passively)
+                && group.subscriptions.has(topic)
+        });
+        pushed
+            .filter_map(|group| Some(group.clients.get(&line)?.since_ms))
+            .min()
+    }
+
     /// Whether a group is online, and its members share its queues.
     pub(crate) fn is_clustering(&self, group: &str) -> bool {
         let tables = self.tables.read();

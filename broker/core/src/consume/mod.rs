@@ -5,6 +5,7 @@
 
 pub mod account;
 pub mod assignment;
+pub mod broadcast_start;
 pub mod by_tag;
 pub mod check;
 pub mod give_back;

@@ -2,7 +2,7 @@
 
 use raftmq_broker::Service;
 use raftmq_proto::rocketmq::{Code, ForwardMessageToDeadLetterQueueRequest, Message};
-use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::codes::request;
 use serde_json::{Value, json};
 
 use crate::access::{allow, root, user};
@@ -10,7 +10,7 @@ use crate::console::{ask, change, console, get};
 use crate::consume::successors::consume_from;
 use crate::grpc::grpc_client::{self, message, named, own};
 use crate::harness::{
-    Client, Cluster, Pull, ResponseExt, Send, TestBroker, eventually, got, pop, records, send_back,
+    Client, Cluster, ResponseExt, Send, TestBroker, eventually, got, pop, records, send_back,
     transfer, with_console, with_users,
 };
 

@@ -1,7 +1,9 @@
 //! Groups whose members differ in their filter or protocol.
 
 use raftmq_proto::rocketmq::settings::PubSub;
-use raftmq_proto::rocketmq::{FilterExpression, FilterType, Message, MessageQueue};
+use raftmq_proto::rocketmq::{
+    FilterExpression, FilterType, Message, MessageQueue, NotifyClientTerminationRequest,
+};
 use raftmq_remoting::codes::request;
 
 use super::successors::{consume_from, join, leave, position};
@@ -168,4 +170,42 @@ async fn a_further_set_keeps_the_messages_of_a_member_that_does_not_know_it_yet(
         [pop_tag(&new, "x").await, pop_tag(&new, "y").await],
         [["x"], ["y"]]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_receive_replaces_the_filter_of_older_settings() {
+    let broker = TestBroker::start().await;
+    send_tags(&broker, &["a", "b"]).await;
+    let mut member = grpc_client::Client::new(&broker.addr(), "c").await;
+    let mut stream = member.present(consumer("T")).await;
+    stream.hear().await;
+    member.tags = "b";
+    assert_eq!(bodies(&member.receive("T", 30).await.1), ["b"]);
+
+    // A consumer that has said goodbye is not running.
+    let goodbye = member.ask(NotifyClientTerminationRequest {
+        group: Some(named("G")),
+    });
+    member
+        .stub
+        .notify_client_termination(goodbye)
+        .await
+        .unwrap();
+    broker.delete_topic("T").await;
+    assert_eq!(broker.store(Send::to("T")).await.queue_offset, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_member_reserves_its_messages_in_every_set() {
+    let process = Host::start(&["a", "b"], |_| {}).await;
+    for set in ["a", "b"].map(|set| process.admin(set)) {
+        set.put_topic("T", &[]).await;
+        assert!(pop_tag(&set, "x").await.is_empty());
+    }
+    let mut member = grpc_client::Client::new(&process.addr("a"), "c").await;
+    member.tags = "y";
+    assert!(member.receive("T", 30).await.1.is_empty());
+    send_tags(&process.admin("b"), &["x", "y"]).await;
+    assert_eq!(pop_tag(&process.admin("b"), "x").await, ["x"]);
+    assert_eq!(bodies(&member.receive("T", 30).await.1), ["y"]);
 }

@@ -162,3 +162,23 @@ async fn a_pull_without_a_version_does_not_get_the_sql_filter_of_another_member(
     join(&reconnected, "red").await;
     assert_eq!(reconnected.invoke_ok(&pull).await.bodies(), ["red"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broadcasting_consumer_starts_at_the_first_message_of_a_successors_further_queue() {
+    let dir = TempDir::new().expect("a directory");
+    let (_process, addr) = start(&dir, &["--bootstrap"]).await;
+    let (client, consumer) = (Client::new(&addr), Client::new(&addr));
+    client.send("T", "old").await;
+    join_group(&consumer, "red", "B", "BROADCASTING").await;
+    client.delete_topic("T").await;
+    client
+        .put_topic("T", &[("readQueueNums", "8"), ("writeQueueNums", "8")])
+        .await;
+    let first = client.store(Send::to("T").queue(7)).await.queue_offset;
+    for (client, end) in [(consumer, first), (client, first + 1)] {
+        let response = client
+            .ask_ok(request::GET_MAX_OFFSET, &[("topic", "T"), ("queueId", "7")])
+            .await;
+        assert_eq!(response.ext.get("offset"), Some(end.to_string().as_str()));
+    }
+}

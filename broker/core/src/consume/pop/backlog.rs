@@ -104,6 +104,9 @@ impl Pops {
     /// None: as far as this replica has applied the log, a pop would find nothing and change nothing.
     pub fn backlog(&self, of: &GroupTopics) -> Option<Backlog> {
         let (set, group, mut hasher) = (&self.set, of.group.as_str(), None);
+        if !self.is_readable(&of.topics[0]) {
+            return None;
+        }
         let popped = set.state().popped();
         let is_new = set.state().offset(group, &of.topics[0], 0).is_none();
         for topic in &of.topics {

@@ -142,19 +142,6 @@ impl MemberFilters {
             group.note_awaited(awaited, Instant::now());
         }
     }
-
-    /// Forgets the groups that have stopped popping. Returns the others with the time of their last round.
-    pub fn sweep(&self) -> Vec<(GroupTopic, Instant)> {
-        let (mut groups, now) = (self.groups.lock(), Instant::now());
-        groups
-            .latest_mut()
-            .retain(|_, group| is_recent(group.popped, now));
-        groups
-            .latest()
-            .iter()
-            .map(|(of, group)| (of.clone(), group.popped))
-            .collect()
-    }
 }
 
 fn delete(key: String) -> Command {
@@ -231,6 +218,30 @@ impl Pops {
         let others = set.others_in_routes().into_iter();
         others
             .flat_map(|other| stored_filters(&other, of))
+            .collect()
+    }
+
+    /// Whether the members of a group have different filters for a topic.
+    pub fn have_different_filters(&self, group: &str, topic: &str) -> bool {
+        let groups = self.filters.groups.lock();
+        let group = groups.latest().get(&(group.into(), topic.into()));
+        group.is_some_and(|group| group.filters.len() > 1)
+    }
+
+    /// Returns the groups that have popped lately, with the time of their last round. Forgets the others, unless a filter
+    /// of a connected group would then reserve messages anew.
+    pub(super) fn sweep_filters(&self) -> Vec<(GroupTopic, Instant)> {
+        let (mut groups, now) = (self.filters.groups.lock(), Instant::now());
+        groups.latest_mut().retain(|(name, topic), group| {
+            is_recent(group.popped, now)
+                || group.filters.len() > 1 && self.clients.subscription(name, topic).is_some()
+        });
+        let recent = groups
+            .latest()
+            .iter()
+            .filter(|(_, group)| is_recent(group.popped, now));
+        recent
+            .map(|(of, group)| (of.clone(), group.popped))
             .collect()
     }
 

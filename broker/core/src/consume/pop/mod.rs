@@ -40,6 +40,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use parking_lot::Mutex;
+use raftmq_remoting::message::perm;
 use raftmq_store::pops::{InFlight, PopId};
 use raftmq_store::{storable, version};
 
@@ -186,6 +187,12 @@ impl Pops {
             false => pop.requester.answer(Ok(PopOutcome::Nothing)),
         };
         set.wait_for_quota(owed, longest, enter);
+    }
+
+    /// A deleted topic counts as readable, because its pops wait for its successor.
+    fn is_readable(&self, topic: &str) -> bool {
+        let topic = self.set.state().topic(topic);
+        self.set.readable() && topic.is_none_or(|topic| perm::is_readable(topic.perm))
     }
 
     /// How far a group is in a queue when all pops of this term are applied.

@@ -6,7 +6,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raftmq_remoting::message::perm;
 use raftmq_store::pops::{InFlight, Pop as Handing, PopId};
 
 use super::Pops;
@@ -74,8 +73,7 @@ impl Pops {
             self.end_round(&group, Vec::new(), None);
             return waiting.into_iter().for_each(|pop| self.release(pop));
         };
-        let topic = self.set.state().topic(&group.topic);
-        if !self.set.readable() || topic.is_some_and(|topic| !perm::is_readable(topic.perm)) {
+        if !self.is_readable(&group.topic) {
             // The permission has changed while they waited. Their next pop is refused.
             self.end_round(&group, Vec::new(), None);
             return waiting.into_iter().for_each(|pop| self.time_out(pop));
