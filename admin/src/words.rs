@@ -9,6 +9,16 @@ pub fn counted(count: impl Display, noun: &str) -> String {
     format!("{count} {noun}{ending}")
 }
 
+/// Names in one finding.
+const MAX_NAMES: usize = 5;
+
+/// `7 topics (a, b, c, d, e, …)`.
+pub fn named(names: &[&str], noun: &str) -> String {
+    let shown = names[..names.len().min(MAX_NAMES)].join(", ");
+    let more = if names.len() > MAX_NAMES { ", …" } else { "" };
+    format!("{} ({shown}{more})", counted(names.len(), noun))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

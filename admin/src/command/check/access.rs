@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raftmq_client::Admin;
 
-use super::differences::named;
 use super::{Finding, Level};
 use crate::command::access::tables;
 use crate::sets::told;
+use crate::words::named;
 
 /// Compares the leaders, which are named with their sets.
 pub async fn look(

@@ -16,10 +16,7 @@ use crate::command::process::fill_set::{create_command, is_of_users, keeps_order
 use crate::command::process::set_settings::{self, Settings};
 use crate::sets::told;
 use crate::status_line;
-use crate::words::counted;
-
-/// Names in one finding.
-const MAX_NAMES: usize = 5;
+use crate::words::{counted, named};
 
 /// Settings that decide when a message is acknowledged or deleted.
 const PROTECT_MESSAGES: &[&str] = &[
@@ -188,13 +185,6 @@ fn different_types(cluster: &str, sets: &[Contents]) -> Vec<Finding> {
         findings.push(Finding::new(Level::Warn, check, text));
     }
     findings
-}
-
-/// `7 topics (a, b, c, d, e, …)`.
-pub(super) fn named(names: &[&str], noun: &str) -> String {
-    let shown = names[..names.len().min(MAX_NAMES)].join(", ");
-    let more = if names.len() > MAX_NAMES { ", …" } else { "" };
-    format!("{} ({shown}{more})", counted(names.len(), noun))
 }
 
 /// The names that have different values in these tables.
