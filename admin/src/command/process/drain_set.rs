@@ -16,6 +16,7 @@ use crate::sets::{self, BrokerSet};
 use crate::{brokers, output, table};
 
 const PERMISSION: &str = "brokerPermission";
+const REFUSE_SENDS: &str = "refuseSendsWhenReadOnly";
 /// A read-only set still accepts the sends of producers with an old route, but for less than this time.
 const OLD_ROUTES: Duration = Duration::from_secs(90);
 
@@ -112,9 +113,11 @@ impl Drain<'_> {
         .join("\n")
     }
 
-    /// The command that opens the set again.
+    /// The commands that open the set again.
     fn undo(&self) -> String {
-        set_settings::command(&self.set.name, PERMISSION, "6")
+        [(PERMISSION, "6"), (REFUSE_SENDS, "false")]
+            .map(|(key, value)| set_settings::command(&self.set.name, key, value))
+            .join(" && ")
     }
 
     pub async fn stop_sends(&self) -> anyhow::Result<()> {
@@ -122,7 +125,7 @@ impl Drain<'_> {
         let responses = changes::update_settings(
             self.admin,
             set,
-            &[(PERMISSION, "4"), ("refuseSendsWhenReadOnly", "true")],
+            &[(PERMISSION, "4"), (REFUSE_SENDS, "true")],
         )?
         .await;
         brokers::complete(&responses.failed)?;

@@ -235,6 +235,11 @@ pub fn delete(
 ) {
     let refused = |remark: String| Err(Refusal::new(Reason::InvalidParameter, remark).into());
     let state = set.state();
+    // A new set gets its version in a moment. An upgrade may take days, so the deletion waits only for a part of its time.
+    let may_wait = Instant::now() + set.config().ack_timeout() / 2 < deadline;
+    if state.set_version() == version::FIRST && set.replica.is_being_upgraded() && may_wait {
+        return done(Err(Failure::NoLease));
+    }
     let mut consumers = BTreeSet::new();
     for topic in &topics {
         if topic.trim().is_empty() {

@@ -98,6 +98,12 @@ impl Offsets {
         }
     }
 
+    /// The offset after the last pull of a group at this leader.
+    pub(crate) fn pulled(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
+        let key = (ByteStr::from(group), ByteStr::from(topic), queue_id);
+        self.handed_out.lock().get(&key).copied()
+    }
+
     /// How far a group is; None: it has committed no offset there.
     pub fn progress(&self, group: &str, topic: &str, queue_id: i32) -> Option<ConsumerProgress> {
         let state = self.set.state();
@@ -109,8 +115,7 @@ impl Offsets {
                 handed_out: consumed,
             });
         }
-        let key = (ByteStr::from(group), ByteStr::from(topic), queue_id);
-        let handed_out = self.handed_out.lock().get(&key).copied();
+        let handed_out = self.pulled(group, topic, queue_id);
         let handed_out = handed_out.map_or(consumed, |next| next.max(consumed));
         Some(ConsumerProgress {
             consumed,

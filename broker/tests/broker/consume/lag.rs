@@ -4,6 +4,7 @@ use raftmq_remoting::body::{ConsumeStats, ConsumeStatsList, KVTable};
 use raftmq_remoting::codes::request;
 use serde::de::DeserializeOwned;
 
+use super::successors::{consume_from, join};
 use crate::console;
 use crate::grpc::grpc_client;
 use crate::harness::{ResponseExt, Send, TestBroker, command, eventually, pop_all, with_all_views};
@@ -141,4 +142,21 @@ async fn the_runtime_info_counts_the_messages_of_each_delay_level() {
         Some((key.strip_prefix("scheduleMessageOffset_")?, value.as_str()))
     });
     assert_eq!(Vec::from_iter(levels), [("1", "1,1"), ("18", "0,2")]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broadcasting_group_delays_the_removal_of_a_set_until_it_pulls_at_the_end() {
+    let broker = TestBroker::start().await;
+    broker.send("T", "x").await;
+    join(&broker, "BROADCASTING", &["T"]).await;
+    broker.configure("brokerPermission=4").await;
+    let backlog = async || -> Vec<serde_json::Value> {
+        broker
+            .ask_with_ok(request::ADMIN_QUESTION, &[("question", "backlog")], "{}")
+            .await
+            .json()
+    };
+    assert_eq!(backlog().await[0]["group"], "G");
+    consume_from(&broker, "T", 0, 1).await;
+    assert!(backlog().await.is_empty());
 }

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raftmq_remoting::body::{Backlog, BacklogKind, RemovalState, TopicConfig};
+use raftmq_remoting::body::{Backlog, BacklogKind, MessageModel, RemovalState, TopicConfig};
 use raftmq_remoting::names::CHECK_MAX_TIME_TOPIC;
 use raftmq_remoting::parts::Part;
 
 use super::question::question;
 use crate::clients::Clients;
 use crate::consume::lag;
+use crate::consume::offsets::Offsets;
 use crate::failure::Failure;
 use crate::names;
 use crate::set::BrokerSet;
@@ -57,6 +58,7 @@ pub fn state(set: &BrokerSet) -> RemovalState {
 pub fn backlog(
     set: &BrokerSet,
     clients: &Clients,
+    offsets: &Offsets,
     question: AskBacklog,
 ) -> Result<Vec<Backlog>, Failure> {
     let mut rows: Vec<Backlog> = Vec::new();
@@ -92,7 +94,11 @@ pub fn backlog(
         .each_consumed_topic(|group, topic| known.push((group.to_owned(), topic.to_owned())));
     // A deleted group may have left its offsets.
     known.retain(|(group, _)| set.state().group(group).is_some());
+    let mut broadcasting = BTreeSet::new();
     for (group, online) in clients.groups_online_in(Part::WHOLE) {
+        if online.model == MessageModel::Broadcasting {
+            broadcasting.insert(group.clone());
+        }
         known.extend(
             online
                 .topics
@@ -115,7 +121,16 @@ pub fn backlog(
             }
             let groups = consumers.remove(name).unwrap_or_default();
             for group in &groups {
-                add(kind, Some(name), Some(group), left(set, &topic, group));
+                let offset = |id| match broadcasting.contains(group) {
+                    true => offsets.pulled(group, name, id),
+                    false => set.state().offset(group, name, id),
+                };
+                add(
+                    kind,
+                    Some(name),
+                    Some(group),
+                    left(set, &topic, group, offset),
+                );
             }
             if groups.is_empty() {
                 let kind = if kind == BacklogKind::Lag {
@@ -123,7 +138,7 @@ pub fn backlog(
                 } else {
                     kind
                 };
-                add(kind, Some(name), None, left(set, &topic, ""));
+                add(kind, Some(name), None, left(set, &topic, "", |_| None));
             }
         }
     }
@@ -142,10 +157,15 @@ fn kind_of(set: &BrokerSet, topic: &str) -> Option<BacklogKind> {
 }
 
 /// The messages that a group has not finished. Without an offset it has finished none.
-fn left(set: &BrokerSet, topic: &TopicConfig, group: &str) -> i64 {
+fn left(
+    set: &BrokerSet,
+    topic: &TopicConfig,
+    group: &str,
+    offset: impl Fn(i32) -> Option<i64>,
+) -> i64 {
     let name = topic.topic_name.as_str();
     let queues = (0..topic.read_queue_nums.max(topic.write_queue_nums)).map(|id| {
-        let offset = set.state().offset(group, name, id).unwrap_or(0);
+        let offset = offset(id).unwrap_or(0);
         lag::of_queue(set, group, (name, id), offset)
     });
     queues.fold(0, i64::saturating_add)

@@ -278,6 +278,11 @@ impl Pulls {
                     let pulls = self.clone();
                     return set.when_caught_up(move || pulls.run(pull, requester, false));
                 }
+                if status == PullStatus::NotFound && !set.writable() {
+                    // `removeSet` waits for this, because a broadcasting group commits no offsets.
+                    self.offsets
+                        .hand_out(&pull.group, &pull.topic, pull.queue_id, position.next);
+                }
                 if status == PullStatus::NotFound && may_wait && pull.suspend.is_some() {
                     return self.wait(pull, requester);
                 }
