@@ -90,12 +90,19 @@ impl Operator<'_> {
         }
     }
 
+    async fn run_each(&self, commands: impl IntoIterator<Item = String>) -> Result<(), StepError> {
+        for command in commands {
+            self.cluster.mqadmin(&command).await?;
+        }
+        Ok(())
+    }
+
     /// The manual: if the other machines do not start a set that came from addSet, run that command again.
     pub(super) async fn start_added_set_again(&self) -> Result<(), StepError> {
         match claims::wait_until_healthy(self.cluster, &self.model, &self.sets, ADDED_SET_LIMIT)
             .await
         {
-            Err(StepError::Product(_)) => self.add_set().await,
+            Err(StepError::Product(_)) => self.add_set().await.map(drop),
             waited => waited,
         }
     }
@@ -186,19 +193,14 @@ impl Operator<'_> {
 }
 
 impl<C> Operator<'_, C> {
-    async fn run_each(&self, commands: impl IntoIterator<Item = String>) -> Result<(), StepError> {
-        for command in commands {
-            self.cluster.mqadmin(&command).await?;
-        }
-        Ok(())
-    }
-
-    pub(super) async fn add_set(&self) -> Result<(), StepError> {
+    /// Returns the output of the command.
+    pub(super) async fn add_set(&self) -> Result<String, StepError> {
         let mut on = Vec::new();
         for machine in 0..FOUNDERS {
             on.push(self.cluster.client_addr(machine).await?);
         }
-        self.run_each([format!("addSet {ADDED_SET} --on {}", on.join(","))])
+        self.cluster
+            .mqadmin(&format!("addSet {ADDED_SET} --on {}", on.join(",")))
             .await
     }
 }

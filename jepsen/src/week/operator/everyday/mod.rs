@@ -226,7 +226,7 @@ impl<'a> Operator<'a, Everyday> {
                 self.run(format!("deleteUser -c {CLUSTER} -u {target}"))
                     .await
             }
-            Action::AddSet => self.change_sets(self.add_set()).await,
+            Action::AddSet => self.change_sets(self.add_set_with_users(target)).await,
             Action::RemoveSet => self.remove_set(target).await,
             Action::Kill => self.kill_leader(target, async |_| Ok(())).await,
             Action::StartInElection => {

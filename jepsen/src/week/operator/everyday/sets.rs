@@ -5,6 +5,7 @@ use std::time::Duration;
 use raftmq_client::{Admin, ClientError};
 use tokio::time::sleep;
 
+use super::metadata::user_status;
 use super::{Everyday, PASSWORD, eventually, within};
 use crate::week::clients::everyday::ROUTE_INTERVAL;
 use crate::week::cluster::{CLUSTER, POLL, StepError};
@@ -13,6 +14,7 @@ use crate::week::history::Event;
 use crate::week::operator::Operator;
 use crate::week::plan::FOUNDERS;
 use crate::week::plan::everyday::{EVENTS, FIFO, HASHED, ORDERED, USED_TOPICS};
+use crate::week::plan::setup::Feature;
 
 /// A set is removed only when clients with default settings have read a route without it.
 const REMOVAL_LIMIT: Duration = Duration::from_secs(90);
@@ -30,6 +32,21 @@ impl Operator<'_, Everyday> {
         self.history.note(Fact::QueuesChanged { topic: HASHED });
         self.spread_routes().await?;
         self.history.note(Fact::Calm);
+        Ok(())
+    }
+
+    /// Without authentication, `addSet` cannot read passwords. The operator creates exactly the users that it names.
+    pub(super) async fn add_set_with_users(&self, set: &str) -> Result<(), StepError> {
+        let output = self.add_set().await?;
+        for (user, is_enabled) in &self.clients.inventory.users {
+            let create = format!("createUser -b {set} -u {user} -p ");
+            if output.contains(&create) && !self.cluster.has(Feature::Users) {
+                self.run(create + PASSWORD).await?;
+                let status = user_status(*is_enabled);
+                self.run(format!("updateUser -b {set} -u {user} -s {status}"))
+                    .await?;
+            }
+        }
         Ok(())
     }
 
@@ -67,22 +84,24 @@ impl Operator<'_, Everyday> {
         }
         eventually("commit", async || producers.commit(&half).await).await?;
         let repeat = within(REMOVAL_LIMIT, "remove the set", async || {
-            sleep(POLL).await;
+            sleep(2 * POLL).await;
             self.run(remove.clone()).await
         });
         self.change_sets(repeat).await
     }
 
-    /// Follows the steps that `removeSet` prints for an ordered topic.
+    /// Follows the steps that `removeSet` prints for an ordered topic. These producers need no 30 s for a new route.
     async fn move_keys_away(&self, topic: &'static str, set: &str) -> Result<(), StepError> {
-        self.set_permission(topic, (topic == FIFO).then_some(set), 4)
-            .await?;
+        self.set_permission(topic, None, 4).await?;
         self.wait_for_groups().await;
         self.run(format!("updateTopic -b {set} -t {topic} -w 0"))
             .await?;
         self.history.note(Fact::QueuesChanged { topic });
-        for other in self.sets.iter().filter(|_| topic == ORDERED) {
-            self.set_permission(topic, Some(other), 6).await?;
+        let route = self.clients.admin.topic_route(topic).await?;
+        let sets = route.queue_datas.iter().map(|one| &one.broker_name);
+        for other in sets.filter(|other| *other != set) {
+            self.run(format!("updateTopic -b {other} -t {topic} -p 6"))
+                .await?;
         }
         Ok(())
     }
