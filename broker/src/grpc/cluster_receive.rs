@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use raftmq_broker_core::consume::pop::backlog::{Backlog, GroupTopics};
 use raftmq_broker_core::random::random_below;
+use raftmq_broker_core::task::boxed;
 use raftmq_proto::rocketmq::receive_message_response::Content;
 use raftmq_proto::rocketmq::{self, Broker, ReceiveMessageRequest, ReceiveMessageResponse};
 use raftmq_remoting::message::perm;
@@ -27,7 +28,7 @@ use super::call::{Listed, copy, list};
 use super::caller::{Answers, Caller, has_hopped, metadata_bytes};
 use super::codes::{self, Code};
 use super::permission::RequiresPermission;
-use super::receive::{FILTERS_DIFFER, NO_WAIT, wait_of};
+use super::receive::{FILTERS_DIFFER, NO_WAIT, RENEW_FILTER, wait_of};
 
 /// The pause before a set is tried again that had a backlog and no message for the consumer. It doubles up to the second value.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
@@ -92,8 +93,6 @@ struct Source {
     tried: Option<Backlog>,
     next_attempt: Instant,
     pause: Duration,
-    /// The set is tried once even without a backlog, so that it reserves messages for this filter.
-    must_try: bool,
 }
 
 enum Outcome {
@@ -174,12 +173,18 @@ async fn from_any_set(
         sources,
     };
     // The polled set is tried even without a backlog, because it validates the call.
-    match receive.attempt(0).await {
-        Outcome::Messages(all) | Outcome::Failed(all) | Outcome::Refused(all) => return Some(all),
-        Outcome::FiltersDiffer => receive.sources[1..]
-            .iter_mut()
-            .for_each(|other| other.must_try = true),
-        Outcome::Empty => {}
+    let outcome = receive.attempt(0).await;
+    let mut local = receive.sources.iter().filter_map(|one| one.local.as_ref());
+    let filters_differ = match outcome {
+        Outcome::Refused(_) => false,
+        Outcome::FiltersDiffer => true,
+        _ => local.any(|set| set.pops.have_different_filters(group, topic)),
+    };
+    if filters_differ {
+        receive.renew_filter(bytes);
+    }
+    if let Outcome::Messages(all) | Outcome::Failed(all) | Outcome::Refused(all) = outcome {
+        return Some(all);
     }
     let (topics, equal) = (
         GroupTopics::new(group, topic),
@@ -240,7 +245,6 @@ impl Source {
             pause: if set.is_ok() { FIRST_PAUSE } else { MAX_PAUSE },
             local: set.ok(),
             tried: None,
-            must_try: false,
             next_attempt: Instant::now(),
         }
     }
@@ -258,9 +262,7 @@ impl Source {
             if std::mem::replace(&mut self.tried, backlog) != backlog {
                 (self.next_attempt, self.pause) = (now, FIRST_PAUSE);
             }
-            if backlog.is_none() && !std::mem::take(&mut self.must_try) {
-                return None;
-            }
+            backlog?;
         }
         Some(self.next_attempt)
     }
@@ -337,19 +339,43 @@ impl Receive<'_> {
         Err(next)
     }
 
+    /// Keeps this member's messages in the other sets from other members, however long the client stays with the polled set.
+    fn renew_filter(&self, bytes: usize) {
+        for source in self.sources[1..].iter().filter(|one| one.has_leader()) {
+            let Some(seat) = ReceiveMessageRequest::account(self.entry).seat(bytes) else {
+                return;
+            };
+            let (entry, mut request) = (self.entry.clone(), self.request_for(source, RENEW_FILTER));
+            request.get_mut().invisible_duration = None;
+            tokio::spawn(boxed(async move {
+                drop(entry.dispatch_listed(request).await);
+                drop(seat);
+            }));
+        }
+    }
+
+    fn request_for(
+        &self,
+        source: &Source,
+        polling_time: raftmq_proto::Duration,
+    ) -> Request<ReceiveMessageRequest> {
+        let mut request = copy(self.request);
+        request.set_timeout(self.caller.left().min(SET_TIMEOUT));
+        let call = request.get_mut();
+        call.long_polling_timeout = Some(polling_time);
+        call.message_queue.get_or_insert_default().broker = Some(Broker {
+            name: source.name.clone(),
+            ..Broker::default()
+        });
+        request
+    }
+
     /// Receives from one set without waiting for messages.
     async fn attempt(&self, nth: usize) -> Outcome {
         if !self.sources[nth].has_leader() {
             return Outcome::Empty;
         }
-        let mut request = copy(self.request);
-        request.set_timeout(self.caller.left().min(SET_TIMEOUT));
-        let call = request.get_mut();
-        call.long_polling_timeout = Some(NO_WAIT);
-        call.message_queue.get_or_insert_default().broker = Some(Broker {
-            name: self.sources[nth].name.clone(),
-            ..Broker::default()
-        });
+        let request = self.request_for(&self.sources[nth], NO_WAIT);
         let Ok(stream) = Box::pin(self.entry.dispatch_listed(request)).await else {
             return Outcome::Empty;
         };

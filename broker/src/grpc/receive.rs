@@ -36,8 +36,13 @@ pub const NO_WAIT: Length = Length {
     seconds: -1,
     nanos: -1,
 };
-/// The status message for such a receive, if the consumer has to pop in every set to keep its messages from other members.
+/// The status message for such a receive, if every set has to reserve the consumer's messages.
 pub const FILTERS_DIFFER: &str = "no new message; the filters of the group differ";
+/// The polling time of a receive that only renews that reservation. It has no invisible time, so an older binary refuses it.
+pub const RENEW_FILTER: Length = Length {
+    seconds: -2,
+    nanos: -1,
+};
 /// A consumer that has less time than this has none.
 const SHORTEST_POLL: Duration = Duration::from_secs(1);
 /// An answer that has more bytes has no further messages.
@@ -96,8 +101,6 @@ async fn hand_out(
         let why = format!("subscription group [{group}] does not exist");
         return Err(Refused::new(Code::ConsumerGroupNotFound, why));
     };
-    let wish_ms = asked.invisible_duration.as_ref().map_or(0, length);
-    let invisible_ms = grpc_invisible_ms(wish_ms, asked.auto_renew).map_err(bad_invisible_time)?;
     let expression = asked.filter_expression.as_ref().map(|filter| {
         let kind = match filter.r#type() {
             FilterType::Sql => "SQL92",
@@ -105,6 +108,13 @@ async fn hand_out(
         };
         (kind.to_owned(), filter.expression.clone())
     });
+    let expression = expression.filter(|(_, text)| !text.is_empty());
+    if asked.long_polling_timeout == Some(RENEW_FILTER) {
+        door.pops.renew_filter(&group, &topic, expression);
+        return Err(Refused::new(Code::MessageNotFound, "no new message"));
+    }
+    let wish_ms = asked.invisible_duration.as_ref().map_or(0, length);
+    let invisible_ms = grpc_invisible_ms(wish_ms, asked.auto_renew).map_err(bad_invisible_time)?;
     let (told, hears) = oneshot::channel();
     let request = PopRequest {
         group: ByteStr::from(group.as_str()),
@@ -117,7 +127,7 @@ async fn hand_out(
             .then(|| ByteStr::from(caller.client_id.as_str())),
         wait: wait_of(caller, asked.long_polling_timeout.as_ref())?,
         from_end: true,
-        expression: expression.filter(|(_, text)| !text.is_empty()),
+        expression,
         in_order: config
             .consume_message_orderly
             .then(|| asked.attempt_id().to_owned()),

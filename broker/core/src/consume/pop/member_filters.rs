@@ -3,7 +3,7 @@
 //! The members share the group's offsets, and their filters differ during a rollout. So a pop stops at a message that only
 //! another member wants, instead of moving the offset over it. A filter reserves its messages:
 //!
-//! - for [`RESERVATION`] after its last pop.
+//! - for [`RESERVATION`] after its last pop. A simple consumer's receive at another set counts, too.
 //! - while its member is connected, until a message has waited that long for it. A member that waits at another set sends no pops.
 //! - for [`RESERVATION`] under a new leader, because its member may have to reconnect. For that, filters that differ are stored.
 //!   A set that is new to the group takes them from the other sets, because members connect to it only with their next route.
@@ -171,6 +171,31 @@ impl Pops {
             .clone()
             .filter(|pop| pop.request.queue_id < 0)
             .map(|pop| &pop.expression);
+        match takers.count() {
+            0 => Vec::new(),
+            _ => self.note_filters(of, term, popped),
+        }
+    }
+
+    /// Renews the reservation of a member that receives from another set. `filter` has the type and the text.
+    pub fn renew_filter(&self, group: &str, topic: &str, filter: Option<(String, String)>) {
+        let expression = filter.map(|(kind, text)| Expression::new(&kind, &text));
+        let term = self.set.replica.role().term;
+        if self.set.lease().is_ok() && self.set.state().topic(topic).is_some() {
+            self.note_filters(
+                &(group.into(), topic.into()),
+                term,
+                [expression.unwrap_or_default()].iter(),
+            );
+        }
+    }
+
+    fn note_filters<'a>(
+        &self,
+        of: &GroupTopic,
+        term: u64,
+        popped: impl Iterator<Item = &'a Expression> + Clone,
+    ) -> Vec<MessageFilter> {
         let connected = match popped.clone().next() {
             Some(_) => self.clients.expressions(&of.0, &of.1, MAX_IN_GROUP),
             None => Vec::new(),
@@ -179,7 +204,7 @@ impl Pops {
         let groups = groups
             .enter(term)
             .filter(|all| all.len() < MAX_FILTERS || all.contains_key(of));
-        let (Some(groups), Some(_)) = (groups, takers.clone().next()) else {
+        let Some(groups) = groups else {
             return Vec::new();
         };
         let account = &self.filters.account;
@@ -221,8 +246,16 @@ impl Pops {
             .collect()
     }
 
-    /// Whether the members of a group have different filters for a topic.
+    /// Whether the members of a group have different filters for a topic. A follower knows it from the log.
     pub fn have_different_filters(&self, group: &str, topic: &str) -> bool {
+        if self
+            .set
+            .state()
+            .kv(NAMESPACE, &pair_key(group, topic))
+            .is_some()
+        {
+            return true;
+        }
         let groups = self.filters.groups.lock();
         let group = groups.latest().get(&(group.into(), topic.into()));
         group.is_some_and(|group| group.filters.len() > 1)

@@ -225,3 +225,29 @@ async fn a_waiting_receive_gets_nothing_from_a_topic_that_has_become_write_only(
     admin.send("T", "x").await;
     assert!(receive.await.unwrap().is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_is_busy_at_one_set_reserves_its_messages_in_the_others() {
+    let process = Host::start(&["a", "b"], |_| {}).await;
+    let [a, b] = ["a", "b"].map(|set| process.admin(set));
+    let tagged = |tag| {
+        harness::Send::to("T")
+            .properties(&[("TAGS", tag)])
+            .body(tag)
+    };
+    for set in [&a, &b] {
+        set.invoke_ok(tagged("x")).await;
+        assert_eq!(got(&set.invoke(pop(&[("exp", "x")])).await).len(), 1);
+        set.invoke_ok(tagged("y")).await;
+    }
+    let mut member = Client::new(&process.addr("a"), "c").await;
+    member.tags = "y";
+    assert_eq!(bodies(&member.receive("T", 600).await.1), ["y"]);
+    let pops = &process.services["b"].door().pops;
+    eventually("the other set knows the filter", async || {
+        pops.have_different_filters("G", "T")
+    })
+    .await;
+    assert!(got(&b.invoke(pop(&[("exp", "x")])).await).is_empty());
+    assert_eq!(bodies(&member.receive("T", 600).await.1), ["y"]);
+}
