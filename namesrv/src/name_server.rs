@@ -21,6 +21,7 @@ pub struct NameServer {
     handler: Arc<NamesrvHandler>,
     eviction: AbortOnDropHandle<()>,
     warm_up: AbortOnDropHandle<()>,
+    freezes: AbortOnDropHandle<()>,
 }
 
 /// TLS for clients. None: it is disabled.
@@ -68,6 +69,7 @@ impl NameServer {
             let warm_up = AbortOnDropHandle::new(tokio::spawn(handler.clone().warm_up()));
             Ok(Self {
                 warm_up,
+                freezes: AbortOnDropHandle::new(tokio::spawn(handler.clone().watch_freezes())),
                 server,
                 handler,
                 eviction,
@@ -89,6 +91,7 @@ impl NameServer {
         Box::pin(async move {
             self.eviction.abort();
             self.warm_up.abort();
+            self.freezes.abort();
             self.server.shutdown().await;
             let handler = self.handler;
             if tokio::task::spawn_blocking(move || handler.close())

@@ -6,7 +6,7 @@ mod free_port;
 mod support;
 
 use raftmq_remoting::header::extra::{
-    DELETED_TOPICS, OWN_ADDRESSES, PARTIAL_TOPICS, REGISTER_PERIOD,
+    DELETED_TOPICS, OWN_ADDRESSES, PARTIAL_TOPICS, REGISTER_PERIOD, REMOVED_SETS,
 };
 use raftmq_remoting::header::set_memory;
 use raftmq_remoting::{RemotingCommand, request_code as code};
@@ -159,4 +159,27 @@ async fn only_the_newest_table_of_a_leader_deletes_topics() {
         assert_eq!(f.call(cmd).await.code, 0);
         assert_eq!(queues(&f, "T").await, ALL);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_absent_set_is_listed_until_a_leader_reports_its_removal() {
+    let f = two_sets().await;
+    f.call(leader("lone", &["O", "T"]).with_ext("__RAFTMQ_MEMBERS", "1"))
+        .await;
+    let conf = [ORDER_CONF[0], ORDER_CONF[1], ("value", "a:8;lone:8")];
+    f.text(code::PUT_KV_CONFIG, &conf).await;
+    leave(&f, "lone", 0).await;
+    let is_in = async |namespace| {
+        // Changes are written in their order.
+        let other = [("namespace", "n"), ("key", "k"), ("value", "v")];
+        f.text(code::PUT_KV_CONFIG, &other).await;
+        f.text(code::GET_KVLIST_BY_NAMESPACE, &[("namespace", namespace)])
+            .await
+            .contains("lone")
+    };
+    assert!(is_in(set_memory::NAMESPACE).await);
+    f.call(leader("b", &["O", "T"]).with_ext(REMOVED_SETS, "old,lone"))
+        .await;
+    assert_eq!(queues(&f, "O").await, ALL);
+    assert!(!is_in(set_memory::NAMESPACE).await && !is_in(conf[0].1).await);
 }

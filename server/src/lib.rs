@@ -11,6 +11,7 @@ pub mod java_security;
 pub mod limits;
 mod log_values;
 pub mod logging;
+pub mod pauses;
 pub mod settings;
 pub mod signals;
 

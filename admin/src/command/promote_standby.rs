@@ -172,7 +172,9 @@ async fn missing_sets(
         let registered = info.cluster_addr_table.get(&process.cluster);
         all.extend(registered.into_iter().flatten().cloned());
     }
-    all.retain(|set| !addrs.contains_key(set));
+    let copies = Vec::from_iter(addrs.values().map(|addr| sets::BrokerSet::alone(addr)));
+    let removed = raftmq_client::admin::removal::removed_sets(admin, &copies).await;
+    all.retain(|set| !addrs.contains_key(set) && !removed.contains_key(set));
     Ok(Vec::from_iter(all))
 }
 

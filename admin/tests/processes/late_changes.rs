@@ -78,3 +78,27 @@ async fn a_forwarded_change_is_refused_after_its_deadline() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_frozen_name_server_refuses_the_changes_in_its_sockets() {
+    let (machines, _) = super::console_and_mqadmin::three_machines().await;
+    let put = |key| format!("updateKvConfig -s space -k {key} -v 1");
+    machines.hold(0, true);
+    machines.refused(&put("old")).await;
+    machines.hold(0, false);
+    machines
+        .until(&put("new"), |output| output.contains("success"))
+        .await;
+    let get = RemotingCommand::request(request_code::GET_KV_CONFIG)
+        .with_ext("namespace", "space")
+        .with_ext("key", "old");
+    let error = machines
+        .admin()
+        .call(&machines.names_addr(), get)
+        .await
+        .unwrap_err();
+    assert_eq!(
+        error.code(),
+        Some(raftmq_remoting::response_code::QUERY_NOT_FOUND)
+    );
+}

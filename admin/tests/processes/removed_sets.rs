@@ -4,6 +4,8 @@ use raftmq_client::admin::{BrokerSet, removal};
 use raftmq_remoting::body::RemovedSet;
 use raftmq_remoting::{RemotingCommand, request_code};
 use raftmq_testbed::cluster::loopback::address;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use super::console_and_mqadmin::three_machines;
 use super::partial_changes::{
@@ -111,6 +113,7 @@ async fn a_set_stays_while_anything_needs_it() {
         "TRAN_MSG\u{1}true\u{2}PGROUP\u{1}PG\u{2}",
     )
     .await;
+    machines.done("updateTopic -b a -t own -r 0 -w 0").await;
     for (flag, permission) in [("--dry-run", "6"), ("-y", "4")] {
         let output = machines.refused(&format!("removeSet a {flag}")).await;
         let rows = [
@@ -276,8 +279,37 @@ async fn a_removed_set_frees_its_place_at_the_witness_and_its_external_port() {
     until_kept(true).await;
     record_in_second_set(&machines, "broker-a").await;
     until_kept(false).await;
+    eventually("the first external port still speaks HTTP/2", async || {
+        let mut tcp = TcpStream::connect(machines.external_addr(0, 0))
+            .await
+            .ok()?;
+        tcp.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+            .await
+            .ok()?;
+        tcp.read_exact(&mut [0; 9]).await.ok()
+    })
+    .await;
     assert_has(
         &machines.refused("removeSet broker-b -y").await,
         &["last running set"],
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_later_set_with_a_removed_name_keeps_its_messages() {
+    let machines = three_lone_sets().await;
+    machines.done("updateTopic -b a -t logs").await;
+    send(&machines, "logs", "0", "").await;
+    let mut record = RemovedSet::default();
+    (record.name, record.cluster_id, record.removed_ms) = ("a".to_owned(), "former".to_owned(), 1);
+    let second = [BrokerSet::alone(&address(machines.port(0, 1)))];
+    assert!(
+        removal::record(&machines.admin(), &second, &record)
+            .await
+            .failed
+            .is_empty()
+    );
+    // Sets are stopped in their order, so the first one has been spared when the last one is gone.
+    record_in_second_set(&machines, "c").await;
+    until_holds(&machines, 0, &["a", "b"]).await;
 }

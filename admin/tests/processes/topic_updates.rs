@@ -107,3 +107,15 @@ async fn every_way_to_a_window_that_moves_keys_warns() {
         .await;
     machines.stop_all();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_set_that_a_topic_moves_to_takes_sends_and_delivers_all_queues() {
+    let machines = super::partial_changes::three_lone_sets().await;
+    update(&machines, "-b b -t logs -r 4 -w 4 -p 4").await;
+    update(&machines, "-b a -t logs -w 6").await;
+    let topics = machines.admin().topics_at(&machines.addr(0)).await.unwrap();
+    assert_eq!(
+        (topics["logs"].read_queue_nums, topics["logs"].perm),
+        (6, 6)
+    );
+}

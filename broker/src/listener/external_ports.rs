@@ -286,6 +286,8 @@ impl server::Entrance for ExternalEntrance {
         };
         let mut sets = self.process.sets(&any.set);
         sets.retain(|set| set.index == self.index);
+        // The first port is the endpoint of gRPC clients, also after its set was removed.
+        let with_grpc = self.index == 0 && sets.is_empty() && !any.set.removed_sets().is_empty();
         let set = sets.pop().filter(|_| sets.is_empty());
         let local = set
             .as_ref()
@@ -300,7 +302,7 @@ impl server::Entrance for ExternalEntrance {
         };
         let probes = self.process.probes.clone();
         tokio::spawn(boxed(async move {
-            if let Err(error) = pass_on(tcp, set, any, &probes, &stop).await {
+            if let Err(error) = pass_on(tcp, set, with_grpc, any, &probes, &stop).await {
                 log_refusal(peer, &error);
             }
             drop(place);
@@ -312,6 +314,7 @@ impl server::Entrance for ExternalEntrance {
 async fn pass_on(
     tcp: TcpStream,
     set: Option<SetAtPort>,
+    with_grpc: bool,
     any: Arc<LocalReplica>,
     probes: &SilenceProbes,
     stop: &Stop,
@@ -328,7 +331,10 @@ async fn pass_on(
         None => None,
     };
     let Some(mut replica) = replica else {
-        return any.entrance.serve(arrival, &any.routes_only, false).await;
+        return any
+            .entrance
+            .serve(arrival, &any.routes_only, with_grpc)
+            .await;
     };
     // The connection may outlive that set.
     drop(any);

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use raftmq_broker_core::config::Config;
 use raftmq_broker_core::error::BrokerError;
-use raftmq_broker_core::set::blocking;
 use raftmq_broker_core::set::removed_sets::{MARKER, mark};
+use raftmq_broker_core::set::{BrokerSet, blocking};
 use raftmq_raft::RaftError;
 
 use super::{Node, NodeSettings, SetState, Wish};
@@ -80,6 +80,16 @@ pub(super) async fn watch(node: Weak<Node>) {
     }
 }
 
+/// Whether a set is not the one in the record that `other` has, and has stored messages since. A binary that ignores the records
+/// lets an operator create such a set.
+fn reuses_name(set: &BrokerSet, other: &BrokerSet) -> bool {
+    other.removed_set(&set.config().name).is_some_and(|record| {
+        !record.cluster_id.is_empty()
+            && set.replica.cluster_id() != Some(record.cluster_id)
+            && set.replica.last_stored_ms() > Some(record.removed_ms)
+    })
+}
+
 impl Node {
     /// Whether the set's own replica, or another set of its cluster, knows of its removal.
     pub(super) fn was_removed(&self, config: &Config) -> bool {
@@ -89,9 +99,17 @@ impl Node {
         match own {
             Some(own) => {
                 own.is_removed.load(Ordering::Relaxed)
-                    || others
-                        .iter()
-                        .any(|other| other.set.is_in_cluster_of(&own.set))
+                    || others.iter().any(|other| {
+                        other.set.is_in_cluster_of(&own.set) && !reuses_name(&own.set, &other.set)
+                    })
+            }
+            // Its id is known only when its store is open.
+            None if matches!(
+                self.states.0.borrow().get(&config.name),
+                Some(SetState::Starts)
+            ) && Path::new(&config.store_dir).join("identity").exists() =>
+            {
+                false
             }
             None => others.iter().any(|other| {
                 let theirs = other.set.config();

@@ -17,17 +17,13 @@ use raftmq_broker_core::forward::hop;
 use raftmq_broker_core::task::boxed;
 use raftmq_remoting::codes::request;
 use raftmq_remoting::header::extra;
+use raftmq_server::pauses::{Pauses, TICK, TICKS_AFTER_FREEZE};
 
 use super::Door;
 use super::call::Call;
 use super::requests::{self, RequestRow};
 use super::response::{self, Response};
 
-const TICK: Duration = Duration::from_millis(250);
-/// No tool gives up during a shorter interruption: RocketMQ's shortest default timeout is this long.
-const INTERRUPTION: Duration = Duration::from_secs(3);
-/// A process has read its sockets after so many ticks. Ticks are counted because they slow down with a busy process.
-const TICKS_AFTER_FREEZE: u32 = 8;
 /// TCP repeats a segment after two minutes at most.
 const TICKS_AFTER_PARTITION: u32 = 480;
 /// The end of a connection follows its repeated segments within this time.
@@ -35,38 +31,11 @@ const CLOSE_FOLLOWS: Duration = Duration::from_millis(50);
 /// The agreed time of two replicas may differ by so much.
 const CLOCK_TOLERANCE_MS: i64 = 1_000;
 
-/// Notices that ticks have paused.
-#[derive(Default)]
-struct Gap {
-    last_tick: Option<Instant>,
-    ticks_left: u32,
-}
-
-impl Gap {
-    fn is_open(&self, now: Instant) -> bool {
-        self.last_tick
-            .is_some_and(|last| now >= last + INTERRUPTION)
-    }
-
-    fn tick(&mut self, now: Instant, remembered_for: u32) {
-        self.ticks_left = match self.is_open(now) {
-            true => remembered_for,
-            false => self.ticks_left.saturating_sub(1),
-        };
-        self.last_tick = Some(now);
-    }
-
-    /// A request may be read before the first tick after a pause, so an open gap counts, too.
-    fn is_recent(&self) -> bool {
-        self.ticks_left > 0 || self.is_open(Instant::now())
-    }
-}
-
 /// The recent times in which this replica did not run, or did not hear its set.
 #[derive(Default)]
 pub(super) struct Interruptions {
-    freeze: Gap,
-    partition: Gap,
+    freeze: Pauses,
+    partition: Pauses,
 }
 
 /// Notes interruptions for the life of the broker.

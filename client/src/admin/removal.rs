@@ -52,7 +52,7 @@ pub async fn record(
 }
 
 /// The sets of a cluster, or of all, that a name server remembers and that are neither `registered` nor removed. Each name comes
-/// with its cluster. Name servers remember only sets of several members.
+/// with its cluster. Name servers remember sets of several members, and those with ordered topics.
 pub async fn missing_sets(
     transport: &dyn Transport,
     cluster: Option<&str>,

@@ -122,6 +122,9 @@ impl NamesrvHandler {
             Ok(done) => done,
             Err(error) => return Ok(self.refuse_registration(&error)),
         };
+        if let Some(names) = cmd.ext.get(extra::REMOVED_SETS) {
+            self.forget_removed(&cluster, names);
+        }
         self.known_sets.save_ordered(&self.routes);
         gone.into_iter()
             .for_each(|topic| self.delete_order_conf(topic));

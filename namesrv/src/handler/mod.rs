@@ -5,7 +5,9 @@
 //! their order, and before its close.
 
 mod brokers;
+mod removed_sets;
 mod slow;
+mod stale_changes;
 mod stale_routes;
 mod warm_up;
 mod zones;
@@ -34,6 +36,7 @@ use raftmq_remoting::{
 };
 use raftmq_server::account::Account;
 use raftmq_server::logging;
+use raftmq_server::pauses::Pauses;
 
 use crate::config::NamesrvConfig;
 use crate::error::{ConfigError, KvError};
@@ -49,6 +52,7 @@ pub struct NamesrvHandler {
     routes: RouteTable,
     kv: KvConfig,
     started: Instant,
+    freezes: Mutex<Pauses>,
     known_sets: KnownSets,
     warm_up: warm_up::WarmUp,
     stale_connections: stale_routes::StaleConnections,
@@ -131,6 +135,7 @@ impl NamesrvHandler {
             changes,
             kv,
             started: Instant::now(),
+            freezes: Mutex::default(),
             channels: Mutex::default(),
             replaced_brokers: Mutex::default(),
             slow: slow::SlowRequests::default(),
@@ -322,7 +327,7 @@ impl NamesrvHandler {
     fn kv_list(&self, cmd: &RemotingCommand) -> Answer {
         let h: GetKVListByNamespaceRequestHeader = cmd.header()?;
         let table = match h.namespace.as_str() {
-            set_memory::NAMESPACE => self.known_sets.replicated(),
+            set_memory::NAMESPACE => self.remembered_sets(),
             namespace => self.kv.namespace(namespace),
         };
         match table {
@@ -425,6 +430,9 @@ impl Handler for NamesrvHandler {
     fn handle(&self, request: Request) {
         if let Err(refused) = self.check(&request.cmd) {
             return request.reply(refusal(refused));
+        }
+        if let Some(response) = self.refuse_stale(&request.cmd) {
+            return request.reply(response);
         }
         let Some(request) = self.unless_warming_up(request) else {
             return;

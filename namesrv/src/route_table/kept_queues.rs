@@ -146,6 +146,15 @@ impl RouteTable {
         }
     }
 
+    /// The sets that are not registered and stay in the routes of ordered topics, each with its cluster.
+    pub(crate) fn absent_ordered_sets(&self) -> BTreeMap<String, String> {
+        let state = self.state.read();
+        let sets = state.ordered.by_set.iter();
+        sets.filter(|(name, _)| !state.sets.contains_key(*name))
+            .map(|(name, set)| (name.clone(), set.cluster.clone()))
+            .collect()
+    }
+
     /// Removes a set that is gone for good from the routes of ordered topics.
     pub(crate) fn forget_ordered(&self, set: &str) {
         self.state.write().ordered.forget_set(set);

@@ -65,6 +65,8 @@ pub mod extra {
     pub const PARTIAL_TOPICS: &str = "__RAFTMQ_PARTIAL_TOPICS";
     /// REGISTER_BROKER with [`PARTIAL_TOPICS`]: the topics that were deleted, separated by commas.
     pub const DELETED_TOPICS: &str = "__RAFTMQ_DELETED_TOPICS";
+    /// REGISTER_BROKER of a leader: the sets that were last removed from its cluster, separated by commas.
+    pub const REMOVED_SETS: &str = "__RAFTMQ_REMOVED_SETS";
     /// REGISTER_BROKER comes from a standby at a second site, to which routes do not lead clients.
     pub const STANDBY: &str = "__RAFTMQ_STANDBY";
     /// The response that refuses a REGISTER_BROKER because another set has the name: the address of one of its brokers.

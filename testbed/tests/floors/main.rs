@@ -122,7 +122,7 @@ const HOUSES: &[House] = &[
         &[
             "java_security",
             "settings",
-            "account allocator limits logging signals",
+            "account allocator limits logging pauses signals",
             "arguments log_values",
         ],
     ),

@@ -104,11 +104,12 @@ impl Drain<'_> {
     fn ordered_steps(&self) -> String {
         let (name, cluster) = (&self.set.name, self.cluster);
         [
-            "These steps keep the order of a topic. Its sends are refused from step 1 to step 4:".to_owned(),
-            format!("  1. mqadmin updateTopicPerm -c {cluster} -t TOPIC -p 4"),
-            "  2. Wait until mqadmin consumerProgress shows no lag for its groups.".to_owned(),
-            format!("  3. mqadmin updateTopic -b {name} -t TOPIC -w 0"),
-            "  4. After 30 s, for each other set that has it: mqadmin updateTopic -b SET -t TOPIC -p 6".to_owned(),
+            "These steps keep the order of a topic. Its sends are refused from step 2 to step 5:".to_owned(),
+            "  1. For each set that has it: mqadmin updateTopic -b SET -t TOPIC -o true".to_owned(),
+            format!("  2. mqadmin updateTopicPerm -c {cluster} -t TOPIC -p 4"),
+            "  3. Wait until mqadmin consumerProgress shows no lag for its groups.".to_owned(),
+            format!("  4. mqadmin updateTopic -b {name} -t TOPIC -w 0"),
+            "  5. After 30 s, for each other set that has it: mqadmin updateTopic -b SET -t TOPIC -p 6".to_owned(),
         ]
         .join("\n")
     }

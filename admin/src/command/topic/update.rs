@@ -6,6 +6,7 @@ use raftmq_client::admin::changes::{self, Change};
 use raftmq_client::admin::topic_plan::{self, BySet};
 use raftmq_client::admin::{BrokerSet, Failure, ORDER_NAMESPACE};
 use raftmq_remoting::body::{DUPLICATE_WINDOW, TopicConfig};
+use raftmq_remoting::message::perm;
 
 use super::described;
 use crate::brokers::{self, Brokers};
@@ -125,10 +126,10 @@ async fn plan(
             );
         }
     }
-    let template = topic_plan::template(&existing);
+    let template = topic_plan::template(&existing).map(|other| args.new_copy(other));
     let changes = Vec::from_iter(before.into_iter().map(|(set, before)| Change {
         set: set.clone(),
-        after: args.change(before.as_ref().or(template).cloned()),
+        after: args.change(before.clone().or_else(|| template.clone())),
         before,
     }));
     if let Some(new) = topic_plan::spreads_order(&existing, &changes) {
@@ -209,6 +210,20 @@ pub(super) async fn print_notes(admin: &Admin, topic: &str) {
 }
 
 impl Args {
+    /// The settings that a further set starts from. With `-b` it takes sends even if the others do not, as when a topic moves.
+    fn new_copy(&self, other: &TopicConfig) -> TopicConfig {
+        let mut copy = other.clone();
+        if self.brokers.cluster().is_none() {
+            copy.perm |= perm::READ | perm::WRITE;
+            if copy.write_queue_nums == 0 {
+                copy.write_queue_nums = DEFAULT_QUEUES;
+            }
+        }
+        let write_queues = self.write_queues.unwrap_or(copy.write_queue_nums);
+        copy.read_queue_nums = copy.read_queue_nums.max(write_queues);
+        copy
+    }
+
     fn change(&self, known: Option<TopicConfig>) -> TopicConfig {
         let mut config = known.unwrap_or_else(|| TopicConfig {
             topic_name: self.topic.clone(),

@@ -18,6 +18,8 @@ use crate::names;
 const NAMESPACE: &str = "removedSets";
 const MAX_RECORDS: usize = 1024;
 const MAX_RECORD_BYTES: usize = 8 << 10;
+/// Names in the header of a registration.
+const MAX_REGISTERED: usize = 16;
 
 /// No replica starts in a directory that has this file.
 pub const MARKER: &str = "set-removed";
@@ -45,6 +47,16 @@ impl BrokerSet {
         stored
             .filter_map(|(_, json)| serde_json::from_str(&json).ok())
             .collect()
+    }
+
+    /// The names of the sets that were removed last, separated by commas.
+    pub(crate) fn last_removed_names(&self) -> Option<String> {
+        let mut records = self.removed_sets();
+        records.sort_by_key(|record| record.removed_ms);
+        let names = records.into_iter().rev().map(|record| record.name);
+        names
+            .take(MAX_REGISTERED)
+            .reduce(|all, name| format!("{all},{name}"))
     }
 
     /// The command that stores a record.

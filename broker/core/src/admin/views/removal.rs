@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raftmq_remoting::body::{Backlog, BacklogKind, MessageModel, RemovalState, TopicConfig};
+use raftmq_remoting::body::{Backlog, BacklogKind, MessageModel, RemovalState};
 use raftmq_remoting::names::CHECK_MAX_TIME_TOPIC;
 use raftmq_remoting::parts::Part;
 
@@ -109,6 +109,11 @@ pub fn backlog(
     for (group, topic) in known {
         consumers.entry(topic).or_default().insert(group);
     }
+    // A topic that was shrunk may have messages beyond its number of queues.
+    let mut queues: BTreeMap<_, Vec<i32>> = BTreeMap::new();
+    for (topic, id) in set.replica.queue_names() {
+        queues.entry(topic).or_default().push(id);
+    }
     for kind in [
         BacklogKind::Lag,
         BacklogKind::Retries,
@@ -119,6 +124,7 @@ pub fn backlog(
             if kind_of(set, name) != Some(kind) {
                 continue;
             }
+            let ids = queues.remove(name.as_str()).unwrap_or_default();
             let groups = consumers.remove(name).unwrap_or_default();
             for group in &groups {
                 let offset = |id| match broadcasting.contains(group) {
@@ -129,7 +135,7 @@ pub fn backlog(
                     kind,
                     Some(name),
                     Some(group),
-                    left(set, &topic, group, offset),
+                    left(set, name, &ids, group, offset),
                 );
             }
             if groups.is_empty() {
@@ -138,7 +144,7 @@ pub fn backlog(
                 } else {
                     kind
                 };
-                add(kind, Some(name), None, left(set, &topic, "", |_| None));
+                add(kind, Some(name), None, left(set, name, &ids, "", |_| None));
             }
         }
     }
@@ -159,14 +165,14 @@ fn kind_of(set: &BrokerSet, topic: &str) -> Option<BacklogKind> {
 /// The messages that a group has not finished. Without an offset it has finished none.
 fn left(
     set: &BrokerSet,
-    topic: &TopicConfig,
+    topic: &str,
+    queue_ids: &[i32],
     group: &str,
     offset: impl Fn(i32) -> Option<i64>,
 ) -> i64 {
-    let name = topic.topic_name.as_str();
-    let queues = (0..topic.read_queue_nums.max(topic.write_queue_nums)).map(|id| {
+    let queues = queue_ids.iter().map(|&id| {
         let offset = offset(id).unwrap_or(0);
-        lag::of_queue(set, group, (name, id), offset)
+        lag::of_queue(set, group, (topic, id), offset)
     });
     queues.fold(0, i64::saturating_add)
 }

@@ -418,8 +418,11 @@ impl NameServer {
         }
         self.whole_at = Some(Instant::now());
         let body = set.registrations.table.body(&set, state).await;
-        self.send(channel, state, whole(body.ok_or("the broker stops")?))
-            .await
+        let mut request = whole(body.ok_or("the broker stops")?);
+        if let Some(names) = set.last_removed_names() {
+            request = request.with_ext(extra::REMOVED_SETS, names);
+        }
+        self.send(channel, state, request).await
     }
 
     /// The topics that have changed between two states, and the names of the deleted ones. None: the whole table is needed, or due.
