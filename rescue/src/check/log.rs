@@ -39,7 +39,7 @@ pub fn check(
                 bytes += entry.bytes.len();
                 batch.push(entry);
                 if bytes >= BATCH {
-                    queues.compare(&batch, &directory.log, report)?;
+                    queues.compare(&batch, &directory.log)?;
                     batch.clear();
                     bytes = 0;
                 }
@@ -56,7 +56,7 @@ pub fn check(
             }
         }
     }
-    queues.compare(&batch, &directory.log, report)?;
+    queues.compare(&batch, &directory.log)?;
     drop(progress);
     let end = walk.position();
     if end < bound {

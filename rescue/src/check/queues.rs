@@ -1,6 +1,6 @@
 //! Checks the consume queues. Their own files have no checksums, so each entry is compared with its message in the log.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use raftmq_remoting::message::StoredRecord;
@@ -21,9 +21,9 @@ pub struct Queues {
     /// The last entry that the table covers.
     as_of: u64,
     compared: u64,
-    wrong: BTreeSet<(String, i32)>,
-    /// The queues that lack files. That is no damage if their topic was deleted after the table was written.
-    incomplete: BTreeSet<(String, i32)>,
+    /// The first fault of each queue. It is no damage if the topic was deleted after the table was written, because the files are
+    /// then gone, or belong to a successor.
+    faults: BTreeMap<(String, i32), String>,
 }
 
 impl Queues {
@@ -49,24 +49,19 @@ impl Queues {
             );
         }
         let incomplete = opened.iter().flat_map(|opened| &opened.damaged);
-        let incomplete: BTreeSet<_> = incomplete.cloned().collect();
+        let faults = incomplete
+            .map(|queue| (queue.clone(), "files are missing or too short".to_owned()))
+            .collect();
         Self {
             table: opened.map(|opened| opened.table),
             as_of: as_of.map_or(0, |(index, _)| index),
             compared: 0,
-            wrong: incomplete.clone(),
-            incomplete,
+            faults,
         }
     }
 
     /// Compares the queues with these entries of the log.
-    pub fn compare(
-        &mut self,
-        entries: &[RawEntry],
-        log: &LogFiles,
-        report: &mut Report,
-    ) -> anyhow::Result<()> {
-        self.excuse_deleted_topics(entries);
+    pub fn compare(&mut self, entries: &[RawEntry], log: &LogFiles) -> anyhow::Result<()> {
         let Some(table) = &self.table else {
             return Ok(());
         };
@@ -102,16 +97,13 @@ impl Queues {
                     Err(StoreError::Corrupt { .. }) => Some(run[0]),
                     Err(error) => return Err(error.into()),
                 };
-                if let Some(wrong) = wrong
-                    && self.wrong.insert((topic.to_owned(), id))
-                {
-                    let offset = wrong.queue_offset;
-                    let says =
-                        format!("{topic}-{id}: the entry at offset {offset} contradicts the log");
-                    report.damage("consume queues", says);
+                if let Some(QueueEntry { queue_offset, .. }) = wrong {
+                    let fault = format!("the entry at offset {queue_offset} contradicts the log");
+                    self.faults.entry((topic.to_owned(), id)).or_insert(fault);
                 }
             }
         }
+        self.excuse_deleted_topics(entries);
         Ok(())
     }
 
@@ -121,11 +113,11 @@ impl Queues {
         for entry in entries.iter().filter(is_later) {
             for record in records(&entry.bytes) {
                 if let Ok(Record::Command(bytes)) = record
-                    && !self.incomplete.is_empty()
+                    && !self.faults.is_empty()
                     && let DecodedCommand::Known(Command::DeleteTopic { topic, .. }) =
                         Command::read(bytes)
                 {
-                    self.incomplete.retain(|(name, _)| *name != topic);
+                    self.faults.retain(|(name, _), _| *name != topic);
                 }
             }
         }
@@ -133,9 +125,8 @@ impl Queues {
 
     /// Reports the result.
     pub fn finish(self, report: &mut Report) {
-        for (topic, id) in &self.incomplete {
-            let says = format!("{topic}-{id}: files are missing or too short");
-            report.damage("consume queues", says);
+        for ((topic, id), fault) in &self.faults {
+            report.damage("consume queues", format!("{topic}-{id}: {fault}"));
         }
         if let Some(table) = &self.table {
             let (queues, compared) = (table.len(), self.compared);

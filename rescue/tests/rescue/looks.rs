@@ -121,6 +121,15 @@ async fn missing_queue_files_are_damage_unless_their_topic_was_deleted() {
         std::fs::remove_dir_all(&queue).unwrap();
     }
     mqstore(&[&"check", &dir]).good();
+
+    // A successor that starts at a higher offset has a hole in the place of the old entries.
+    std::fs::create_dir_all(queue.join("0")).unwrap();
+    std::fs::write(queue.join("0/00000000000000000000"), [0; 40_000]).unwrap();
+    mqstore(&[&"check", &dir]).good();
+    broker.start_again().await;
+    broker.send("T", "new").await;
+    broker.stop().await;
+    mqstore(&[&"check", &dir]).good();
 }
 
 #[tokio::test(flavor = "multi_thread")]
