@@ -35,6 +35,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_millis(500);
 /// How often the replicas are looked at although no message has arrived. A reset or a snapshot causes no notification.
 const RECHECK: Duration = Duration::from_secs(5);
+/// The same for a set that may not be read, or has refused the consumer. A new permission causes no notification either.
+const RECHECK_PERMISSION: Duration = Duration::from_secs(1);
 /// The longest time for a receive in one set. A leader with an older binary holds it that long.
 const SET_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -108,6 +110,7 @@ enum Outcome {
 struct Receive<'a> {
     entry: &'a Arc<GrpcDoor>,
     request: &'a Request<ReceiveMessageRequest>,
+    topic: &'a str,
     caller: Caller,
     until: Instant,
     /// The polled set is the first one.
@@ -168,6 +171,7 @@ async fn from_any_set(
     let mut receive = Receive {
         entry,
         request,
+        topic,
         until: caller.arrived + wait_of(&caller, call.long_polling_timeout.as_ref()).ok()?,
         caller,
         sources,
@@ -255,6 +259,13 @@ impl Source {
             .is_none_or(|local| local.set.replica.hears_leader())
     }
 
+    fn is_write_only(&self, topic: &str) -> bool {
+        self.local.as_ref().is_some_and(|local| {
+            let topic = local.set.state().topic(topic);
+            !local.set.readable() || topic.is_some_and(|topic| !perm::is_readable(topic.perm))
+        })
+    }
+
     /// When to try this set. None: it has nothing for the group.
     fn due(&mut self, topics: &GroupTopics, now: Instant) -> Option<Instant> {
         if let Some(local) = &self.local {
@@ -316,6 +327,9 @@ impl Receive<'_> {
         );
         for nth in (first..count).chain(0..first) {
             let now = Instant::now();
+            if self.sources[nth].is_write_only(self.topic) {
+                next = next.min(now + RECHECK_PERMISSION);
+            }
             let Some(due) = self.sources[nth]
                 .due(topics, now)
                 .filter(|_| now < self.until)
@@ -331,7 +345,9 @@ impl Receive<'_> {
                     Outcome::Messages(responses) => return Ok(responses),
                     Outcome::Empty | Outcome::FiltersDiffer | Outcome::Failed(_) => {}
                     // The client gets this refusal when it polls that set.
-                    Outcome::Refused(_) => (source.local, source.next_attempt) = (None, self.until),
+                    Outcome::Refused(_) => {
+                        (source.local, source.next_attempt) = (None, now + RECHECK_PERMISSION)
+                    }
                 }
             }
             next = next.min(self.sources[nth].next_attempt);

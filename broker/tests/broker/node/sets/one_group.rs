@@ -251,3 +251,19 @@ async fn a_member_that_is_busy_at_one_set_reserves_its_messages_in_the_others() 
     assert!(got(&b.invoke(pop(&[("exp", "x")])).await).is_empty());
     assert_eq!(bodies(&member.receive("T", 600).await.1), ["y"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_receive_notices_that_another_set_is_readable_again() {
+    let process = Host::start(&["a", "b"], |_| {}).await;
+    let [a, b] = ["a", "b"].map(|set| process.admin(set));
+    a.put_topic("T", &[]).await;
+    fast_at_least_once(Duration::from_secs(3), async || {
+        b.put_topic("T", &[("perm", "2")]).await;
+        let (receive, began) = (waiting_receive(&process, "a").await, Instant::now());
+        b.send("T", "x").await;
+        b.put_topic("T", &[("perm", "6")]).await;
+        assert_eq!(bodies(&receive.await.unwrap()), ["x"]);
+        began.elapsed()
+    })
+    .await;
+}
