@@ -78,6 +78,10 @@ pub enum Fact {
     QueuesChanged {
         topic: Name,
     },
+    /// Its messages are gone, so a rewind does not bring them back.
+    SetRemoved {
+        set: Name,
+    },
     /// The brokers may have deleted all messages so far.
     Expired,
     /// From now on exactly these sets refuse the topic's sends.

@@ -67,6 +67,8 @@ pub struct OneBroker {
     write_only_set: Option<Name>,
     calm_since_ms: i64,
     sends_may_fail: bool,
+    /// It has the ids that each set has delivered.
+    delivered_by: BTreeSet<(String, u64)>,
     missing_by_group: BTreeMap<Name, usize>,
     found: Anomalies,
 }
@@ -181,6 +183,11 @@ impl OneBroker {
             }
             Fact::TopicDeleted { topic } => self.delete_topic(topic, ms),
             Fact::QueuesChanged { topic } => *self.queue_versions.entry(topic).or_default() += 1,
+            Fact::SetRemoved { set } => {
+                for (id, message) in &mut self.messages {
+                    message.is_stored &= !self.delivered_by.contains(&(set.to_owned(), *id));
+                }
+            }
             Fact::Expired => {
                 self.messages
                     .values_mut()
@@ -256,6 +263,7 @@ impl OneBroker {
         };
         let (id, set) = (message.published.id, delivery.set.as_str());
         let group = self.groups.entry(delivery.group).or_default();
+        self.delivered_by.insert((set.to_owned(), id));
         let is_first = group.seen.insert(id);
         let mut anomalies = Vec::new();
 

@@ -58,6 +58,7 @@ fn facts(
         "start" => Fact::Started { group },
         "stop" => Fact::Stopped { group },
         "rewind" => Fact::Rewound { group },
+        "remove" => Fact::SetRemoved { set: "a" },
         "expire" => Fact::Expired,
         "delete-group" => Fact::GroupDeleted { group },
         "delete" => Fact::TopicDeleted { topic },
@@ -99,6 +100,7 @@ const CONTROLS: &str = "\
     lost             | push    | start stop send1 start                  | start stop send1 expire start
     lost             | lite    | start delete stop send1 start           | start stop delete send1 start
     lost             | simple  | send1 rewind start                      | send1 delete rewind start
+    lost             | simple  | start send1 elsewhere1 remove rewind    | start send1 get1 remove rewind
     lost-retry       | push    | start send1 reject1                     | start send1 reject1 retry1
     late             | simple  | start send1 empty get1                  | start send1 short-poll get1
     late             | simple  | start kill send1 calm empty get1        | start kill send1 empty calm get1

@@ -22,7 +22,8 @@ use crate::week::facts::Fact;
 use crate::week::history::History;
 use crate::week::plan::Plan;
 use crate::week::plan::everyday::{
-    Action, EVENTS, EverydayStep, FIFO, GroupState, Inventory, OPERATOR, USED_TOPICS,
+    Action, ConsumerKind, EVENTS, EverydayStep, FIFO, GroupState, Inventory, OPERATOR, Subscriber,
+    USED_TOPICS,
 };
 use crate::week::plan::setup::Feature;
 
@@ -285,8 +286,37 @@ impl<'a> Operator<'a, Everyday> {
         self.start_groups_if(has_offsets).await?;
         self.wait_for_groups().await;
         for (group, state) in &self.clients.inventory.groups {
+            // These consumers commit some time after a delivery.
+            let commits_later = matches!(
+                state.subscriber.kind,
+                ConsumerKind::Push | ConsumerKind::LitePull
+            );
+            if commits_later && has_offsets(state) {
+                eventually("commit all offsets", async || {
+                    self.require_no_lag(state.subscriber).await
+                })
+                .await?;
+            }
             if !state.is_running {
                 self.clients.applications.stop(group).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn require_no_lag(
+        &self,
+        Subscriber { group, topic, .. }: Subscriber,
+    ) -> Result<(), StepError> {
+        let admin = &self.clients.admin;
+        for (set, addr) in admin.masters(CLUSTER).await? {
+            let stats = admin.consume_stats_at(&addr, group, Some(topic)).await?;
+            if stats
+                .offset_table
+                .values()
+                .any(|queue| queue.consumer_offset < queue.broker_offset)
+            {
+                return Err(StepError::Product(format!("{group} has a lag in {set}")));
             }
         }
         Ok(())

@@ -87,7 +87,9 @@ impl Operator<'_, Everyday> {
             sleep(2 * POLL).await;
             self.run(remove.clone()).await
         });
-        self.change_sets(repeat).await
+        self.change_sets(repeat).await?;
+        self.history.note(Fact::SetRemoved { set });
+        Ok(())
     }
 
     /// Follows the steps that `removeSet` prints for an ordered topic. These producers need no 30 s for a new route.
