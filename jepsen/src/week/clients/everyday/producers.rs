@@ -212,7 +212,7 @@ impl Producers {
                     set_of(queue)
                 ));
             }
-            let request = proto::Message {
+            let request = &proto::Message {
                 topic: Some(resource(message.topic)),
                 system_properties: Some(SystemProperties {
                     message_id: format!("{:032X}", message.id),
@@ -226,11 +226,9 @@ impl Producers {
                 body: value::body(message.id, BODY_BYTES).into(),
                 ..proto::Message::default()
             };
-            let sent =
-                self.channels.call(
-                    queue,
-                    |client| async move { client.send_message(request).await },
-                );
+            let sent = self.channels.call(queue, |client| async move {
+                client.send_message(request.clone()).await
+            });
             error = match sent.await.map(|entry| entry.status.unwrap_or_default()) {
                 Ok(status) if status.code() == Code::Ok => return Ok(()),
                 Ok(status) => status.message,

@@ -165,33 +165,39 @@ impl Channels {
         None
     }
 
-    /// Makes a call at the endpoints of a queue.
+    /// Makes a call at the endpoints of a queue. A channel passes over an address that refuses the connection.
     pub async fn call<T, F>(
         &self,
         queue: &proto::MessageQueue,
-        call: impl FnOnce(GrpcClient) -> F,
+        call: impl Fn(GrpcClient) -> F,
     ) -> Result<T, String>
     where
         F: Future<Output = Result<T, GrpcFailure>>,
     {
         let set = queue.broker.clone().unwrap_or_default();
-        let failures = self
+        let endpoints = set.endpoints.unwrap_or_default();
+        let first = self
             .failures
             .lock()
             .get(&set.name)
             .copied()
             .unwrap_or(self.first);
-        let client = self
-            .connections
-            .connection(&set.endpoints.unwrap_or_default(), failures);
-        call(client.ok_or("the queue has no address")?)
-            .await
-            .map_err(|failure| {
-                if failure.code.is_none() {
-                    self.failures.lock().insert(set.name.clone(), failures + 1);
-                }
-                format!("{}: {}", set.name, failure.why)
-            })
+        let mut why = "the queue has no address".to_owned();
+        for failures in first..first + endpoints.addresses.len() {
+            let client = self.connections.connection(&endpoints, failures);
+            let failure = match call(client.ok_or("the address is malformed")?).await {
+                Ok(response) => return Ok(response),
+                Err(failure) => failure,
+            };
+            why = failure.why;
+            if failure.code.is_none() {
+                self.failures.lock().insert(set.name.clone(), failures + 1);
+            }
+            if failure.code.is_some() || failure.maybe {
+                break;
+            }
+        }
+        Err(format!("{}: {why}", set.name))
     }
 }
 

@@ -61,10 +61,10 @@ pub(super) async fn consume(member: Arc<Member>) {
             .get(turn % queues.len().max(1))
             .cloned()
             .unwrap_or_default();
-        let (from, filter, began_ms) = ((group, Some(queue.clone())), member.filter, machine_ms());
+        let (from, filter, began_ms) = (&(group, Some(queue.clone())), member.filter, machine_ms());
         let receive = |client: GrpcClient| async move {
             client
-                .receive_tagged(from, filter, BATCH, INVISIBLE, LONG_POLL)
+                .receive_tagged(from.clone(), filter, BATCH, INVISIBLE, LONG_POLL)
                 .await
         };
         let received = tokio::select! {
