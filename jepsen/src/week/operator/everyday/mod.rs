@@ -286,12 +286,8 @@ impl<'a> Operator<'a, Everyday> {
         self.start_groups_if(has_offsets).await?;
         self.wait_for_groups().await;
         for (group, state) in &self.clients.inventory.groups {
-            // These consumers commit some time after a delivery.
-            let commits_later = matches!(
-                state.subscriber.kind,
-                ConsumerKind::Push | ConsumerKind::LitePull
-            );
-            if commits_later && has_offsets(state) {
+            // A commit comes some time after its delivery, and an acknowledgement may have failed.
+            if state.subscriber.kind != ConsumerKind::Broadcasting && has_offsets(state) {
                 eventually("commit all offsets", async || {
                     self.require_no_lag(state.subscriber).await
                 })
@@ -306,16 +302,17 @@ impl<'a> Operator<'a, Everyday> {
 
     async fn require_no_lag(
         &self,
-        Subscriber { group, topic, .. }: Subscriber,
+        Subscriber {
+            group, topic, kind, ..
+        }: Subscriber,
     ) -> Result<(), StepError> {
         let admin = &self.clients.admin;
         for (set, addr) in admin.masters(CLUSTER).await? {
             let stats = admin.consume_stats_at(&addr, group, Some(topic)).await?;
-            if stats
-                .offset_table
-                .values()
-                .any(|queue| queue.consumer_offset < queue.broker_offset)
-            {
+            if stats.offset_table.values().any(|queue| match kind {
+                ConsumerKind::Simple => queue.consumer_offset < queue.pull_offset,
+                _ => queue.consumer_offset < queue.broker_offset,
+            }) {
                 return Err(StepError::Product(format!("{group} has a lag in {set}")));
             }
         }
