@@ -79,7 +79,7 @@ async fn deleting_a_topic_names_its_connected_groups() {
     let consumer = consumer(&cluster, "billing", "orders").await;
     let deleted = cluster.run("deleteTopic -c DefaultCluster -t orders");
     assert_eq!(deleted.code, 0, "{}", deleted.err);
-    let warning = "are connected: billing. Stop them";
+    let warning = "are connected: billing. If a set is below version 10, stop them";
     assert!(deleted.err.contains(warning), "{}", deleted.err);
     consumer.shutdown().await;
     cluster.stop().await;

@@ -81,7 +81,8 @@ async fn a_forwarded_change_is_refused_after_its_deadline() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_frozen_name_server_refuses_the_changes_in_its_sockets() {
-    let (machines, _) = super::console_and_mqadmin::three_machines().await;
+    let machines = LoopbackMachines::start(3);
+    super::partial_changes::until_masters(&machines, 3).await;
     let put = |key| format!("updateKvConfig -s space -k {key} -v 1");
     machines.hold(0, true);
     machines.refused(&put("old")).await;
