@@ -48,6 +48,16 @@ impl Queues {
                 "their table cannot be read: rebuilt from the log at the next start",
             );
         }
+        // The store discards such a table, and the entries that have changed the files since then are gone.
+        let trimmed = directory.log_start().map_or(0, |mark| mark.index);
+        let is_outdated = as_of.is_some_and(|(index, _)| index < trimmed);
+        if is_outdated {
+            report.note(
+                "consume queues",
+                "their table is older than the log: rebuilt at the next start",
+            );
+        }
+        let opened = opened.filter(|_| !is_outdated);
         let incomplete = opened.iter().flat_map(|opened| &opened.damaged);
         let faults = incomplete
             .map(|queue| (queue.clone(), "files are missing or too short".to_owned()))
