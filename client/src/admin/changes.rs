@@ -160,10 +160,8 @@ pub fn delete_topic<'a>(
             sets: send_to_all(transport, sets, &cmd).await,
             ..TopicOutcome::default()
         };
-        let mut sets = sets.to_vec();
-        sets.retain(|set| outcome.sets.accepted.iter().any(|one| one.name == set.name));
-        if !sets.is_empty() {
-            let only = (others_keep_it || !outcome.sets.failed.is_empty()).then_some(&sets[..]);
+        if !sets.is_empty() && outcome.sets.failed.is_empty() {
+            let only = others_keep_it.then_some(sets);
             let mut failed = routes::delete(transport, cluster, topic, only).await;
             let gone = BTreeMap::from_iter(sets.iter().map(|set| (set.name.clone(), None)));
             failed.extend(routes::update_order_conf(transport, topic, gone).await.1);
