@@ -11,10 +11,10 @@ use raftmq_remoting::offset_jump;
 use raftmq_store::OffsetCommit;
 
 use super::offsets;
+pub use super::offsets::next_offset;
 use crate::clients::Clients;
 use crate::names::RETRY_PREFIX;
 use crate::set::BrokerSet;
-use crate::set::read::expiring::{self, Location};
 
 /// The group's offsets in the queues that count, with 0 for retry queues that it has not read yet. May read the disk.
 pub(crate) fn queues(set: &BrokerSet, clients: &Clients, group: &str) -> Vec<OffsetCommit> {
@@ -60,14 +60,6 @@ pub(crate) fn has_left(set: &BrokerSet, clients: &Clients, group: &str, topic: &
     topic.strip_prefix(RETRY_PREFIX) != Some(group)
         && clients.has_unsubscribed(group, topic)
         && clients.has_unsubscribed(group, set.popped_topic(group, topic))
-}
-
-/// The offset at which a consumer with this offset goes on, behind the messages that have expired.
-pub fn next_offset(set: &BrokerSet, topic: &str, queue_id: i32, offset: i64) -> i64 {
-    match expiring::locate(set, topic, queue_id, offset) {
-        Location::Expired => offset.max(set.queue_range(topic, queue_id).0),
-        _ => offset,
-    }
 }
 
 /// The messages of a queue from an offset on, also those that only another member has. Clients may commit any number.

@@ -21,13 +21,13 @@ use raftmq_remoting::ByteStr;
 use raftmq_store::{Command, OffsetCommit, storable};
 use tokio::sync::oneshot;
 
-use super::lag::next_offset;
 use super::slave_offsets::SlaveOffsets;
 use crate::clients::Clients;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::filter::{MessageFilter, TagFilter};
 use crate::names::{PopTopic, retry_topic};
 use crate::set::BrokerSet;
+use crate::set::read::expiring::{self, Location};
 use crate::set::read::lookup::{Queued, read_local};
 use crate::set::topics::deleted_topics;
 use crate::set::topics::retry_topics::own_messages;
@@ -353,6 +353,14 @@ pub(crate) fn of_group(set: &BrokerSet, group: &str) -> Vec<OffsetCommit> {
         }));
     }
     offsets
+}
+
+/// The offset at which a consumer with this offset goes on, behind the messages that have expired.
+pub fn next_offset(set: &BrokerSet, topic: &str, queue_id: i32, offset: i64) -> i64 {
+    match expiring::locate(set, topic, queue_id, offset) {
+        Location::Expired => offset.max(set.queue_range(topic, queue_id).0),
+        _ => offset,
+    }
 }
 
 /// The offsets of a queue that a group has not read.
