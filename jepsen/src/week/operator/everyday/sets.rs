@@ -92,7 +92,8 @@ impl Operator<'_, Everyday> {
         Ok(())
     }
 
-    /// Follows the steps that `removeSet` prints for an ordered topic. These producers need no 30 s for a new route.
+    /// Follows the steps that `removeSet` prints for an ordered topic, from the second one on. These producers need no 30 s for
+    /// a new route.
     async fn move_keys_away(&self, topic: &'static str, set: &str) -> Result<(), StepError> {
         self.set_permission(topic, None, 4).await?;
         self.wait_for_groups().await;
