@@ -24,6 +24,14 @@ members() {
     END { exit surplus <= 0 }' | sort
 }
 
+# client_addr POD: the port of a set that has left a pod is closed, so it takes that of any replica there.
+client_addr() {
+  local name
+  for name in $(registered_sets); do members "$name" 2>/dev/null || true; done |
+    awk -v pod="$1" -v addr="$1.${1%-*}:10911" '$1 == "true" && $3 == pod { addr = $4 } END { print addr }'
+}
+
+registered_sets() { mqadmin raftStatus --json | { grep -o '"set":"[^"]*"' || true; } | cut -d'"' -f4; }
 is_ours() { [[ " $STATEFULSETS " = *" ${1%-*} "* ]]; }
 leaves() { is_ours "$1" && [ "${1##*-}" -ge "$REPLICAS" ]; }
 
@@ -50,14 +58,14 @@ keeps_majority() {
 all_keep_majority() {
   local name added code=0
   # mqadmin fails if one set does not respond, but it prints the others first.
-  added=$(mqadmin raftStatus --json 2>/dev/null | grep -o '"set":"[^"]*"' | cut -d'"' -f4) || true
+  added=$(registered_sets 2>/dev/null) || true
   for name in $(tr ' ' '\n' <<<"$SETS $added" | sort -u); do keeps_majority "$name" || code=1; done
   return "$code"
 }
 
 # plan SET: the arguments of one mqadmin command a line. It fails if they would put the majority or the oldest messages at risk.
 plan() {
-  local all healthy id pod addr votes complete keeps_oldest=false free n taken='' voters=0 staying=0 target steps=()
+  local all healthy id pod addr votes complete keeps_oldest=false free to n taken='' voters=0 staying=0 target steps=()
   all=$(members "$1") || { echo "$1 has no leader with a majority" >&2; return 1; }
   # Replicas that do not answer come first, so that each step keeps a majority.
   while read -r healthy id pod addr votes complete; do
@@ -70,8 +78,9 @@ plan() {
     free=
     for ((n = REPLICAS - 1; n >= 0; n--)); do [[ "$all$taken" = *" ${pod%-*}-$n "* ]] || free=${pod%-*}-$n; done
     if [ -n "$free" ] && [ "$votes" = true ]; then
-      mqadmin raftStatus -a "$free.${free%-*}:10911" >/dev/null || { echo "$free cannot take a replica of $1" >&2; return 1; }
-      steps+=("moveReplica -y --set $1 --from $addr --to $free.${free%-*}:10911")
+      to=$(client_addr "$free")
+      mqadmin raftStatus -a "$to" >/dev/null || { echo "$free cannot take a replica of $1" >&2; return 1; }
+      steps+=("moveReplica -y --set $1 --from $addr --to $to")
       taken+=" $free " staying=$((staying + 1)) keeps_oldest=true
     else
       steps+=("removeReplica -y --force -b $1 -r $id")
@@ -99,7 +108,7 @@ plan() {
 
 plan_all() {
   local name added
-  added=$(mqadmin raftStatus --json | { grep -o '"set":"[^"]*"' || true; } | cut -d'"' -f4) || return 1
+  added=$(registered_sets) || return 1
   for name in $(tr ' ' '\n' <<<"$SETS $added" | sort -u); do plan "$name" || return 1; done
 }
 

@@ -20,17 +20,19 @@ was_removed() {
     [[ ${BASH_REMATCH[0]} != *'"leaderId":0'* && ${BASH_REMATCH[0]} != *"\"peerAddr\":\"$HOSTNAME."* ]] || return 1
   done
 }
+# A set that `mqadmin removeSet` has retired has no leader that could tell.
+in_use() { while read -r name; do [ -e "$store/sets/$name/set-removed" ] || echo "$name"; done; }
 kept=$store.removed-$(date -u +%Y%m%dT%H%M%S)
 set_aside() { # FOLDER TO
   mv "$1" "$2"
   echo "This pod was removed from the sets in $1, and joins them anew. The old files are in $kept: delete them to free the space."
 }
 if [ "$number" != 0 ] && [ "$RAFTMQ_raftPeers" = "$peers" ] && [ -d "$store" ]; then
-  read -ra of_chart <<<"${SETS//;/ }"
-  mapfile -t held < <(ls "$store/sets" 2>/dev/null)
+  mapfile -t of_chart < <(tr ';' '\n' <<<"$SETS" | in_use)
+  mapfile -t held < <(ls "$store/sets" 2>/dev/null | in_use)
   removed=()
   for name in "${of_chart[@]}"; do ! was_removed "$name" || removed+=("$name"); done
-  if [ ${#removed[@]} = ${#of_chart[@]} ] && was_removed "${held[@]}"; then
+  if [ -n "${of_chart[*]}${held[*]}" ] && [ ${#removed[@]} = ${#of_chart[@]} ] && was_removed "${held[@]}"; then
     set_aside "$store" "$kept"
   else
     for name in "${removed[@]}"; do

@@ -7,7 +7,7 @@ is_healthy() {
   for name in $SETS; do named+=(-b "$name"); done
   mqadmin check "${named[@]}" || code=$?
   [ "$code" -le 1 ] && mqadmin raftStatus | awk '{ print } /^Warning:/ { warned = 1 } END { exit warned }' &&
-    mqadmin topicRoute -n "$SERVICE" -t "${SETS%% *}"
+    { [ -z "$SETS" ] || mqadmin topicRoute -n "$SERVICE" -t "${SETS%% *}"; }
 }
 
 until report=$(is_healthy 2>&1); do

@@ -39,7 +39,7 @@ spec:
       restartPolicy: Never
       containers:
         - name: scale
-          {{- include "raftmq.container" (dict "root" . "script" (.Files.Get "files/scale.sh")) | nindent 10 }}
+          {{- include "raftmq.container" (dict "root" . "script" (print (.Files.Get "files/remaining-sets.sh") (.Files.Get "files/scale.sh"))) | nindent 10 }}
           env:
             {{- include "raftmq.toolEnv" . | nindent 12 }}
             - { name: RELEASE, value: {{ quote .Release.Name }} }

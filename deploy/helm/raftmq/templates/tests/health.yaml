@@ -13,7 +13,7 @@ spec:
   restartPolicy: Never
   containers:
     - name: test
-      {{- include "raftmq.container" (dict "root" . "script" (.Files.Get "files/test.sh")) | nindent 6 }}
+      {{- include "raftmq.container" (dict "root" . "script" (print (.Files.Get "files/remaining-sets.sh") (.Files.Get "files/test.sh"))) | nindent 6 }}
       env:
         {{- include "raftmq.toolEnv" . | nindent 8 }}
         - { name: SETS, value: {{ include "raftmq.sets" . | fromJsonArray | join ";" | replace ";" " " | quote }} }
