@@ -64,9 +64,14 @@ fn tell_offset(
         let remark = "Not found, do not set to zero, maybe this group boot first";
         return call.error(response::QUERY_NOT_FOUND, remark);
     }
+    // The client would request the end next, and skip a first message that is stored in between.
+    let (first, end) = door.set.queue_range(topic, h.queue_id);
+    if first == end && door.clients.starts_at_end(group) == Some(true) {
+        return found(call, end);
+    }
     // A new group starts at the beginning of a queue when the queue's first message is still in memory.
     if door.pulls.replicas.starts_in_memory(&h.topic, h.queue_id) {
-        return found(call, door.set.queue_range(topic, h.queue_id).0);
+        return found(call, first);
     }
     // Clients read a retry topic from its beginning by themselves.
     if !is_retry_topic(topic)
@@ -75,7 +80,7 @@ fn tell_offset(
         match door.clients.starts_at_end(group) {
             Some(true) => return found(call, start),
             // A rebalance may come before the first heartbeat. Only the beginning skips nothing for any kind of group.
-            None => return found(call, door.set.queue_range(topic, h.queue_id).0),
+            None => return found(call, first),
             Some(false) => {}
         }
     }

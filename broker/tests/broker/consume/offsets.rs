@@ -53,6 +53,21 @@ async fn a_new_group_is_told_where_it_may_begin() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_push_consumer_gets_the_end_of_an_empty_queue_with_its_first_request() {
+    let broker = broker_with_group().await;
+    let heartbeat = r#"{"clientID":"c","consumerDataSet":[{"groupName":"G","consumeType":"CONSUME_PASSIVELY",
+        "messageModel":"CLUSTERING","consumeFromWhere":"CONSUME_FROM_LAST_OFFSET"}]}"#;
+    broker
+        .client
+        .ask_with_ok(request::HEART_BEAT, &[], heartbeat)
+        .await;
+    let response = broker
+        .ask(request::QUERY_CONSUMER_OFFSET, &key("G", "T", "3"))
+        .await;
+    assert_eq!(response.ext.get("offset"), Some("0"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_commit_somebody_waits_for_is_read_at_once() {
     let broker = broker_with_group().await;
     let commit = async |queue: &str, offset: &str| {
