@@ -78,10 +78,20 @@ impl Target {
 /// # Errors
 /// No name server answers, or there is no such set.
 pub async fn at(admin: &Admin, place: &str) -> anyhow::Result<BrokerSet> {
-    match place.contains(':') {
-        true => Ok(BrokerSet::alone(place)),
-        false => sets::named(&cluster_info(admin).await?, place),
+    if place.contains(':') {
+        return Ok(BrokerSet::alone(place));
     }
+    let info = cluster_info(admin).await?;
+    let set = sets::named(&info, place);
+    // The scripts of the Helm chart look for these words.
+    if let Err(error) = &set
+        && removal::removed_sets(admin, &sets::of_cluster(&info, None)?)
+            .await
+            .contains_key(place)
+    {
+        bail!("{error}. {place} was removed from the cluster");
+    }
+    set
 }
 
 /// The set at a place, and without one the sets of a cluster, or of all clusters.

@@ -54,6 +54,46 @@ async fn a_frozen_leader_refuses_the_changes_in_its_sockets() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_that_waits_for_a_leader_ends_with_its_connection() {
+    let machines = two_sets().await;
+    machines.done("updateTopic -b a -t logs").await;
+    let status = machines.status("a").await;
+    let old: usize = status.leader_name[1..].parse().unwrap();
+    let (waiting, frozen) = (machines.addr((old + 1) % 3), (old + 2) % 3);
+    let admin = machines.admin();
+    machines.hold(frozen, true);
+    machines.hold(old, true);
+    eventually("the set has no leader", async || {
+        admin
+            .raft_status(&waiting)
+            .await
+            .ok()
+            .filter(|now| now.leader_id == 0)
+    })
+    .await;
+    let client = RemotingClient::new(ClientOptions::default(), None);
+    let timeout = Duration::from_millis(100);
+    client
+        .invoke(&waiting, delete_logs(), timeout)
+        .await
+        .unwrap_err();
+    drop(client);
+    machines.hold(frozen, false);
+    machines
+        .until(&format!("updateTopic -b {waiting} -t later"), |output| {
+            output.contains("success")
+        })
+        .await;
+    assert!(
+        admin
+            .topics_at(&waiting)
+            .await
+            .unwrap()
+            .contains_key("logs")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_forwarded_change_is_refused_after_its_deadline() {
     let machines = three_lone_sets().await;
     machines.done("updateTopic -b a -t logs").await;

@@ -1,5 +1,6 @@
 //! A command on the cluster is whole, or says which part is missing.
 
+use raftmq_testbed::cluster::loopback::address;
 use raftmq_testbed::programs::CONSOLE_PORT;
 use raftmq_testbed::system::free_port::free_port;
 use serde_json::json;
@@ -276,4 +277,23 @@ async fn a_new_set_gets_the_usual_settings_although_passwords_are_hidden() {
     machines.done("createUser -b d -u ann -p p").await;
     machines.done(&add).await;
     machines.done("check").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_deletion_of_a_groups_attribute_can_be_repeated() {
+    let machines = three_lone_sets().await;
+    let update = |place, change| format!("updateSubGroup {place} -g g --attributes {change}");
+    machines
+        .done(&update("-c DefaultCluster", "+priority.factor=7"))
+        .await;
+    for place in ["-b a", "-c DefaultCluster", "-c DefaultCluster"] {
+        machines.done(&update(place, "-priority.factor")).await;
+    }
+    let groups = machines
+        .admin()
+        .groups_at(&address(machines.port(0, 1)))
+        .await
+        .unwrap();
+    assert!(groups["g"].attributes.is_empty());
+    machines.refused(&update("-b a", "-priority")).await;
 }

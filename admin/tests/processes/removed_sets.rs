@@ -234,6 +234,10 @@ async fn a_lost_set_is_removed_only_with_the_flag() {
     );
     machines.done("removeSet x -y --accept-data-loss").await;
     machines.done("check").await;
+    assert_has(
+        &machines.refused("raftStatus -b x").await,
+        &["x was removed from the cluster"],
+    );
     machines.done("deleteTopic -c DefaultCluster -t logs").await;
 
     // Its processes hold no other set that could tell them.

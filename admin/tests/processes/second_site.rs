@@ -1,5 +1,7 @@
 //! Three machines, a standby, and `promoteStandby`.
 
+use raftmq_client::admin::{BrokerSet, removal};
+use raftmq_remoting::body::RemovedSet;
 use raftmq_remoting::{ClientOptions, RemotingClient, RemotingCommand, request_code};
 
 use super::*;
@@ -290,6 +292,21 @@ async fn a_promotion_names_a_lost_set_that_is_no_longer_registered() {
     machines
         .until("clusterList", |said| said.contains(&standby))
         .await;
+    // This name server has missed the removal of a set.
+    machines
+        .done("updateKvConfig -s REPLICATED_SETS -k a-removed -v DefaultCluster")
+        .await;
+    let mut record = RemovedSet::default();
+    record.name = "a-removed".to_owned();
+    let (admin, copied) = (machines.admin(), [BrokerSet::alone(&machines.addr(0))]);
+    eventually("the record is stored", async || {
+        removal::record(&admin, &copied, &record)
+            .await
+            .accepted
+            .pop()
+    })
+    .await;
+    until_copied(&At(machines.name_server(0)), &["broker-a"]).await;
 
     (0..STANDBY).for_each(|machine| machines.kill(machine));
     until_unregistered(&machines, &["broker-b", "broker-c"]).await;

@@ -55,6 +55,12 @@ async fn further_sets_get_the_settings_of_the_others() {
     // One set has this change already, and one lacks the topic.
     update(&machines, "-c DefaultCluster -t cli -a -reserve.time").await;
     assert_eq!(settings(&machines, "cli").await, fifo);
+    // Now all sets have it. A mistyped name is still an error.
+    update(&machines, "-c DefaultCluster -t cli -a -reserve.time").await;
+    let mistyped = "updateTopic -c DefaultCluster -t cli -a -reserve";
+    machines
+        .until(mistyped, |output| output.contains("unsupported key"))
+        .await;
 
     let (_, preview) = settled(console, "PUT /topics/web?preview=true", json!({})).await;
     assert_eq!(preview["warnings"][0]["code"], "spreadsOrder", "{preview}");

@@ -260,10 +260,9 @@ impl Source {
     }
 
     fn is_write_only(&self, topic: &str) -> bool {
-        self.local.as_ref().is_some_and(|local| {
-            let topic = local.set.state().topic(topic);
-            !local.set.readable() || topic.is_some_and(|topic| !perm::is_readable(topic.perm))
-        })
+        self.local
+            .as_ref()
+            .is_some_and(|local| !local.pops.is_readable(topic))
     }
 
     /// When to try this set. None: it has nothing for the group.

@@ -13,6 +13,8 @@ use raftmq_broker_core::error::BrokerError;
 use raftmq_broker_core::set::removed_sets::{MARKER, mark};
 use raftmq_broker_core::set::{BrokerSet, blocking};
 use raftmq_raft::RaftError;
+use raftmq_raft::rescue::Identity;
+use raftmq_store::vfs::ReadOnlyFs;
 
 use super::{Node, NodeSettings, SetState, Wish};
 
@@ -107,7 +109,7 @@ impl Node {
             None if matches!(
                 self.states.0.borrow().get(&config.name),
                 Some(SetState::Starts)
-            ) && Path::new(&config.store_dir).join("identity").exists() =>
+            ) && Identity::exists(&ReadOnlyFs, Path::new(&config.store_dir)) =>
             {
                 false
             }

@@ -95,8 +95,7 @@ pub fn put_topic<'a>(
         }
         let mut requests = Vec::new();
         for change @ Change { set, before, after } in changes {
-            let text =
-                attributes.map(|text| super::topic_plan::attributes_for(text, change, changes));
+            let text = attributes.map(|text| super::topic_plan::attributes_for(text, change));
             let cmd = topics::put_request(before.as_ref(), after, text.as_deref(), &groups);
             requests.push((set, cmd));
         }

@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raftmq_remoting::body::TopicConfig;
+use raftmq_remoting::body::{DUPLICATE_WINDOW, TopicConfig};
 
 use super::changes::{Change, most_common};
 use super::transport::BrokerSet;
 
 /// Brokers refuse these attributes for an existing topic, even with their present value.
 const FIXED_ATTRIBUTES: [&str; 2] = ["queue.type", "cleanup.policy"];
+/// Brokers refuse to delete one of these that is absent.
+const DELETABLE_ATTRIBUTES: [&str; 3] = [DUPLICATE_WINDOW, "message.type", "reserve.time"];
 
 /// The settings of a topic by the name of each set that has it.
 pub type BySet = BTreeMap<String, TopicConfig>;
@@ -57,13 +59,9 @@ pub fn on_different_hosts(sets: &[BrokerSet]) -> Option<(&str, &str)> {
     })
 }
 
-/// Adapts changes like `+key=value,-key` to one set, so that a command that has reached only some sets can be repeated. A
+/// Adapts changes like `+key=value,-key` to one set, so that a command that has reached it can be repeated. A
 /// set that gets the topic also gets the other attributes of `after`. Mistakes stay in the text, for the broker to refuse.
-pub(super) fn attributes_for(
-    text: &str,
-    one: &Change<TopicConfig>,
-    all: &[Change<TopicConfig>],
-) -> String {
+pub(super) fn attributes_for(text: &str, one: &Change<TopicConfig>) -> String {
     let parts = || {
         text.split(',')
             .map(str::trim)
@@ -74,9 +72,9 @@ pub(super) fn attributes_for(
         Some((key, value)) => {
             FIXED_ATTRIBUTES.contains(&key) && present(key).is_some_and(|old| old == value)
         }
-        None => part.strip_prefix('-').is_some_and(|key| {
-            present(key).is_none() && all.iter().any(|set| set.after.attributes.contains_key(key))
-        }),
+        None => part
+            .strip_prefix('-')
+            .is_some_and(|key| present(key).is_none() && DELETABLE_ATTRIBUTES.contains(&key)),
     };
     let mut needed = Vec::from_iter(parts().filter(|part| !is_done(part)).map(str::to_owned));
     if one.before.is_none() {

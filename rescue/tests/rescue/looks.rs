@@ -133,6 +133,38 @@ async fn missing_queue_files_are_damage_unless_their_topic_was_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_queue_table_that_is_older_than_the_log_is_no_damage() {
+    let mut broker = TestBroker::start_with(|config| {
+        (
+            config.segment_size,
+            config.file_reserved_hours,
+            config.clean_interval_ms,
+        ) = (SEGMENT, 0, 1_000);
+    })
+    .await;
+    let dir = broker.store_dir();
+    broker.send("T", "old").await;
+    broker.stop().await;
+    let table = std::fs::read(dir.join("consumequeue/table")).unwrap();
+    broker.start_again().await;
+    let deleted = (broker.client).ask(request::DELETE_TOPIC_IN_BROKER, &[("topic", "T")]);
+    assert_eq!(deleted.await.code, 0);
+    patiently("the deletion has left the log", async || {
+        broker.send("Filler", &"x".repeat(64 << 10)).await;
+        broker
+            .client
+            .ask(request::DELETE_EXPIRED_COMMITLOG, &[])
+            .await;
+        broker.service().set().replica.log_range().0 > 0
+    })
+    .await;
+    broker.stop().await;
+    std::fs::write(dir.join("consumequeue/table"), table).unwrap();
+    let output = mqstore(&[&"check", &dir]).good();
+    assert!(output.contains("older than the log"), "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_entries_of_a_deleted_topic_in_its_successor_are_damage_and_get_repaired() {
     let (mut broker, dir) = filled().await;
     let queue = dir.join("consumequeue/T/0/00000000000000000000");

@@ -12,6 +12,9 @@ use crate::brokers::{self, Brokers};
 use crate::output;
 use crate::sets::BrokerSet;
 
+/// The only attribute of a group.
+const PRIORITY_FACTOR: &str = "priority.factor";
+
 #[derive(clap::Args)]
 pub struct Args {
     #[command(flatten)]
@@ -111,6 +114,13 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
                     .entry(format!("+{name}"))
                     .or_insert_with(|| value.clone());
             }
+        }
+        // A broker refuses to delete an absent attribute, so the command could not be repeated.
+        if !before
+            .as_ref()
+            .is_some_and(|old| old.attributes.contains_key(PRIORITY_FACTOR))
+        {
+            after.attributes.remove(&format!("-{PRIORITY_FACTOR}"));
         }
         Change {
             set: one.set.clone(),

@@ -190,7 +190,7 @@ impl Pops {
     }
 
     /// A deleted topic counts as readable, because its pops wait for its successor.
-    fn is_readable(&self, topic: &str) -> bool {
+    pub fn is_readable(&self, topic: &str) -> bool {
         let topic = self.set.state().topic(topic);
         self.set.readable() && topic.is_none_or(|topic| perm::is_readable(topic.perm))
     }

@@ -92,15 +92,21 @@ impl Operator<'_, Everyday> {
         Ok(())
     }
 
-    /// Follows the steps that `removeSet` prints for an ordered topic, from the second one on. These producers need no 30 s for
-    /// a new route.
+    /// Follows the steps that `removeSet` prints for an ordered topic. These producers need no 30 s for a new route.
     async fn move_keys_away(&self, topic: &'static str, set: &str) -> Result<(), StepError> {
+        let route = self.clients.admin.topic_route(topic).await?;
+        for one in &route.queue_datas {
+            self.run(format!(
+                "updateTopic -b {} -t {topic} -o true",
+                one.broker_name
+            ))
+            .await?;
+        }
         self.set_permission(topic, None, 4).await?;
         self.wait_for_groups().await;
         self.run(format!("updateTopic -b {set} -t {topic} -w 0"))
             .await?;
         self.history.note(Fact::QueuesChanged { topic });
-        let route = self.clients.admin.topic_route(topic).await?;
         let sets = route.queue_datas.iter().map(|one| &one.broker_name);
         for other in sets.filter(|other| *other != set) {
             self.run(format!("updateTopic -b {other} -t {topic} -p 6"))
