@@ -112,6 +112,32 @@ async fn the_first_pop_of_a_group_decides_its_start_in_all_queues() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn pops_without_a_polling_time_find_a_backlog_on_disk() {
+    let mut broker = TestBroker::start().await;
+    let body = "x".repeat(64 << 10);
+    for _ in 0..257 {
+        broker.send("T", &body).await;
+    }
+    let one = || pop(&[("maxMsgNums", "1"), ("pollTime", "0")]);
+    assert_eq!(got(&broker.invoke(one()).await).len(), 1);
+    broker.stop().await;
+    broker.start_again().await;
+    let consumers = (0..32).map(async |_| {
+        for _ in 0..8 {
+            let began = Instant::now();
+            let response = broker.invoke(one()).await;
+            // On a very slow machine a pop may reach the limit of its wait.
+            assert!(
+                response.code == response::SUCCESS || began.elapsed() >= Duration::from_secs(1),
+                "{}",
+                response.code
+            );
+        }
+    });
+    futures_util::future::join_all(consumers).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_pop_waits_for_a_message() {
     let broker = TestBroker::start().await;
     send(&broker.client, ["a"]).await;

@@ -174,6 +174,7 @@ impl Pops {
             seat,
             is_charged: false,
             waits_for_bucket: false,
+            first_read_until: Some(Instant::now() + waiting::FIRST_READ_WAIT),
         };
         let Some(owed) = set.owes(&pop.request.group) else {
             return self.start_and_enter(pop);

@@ -112,18 +112,21 @@ impl Pops {
             ..Round::default()
         };
         let mut waiting = waiting.into_iter();
-        while let Some(pop) = waiting.next() {
+        while let Some(mut pop) = waiting.next() {
             // Its messages would stay invisible, and the sweep may come a second later.
             if pop.requester.is_gone() {
                 continue;
             }
             let request = &pop.request;
             let any = pop.filter.wants_all() && request.queue_id < 0 && request.in_order.is_none();
-            if any && round.empty {
-                round.rest.push(pop);
-                continue;
+            let taken = match any && round.empty {
+                true => Ok((Vec::new(), 0)),
+                false => self.take(group, &pop, &mut round, disk),
+            };
+            if taken.is_ok() {
+                pop.first_read_until = None;
             }
-            match self.take(group, &pop, &mut round, disk) {
+            match taken {
                 Ok((parts, rest)) if !parts.is_empty() => {
                     round.shares.push(Share { pop, parts, rest });
                 }

@@ -24,6 +24,8 @@ const MAX_WAITING: usize = 100_000;
 const MAX_WAITING_BYTES: usize = 128 << 20;
 /// How long a peek waits for messages from the bucket. Clients wait 3 s.
 const PEEK_WAIT: Duration = Duration::from_secs(2);
+/// How long a pop without a polling time waits for a round that reads the queues for it.
+pub(super) const FIRST_READ_WAIT: Duration = Duration::from_secs(1);
 
 /// Pops of a group for a topic, which are served together.
 pub type PopGroup = WaitingGroup<WaitingPop>;
@@ -35,6 +37,8 @@ pub struct WaitingPop {
     pub(super) expression: Expression,
     pub(super) requester: Box<dyn ConsumerRequest<PopOutcome>>,
     pub(super) until: Instant,
+    /// Until a round has read the queues for it, it waits at least until then: "no message" would be a guess.
+    pub(super) first_read_until: Option<Instant>,
     pub(super) seat: Seat,
     /// Its memory is charged to its seat.
     pub(super) is_charged: bool,
@@ -65,7 +69,7 @@ impl WaitingConsumer for WaitingPop {
     }
 
     fn until(&self) -> Instant {
-        self.until
+        self.until.max(self.first_read_until.unwrap_or(self.until))
     }
 
     fn is_gone(&self) -> bool {
@@ -185,7 +189,8 @@ impl Pops {
         serve_at_ms: Option<i64>,
     ) {
         let now = Instant::now();
-        let (over, mut rest): (Vec<_>, Vec<_>) = rest.into_iter().partition(|pop| pop.until <= now);
+        let (over, mut rest): (Vec<_>, Vec<_>) =
+            rest.into_iter().partition(|pop| pop.until() <= now);
         let refused: Vec<_> = rest.extract_if(.., |pop| !pop.charge()).collect();
         if group.end_round(rest, serve_at_ms) {
             self.waiting.serve_soon(vec![group.clone()]);
