@@ -55,30 +55,30 @@ async fn a_frozen_leader_refuses_the_changes_in_its_sockets() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_that_waits_for_a_leader_ends_with_its_connection() {
-    let machines = two_sets().await;
-    machines.done("updateTopic -b a -t logs").await;
-    let status = machines.status("a").await;
+    // With the default timeouts, an election ends while the request waits.
+    let mut machines = LoopbackMachines::start(3);
+    super::partial_changes::until_masters(&machines, 3).await;
+    machines
+        .until("updateTopic -b broker-a -t logs", |output| {
+            output.contains("success")
+        })
+        .await;
+    let with_leader =
+        async || Some(machines.status("broker-a").await).filter(|set| set.leader_id != 0);
+    let status = eventually("the set has a leader", with_leader).await;
     let old: usize = status.leader_name[1..].parse().unwrap();
-    let (waiting, frozen) = (machines.addr((old + 1) % 3), (old + 2) % 3);
-    let admin = machines.admin();
-    machines.hold(frozen, true);
-    machines.hold(old, true);
-    eventually("the set has no leader", async || {
-        admin
-            .raft_status(&waiting)
-            .await
-            .ok()
-            .filter(|now| now.leader_id == 0)
-    })
-    .await;
+    let (admin, waiting) = (machines.admin(), machines.addr((old + 1) % 3));
     let client = RemotingClient::new(ClientOptions::default(), None);
-    let timeout = Duration::from_millis(100);
-    client
-        .invoke(&waiting, delete_logs(), timeout)
-        .await
-        .unwrap_err();
+    machines.hold((old + 2) % 3, true);
+    machines.kill(old);
+    let result = client
+        .invoke(&waiting, delete_logs(), Duration::from_millis(50))
+        .await;
+    assert!(!result.is_ok_and(|response| response.code == 0));
     drop(client);
-    machines.hold(frozen, false);
+    // The connection closes in the background, and has to do so before the election.
+    admin.process_status(&waiting).await.unwrap();
+    machines.hold((old + 2) % 3, false);
     machines
         .until(&format!("updateTopic -b {waiting} -t later"), |output| {
             output.contains("success")

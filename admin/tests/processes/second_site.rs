@@ -273,8 +273,7 @@ async fn a_standby_copies_every_set_takes_over_and_gives_the_sets_back() {
     first.until("printMsg -t T", has_all).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_promotion_names_a_lost_set_that_is_no_longer_registered() {
+async fn with_a_standby_of_one_set() -> LoopbackMachines {
     let mut machines = LoopbackMachines::with_name_server(4, &["drainTimeout=0"]);
     (0..STANDBY).for_each(|machine| start(&mut machines, machine, &[]));
     // This standby copies only the set in its settings.
@@ -292,12 +291,14 @@ async fn a_promotion_names_a_lost_set_that_is_no_longer_registered() {
     machines
         .until("clusterList", |said| said.contains(&standby))
         .await;
-    // This name server has missed the removal of a set.
     machines
-        .done("updateKvConfig -s REPLICATED_SETS -k a-removed -v DefaultCluster")
-        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_promotion_does_not_miss_a_removed_set_that_its_name_server_remembers() {
+    let mut machines = with_a_standby_of_one_set().await;
     let mut record = RemovedSet::default();
-    record.name = "a-removed".to_owned();
+    record.name = "broker-b".to_owned();
     let (admin, copied) = (machines.admin(), [BrokerSet::alone(&machines.addr(0))]);
     eventually("the record is stored", async || {
         removal::record(&admin, &copied, &record)
@@ -307,7 +308,14 @@ async fn a_promotion_names_a_lost_set_that_is_no_longer_registered() {
     })
     .await;
     until_copied(&At(machines.name_server(0)), &["broker-a"]).await;
+    (0..STANDBY).for_each(|machine| machines.kill(machine));
+    let output = machines.refused("promoteStandby -y").await;
+    assert!(output.contains("no running copy of broker-c."), "{output}");
+}
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_promotion_names_a_lost_set_that_is_no_longer_registered() {
+    let mut machines = with_a_standby_of_one_set().await;
     (0..STANDBY).for_each(|machine| machines.kill(machine));
     until_unregistered(&machines, &["broker-b", "broker-c"]).await;
     let said = machines.refused("promoteStandby -y").await;

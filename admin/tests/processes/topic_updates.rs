@@ -125,3 +125,11 @@ async fn the_set_that_a_topic_moves_to_takes_sends_and_delivers_all_queues() {
         (6, 6)
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_order_configuration_has_all_sets_of_the_topic() {
+    let machines = super::partial_changes::three_lone_sets().await;
+    update(&machines, "-c DefaultCluster -t keys").await;
+    let output = update(&machines, "-b b -t keys -o true").await;
+    assert!(output.contains("orderConf=[a:8;b:8;c:8]"), "{output}");
+}

@@ -66,7 +66,7 @@ fn tell_offset(
     }
     // The client would request the end next, and skip a first message that is stored in between.
     let (first, end) = door.set.queue_range(topic, h.queue_id);
-    if first == end && door.clients.starts_at_end(group) == Some(true) {
+    if first == end && !is_retry_topic(topic) && door.clients.starts_at_end(group) == Some(true) {
         return found(call, end);
     }
     // A new group starts at the beginning of a queue when the queue's first message is still in memory.

@@ -10,6 +10,7 @@ use raftmq_remoting::header::{
     DeleteTopicFromNamesrvRequestHeader, GetKVConfigResponseHeader, RegisterTopicRequestHeader,
     extra,
 };
+use raftmq_remoting::message::perm;
 use raftmq_remoting::{RemotingCommand, json, request_code, response_code};
 use serde::de::DeserializeOwned;
 
@@ -104,6 +105,13 @@ pub(super) async fn update_order_conf(
         sets.extend(conf.unwrap_or_default());
     }
     let was_empty = sets.is_empty();
+    // A command for one set must not hide the queues of the others from producers, because that moves keys.
+    if was_empty && queues.len() == 1 && queues.values().all(Option::is_some) {
+        let route: Option<TopicRouteData> = lookup(transport, route_request(topic)).await;
+        let all = route.unwrap_or_default().queue_datas.into_iter();
+        let writable = all.filter(|set| set.write_queue_nums > 0 && perm::is_writable(set.perm));
+        sets.extend(writable.map(|set| (set.broker_name, set.write_queue_nums)));
+    }
     for (set, queues) in queues {
         match (set_name(transport, set).await, queues) {
             (Some(name), Some(queues)) => drop(sets.insert(name, queues)),

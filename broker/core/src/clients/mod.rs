@@ -10,6 +10,7 @@
 
 mod client;
 mod connections;
+mod drain_positions;
 mod heartbeat;
 mod joining;
 pub mod line;
@@ -57,6 +58,7 @@ pub struct Clients {
     has_lost: AtomicBool,
     /// Ids of the open connections that have sent or requested messages.
     with_traffic: Mutex<HashSet<u64>>,
+    drain_positions: drain_positions::DrainPositions,
     recent_pulls: recent_pulls::RecentPulls,
 }
 
@@ -69,6 +71,7 @@ impl Clients {
             feeds: Feeds::default(),
             has_lost: AtomicBool::new(false),
             with_traffic: Mutex::default(),
+            drain_positions: Default::default(),
             recent_pulls: Default::default(),
         }
     }

@@ -78,6 +78,7 @@ impl Clients {
     }
 
     pub(super) fn expire_pulls(&self, now: Instant) {
+        self.drain_positions.expire(now);
         let tables = self.tables.read();
         self.recent_pulls.0.lock().retain(|(group, _), until| {
             now < *until + REMEMBERED || tables.consumers.contains_key(group.as_str())

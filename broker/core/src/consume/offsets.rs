@@ -99,7 +99,7 @@ impl Offsets {
     }
 
     /// The offset after the last pull of a group at this leader.
-    pub(crate) fn pulled(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
+    fn pulled(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
         let key = (ByteStr::from(group), ByteStr::from(topic), queue_id);
         self.handed_out.lock().get(&key).copied()
     }

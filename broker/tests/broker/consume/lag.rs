@@ -145,10 +145,12 @@ async fn the_runtime_info_counts_the_messages_of_each_delay_level() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broadcasting_group_delays_the_removal_of_a_set_until_it_pulls_at_the_end() {
+async fn a_broadcasting_group_delays_the_removal_of_a_set_until_all_members_pull_at_the_end() {
     let broker = TestBroker::start().await;
     broker.send("T", "x").await;
     join(&broker, "BROADCASTING", &["T"]).await;
+    let slow = broker.another_client();
+    join(&slow, "BROADCASTING", &["T"]).await;
     broker.configure("brokerPermission=4").await;
     let backlog = async || -> Vec<serde_json::Value> {
         broker
@@ -158,5 +160,7 @@ async fn a_broadcasting_group_delays_the_removal_of_a_set_until_it_pulls_at_the_
     };
     assert_eq!(backlog().await[0]["group"], "G");
     consume_from(&broker, "T", 0, 1).await;
+    assert_eq!(backlog().await.len(), 1);
+    consume_from(&slow, "T", 0, 0).await;
     assert!(backlog().await.is_empty());
 }

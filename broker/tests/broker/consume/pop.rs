@@ -114,15 +114,20 @@ async fn the_first_pop_of_a_group_decides_its_start_in_all_queues() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pops_without_a_polling_time_find_a_backlog_on_disk() {
     let mut broker = TestBroker::start().await;
-    let body = "x".repeat(64 << 10);
-    for _ in 0..257 {
-        broker.send("T", &body).await;
-    }
-    let one = || pop(&[("maxMsgNums", "1"), ("pollTime", "0")]);
-    assert_eq!(got(&broker.invoke(one()).await).len(), 1);
+    let fill = async |client: &Client, queue| {
+        for _ in 0..128 {
+            client
+                .store(Send::to("T").queue(queue).body(vec![0; 64 << 10]))
+                .await;
+        }
+    };
+    fill(&broker, 0).await;
     broker.stop().await;
     broker.start_again().await;
-    let consumers = (0..32).map(async |_| {
+    // A round serves the consumers of this queue from memory.
+    fill(&broker, 1).await;
+    let consumers = (0..32).map(async |nth| {
+        let one = || pop(&[("maxMsgNums", "1"), ("queueId", ["0", "1"][nth % 2])]);
         for _ in 0..8 {
             let began = Instant::now();
             let response = broker.invoke(one()).await;

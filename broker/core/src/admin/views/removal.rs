@@ -58,7 +58,8 @@ pub fn state(set: &BrokerSet) -> RemovalState {
 pub fn backlog(
     set: &BrokerSet,
     clients: &Clients,
-    offsets: &Offsets,
+    // It stays for callers of the released signature.
+    _: &Offsets,
     question: AskBacklog,
 ) -> Result<Vec<Backlog>, Failure> {
     let mut rows: Vec<Backlog> = Vec::new();
@@ -128,7 +129,7 @@ pub fn backlog(
             let groups = consumers.remove(name).unwrap_or_default();
             for group in &groups {
                 let offset = |id| match broadcasting.contains(group) {
-                    true => offsets.pulled(group, name, id),
+                    true => clients.slowest_position(group, name, id),
                     false => set.state().offset(group, name, id),
                 };
                 add(

@@ -86,6 +86,15 @@ impl Pulls {
         let filter = check.without_foreign_retries(filter);
         let held = request.suspend.unwrap_or_default();
         self.clients.note_pull(&request.group, &request.topic, held);
+        if !self.set.writable() {
+            let queue = (
+                request.group.as_str(),
+                request.topic.as_str(),
+                request.queue_id,
+            );
+            self.clients
+                .record_position(queue, request.consumer, request.offset);
+        }
         Ok(CheckedPull {
             group: request.group,
             topic: request.topic,
@@ -277,11 +286,6 @@ impl Pulls {
                     // Once: a pull with an offset that the queue never had is answered, too.
                     let pulls = self.clone();
                     return set.when_caught_up(move || pulls.run(pull, requester, false));
-                }
-                if status == PullStatus::NotFound && !set.writable() {
-                    // `removeSet` waits for this, because a broadcasting group commits no offsets.
-                    self.offsets
-                        .hand_out(&pull.group, &pull.topic, pull.queue_id, position.next);
                 }
                 if status == PullStatus::NotFound && may_wait && pull.suspend.is_some() {
                     return self.wait(pull, requester);

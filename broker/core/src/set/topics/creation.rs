@@ -133,7 +133,15 @@ fn propose_topic(set: &Arc<BrokerSet>, name: String, config: TopicConfig) {
         let shared = set.clone();
         return drop(set.runtime.spawn(boxed(async move {
             drop(shared.deletion_lock.hold().await);
-            propose_topic(&shared, name, config);
+            if shared.state().topic(&name).is_none() {
+                return propose_topic(&shared, name, config);
+            }
+            // An operator has created it meanwhile, and those settings stay.
+            let waiters = shared.creations.topics.lock().remove(&name);
+            waiters
+                .into_iter()
+                .flatten()
+                .for_each(|waiter| waiter(Failure::Again));
         })));
     };
     let mut changes = TopicChanges::default();
