@@ -108,9 +108,12 @@ impl Operator<'_, Everyday> {
             .await?;
         self.history.note(Fact::QueuesChanged { topic });
         let sets = route.queue_datas.iter().map(|one| &one.broker_name);
+        let was_ordered = topic == ORDERED;
         for other in sets.filter(|other| *other != set) {
-            self.run(format!("updateTopic -b {other} -t {topic} -p 6"))
-                .await?;
+            self.run(format!(
+                "updateTopic -b {other} -t {topic} -p 6 -o {was_ordered}"
+            ))
+            .await?;
         }
         Ok(())
     }
