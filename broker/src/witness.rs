@@ -16,8 +16,9 @@ use raftmq_server::signals::StopSignals;
 use super::standalone::start_name_server;
 
 /// The settings that `-p` prints on this machine. `mqrestart` would wait for a set at a `listenPort`.
-pub const SETTINGS: [&str; 5] = [
+pub const SETTINGS: [&str; 6] = [
     "bindAddress",
+    "namesrvAddr",
     "peerAuth",
     "peerBindAddress",
     "peerSecretFile",

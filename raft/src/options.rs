@@ -5,21 +5,11 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+pub use raftmq_remoting::layout::AckLevel;
 pub use raftmq_store::commitlog::FlushEvery;
 use serde::{Deserialize, Serialize};
 
 use crate::environment::peer_secret::PeerSecret;
-
-/// When a send is acknowledged.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AckLevel {
-    /// `ASYNC_MASTER`: when the leader has persisted it under its lease.
-    Leader,
-    /// `SYNC_MASTER`: when a majority has persisted it and the leader has applied it.
-    Majority,
-    /// `ackQuorum=all`: when every in-sync voter has persisted it, too.
-    All,
-}
 
 /// Settings of the set that can change while the replica runs. The leader's values apply.
 #[derive(Debug, Clone, PartialEq, Eq)]

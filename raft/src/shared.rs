@@ -64,6 +64,8 @@ pub struct LogSpace {
 pub struct Promises {
     /// The set has access control, and this replica's file does not.
     pub lacks_access_control: AtomicBool,
+    /// The role at the last change of the members. Unlike [`Shared::role`], it may be read under the lock of the policy.
+    pub last_members: Mutex<Option<Arc<Role>>>,
     /// Notified when that has changed, or when the store has to change its flush mode.
     pub changed: Notify,
 }

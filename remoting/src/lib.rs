@@ -34,6 +34,7 @@ pub mod handler;
 pub mod header;
 pub mod json;
 pub mod json_file;
+pub mod layout;
 pub mod logging;
 pub mod message;
 pub mod names;

@@ -65,7 +65,7 @@ impl Attachment {
 
     /// Returns the voters and slaves that have not read the probe.
     pub fn unconfirmed<'a>(&self, role: &'a Role) -> Vec<&'a Member> {
-        let copies = copies(role).into_iter();
+        let copies = role.copies();
         copies
             .filter(|member| !self.confirmed.contains(&member.node_id))
             .collect()
@@ -110,13 +110,6 @@ fn put(key: &str, value: String) -> Command {
         key: key.to_owned(),
         value,
     }
-}
-
-/// Returns the members on whose copies the set relies: the voters, and the slave of a pair.
-pub(crate) fn copies(role: &Role) -> Vec<&Member> {
-    let members = role.members.iter();
-    let voters = members.filter(|member| role.voters.contains(&member.node_id));
-    voters.chain(role.slaves()).collect()
 }
 
 /// Whether the bucket has messages that lie before `log_start`, the beginning of a replica's local log, or that the replica is

@@ -14,7 +14,7 @@ use raftmq_raft::{
 use raftmq_store::sabotage::{self, Sabotage};
 use tokio::sync::oneshot;
 
-use crate::attachment::{AccessCheck, Attachment, Report, Status, copies};
+use crate::attachment::{AccessCheck, Attachment, Report, Status};
 use crate::names::{ObjectName, SetFolder};
 use crate::retention::{DeletionStatus, ExpiryStatus, Retention, RetentionRules};
 use crate::settings::Settings;
@@ -138,7 +138,7 @@ impl TieredSet {
             let other = others.iter().find(|o| o.member.node_id == node_id)?;
             Report::of(other)?.retention
         };
-        Vec::from_iter(copies(role).iter().map(|member| report_of(member.node_id)))
+        Vec::from_iter(role.copies().map(|member| report_of(member.node_id)))
     }
 
     /// Returns the times that the set should store after these reports. The file of a promoted standby does not shorten the

@@ -3,6 +3,7 @@
 use anyhow::bail;
 use raftmq_client::Admin;
 use raftmq_client::admin::health::{self, Level, SetState};
+use raftmq_client::admin::members::restart_obstacle;
 use raftmq_remoting::body::{RaftReplica, RaftStatus, RaftWitness};
 
 use crate::brokers;
@@ -29,6 +30,9 @@ pub struct Args {
     /// Shows all columns, even on a terminal
     #[arg(long)]
     wide: bool,
+    /// Fails unless each set has a leader, and all its voters, slaves and its witness take part
+    #[arg(long)]
+    require_healthy: bool,
 }
 
 /// # Errors
@@ -36,6 +40,10 @@ pub struct Args {
 pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let ask = async |addr: &str| admin.raft_status(addr).await;
     let columns = Columns::of(args.wide);
+    let obstacle = |set: &RaftStatus| {
+        let why = restart_obstacle(set).filter(|_| args.require_healthy)?;
+        Some(format!("{}: {why}", set.set))
+    };
     let addrs = match (&args.addr, &args.broker) {
         (Some(addr), _) => Some(vec![addr.clone()]),
         (None, Some(place)) => Some(brokers::at(admin, place).await?.addrs),
@@ -43,9 +51,10 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     };
     if let Some(addrs) = addrs {
         let status = sets::status(&addrs, ask).await?;
-        return output::show(&status, |status| {
+        output::show(&status, |status| {
             render(std::slice::from_ref(status), columns)
-        });
+        })?;
+        return sets::none_failed(obstacle(&status).as_slice());
     }
     let known = admin.cluster_info().await?;
     // As JSON an empty cluster is an empty array.
@@ -60,6 +69,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         }
     }
     output::show(&answered, |answered| render(answered, columns))?;
+    silent.extend(answered.iter().filter_map(obstacle));
     sets::none_failed(&silent)
 }
 
@@ -120,7 +130,9 @@ fn render(sets: &[RaftStatus], columns: Columns) -> String {
         match (finding.status, finding.check) {
             (Level::Ok, _) => {}
             (Level::Note | Level::Warn, "settings" | "messages" | "copies")
-            | (_, "version" | "failover") => text.push_str(&format!("Note: {}\n", finding.text)),
+            | (_, "version" | "failover" | "machines") => {
+                text.push_str(&format!("Note: {}\n", finding.text))
+            }
             _ => text.push_str(&format!("Warning: {}\n", finding.text)),
         }
     }

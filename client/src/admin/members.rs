@@ -1,6 +1,7 @@
 //! The members of a set: its quorum, who can lead, and whether a process can be drained.
 
-use raftmq_remoting::body::{ProcessStatus, RaftReplica, RaftStatus, RaftWitness};
+use raftmq_remoting::body::{ProcessStatus, RaftReplica, RaftStatus};
+use raftmq_remoting::layout::majority_of;
 use raftmq_remoting::{RemotingCommand, request_code};
 
 use super::body_of;
@@ -17,24 +18,17 @@ pub struct Quorum {
 impl Quorum {
     /// The voters and the witness, without the one that is to be removed, if there is one. The witness leaves with a voter.
     pub fn of(status: &RaftStatus, without: Option<u64>) -> Self {
-        let reachable = |id: &&u64| {
-            let mut replicas = status.replicas.iter();
-            replicas.any(|r| r.node_id == **id && r.reachable)
-        };
-        let voters = status.voters.iter().filter(|id| Some(**id) != without);
-        let stays = |witness: &&RaftWitness| {
-            without.is_none_or(|id| id != witness.node_id && !status.voters.contains(&id))
-        };
-        let witness = status.witness.iter().filter(stays);
+        let layout = status.layout();
+        let voters = without.map_or_else(|| layout.voters(), |id| layout.voters_without(id));
         Self {
-            voters: voters.clone().count() + witness.clone().count(),
-            reachable: voters.filter(reachable).count() + witness.filter(|w| w.reachable).count(),
+            voters: voters.size(),
+            reachable: voters.count(|id| status.is_reachable(id)),
         }
     }
 
     /// Voters that may fail before writes stop; None: they have stopped.
     pub fn spare(self) -> Option<usize> {
-        self.reachable.checked_sub(self.voters / 2 + 1)
+        self.reachable.checked_sub(majority_of(self.voters))
     }
 
     /// [`Self::spare`] in words that follow "2 voters remain, ".
@@ -77,6 +71,29 @@ pub fn obstacle(replica: &RaftReplica) -> Option<String> {
         _ => return None,
     };
     Some(format!("{} {why}", replica.name))
+}
+
+/// Why a rolling restart has to wait for this set. It waits for no member on which the set does not rely, such as a standby.
+pub fn restart_obstacle(set: &RaftStatus) -> Option<String> {
+    if set.leader_id == 0 {
+        return Some("it has no leader".to_owned());
+    }
+    if let Some(witness) = set.witness.as_ref().filter(|witness| !witness.reachable) {
+        return Some(format!("the witness at {} is unreachable", witness.addr));
+    }
+    let copies = set.layout().copies();
+    set.replicas
+        .iter()
+        .filter(|one| copies.contains(one.node_id))
+        .find_map(|one| {
+            let why = match one {
+                r if !r.reachable => "is unreachable",
+                r if !r.restriction.is_empty() => &format!("may not vote: {}", r.restriction),
+                r if r.voter && !r.in_sync => "is not in sync",
+                _ => return None,
+            };
+            Some(format!("{} {why}", one.name))
+        })
 }
 
 /// The status of each set that runs in a process.

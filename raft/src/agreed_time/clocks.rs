@@ -219,7 +219,7 @@ impl Clocks {
             false => self.others.get(id).copied(),
         };
         let mut known: Vec<i64> = self.voters.iter().filter_map(clock).collect();
-        let majority = self.voters.len() / 2 + 1;
+        let majority = raftmq_remoting::layout::majority_of(self.voters.len());
         if known.len() < majority || self.voters.len() < 2 {
             let old = self.voters.iter().any(|id| self.untold.contains(id));
             if old || self.voters.len() < 2 {

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use raftmq_remoting::layout::QuorumSet;
 
 /// See the module's text.
 #[derive(Default)]
@@ -53,22 +54,17 @@ impl QuorumAcks {
         now: Instant,
     ) -> Option<Instant> {
         let known = self.0.lock();
-        let sent = |voter: &u64| match *voter == leader {
+        let sent = |voter: u64| match voter == leader {
             true => Some(now),
-            false => known.sent.get(voter).map(|(sent, _)| *sent),
-        };
-        let of_half = |half: &BTreeSet<u64>| {
-            let mut sent: Vec<Instant> = half.iter().filter_map(sent).collect();
-            sent.sort_unstable_by(|a, b| b.cmp(a));
-            sent.get(half.len() / 2).copied()
+            false => known.sent.get(&voter).map(|(sent, _)| *sent),
         };
         if term != known.number {
             return None;
         }
-        let halves: Option<Vec<Instant>> = voters.iter().map(of_half).collect();
+        let reached = QuorumSet::of_halves(voters).reached(sent)?;
         let answers = voters.iter().flatten().filter_map(|id| known.sent.get(id));
         let shorter_by = answers.map(|(_, shorter_by)| *shorter_by).max();
-        (halves?.into_iter().min()?).checked_sub(shorter_by.unwrap_or_default())
+        (reached).checked_sub(shorter_by.unwrap_or_default())
     }
 }
 

@@ -5,6 +5,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use raftmq_remoting::layout::majority_of;
 use raftmq_store::commitlog::draft::Draft;
 use raftmq_store::commitlog::format::HEADER_LEN;
 use raftmq_store::sabotage::{self, Sabotage};
@@ -39,7 +40,7 @@ const IMPORTING: &str = "the set follows another broker and takes no other messa
 
 /// Returns how many followers may lag while the set still acknowledges sends and stores them twice. With 0, no follower is slowed.
 fn spare_followers(role: &Role, ack: AckLevel) -> usize {
-    let majority = role.voters.len() / 2 + 1;
+    let majority = majority_of(role.layout().voters().size());
     match ack != AckLevel::All && role.voters.len() >= 3 {
         true => role.members.len().saturating_sub(majority),
         false => 0,

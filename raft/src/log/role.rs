@@ -2,6 +2,7 @@
 //! publishes a [`Role`]. All other code watches the role and not the metrics: the core is blocked while their lock is
 //! held.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,6 +11,7 @@ use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::{RaftMetrics, RaftServerMetrics};
 use openraft::type_config::alias::WatchReceiverOf;
+use raftmq_remoting::layout::{Layout, ListedReplica, MemberKind};
 use raftmq_store::commitlog::CommitLog;
 use tokio::sync::watch;
 
@@ -50,8 +52,8 @@ pub struct Role {
     /// This replica was removed from the set.
     pub removed: bool,
     pub(crate) state_is_leader: bool,
-    /// This replica is not one of the voters, or will not be when the joint membership is finished.
-    pub(crate) lacks_final_vote: bool,
+    /// The old and the new voters, while the membership changes.
+    pub(crate) joint: Option<[BTreeSet<u64>; 2]>,
 }
 
 impl Role {
@@ -66,10 +68,33 @@ impl Role {
         self.term / TERMS_A_SECOND
     }
 
+    /// The kind and the machine of each member.
+    pub fn layout(&self) -> Layout<'_> {
+        let replicas = self.members.iter().map(|one| ListedReplica {
+            node_id: one.node_id,
+            peer_addr: &one.peer_addr,
+            votes: self.voters.contains(&one.node_id),
+            slave: one.slave,
+            standby: one.standby,
+        });
+        let witness = self
+            .witness
+            .as_ref()
+            .map(|one| (one.node_id, one.addr.as_str()));
+        Layout::new(replicas, witness).with_joint(self.joint.as_ref())
+    }
+
+    /// The members on whose copies the set relies.
+    pub fn copies(&self) -> impl Iterator<Item = &Member> {
+        let copies = self.layout().copies();
+        self.members
+            .iter()
+            .filter(move |one| copies.contains(one.node_id))
+    }
+
     /// The node ids of all voters, the witness included.
     pub fn voters_with_witness(&self) -> Vec<u64> {
-        let witness = self.witness.iter().map(|witness| witness.node_id);
-        self.voters.iter().copied().chain(witness).collect()
+        self.layout().voters().ids().to_vec()
     }
 
     /// Whether a member is a standby that has not been promoted.
@@ -103,14 +128,15 @@ impl Role {
 
     /// Whether the set is RocketMQ's pair: one voter, the master, whose learners are its slaves.
     pub fn is_pair(&self) -> bool {
-        self.voters.len() == 1 && self.members.len() > 1 && self.has_slaves()
+        self.has_slaves() && self.layout().is_pair()
     }
 
     /// The learners of a pair. After a promotion, one of them may have a master's settings.
     pub fn slaves(&self) -> impl Iterator<Item = &Member> {
-        let is_pair = self.is_pair();
-        let members = self.members.iter();
-        members.filter(move |m| is_pair && !self.voters.contains(&m.node_id))
+        let layout = self.layout();
+        self.members
+            .iter()
+            .filter(move |m| layout.kind(m.node_id) == Some(MemberKind::Slave))
     }
 
     /// Whether this replica is a learner of a pair.
@@ -126,7 +152,12 @@ impl Role {
     /// Whether this replica leads only to finish a change that takes its vote, as after an interrupted swap or removal. It has no lease,
     /// because its successor waits for no promise: an only voter elects itself, and openraft tells one of several to campaign.
     pub(crate) fn is_leaving_leader(&self) -> bool {
-        self.state_is_leader && self.lacks_final_vote
+        let me = &self.me.node_id;
+        let keeps_vote = match &self.joint {
+            Some([_, new]) => new.contains(me),
+            None => self.voters.contains(me),
+        };
+        self.state_is_leader && !keeps_vote
     }
 
     /// In a set with slaves, the member with the master's settings.
@@ -175,9 +206,10 @@ impl Role {
             .find(|m| m.node_id == me.node_id)
             .unwrap_or(me)
             .clone();
-        let final_voters = membership.get_joint_config().last();
         Role {
-            lacks_final_vote: !final_voters.is_some_and(|voters| voters.contains(&me.node_id)),
+            joint: <&[_; 2]>::try_from(&membership.get_joint_config()[..])
+                .ok()
+                .cloned(),
             term: metrics.current_term,
             me,
             leader,

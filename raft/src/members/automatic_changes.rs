@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
+use raftmq_remoting::layout::QuorumSet;
 use raftmq_store::sabotage::{self, Sabotage};
 
 use crate::environment::clock;
@@ -113,9 +114,8 @@ fn next_step(
     }
     let evict_after = evict_after?;
     let dead = voters.iter().find(|id| silent(id, evict_after))?;
-    let all = voters.iter().chain(&witness);
-    let alive = all.clone().filter(|id| !silent(id, SILENT)).count();
-    (alive > all.count() / 2).then_some(())?;
+    let all = QuorumSet::from_iter(voters.iter().copied().chain(witness));
+    all.has_majority(|id| !silent(&id, SILENT)).then_some(())?;
     learners.first().map(|learner| Step::Evict {
         dead: *dead,
         learner: *learner,

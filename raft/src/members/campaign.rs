@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use openraft::Instant as _;
 use openraft::type_config::alias::InstantOf;
+use raftmq_remoting::layout::majority_of;
 use tokio::time::{sleep, sleep_until};
 
 use crate::eligibility::LastEntry;
@@ -86,7 +87,7 @@ impl Order {
     /// How many voters get a head start on `me`. None does if `me` needs all their votes: they refuse by themselves.
     fn ahead_of(&self, me: u64, former_leader: Option<u64>) -> u32 {
         let others = self.voters.iter().filter(|v| Some(**v) != former_leader);
-        match others.clone().count() > self.voters.len() / 2 + 1 {
+        match others.clone().count() > majority_of(self.voters.len()) {
             true => others.take_while(|voter| **voter != me).count() as u32,
             false => 0,
         }

@@ -17,7 +17,6 @@ use raftmq_store::{AppliedState, Command};
 use crate::environment::clock;
 use crate::log::Raft;
 use crate::log::lag::FollowerProgress;
-use crate::log::role::Role;
 pub use crate::members::membership::NAMESPACE;
 use crate::members::promises;
 use crate::options::AckLevel;
@@ -37,12 +36,6 @@ pub fn left_out(state: &AppliedState) -> BTreeSet<u64> {
     let text = state.kv(NAMESPACE, LEFT_OUT);
     text.and_then(|text| serde_json::from_str(&text).ok())
         .unwrap_or_default()
-}
-
-/// The members for which sends wait while they are in sync: the voters, and the slaves of a pair.
-pub fn copies(role: &Role) -> Vec<u64> {
-    let slaves = role.slaves().map(|m| m.node_id);
-    role.voters.iter().copied().chain(slaves).collect()
 }
 
 /// Answers waiting sends, and decides which voters are in sync, for the life of the replica.
@@ -68,7 +61,7 @@ pub async fn run(shared: Arc<Shared>, raft: Raft) {
         }
         let role = shared.role.borrow().clone();
         let own = role.me.node_id;
-        let (copies, left_out) = (copies(&role), left_out(&shared.store.state));
+        let (copies, left_out) = (role.layout().copies(), left_out(&shared.store.state));
         let matched: Option<BTreeMap<u64, u64>> = {
             let seen = metrics.borrow_watched();
             let index =
@@ -77,18 +70,21 @@ pub async fn run(shared: Arc<Shared>, raft: Raft) {
             all.map(|all| all.iter().map(|(id, at)| (*id, index(at))).collect())
         };
         let held = matched.as_ref().filter(|_| role.leads()).map(|matched| {
-            let in_sync = copies.iter().filter(|id| !left_out.contains(id));
+            let in_sync = copies.ids().iter().filter(|id| !left_out.contains(id));
             let held = in_sync.map(|id| matched.get(id).copied().unwrap_or(0));
             held.min().unwrap_or(0)
         });
         let own_index = matched.and_then(|m| m.get(&own).copied()).unwrap_or(0);
         let policy = shared.policy.read().clone();
-        let in_sync = copies.iter().filter(|id| !left_out.contains(id)).count();
-        let needed = match promises::configured_ack(&policy, &shared.store.state) {
-            AckLevel::All if copies.len() > 1 || !promises::needs_second_copy(&shared, &policy) => {
-                copies.len()
-            }
-            _ => 2,
+        let in_sync = copies.count(|id| !left_out.contains(&id));
+        let rule = role
+            .layout()
+            .send_rule(promises::guarantees(&shared, &policy));
+        // A send that waits here was promised a second copy, even if the level has been lowered since.
+        let needed = if rule.level == AckLevel::All {
+            rule.copies
+        } else {
+            2
         };
         waiting.answer(held, own_index, in_sync < needed, clock::now());
         let too_few = role.leads() && in_sync < policy.min_in_sync;
@@ -98,9 +94,13 @@ pub async fn run(shared: Arc<Shared>, raft: Raft) {
             looked = clock::now();
             if shared.proposer.ack_level() == AckLevel::All {
                 let progress = shared.lag.progress(&raft, own);
-                if let Some(decision) =
-                    decide(&copies, own, &left_out, &progress, policy.in_sync_timeout)
-                {
+                if let Some(decision) = decide(
+                    copies.ids(),
+                    own,
+                    &left_out,
+                    &progress,
+                    policy.in_sync_timeout,
+                ) {
                     propose(&shared, role.term, &left_out, decision).await;
                 }
             }

@@ -92,7 +92,11 @@ async fn of_member(shared: &Shared, call: &Call, member: &Member, voter: bool) -
     let silent = MemberLog {
         member: member.clone(),
         voter,
-        slave: !voter && shared.role.borrow().is_pair(),
+        slave: shared
+            .role
+            .borrow()
+            .slaves()
+            .any(|one| one.node_id == member.node_id),
         ..MemberLog::default()
     };
     let (net, addr) = (&shared.environment.net, &member.peer_addr);

@@ -75,32 +75,25 @@ pub async fn remove(
     let (raft, _, term) = shared.leading_in_term()?;
     let role = shared.role.borrow().clone();
     let is_voter = role.voters.contains(&member.node_id);
-    let left: Vec<u64> = role
-        .voters
-        .iter()
-        .copied()
-        .filter(|id| *id != member.node_id)
-        .collect();
+    let left = role.layout().voters_without(member.node_id);
     if is_voter {
-        if left.is_empty() {
+        if left.size() == 0 {
             return Err(ChangeError::Refused("it is the only voter".to_owned()));
         }
         let own = role.me.node_id;
         let progress = shared.lag.progress(&raft, own);
-        let alive = left
-            .iter()
-            .filter(|id| **id == own || answers(&progress, id))
-            .count();
-        if alive < left.len() / 2 + 1 {
+        let is_alive = |id| id == own || answers(&progress, &id);
+        let alive = left.count(is_alive);
+        if !left.has_majority(is_alive) {
             return Err(ChangeError::Refused(format!(
                 "of the {} voters that would remain only {alive} answer: nothing could be written any more",
-                left.len()
+                left.size()
             )));
         }
-        if alive < left.len() && !force {
+        if alive < left.size() && !force {
             return Err(ChangeError::Refused(format!(
                 "of the {} voters that would remain only {alive} answer; force does it all the same",
-                left.len()
+                left.size()
             )));
         }
     }

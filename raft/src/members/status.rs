@@ -10,7 +10,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use raftmq_proto::raft as pb;
 
 use crate::log::Raft;
-use crate::members::in_sync::{copies, left_out};
+use crate::members::in_sync::left_out;
 use crate::members::voter_count::wanted;
 use crate::members::witness::{self, WitnessStatus};
 use crate::members::{log_ranges, promises};
@@ -301,12 +301,9 @@ pub async fn of_set(shared: &Shared) -> SetStatus {
     let versions = answers.iter().flatten().map(|a| a.set_version);
     let set_version = versions.max().unwrap_or(0);
     let policy = shared.policy.read().clone();
-    let (copies, left_out) = (copies(&role), left_out(&shared.store.state));
-    let ack = promises::configured_ack(&policy, &shared.store.state);
-    let waits_for_all = match ack {
-        AckLevel::Majority => role.is_pair(),
-        level => level == AckLevel::All,
-    };
+    let (copies, left_out) = (role.layout().copies(), left_out(&shared.store.state));
+    let guarantees = promises::guarantees(shared, &policy);
+    let waits_for_all = role.layout().send_rule(guarantees).level == AckLevel::All;
     let replicas = answers.iter().zip(&role.members).map(|(answer, member)| {
         let id = member.node_id;
         let voter = role.voters.contains(&id);
@@ -335,7 +332,7 @@ pub async fn of_set(shared: &Shared) -> SetStatus {
                 Some(_) => ReplicaRole::Follower,
             },
             voter,
-            in_sync: copies.contains(&id)
+            in_sync: copies.contains(id)
                 && match (recorded, waits_for_all) {
                     (Some(ids), _) => {
                         is_leader || ids.contains(&id) && (keeps_up || leading.is_none())
@@ -389,7 +386,7 @@ pub async fn of_set(shared: &Shared) -> SetStatus {
         set_version,
         wanted_voters: wanted(shared),
         promised: promises::promised(&shared.store.state),
-        needs_second_copy: ack != AckLevel::Leader && promises::needs_second_copy(shared, &policy),
+        needs_second_copy: guarantees.ack != AckLevel::Leader && guarantees.needs_second_copy,
         had_slave: promises::had_slave(&shared.store.state),
         witness: witness.clone(),
         configured_witness: policy.witness.clone(),

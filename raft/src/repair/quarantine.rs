@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use openraft::async_runtime::watch::WatchReceiver;
+use raftmq_remoting::layout::QuorumSet;
 
 use crate::eligibility::Eligibility;
 use crate::environment::clock;
@@ -177,11 +178,9 @@ async fn find_most_complete_log(
     let known = shared.identity.lock().membership.clone();
     let is_only_slave =
         shared.role.borrow().is_slave() && known.is_some_and(|own| own.members.len() == 2);
-    // A candidate needs a majority in each half of a joint membership.
-    let has_quorum = |half: &BTreeSet<u64>| {
-        half.intersection(&may_vote).count() > half.len() / 2 + usize::from(is_only_slave)
-    };
-    let others_can_elect = !is_overdue && membership.get_joint_config().iter().all(has_quorum);
+    let spare =
+        QuorumSet::of_halves(membership.get_joint_config()).spare(|id| may_vote.contains(&id));
+    let others_can_elect = !is_overdue && spare >= Some(usize::from(is_only_slave));
     if voters.is_empty() || others_can_elect {
         return;
     }

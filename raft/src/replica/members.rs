@@ -200,9 +200,8 @@ impl Replica {
     pub fn in_sync(&self) -> (usize, usize) {
         let role = self.shared.role.borrow().clone();
         let left_out = in_sync::left_out(&self.shared.store.state);
-        let copies = in_sync::copies(&role);
-        let out = copies.iter().filter(|id| left_out.contains(id)).count();
-        (copies.len() - out, copies.len())
+        let copies = role.layout().copies();
+        (copies.count(|id| !left_out.contains(&id)), copies.size())
     }
 
     /// The node ids of the replicas that the witness has recorded as in sync. `None`: this replica does not lead a set with a witness,

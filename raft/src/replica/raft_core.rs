@@ -299,6 +299,7 @@ fn members_changed(shared: &Arc<Shared>, role: &Role) {
     shared.eligibility.set_only_voter(role.voters == [me]);
     shared.time.set_voters(me, &role.voters_with_witness());
     (shared.is_pair_master).store(role.is_pair_master(), Ordering::Release);
+    *shared.promises.last_members.lock() = Some(Arc::new(role.clone()));
     promises::apply(shared);
     join::note_members(shared);
 }

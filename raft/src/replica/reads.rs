@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
+use raftmq_remoting::layout::MemberKind;
 use raftmq_remoting::message::StoredRecord;
 use raftmq_store::commitlog::LogWindow;
 use raftmq_store::commitlog::marks::Mark;
@@ -340,16 +341,17 @@ impl Replica {
         let unreadable = &self.controls.later_snapshots.unreadable;
         let stopped =
             |matched| unreadable.contains(matched + 1) || matched == 0 && unreadable.contains(0);
+        let layout = role.layout();
         let holding = progress
             .iter()
             .filter(|(id, member)| {
                 let gone = long_led && member.silent_for() >= LEARNER_HOLDS;
-                let has_log = role.witness.as_ref().is_none_or(|w| w.node_id != **id);
-                let is_standby = |m: &Member| m.node_id == **id && role.is_standby(m);
-                has_log
-                    && !role.members.iter().any(is_standby)
-                    && (role.voters.contains(id) || !gone)
-                    && !stopped(member.matched)
+                let is_awaited = match layout.kind(**id) {
+                    Some(MemberKind::Voter | MemberKind::PromotedStandby) => true,
+                    Some(MemberKind::Slave | MemberKind::Learner) | None => !gone,
+                    Some(MemberKind::Witness | MemberKind::Standby) => false,
+                };
+                is_awaited && !stopped(member.matched)
             })
             .map(|(_, member)| member.matched);
         Some(holding.min().unwrap_or(u64::MAX))

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{named, shapes};
+use crate::layout::{AckLevel, Guarantees, Layout, ListedReplica, SendRule};
 
 named! {
     /// The role of a replica.
@@ -128,7 +129,63 @@ shapes! {
 impl RaftStatus {
     /// Whether the set is a master with slaves that do not vote.
     pub fn is_pair(&self) -> bool {
-        self.voters.len() == 1 && self.replicas.len() > 1 && self.replicas.iter().any(|r| r.slave)
+        self.layout().is_pair()
+    }
+
+    /// A status does not show the halves of a joint membership.
+    pub fn layout(&self) -> Layout<'_> {
+        let replicas = self.replicas.iter().map(|one| ListedReplica {
+            node_id: one.node_id,
+            peer_addr: &one.peer_addr,
+            votes: self.voters.contains(&one.node_id),
+            slave: one.slave,
+            standby: one.standby,
+        });
+        Layout::new(
+            replicas,
+            self.witness
+                .as_ref()
+                .map(|one| (one.node_id, one.addr.as_str())),
+        )
+    }
+
+    /// Whether the replica or the witness with this id responds.
+    pub fn is_reachable(&self, node_id: u64) -> bool {
+        self.replicas
+            .iter()
+            .any(|one| one.node_id == node_id && one.reachable)
+            || self
+                .witness
+                .iter()
+                .any(|one| one.node_id == node_id && one.reachable)
+    }
+
+    /// The leader's rule for sends, from the settings that it reports.
+    pub fn send_rule(&self) -> SendRule {
+        let leader = self
+            .replicas
+            .iter()
+            .find(|one| one.node_id == self.leader_id);
+        // A slave that leads has no level of its own, and uses that of its master.
+        let setting = |key: &str| {
+            let mut replicas = leader.into_iter().chain(&self.replicas);
+            replicas
+                .find_map(|one| one.settings.get(key))
+                .map_or("", String::as_str)
+        };
+        self.layout().send_rule(Guarantees {
+            ack: match setting("ackQuorum") {
+                "leader" => AckLevel::Leader,
+                "majority" => AckLevel::Majority,
+                "all" => AckLevel::All,
+                _ if setting("allAckInSyncStateSet") == "true" => AckLevel::All,
+                _ if setting("brokerRole") == "ASYNC_MASTER" => AckLevel::Leader,
+                _ => AckLevel::Majority,
+            },
+            needs_second_copy: self.needs_second_copy,
+            min_in_sync: setting("minInSyncReplicas").parse().unwrap_or(1),
+            expects_witness: self.configured_witness.is_some(),
+        })
     }
 }
 

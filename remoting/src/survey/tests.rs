@@ -233,3 +233,24 @@ fn a_standby_is_promoted_without_consent_to_a_loss_unless_it_is_known_to_lack_me
             .ends_with("no URL")
     );
 }
+
+#[test]
+fn a_replica_and_the_witness_that_lists_it_are_not_replaced() {
+    let refusal = |listed| {
+        let standby = changed(voter(4, 10), |copy| {
+            (copy.voter, copy.standby) = (false, true)
+        });
+        let witness = Some(WitnessRecord {
+            responds: true,
+            sync_state_set: vec![listed],
+            ..WitnessRecord::default()
+        });
+        Survey {
+            witness,
+            ..survey(standby, [voter(1, 10), silent(2)])
+        }
+        .refusal(Step::Promote, true)
+    };
+    assert!(refusal(1).unwrap().contains("a majority"));
+    assert_eq!(refusal(2), None);
+}

@@ -2,7 +2,10 @@
 
 use super::text::names;
 use super::{CopyState, LogCopy, Survey};
+use crate::layout::{Layout, ListedReplica, MemberKind, majority_of};
 
+/// A survey does not have the node id of the witness.
+const WITNESS_ID: u64 = u64::MAX;
 const ACCEPT: &str = "--accept-data-loss";
 
 /// A step that makes [`Survey::own`] a new set.
@@ -48,9 +51,9 @@ impl Survey {
         let answering = voters.iter().filter(|voter| voter.answers());
         let (in_doubt, sure): (Vec<&LogCopy>, Vec<&LogCopy>) =
             answering.partition(|voter| voter.in_doubt);
-        let is_listed = |voter: &&LogCopy| self.sync_state_set().contains(&voter.node_id);
-        let can_elect = sure.len() >= majority || sure.iter().any(is_listed);
-        let enough = can_elect.then(|| "enough voters answer".to_owned());
+        let enough = self
+            .can_elect(&sure)
+            .then(|| "enough voters answer".to_owned());
         if let Some(why) = self.why_led().or(enough) {
             return format!(
                 "{why}: run this check again, and if it still fails, check the network between the peer ports and read \
@@ -105,13 +108,35 @@ impl Survey {
     }
 
     fn majority(&self) -> usize {
-        self.voters().len() / 2 + 1
+        majority_of(self.layout().voters().size())
     }
 
-    /// Every learner of a pair is a slave, whatever its settings say.
+    fn layout(&self) -> Layout<'_> {
+        let members = self.copies().filter(|copy| copy.voter || copy.node_id != 0);
+        let replicas = members.map(|copy| ListedReplica {
+            node_id: copy.node_id,
+            peer_addr: &copy.place,
+            votes: copy.voter,
+            slave: copy.slave,
+            standby: copy.standby,
+        });
+        Layout::new(
+            replicas,
+            self.witness
+                .as_ref()
+                .map(|one| (WITNESS_ID, one.place.as_str())),
+        )
+    }
+
+    /// Whether these voters are a majority. The witness votes for one that it lists.
+    fn can_elect(&self, voters: &[&LogCopy]) -> bool {
+        let gets_witness =
+            |voter: &&LogCopy| !voter.in_doubt && self.sync_state_set().contains(&voter.node_id);
+        voters.len() + usize::from(voters.iter().any(gets_witness)) >= self.majority()
+    }
+
     fn is_slave(&self, copy: &LogCopy) -> bool {
-        let is_pair = self.voters().len() == 1 && self.copies().any(|copy| copy.slave);
-        is_pair && !copy.voter && copy.node_id != 0
+        self.layout().kind(copy.node_id) == Some(MemberKind::Slave)
     }
 
     /// The evidence that the set has a leader.
@@ -150,7 +175,7 @@ impl Survey {
         }
         let mut others = self.others.iter();
         let other = others.find(|copy| copy.answers() && !copy.is_backup)?;
-        (running.len() >= self.majority()).then(|| {
+        self.can_elect(&running).then(|| {
             format!(
                 "{} answers at {}, and a majority of the voters is left ({}): start them instead. If one of them \
                  cannot run, stop the other members first",

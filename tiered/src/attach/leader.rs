@@ -20,7 +20,7 @@ use raftmq_store::version;
 use uuid::Uuid;
 
 use super::{next_round, probe};
-use crate::attachment::{Attachment, Report, copies, has_messages_before};
+use crate::attachment::{Attachment, Report, has_messages_before};
 use crate::listed::Listing;
 use crate::names::{Area, ObjectName, SetFolder};
 use crate::proof::delete_probe;
@@ -86,9 +86,11 @@ async fn round(set: &TieredSet, role: &Role) -> Result<Progress, String> {
     };
     let reports = reports(set, role).await;
     let is_majority = |wants: &dyn Fn(&Report) -> bool| {
-        let copies = copies(role);
-        let agree = |member: &&&Member| reports.get(&member.node_id).is_some_and(wants);
-        role.settled && copies.iter().filter(agree).count() > copies.len() / 2
+        role.settled
+            && role
+                .layout()
+                .copies()
+                .has_majority(|id| reports.get(&id).is_some_and(wants))
     };
     if is_majority(&|report| report.abandon == attachment.id) {
         return detach(set, role, &attachment, "the operator has abandoned it").await;
@@ -346,8 +348,8 @@ async fn confirm(
             .get(&member.node_id)
             .is_some_and(|r| r.error.is_some())
     };
-    let reasons: Vec<String> = copies(role)
-        .into_iter()
+    let reasons: Vec<String> = role
+        .copies()
         .filter(|member| unconfirmed.contains(member) || fails(member))
         .map(|member| why_unconfirmed(member, reports.get(&member.node_id), &attachment))
         .collect();

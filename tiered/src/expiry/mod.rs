@@ -19,7 +19,7 @@ mod offsets;
 
 use std::sync::Arc;
 
-use crate::attachment::{Report, copies};
+use crate::attachment::Report;
 use crate::cold_index::ReadError;
 use crate::retention::{ExpiryStatus, Retention, RetentionRules};
 use crate::rounds::{in_background, note_error, pause};
@@ -130,7 +130,10 @@ async fn read_rules(set: &Arc<TieredSet>) -> Result<RetentionRules, String> {
 /// Asks the other replicas for their settings, and stores the result if it has changed.
 async fn agree_on_retention(set: &TieredSet, term: u64) -> Result<(), String> {
     let (others, role) = (set.replica.member_logs().await, set.replica.role());
-    let (members, mut reports) = (copies(&role), set.reported_retentions(&role, &others));
+    let (members, mut reports) = (
+        Vec::from_iter(role.copies()),
+        set.reported_retentions(&role, &others),
+    );
     {
         let mut status = set.expiry.lock();
         let silent = members.iter().zip(&reports).filter(|(_, r)| r.is_none());

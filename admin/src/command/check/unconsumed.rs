@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use raftmq_client::Admin;
 use raftmq_client::admin::health::duration;
 use raftmq_remoting::body::{RaftStatus, UnconsumedReport};
+use raftmq_remoting::layout::majority_of;
 use raftmq_remoting::response_code::REQUEST_CODE_NOT_SUPPORTED;
 
 use super::{Finding, Level};
@@ -60,7 +61,7 @@ pub async fn look(admin: &Admin, statuses: &[RaftStatus]) -> Vec<Finding> {
     let (mut findings, mut sets) = (Vec::new(), Vec::new());
     for status in statuses {
         let replicas = status.replicas.iter();
-        let copies = replicas.filter(|replica| replica.voter || status.is_pair());
+        let copies = replicas.filter(|replica| status.layout().copies().contains(replica.node_id));
         let (mut reports, mut error) = (Vec::new(), None);
         for replica in copies.clone().filter(|replica| replica.reachable) {
             match admin.unconsumed_at(&replica.client_addr).await {
@@ -97,7 +98,8 @@ fn judge(sets: &[SetReports<'_>]) -> Vec<Finding> {
         for risk in all() {
             // One short disk deletes only its own copy.
             let same = all().filter(|one| (&one.group, &one.topic) == (&risk.group, &risk.topic));
-            let is_disk_short = same.filter(|one| one.is_disk_short).count() > set.copies / 2;
+            let is_disk_short =
+                same.filter(|one| one.is_disk_short).count() >= majority_of(set.copies);
             if is_disk_short || risk.expires_in_ms.is_some() {
                 let row = risks.entry((&risk.group, &risk.topic)).or_default();
                 row.add(set.name, risk.messages, risk.expires_in_ms);

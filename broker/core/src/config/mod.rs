@@ -243,9 +243,9 @@ impl Config {
             self.check_secret_of_pair()?;
         }
         // Without a list, a master waits for its slave.
-        let majority = match peers.len() as u32 {
+        let majority = match peers.len() {
             0 => 2,
-            peers => peers / 2 + 1,
+            peers => raftmq_remoting::layout::majority_of(peers) as u32,
         };
         if self.in_sync > majority {
             let expected = format!(

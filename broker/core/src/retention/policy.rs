@@ -11,6 +11,7 @@
 //! With a tiered store, "expired" here means that a message has had its time on the local disk and is in the bucket.
 
 use raftmq_raft::{MemberLog, TrimPoint};
+use raftmq_remoting::layout::majority_of;
 
 use crate::config::Config;
 use crate::set::write::disk::forcibly_percent;
@@ -199,7 +200,7 @@ pub fn start_by_majority(own: Option<u64>, others: &[MemberLog]) -> Option<u64> 
     let mut starts: Vec<u64> = starts.chain(own).collect();
     starts.sort_unstable_by(|a, b| b.cmp(a));
     let all = voters().count() + 1;
-    starts.get(all / 2).copied()
+    starts.get(majority_of(all) - 1).copied()
 }
 
 #[cfg(test)]

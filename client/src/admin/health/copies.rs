@@ -5,6 +5,10 @@ use raftmq_remoting::body::{RaftReplica, RaftStatus};
 
 use super::{Finding, IT, Level};
 
+const IN_SYNC: &str = "inSyncReplicas";
+const MIN_IN_SYNC: &str = "minInSyncReplicas";
+const REFUSED: &str = "are refused until more replicas are in sync";
+
 fn names<'a>(replicas: impl Iterator<Item = &'a RaftReplica>) -> String {
     Vec::from_iter(replicas.map(|one| one.name.as_str())).join(", ")
 }
@@ -28,7 +32,7 @@ pub(super) fn lacks_messages(set: &RaftStatus, replica: &RaftReplica) -> Option<
         return None;
     }
     // The set does not rely on the copy of an ordinary learner.
-    let level = match replica.voter || replica.standby || set.is_pair() {
+    let level = match replica.standby || set.layout().copies().contains(replica.node_id) {
         true => Level::Warn,
         false => Level::Note,
     };
@@ -58,13 +62,39 @@ pub(super) fn out_of_reach(set: &RaftStatus) -> Option<Finding> {
 
 /// The next step for a set that has one voter and no slave, and acknowledges nothing without a second copy.
 pub fn how_to_accept_one_copy(set: &RaftStatus) -> Option<String> {
-    let is_alone = set.voters.len() == 1 && !set.is_pair();
-    (is_alone && set.needs_second_copy).then(|| {
-        format!(
-            "sends get SLAVE_NOT_AVAILABLE until a second replica has them; to accept one copy: \
-             `mqadmin updateBrokerConfig -b {} -k inSyncReplicas -v 1`",
-            set.set
-        )
+    let (effect, keys) = match (set.send_rule().refused_below > 1, set.needs_second_copy) {
+        _ if set.layout().copies().size() != 1 => return None,
+        (false, false) => return None,
+        (false, true) => (
+            "get SLAVE_NOT_AVAILABLE until a second replica has them",
+            &[IN_SYNC][..],
+        ),
+        (true, false) => (REFUSED, &[MIN_IN_SYNC][..]),
+        (true, true) => (REFUSED, &[MIN_IN_SYNC, IN_SYNC][..]),
+    };
+    let commands = Vec::from_iter(keys.iter().map(|key| lower(set, key, 1))).join(" and ");
+    Some(format!("sends {effect}; to accept one copy: {commands}"))
+}
+
+fn lower(set: &RaftStatus, key: &str, copies: usize) -> String {
+    format!(
+        "`mqadmin updateBrokerConfig -b {} -k {key} -v {copies}`",
+        set.set
+    )
+}
+
+/// The leader stores no message, because too few replicas are in sync.
+pub(super) fn refuses_sends(set: &RaftStatus) -> Option<Finding> {
+    let (in_sync, needed) = (
+        set.replicas.iter().filter(|one| one.in_sync).count(),
+        set.send_rule().refused_below,
+    );
+    (set.leader_id != 0 && (1..needed).contains(&in_sync)).then(|| {
+        let text = format!(
+            "{IT}: sends are refused, because {MIN_IN_SYNC} demands {needed} replicas in sync, and the set has {in_sync}: start more replicas, or run {}",
+            lower(set, MIN_IN_SYNC, in_sync)
+        );
+        Finding::new(Level::Fail, "copies", text).code("tooFewInSync").arg("needed", needed)
     })
 }
 

@@ -175,8 +175,10 @@ fn of_set(state: &SetState<'_>) -> Vec<Finding> {
         (one_disk, true) => all.extend(one_disk),
         (one_disk, false) => all.extend(one_disk.into_iter().chain(shortfall(set))),
     }
+    all.extend(critical_machine(set));
+    all.extend(copies::refuses_sends(set));
     all.extend(copies::out_of_reach(set));
-    let copies = voters + usize::from(set.is_pair());
+    let copies = set.layout().copies().size();
     for one in &set.replicas {
         let host = one.peer_addr.rsplit_once(':').unwrap_or_default().0;
         let store = state.stores.get(&one.node_id);
@@ -223,6 +225,28 @@ fn voters(set: &RaftStatus) -> Finding {
     }
     let finding = Finding::new(level, "voters", text).code(code);
     finding.arg("up", reachable).arg("voters", voters)
+}
+
+/// A set that survives the loss of any voter, but not that of one machine. Replicas that all share a machine are a trial.
+pub fn critical_machine(set: &RaftStatus) -> Option<Finding> {
+    let layout = set.layout();
+    let is_meant_to_survive =
+        layout.voters().spare(|_| true) > Some(0) && layout.voting_machines().len() > 1;
+    let host = layout
+        .critical_machines()
+        .pop_first()
+        .filter(|host| is_meant_to_survive && !host.is_empty())?;
+    let step = match set.witness {
+        Some(_) => "name a witness on a third machine in raftWitness",
+        None => "move one of them with mqadmin moveReplica",
+    };
+    let text =
+        format!("{IT}: the loss of {host} stops writes, because several voters run there: {step}");
+    Some(
+        Finding::new(Level::Warn, "machines", text)
+            .code("criticalMachine")
+            .arg("host", host),
+    )
 }
 
 /// A master with one slave is healthy, but nobody takes over from it.
@@ -277,7 +301,7 @@ fn shortfall(set: &RaftStatus) -> Option<Finding> {
 fn replica(set: &RaftStatus, replica: &RaftReplica) -> Option<Finding> {
     let found = |level, text: &str| Finding::new(level, "replica", format!("{IT} {text}"));
     let (why, ms) = (&replica.restriction, replica.lag_ms);
-    let has_copy = replica.voter || set.is_pair();
+    let has_copy = set.layout().copies().contains(replica.node_id);
     Some(match replica {
         r if !r.reachable => found(Level::Warn, "is unreachable").code("replicaGone"),
         _ if !why.is_empty() => {

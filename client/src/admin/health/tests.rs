@@ -1,4 +1,5 @@
 mod copies;
+mod layouts;
 mod tiered;
 
 use super::*;

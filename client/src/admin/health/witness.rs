@@ -1,6 +1,6 @@
 //! Findings about a set's witness, and the replicas that it has recorded as in sync.
 
-use raftmq_remoting::body::{RaftReplica, RaftStatus};
+use raftmq_remoting::body::RaftStatus;
 
 use super::{Finding, IT, Level};
 
@@ -13,14 +13,6 @@ fn missing(set: &RaftStatus) -> Option<Finding> {
     );
     let finding = Finding::new(Level::Warn, "witness", text).code("witnessMissing");
     (set.voters.len() < 3).then(|| finding.arg("addr", addr))
-}
-
-fn demands_two_copies(set: &RaftStatus, leader: &RaftReplica) -> bool {
-    let setting = |key: &str| leader.settings.get(key).map(String::as_str);
-    set.needs_second_copy
-        || setting("ackQuorum") == Some("all")
-        || setting("allAckInSyncStateSet") == Some("true")
-        || setting("minInSyncReplicas").is_some_and(|least| least != "1")
 }
 
 /// Empty for a set without a witness.
@@ -62,7 +54,7 @@ pub(super) fn of_set(set: &RaftStatus) -> Vec<Finding> {
                  `mqstore recover-alone --accept-data-loss` goes on without these messages"
             ),
         ),
-        id if id == only.node_id && demands_two_copies(set, only) => (
+        id if id == only.node_id && set.send_rule().copies > 1 => (
             Level::Fail,
             "twoCopiesDemanded",
             format!(
@@ -86,7 +78,7 @@ pub(super) fn of_set(set: &RaftStatus) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use raftmq_remoting::body::RaftWitness;
+    use raftmq_remoting::body::{RaftReplica, RaftWitness};
 
     use super::super::{SetState, judge};
     use super::*;

@@ -12,11 +12,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use raftmq_remoting::layout::{Guarantees, Layout, ListedReplica};
 use raftmq_store::AppliedState;
 use raftmq_store::commitlog::FlushPolicy;
 
 use crate::environment::blocking;
 use crate::error::RaftError;
+use crate::log::role::Role;
 use crate::members::membership::NAMESPACE;
 use crate::options::{AckLevel, FlushMode, Policy};
 use crate::shared::Shared;
@@ -116,6 +118,34 @@ pub fn needs_second_copy(shared: &Shared, policy: &Policy) -> bool {
     SECOND_COPY.holds(state) || policy.needs_second_copy && has_more()
 }
 
+/// The demands on a send, from these settings and the log.
+pub fn guarantees(shared: &Shared, policy: &Policy) -> Guarantees {
+    Guarantees {
+        ack: configured_ack(policy, &shared.store.state),
+        needs_second_copy: needs_second_copy(shared, policy),
+        min_in_sync: policy.min_in_sync,
+        expects_witness: policy.witness.is_some(),
+    }
+}
+
+/// Only a single voter can serve in its first role, so until then a replica has the rules of one.
+fn layout_at_start(shared: &Shared) -> Layout<'_> {
+    let master = ListedReplica {
+        votes: true,
+        ..Default::default()
+    };
+    let slave = ListedReplica {
+        node_id: 1,
+        slave: true,
+        ..Default::default()
+    };
+    let slave = shared
+        .is_pair_master
+        .load(Ordering::Acquire)
+        .then_some(slave);
+    Layout::new([master].into_iter().chain(slave), None)
+}
+
 fn flush_policy(shared: &Shared) -> FlushPolicy {
     if shared.witness.single_copy.needs_fsync() {
         return FlushPolicy::Sync;
@@ -131,20 +161,15 @@ fn flush_policy(shared: &Shared) -> FlushPolicy {
 /// Puts the promises in force, after a change of the settings, the members or the log. It does not wait for the disk, so it
 /// leaves a change of the flush mode to [`record::run`].
 pub fn apply(shared: &Shared) {
-    // With a witness, as in a pair, a commit does not show that there is a second copy.
-    let has_witness = shared.role.borrow().witness.is_some();
     // Exclusive, so that of two callers the later one has the newer facts.
     let (policy, state) = (shared.policy.write(), &shared.store.state);
-    let is_only_voter = shared.eligibility.is_only_voter();
-    let awaits_witness = is_only_voter && policy.witness.is_some();
-    let needs_more = shared.is_pair_master.load(Ordering::Acquire)
-        || (is_only_voter || has_witness) && needs_second_copy(shared, &policy)
-        || (awaits_witness || has_witness) && policy.min_in_sync > 1;
-    let level = match configured_ack(&policy, state) {
-        AckLevel::Majority if needs_more => AckLevel::All,
-        level => level,
-    };
-    shared.proposer.set_ack_level(level);
+    let role = shared.promises.last_members.lock().clone();
+    let layout = role
+        .as_deref()
+        .map_or_else(|| layout_at_start(shared), Role::layout);
+    shared
+        .proposer
+        .set_ack_level(layout.send_rule(guarantees(shared, &policy)).level);
 
     let is_missing = |p: &Promise| p.asked_in(&policy.settings) == Some(false) && p.holds(state);
     let lacks = [AUTHENTICATION, AUTHORIZATION].iter().any(is_missing);
