@@ -191,6 +191,4 @@ impl<'a> Layout<'a> {
 }
 
 #[cfg(test)]
-mod former_rules;
-#[cfg(test)]
 mod tests;
