@@ -11,6 +11,15 @@ use super::plan::{FOUNDERS, Plan};
 pub const EXTERNAL_PORT: u16 = 10911;
 const EVERY_HOUR: &str = "00;01;02;03;04;05;06;07;08;09;10;11;12;13;14;15;16;17;18;19;20;21;22;23";
 
+/// Why the machines of `--cluster` have `--join` in their line.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Join {
+    /// They have returned after `promoteStandby`.
+    Standby,
+    /// The promoted standby is the first of them.
+    FirstHost,
+}
+
 /// The brokers' settings. A change reaches a broker at its next start.
 pub struct Settings {
     pub setup: Setup,
@@ -23,8 +32,9 @@ pub struct Settings {
     pub is_first_start: bool,
     /// The single broker has got two more replicas.
     pub has_grown: bool,
-    /// The first site has returned after `promoteStandby`, and keeps `--join` in its line.
-    pub joins_standby: bool,
+    pub join: Option<Join>,
+    /// In the layout with a standby, the machines of `--cluster` and the machine of `--standby`.
+    pub sites: ([usize; FOUNDERS], usize),
     pub has_secret: bool,
     /// `peerAuth=accept`, while the secret is being added.
     pub is_secret_optional: bool,
@@ -42,7 +52,8 @@ impl Settings {
             balancer,
             is_first_start: true,
             has_grown: false,
-            joins_standby: false,
+            join: None,
+            sites: ([0, 1, 2], FOUNDERS),
             has_secret: plan.setup.has_secret(),
             is_secret_optional: false,
             old_bin_dir: plan.old_bin_dir.clone(),
@@ -85,10 +96,14 @@ impl Settings {
             let list = hosts[..FOUNDERS].join(",");
             line.extend(["--cluster".to_owned(), list, "--secret".to_owned(), secret]);
         } else if layout == Layout::Standby {
-            let list = hosts[..FOUNDERS].join(",");
+            let (first_site, standby) = self.sites;
+            let list = first_site.map(|one| hosts[one].as_str()).join(",");
             line.extend(["--cluster".to_owned(), list, "--secret".to_owned(), secret]);
-            line.extend(["--standby".to_owned(), hosts[FOUNDERS].clone()]);
-            line.extend((self.joins_standby && machine < FOUNDERS).then(|| "--join".to_owned()));
+            let join = self.join.filter(|_| machine != standby);
+            if join != Some(Join::FirstHost) {
+                line.extend(["--standby".to_owned(), hosts[standby].clone()]);
+            }
+            line.extend(join.map(|_| "--join".to_owned()));
         } else if layout == Layout::Witness {
             let (list, witness) = (hosts[..2].join(","), hosts[FOUNDERS].clone());
             line.extend(["--cluster".to_owned(), list, "--secret".to_owned(), secret]);

@@ -195,7 +195,8 @@ impl Clients {
                 _tasks: JoinSet::from_iter([own_offsets::consume(consumer, group, history)]),
             });
         } else if group.protocol == Protocol::Remoting {
-            let consumer = remoting::consume(&self.config, group, history);
+            let retries = matches!(self.setup.layout, Layout::Witness | Layout::Standby);
+            let consumer = remoting::consume(&self.config, group, retries, history);
             return consumer.await.map(Consumer::Push);
         }
         let consume = |topic: &Topic| self.grpc.clone().consume(group, *topic, history.clone());

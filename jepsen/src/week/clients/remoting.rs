@@ -132,9 +132,11 @@ impl Transport for RemotingProducer {
 }
 
 /// Starts the consumer of a group. Without an offset at the broker it begins at a queue's end, as RocketMQ's clients do.
+/// With `retries` it sends delayed messages back at their first delivery, for which no step waits.
 pub async fn consume(
     config: &ClientConfig,
     group: Group,
+    retries: bool,
     history: Arc<History>,
 ) -> Result<PushConsumer, ClientError> {
     let mut push = PushConfig::new(&config.namesrv_addrs, group.name);
@@ -145,7 +147,12 @@ pub async fn consume(
     for topic in group.topics {
         push = push.subscribe(topic.name(), "*")?;
     }
-    let listener = move |messages| {
+    let listener = move |messages: Vec<ReceivedMessage>| {
+        let is_first =
+            |one: &ReceivedMessage| one.topic == Topic::Delayed.name() && one.reconsume_times == 0;
+        if retries && messages.iter().all(is_first) {
+            return std::future::ready(ConsumeStatus::Later);
+        }
         record(&history, group, messages);
         std::future::ready(ConsumeStatus::Success)
     };

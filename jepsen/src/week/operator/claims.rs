@@ -35,6 +35,10 @@ fn expected_warnings(cluster: &Cluster, model: &Model) -> Vec<&'static str> {
     if model.has_done(Step::DamageBackup) || model.has_done(Step::LoseObject) {
         parts.push("lost or damaged");
     }
+    // A power cut may take messages that the standby has. The history allows their loss, so they are not sent again.
+    if model.has_done(Step::PowerAll) || model.has_done(Step::Power) {
+        parts.push("that the first site has lost");
+    }
     if model.is_upgrading {
         parts.push("the replicas run different versions");
     }

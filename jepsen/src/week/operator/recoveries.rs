@@ -47,7 +47,7 @@ impl Operator<'_> {
                     .await?;
             }
             Step::RecoverAlone => self.recover_alone(machine).await?,
-            Step::LoseSite | Step::CutSite => self.lose_site(step).await?,
+            Step::LoseSite | Step::CutSite => self.lose_site(step, machine).await?,
             Step::Promote => {
                 let (step, machine) = self.promote(machine).await?;
                 return Ok(PlannedStep {
@@ -155,7 +155,7 @@ impl Operator<'_> {
         let mut machines = Vec::from_iter(0..self.model.machines);
         // With the standby's copy the operator would run `promoteStandby` instead.
         machines.extend(self.model.has_standby().then_some(REMOTE));
-        self.cluster.settings.lock().joins_standby = false;
+        self.cluster.settings.lock().join = None;
         self.cluster.kill_each(&machines);
         for machine in machines.into_iter().filter(|m| Some(*m) != survivor) {
             self.cluster.wipe(machine)?;
@@ -183,10 +183,12 @@ impl Operator<'_> {
         self.cluster.mqstore(&args).await
     }
 
-    fn replica_name(&self, machine: usize) -> String {
-        match self.cluster.settings.lock().is_slave(machine) {
+    pub(super) fn replica_name(&self, machine: usize) -> String {
+        let settings = self.cluster.settings.lock();
+        let position = settings.sites.0.iter().position(|one| *one == machine);
+        match settings.is_slave(machine) {
             true => format!("slave{machine}"),
-            false => format!("n{machine}"),
+            false => format!("n{}", position.unwrap_or(machine)),
         }
     }
 

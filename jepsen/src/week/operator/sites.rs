@@ -12,6 +12,7 @@ use super::{Operator, REMOTE, TRAFFIC};
 use crate::week::cluster::{RECOVERY_LIMIT, StepError};
 use crate::week::history::Schedule;
 use crate::week::plan::{FOUNDERS, Step};
+use crate::week::settings::Join;
 
 /// The batch job alone sends more than this link carries, so the standby falls behind.
 const SLOW_LINK_BYTES: u64 = 200_000;
@@ -31,7 +32,29 @@ impl Operator<'_> {
                 cluster.action(&format!("machine {REMOTE} loses power"));
                 cluster.machines.lock().cut_power(&[REMOTE])?;
             }
-            Step::CutWitness | Step::CutStandby => self.cut_remote_link()?,
+            Step::CutWitness => self.cut_remote_link()?,
+            Step::CutStandby => {
+                if cluster
+                    .has_option("mqadmin", "promoteStandby", "--dry-run")
+                    .await?
+                {
+                    cluster
+                        .mqadmin(&format!("{} --dry-run", self.promotion()))
+                        .await?;
+                }
+                self.cut_remote_link()?;
+                sleep(TRAFFIC).await;
+                if cluster
+                    .try_mqadmin(&format!("{} -y", self.promotion()))
+                    .await?
+                    .status
+                    .success()
+                {
+                    return Err(StepError::Product(
+                        "promoteStandby succeeds beside running leaders".to_owned(),
+                    ));
+                }
+            }
             Step::SlowStandby => {
                 cluster.action(&format!("the link to machine {REMOTE} is slow"));
                 let faults = PacketFaults {
@@ -56,9 +79,28 @@ impl Operator<'_> {
     }
 
     fn cut_remote_link(&self) -> Result<(), TestbedError> {
-        let text = format!("machine {REMOTE} is cut off from the other brokers");
-        self.cluster.action(&text);
-        self.cluster.machines.lock().cut_off(REMOTE, 0..FOUNDERS)
+        let (first_site, remote) = self.sites();
+        self.cluster.action(&format!(
+            "machine {remote} is cut off from the other brokers"
+        ));
+        let mut others = first_site.into_iter();
+        others.try_for_each(|other| {
+            self.cluster
+                .machines
+                .lock()
+                .cut_off(remote, other..other + 1)
+        })
+    }
+
+    fn sites(&self) -> ([usize; FOUNDERS], usize) {
+        self.cluster.settings.lock().sites
+    }
+
+    fn promotion(&self) -> String {
+        format!(
+            "promoteStandby -n {}",
+            self.cluster.name_server(self.sites().1)
+        )
     }
 
     /// `check` has claimed nothing here, so a stall is a failure of the step.
@@ -72,13 +114,66 @@ impl Operator<'_> {
         }
     }
 
-    /// Loses the first site, promotes the standby, and returns to three empty machines.
-    pub(super) async fn lose_site(&self, step: Step) -> Result<(), StepError> {
-        let (cluster, first_site) = (self.cluster, Vec::from_iter(0..FOUNDERS));
+    /// Loses the first site, promotes the standby, and returns to three empty machines. [`Step::LoseSite`] describes the variants.
+    pub(super) async fn lose_site(&self, step: Step, variant: usize) -> Result<(), StepError> {
         let in_sync_ms = match self.model.is_degraded() {
             true => self.healthy_ms,
             false => machine_ms(),
         };
+        self.promote_standby(step, in_sync_ms).await?;
+        // The failback also follows a stall, because the old directories must not start again.
+        let served = self.require_progress("after promoteStandby").await;
+        let ([a, b, c], standby) = self.sites();
+        match variant {
+            1 if served.is_ok() => self.start_old_site().await?,
+            2 if served.is_ok() => {
+                self.join(Join::FirstHost, ([standby, a, b], c)).await?;
+                self.require_progress("at the second site").await?;
+                self.promote_standby(step, machine_ms()).await?;
+                return self.join(Join::FirstHost, ([c, a, b], standby)).await;
+            }
+            _ => {}
+        }
+        served.and(self.join(Join::Standby, self.sites()).await)
+    }
+
+    /// The old machines learn of their successor, and then restart while it is down. What they acknowledge is lost.
+    async fn start_old_site(&self) -> Result<(), StepError> {
+        let (cluster, (first_site, standby)) = (self.cluster, self.sites());
+        self.end_machine_faults().await?;
+        cluster.settings.lock().join = None;
+        cluster.start_each(&first_site)?;
+        sleep(2 * TRAFFIC).await;
+        cluster.kill(standby);
+        cluster.kill_each(&first_site);
+        cluster.start_each(&first_site)?;
+        sleep(3 * TRAFFIC).await;
+        cluster.kill_each(&first_site);
+        Ok(cluster.start(standby)?)
+    }
+
+    /// Empties the lost machines, and starts all with the lines for these sites.
+    async fn join(&self, join: Join, sites: ([usize; FOUNDERS], usize)) -> Result<(), StepError> {
+        let (cluster, (lost, promoted)) = (self.cluster, self.sites());
+        lost.iter().try_for_each(|machine| cluster.wipe(*machine))?;
+        self.end_machine_faults().await?;
+        cluster.settings.lock().join = Some(join);
+        cluster.settings.lock().sites = sites;
+        if join == Join::FirstHost {
+            cluster.kill(promoted);
+            cluster.start(promoted)?;
+        }
+        cluster.start_each(&lost)?;
+        for set in &self.sets {
+            for machine in sites.0 {
+                self.wait_for_replica(set, machine, true).await?;
+            }
+        }
+        self.wait_for_standby().await
+    }
+
+    async fn promote_standby(&self, step: Step, in_sync_ms: i64) -> Result<(), StepError> {
+        let (cluster, (first_site, _)) = (self.cluster, self.sites());
         // A lost site is silent: it does not even refuse connections.
         self.cut_remote_link()?;
         if step == Step::CutSite {
@@ -90,7 +185,7 @@ impl Operator<'_> {
             cluster.machines.lock().cut_power(&first_site)?;
             sleep(TRAFFIC).await;
         }
-        let promote = format!("promoteStandby -n {} -y", cluster.name_server(REMOTE));
+        let promote = format!("{} -y", self.promotion());
         let mut output = cluster.try_mqadmin(&promote).await?;
         if !output.status.success() && output.text.contains(ACCEPT) {
             output = cluster.try_mqadmin(&format!("{promote} {ACCEPT}")).await?;
@@ -100,21 +195,6 @@ impl Operator<'_> {
         if !text.contains(" --join") {
             let why = "promoteStandby prints no line for the first site".to_owned();
             return Err(StepError::Product(why));
-        }
-        let served = self.require_progress("after promoteStandby").await;
-
-        // The failback also follows a stall, because the old directories must not start again.
-        for &machine in &first_site {
-            cluster.wipe(machine)?;
-        }
-        self.end_machine_faults().await?;
-        cluster.settings.lock().joins_standby = true;
-        cluster.start_each(&first_site)?;
-        served?;
-        for set in &self.sets {
-            for &machine in &first_site {
-                self.wait_for_replica(set, machine, true).await?;
-            }
         }
         Ok(())
     }
@@ -126,7 +206,11 @@ impl Operator<'_> {
         }
         let began = Instant::now();
         for set in &self.sets {
-            while self.wait_for_replica(set, REMOTE, false).await?.voter {
+            while self
+                .wait_for_replica(set, self.sites().1, false)
+                .await?
+                .voter
+            {
                 if began.elapsed() > RECOVERY_LIMIT {
                     return Err(StepError::Product(format!("the standby votes in {set}")));
                 }

@@ -188,6 +188,7 @@ impl Model {
                     matches!(self.lasting, Some((ShortDisk, other)) if other != machine);
                 is_slave && is_running && is_settled && !only_copy
             }
+            NewAddress | Replace if self.layout == Layout::Witness => is_healthy,
             NewAddress | Replace | SlowDns => is_three && is_healthy,
             FillDisk => has_replicas && is_healthy,
             LoseObject => self.bucket == Bucket::Up && can_damage && !self.has_cold_messages,

@@ -133,11 +133,12 @@ pub enum Step {
     KillStandby,
     /// Fault: the standby comes back with an empty disk.
     WipeStandby,
-    /// Fault: the link to the standby is cut for a while.
+    /// Fault: the link to the standby is cut for a while. promoteStandby must refuse.
     CutStandby,
     /// Fault: the link to the standby is slow for a while.
     SlowStandby,
-    /// Recovery: the first site loses power for good; promoteStandby; three empty machines start with --join.
+    /// Recovery: the first site loses power for good; promoteStandby; three empty machines start with --join. With @1 the
+    /// old machines return first. With @2 the cluster stays at the second site with a new standby, and later loses that site, too.
     LoseSite,
     /// Recovery: as lose-site, but the first site is cut off from the standby and serves until it is fenced.
     CutSite,
