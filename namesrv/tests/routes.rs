@@ -246,3 +246,29 @@ async fn clients_move_on_from_a_name_server_that_does_not_hear_a_master() {
     assert!(!connections[0].1.is_closed() && !connections[1].1.is_closed());
     assert!(f.route("silent").await.is_some(), "brokers stay connected");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_route_is_stale_while_only_a_follower_of_some_set_registers() {
+    use raftmq_remoting::header::extra::STALE_SET;
+
+    let f = start("scanNotActiveBrokerInterval=100").await;
+    f.register("heard", 0, "heard:1", 0).await;
+    for (id, stale) in [(1, Some("far")), (0, None)] {
+        let register = support::registration("far", id, &format!("far:1{id}"))
+            .with_ext("__RAFTMQ_MEMBERS", "2");
+        assert_eq!(
+            f.call(register.with_body(support::table(1, &[]).encode()))
+                .await
+                .code,
+            0
+        );
+        let reported = async {
+            while f.ask(105, &[("topic", "T1")]).await.ext.get(STALE_SET) != stale {
+                tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            }
+        };
+        tokio::time::timeout(std::time::Duration::from_secs(90), reported)
+            .await
+            .unwrap();
+    }
+}

@@ -202,7 +202,7 @@ impl GrpcDoor {
     ) -> Option<Broker> {
         let endpoints = match only {
             Some(only) => only.clone(),
-            None => replicas(self.others_first(data).as_ref().unwrap_or(data))?,
+            None => replicas(self.connected_replicas(data).as_ref().unwrap_or(data))?,
         };
         Some(Broker {
             name: data.broker_name.clone(),
@@ -211,28 +211,41 @@ impl GrpcDoor {
         })
     }
 
-    /// The members of a set with this process last, if its replica may be cut off from a leader that no name server in its reach
-    /// knows. A client stays with the first address that accepts a connection.
-    fn others_first(&self, data: &BrokerData) -> Option<BrokerData> {
+    /// The replicas of a set without those that may be cut off from its leader: this process's own, or the ones that it does not
+    /// hear as the leader. A client stays with an address that accepts its connection, and Java's chooses one at random.
+    fn connected_replicas(&self, data: &BrokerData) -> Option<BrokerData> {
         let sibling = self.siblings.get(&data.broker_name);
         let set = sibling.as_ref().map_or(&self.set, |sibling| &sibling.set);
+        // Otherwise the route is that of another set, perhaps of this one's successor.
+        data.broker_addrs
+            .values()
+            .find(|addr| **addr == set.client_addr)?;
         let role = set.replica.role();
         let is_cut_off = match role.serving {
             true => !set.replica.is_serving(),
             false => !set.replica.had_leader_within(CUT_OFF_AFTER),
         };
-        let is_first = data.broker_addrs.values().next() == Some(&set.client_addr);
         let has_others = role.voters.len() > 1 && !role.has_former_members();
-        (is_first && is_cut_off && has_others).then(|| {
-            let mut addrs = Vec::from_iter(
-                role.members_without_standbys()
-                    .map(|one| one.client_addr.clone()),
-            );
-            addrs.sort_by_key(|addr| *addr == set.client_addr);
-            BrokerData {
-                broker_addrs: (0..).zip(addrs).collect(),
-                ..BrokerData::default()
+        let mut addrs = Vec::from_iter(data.broker_addrs.values().cloned());
+        if is_cut_off && has_others {
+            // The name servers in its reach may know no other member.
+            for member in role.members_without_standbys() {
+                if !addrs.contains(&member.client_addr) {
+                    addrs.push(member.client_addr.clone());
+                }
             }
+            // A leader may have its lease again in a moment, and a standby may be promoted.
+            match role.serving || role.me.standby {
+                true => addrs.sort_by_key(|addr| *addr == set.client_addr),
+                false => addrs.retain(|addr| *addr != set.client_addr),
+            }
+        } else {
+            let silent = set.replica.silent_members(CUT_OFF_AFTER);
+            addrs.retain(|addr| !silent.contains(addr));
+        }
+        (!addrs.is_empty()).then(|| BrokerData {
+            broker_addrs: (0..).zip(addrs).collect(),
+            ..BrokerData::default()
         })
     }
 }

@@ -56,6 +56,8 @@ pub struct NamesrvHandler {
     known_sets: KnownSets,
     warm_up: warm_up::WarmUp,
     stale_connections: stale_routes::StaleConnections,
+    /// The result of [`RouteTable::set_without_topics`] at the last scan.
+    set_without_topics: Mutex<Option<String>>,
     /// Open connections by id, for notifications.
     channels: Mutex<AHashMap<u64, Channel>>,
     /// The brokers of replaced sets that still try to register.
@@ -131,6 +133,7 @@ impl NamesrvHandler {
             known_sets,
             warm_up: warm_up::WarmUp::default(),
             stale_connections: Mutex::default(),
+            set_without_topics: Mutex::default(),
             config: Arc::new(ArcSwap::from_pointee(config.with(&kept))),
             changes,
             kv,
@@ -159,6 +162,7 @@ impl NamesrvHandler {
             .into_iter()
             .for_each(|change| self.notify(change));
         self.known_sets.forget_absent(&self.routes, now);
+        *self.set_without_topics.lock() = self.routes.set_without_topics();
         self.close_stale_connections(now);
     }
 

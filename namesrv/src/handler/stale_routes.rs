@@ -19,16 +19,19 @@ const QUIET_TIME: Duration = Duration::from_millis(500);
 pub(super) type StaleConnections = Mutex<AHashMap<u64, Instant>>;
 
 impl NamesrvHandler {
-    /// Returns a set of the route whose master is overdue, and notes that the connection is to be closed.
+    /// Returns a set whose master is overdue, and notes that the connection is to be closed.
     pub(super) fn note_route(&self, connection: u64, route: &TopicRouteData) -> Option<String> {
         let now = Instant::now();
         let stale = (route.broker_datas.iter().map(|set| &set.broker_name))
             .find(|set| (self.routes).is_master_overdue(set, self.known_sets.period_of(set), now));
+        let stale = stale
+            .cloned()
+            .or_else(|| self.set_without_topics.lock().clone());
         let mut connections = self.stale_connections.lock();
         if stale.is_some() || connections.contains_key(&connection) {
             connections.insert(connection, now);
         }
-        stale.cloned()
+        stale
     }
 
     pub(super) fn close_stale_connections(&self, now: Instant) {

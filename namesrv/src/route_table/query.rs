@@ -34,6 +34,21 @@ impl RouteTable {
         })
     }
 
+    /// A set of which only followers have registered, for longer than an election. Its topics are unknown, so any route may lack it.
+    pub(crate) fn set_without_topics(&self) -> Option<String> {
+        let state = self.state.read();
+        let mut sets = state
+            .sets
+            .values()
+            .filter(|set| set.last_leader.is_none() && set.has_missed_fail_over());
+        let set = sets.find(|set| {
+            set.members
+                .values()
+                .any(|one| one.claim.members > 1 && !one.is_slave && !one.is_standby)
+        })?;
+        Some(set.name.to_string())
+    }
+
     /// The brokers and queues of a topic. None: no broker has it. With `acting_master`, the lowest id of a set without master appears as id 0, if
     /// the set has asked for it and its queues are not writable.
     pub fn route(&self, topic: &str, acting_master: bool) -> Option<TopicRouteData> {

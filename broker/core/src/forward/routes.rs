@@ -180,7 +180,9 @@ impl Routes {
         {
             return Ok(route);
         }
-        let route = Arc::new(self.ask(name_servers, topic, for_client).await?);
+        let mut route = self.ask(name_servers, topic, for_client).await?;
+        self.add_cut_off_sets(&mut route, topic, for_client).await;
+        let route = Arc::new(route);
         let mut topics = cache.lock();
         if topics.len() >= MAX_ROUTES {
             topics.retain(|_, (_, at)| at.elapsed() < FRESH);
@@ -189,6 +191,45 @@ impl Routes {
             topics.insert(topic.to_owned(), (route.clone(), Instant::now()));
         }
         Ok(route)
+    }
+
+    /// Looks at all name servers for the sets of this process that a route lacks, and whose leaders it does not hear. The first name
+    /// server may be cut off from them, too.
+    async fn add_cut_off_sets(&self, route: &mut TopicRouteData, topic: &str, for_client: bool) {
+        let siblings = self.set.siblings();
+        let leaderless = siblings
+            .iter()
+            .chain([&self.set])
+            .filter(|set| !set.replica.hears_leader() && set.state().topic(topic).is_some());
+        let mut missing = Vec::from_iter(leaderless.map(|set| set.config().name.clone()));
+        missing.retain(|name| route.queue_datas.iter().all(|one| one.broker_name != *name));
+        let name_servers = self.set.name_servers();
+        if missing.is_empty() || name_servers.len() < 2 {
+            return;
+        }
+        let missing = &missing;
+        let query = |name_server| {
+            Box::pin(async move {
+                let mut found = self.ask(vec![name_server], topic, for_client).await?;
+                found
+                    .queue_datas
+                    .retain(|one| missing.contains(&one.broker_name));
+                found
+                    .broker_datas
+                    .retain(|one| missing.contains(&one.broker_name));
+                Some(found)
+                    .filter(|found| !found.queue_datas.is_empty())
+                    .ok_or(NoRoute::Unknown)
+            })
+        };
+        if let Ok((found, _)) = select_ok(name_servers.into_iter().map(query)).await {
+            route.broker_datas.extend(found.broker_datas);
+            route.queue_datas.extend(found.queue_datas);
+            // gRPC producers hash a message group over the queues in this order.
+            route
+                .queue_datas
+                .sort_by(|a, b| a.broker_name.cmp(&b.broker_name));
+        }
     }
 
     /// The route of a topic that was asked for before, perhaps long ago.
@@ -325,6 +366,17 @@ impl Routes {
         let Some(addr) = broker.broker_addrs.values().next() else {
             return false;
         };
+        // This machine may be cut off from that member.
+        let has_member = |set: &Arc<BrokerSet>| {
+            set.replica
+                .role()
+                .members
+                .iter()
+                .any(|one| one.client_addr == *addr)
+        };
+        if self.set.siblings().iter().any(has_member) {
+            return true;
+        }
         let known = self.kinds.lock().get(addr).copied();
         if let Some((ours, until)) = known
             && Instant::now() < until
