@@ -3,7 +3,7 @@
 use anyhow::bail;
 use raftmq_client::Admin;
 use raftmq_client::admin::health::{self, Level, SetState};
-use raftmq_client::admin::members::restart_obstacle;
+use raftmq_client::admin::members::{restart_obstacle, witness_restart_obstacle};
 use raftmq_remoting::body::{RaftReplica, RaftStatus, RaftWitness};
 
 use crate::brokers;
@@ -30,9 +30,15 @@ pub struct Args {
     /// Shows all columns, even on a terminal
     #[arg(long)]
     wide: bool,
-    /// Fails unless each set has a leader, and all its voters, slaves and its witness take part
-    #[arg(long)]
-    require_healthy: bool,
+    /// Fails while the restart of a broker or a witness would put a set at risk. Standbys do not count
+    #[arg(long, value_name = "broker|witness", value_enum)]
+    may_restart: Option<Restarted>,
+}
+
+#[derive(Clone, Copy, PartialEq, clap::ValueEnum)]
+enum Restarted {
+    Broker,
+    Witness,
 }
 
 /// # Errors
@@ -41,7 +47,10 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let ask = async |addr: &str| admin.raft_status(addr).await;
     let columns = Columns::of(args.wide);
     let obstacle = |set: &RaftStatus| {
-        let why = restart_obstacle(set).filter(|_| args.require_healthy)?;
+        let why = match args.may_restart? {
+            Restarted::Broker => restart_obstacle(set)?,
+            Restarted::Witness => witness_restart_obstacle(set)?,
+        };
         Some(format!("{}: {why}", set.set))
     };
     let addrs = match (&args.addr, &args.broker) {
@@ -65,6 +74,8 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     for set in sets::of_cluster(&known, args.cluster.as_deref())? {
         match sets::status(&set.addrs, ask).await {
             Ok(status) => answered.push(status),
+            // A set without a status is down, or is one of RocketMQ.
+            Err(_) if args.may_restart == Some(Restarted::Witness) => {}
             Err(e) => silent.push(format!("{}: {e:#}", set.name)),
         }
     }

@@ -75,11 +75,24 @@ pub fn obstacle(replica: &RaftReplica) -> Option<String> {
 
 /// Why a rolling restart has to wait for this set. It waits for no member on which the set does not rely, such as a standby.
 pub fn restart_obstacle(set: &RaftStatus) -> Option<String> {
+    match set.witness.as_ref().filter(|witness| !witness.reachable) {
+        Some(witness) => Some(format!("the witness at {} is unreachable", witness.addr)),
+        None => unhealthy_replica(set),
+    }
+}
+
+/// Why the restart of a witness has to wait for this set. The witness's own state does not count, because the restart may repair it.
+pub fn witness_restart_obstacle(set: &RaftStatus) -> Option<String> {
+    unhealthy_replica(set).filter(|_| {
+        set.witness
+            .as_ref()
+            .is_some_and(|witness| witness.reachable)
+    })
+}
+
+fn unhealthy_replica(set: &RaftStatus) -> Option<String> {
     if set.leader_id == 0 {
         return Some("it has no leader".to_owned());
-    }
-    if let Some(witness) = set.witness.as_ref().filter(|witness| !witness.reachable) {
-        return Some(format!("the witness at {} is unreachable", witness.addr));
     }
     let copies = set.layout().copies();
     set.replicas

@@ -385,7 +385,10 @@ pub async fn of_set(shared: &Shared) -> SetStatus {
         replicas: replicas.collect(),
         set_version,
         wanted_voters: wanted(shared),
-        promised: promises::promised(&shared.store.state),
+        promised: promises::promised(&shared.store.state)
+            .into_iter()
+            .chain(promises::inherited_ack(&policy, &shared.store.state))
+            .collect(),
         needs_second_copy: guarantees.ack != AckLevel::Leader && guarantees.needs_second_copy,
         had_slave: promises::had_slave(&shared.store.state),
         witness: witness.clone(),

@@ -171,6 +171,7 @@ impl RaftStatus {
             let mut replicas = leader.into_iter().chain(&self.replicas);
             replicas
                 .find_map(|one| one.settings.get(key))
+                .or(self.promised.get(key))
                 .map_or("", String::as_str)
         };
         self.layout().send_rule(Guarantees {

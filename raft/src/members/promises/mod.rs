@@ -89,6 +89,15 @@ pub fn promised(state: &AppliedState) -> BTreeMap<String, String> {
     (holding.map(|promise| (promise.key.to_owned(), promise.value.to_owned()))).collect()
 }
 
+/// The level that a slave takes from the log, as a setting, unless it is the default. Its own settings do not show it.
+pub fn inherited_ack(policy: &Policy, state: &AppliedState) -> Option<(String, String)> {
+    let is_inherited = policy.takes_masters_ack && logged_ack(state)? != AckLevel::Majority;
+    Some((
+        "ackQuorum".to_owned(),
+        state.kv(NAMESPACE, ACK).filter(|_| is_inherited)?,
+    ))
+}
+
 fn logged_ack(state: &AppliedState) -> Option<AckLevel> {
     let word = state.kv(NAMESPACE, ACK)?;
     let known = LEVELS.iter().find(|(_, known)| *known == word);

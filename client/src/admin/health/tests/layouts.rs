@@ -62,3 +62,14 @@ fn a_promoted_standby_that_refuses_sends_is_a_failure_with_its_command() {
     assert!(how_to_accept_one_copy(&set).unwrap().contains(command));
     assert!(failures(set).concat().contains(command));
 }
+
+#[test]
+fn a_promoted_slave_has_the_level_of_its_former_master() {
+    let mut set = with_witness("c:2", &[1], &[("minInSyncReplicas", "2")]);
+    (set.witness, set.configured_witness, set.voters) = (None, None, vec![1]);
+    set.replicas.pop();
+    assert!(failures(set.clone()).is_empty());
+    set.promised
+        .insert("ackQuorum".to_owned(), "all".to_owned());
+    assert!(failures(set).concat().contains("sends are refused"));
+}
