@@ -25,6 +25,7 @@ mod life;
 mod peer_address;
 pub mod rejoin;
 mod removed_sets;
+mod replica_name;
 pub mod second_site;
 pub mod settings;
 mod survey;

@@ -9,7 +9,7 @@ use raftmq_remoting::settings_text::{Pair, trim};
 use raftmq_server::settings::asks_for_security;
 
 use super::held::{HeldSet, HeldSets};
-use super::{directories, peer_address};
+use super::{directories, peer_address, replica_name};
 
 /// Sets of one process. Each has threads, files and memory of its own.
 pub const MAX_SETS: usize = 32;
@@ -427,7 +427,8 @@ fn sets_of(said: &Said, notes: &mut Notes) -> Result<(Vec<SetSettings>, Root), B
     }
     let mut sets = sets_in(said, &base, &mut held, notes)?;
     let configs: Vec<_> = sets.iter().map(|set| &set.config).collect();
-    if peer_address::follow(&mut held, &base, &configs) {
+    let has_moved = peer_address::follow(&mut held, &base, &configs);
+    if replica_name::follow(&mut held, &configs) || has_moved {
         sets = sets_in(said, &base, &mut held, notes)?;
     }
     let (held, said) = (Some(held), said.clone());

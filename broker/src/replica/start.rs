@@ -187,7 +187,8 @@ async fn serve(
     if !wanted.is_empty() && !name.is_empty() && wanted != name {
         tracing::warn!(
             raft_self_id = wanted,
-            "this directory belongs to the replica {name}, which keeps its name"
+            "this directory belongs to the replica {name}. It takes the name in raftSelfId once no other member has that, \
+             unless it is a slave, is named in preferredLeaderId, or runs with --bootstrap"
         );
     }
     let (cluster_id, log_start) = (replica.cluster_id(), replica.local_start());

@@ -147,8 +147,9 @@ async fn admit(
     if let Some(why) = conflict(shared, request) {
         return Err(ChangeError::Refused(why));
     }
-    let known = member_of(request, &applied_membership(shared, raft, term)?.membership);
-    let is_unchanged = |node: &Node| *node == as_requested(shared, node.clone(), request);
+    let members = applied_membership(shared, raft, term)?.membership;
+    let known = member_of(request, &members);
+    let is_unchanged = |node: &Node| *node == as_requested(shared, &members, node.clone(), request);
     if let Some((id, node)) = known.as_ref().filter(|(_, node)| is_unchanged(node)) {
         return Ok(Admission::Member(*id, node.name.clone()));
     }
@@ -166,8 +167,12 @@ async fn admit(
     let _one_at_a_time = shared.changing.lock().await;
     let before = final_membership(shared, raft, term)?;
     if let Some((id, node)) = member_of(request, &before.membership) {
+        let old_name = node.name.clone();
+        let node = as_requested(shared, &before.membership, node, request);
         let name = node.name.clone();
-        let node = as_requested(shared, node, request);
+        if name != old_name {
+            tracing::warn!(old_name, name, "a member takes the name of its settings");
+        }
         tracing::info!(
             name,
             peer = node.peer_addr,
@@ -183,8 +188,32 @@ async fn admit(
     add_learner(shared, raft, before, request).await
 }
 
-/// A member with the addresses of its request. It becomes a slave if it says so, and then stays one.
-fn as_requested(shared: &Shared, mut node: Node, request: &pb::JoinRequest) -> Node {
+/// Whether the member named `old` gets the name in its request. Otherwise a restored store or a promoted standby would keep a name
+/// that another machine needs. A slave's name only follows from its `brokerId`, and `preferredLeaderId` must keep its meaning.
+pub fn takes_name<'a>(
+    shared: &Shared,
+    old: &str,
+    request: &pb::JoinRequest,
+    mut taken: impl Iterator<Item = &'a String>,
+) -> bool {
+    let is_preferred = shared.policy.read().preferred_leader.as_deref() == Some(old);
+    !request.name.is_empty()
+        && request.slave_id.is_none()
+        && (request.standby || !is_preferred)
+        && taken.all(|name| *name != request.name)
+}
+
+/// A member with the addresses and the name of its request. It becomes a slave if it says so, and then stays one.
+fn as_requested(
+    shared: &Shared,
+    members: &Membership,
+    mut node: Node,
+    request: &pb::JoinRequest,
+) -> Node {
+    let taken = replicas(members).map(|(_, other)| &other.name);
+    if takes_name(shared, &node.name, request, taken) {
+        node.name.clone_from(&request.name);
+    }
     node.peer_addr.clone_from(&request.peer_addr);
     node.client_addr.clone_from(&request.client_addr);
     if let Some(id) = request.slave_id
@@ -329,7 +358,7 @@ async fn add_learner(
         incarnation: request.incarnation.clone(),
         ..Node::default()
     };
-    let node = as_requested(shared, node, request);
+    let node = as_requested(shared, &before.membership, node, request);
     tracing::info!(
         name,
         id,
@@ -350,7 +379,8 @@ fn former_self(
     shared.policy.read().witness.as_ref()?;
     let mut nodes = replicas(membership).map(|(_, node)| node);
     let former = nodes.find(|node| node.peer_addr == request.peer_addr)?;
-    Some(former.name.clone())
+    // A standby never takes the place of a voter.
+    (former.standby || !request.standby).then(|| former.name.clone())
 }
 
 /// The name of the configured master of a set with slaves, if its directory does not answer. A master's file names no replica,

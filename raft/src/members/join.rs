@@ -2,7 +2,7 @@
 //!
 //! - An empty directory asks all known peer addresses until the leader has made it a learner. The addresses come from
 //!   its peer list and, through the broker, from the name servers.
-//! - A member whose addresses differ from the membership tells the leader. When a majority was restarted at other
+//! - A member whose addresses or name differ from the membership tells the leader. When a majority was restarted at other
 //!   addresses at once, there is no leader. So other members that do not answer at the address in the membership are
 //!   tried at the address in `raftPeers`.
 //! - A member that hears from no leader asks the others whether it is still a member. If it was removed, it notes that
@@ -80,7 +80,11 @@ fn request(shared: &Shared, cluster_id: String, incarnation: String) -> pb::Join
     }
     pb::JoinRequest {
         set: options.set.clone(),
-        name: options.self_name.clone(),
+        // With `--bootstrap` the name may be a mere default, which renames no member.
+        name: match options.bootstrap {
+            true => String::new(),
+            false => options.self_name.clone(),
+        },
         incarnation,
         peer_addr: shared.told_peer_addr.lock().clone(),
         client_addr: options.client_advertise.clone(),
@@ -216,16 +220,19 @@ fn accept(
 
 /// Tells the leader a new address of this member, and finds out when it was removed, for the life of the replica.
 pub async fn stay(shared: Arc<Shared>, raft: Raft, call: Call) {
+    let wanted = request(&shared, call.cluster_id.clone(), String::new());
     let mut reminder = master_gone::Reminder::default();
     // An operator waits until a promoted standby has its address in the membership.
     let mut early = std::iter::repeat_n(LOOK / 10, 10).filter(|_| shared.options.policy.standby);
     loop {
         tokio::time::sleep(early.next().unwrap_or(LOOK)).await;
         let role = shared.role.borrow().clone();
+        let names = role.members.iter().map(|member| &member.name);
         let moved = role.me.node_id == call.from
             && role.members.iter().any(|m| m.node_id == call.from)
             && (role.me.peer_addr != *shared.told_peer_addr.lock()
                 || role.me.client_addr != shared.options.client_advertise
+                || admission::takes_name(&shared, &role.me.name, &wanted, names)
                 || has_new_slave_id(&shared, &role.me)
                 || standby::has_new_setting(&shared, &role.me));
         let lonely = !role.leads()
@@ -396,7 +403,12 @@ fn save_members(shared: &Shared, is_retry: bool) -> raftmq_store::Result<()> {
         return Ok(());
     }
     match &mut identity.membership {
-        Some(belongs) if is_retry || belongs.members != members => belongs.members = members,
+        Some(belongs) if is_retry || belongs.members != members => {
+            if let Some((_, own)) = members.iter().find(|(id, _)| *id == belongs.node_id) {
+                belongs.name.clone_from(&own.name);
+            }
+            belongs.members = members;
+        }
         _ => return Ok(()),
     }
     identity.save(
