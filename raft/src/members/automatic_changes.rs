@@ -8,7 +8,8 @@
 //!    the number is odd.
 //! 4. A promoted [standby](super::standby) gives its vote to a learner.
 //! 5. With `replicaEvictAfterMs`, a learner takes the place of a voter that was silent for so long, while a majority
-//!    answers. The old voter becomes a learner if it comes back.
+//!    answers. The old voter becomes a learner if it comes back. Beside a witness, a third replica that is due a vote
+//!    does so without that setting.
 //!
 //! Before these it adds or replaces the set's [`witness`]. A third voter takes the place of the witness. No step gives a standby
 //! a vote.
@@ -28,7 +29,8 @@ use crate::log::lag::FollowerProgress;
 use crate::log::types::{replicas, voting_replicas};
 use crate::members::log_ranges::progress_of_learners;
 use crate::members::membership::{
-    AppliedMembership, MembershipChange, SILENT, applied_membership, commit, has_caught_up,
+    AppliedMembership, CAUGHT_UP, MembershipChange, SILENT, applied_membership, commit,
+    has_caught_up,
 };
 use crate::members::{pair, transfer, voter_count, witness};
 use crate::shared::Shared;
@@ -91,8 +93,8 @@ fn next_step(
             !voters.iter().any(|v| members.get(v) == name)
         })
         .collect();
-    // A witness is not given up for a set in which one of three voters is down already.
-    let keeps_witness = witness.is_some() && voters.iter().any(|id| silent(id, SILENT));
+    // A witness is not given up for a set in which one of three voters may be down already.
+    let keeps_witness = witness.is_some() && voters.iter().any(|id| silent(id, CAUGHT_UP));
     if wanted > voters.len() && !keeps_witness {
         let mut take = (wanted - voters.len()).min(learners.len());
         // An even number of voters survives no more failures than the odd number below it.
@@ -112,7 +114,12 @@ fn next_step(
     {
         return Some(Step::Demote { standby, learner });
     }
-    let evict_after = evict_after?;
+    // Nobody knows whether the third replica replaces the silent one or adds to it. An eviction is right in both cases: if the
+    // silent one returns, the set grows to three voters.
+    let evict_after = match keeps_witness && wanted > voters.len() {
+        true => SILENT,
+        false => evict_after?,
+    };
     let dead = voters.iter().find(|id| silent(id, evict_after))?;
     let all = QuorumSet::from_iter(voters.iter().copied().chain(witness));
     all.has_majority(|id| !silent(&id, SILENT)).then_some(())?;
@@ -245,8 +252,12 @@ async fn commit_final(
     let is_demotion = replicas(&joint.membership).any(|(id, node)| {
         node.standby && !stays(id) && joint.membership.voter_ids().any(|voter| voter == *id)
     });
-    let retain = is_swap || is_demotion || shared.policy.read().evict_after.is_some();
-    if retain && !is_swap && !is_demotion {
+    // The removal of a voter takes the witness with it.
+    let keeps_witness =
+        crate::log::types::witness(&joint.membership).is_some_and(|w| stays(&w.node_id));
+    let is_no_removal = is_swap || is_demotion || keeps_witness;
+    let retain = is_no_removal || shared.policy.read().evict_after.is_some();
+    if retain && !is_no_removal {
         tracing::warn!(
             "if a replica was being removed, it stays as a standby: remove it once more"
         );
@@ -373,10 +384,13 @@ mod tests {
         set.witness = Some(9);
         set.progress.insert(9, progress(0, 50));
         assert_eq!(step(&set, 3, None), Some(Step::Promote([3].into())));
+        set.progress.insert(2, progress(0, 1500));
+        assert_eq!(step(&set, 3, None), None, "it may have just died");
         set.progress.insert(2, progress(20_000, 20_000));
-        assert_eq!(step(&set, 3, None), None);
         let (dead, learner) = (2, 3);
-        assert_eq!(step(&set, 3, Some(10)), Some(Step::Evict { dead, learner }));
+        assert_eq!(step(&set, 3, None), Some(Step::Evict { dead, learner }));
+        assert_eq!(step(&set, 2, None), None, "raftReplicas=2");
+        assert_eq!(step(&set, 2, Some(10)), Some(Step::Evict { dead, learner }));
     }
 
     #[test]

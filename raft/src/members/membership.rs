@@ -34,7 +34,7 @@ const COMMIT: Duration = Duration::from_secs(10);
 /// A member that was silent for so long may be replaced under its name.
 pub const SILENT: Duration = Duration::from_secs(3);
 /// A learner that lags by less has caught up.
-const CAUGHT_UP: Duration = Duration::from_secs(1);
+pub const CAUGHT_UP: Duration = Duration::from_secs(1);
 
 /// A change of the membership, for openraft.
 pub type MembershipChange = ChangeMembers<u64, Node>;

@@ -15,8 +15,32 @@ fn missing(set: &RaftStatus) -> Option<Finding> {
     (set.voters.len() < 3).then(|| finding.arg("addr", addr))
 }
 
+/// The files of controller mode name no replica, so a new machine cannot say which one it replaces. The operator has to.
+fn replaced(set: &RaftStatus) -> Option<Finding> {
+    set.configured_witness
+        .as_ref()
+        .filter(|_| set.leader_id != 0)?;
+    let replicas = || set.replicas.iter().filter(|one| !one.standby);
+    let gone = replicas().find(|one| !one.reachable)?;
+    // A replica with the same name replaces it automatically.
+    let others = replicas().filter(|one| one.reachable && one.name != gone.name);
+    (others.count() >= set.voters.len().max(2)).then(|| {
+        let command = format!("mqadmin removeReplica -b {} -r {}", set.set, gone.node_id);
+        let text = format!(
+            "{IT}: if another machine has replaced {} for good, remove it: `{command}`",
+            gone.name
+        );
+        let finding = Finding::new(Level::Warn, "replica", text).code("replicaReplaced");
+        finding.arg("gone", &gone.name).arg("command", command)
+    })
+}
+
 /// Empty for a set without a witness.
 pub(super) fn of_set(set: &RaftStatus) -> Vec<Finding> {
+    of_witness(set).into_iter().chain(replaced(set)).collect()
+}
+
+fn of_witness(set: &RaftStatus) -> Vec<Finding> {
     let Some(witness) = &set.witness else {
         return Vec::from_iter(missing(set));
     };
@@ -34,8 +58,8 @@ pub(super) fn of_set(set: &RaftStatus) -> Vec<Finding> {
     let mut all = vec![Finding::new(Level::Ok, "witness", text)];
     if let Some(new) = set.configured_witness.as_ref().filter(|new| *new != addr) {
         let text = format!(
-            "{IT}: the settings name the witness at {new}, and the set still uses the one at {addr}: stop that one while both \
-             replicas are in sync"
+            "{IT}: the settings name the witness at {new}, and the set still uses the one at {addr}. It moves while the new one \
+             runs and both replicas are in sync, once you stop the old one or set raftWitness with mqadmin updateBrokerConfig"
         );
         let finding = Finding::new(Level::Warn, "witness", text).code("witnessMoved");
         all.push(finding.arg("addr", addr).arg("new", new));
