@@ -15,10 +15,6 @@ const INSTEAD: &[(&str, &str)] = &[
         "a set has Raft terms and no epochs: `mqadmin raftStatus` shows the term of each replica",
     ),
     (
-        "getControllerMetaData",
-        "a set elects its master without a controller: `mqadmin raftStatus` shows the leader and the voters",
-    ),
-    (
         "getControllerConfig",
         "there is no controller, and sets have its settings: `mqadmin getBrokerConfig -b ADDR`",
     ),

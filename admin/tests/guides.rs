@@ -16,6 +16,11 @@ fn the_launcher_finds_its_program() {
 }
 
 #[test]
+fn the_quick_start_for_automatic_fail_over() {
+    follow("controller_quick_start");
+}
+
+#[test]
 fn the_quick_start_of_version_5() {
     follow("quick_start_5");
 }

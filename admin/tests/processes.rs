@@ -10,6 +10,8 @@ use raftmq_testbed::cluster::loopback::LoopbackMachines;
 
 #[path = "processes/console_and_mqadmin.rs"]
 mod console_and_mqadmin;
+#[path = "processes/controllers.rs"]
+mod controllers;
 #[path = "processes/elect_master.rs"]
 mod elect_master;
 #[path = "processes/external_address.rs"]
@@ -24,6 +26,8 @@ mod partial_changes;
 mod removed_sets;
 #[path = "processes/replaced_machines.rs"]
 mod replaced_machines;
+#[path = "processes/role_changes.rs"]
+mod role_changes;
 #[path = "processes/second_site.rs"]
 mod second_site;
 #[path = "processes/topic_updates.rs"]

@@ -37,7 +37,8 @@ pub struct Policy {
     pub evict_after: Option<Duration>,
     /// `raftReplicas`: learners become voters up to this number. 0: they do not.
     pub voters: usize,
-    /// `raftWitness`: the address of the witness that the set should have while it has two replicas.
+    /// `raftWitness`: the address of the witness that the set should have while it has two replicas. Of several
+    /// addresses, separated by `;`, the leader chooses one.
     pub witness: Option<String>,
     /// `preferredLeaderId`: the name of the replica that should lead.
     pub preferred_leader: Option<String>,

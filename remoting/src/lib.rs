@@ -36,6 +36,7 @@ pub mod json;
 pub mod json_file;
 pub mod layout;
 pub mod logging;
+pub mod machine;
 pub mod message;
 pub mod names;
 pub mod offset_jump;

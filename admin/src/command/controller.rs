@@ -1,15 +1,24 @@
-//! The commands for RocketMQ's controller: `getSyncStateSet`, `electMaster` and `cleanBrokerMetadata`. A set knows it by itself,
-//! and no controller is asked.
+//! The commands for RocketMQ's controller: `getControllerMetaData`, `getSyncStateSet`, `electMaster` and `cleanBrokerMetadata`.
+//! A set knows it by itself, and no controller is asked.
+
+use std::collections::BTreeMap;
 
 use anyhow::{Context, bail};
 use raftmq_client::Admin;
 use raftmq_client::admin::members::leader;
-use raftmq_remoting::body::{RaftReplica, RaftStatus};
+use raftmq_remoting::body::{RaftReplica, RaftStatus, RaftWitness};
 
 use super::promote_slave;
 use super::replicas::question_before_removing;
 use crate::brokers::{self, Brokers};
 use crate::{output, sets};
+
+#[derive(clap::Args)]
+pub struct MetaDataArgs {
+    /// This option is accepted for compatibility and ignored, because the sets are found through the name servers
+    #[arg(short = 'a', long = "controllerAddress", value_name = "ADDR")]
+    controller: Option<String>,
+}
 
 #[derive(clap::Args)]
 pub struct SyncArgs {
@@ -64,6 +73,41 @@ pub struct CleanArgs {
     /// Does not ask for confirmation
     #[arg(short = 'y', long = "yes")]
     yes: bool,
+}
+
+/// Controllers form no group here, so each set is shown as a group that its witness leads.
+///
+/// # Errors
+/// No set has a witness. Or a set or its witness does not respond; the others are printed first.
+pub async fn meta_data(admin: &Admin) -> anyhow::Result<()> {
+    let (mut witnesses, mut silent) = (BTreeMap::new(), Vec::new());
+    for set in sets::of_cluster(&admin.cluster_info().await?, None)? {
+        let ask = async |addr: &str| admin.raft_status(addr).await;
+        match sets::status(&set.addrs, ask)
+            .await
+            .map(|status| status.witness)
+        {
+            Ok(Some(witness)) if !witness.reachable => silent.push(format!(
+                "{}: the witness at {} cannot vote: {}",
+                set.name, witness.addr, witness.error
+            )),
+            Ok(witness) => witnesses.extend(witness.map(|witness| (set.name, witness))),
+            Err(e) => silent.push(format!("{}: {e:#}", set.name)),
+        }
+    }
+    if witnesses.is_empty() && silent.is_empty() {
+        bail!(
+            "no set uses a controller, which takes exactly two replicas: `mqadmin raftStatus` shows the leader and the voters"
+        );
+    }
+    let group = |(set, witness): (&String, &RaftWitness)| {
+        let addr = &witness.addr;
+        format!(
+            "\n#ControllerGroup\t{set}\n#ControllerLeaderId\twitness\n#ControllerLeaderAddress\t{addr}\n#Peer:\twitness:{addr}\n"
+        )
+    };
+    output::show(&witnesses, |all| all.iter().map(group).collect())?;
+    sets::none_failed(&silent)
 }
 
 /// # Errors

@@ -48,6 +48,8 @@ pub enum Command {
     RaftStatus(raft_status::Args),
     /// Shows which replicas are in sync, in the format of RocketMQ's controller
     GetSyncStateSet(controller::SyncArgs),
+    /// Shows which controller each set uses as its witness
+    GetControllerMetaData(controller::MetaDataArgs),
     /// Transfers the leadership of a set to another replica
     TransferLeader(replicas::TransferArgs),
     /// Transfers the leadership of a set, with the arguments for RocketMQ's controller
@@ -125,6 +127,7 @@ pub async fn run(admin: &Admin, command: &Command) -> anyhow::Result<ExitCode> {
         Command::ClusterList(args) => cluster_list::run(admin, args).await,
         Command::RaftStatus(args) => raft_status::run(admin, args).await,
         Command::GetSyncStateSet(args) => controller::sync_state(admin, args).await,
+        Command::GetControllerMetaData(_) => controller::meta_data(admin).await,
         Command::TransferLeader(args) => replicas::transfer_leader(admin, args).await,
         Command::ElectMaster(args) => controller::elect(admin, args).await,
         Command::PromoteStandby(args) => promote_standby::run(admin, args).await,

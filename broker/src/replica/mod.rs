@@ -229,6 +229,7 @@ impl Service {
             }
             self.client.close();
             self.door.close();
+            set.replica.announce_stop().await;
             set.replica.shutdown().await?;
             Ok(())
         })

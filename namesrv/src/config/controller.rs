@@ -1,7 +1,7 @@
 //! `enableControllerInNamesrv`: the process also runs a witness, at the port of RocketMQ's controller.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use raftmq_raft::PeerSecret;
 use raftmq_raft::witness::WitnessOptions;
@@ -27,14 +27,18 @@ impl NamesrvConfig {
         let peer_secret = peer_secret.transpose();
         let bind = self.witness_addr()?;
         Ok(Some(WitnessOptions {
-            // Controllers of one machine often share the default directory.
-            dir: (self.controller_store_path).join(format!("witness-{}", bind.port())),
+            dir: self.witness_dir(bind.port()),
             bind,
             peer_secret: peer_secret.map_err(|why| format!("peerSecretFile: {why}"))?,
         }))
     }
 
-    fn witness_addr(&self) -> Result<SocketAddr, String> {
+    /// Controllers of one machine often share the default directory, so the name has the port.
+    pub(super) fn witness_dir(&self, port: u16) -> PathBuf {
+        self.controller_store_path.join(format!("witness-{port}"))
+    }
+
+    pub(super) fn witness_addr(&self) -> Result<SocketAddr, String> {
         if self.controller_peers.is_empty() {
             return Ok(SocketAddr::new(self.bind_address, DEFAULT_PORT));
         }

@@ -5,6 +5,7 @@
 //! them again at every start.
 
 mod controller;
+mod jraft;
 mod known;
 mod table;
 
@@ -86,6 +87,7 @@ impl NamesrvConfig {
             path.clone_into(&mut config.config_store_path);
         }
         pairs.extend(arguments.iter().map(|(key, value)| Pair::of(key, value)));
+        let jraft = jraft::Settings::take(&mut pairs);
         for Pair {
             key: name,
             value,
@@ -135,6 +137,7 @@ impl NamesrvConfig {
                 _ => doubts.push(format!("{name} is no known key, it is ignored")),
             }
         }
+        doubts.extend(jraft.and_then(|jraft| jraft.apply(&mut config).err()));
         if config.tls_mode == TlsMode::Disabled && config.tls_clients == ClientCertificates::Require
         {
             let key = "tls.server.need.client.auth=require without TLS";

@@ -6,6 +6,7 @@
 pub mod admission;
 pub mod automatic_changes;
 pub mod campaign;
+pub mod controllers;
 pub mod former_leader;
 pub mod founding;
 pub mod hand_over;
@@ -17,6 +18,7 @@ pub mod lone_founding;
 mod master_gone;
 pub mod membership;
 pub mod operator_changes;
+pub mod orderly_stop;
 pub mod pair;
 pub mod promises;
 pub mod secret_comments;

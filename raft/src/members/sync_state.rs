@@ -17,11 +17,11 @@ use openraft::async_runtime::watch::WatchReceiver;
 use raftmq_proto::raft as pb;
 use raftmq_store::sabotage::{self, Sabotage};
 
-use crate::environment::clock;
+use crate::environment::{Net, clock};
 use crate::log::Raft;
 use crate::log::role::Role;
 use crate::log::types::{LogId, log_id};
-use crate::members::promises;
+use crate::members::{controllers, orderly_stop, promises};
 use crate::options::WitnessNode;
 use crate::shared::Shared;
 use crate::wire::Call;
@@ -33,6 +33,11 @@ const CHECK_WITHOUT_LEADER: Duration = Duration::from_secs(3);
 
 /// Runs for the life of the replica.
 pub async fn run(shared: Arc<Shared>, raft: Raft, call: Call) {
+    if let Net::Tcp(_) = shared.environment.net {
+        shared
+            .tasks
+            .spawn(controllers::watch_address(shared.clone()));
+    }
     let mut roles = shared.role.subscribe();
     // It goes on over all terms, because a leader may add the same witness twice in one.
     let mut sequence = 0;
@@ -177,7 +182,11 @@ impl Keeper<'_> {
             };
         let progress = shared.lag.progress(self.raft, own);
         let is_late = |id: &u64| match progress.get(id).and_then(|p| Some((p.lag, p.contact?))) {
-            Some((lag, silence)) => lag >= most_lag || silence >= most_silence,
+            Some((lag, silence)) => {
+                lag >= most_lag
+                    || silence >= most_silence
+                    || orderly_stop::has_stopped(shared, *id, silence)
+            }
             None => is_alone || clock::since(self.began) >= first_response,
         };
         voters.iter().filter(|id| **id != own).any(is_late)

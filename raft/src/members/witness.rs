@@ -1,13 +1,13 @@
 //! Adds, replaces and removes the witness of a set.
 //!
-//! A set has a witness only beside two voting replicas, and never two witnesses. The leader adds the one that its settings name. From
+//! A set has a witness only beside two voting replicas, and never two witnesses. The leader adds one that its settings name. From
 //! then on the membership says which one it is, by its address and the incarnation of its directory. The leader replaces it only
-//! when it is silent and another one responds at the address of the settings, such as the same process with an empty directory.
+//! when it is silent and another one responds at the address of the settings, such as the same process with an empty directory,
+//! or when an operator has named another one for the whole set.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use raftmq_proto::raft as pb;
 use raftmq_store::version;
 
 use crate::error::ChangeError;
@@ -18,7 +18,8 @@ use crate::log::types::{self, voting_replicas};
 use crate::members::membership::{
     AppliedMembership, MembershipChange, SILENT, answers, commit, final_membership, has_caught_up,
 };
-use crate::members::upgrade;
+use crate::members::promises::SETTINGS_NAMESPACE;
+use crate::members::{controllers, upgrade};
 use crate::options::{Node, WitnessNode};
 use crate::shared::Shared;
 use crate::wire::Call;
@@ -55,32 +56,6 @@ pub async fn status(shared: &Shared, call: &Call, role: &Role) -> Option<Witness
         sync_state_set,
         has_leader,
     })
-}
-
-/// Asks the witness of the settings whether this empty replica may create its set.
-///
-/// # Errors
-/// [`ChangeError::Refused`] with the reason.
-pub async fn claim_creation(shared: &Shared) -> Result<(), ChangeError> {
-    let Some(addr) = shared.policy.read().witness.clone() else {
-        return Ok(());
-    };
-    let request = pb::IdentifyRequest {
-        set: shared.options.set.clone(),
-        creator: shared.identity.lock().incarnation.clone(),
-    };
-    Err(ChangeError::Refused(
-        match shared.witness.identify(&addr, request).await {
-            Ok(response) if response.may_create => return Ok(()),
-            Ok(_) => "another broker is creating the set".to_owned(),
-            Err(status) => silent(&addr, &status),
-        },
-    ))
-}
-
-fn silent(addr: &str, status: &tonic::Status) -> String {
-    let why = status.message();
-    format!("no witness responds at {addr} ({why}): does it run, with the same peerSecretFile?")
 }
 
 /// Makes the change of the witness that is due, and returns whether it has tried one. The caller holds [`Shared::changing`].
@@ -124,7 +99,8 @@ async fn next_change(
         // A leader that finishes another one's change may keep the former voters as learners.
         return Ok(Some(MembershipChange::RemoveNodes([id].into())));
     }
-    let Some(addr) = shared.policy.read().witness.clone() else {
+    let listed = controllers::listed(&shared.policy.read());
+    let Some(first) = listed.first().cloned() else {
         return Ok(None);
     };
     let voters: BTreeSet<u64> = voting_replicas(membership).collect();
@@ -140,12 +116,26 @@ async fn next_change(
         if !has_version(shared)? {
             return Ok(None);
         }
-        added.insert(before.next_id, node_at(shared, addr).await?);
+        let addrs = controllers::by_preference(listed, membership).await;
+        added.insert(before.next_id, first_responding(shared, addrs).await?);
         return Ok(Some(MembershipChange::AddVoters(added)));
     };
-    if shared.lag.led_for() < SILENT || answers(progress, &present.node_id) {
+    // The replicas' files may differ, so only a setting of the whole set moves a witness that works.
+    let of_set = shared.store.state.kv(SETTINGS_NAMESPACE, "raftWitness");
+    let own = shared.role.borrow().me.node_id;
+    let is_moved = first != present.addr
+        && of_set.as_ref() == Some(&first)
+        && voters.iter().all(|id| *id == own || is_ready(id));
+    if shared.lag.led_for() < SILENT || answers(progress, &present.node_id) && !is_moved {
         return Ok(None);
     }
+    // A set that has the first controller keeps it over a restart, even on a replica's machine.
+    let addr = match first == present.addr {
+        true => first,
+        false => controllers::by_preference(listed, membership)
+            .await
+            .remove(0),
+    };
     let (id, found) = (present.node_id, node_at(shared, addr).await?);
     // The next round adds the new one. One that has moved is added again, too.
     let is_other = (found.incarnation, found.peer_addr) != (present.incarnation, present.addr);
@@ -161,10 +151,23 @@ fn has_version(shared: &Shared) -> Result<bool, String> {
     }
 }
 
+async fn first_responding(shared: &Shared, addrs: Vec<String>) -> Result<Node, String> {
+    let mut failures = Vec::new();
+    for addr in addrs {
+        match node_at(shared, addr).await {
+            Ok(node) => return Ok(node),
+            Err(why) => failures.push(why),
+        }
+    }
+    Err(failures.join(" "))
+}
+
 /// The witness that responds at an address, as a member.
 async fn node_at(shared: &Shared, addr: String) -> Result<Node, String> {
     let response = shared.witness.identify(&addr, Default::default()).await;
-    let incarnation = response.map_err(|s| silent(&addr, &s))?.incarnation;
+    let incarnation = response
+        .map_err(|s| controllers::silent(&addr, &s))?
+        .incarnation;
     if !(1..=MAX_INCARNATION).contains(&incarnation.len()) {
         return Err(format!("the response from {addr} is invalid"));
     }

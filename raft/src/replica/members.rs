@@ -210,13 +210,26 @@ impl Replica {
         self.shared.witness.single_copy.recorded()
     }
 
-    /// Asks the witness of the settings whether this empty replica may create its set. Of two that start together, one may.
+    /// Whether other witnesses respond at the address of the set's witness, as behind a load balancer.
+    pub fn witness_has_shared_address(&self) -> bool {
+        self.shared.witness.has_shared_address()
+    }
+
+    /// Call this directly before [`Self::shutdown`]. Beside a witness, the leader then continues without a pause.
+    pub async fn announce_stop(&self) {
+        let shared = self.shared.clone();
+        let announce = async move { crate::members::orderly_stop::announce(&shared).await };
+        // Without the announcement, the leader notices the stop after `inSyncTimeoutMs`.
+        let _ = self.controls.handle.spawn(announce).await;
+    }
+
+    /// Asks the witnesses of the settings whether this empty replica may create its set. Of two that start together, one may.
     ///
     /// # Errors
     /// [`ChangeError::Refused`]: the witness does not respond, or another replica has asked first.
     pub fn claim_creation(&self) -> BoxFuture<'static, Result<(), ChangeError>> {
         let shared = self.shared.clone();
-        self.on_raft(async move { crate::members::witness::claim_creation(&shared).await })
+        self.on_raft(async move { crate::members::controllers::claim_creation(&shared).await })
     }
 
     /// Runs `work` on the Raft runtime, which has the connections. It runs to its end even if the caller drops the

@@ -4,9 +4,10 @@
 //! do not: openraft's requests with entries are never even read, and the responses are made here, from
 //! [`SingleCopy`](crate::log::single_copy).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use futures_util::{Stream, StreamExt};
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteResponse};
@@ -15,7 +16,7 @@ use raftmq_proto::raft as pb;
 use raftmq_proto::raft::witness_client;
 use raftmq_proto::raft::witness_records_client::WitnessRecordsClient;
 use raftmq_remoting::survey::WitnessRecord;
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use crate::agreed_time::AgreedTime;
 use crate::eligibility::Eligibility;
@@ -39,6 +40,10 @@ const SURVEY_RESPONSE: Duration = Duration::from_secs(3);
 const ACKNOWLEDGE_COMMITTED: Duration = Duration::from_millis(200);
 /// The same after an acknowledgement that has had no effect yet. openraft ignores the response to a stream that only carries a commit.
 const ACKNOWLEDGE_AGAIN: Duration = Duration::from_millis(10);
+/// An address may lead to several witnesses, one for each connection. A search among them opens at most so many connections.
+const MAX_CONNECTIONS: usize = 16;
+/// A search for all witnesses at an address ends after so many consecutive failures.
+const MAX_FAILURES: usize = 3;
 
 type Stub = witness_client::WitnessClient<PeerChannel>;
 
@@ -46,12 +51,47 @@ type Stub = witness_client::WitnessClient<PeerChannel>;
 pub struct WitnessLink {
     /// Decides the acknowledgements in the name of the witness.
     pub single_copy: Arc<SingleCopy>,
+    /// The follower that has last announced its stop to this leader, and the time of that.
+    pub announced_stop: Mutex<Option<(u64, Instant)>>,
+    has_shared_address: AtomicBool,
     net: Net,
     tcp_timeout: Duration,
     /// The witness has no settings of its own: it promises what this leader's followers would.
     promise: Duration,
     /// The connection, and its address.
     connection: Mutex<Option<(String, Stub)>>,
+}
+
+/// A connection to one of the witnesses at an address.
+pub struct FoundWitness(Stub);
+
+impl FoundWitness {
+    /// # Errors
+    /// The witness does not respond, or refuses.
+    pub async fn identify(
+        mut self,
+        request: pb::IdentifyRequest,
+    ) -> Result<pb::IdentifyResponse, Status> {
+        within(RESPONSE, self.0.identify(request)).await
+    }
+}
+
+fn is_from_another_witness<T>(response: &Result<T, Status>) -> bool {
+    matches!(response, Err(status) if status.code() == Code::PermissionDenied)
+}
+
+/// Repeats a call while it reaches another witness than its target. That one has changed nothing.
+async fn until_at_target<T, F>(call: impl Fn() -> F) -> Result<T, Status>
+where
+    F: Future<Output = Result<T, Status>>,
+{
+    for _ in 1..MAX_CONNECTIONS {
+        let response = call().await;
+        if !is_from_another_witness(&response) {
+            return response;
+        }
+    }
+    call().await
 }
 
 fn target(call: &Call, witness: &WitnessNode) -> pb::WitnessTarget {
@@ -74,11 +114,9 @@ async fn within<T>(
 impl WitnessLink {
     pub fn new(net: Net, options: &ReplicaOptions) -> Self {
         Self {
-            single_copy: Arc::default(),
-            net,
             tcp_timeout: options.election_min,
             promise: options.election_max,
-            connection: Mutex::default(),
+            ..Self::for_reading(net)
         }
     }
 
@@ -86,6 +124,8 @@ impl WitnessLink {
     pub fn for_reading(net: Net) -> Self {
         Self {
             single_copy: Arc::default(),
+            announced_stop: Mutex::default(),
+            has_shared_address: AtomicBool::default(),
             net,
             tcp_timeout: RESPONSE,
             promise: Duration::ZERO,
@@ -119,10 +159,62 @@ impl WitnessLink {
     /// # Errors
     /// The witness does not respond, is another one, or is older than this call.
     pub async fn release(&self, addr: &str, target: pb::WitnessTarget) -> Result<(), Status> {
-        let mut client = WitnessRecordsClient::new(self.channel(addr)?);
-        within(SURVEY_RESPONSE, client.release(target))
+        let release = || async {
+            let mut client = WitnessRecordsClient::new(self.channel(addr)?);
+            client.release(target.clone()).await
+        };
+        within(SURVEY_RESPONSE, until_at_target(release))
             .await
             .map(drop)
+    }
+
+    /// Drops a connection that leads to another witness, so that the next call opens a new one.
+    fn check_target<T>(&self, response: Result<T, Status>) -> Result<T, Status> {
+        if is_from_another_witness(&response) {
+            self.connection.lock().take();
+        }
+        response
+    }
+
+    /// Connects to the witnesses at an address, and returns them by their incarnations.
+    ///
+    /// # Errors
+    /// None responds.
+    pub async fn find_all(&self, addr: &str) -> Result<BTreeMap<String, FoundWitness>, Status> {
+        let (mut found, mut failures) = (BTreeMap::new(), 0);
+        for _ in 0..MAX_CONNECTIONS {
+            let mut stub = self.connect(addr)?;
+            match within(RESPONSE, stub.identify(pb::IdentifyRequest::default())).await {
+                Ok(response) => {
+                    found.insert(response.incarnation, FoundWitness(stub));
+                    failures = 0;
+                }
+                Err(_) if failures + 1 < MAX_FAILURES => failures += 1,
+                Err(status) if found.is_empty() => return Err(status),
+                Err(_) => break,
+            }
+        }
+        Ok(found)
+    }
+
+    /// Whether other witnesses have responded at the address of the set's witness.
+    pub fn has_shared_address(&self) -> bool {
+        self.has_shared_address.load(Ordering::Relaxed)
+    }
+
+    pub fn set_has_shared_address(&self, has: bool) {
+        self.has_shared_address.store(has, Ordering::Relaxed);
+    }
+
+    async fn read(
+        &self,
+        witness: &WitnessNode,
+        target: pb::WitnessTarget,
+        time: Duration,
+    ) -> Result<pb::WitnessResponse, Status> {
+        let read =
+            || async { self.check_target(self.stub(witness)?.read_record(target.clone()).await) };
+        within(time, until_at_target(read)).await
     }
 
     fn stub(&self, witness: &WitnessNode) -> Result<Stub, Status> {
@@ -158,8 +250,8 @@ impl WitnessLink {
         call: &Call,
         witness: &WitnessNode,
     ) -> Result<pb::WitnessResponse, Status> {
-        let mut stub = self.stub(witness)?;
-        within(STATUS_RESPONSE, stub.read_record(target(call, witness))).await
+        self.read(witness, target(call, witness), STATUS_RESPONSE)
+            .await
     }
 
     /// Reads the record of the set with this name and id for a survey, whose verdict may be worth a longer wait.
@@ -173,9 +265,7 @@ impl WitnessLink {
             cluster_id: cluster_id.to_owned(),
             incarnation: node.incarnation.clone(),
         };
-        let response =
-            async { within(SURVEY_RESPONSE, self.stub(node)?.read_record(target)).await };
-        let (response, why) = match response.await {
+        let (response, why) = match self.read(node, target, SURVEY_RESPONSE).await {
             Ok(response) => (Some(response), String::new()),
             Err(status) => (None, status.message().to_owned()),
         };
@@ -211,7 +301,7 @@ impl WitnessLink {
             promise_ms: self.promise.as_millis() as u64,
             sync_state_set,
         };
-        within(RESPONSE, self.stub(witness)?.heartbeat(request)).await
+        self.check_target(within(RESPONSE, self.stub(witness)?.heartbeat(request)).await)
     }
 }
 
@@ -245,8 +335,12 @@ impl WitnessClient {
             request: Some(request),
             jump_pending: self.eligibility.jump.is_pending(),
         };
-        let mut stub = self.link.stub(&self.node)?;
-        let response = within(time, stub.request_vote(request)).await?;
+        let ask = || async {
+            let mut stub = self.link.stub(&self.node)?;
+            self.link
+                .check_target(stub.request_vote(request.clone()).await)
+        };
+        let response = within(time, until_at_target(ask)).await?;
         (self.time).heard(self.node.node_id, Some(response.clock_ms), sent);
         let vote = wire::vote_from(response.vote)?;
         wire::check_jump(term, &vote)?;

@@ -80,6 +80,8 @@ pub mod extra {
     pub const OWN_ADDRESSES: &str = "__RAFTMQ_OWN_ADDRESSES";
     /// GET_ROUTEINFO_BY_TOPIC with [`OWN_ADDRESSES`]: a broker passes the route on to a remoting client.
     pub const FOR_CLIENT: &str = "__RAFTMQ_FOR_CLIENT";
+    /// In GET_BROKER_MEMBER_GROUP, the address of a broker that wants to create the set. The response names the one that may.
+    pub const CREATOR: &str = "__RAFTMQ_CREATOR";
     /// The response to GET_BROKER_MEMBER_GROUP of a name server that remembers sets: a value of [`super::set_memory`].
     pub const SET_MEMORY: &str = "__RAFTMQ_SET_MEMORY";
     /// The response to GET_BROKER_MEMBER_GROUP: how long ago the name server last heard from the master, ms.

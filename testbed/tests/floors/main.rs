@@ -25,7 +25,7 @@ const HOUSES: &[House] = &[
             "frame pages parts signature unread",
             "command",
             "body header survey",
-            "ext json_file layout logging message",
+            "ext json_file layout logging machine message",
             "budget bytestr clock codes json names offset_jump open_files printable random scan settings_text slices stream version",
         ],
     ),

@@ -166,7 +166,7 @@ impl Said {
             }
         }
         older::open_what_is_there(&mut config, &self.before, &mut notes);
-        controller_mode::apply(&mut config, &mut notes);
+        controller_mode::apply(&mut config, &self.pairs, &mut notes);
         keep_majority_of_dledger(&mut config, &self.pairs, &mut notes);
         ha_port::apply(&mut config, &self.pairs, &mut notes);
         tiered::apply_plug_in(

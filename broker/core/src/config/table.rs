@@ -164,8 +164,8 @@ raftmq_server::settings! {
     /// The number of copies that a send requires. With `raftPeers`, the maximum is their majority, for which
     /// `SYNC_MASTER` always waits. Without it, the maximum is 2: a master without a slave then returns
     /// SLAVE_NOT_AVAILABLE, if it created its set automatically or once had a slave. So does a promoted slave or a
-    /// recovered set, which inherits a value above 1. Default 1, from 1 to 9.
-    @live in_sync: u32 = "inSyncReplicas", 1, 1..=9;
+    /// recovered set, which inherits a value above 1. With 0 in the file, the set keeps the value that it has. Default 1, up to 9.
+    @live in_sync: u32 = "inSyncReplicas", 1, 0..=9;
     /// The lag, in ms, after which sends stop waiting for a slave, for the other replica of a set with a witness, or
     /// for a voter with `ackQuorum=all`. Default 1000, from 200 to 60000.
     @live in_sync_timeout_ms: u64 = "inSyncTimeoutMs", 1_000, 200..=60_000;
@@ -271,7 +271,7 @@ raftmq_server::settings! {
     @live witness: String = "raftWitness", String::new();
     /// Whether this replica is a [standby at a second site](second-site.md), which never gets a vote. Default false.
     standby: bool = "raftStandby", false;
-    /// Enables RocketMQ's controller mode: the brokers with this `brokerName` elect their master, with the first
+    /// Enables RocketMQ's controller mode: the brokers with this `brokerName` elect their master, with one
     /// address of `controllerAddr` as their witness. `brokerId`, `brokerRole` and `allAckInSyncStateSet` then have no
     /// effect. Default false.
     controller_mode: bool = "enableControllerMode", false;
