@@ -14,7 +14,7 @@ use raftmq_raft::RaftError;
 use raftmq_raft::rescue::{Identity, JOIN_ONLY, list_sets};
 use raftmq_store::vfs::{FileSystem, ReadOnlyFs, RealFs};
 
-use super::cluster::Copied;
+use super::cluster::{Copied, STANDBY};
 use super::rejoin::Own;
 use super::survey::Survey;
 use super::{Node, NodeSettings, Wish, directories};
@@ -130,10 +130,14 @@ pub async fn add_further_sets(node: Weak<Node>, copied: Copied) {
         };
         let survey = Survey::take(&settings).await;
         failed.retain(|_, at| at.elapsed() < RETRY);
+        // Once the promoted standby is an ordinary machine, a set that is added to it stays where the operator puts it.
+        let peers = first.config.peers().unwrap_or_default();
+        let has_standby = first.config.standby || peers.iter().any(|peer| peer.name == STANDBY);
         let is_new = |set: &&SetMembership| {
             set.cluster_name == first.config.cluster
                 && !is_known(&settings, &set.broker_name)
                 && copied.includes(set)
+                && (has_standby || set.is_successor)
         };
         let new = survey.sets.values().filter(is_new);
         for set in Vec::from_iter(new.filter(|set| !failed.contains_key(&set.broker_name))) {

@@ -5,6 +5,7 @@
 //! their order, and before its close.
 
 mod brokers;
+mod creators;
 mod removed_sets;
 mod slow;
 mod stale_changes;
@@ -61,6 +62,7 @@ pub struct NamesrvHandler {
     /// The brokers of replaced sets that still try to register.
     replaced_brokers: Mutex<Vec<brokers::ReplacedBroker>>,
     slow: slow::SlowRequests,
+    creators: creators::Creators,
     /// The only user that may change something. None: everybody may.
     writer: Option<(String, Key)>,
 }
@@ -139,6 +141,7 @@ impl NamesrvHandler {
             channels: Mutex::default(),
             replaced_brokers: Mutex::default(),
             slow: slow::SlowRequests::default(),
+            creators: creators::Creators::default(),
             writer,
         }
     }
@@ -179,7 +182,8 @@ impl NamesrvHandler {
 
     /// Whether the sender may make this request. A registration is a change, too: it can replace a master, and get all its clients.
     fn check(&self, cmd: &RemotingCommand) -> Result<(), Refused> {
-        let Some((name, key)) = self.writer.as_ref().filter(|_| !READS.contains(&cmd.code)) else {
+        let is_change = || !READS.contains(&cmd.code) || cmd.ext.contains(extra::CREATOR);
+        let Some((name, key)) = self.writer.as_ref().filter(|_| is_change()) else {
             return Ok(());
         };
         let said = cmd.ext.get(extra::ACCESS_KEY);
@@ -201,7 +205,7 @@ impl NamesrvHandler {
             code::UNREGISTER_BROKER => self.unregister(cmd),
             code::BROKER_HEARTBEAT => self.heartbeat(cmd),
             code::QUERY_DATA_VERSION => self.data_version(cmd),
-            code::GET_BROKER_MEMBER_GROUP => self.member_group(cmd),
+            code::GET_BROKER_MEMBER_GROUP => self.creators.decide(cmd, self.member_group(cmd)?),
             code::GET_BROKER_CLUSTER_INFO => json_body(&self.cluster_info()),
 
             code::GET_ALL_TOPIC_LIST_FROM_NAMESERVER => {

@@ -1,5 +1,6 @@
 //! The first start of a replica: whether it creates its set, joins it or waits.
 
+mod creation_claim;
 pub mod default_name;
 pub(crate) mod founding;
 pub(crate) mod namesakes;

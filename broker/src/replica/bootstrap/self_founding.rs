@@ -58,14 +58,14 @@ pub async fn run(
             )
         } else if left == Some(Duration::ZERO) && opened.elapsed() >= FIRST_SECONDS {
             let claimed = match inquiry.config.controller_mode {
-                true => set.replica.claim_creation().await,
+                true => super::creation_claim::claim(&set, &inquiry.client).await,
                 false => Ok(()),
             };
             let Err(why) = claimed else {
                 tracing::info!(set = name, "no such set is known: this broker founds it");
                 return set.replica.found_by_itself();
             };
-            Some(why.to_string())
+            Some(why)
         } else {
             None
         };
