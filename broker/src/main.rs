@@ -78,8 +78,9 @@ struct Args {
     #[arg(long, value_name = "HOST", requires = "cluster")]
     standby: Option<String>,
 
-    /// Makes this empty machine join the sets of the promoted standby. It creates no set.
-    #[arg(long, requires = "standby")]
+    /// Makes this empty machine join the sets of the promoted standby. It creates no set. Without --standby, the promoted standby
+    /// is the first host of --cluster.
+    #[arg(long, requires = "cluster")]
     join: bool,
 
     /// Names this machine as it appears in --cluster. By default the local addresses identify it.

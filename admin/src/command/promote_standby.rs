@@ -105,8 +105,9 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     }
     output::print(&format!(
         "To return to the first site, start its machines with empty directories and this line, followed by their usual -c FILE \
-         and settings:\n    {}\n",
-        join_line(&settings)
+         and settings:\n    {}\nTo stay at this site instead, restart the standby and start two empty machines with:\n    {}\n",
+        join_line(&settings),
+        stay_line(&settings)
     ))
 }
 
@@ -237,6 +238,17 @@ fn join_line(settings: &BTreeMap<String, String>) -> String {
         _ => "HOST,HOST,HOST --standby HOST".to_owned(),
     };
     format!("mqbroker --cluster {layout} --join --secret FILE")
+}
+
+/// The command line that makes the promoted standby the first machine of a cluster at its own site.
+fn stay_line(settings: &BTreeMap<String, String>) -> String {
+    let line = join_line(settings);
+    let own = line
+        .split(' ')
+        .skip_while(|word| *word != "--standby")
+        .nth(1);
+    let own = own.filter(|own| *own != "HOST").unwrap_or("STANDBY");
+    format!("mqbroker --cluster {own},HOST,HOST --join --secret FILE")
 }
 
 #[cfg(test)]

@@ -252,8 +252,9 @@ pub fn read_layout(
             "one host that is this machine: name it as it stands in the list, with --self HOST",
         ));
     };
-    let copied = match &standby {
-        Some(standby) if standby == own => Some(Copied::All),
+    // A cluster that stays at the second site has the promoted standby as its first host.
+    let copied = match standby.as_ref().or(hosts.first()) {
+        Some(source) if source == own => standby.is_some().then_some(Copied::All),
         Some(standby) if layout.joins && hosts.iter().take(REPLICAS).any(|host| host == own) => {
             Some(Copied::OfPromoted {
                 standby: standby.at(standby.port + PEER_PORT),

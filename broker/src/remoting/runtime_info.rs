@@ -75,6 +75,9 @@ fn runtime_table(door: &Door) -> Vec<(String, String)> {
     put("commitLogMaxOffset", told.log.1.to_string());
     put("earliestMessageTimeStamp", told.oldest_ms.to_string());
     put("storeDamagedRanges", told.damaged_ranges.to_string());
+    if door.set.replica.witness_has_shared_address() {
+        put("witnessAddressIsShared", true.to_string());
+    }
     put("diskFull", told.is_full.to_string());
     // GET_BROKER_CONFIG does not show whether a value comes from the file. A tool needs that to undo its change.
     let mut overridden = Config::LIVE.to_vec();

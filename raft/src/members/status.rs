@@ -389,6 +389,9 @@ pub async fn of_set(shared: &Shared) -> SetStatus {
         needs_second_copy: guarantees.ack != AckLevel::Leader && guarantees.needs_second_copy,
         had_slave: promises::had_slave(&shared.store.state),
         witness: witness.clone(),
-        configured_witness: policy.witness.clone(),
+        configured_witness: super::controllers::configured(
+            &policy,
+            witness.as_ref().map(|one| &one.node),
+        ),
     }
 }

@@ -419,6 +419,7 @@ impl Peer for PeerService {
         let shared = self.shared()?;
         let (raft, _) = any_core(&shared, request.metadata())?;
         let caller = wire::caller(request.metadata());
+        crate::members::orderly_stop::await_release(&shared, request.metadata()).await;
         let mut status = own_status(&shared, raft, caller);
         if !request.get_ref().compares_logs {
             decline_leadership(&shared, caller, &mut status);

@@ -6,6 +6,7 @@
 mod access;
 mod differences;
 mod external_ports;
+mod failure_domains;
 pub mod groups;
 mod names;
 mod next_step;
@@ -174,6 +175,7 @@ async fn look(admin: &Admin, args: &Args) -> (Vec<Finding>, Vec<(String, Stopped
     }
     probe_buckets(admin, &mut states).await;
     findings.extend(health::judge(&states));
+    findings.extend(failure_domains::look(admin, &statuses).await);
     findings.extend(external_ports::look(admin, &info, args.cluster.as_deref()).await);
     let has_bucket = |state: &&SetState<'_>| state.stores.values().any(|one| one.tiered.is_some());
     let with_bucket = states.iter().filter(has_bucket);

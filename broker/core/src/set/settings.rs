@@ -287,6 +287,8 @@ fn compared(config: &Config) -> BTreeMap<String, String> {
         |key| COMPARED.contains(&key) || is_master && COMPARED_AMONG_MASTERS.contains(&key);
     let entries = config.entries().into_iter();
     let entries = entries.filter(|(key, _)| is_compared(*key));
+    // A replica that reports no value neither makes nor withdraws the set's promise of a second copy.
+    let entries = entries.filter(|(key, _)| *key != "inSyncReplicas" || config.in_sync > 0);
     (entries.map(|(key, value)| (key.to_owned(), value))).collect()
 }
 
@@ -311,7 +313,7 @@ pub fn policy(config: &Config) -> Policy {
         async_max_uncommitted: config.async_max_uncommitted,
         evict_after: (config.evict_after_ms > 0).then(|| ms(config.evict_after_ms)),
         voters: config.replicas as usize,
-        witness: config.witness_addr(),
+        witness: Some(config.witness_addrs().join(";")).filter(|list| !list.is_empty()),
         rank: None,
         rack: config.rack.clone(),
         auto_finalize: config.auto_finalize,

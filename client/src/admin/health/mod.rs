@@ -237,7 +237,10 @@ pub fn critical_machine(set: &RaftStatus) -> Option<Finding> {
         .pop_first()
         .filter(|host| is_meant_to_survive && !host.is_empty())?;
     let step = match set.witness {
-        Some(_) => "name a witness on a third machine in raftWitness",
+        Some(_) => &format!(
+            "name a witness or controller on a third machine with `mqadmin updateBrokerConfig -b {} -k raftWitness -v HOST:PORT`",
+            set.set
+        ),
         None => "move one of them with mqadmin moveReplica",
     };
     let text =
