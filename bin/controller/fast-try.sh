@@ -9,6 +9,7 @@ max_seconds=120
 
 # processes_of NAME prints the ids of the servers that run with that settings file.
 processes_of() {
+  # shellcheck disable=SC2013  # These paths have no blanks.
   for file in $(grep -lzxFs -- "--configFile=$conf/$1.conf" /proc/[0-9]*/cmdline); do
     # The list may have grep itself, which has ended by now.
     if [ -e "$file" ]; then basename "${file%/cmdline}"; fi

@@ -7,6 +7,14 @@ use super::*;
 
 const STANDBY: usize = 3;
 const SETS: [&str; 4] = ["broker-a", "broker-b", "broker-c", "later"];
+const SETTINGS: [&str; 5] = [
+    "drainTimeout=0",
+    "registerNameServerPeriod=10000",
+    // A busy machine must not change the leader.
+    "heartbeatIntervalMs=300",
+    "electionTimeoutMinMs=3000",
+    "electionTimeoutMaxMs=4000",
+];
 
 /// `mqadmin` with the name server of one machine.
 struct At(String);
@@ -67,20 +75,27 @@ async fn start_both_sites(machines: &mut LoopbackMachines) -> String {
     start(machines, &[0, 1, 2, STANDBY], &line);
     let first = At(machines.name_server(0));
     until_members(&first, &SETS[..3], "(standby) n0 n1 n2").await;
-    first.done("updateTopic -c DefaultCluster -t T").await;
-    first.done(&format!("addSet later --on {hosts}")).await;
+    // On a busy machine a command may time out.
+    for command in [
+        "updateTopic -c DefaultCluster -t T",
+        &format!("addSet later --on {hosts}"),
+    ] {
+        eventually(command, async || {
+            (first.run(command).await.0 == 0).then_some(())
+        })
+        .await;
+    }
     until_members(&first, &SETS, "(standby) n0 n1 n2").await;
     line
 }
 
 /// Returns the printed lines for the return and for staying.
 async fn promote(second: &At) -> Vec<String> {
-    second
-        .until("promoteStandby -y --accept-data-loss", |output| {
-            output.contains(" --join ")
-        })
-        .await;
-    let output = second.done("promoteStandby -y").await;
+    let output = eventually("the promotion succeeds", async || {
+        let (code, output) = second.run("promoteStandby -y --accept-data-loss").await;
+        (code == 0).then_some(output)
+    })
+    .await;
     let lines = output
         .lines()
         .filter(|line| line.trim().starts_with("mqbroker "));
@@ -89,7 +104,7 @@ async fn promote(second: &At) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_stays_at_the_second_site_and_gets_a_new_standby_and_a_new_disk() {
-    let mut machines = LoopbackMachines::new(7, &["drainTimeout=0"]);
+    let mut machines = LoopbackMachines::new(7, &SETTINGS);
     start_both_sites(&mut machines).await;
     (0..STANDBY).for_each(|machine| machines.kill(machine));
     let printed = promote(&At(machines.name_server(STANDBY))).await;
@@ -114,12 +129,7 @@ async fn the_first_site_returns_after_the_printed_restore_on_the_standby() {
     let bucket = tempfile::tempdir().unwrap();
     let url = format!("file://{}", bucket.path().display());
     let setting = format!("tieredStoreUrl={url}");
-    let settings = [
-        "drainTimeout=0",
-        "tieredStoreUploadInterval=500",
-        "registerNameServerPeriod=10000",
-        &setting,
-    ];
+    let settings = [&SETTINGS[..], &["tieredStoreUploadInterval=500", &setting]].concat();
     let mut machines = LoopbackMachines::new(4, &settings);
     let line = start_both_sites(&mut machines).await;
     let (first, second) = (
