@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use raftmq_raft::rescue::{
-    Identity, OwnMembership, REPLACED, Surveyor, go_alone, members, unqueried,
+    Identity, OwnMembership, REPLACED, REPLACED_BY, Surveyor, go_alone, members, unqueried,
 };
 use raftmq_raft::{Member, WitnessNode};
 use raftmq_remoting::survey::{CopyState, LogCopy, LogEnd, Step, Survey};
@@ -226,6 +226,8 @@ impl Survivor {
         let mut survey = (args.reach).survey(surveyor, url.as_deref().zip(Some(&args.s3)))?;
         if dir.join(REPLACED).try_exists()? {
             survey.note_successor("its former slave");
+        } else if dir.join(REPLACED_BY).try_exists()? {
+            survey.note_successor(&format!("the address in its file {REPLACED_BY}"));
         }
         Ok(survey)
     }

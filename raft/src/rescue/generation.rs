@@ -120,7 +120,14 @@ pub(super) fn begin(
 /// I/O.
 pub(super) fn finish(fs: &dyn FileSystem, dir: &Path) -> Result<(), StoreError> {
     // Missing entries are lost now: no other replica can have more.
-    for name in ["quarantine", CATCHING_UP, REPLACED, PROMOTED, PARENT] {
+    for name in [
+        "quarantine",
+        CATCHING_UP,
+        REPLACED,
+        REPLACED_BY,
+        PROMOTED,
+        PARENT,
+    ] {
         let path = dir.join(name);
         if is_present(fs, &path)? {
             let removed = fs.remove_file(&path);
@@ -135,6 +142,8 @@ pub(super) fn finish(fs: &dyn FileSystem, dir: &Path) -> Result<(), StoreError> 
 pub const PROMOTED: &str = "promoted";
 /// The master with this file has found a successor, and does not start.
 pub const REPLACED: &str = "replaced";
+/// A name server has told the replica with this file of a successor. It runs, and changes nothing.
+pub const REPLACED_BY: &str = "replaced-by";
 
 #[cfg(test)]
 mod tests {

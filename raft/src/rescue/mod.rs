@@ -18,7 +18,9 @@ pub use crate::identity::{Identity, JOIN_ONLY, OwnMembership, new_id};
 pub use crate::log::pending_jump::write as write_pending_jump;
 pub use alone::{Alone, ChooseName, go_alone, go_alone_as, start_generation};
 pub use alone::{Amend, Append, drafts, start_amended_generation};
-pub use generation::{Ancestor, Origin, REPLACED, ancestors, replaced_ancestors, replaced_by};
+pub use generation::{
+    Ancestor, Origin, REPLACED, REPLACED_BY, ancestors, replaced_ancestors, replaced_by,
+};
 /// The least offset at which a queue goes on after a jump.
 pub use raftmq_remoting::offset_jump::MIN_JUMP as OFFSET_GAP;
 pub use source::{Source, list_sets, running_sets, who_answers};
