@@ -49,6 +49,10 @@ pub trait Observer: Send + Sync + 'static {
     fn registered_peers(&self) -> BoxFuture<'static, Option<Vec<String>>> {
         Box::pin(std::future::ready(Some(Vec::new())))
     }
+    /// Before a set is created, this finds a name server that remembers a set of its name with several members.
+    fn remembered_at(&self) -> BoxFuture<'static, Option<String>> {
+        Box::pin(std::future::ready(None))
+    }
 }
 
 /// What is applied, for readers that cannot wait for the lock of the state machine: it is held while a snapshot is
