@@ -331,10 +331,13 @@ impl TieredSet {
         let attachment = Attachment::of(self.replica.state())?;
         let sees_bucket = attachment.cluster_id == cluster_id
             && self.report.lock().probe_read.as_ref() == Some(&attachment.probe);
-        (sees_bucket && self.replica.is_serving()).then(|| Writer {
-            bucket,
-            folder: SetFolder::new(&self.name, &cluster_id),
-            term,
+        // A successor reads the objects of the set that it has replaced.
+        (sees_bucket && self.replica.is_serving() && !self.replica.has_successor()).then(|| {
+            Writer {
+                bucket,
+                folder: SetFolder::new(&self.name, &cluster_id),
+                term,
+            }
         })
     }
 

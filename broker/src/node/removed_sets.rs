@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use raftmq_broker_core::config::Config;
 use raftmq_broker_core::error::BrokerError;
-use raftmq_broker_core::set::removed_sets::{MARKER, mark};
-use raftmq_broker_core::set::{BrokerSet, blocking};
+use raftmq_broker_core::set::blocking;
+use raftmq_broker_core::set::removed_sets::{MARKER, mark, reuses_name};
 use raftmq_raft::RaftError;
 use raftmq_raft::rescue::Identity;
 use raftmq_store::vfs::ReadOnlyFs;
@@ -80,16 +80,6 @@ pub(super) async fn watch(node: Weak<Node>) {
             pause = RETRY;
         }
     }
-}
-
-/// Whether a set is not the one in the record that `other` has, and has stored messages since. A binary that ignores the records
-/// lets an operator create such a set.
-fn reuses_name(set: &BrokerSet, other: &BrokerSet) -> bool {
-    other.removed_set(&set.config().name).is_some_and(|record| {
-        !record.cluster_id.is_empty()
-            && set.replica.cluster_id() != Some(record.cluster_id)
-            && set.replica.last_stored_ms() > Some(record.removed_ms)
-    })
 }
 
 impl Node {

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftmq_remoting::body::KVTable;
 use raftmq_remoting::header::{
     AddWritePermOfBrokerRequestHeader, AddWritePermOfBrokerResponseHeader,
-    DeleteKVConfigRequestHeader, GetKVConfigRequestHeader, GetKVConfigResponseHeader,
-    GetKVListByNamespaceRequestHeader, PutKVConfigRequestHeader,
-    WipeWritePermOfBrokerRequestHeader, WipeWritePermOfBrokerResponseHeader, set_memory,
+    DeleteKVConfigRequestHeader, GetBrokerMemberGroupRequestHeader, GetKVConfigRequestHeader,
+    GetKVConfigResponseHeader, GetKVListByNamespaceRequestHeader, PutKVConfigRequestHeader,
+    SetClaimHeader, WipeWritePermOfBrokerRequestHeader, WipeWritePermOfBrokerResponseHeader, extra,
+    set_memory,
 };
 use raftmq_remoting::{RemotingCommand, request_code, response_code};
 
@@ -57,6 +58,25 @@ impl Admin {
             return Ok(names);
         }
         errors.pop().map_or(Ok(names), Err)
+    }
+
+    /// Returns the cluster id of the set that is registered under a name at one name server. RocketMQ's report none, and older
+    /// ones only that of a master.
+    pub async fn set_id_at(
+        &self,
+        addr: &str,
+        cluster: &str,
+        set: &str,
+    ) -> Result<Option<String>, ClientError> {
+        let header = GetBrokerMemberGroupRequestHeader {
+            cluster_name: cluster.to_owned(),
+            broker_name: set.to_owned(),
+        };
+        let cmd = RemotingCommand::request_with(request_code::GET_BROKER_MEMBER_GROUP, &header);
+        let response = self.call(addr, cmd).await?;
+        let of_master = || Some(response.header::<SetClaimHeader>().ok()?.set_id);
+        let id = response.ext.get(extra::REGISTERED_SET).map(str::to_owned);
+        Ok(id.or_else(of_master).filter(|id| !id.is_empty()))
     }
 
     /// Puts a key-value pair at every name server.

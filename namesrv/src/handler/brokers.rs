@@ -25,6 +25,8 @@ use crate::route_table::{
 
 /// The most brokers of replaced sets that are listed.
 const MAX_REPLACED_BROKERS: usize = 256;
+/// A broker's report that its own set was replaced counts for so long. The broker repeats it every 5 s.
+const REPORT_KEPT: Duration = Duration::from_secs(20);
 
 /// A running broker of a set that an operator has replaced.
 pub(super) struct ReplacedBroker {
@@ -32,13 +34,26 @@ pub(super) struct ReplacedBroker {
     name: String,
     addr: String,
     successor_addr: String,
+    /// The id of its set and the time, if this name server has only the broker's own report.
+    report: Option<(String, Instant)>,
+}
+
+impl ReplacedBroker {
+    fn is_current(&self) -> bool {
+        (self.report.as_ref()).is_none_or(|(_, at)| at.elapsed() < REPORT_KEPT)
+    }
 }
 
 impl NamesrvHandler {
     /// The registered sets, and the brokers that are refused.
     pub(super) fn cluster_info(&self) -> ClusterInfo {
         let mut info = self.routes.cluster_info();
-        for broker in self.replaced_brokers.lock().iter() {
+        for broker in self
+            .replaced_brokers
+            .lock()
+            .iter()
+            .filter(|one| one.is_current())
+        {
             let refused = info.refused_brokers.entry(broker.name.clone());
             refused.or_default().insert(broker.addr.clone());
             (info.replaced_by).insert(broker.name.clone(), broker.successor_addr.clone());
@@ -48,6 +63,16 @@ impl NamesrvHandler {
 
     fn forget_replaced_broker(&self, name: &str, addr: &str) {
         (self.replaced_brokers.lock()).retain(|broker| broker.name != name || broker.addr != addr);
+    }
+
+    /// Returns false if the list has no room for the broker.
+    fn list_replaced_broker(&self, broker: ReplacedBroker) -> bool {
+        let mut listed = self.replaced_brokers.lock();
+        listed
+            .retain(|one| one.is_current() && (one.name != broker.name || one.addr != broker.addr));
+        let fits = listed.len() < MAX_REPLACED_BROKERS && broker.addr.len() <= MAX_TEXT;
+        listed.extend(fits.then_some(broker));
+        fits
     }
 
     pub(super) fn register(
@@ -90,6 +115,9 @@ impl NamesrvHandler {
                 .note_replaced(&h.broker_name, &successor, ids);
         }
         if let Some(refusal) = self.refuse_replaced(&h, &claim, channel) {
+            return Ok(refusal);
+        }
+        if let Some(refusal) = self.refuse_reported(&h, &claim) {
             return Ok(refusal);
         }
         // Older brokers and RocketMQ's do not say it. Their registered members are counted.
@@ -212,6 +240,14 @@ impl NamesrvHandler {
         if let Some(claim) = self.routes.master_claim(&h.cluster_name, &h.broker_name) {
             response = response.with_header(&claim);
         }
+        if let Some((id, _)) = self
+            .routes
+            .set_ids(&h.broker_name)
+            .pop()
+            .filter(|_| !is_elsewhere)
+        {
+            response = response.with_ext(extra::REGISTERED_SET, id);
+        }
         if let Some(replaced) = self.known_sets.replaced(&h.broker_name) {
             response = response.with_ext(extra::REPLACED_SETS, replaced.ids());
         }
@@ -243,15 +279,13 @@ impl NamesrvHandler {
         if let Some(change) = self.routes.unregister(&h.broker_name, &h.broker_addr) {
             self.notify(change);
         }
-        let mut listed = self.replaced_brokers.lock();
-        if listed.len() < MAX_REPLACED_BROKERS && h.broker_addr.len() <= MAX_TEXT {
-            listed.push(ReplacedBroker {
-                connection: channel.id(),
-                name: h.broker_name.clone(),
-                addr: h.broker_addr.clone(),
-                successor_addr: addr.clone(),
-            });
-        }
+        self.list_replaced_broker(ReplacedBroker {
+            connection: channel.id(),
+            name: h.broker_name.clone(),
+            addr: h.broker_addr.clone(),
+            successor_addr: addr.clone(),
+            report: None,
+        });
         let response = refusal(Refused::system_error(format!(
             "register broker failed: an operator has replaced this set by one with a broker at {addr}. Start this broker with an \
              empty directory, so that it joins that set. If the replacement was a mistake, stop that set, empty its directories, and run \
@@ -261,6 +295,25 @@ impl NamesrvHandler {
         )));
         let response = response.with_ext(extra::REPLACED_SETS, &claim.set_id);
         Some(response.with_ext(extra::NAME_HELD_BY, addr))
+    }
+
+    /// Refuses a broker while another member reports that their set was replaced.
+    fn refuse_reported(
+        &self,
+        h: &RegisterBrokerRequestHeader,
+        claim: &SetClaimHeader,
+    ) -> Option<RemotingCommand> {
+        let listed = self.replaced_brokers.lock();
+        let reporter = listed.iter().find(|one| {
+            let is_of_set = (one.report.as_ref()).is_some_and(|(id, _)| *id == claim.set_id);
+            is_of_set && one.name == h.broker_name && one.is_current()
+        })?;
+        let (addr, successor) = (&reporter.addr, &reporter.successor_addr);
+        let response = refusal(Refused::system_error(format!(
+            "register broker failed: the member at {addr} reports that an operator has replaced this set by one with a broker at {successor}"
+        )));
+        let response = response.with_ext(extra::REPORTED_BY, addr);
+        Some(response.with_ext(extra::NAME_HELD_BY, successor))
     }
 
     fn refuse_registration(&self, error: &RegistrationError) -> RemotingCommand {
@@ -287,11 +340,32 @@ impl NamesrvHandler {
         open.cloned().collect()
     }
 
-    pub(super) fn unregister(&self, cmd: &RemotingCommand) -> Answer {
+    pub(super) fn unregister(&self, cmd: &RemotingCommand, channel: &Channel) -> Answer {
         let h: UnRegisterBrokerRequestHeader = cmd.header()?;
-        self.forget_replaced_broker(&h.broker_name, &h.broker_addr);
         if let Some(change) = self.routes.unregister(&h.broker_name, &h.broker_addr) {
             self.notify(change);
+        }
+        let text = |key| (cmd.ext.get(key)).filter(|text| (1..=MAX_TEXT).contains(&text.len()));
+        let Some((id, successor)) = text(extra::REPLACED_SETS).zip(text(extra::NAME_HELD_BY))
+        else {
+            self.forget_replaced_broker(&h.broker_name, &h.broker_addr);
+            return Ok(success());
+        };
+        let is_listed = self.list_replaced_broker(ReplacedBroker {
+            connection: channel.id(),
+            name: h.broker_name.clone(),
+            addr: h.broker_addr,
+            successor_addr: successor.to_owned(),
+            report: Some((id.to_owned(), Instant::now())),
+        });
+        if is_listed {
+            // The other members register again at once, and are refused.
+            let members = self.routes.set_ids(&h.broker_name).into_iter();
+            let connections =
+                members.filter_map(|(of, connection)| (of == id).then_some(connection));
+            for member in self.channels_of(&Vec::from_iter(connections)) {
+                member.close("a member reports that its set was replaced");
+            }
         }
         Ok(success())
     }

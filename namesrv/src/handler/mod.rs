@@ -198,7 +198,7 @@ impl NamesrvHandler {
         match cmd.code {
             code::GET_ROUTEINFO_BY_TOPIC => self.route(cmd, channel, &config),
             code::REGISTER_BROKER => self.register(cmd, channel, &config),
-            code::UNREGISTER_BROKER => self.unregister(cmd),
+            code::UNREGISTER_BROKER => self.unregister(cmd, channel),
             code::BROKER_HEARTBEAT => self.heartbeat(cmd),
             code::QUERY_DATA_VERSION => self.data_version(cmd),
             code::GET_BROKER_MEMBER_GROUP => self.member_group(cmd),

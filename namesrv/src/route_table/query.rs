@@ -159,6 +159,16 @@ impl RouteTable {
         (!claim.set_id.is_empty()).then(|| claim.clone())
     }
 
+    /// Returns the set id and the connection of each registered broker of a name that has an id.
+    pub(crate) fn set_ids(&self, broker_name: &str) -> Vec<(String, u64)> {
+        let state = self.state.read();
+        let set = state.sets.get(broker_name).into_iter();
+        set.flat_map(|set| set.members.values())
+            .filter(|member| !member.claim.set_id.is_empty())
+            .map(|member| (member.claim.set_id.clone(), member.connection))
+            .collect()
+    }
+
     pub fn all_topics(&self) -> TopicList {
         let state = self.state.read();
         TopicList {

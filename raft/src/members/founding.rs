@@ -4,7 +4,8 @@
 //! no set is founded: there may be a set with this name already.
 //!
 //! The set may also live on machines that the list does not name, after it was moved or restored there. So none is founded
-//! while a listed directory has the file [`JOIN_ONLY`], or once a member that the name servers know has answered.
+//! while a listed directory has the file [`JOIN_ONLY`], or once a member that the name servers know has answered. A record at
+//! a name server or the witness prevents it, too, unless the operator has created the file [`CREATE_SET`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use raftmq_proto::raft as pb;
+use raftmq_store::vfs::is_present;
 
 use crate::environment::{Net, PeerClient, blocking};
 use crate::identity::{Identity, JOIN_ONLY, OwnMembership, new_id};
@@ -29,8 +31,11 @@ const REMIND_ROUNDS: u32 = 100;
 const ANSWER: Duration = Duration::from_secs(1);
 /// Longest wait for a replica that the name servers know. Only a set of this name that was registered lately costs it.
 const REGISTERED_ANSWER: Duration = Duration::from_secs(3);
-/// Rounds before the name servers are asked again, when they knew a living member.
+/// Rounds before the name servers are asked again, when the set seemed to exist.
 const RECHECK_ROUNDS: u32 = 10;
+
+/// A directory with this file creates its set although a name server or the witness has a record of it.
+const CREATE_SET: &str = "create-set";
 
 /// Raft members by node id.
 pub type Members = BTreeMap<u64, Node>;
@@ -141,8 +146,7 @@ fn objection(answers: &[pb::HelloResponse]) -> Option<String> {
     Some(format!("{}: {}", answer.name, answer.will_not_found))
 }
 
-/// The first of these peer addresses at which a member of a set with this name answers. A name server may still list the dead
-/// members of a set that was wiped, so its word alone does not count.
+/// The first of these peer addresses at which a member of a set with this name answers.
 async fn living_member(shared: &Shared, addrs: Vec<String>) -> Option<String> {
     let ask = |addr: String| async move {
         let client = dial(&shared.environment.net, &addr, REGISTERED_ANSWER).await;
@@ -151,6 +155,39 @@ async fn living_member(shared: &Shared, addrs: Vec<String>) -> Option<String> {
     };
     let answers = join_all(addrs.into_iter().map(ask)).await;
     answers.into_iter().flatten().next()
+}
+
+/// Returns the address of a witness in the settings that has a record of a set with this name. Silence is no evidence.
+pub async fn witness_with_record(shared: &Shared) -> Option<String> {
+    let addrs = shared.policy.read().witness.clone()?;
+    for addr in addrs.split(';') {
+        let request = pb::IdentifyRequest {
+            set: shared.options.set.clone(),
+            creator: String::new(),
+        };
+        let response = shared.witness.identify(addr, request).await;
+        if response.is_err_and(|status| status.code() == tonic::Code::AlreadyExists) {
+            return Some(addr.to_owned());
+        }
+    }
+    None
+}
+
+/// Says who has a record of the set, and how to override that.
+async fn record_of_set(shared: &Shared, observer: &dyn Observer) -> Option<String> {
+    let file = shared.options.store_dir.join(CREATE_SET);
+    if is_present(shared.environment.storage.fs.as_ref(), &file).unwrap_or(false) {
+        return None;
+    }
+    let holder = match observer.remembered_at().await {
+        Some(addr) => format!("the name server {addr}"),
+        None => format!("the witness {}", witness_with_record(shared).await?),
+    };
+    Some(format!(
+        "{holder} has a record of it. Start a broker that has its data. If all its data is permanently lost, or the record is that of \
+         another cluster, run `touch '{}'`",
+        std::path::absolute(&file).unwrap_or(file).display()
+    ))
 }
 
 /// Keeps this directory from ever creating the set. Every recovery stops or restarts the surviving member, so its silence does
@@ -196,12 +233,15 @@ pub async fn until_founded(
                 exists = objection(&answers);
                 let is_due = exists.is_none() && founds && round >= recheck_at;
                 if is_due && let Some(registered) = observer.registered_peers().await {
-                    match living_member(shared, registered).await {
+                    exists = match living_member(shared, registered).await {
                         Some(addr) => {
                             remember_set(shared, &addr).await;
-                            recheck_at = round + RECHECK_ROUNDS;
-                            exists = Some(format!("one of its members answers at {addr}"));
+                            Some(format!("one of its members answers at {addr}"))
                         }
+                        None => record_of_set(shared, observer).await,
+                    };
+                    match exists {
+                        Some(_) => recheck_at = round + RECHECK_ROUNDS,
                         None => match plan(shared, &answers) {
                             Ok(()) => continue,
                             Err(why) => missing = Some(why),

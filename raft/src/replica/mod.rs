@@ -198,6 +198,16 @@ impl Replica {
         self.is_serving() || other()
     }
 
+    /// Whether [`Self::note_successor`] has named a set that replaces this one.
+    pub fn has_successor(&self) -> bool {
+        self.shared.replaced_by.lock().is_some()
+    }
+
+    /// Returns the address of a witness in the settings that has a record of a set with this name.
+    pub async fn witness_with_record(&self) -> Option<String> {
+        crate::members::founding::witness_with_record(&self.shared).await
+    }
+
     /// Frees the set's place at its witness, if it has one. Call this only after [`Self::shutdown`], when this replica can never
     /// start again: the witness forgets its vote.
     ///
@@ -208,13 +218,19 @@ impl Replica {
         else {
             return Ok(());
         };
-        let target = raftmq_proto::raft::WitnessTarget {
-            set: self.shared.options.set.clone(),
-            cluster_id,
-            incarnation: witness.incarnation,
-        };
-        let released = self.shared.witness.release(&witness.addr, target).await;
-        released.map_err(|status| status.to_string())
+        // The record of a replaced generation would still count as evidence that the set exists.
+        let replaced = crate::rescue::replaced_by(self.state(), &cluster_id, true);
+        let replaced = replaced.into_iter().map(|ancestor| ancestor.cluster_id);
+        for cluster_id in Vec::from_iter([cluster_id].into_iter().chain(replaced)) {
+            let target = raftmq_proto::raft::WitnessTarget {
+                set: self.shared.options.set.clone(),
+                cluster_id,
+                incarnation: witness.incarnation.clone(),
+            };
+            let released = self.shared.witness.release(&witness.addr, target).await;
+            released.map_err(|status| status.to_string())?;
+        }
+        Ok(())
     }
 
     /// Waits until this replica serves or knows another leader; `None` at the deadline.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// The part of a record that is fsynced before a response.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Durable {
-    /// The name of the set, for an operator who reads the file.
+    /// The name of the set.
     set: String,
     term: u64,
     voted_for: u64,
@@ -38,6 +38,10 @@ impl Record {
         let mut record = Self::default();
         record.durable.set = set;
         record
+    }
+
+    pub fn set(&self) -> &str {
+        &self.durable.set
     }
 
     pub fn term(&self) -> u64 {

@@ -104,6 +104,12 @@ impl Records {
         self.content.lock().incarnation.clone()
     }
 
+    /// Whether a set with this name has a record.
+    pub fn has_set(&self, name: &str) -> bool {
+        let content = self.content.lock();
+        content.sets.values().any(|record| record.set() == name)
+    }
+
     /// Runs `work` on a set's record, and returns its result when the record is on the disk. A record that is missing is empty, and is
     /// kept only if `work` changes it.
     ///

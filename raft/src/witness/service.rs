@@ -91,6 +91,12 @@ impl Witness for WitnessService {
         if set.len() > MAX_NAME || creator.len() > MAX_ID {
             return Err(Status::invalid_argument("invalid set name or incarnation"));
         }
+        if !set.is_empty() && self.records.has_set(&set) {
+            return Err(Status::already_exists(
+                "the witness has a record of this set. Start a broker that has its data. If all its data is permanently lost, or \
+                 the record is that of another cluster, start one broker once with --bootstrap",
+            ));
+        }
         Ok(Response::new(pb::IdentifyResponse {
             incarnation: self.records.incarnation(),
             may_create: !creator.is_empty() && self.may_create(set, creator),

@@ -74,6 +74,11 @@ pub mod extra {
     /// The ids of sets that an operator has replaced, separated by commas. REGISTER_BROKER has those that its set replaces. The
     /// response to GET_BROKER_MEMBER_GROUP has all that the name server remembers for the name.
     pub const REPLACED_SETS: &str = "__RAFTMQ_REPLACED_SETS";
+    /// UNREGISTER_BROKER with [`REPLACED_SETS`] and [`NAME_HELD_BY`] reports that the broker's own set was replaced. The response that
+    /// refuses another member for that reason has the address of the reporting broker in this field.
+    pub const REPORTED_BY: &str = "__RAFTMQ_REPORTED_BY";
+    /// The response to GET_BROKER_MEMBER_GROUP has the id of the registered set, with or without a master.
+    pub const REGISTERED_SET: &str = "__RAFTMQ_REGISTERED_SET";
     /// REGISTER_BROKER of a set with an `externalAddress`: an [`crate::body::ExternalPort`] as JSON.
     pub const EXTERNAL_PORT: &str = "__RAFTMQ_EXTERNAL_PORT";
     /// GET_ROUTEINFO_BY_TOPIC: the route must have the brokers' own addresses. The value says who asks: `admin` or `broker`.

@@ -1,8 +1,9 @@
 //! Name servers: each of them answers, and knows every broker that another one knows. None refuses a second set with the name of
-//! another.
+//! another, and all have the same set under each name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::join_all;
 use raftmq_client::Admin;
 use raftmq_remoting::body::ClusterInfo;
 
@@ -25,6 +26,7 @@ pub async fn look(admin: &Admin) -> (Vec<Finding>, Option<ClusterInfo>) {
     }
     let mut findings = judge(&answers);
     findings.extend(second_sets(&answers));
+    findings.extend(different_ids(admin, &answers).await);
     let infos = Vec::from_iter(answers.into_iter().filter_map(|(_, answer)| answer.ok()));
     let sets = |info: &&ClusterInfo| info.broker_addr_table.len();
     let info = (infos.iter().rev().max_by_key(sets)).filter(|info| sets(info) > 0);
@@ -71,6 +73,50 @@ fn judge(answers: &[(&str, Answer)]) -> Vec<Finding> {
         Finding::new(level, "nameServer", format!("name server {addr} {text}"))
     };
     answers.iter().map(finding).collect()
+}
+
+/// Returns a failure for each name under which the name servers have different sets. None of them sees both, so both may accept sends.
+async fn different_ids(admin: &Admin, answers: &[(&str, Answer)]) -> Vec<Finding> {
+    let mut names: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (addr, answer) in answers {
+        for (name, set) in answer.iter().flat_map(|info| &info.broker_addr_table) {
+            names
+                .entry((name, &set.cluster))
+                .or_default()
+                .push((*addr, &set.broker_addrs));
+        }
+    }
+    names.retain(|_, views| views.iter().any(|(_, brokers)| *brokers != views[0].1));
+    let mut findings = Vec::new();
+    for ((name, cluster), views) in names {
+        let ids = join_all(
+            views
+                .iter()
+                .map(|(addr, _)| admin.set_id_at(addr, cluster, name)),
+        )
+        .await;
+        let mut sets: BTreeMap<String, [BTreeSet<&str>; 2]> = BTreeMap::new();
+        for ((addr, brokers), id) in views.into_iter().zip(ids) {
+            if let Ok(Some(id)) = id {
+                let [name_servers, members] = sets.entry(id).or_default();
+                name_servers.insert(addr);
+                members.extend(brokers.values().map(String::as_str));
+            }
+        }
+        if sets.len() > 1 {
+            let sides = sets.into_iter().map(|(id, addrs)| {
+                let [name_servers, members] = addrs.map(|all| Vec::from_iter(all).join(", "));
+                format!("{id} (brokers {members}) at {name_servers}")
+            });
+            let text = format!(
+                "the name servers have different sets named {name}: {}. Consumers of one do not get the messages of another: stop \
+                 the unwanted set, and save its messages with `mqstore dump`",
+                Vec::from_iter(sides).join("; ")
+            );
+            findings.push(Finding::new(Level::Fail, "nameServer", text));
+        }
+    }
+    findings
 }
 
 /// A failure for each name that two sets have.

@@ -9,6 +9,7 @@ use anyhow::{Context, bail};
 use raftmq_client::Admin;
 use raftmq_client::admin::{members, removal};
 use raftmq_remoting::body::{ClusterInfo, ProcessStatus};
+use raftmq_remoting::header::set_memory;
 
 use super::fill_set;
 use crate::output;
@@ -66,6 +67,12 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     }
     if let Some(question) = question(name, &processes) {
         output::confirm(&question, args.yes)?;
+    }
+    if args.accepts_loss && !known.broker_addr_table.contains_key(name) {
+        // The brokers create no set that a name server remembers.
+        if let Err(error) = admin.delete_kv_config(set_memory::NAMESPACE, name).await {
+            eprintln!("mqadmin: a name server may still remember {name}: {error}");
+        }
     }
     for (addr, process) in args.on.iter().zip(&processes) {
         if process.sets.iter().any(|r| r.set == *name) {

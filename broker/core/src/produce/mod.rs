@@ -154,7 +154,7 @@ pub enum Found {
 /// The topic a send goes to, or how to create it. As in RocketMQ a permission is for the route: a broker or a topic that becomes
 /// read-only takes what clients send until they have read that, and no send fails. An ordered topic stays in the route, and refuses.
 pub fn find_topic(set: &BrokerSet, out: &Outgoing) -> Result<Found, Refusal> {
-    if let Some(why) = set.registrations.conflicts.refusal() {
+    if let Some(why) = set.name_refusal() {
         return Err(Refusal::new(Reason::Unavailable, why));
     }
     let name = out.topic.as_str();

@@ -105,6 +105,10 @@ pub async fn run(retention: Arc<Retention>, cleaners: Arc<Cleaners>) {
 async fn clean(retention: &Retention, mut rounds: watch::Receiver<Round>) {
     while rounds.changed().await.is_ok() {
         let round = *rounds.borrow_and_update();
+        // This log may have the only copy of messages that the successor lacks.
+        if retention.set.replacement.is_replaced() {
+            continue;
+        }
         let role = retention.set.replica.role();
         let other_leads = role
             .leader

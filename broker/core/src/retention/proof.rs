@@ -102,12 +102,14 @@ pub(super) async fn trim_set(
     Dispensable(position): Dispensable,
 ) -> Option<Result<(), ProposeError>> {
     let trim = set.entry(term, Vec::new(), vec![Command::TrimTo { position }]);
-    Some(set.proposed(trim).await?.map(drop))
+    Some(set.written(trim).await?.map(drop))
 }
 
 /// Deletes this part of the log on this replica only.
 pub(super) fn trim_replica(set: &BrokerSet, ShortDisk(position): ShortDisk) {
-    set.replica.trim_alone(position);
+    if !set.replacement.is_replaced() {
+        set.replica.trim_alone(position);
+    }
 }
 
 #[cfg(test)]

@@ -53,7 +53,7 @@ pub async fn hindrances(set: &BrokerSet) -> Vec<String> {
     let is_member = !role.removed && role.members.iter().any(|m| m.node_id == me);
     let mut all: Vec<String> = failure(set).await.into_iter().collect();
     all.extend(set.replica.outdated());
-    all.extend(set.registrations.conflicts.refusal());
+    all.extend(set.name_refusal());
     let mut hindered = |by: bool, reason: &str| {
         if by {
             all.push(reason.to_owned());

@@ -53,6 +53,7 @@ use health::StatusCache;
 use quotas::Meter;
 use read::cold_reads::ColdReads;
 use registration::register::Registrations;
+use registration::replacement::Replacement;
 use settings::Settings;
 use topics::creation::Creations;
 use write::disk::Disk;
@@ -112,6 +113,7 @@ pub struct BrokerSet {
     read_only_since: Mutex<Option<Instant>>,
     /// The version of the topic table at each name server.
     pub registrations: Registrations,
+    pub(crate) replacement: Arc<Replacement>,
     pub external: registration::external::ExternalState,
     pub status: StatusCache,
     pub stats: Stats,
@@ -161,6 +163,7 @@ impl BrokerSet {
         changes: Arc<StateChanges>,
     ) -> Self {
         let runtime = Handle::current();
+        let replacement = Replacement::open(tiered.replica.clone(), config.store_dir.as_ref());
         Self {
             place,
             siblings: OnceLock::new(),
@@ -181,6 +184,7 @@ impl BrokerSet {
             found_name_servers: Mutex::default(),
             read_only_since: Mutex::default(),
             registrations: Registrations::default(),
+            replacement: Arc::new(replacement),
             external: registration::external::ExternalState::default(),
             status: StatusCache::default(),
             stats: Stats::new(&config),

@@ -35,6 +35,16 @@ pub fn mark(dir: &Path) -> io::Result<()> {
     RealFs.replace(&dir.join(MARKER), text.as_bytes())
 }
 
+/// Whether a set is not the one in the record that `other` has, and has stored messages since. A binary that ignores the records
+/// lets an operator create such a set.
+pub fn reuses_name(set: &BrokerSet, other: &BrokerSet) -> bool {
+    other.removed_set(&set.config().name).is_some_and(|record| {
+        !record.cluster_id.is_empty()
+            && set.replica.cluster_id() != Some(record.cluster_id)
+            && set.replica.last_stored_ms() > Some(record.removed_ms)
+    })
+}
+
 impl BrokerSet {
     /// The record of a set that was removed from this set's cluster.
     pub fn removed_set(&self, name: &str) -> Option<RemovedSet> {
@@ -52,6 +62,9 @@ impl BrokerSet {
     /// The names of the sets that were removed last, separated by commas.
     pub(crate) fn last_removed_names(&self) -> Option<String> {
         let mut records = self.removed_sets();
+        for set in self.siblings().iter().filter(|set| reuses_name(set, self)) {
+            records.retain(|record| record.name != set.config().name);
+        }
         records.sort_by_key(|record| record.removed_ms);
         let names = records.into_iter().rev().map(|record| record.name);
         names

@@ -51,6 +51,13 @@ pub async fn run(
             ))
         } else if set.replica.was_called_by_set_within(SEEN_LATELY) {
             Some("a member of the set calls its peer port, so the set exists".to_owned())
+        } else if left == Some(Duration::ZERO)
+            && let Some(addr) = set.replica.witness_with_record().await
+        {
+            Some(format!(
+                "the witness {addr} has a record of this set. Start a broker that has its data. If all its data is permanently lost, or \
+                 the record is that of another cluster, start this broker once with --bootstrap"
+            ))
         } else if left.is_some_and(|left| left > FIRST_SECONDS) {
             Some(
                 "no name server knows the set now. It is founded unless one of its brokers registers within a registration period"

@@ -41,7 +41,7 @@ impl Spread for ById {
 
     /// A set that follows another broker or has lost its name refuses every send, and is in no producer's route.
     fn is_open(set: &BrokerSet) -> bool {
-        set.writable() && !set.follows() && set.registrations.conflicts.refusal().is_none()
+        set.writable() && !set.follows() && set.name_refusal().is_none()
     }
 }
 

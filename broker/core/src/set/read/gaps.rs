@@ -13,11 +13,24 @@ impl BrokerSet {
     /// Where a group without an offset starts instead of the queue's end: behind the first recent jump. Its commits may be lost
     /// with the messages before the jump, and at the end it would skip what was sent since.
     pub fn start_after_recent_jump(&self, topic: &str, queue_id: i32) -> Option<i64> {
+        self.recent_jumps(topic, queue_id).first().copied()
+    }
+
+    /// Returns the offsets at which a queue has continued after its recent jumps, or its first offset if that is later.
+    pub(crate) fn recent_jumps(&self, topic: &str, queue_id: i32) -> Vec<i64> {
+        let end = self.local_queue_range(topic, queue_id).1;
+        // Every pull gets here, and most queues have never jumped.
+        if !offset_jump::is_after_jump(end) {
+            return Vec::new();
+        }
         let recent = offset_jump::target(0, self.now_ms().saturating_sub(RECENT_JUMP_MS));
+        if end < recent {
+            return Vec::new();
+        }
         let gaps = self.replica.queue_gaps(topic, queue_id).into_iter();
         let min = self.queue_range(topic, queue_id).0;
-        let mut starts = [min].into_iter().chain(gaps.map(|gap| gap.end));
-        starts.find(|start| *start >= recent)
+        let starts = [min].into_iter().chain(gaps.map(|gap| gap.end));
+        starts.filter(|start| *start >= recent).collect()
     }
 
     /// How many of these offsets of a queue have a message: a queue may have gaps.

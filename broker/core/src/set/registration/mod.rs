@@ -8,4 +8,5 @@ pub mod name_claim;
 pub mod name_servers;
 pub mod queries;
 pub mod register;
+pub(crate) mod replacement;
 pub mod successor;

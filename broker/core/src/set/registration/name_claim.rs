@@ -1,8 +1,8 @@
 //! The claim of this set to its name. Name servers keep one of two sets with the same `brokerName`
 //! (`namesrv/src/route_table/claims.rs`). The other one takes no new messages, because consumers would not find them.
 //!
-//! Nothing is stored or deleted because of a refusal. It ends when the name server accepts the set, or has not repeated it for a
-//! while.
+//! Such a refusal ends when the name server accepts the set, or has not repeated it for a while. Only the refusal of a set that an
+//! operator has replaced is stored (`replacement.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -89,8 +89,6 @@ pub struct NameConflicts {
     holders: Mutex<BTreeMap<String, (String, Instant)>>,
     /// Whether there are any, for sends, which take no lock.
     any: AtomicBool,
-    /// By name server: the address of the other set, if an operator has replaced this one by it.
-    successors: Mutex<BTreeMap<String, String>>,
 }
 
 impl NameConflicts {
@@ -115,13 +113,9 @@ impl NameConflicts {
         }
     }
 
-    /// Notes the successor that a name server's response names. Returns one that any name server has named last.
-    pub(crate) fn note_successor(&self, name_server: &str, addr: Option<String>) -> Option<String> {
-        let mut successors = self.successors.lock();
-        let holders = self.holders.lock();
-        successors.retain(|other, _| other != name_server && holders.contains_key(other));
-        successors.extend(addr.map(|addr| (name_server.to_owned(), addr)));
-        successors.values().next().cloned()
+    /// Whether this name server's refusal still counts.
+    pub(super) fn is_refused_at(&self, name_server: &str) -> bool {
+        self.holders.lock().contains_key(name_server)
     }
 
     /// Notes that a name server has not responded.

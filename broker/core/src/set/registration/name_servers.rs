@@ -175,6 +175,7 @@ pub async fn run(
     let _following = learns.then(follow).map(AbortOnDropHandle::new);
     let mut learned = of_members.changes();
     let mut settings = set.settings.changes();
+    let mut replacement = set.replacement.changes();
     let mut registrations: HashMap<String, JoinHandle<()>> = HashMap::new();
     let mut last_error = String::new();
     loop {
@@ -202,6 +203,9 @@ pub async fn run(
             learned.mark_unchanged();
             now.extend(of_members.all());
         }
+        // Only these can end the mark of a replaced set, and the settings do not list that of a standby.
+        replacement.mark_unchanged();
+        now.extend(set.replacement.successors().into_keys());
         let gone: Vec<String> = registrations.keys().cloned().collect();
         for addr in gone.into_iter().filter(|addr| !now.contains(addr)) {
             if let Some(task) = registrations.remove(&addr) {
@@ -210,6 +214,7 @@ pub async fn run(
             }
             // Only now: the task may have noted something.
             set.registrations.forget(&addr);
+            set.replacement.forget_report(&addr);
             tracing::info!(name_server = %addr, "the settings or a search no longer name this name server: this broker does not register there any more");
         }
         for addr in now {
@@ -227,6 +232,7 @@ pub async fn run(
         };
         tokio::select! {
             () = again => {}
+            _ = replacement.changed() => {}
             _ = learned.changed(), if learns => {}
             changed = settings.changed() => if changed.is_err() { break },
             _ = stop.changed() => break,

@@ -1,14 +1,16 @@
-//! The two queries that a broker sends to name servers: all sets, and the members of one.
+//! The queries that a broker sends to name servers: all sets, the remembered ones, and the members of one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use raftmq_remoting::body::{ClusterInfo, GetBrokerMemberGroupResponseBody};
+use raftmq_remoting::body::{ClusterInfo, GetBrokerMemberGroupResponseBody, KVTable};
 use raftmq_remoting::client::RemotingClient;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
-use raftmq_remoting::header::GetBrokerMemberGroupRequestHeader;
+use raftmq_remoting::header::{
+    GetBrokerMemberGroupRequestHeader, GetKVListByNamespaceRequestHeader, set_memory,
+};
 use raftmq_remoting::json;
 use serde::de::DeserializeOwned;
 
@@ -32,6 +34,19 @@ pub async fn cluster_infos(
         .iter()
         .map(|addr| cluster_info(client, addr, timeout));
     join_all(queries).await.into_iter().flatten().collect()
+}
+
+/// Returns the sets with several members that a name server remembers, each with its cluster.
+pub async fn remembered_sets(
+    client: &RemotingClient,
+    name_server: &str,
+    timeout: Duration,
+) -> Option<BTreeMap<String, String>> {
+    let namespace = set_memory::NAMESPACE.to_owned();
+    let header = GetKVListByNamespaceRequestHeader { namespace };
+    let request = RemotingCommand::request_with(request::GET_KVLIST_BY_NAMESPACE, &header);
+    let list: KVTable = body(&client.invoke(name_server, request, timeout).await.ok()?)?;
+    Some(list.table)
 }
 
 /// A name server's response about one set. Our name servers add fields to its header. `None`: it gave no response in time.

@@ -10,6 +10,8 @@
 //! - A follower registers with its own id. A former leader first waits until the name server has the new one, for
 //!   [`DEMOTION_WAIT`] at most. A name server drops an address's old id before it compares versions, and without an id 0
 //!   producers lose queues.
+//! - A replica of a replaced set registers only where it has learned that. It leaves the other name servers and tells them why, so that
+//!   they also refuse members that were down at the time.
 //!
 //! Name servers ignore the topics of a follower, so it sends none. The leader and the slave of a pair send the whole table after one
 //! or two periods. In between, a name server that offers it gets only the changes of a large table. The others get the whole table,
@@ -33,6 +35,7 @@ use tokio::sync::{Notify, watch};
 use super::body::{Body, TableState, WholeTable};
 use super::name_claim::{self, NameConflicts};
 use super::queries;
+use super::replacement::Verdict;
 use crate::set::{BrokerSet, blocking};
 
 /// Topic changes that come within this time make one registration.
@@ -70,6 +73,12 @@ const REGISTRATION_WAIT: Duration = Duration::from_secs(1);
 /// The leader's id.
 const MASTER_ID: i64 = 0;
 
+/// A replica that starts with the mark of a replaced set waits so long before it reports that. The operator may have undone the
+/// replacement meanwhile, and the report would interrupt the set.
+const REPORT_DELAY: Duration = Duration::from_secs(1);
+/// No broker has this id. A name server of RocketMQ 4 unregisters whichever broker has the given one.
+const NO_ID: i64 = -1;
+
 /// A table of so many topics is always sent whole, which also repairs routes that were changed at the name server.
 const SMALL_TABLE: usize = 500;
 
@@ -93,6 +102,7 @@ struct NameServer {
     client: RemotingClient,
     /// The id this broker is registered with here.
     registered: Option<i64>,
+    started: Instant,
     /// When it last registered here.
     registered_at: Instant,
     /// When the last registration here ended, also a failed one.
@@ -209,11 +219,13 @@ pub async fn run(
     let period = Duration::from_millis(set.config().register_period_ms);
     let mut role = set.replica.watch_role();
     let mut external = set.external.changes();
+    let mut replacement = set.replacement.changes();
     let mut server = NameServer {
         addr,
         set: set.clone(),
         client,
         registered: None,
+        started: Instant::now(),
         registered_at: Instant::now(),
         tried_at: Instant::now(),
         whole_at: None,
@@ -232,6 +244,7 @@ pub async fn run(
         changed.as_mut().enable();
         role.mark_unchanged();
         external.mark_unchanged();
+        replacement.mark_unchanged();
         let step = tokio::select! {
             step = server.step() => step,
             _ = stop.changed() => break,
@@ -250,6 +263,9 @@ pub async fn run(
             Err(why) => {
                 let holder = server.name_held_by.take();
                 set.registrations.failed(&server.addr, holder.as_deref());
+                if !set.registrations.conflicts.is_refused_at(&server.addr) {
+                    set.replacement.forget_report(&server.addr);
+                }
                 if warned.is_none_or(|at| at.elapsed() >= MAX_PAUSE) {
                     warned = Some(Instant::now());
                     tracing::warn!(name_server = %server.addr, %why, "cannot register");
@@ -278,6 +294,7 @@ pub async fn run(
             () = disconnected => {}
             () = gathered => {}
             _ = external.changed() => {}
+            _ = replacement.changed() => {}
             done = role.changed() => if done.is_err() { break },
             _ = stop.changed() => break,
         }
@@ -299,6 +316,15 @@ impl NameServer {
     }
 
     async fn step(&mut self) -> Result<Step, String> {
+        let mut successors = self.set.replacement.successors();
+        // A standby is in no route, and `promoteStandby` finds it by its registration.
+        let is_standby = self.set.config().standby && !self.set.leads();
+        if !is_standby
+            && !successors.contains_key(&self.addr)
+            && let Some((_, successor)) = successors.pop_first()
+        {
+            return self.report_replacement(&successor).await;
+        }
         // Read first: a leader that is deposed during this step must not register with the term of its successor.
         let term = self.set.replica.role().term;
         let step = self.decide().await;
@@ -323,6 +349,26 @@ impl NameServer {
             }
         }
         Ok(step)
+    }
+
+    /// Leaves a name server that has not seen the successor.
+    async fn report_replacement(&mut self, successor: &str) -> Result<Step, String> {
+        self.set.registrations.forget(&self.addr);
+        self.set.replacement.forget_report(&self.addr);
+        if self.registered.is_none() && self.started.elapsed() < REPORT_DELAY {
+            return Ok(Step::Wait);
+        }
+        let own_id = self.set.replica.cluster_id().unwrap_or_default();
+        let request = self
+            .unregistration(self.registered.unwrap_or(NO_ID))
+            .with_ext(extra::REPLACED_SETS, own_id)
+            .with_ext(extra::NAME_HELD_BY, successor);
+        self.base = None;
+        let connected = self.client.channel(&self.addr).await;
+        self.connection = Some(connected.map_err(|e| e.to_string())?);
+        check(self.client.invoke(&self.addr, request, GOODBYE).await)?;
+        self.registered = None;
+        Ok(Step::Idle)
     }
 
     async fn decide(&mut self) -> Step {
@@ -462,17 +508,17 @@ impl NameServer {
             state,
         });
         self.name_held_by = ext.and_then(|ext| Some(ext.get(extra::NAME_HELD_BY)?.to_owned()));
-        if let Some(ext) = ext {
-            let successor =
-                (self.name_held_by.clone()).filter(|_| ext.contains(extra::REPLACED_SETS));
-            let conflicts = &self.set.registrations.conflicts;
-            (self.set.replica).note_successor(conflicts.note_successor(&self.addr, successor));
+        if let Some(verdict) = answer.as_ref().ok().and_then(verdict) {
+            // The mark takes the place of a rival's refusal, which would outlast the deletion of its file.
+            if matches!(verdict, Verdict::Replaced(_)) {
+                self.name_held_by = None;
+            }
+            self.set.replacement.note(&self.addr, verdict).await;
         }
         check(answer)
     }
 
-    async fn unregister(&self) {
-        let Some(id) = self.registered else { return };
+    fn unregistration(&self, id: i64) -> RemotingCommand {
         let config = self.set.config();
         let header = UnRegisterBrokerRequestHeader {
             broker_name: config.name.clone(),
@@ -480,11 +526,34 @@ impl NameServer {
             cluster_name: config.cluster.clone(),
             broker_id: id,
         };
-        let request = RemotingCommand::request_with(request::UNREGISTER_BROKER, &header);
+        RemotingCommand::request_with(request::UNREGISTER_BROKER, &header)
+    }
+
+    async fn unregister(&self) {
+        let Some(id) = self.registered else { return };
+        let request = self.unregistration(id);
         match check(self.client.invoke(&self.addr, request, GOODBYE).await) {
             Ok(()) => tracing::info!(name_server = %self.addr, "unregistered"),
             Err(why) => tracing::warn!(name_server = %self.addr, %why, "cannot unregister"),
         }
+    }
+}
+
+/// Returns `None` for a refusal that says nothing about a replacement, such as that of a rival with a higher rank.
+fn verdict(reply: &RemotingCommand) -> Option<Verdict> {
+    if reply.code == response::SUCCESS {
+        return Some(Verdict::Accepted);
+    }
+    let successor = reply.ext.get(extra::NAME_HELD_BY)?.to_owned();
+    match reply.ext.get(extra::REPORTED_BY).map(str::to_owned) {
+        Some(reporter) => Some(Verdict::Reported {
+            successor,
+            reporter,
+        }),
+        None => reply
+            .ext
+            .get(extra::REPLACED_SETS)
+            .map(|_| Verdict::Replaced(successor)),
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A pair's master needs no vote of another replica, so nothing else tells it. It asks its slaves and the name servers before
 //! it serves and while it runs. Silence is no reason to stop: a dead slave must not stop the master. Only the
-//! slave's own response changes the directory, because an operator can erase a name server's memory.
+//! slave's own response prevents the next start, because an operator can erase a name server's memory.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use raftmq_raft::RaftError;
 use raftmq_remoting::client::RemotingClient;
 use raftmq_remoting::header::{SetClaimHeader, extra};
 
+use super::replacement::Verdict;
 use super::{name_claim, queries};
 use crate::set::BrokerSet;
 
@@ -35,6 +36,10 @@ pub async fn check(set: &BrokerSet, client: &RemotingClient) -> Result<(), RaftE
         (Some(addr), _) => Err(set.replica.stop_for_promoted_slave(&addr)),
         (None, Some(Successor::Registered(at))) => Err(set.replica.stop_for_registration(&at)),
         (None, Some(Successor::Remembered(at))) => {
+            let successor = format!("an address that the name server {at} knows");
+            set.replacement
+                .note(&at, Verdict::Replaced(successor))
+                .await;
             let erase = name_claim::erase_command(&name_servers, &set.config().name);
             Err(set.replica.stop_for_replacement(&at, &erase))
         }
@@ -42,10 +47,11 @@ pub async fn check(set: &BrokerSet, client: &RemotingClient) -> Result<(), RaftE
     }
 }
 
-/// Asks again and again; for the life of the set.
+/// Asks again and again, and watches the mark of a replaced set; for the life of the set.
 pub async fn watch(set: Arc<BrokerSet>, client: RemotingClient) {
     loop {
         tokio::time::sleep(ROUND).await;
+        set.replacement.sync_file().await;
         if check(&set, &client).await.is_err() {
             return;
         }

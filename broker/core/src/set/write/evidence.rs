@@ -15,7 +15,7 @@ use raftmq_raft::{ChangeError, Proposal, ProposeError, Stored};
 use raftmq_store::Command;
 use raftmq_store::vfs::{FileSystem, RealFs};
 
-use crate::failure::Failure;
+use crate::failure::{Failure, Reason, Refusal};
 use crate::set::BrokerSet;
 
 /// A reason to respond with success.
@@ -165,12 +165,15 @@ impl BrokerSet {
         self.lease()
     }
 
-    /// Proposes for a client; `done` runs on a raft thread.
+    /// Proposes for a client; `done` runs on a raft thread. A replaced set refuses, because its successor would never get the entry.
     pub fn write(
         &self,
         proposal: Proposal,
         done: impl FnOnce(Result<Written, ProposeError>) + Send + 'static,
     ) {
+        if self.replacement.is_replaced() {
+            return done(Err(ProposeError::Stopped));
+        }
         self.replica
             .propose(proposal, move |result| done(result.map(Written::new)));
     }
@@ -181,6 +184,9 @@ impl BrokerSet {
         proposal: Proposal,
         done: impl FnOnce(Result<Written, ProposeError>) + Send + 'static,
     ) {
+        if self.replacement.is_replaced() {
+            return done(Err(ProposeError::Stopped));
+        }
         let done = move |result: Result<Stored, _>| done(result.map(Written::new));
         self.replica.propose_deferred(proposal, done);
     }
@@ -196,6 +202,9 @@ impl BrokerSet {
 
     /// As [`Self::write`], and waits for the outcome; `None`: the replica has ended.
     pub async fn written(&self, proposal: Proposal) -> Option<Result<Written, ProposeError>> {
+        if self.replacement.is_replaced() {
+            return Some(Err(ProposeError::Stopped));
+        }
         Some(self.proposed(proposal).await?.map(Written::new))
     }
 
@@ -206,6 +215,9 @@ impl BrokerSet {
         deadline: Instant,
         done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
+        if let Some(why) = self.replacement.refusal() {
+            return done(Err(Refusal::new(Reason::Unavailable, why).into()));
+        }
         let proposal = self.commands(commands, deadline);
         self.write(proposal, move |result| done(confirmed(result)));
     }
