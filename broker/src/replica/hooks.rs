@@ -123,6 +123,12 @@ impl Observer for Hooks {
         })
     }
 
+    fn remembered_at(&self) -> BoxFuture<'static, Option<String>> {
+        let set = self.set.get().and_then(Weak::upgrade);
+        let query = set.map(|set| set.runtime.clone().spawn(namesakes::remembered_at(set)));
+        Box::pin(async { query?.await.ok()? })
+    }
+
     fn timers_changed(&self) {
         self.changes.timers.notify_one();
     }
