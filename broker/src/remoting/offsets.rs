@@ -29,6 +29,9 @@ use super::reads::{with_lease, with_lease_or_as_slave};
 use super::response::{self, Response};
 use super::slave_offsets::SLAVE_APPLIED;
 
+/// RocketMQ's remark for a commit that does not count.
+const IGNORED: &str = "Offset has been previously reset";
+
 /// QUERY_CONSUMER_OFFSET.
 pub fn query(door: &Arc<Door>, call: Call) {
     let h: QueryConsumerOffsetRequestHeader = header!(call);
@@ -84,6 +87,9 @@ fn tell_offset(
             Some(false) => {}
         }
     }
+    door.offsets
+        .after_jump
+        .note_start((group, topic, h.queue_id));
     let remark = "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first";
     call.error(response::QUERY_NOT_FOUND, remark)
 }
@@ -118,6 +124,16 @@ pub fn update(door: &Arc<Door>, call: Call) {
     if h.queue_id < 0 {
         let remark = format!("queueId[{}] is illegal, topic is {}", h.queue_id, h.topic);
         return call.error(response::INVALID_PARAMETER, remark);
+    }
+    let after_jump = &door.offsets.after_jump;
+    let queue = (&*h.consumer_group, &*h.topic, h.queue_id);
+    if !is_slave
+        && after_jump.ignores_commit(queue, h.commit_offset, Some(call.client), call.is_oneway())
+    {
+        return match door.set.nothing_to_change() {
+            Ok(lease) => call.reply(Response::success(lease).with_remark(IGNORED)),
+            Err(failure) => door.failed(call, failure),
+        };
     }
     if call.is_oneway() && !is_slave {
         let (group, topic) = (&h.consumer_group, &h.topic);
@@ -154,7 +170,7 @@ pub fn update(door: &Arc<Door>, call: Call) {
             Ok((confirmed, true)) => call.ok(confirmed),
             Ok((confirmed, false)) => {
                 let answer = Response::success(confirmed);
-                call.reply(answer.with_remark("Offset has been previously reset"));
+                call.reply(answer.with_remark(IGNORED));
             }
             Err(failure) => shared.failed(call, failure),
         });

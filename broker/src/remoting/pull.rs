@@ -70,7 +70,14 @@ pub fn pull(door: &Arc<Door>, call: Call, local: LocalState) {
     };
     if let Some((group, topic, queue_id, offset)) = commit {
         if leads {
-            door.offsets.commit_soon(&group, &topic, queue_id, offset);
+            let (queue, from) = ((&*group, &*topic, queue_id), Some(waiting.call.client));
+            if !door
+                .offsets
+                .after_jump
+                .ignores_commit(queue, offset, from, true)
+            {
+                door.offsets.commit_soon(&group, &topic, queue_id, offset);
+            }
         } else if is_lone_slave {
             let commit = OffsetCommit {
                 group: group.into(),

@@ -137,6 +137,13 @@ impl Clients {
         online.is_some_and(|group| group.model == MessageModel::Clustering)
     }
 
+    /// Returns how a group consumes, if it is online.
+    pub(crate) fn consumes_as(&self, group: &str) -> Option<(MessageModel, ConsumeType)> {
+        let tables = self.tables.read();
+        let online = tables.consumers.get(group)?;
+        Some((online.model, online.consume_type))
+    }
+
     /// Whether the group's heartbeats say that it starts at the end of a queue in which it has no offset. None: it has sent none.
     pub fn starts_at_end(&self, group: &str) -> Option<bool> {
         let tables = self.tables.read();

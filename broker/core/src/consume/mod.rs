@@ -4,6 +4,7 @@
 //! Consumers see committed messages only. An offset that was read or acknowledged never goes back.
 
 pub mod account;
+pub mod after_jump;
 pub mod assignment;
 pub mod broadcast_start;
 pub mod by_tag;

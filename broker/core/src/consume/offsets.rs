@@ -21,6 +21,7 @@ use raftmq_remoting::ByteStr;
 use raftmq_store::{Command, OffsetCommit, storable};
 use tokio::sync::oneshot;
 
+use super::after_jump::AfterJump;
 use super::slave_offsets::SlaveOffsets;
 use crate::clients::Clients;
 use crate::failure::{Failure, Reason, Refusal};
@@ -60,6 +61,7 @@ pub struct Offsets {
     clients: Arc<Clients>,
     /// Commits that this replica took as a slave without its master.
     pub of_slave: Arc<SlaveOffsets>,
+    pub after_jump: AfterJump,
     /// Commits that are not proposed yet.
     pending: Mutex<PendingCommits>,
     /// Proposals of commits that are not applied yet.
@@ -80,6 +82,7 @@ impl Offsets {
     pub fn new(set: Arc<BrokerSet>, clients: Arc<Clients>) -> Self {
         Self {
             of_slave: Arc::new(SlaveOffsets::open(set.clone())),
+            after_jump: AfterJump::new(set.clone(), clients.clone()),
             set,
             clients,
             pending: Mutex::default(),
@@ -202,6 +205,12 @@ impl Offsets {
             && state.offset(group, topic, queue_id) < Some(offset)
             && offset <= self.set.queue_range(topic, queue_id).1
             && !state.was_rewound_since(group, topic, applied)
+            && !self.after_jump.ignores_commit(
+                (group, topic, queue_id),
+                commit.offset,
+                None,
+                false,
+            )
             && storable::commit(group, topic, queue_id, offset).is_ok();
         if !counts {
             drop(pending);
@@ -438,6 +447,7 @@ pub async fn run(offsets: Arc<Offsets>) {
             // Clients commit to the new leader.
             offsets.pending.lock().clear();
             offsets.handed_out.lock().clear();
+            offsets.after_jump.clear();
         }
     }
 }

@@ -101,6 +101,8 @@ impl Pulls {
             queue_id: request.queue_id,
             offset: request.offset,
             count: request.count,
+            is_lite: request.lite,
+            consumer: request.consumer,
             suspend: request.suspend,
             filter,
             topic_sys_flag: topic.topic_sys_flag,
@@ -205,6 +207,16 @@ impl Pulls {
             {
                 return requester.answer(Ok(self.moved_to(&pull, offset)));
             }
+        }
+        let after_jump = &self.offsets.after_jump;
+        let queue = (&*pull.group, &*pull.topic, pull.queue_id);
+        if self.set.leads() {
+            let puller = (pull.consumer, pull.is_lite);
+            if let Some(offset) = after_jump.redirect(queue, pull.offset, puller, &self.replicas) {
+                return requester.answer(Ok(self.moved_to(&pull, offset)));
+            }
+        } else if after_jump.needs_leader(queue) && !self.set.answers_pulls() {
+            return requester.answer(Err(Failure::NotMaster));
         }
         match self.read_from(&pull, ReadFrom::Memory) {
             Ok(ReadOutcome::OnDisk)

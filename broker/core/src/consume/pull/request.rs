@@ -46,6 +46,8 @@ pub struct CheckedPull {
     pub queue_id: i32,
     pub offset: i64,
     pub(super) count: i32,
+    pub(super) is_lite: bool,
+    pub(super) consumer: SocketAddr,
     pub(super) suspend: Option<Duration>,
     pub(super) filter: MessageFilter,
     pub(super) topic_sys_flag: i32,
