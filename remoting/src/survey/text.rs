@@ -42,7 +42,8 @@ impl Survey {
     pub fn consequences(&self) -> &'static str {
         "Stop or fence the other members first, and empty their directories before they start again. They accept messages, \
          which are lost later, until they meet a name server that has seen the new set.\n\
-         Queue offsets jump, so that no consumer skips a new message.\n"
+         Queue offsets jump, so that no consumer skips a new message. Push consumers return to the offsets in this copy, and \
+         may get messages again.\n"
     }
 
     /// A replica that was started again with an empty directory may be listed under a node id that no copy has.

@@ -26,7 +26,7 @@ pub async fn look(admin: &Admin, set: &str, stopped: &Stopped) -> Vec<Finding> {
         Stopped::Silent => &[],
         Stopped::SuccessorDown(addr) => {
             return only(&format!(
-                "start the broker at {addr}, which has replaced the running ones. Only if that set is lost, stop the old broker \
+                "start the broker at {addr}, which has replaced the running ones, or add its name server to -n. Only if that set is lost, stop the old broker \
                  with the best copy, and run `mqstore recover-alone DIR --set {set} --accept-data-loss`"
             ));
         }
