@@ -16,6 +16,8 @@ mod elect_master;
 mod external_address;
 #[path = "processes/late_changes.rs"]
 mod late_changes;
+#[path = "processes/lost_retries.rs"]
+mod lost_retries;
 #[path = "processes/new_sets.rs"]
 mod new_sets;
 #[path = "processes/partial_changes.rs"]
@@ -24,6 +26,8 @@ mod partial_changes;
 mod removed_sets;
 #[path = "processes/replaced_machines.rs"]
 mod replaced_machines;
+#[path = "processes/replaced_sets.rs"]
+mod replaced_sets;
 #[path = "processes/second_site.rs"]
 mod second_site;
 #[path = "processes/topic_updates.rs"]

@@ -316,4 +316,27 @@ async fn a_later_set_with_a_removed_name_keeps_its_messages() {
     // Sets are stopped in their order, so the first one has been spared when the last one is gone.
     record_in_second_set(&machines, "c").await;
     until_holds(&machines, 0, &["a", "b"]).await;
+
+    // It also keeps its place in ordered routes while it is not registered.
+    let (admin, namespace) = (machines.admin(), "ORDER_TOPIC_CONFIG");
+    let fields = format!(
+        "brokerName=a brokerAddr={} clusterName=DefaultCluster brokerId=0",
+        machines.addr(0)
+    );
+    let leave = super::replaced_sets::request(request_code::UNREGISTER_BROKER, &fields);
+    until_unregistered(&machines, &["c"]).await;
+    admin.call(&machines.names_addr(), leave).await.unwrap();
+    admin
+        .put_kv_config(namespace, "logs", "a:1;b:1;c:1")
+        .await
+        .unwrap();
+    machines.done("updateTopic -b b -t logs").await;
+    let left = eventually("the removed set leaves the route", async || {
+        admin
+            .kv_config(namespace, "logs")
+            .await
+            .ok()?
+            .filter(|sets| !sets.contains('c'))
+    });
+    assert_eq!(left.await, "a:1;b:1");
 }
