@@ -18,6 +18,8 @@ mod elect_master;
 mod external_address;
 #[path = "processes/late_changes.rs"]
 mod late_changes;
+#[path = "processes/lost_retries.rs"]
+mod lost_retries;
 #[path = "processes/new_sets.rs"]
 mod new_sets;
 #[path = "processes/partial_changes.rs"]
@@ -28,6 +30,8 @@ mod removed_sets;
 mod replaced_machines;
 #[path = "processes/role_changes.rs"]
 mod role_changes;
+#[path = "processes/replaced_sets.rs"]
+mod replaced_sets;
 #[path = "processes/second_site.rs"]
 mod second_site;
 #[path = "processes/topic_updates.rs"]
