@@ -26,6 +26,8 @@ mod removed_sets;
 mod replaced_machines;
 #[path = "processes/second_site.rs"]
 mod second_site;
+#[path = "processes/standby_faults.rs"]
+mod standby_faults;
 #[path = "processes/topic_updates.rs"]
 mod topic_updates;
 

@@ -18,6 +18,7 @@ use raftmq_broker::node::{
 };
 use raftmq_broker::replica::{default_name, prospect};
 use raftmq_broker::{BrokerError, Config, Founding, LostLogEnd, exit};
+use raftmq_broker_core::set::standby;
 use raftmq_namesrv::NamesrvConfig;
 use raftmq_server::arguments;
 use raftmq_server::java_security::JavaSecurity;
@@ -441,8 +442,16 @@ async fn serve(
             };
             Some(standalone::start_name_server(config, without).await?)
         }
-        None => None,
+        None => standalone::start_for_standby(line.as_ref(), &settings).await,
     };
+    if let Some(addr) = line.as_ref().and_then(ClusterLine::standby_client_addr) {
+        standby::NAMED_STANDBY.get_or_init(|| addr);
+    }
+    if let Some(addr) = line.as_ref().and_then(ClusterLine::standby_name_server)
+        && name_server.is_some()
+    {
+        standby::OWN_NAME_SERVER.get_or_init(|| addr);
+    }
     let awaits_proxy = AtomicBool::new(args.enable_proxy);
     let say = Arc::new(move |line: &str| {
         print(line);

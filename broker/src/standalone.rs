@@ -2,7 +2,8 @@
 
 use raftmq_broker::BrokerError;
 use raftmq_broker::config::Notes;
-use raftmq_broker::node::SetSettings;
+use raftmq_broker::node::cluster::ClusterLine;
+use raftmq_broker::node::{NodeSettings, SetSettings};
 use raftmq_namesrv::{NameServer, NamesrvConfig};
 use raftmq_remoting::tls::{ClientCertificates, TlsMode};
 
@@ -71,4 +72,25 @@ pub async fn start_name_server(
 ) -> Result<NameServer, BrokerError> {
     let started = NameServer::start(config).await;
     started.map_err(|e| BrokerError::NameServer(format!("{e}. If one runs already, {without}")))
+}
+
+/// Starts the name server of a standby whose settings name others. The standby can copy without it, so a failure is only logged.
+pub async fn start_for_standby(
+    line: Option<&ClusterLine>,
+    settings: &NodeSettings,
+) -> Option<NameServer> {
+    let mut config = line?.further_name_server(settings)?;
+    let started = async {
+        // The sets keep the TLS settings with which they reach the other name servers.
+        share_tls(
+            &mut config,
+            &mut settings.sets.clone(),
+            true,
+            &mut Notes::default(),
+        )?;
+        start_name_server(config, "add it to -n").await
+    };
+    let log =
+        |error: &BrokerError| tracing::warn!(%error, "this standby runs no name server of its own");
+    started.await.inspect_err(log).ok()
 }

@@ -155,6 +155,8 @@ pub struct Shared {
     pub stopped: watch::Sender<Option<String>>,
     /// A restart would end for the same reason.
     pub gave_up: AtomicBool,
+    /// The handling of logs that the leader cannot continue.
+    pub divergence: Divergence,
     /// The tasks of this replica.
     pub tasks: Arc<Tasks>,
     /// Set when the store is closed: another replica may use the directory. It changes under the lock of
@@ -162,6 +164,19 @@ pub struct Shared {
     pub closed: AtomicBool,
     /// Keeps others out of the directory until the store is closed.
     pub lock: Mutex<Option<RunLock>>,
+}
+
+/// See [`Shared::divergence`].
+#[derive(Default)]
+pub struct Divergence {
+    /// This replica takes no entries, because it compares the logs or is about to stop.
+    pub refuses_entries: AtomicBool,
+    /// The leader of this term may replace the unapplied entries of this standby.
+    pub compared_term: AtomicU64,
+    /// The index of the first saved entry that this standby removes when it closes, and its last entry.
+    pub rewind: OnceLock<(u64, raftmq_store::commitlog::EntryId)>,
+    /// The reasons for which members have stopped, by node id, until the log has them.
+    pub reported_stops: Mutex<std::collections::BTreeMap<u64, String>>,
 }
 
 impl Shared {

@@ -31,7 +31,7 @@ pub struct Args {
     /// Does not ask for confirmation; a store with several sets then needs --set
     #[arg(long, short = 'y')]
     yes: bool,
-    /// Continues even if another replica has more messages, or if this log lacks unexpired messages
+    /// Continues even if another replica has more messages, or if this log is damaged or lacks unexpired messages
     #[arg(long)]
     accept_data_loss: bool,
     #[command(flatten)]
@@ -71,7 +71,9 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
             print(&(survivor.statement() + &survey.report()))?;
             match survey.refusal(Step::RecoverAlone, args.accept_data_loss) {
                 Some(why) => bail!("nothing was changed: {why}"),
-                None => Ok((survivor, survey)),
+                None => survivor
+                    .refuse_damage(args.accept_data_loss)
+                    .map(|()| (survivor, survey)),
             }
         });
         let (survivor, survey) = match read {
@@ -183,6 +185,46 @@ impl Survivor {
                 "{} is a set of one replica already: start the broker. If a restore has replaced it, --accept-data-loss \
                 goes back to it",
                 self.directory.path.display()
+            );
+        }
+        Ok(())
+    }
+
+    /// Reads the whole log, because no other replica can repair it after the recovery.
+    fn refuse_damage(&self, accepts_loss: bool) -> anyhow::Result<()> {
+        let (directory, end) = (&self.directory, self.end.position);
+        let start = directory.start();
+        let mut walk = directory.log.walk(start, directory.log_start());
+        let mut progress = Progress::new("reading the log", end.saturating_sub(start));
+        let (mut first, mut bytes) = (None, 0);
+        // A power cut may leave holes among the last writes. A start cuts those off, and the survey reports the doubt.
+        let written = directory.bound().max(end);
+        let mut add = |from: u64, to: u64| {
+            let (from, to) = (from.max(self.needed_from.unwrap_or(0)), to.min(written));
+            if from < to {
+                first.get_or_insert(from);
+                bytes += to - from;
+            }
+        };
+        while let Some(found) = walk.next()? {
+            match found {
+                Found::Entry(entry) => progress.add(entry.bytes.len() as u64),
+                Found::Damage { from, to } => add(from, to),
+            }
+        }
+        add(walk.position(), end);
+        drop(progress);
+        let Some(first) = first else {
+            return Ok(());
+        };
+        print(&format!(
+            "This log is damaged: {bytes} bytes cannot be read, the first at position {first}. The messages there are lost.\n"
+        ))?;
+        if !accepts_loss {
+            bail!(
+                "nothing was changed: start another replica, which repairs the damage, or recover from a standby or the bucket. \
+                 To go on with {} all the same, add --accept-data-loss, and keep the other directories",
+                self.belongs.name
             );
         }
         Ok(())

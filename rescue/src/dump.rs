@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use raftmq_remoting::message::{StoredRecord, properties};
 use raftmq_remoting::printable;
-use raftmq_store::commitlog::format::{EntryKind, Record, records};
+use raftmq_store::commitlog::format::{EntryHeader, EntryKind, Record, check_entry, records};
 use raftmq_store::commitlog::tail::RawEntry;
 use serde_json::{Map, Value, json};
 
@@ -21,7 +21,7 @@ use crate::writer::stored_at;
 /// Arguments of `dump`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// The data directory (storePathRootDir); its broker must be stopped
+    /// The data directory (storePathRootDir); its broker must be stopped. Or a file in a standby's lost-entries
     dir: PathBuf,
     /// Prints this set, if the store has several
     #[arg(long, value_name = "NAME")]
@@ -105,6 +105,14 @@ fn directory_of_set(args: &Args) -> anyhow::Result<PathBuf> {
 
 /// Prints the log; returns false when a part was unreadable.
 pub fn run(args: &Args) -> anyhow::Result<bool> {
+    let mut out = Lines {
+        to: BufWriter::new(std::io::stdout().lock()),
+        is_terminal: std::io::stdout().is_terminal(),
+        messages: 0,
+    };
+    if args.dir.extension().is_some_and(|end| end == "entries") && !args.dir.is_dir() {
+        return lost_entries(args, &mut out);
+    }
     let directory = Directory::open(&directory_of_set(args)?)?;
     let start = directory.start();
     let since = args
@@ -114,11 +122,6 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
     let (from, before) = match from.filter(|from| *from > start) {
         Some(from) => (from, None),
         None => (start, directory.log_start()),
-    };
-    let mut out = Lines {
-        to: BufWriter::new(std::io::stdout().lock()),
-        is_terminal: std::io::stdout().is_terminal(),
-        messages: 0,
     };
     let mut walk = directory.log.walk(from, before);
     let (mut whole, mut first) = (true, args.from.is_some());
@@ -148,6 +151,31 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
         );
     }
     Ok(whole)
+}
+
+/// Prints a file in which a standby has saved entries; returns false when it is damaged.
+fn lost_entries(args: &Args, out: &mut Lines<'_>) -> anyhow::Result<bool> {
+    let read = std::fs::read(&args.dir).with_context(|| format!("read {}", args.dir.display()));
+    let mut rest = bytes::Bytes::from(read?);
+    let len = rest.len();
+    while let Some(size) = EntryHeader::decode(&rest).map(|header| header.size as usize)
+        && let Some(Ok(header)) = rest.get(..size).map(check_entry)
+    {
+        let entry = RawEntry {
+            header,
+            bytes: rest.split_to(size),
+        };
+        if Some(header.position) >= args.from && !args.ends_before(&entry) {
+            entry_lines(args, &entry, out)?;
+        }
+    }
+    if !rest.is_empty() {
+        let from = len - rest.len();
+        out.line(&json!({"type": "damage", "from": from, "to": len}))?;
+        eprintln!("mqstore: the file cannot be read from byte {from} on");
+    }
+    out.finish(args)?;
+    Ok(rest.is_empty())
 }
 
 /// First position of the last segment that begins with an earlier message. Earlier segments need not be read.

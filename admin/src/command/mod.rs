@@ -15,6 +15,7 @@ mod name_server;
 mod process;
 mod promote_slave;
 mod promote_standby;
+mod promotion_drill;
 mod raft_status;
 mod replicas;
 mod top;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, anyhow, bail};
 use futures_util::future::join_all;
 use raftmq_client::Admin;
-use raftmq_client::admin::health;
+use raftmq_client::admin::{health, members};
 use raftmq_remoting::body::{ClusterInfo, RaftStatus};
 use raftmq_remoting::codes::NAME_SERVER_NOT_READY;
 use raftmq_remoting::printable;
@@ -17,11 +17,15 @@ use raftmq_remoting::settings_text::host_and_port;
 use raftmq_remoting::survey::{Step, Survey};
 
 use super::promote_slave;
+use super::promotion_drill::{self, host_of};
+use crate::words::counted;
 use crate::{output, sets};
 
 /// A name server that has just started waits for its former masters, for one registration period.
 const WARM_UP: Duration = Duration::from_secs(75);
 const RETRY: Duration = Duration::from_millis(500);
+/// The longest wait for a broker of the first site.
+const RESPONSE: Duration = Duration::from_secs(3);
 /// The ports of a host in `--cluster` that names none.
 const CLIENT_PORT: u16 = 10911;
 const NAME_SERVER_PORT: u16 = 9876;
@@ -37,6 +41,9 @@ pub struct Args {
     /// Promote the standby although it is known to lack messages or sets
     #[arg(long = "accept-data-loss")]
     accepts_loss: bool,
+    /// Change nothing, and report whether a promotion would serve clients and what it would lose; the first site may run
+    #[arg(long = "dry-run")]
+    dry_run: bool,
 }
 
 /// # Errors
@@ -44,14 +51,19 @@ pub struct Args {
 pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let info = cluster_info(admin).await?;
     let addrs = choose(&info, args.host.as_deref())?;
-    let (missing, (surveys, failed)) = tokio::join!(
+    let (missing, (surveys, failed), mut serving) = tokio::join!(
         missing_sets(admin, &info, &addrs),
-        survey_all(admin, &addrs)
+        survey_all(admin, &addrs),
+        serving_elsewhere(admin, &info, &addrs)
     );
+    if !serving.is_empty() {
+        // The site may have failed a moment ago.
+        serving = serving_elsewhere(admin, &info, &addrs).await;
+    }
     let missing = [missing.context("nothing was changed")?, failed].concat();
     let (done, due): (Vec<_>, Vec<_>) = surveys.iter().partition(|(_, survey)| leads(survey));
     let mut refusals = Vec::new();
-    for (_, survey) in &due {
+    for (addr, survey) in &due {
         eprint!("{}", printable::lines(&survey.report()));
         if !survey.own.shorter_retention.is_empty() {
             eprintln!(
@@ -59,7 +71,11 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
                 printable::lines(&survey.own.shorter_retention)
             );
         }
-        let refusal = survey.refusal(Step::Promote, args.accepts_loss);
+        let refusal = match serving.get(&survey.set) {
+            first_site if args.dry_run => dry_run(admin, addr, survey, first_site, args).await?,
+            Some(set) if !survey.others.iter().any(|copy| copy.serves) => Some(still_serves(set)),
+            _ => survey.refusal(Step::Promote, args.accepts_loss),
+        };
         refusals.extend(refusal.map(|why| format!("{}: {why}", survey.set)));
     }
     if !missing.is_empty() {
@@ -72,14 +88,31 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
             )),
         }
     }
-    sets::none_failed(&refusals).context("nothing was changed")?;
+    sets::none_failed(&refusals).context(match args.dry_run {
+        true => "a promotion would not serve clients",
+        false => "nothing was changed",
+    })?;
     for (addr, survey) in &done {
         output::print(&format!("{addr} leads {} already\n", survey.set))?;
+    }
+    if args.dry_run {
+        let (addr, _) = surveys.first().context("no set would be promoted")?;
+        warn_of_external_address(&admin.broker_config(addr).await?);
+        return output::print(match due.is_empty() {
+            true => "No set is left to promote.\n",
+            false => "A promotion would serve clients. Nothing was changed.\n",
+        });
     }
     if let Some((_, first)) = due.first() {
         eprint!("{}", first.consequences());
         let question = "Is the first site stopped or fenced, and should the standby replace it?";
         output::confirm(question, args.yes)?;
+        // The first site may have returned while the question was open.
+        if !args.yes
+            && let Some((name, set)) = serving_elsewhere(admin, &info, &addrs).await.pop_first()
+        {
+            bail!("nothing was changed: {name}: {}", still_serves(&set));
+        }
     }
     let promotions = (due.iter()).map(|(addr, survey)| promote(admin, addr, survey, args));
     let mut failures = Vec::new();
@@ -97,17 +130,132 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     sets::none_failed(&failures).context("not all sets are promoted, so run the command again")?;
     let (addr, _) = surveys.first().context("no set was promoted")?;
     let settings = admin.broker_config(addr).await.unwrap_or_default();
+    warn_of_external_address(&settings);
+    output::print(&format!(
+        "To return to the first site, start its machines with empty directories and this line, followed by their usual -c FILE \
+         and settings:\n    {}\n",
+        join_line(&settings)
+    ))
+}
+
+fn warn_of_external_address(settings: &BTreeMap<String, String>) {
     if let Some(external) = settings.get("externalAddress").filter(|at| !at.is_empty()) {
         eprintln!(
             "Warning: routes send clients to externalAddress={external}. If that address does not reach the standby, change it \
              with mqadmin updateBrokerConfig."
         );
     }
-    output::print(&format!(
-        "To return to the first site, start its machines with empty directories and this line, followed by their usual -c FILE \
-         and settings:\n    {}\n",
-        join_line(&settings)
-    ))
+}
+
+/// Prints what the promotion of one set would lose and change. Returns why it would not serve clients.
+async fn dry_run(
+    admin: &Admin,
+    addr: &str,
+    survey: &Survey,
+    first_site: Option<&RaftStatus>,
+    args: &Args,
+) -> anyhow::Result<Option<String>> {
+    let (set, own) = (&survey.set, &survey.own);
+    if first_site.is_some_and(|status| status.cluster_id != survey.cluster_id) {
+        return Ok(Some(
+            "another set with this name serves, and mqadmin check says what to do".to_owned(),
+        ));
+    }
+    let mut drill =
+        promotion_drill::run(admin, addr, survey, first_site, args.accepts_loss).await?;
+    let mut replicas = first_site.iter().flat_map(|status| &status.replicas);
+    match replicas.find(|one| one.node_id == own.node_id && one.lag_ms >= 0) {
+        Some(lag) => eprintln!(
+            "{set}: a promotion now would lose the last {:.1} s, in which the present leader has counted {}.",
+            lag.lag_ms as f64 / 1e3,
+            counted(usize::try_from(lag.lag_messages).unwrap_or(0), "message")
+        ),
+        None => eprintln!(
+            "{set}: mqadmin reaches no leader of this standby, so its lag and its settings were not compared."
+        ),
+    }
+    if let Some(text) = drill.other_settings() {
+        eprintln!("Warning: {} of {set} {text}.", own.name);
+    }
+    drill.obstacles.extend(
+        drill
+            .one_copy_step
+            .map(|step| format!("after a promotion, {step}")),
+    );
+    Ok(Some(drill.obstacles.join(". ")).filter(|text| !text.is_empty()))
+}
+
+/// Returns the status of each set that can serve without its standby, from the brokers that this tool reaches. The standby
+/// alone cannot tell a lost site from a lost link.
+async fn serving_elsewhere(
+    admin: &Admin,
+    info: &ClusterInfo,
+    standbys: &BTreeMap<String, String>,
+) -> BTreeMap<String, RaftStatus> {
+    let statuses = standbys
+        .iter()
+        .map(|(name, standby)| serving_status(admin, info, name, standby));
+    join_all(statuses)
+        .await
+        .into_iter()
+        .flatten()
+        .map(|set| (set.set.clone(), set))
+        .collect()
+}
+
+async fn serving_status(
+    admin: &Admin,
+    info: &ClusterInfo,
+    name: &str,
+    standby: &str,
+) -> Option<RaftStatus> {
+    let own = admin.raft_status(standby).await.ok();
+    let registered = info
+        .broker_addr_table
+        .get(name)
+        .into_iter()
+        .flat_map(|set| set.broker_addrs.values());
+    let members = own
+        .iter()
+        .flat_map(|own| &own.replicas)
+        .map(|one| &one.client_addr);
+    let addrs = BTreeSet::from_iter(registered.chain(members).filter(|addr| *addr != standby));
+    let serves = |set: &RaftStatus| {
+        // A generation that this standby's own one has replaced is no obstacle.
+        let is_current = own
+            .as_ref()
+            .is_none_or(|own| set.cluster_id == own.cluster_id || set.term > own.term);
+        let responds = |id| {
+            set.replicas
+                .iter()
+                .any(|one| one.node_id == id && one.reachable)
+        };
+        let can_serve =
+            health::spare_voters(set).is_some() || set.layout().voters().has_majority(responds);
+        let is_promoted = members::leader(set).is_some_and(|leader| leader.client_addr == standby);
+        set.set == name && is_current && can_serve && !is_promoted
+    };
+    let requests = addrs
+        .iter()
+        .map(|addr| tokio::time::timeout(RESPONSE, admin.raft_status(addr)));
+    let responses = join_all(requests).await.into_iter().flatten().flatten();
+    responses
+        .filter(serves)
+        .max_by_key(|set| (set.leader_id != 0, set.term))
+}
+
+fn still_serves(set: &RaftStatus) -> String {
+    let reporter = set.replicas.iter().find(|one| one.name == set.answered_by);
+    let state = match set.leader_id {
+        0 => "a majority of the voters runs".to_owned(),
+        _ => format!("{} leads", set.leader_name),
+    };
+    format!(
+        "{} responds to mqadmin at {}, and reports that {state}: repair the link between the sites, or stop the first site. For a \
+         drill, use --dry-run",
+        set.answered_by,
+        reporter.map_or("", |one| &one.client_addr)
+    )
 }
 
 async fn cluster_info(admin: &Admin) -> anyhow::Result<ClusterInfo> {
@@ -128,10 +276,6 @@ async fn cluster_info(admin: &Admin) -> anyhow::Result<ClusterInfo> {
         }
         tokio::time::sleep(RETRY).await;
     }
-}
-
-fn host_of(addr: &str) -> &str {
-    host_and_port(addr).map_or(addr, |(host, _)| host)
 }
 
 /// Returns the client address of one standby for each of its sets.

@@ -108,8 +108,20 @@ pub async fn remove(admin: &Admin, args: &RemoveArgs) -> anyhow::Result<()> {
                 format!("Remove the witness of {set}? Writes then stop when either replica fails.");
             ("The witness", witness.node_id, question)
         }
-        (replica, _) => {
-            let replica = replica?;
+        (Err(unknown), None) => {
+            // The set may remember the standby of an earlier generation by this name.
+            let figures = sets::reach(&addrs, async |addr| admin.runtime_info(addr).await).await;
+            if !figures.is_ok_and(|(_, all)| all.get("missingStandbyName") == Some(&args.replica)) {
+                return Err(unknown);
+            }
+            let forget = async |addr: &str| {
+                admin
+                    .remove_replica_with(addr, &args.replica, false, false)
+                    .await
+            };
+            return output::show(&sets::change(&addrs, forget).await?, show);
+        }
+        (Ok(replica), _) => {
             let question = question_before_removing(&status, replica)?;
             (replica.name.as_str(), replica.node_id, question)
         }

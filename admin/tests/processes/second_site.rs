@@ -6,10 +6,10 @@ use raftmq_remoting::{ClientOptions, RemotingClient, RemotingCommand, request_co
 
 use super::*;
 
-const STANDBY: usize = 3;
+pub(super) const STANDBY: usize = 3;
 
 /// `mqadmin` with the name server of one machine.
-struct At(String);
+pub(super) struct At(pub(super) String);
 
 impl Administered for At {
     fn names_addr(&self) -> String {
@@ -24,12 +24,12 @@ fn line(machines: &LoopbackMachines, machine: usize, flags: &[&str]) -> Vec<Stri
     line
 }
 
-fn start(machines: &mut LoopbackMachines, machine: usize, flags: &[&str]) {
+pub(super) fn start(machines: &mut LoopbackMachines, machine: usize, flags: &[&str]) {
     machines.start_as(machine, &line(machines, machine, flags));
 }
 
 /// Waits until `n0` to `n2` are the voters of these sets, and the standby has their whole logs.
-async fn until_copied(admin: &At, sets: &[&str]) {
+pub(super) async fn until_copied(admin: &At, sets: &[&str]) {
     for set in sets {
         eventually("the standby has the log", async || {
             let (_, said) = admin.run(&format!("raftStatus --json -b {set}")).await;
@@ -46,7 +46,7 @@ async fn until_copied(admin: &At, sets: &[&str]) {
     }
 }
 
-fn send_request(topic: &str, body: String) -> RemotingCommand {
+pub(super) fn send_request(topic: &str, body: String) -> RemotingCommand {
     let mut send = RemotingCommand::request(request_code::SEND_MESSAGE_V2).with_body(body);
     let values = ["G", topic, "TBW102", "4", "0", "0", "1", "0"];
     for (field, value) in "abcdefgh".chars().zip(values) {
@@ -66,7 +66,7 @@ async fn promote(machines: &mut LoopbackMachines) -> At {
     second
 }
 
-async fn send(admin: &At, set: &str, body: &str) {
+pub(super) async fn send(admin: &At, set: &str, body: &str) {
     let send = format!("sendMessage -t T -b {set} -i 0 -p {body}-{set}");
     admin.until(&send, |said| said.contains("SEND_OK")).await;
 }

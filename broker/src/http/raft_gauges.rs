@@ -45,6 +45,11 @@ pub fn observe(set: &BrokerSet, status: &SetStatus) {
         gauge!("raftmq_raft_replica_reachable", &labels).set(flag(reachable));
         gauge!("raftmq_raft_replica_voter", &labels).set(1.0);
     }
+    if let Some((name, _)) = set.missing_standby() {
+        // It gets no message of this set, and the alert needs a series.
+        gauge!("raftmq_standby_lag_seconds", &[("replica", name)])
+            .set(set.stats.uptime().as_secs_f64());
+    }
     for replica in &status.replicas {
         let labels = [("replica", replica.member.name.clone())];
         let reachable = replica.role != ReplicaRole::Unreachable;

@@ -170,12 +170,43 @@ impl ClusterLine {
 
     /// The name server of this machine. None: the settings name others.
     pub fn name_server(&self, settings: &NodeSettings) -> Option<NamesrvConfig> {
-        let (first, root) = (settings.sets.first()?, settings.roots.first()?);
+        let first = settings.sets.first()?;
         let said = |(key, value): &(String, String)| {
             key == "namesrvAddr" && *value == first.config.namesrv_addr
         };
-        let own = self.settings.iter().any(said);
-        own.then(|| NamesrvConfig {
+        self.name_server_config(settings)
+            .filter(|_| self.settings.iter().any(said))
+    }
+
+    /// The name server of a standby whose settings name others. It accepts changes from the same user as they do. None: this
+    /// is no standby, or one of the others runs on this machine at that port. May ask DNS.
+    pub fn further_name_server(&self, settings: &NodeSettings) -> Option<NamesrvConfig> {
+        let (own, first) = (self.standby_name_server()?, &settings.sets.first()?.config);
+        let port = format!(":{}", self.name_server_port);
+        // Machines with different loopback addresses may share one host.
+        let is_own = |addr: &String| {
+            *addr == own || addr.ends_with(&port) && !own.starts_with("127.") && is_here(addr)
+        };
+        let mut config = self.name_server_config(settings)?;
+        config.inner_client.clone_from(&first.inner_client);
+        (!first.name_servers().iter().any(is_own)).then_some(config)
+    }
+
+    /// The address of this machine's name server, if it is the standby.
+    pub fn standby_name_server(&self) -> Option<String> {
+        let (_, host) = self.settings.iter().find(|(key, _)| key == "brokerIP1")?;
+        (self.copied == Some(Copied::All)).then(|| format!("{host}:{}", self.name_server_port))
+    }
+
+    /// At the first site, the client address of the standby.
+    pub fn standby_client_addr(&self) -> Option<String> {
+        let (host, port) = host_and_port(self.standby_addr.as_ref()?)?;
+        Some(format!("{host}:{}", port - PEER_PORT))
+    }
+
+    fn name_server_config(&self, settings: &NodeSettings) -> Option<NamesrvConfig> {
+        let (first, root) = (settings.sets.first()?, settings.roots.first()?);
+        Some(NamesrvConfig {
             bind_address: first
                 .config
                 .bind_ip()

@@ -45,8 +45,8 @@ impl Pauses {
 /// Why a set has stopped without a failure.
 enum RunEnd {
     Stopped,
-    /// It was a slave, and starts again as the master.
-    Promoted,
+    /// It starts again at once: as the master after a promotion, or as a standby without the entries that its set has lost.
+    Restart,
 }
 
 /// See the module's text.
@@ -90,7 +90,7 @@ impl Life {
             let began = Instant::now();
             let error = match self.once().await {
                 Ok(RunEnd::Stopped) => return self.enter(SetState::Stopped),
-                Ok(RunEnd::Promoted) => {
+                Ok(RunEnd::Restart) => {
                     // A setting that is refused now must not end the other sets.
                     self.start.is_first &= !self.states.several();
                     self.start.switch_bootstrap = false;
@@ -160,7 +160,7 @@ impl Life {
         let serves = tokio::select! {
             () = service.serves_or_joined(|line| (self.say)(line)) => true,
             () = self.wished(Wish::Drain) => false,
-            reason = service.failed() => return Err(self.ended(service, reason.into()).await),
+            reason = service.failed() => return self.ended(service, reason.into()).await,
         };
         if serves {
             (self.say)(&service.boot_line());
@@ -173,15 +173,15 @@ impl Life {
                 () = self.wished(Wish::Drain) => {}
                 () = service.promoted() => {
                     service.stop().await.map_err(|error| self.failed(error))?;
-                    return Ok(RunEnd::Promoted);
+                    return Ok(RunEnd::Restart);
                 }
-                reason = service.failed() => return Err(self.ended(service, reason.into()).await),
+                reason = service.failed() => return self.ended(service, reason.into()).await,
             }
         }
         tokio::select! {
             () = service.drain() => {}
             () = self.wished(Wish::Stop) => {}
-            reason = service.failed() => return Err(self.ended(service, reason.into()).await),
+            reason = service.failed() => return self.ended(service, reason.into()).await,
         }
         self.enter(SetState::Stops);
         let is_removed = *self.wish.borrow() == Wish::Remove;
@@ -225,12 +225,20 @@ impl Life {
     }
 
     /// A process with one set ends now, without waiting for its disk.
-    async fn ended(&self, service: Service, error: BrokerError) -> Arc<BrokerError> {
+    async fn ended(
+        &self,
+        service: Service,
+        error: BrokerError,
+    ) -> Result<RunEnd, Arc<BrokerError>> {
+        if service.set().replica.needs_reopening() {
+            service.stop().await.map_err(|error| self.failed(error))?;
+            return Ok(RunEnd::Restart);
+        }
         let error = self.failed(error);
         if self.states.several() {
             close(service).await;
         }
-        error
+        Err(error)
     }
 }
 

@@ -132,6 +132,7 @@ fn runtime_table(door: &Door) -> Vec<(String, String)> {
     if let Some(status) = tiered::status(&door.set, &door.access) {
         table.extend(status.to_table());
     }
+    table.extend(door.set.standby_figures());
     table
 }
 

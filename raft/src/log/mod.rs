@@ -12,6 +12,7 @@ pub mod in_sync;
 pub mod lag;
 pub mod log_reader;
 pub mod log_storage;
+pub mod lost_entries;
 pub mod pending_jump;
 pub mod proposal;
 pub mod proposal_queue;

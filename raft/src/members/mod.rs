@@ -16,6 +16,7 @@ pub mod log_ranges;
 pub mod lone_founding;
 mod master_gone;
 pub mod membership;
+pub mod notes;
 pub mod operator_changes;
 pub mod pair;
 pub mod promises;

@@ -17,7 +17,7 @@ use crate::options::Member;
 use crate::shared::Shared;
 
 /// A standby with a longer lag is catching up, and not merely a few entries behind.
-const FAR_BEHIND: Duration = Duration::from_secs(5);
+pub const FAR_BEHIND: Duration = Duration::from_secs(5);
 /// The time between two checks of the lag.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 
@@ -53,13 +53,21 @@ pub async fn note_lag(shared: Arc<Shared>) {
             .eligibility
             .has_heard_leader(shared.options.election_max);
         let is_behind = shared.lag.own().is_none_or(|lag| lag > FAR_BEHIND);
-        if is_current && noted != Some(is_behind) {
+        if is_current && !shared.eligibility.is_stopping() && noted != Some(is_behind) {
             let shared = shared.clone();
             let written = blocking::run(move || write_marker(&shared, is_behind)).await;
             noted = matches!(written, Ok(Ok(()))).then_some(is_behind);
         }
         tokio::time::sleep(CHECK_EVERY).await;
     }
+}
+
+/// Makes a later promotion of this stopping standby need the operator's consent to a loss.
+pub async fn mark_far_behind(shared: &Arc<Shared>) {
+    shared.eligibility.set_stopping();
+    let shared = shared.clone();
+    // A full disk may be the reason for the stop.
+    let _ = blocking::run(move || write_marker(&shared, true)).await;
 }
 
 fn write_marker(shared: &Shared, is_behind: bool) -> std::io::Result<()> {

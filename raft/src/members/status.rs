@@ -13,7 +13,7 @@ use crate::log::Raft;
 use crate::members::in_sync::left_out;
 use crate::members::voter_count::wanted;
 use crate::members::witness::{self, WitnessStatus};
-use crate::members::{log_ranges, promises};
+use crate::members::{log_ranges, notes, promises};
 use crate::options::{AckLevel, Member};
 use crate::shared::Shared;
 use crate::wire;
@@ -72,7 +72,7 @@ pub struct ReplicaStatus {
     pub lag_ms: Option<u64>,
     /// Milliseconds since its last answer to the leader.
     pub last_contact_ms: Option<u64>,
-    /// Why it may neither vote nor lead.
+    /// Why it may neither vote nor lead. If it does not answer, this is the reason for which it has stopped.
     pub restriction: Option<String>,
     /// The set's version that it has applied.
     pub set_version: Option<u32>,
@@ -149,7 +149,7 @@ pub fn own_status(shared: &Shared, raft: &Raft, caller: u64) -> pb::StandingResp
         node_id: *id,
         matched: progress.matched,
         lag_messages: progress.lag_messages,
-        lag_ms: millis(progress.lag),
+        lag_ms: millis(progress.lag).max(noted_lag_ms(shared, *id, progress.matched).unwrap_or(0)),
         last_contact_ms: progress.contact.map(millis),
     };
     let heard = hears_leader(shared);
@@ -252,7 +252,15 @@ pub fn with_own_peer_addr(shared: &Shared, me: &Member) -> Member {
     me
 }
 
-/// The leader measures a lag for ten minutes only, and an idle set has none. So the silence of a standby counts as its lag, too.
+fn noted_lag_ms(shared: &Shared, node_id: u64, matched: u64) -> Option<u64> {
+    let since = notes::of(shared, node_id)?.behind_since_ms?;
+    let is_behind = matched < shared.store.log.bounds().1?.index;
+    u64::try_from(shared.time.now_ms().saturating_sub(since))
+        .ok()
+        .filter(|_| is_behind)
+}
+
+/// An idle set has no lag. So the silence of a standby counts as its lag, too.
 fn standby_lag_ms(standby: &pb::Follower) -> u64 {
     let silence = standby
         .last_contact_ms
@@ -357,6 +365,7 @@ pub async fn of_set(shared: &Shared) -> SetStatus {
             },
             restriction: answer
                 .map(|a| a.restriction.clone())
+                .or_else(|| Some(notes::of(shared, id)?.stopped?.1))
                 .filter(|r| !r.is_empty())
                 .or(conflict),
             set_version: answer.map(|a| a.set_version),

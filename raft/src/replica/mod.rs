@@ -12,6 +12,7 @@ mod open;
 pub(crate) mod raft_core;
 mod reads;
 mod sealed_log;
+mod standby;
 mod start;
 mod stepping;
 mod succession;
@@ -143,7 +144,7 @@ impl Replica {
             let replica = self.clone();
             let closed = blocking::run(move || {
                 replica.controls.housekeeping.stop();
-                replica.shared.close()
+                standby::close(&replica.shared)
             });
             closed
                 .await

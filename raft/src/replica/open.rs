@@ -124,7 +124,7 @@ struct Directory {
 }
 
 /// How the log of this replica is opened.
-fn log_options(environment: &Environment, options: &ReplicaOptions) -> LogOptions {
+pub(super) fn log_options(environment: &Environment, options: &ReplicaOptions) -> LogOptions {
     let flush = match options.flush {
         FlushMode::Sync => FlushPolicy::Sync,
         FlushMode::Async => FlushPolicy::Async,
@@ -341,6 +341,7 @@ async fn run(
         proposed_version: AtomicU32::new(0),
         joins: Shared::join_slots(),
         stopped: watch::Sender::new(None),
+        divergence: Default::default(),
         gave_up: AtomicBool::new(false),
         tasks: Arc::new(Tasks::on(handle.clone())),
         closed: AtomicBool::new(false),

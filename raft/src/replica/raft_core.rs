@@ -338,6 +338,7 @@ fn spawn_tasks(shared: &Arc<Shared>, parts: &CoreParts, raft: &Raft, call: &Call
         call.clone(),
     ));
     tasks.spawn(promises::record::run(shared.clone(), call.clone()));
+    tasks.spawn(crate::members::notes::run(shared.clone()));
     if shared.options.policy.standby {
         tasks.spawn(standby::note_lag(shared.clone()));
     }

@@ -25,7 +25,7 @@ const NEXT_CHUNK: Duration = Duration::from_secs(30);
 /// # Errors
 /// gRPC statuses: the snapshot is damaged, the disk has no room, or other transfers use all slots.
 pub async fn install(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     raft: &Raft,
     receiving: &Semaphore,
     mut input: Streaming<pb::SnapshotChunk>,

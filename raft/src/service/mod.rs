@@ -7,6 +7,7 @@ pub mod founding;
 pub mod incoming;
 pub mod install_snapshot;
 pub mod listener;
+mod lost_branch;
 mod own_copy;
 pub mod peer_server;
 pub mod ports;

@@ -2,7 +2,11 @@
 //!
 //! Raft relies on a leader having every committed entry. It may not, if it was elected after `--accept-data-loss`, or is the master
 //! of a pair on an old copy of its directory. openraft would then delete the follower's entries, or confirm other entries in their
-//! place without storing them. So the follower compares first, and stops if the logs differ.
+//! place without storing them. So the follower compares first, and stops if the logs differ. A standby first tries to save
+//! its entries instead ([`lost_branch`]).
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use openraft::raft::AppendEntriesRequest;
 use tonic::Status;
@@ -10,6 +14,8 @@ use tonic::Status;
 use crate::environment::blocking;
 use crate::log::types::{EntryBody, LogId, TypeConfig, log_id};
 use crate::members::pair::TERMS_AFTER_LOSS;
+use crate::members::{notes, standby};
+use crate::service::lost_branch;
 use crate::shared::Shared;
 
 /// Whether this replica is a slave, or can become one while it runs.
@@ -67,22 +73,62 @@ fn other_predecessor(shared: &Shared, request: &AppendEntriesRequest<TypeConfig>
     (log_id(own.term, own.index) == id && own.crc != first.header.previous_crc).then_some(id.index)
 }
 
+fn is_standby(shared: &Shared) -> bool {
+    shared.options.policy.standby && {
+        let role = shared.role.borrow();
+        !role.voters.contains(&role.me.node_id)
+    }
+}
+
+/// The index at which a request has another term than the log of a standby. Even an unapplied entry may have been acknowledged,
+/// because a standby learns of a commit later than the producer.
+fn other_term(shared: &Shared, request: &AppendEntriesRequest<TypeConfig>) -> Option<u64> {
+    let (log, term) = (&shared.store.log, request.vote.leader_id.term);
+    let is_compared = shared.divergence.compared_term.load(Ordering::Acquire) == term;
+    let last = log
+        .bounds()
+        .1
+        .filter(|last| last.term != term && !is_compared)?;
+    let sent = request.entries.iter().map(|entry| entry.log_id);
+    let id = request
+        .prev_log_id
+        .into_iter()
+        .chain(sent)
+        .rfind(|id| id.index <= last.index);
+    let id = id.filter(|id| *id != log_id(last.term, last.index))?;
+    let own = blocking::in_place(|| log.read_entries(id.index, id.index + 1, 1)).ok()?;
+    (own.first()?.header.term != id.leader_id.term).then_some(id.index)
+}
+
+fn check_open(shared: &Shared) -> Result<(), Status> {
+    match shared.divergence.refuses_entries.load(Ordering::Acquire) {
+        true => Err(refusal()),
+        false => Ok(()),
+    }
+}
+
 /// Checks the entries of a leader before the core gets them. `is_first`: no earlier request of its stream had entries.
 ///
 /// # Errors
-/// The logs differ, and this replica stops.
+/// The logs differ.
 pub fn check_entries(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     request: &AppendEntriesRequest<TypeConfig>,
     is_first: bool,
     voted_term: impl FnOnce() -> Result<u64, Status>,
 ) -> Result<(), Status> {
+    check_open(shared)?;
+    let is_standby = is_standby(shared);
+    let unapplied = || is_standby.then(|| other_term(shared, request)).flatten();
     let before = || {
         is_first
             .then(|| other_predecessor(shared, request))
             .flatten()
     };
-    let Some(index) = contradiction(shared, request).or_else(before) else {
+    let Some(index) = contradiction(shared, request)
+        .or_else(before)
+        .or_else(unapplied)
+    else {
         return Ok(());
     };
     // The core refuses a late request of an earlier term.
@@ -95,14 +141,23 @@ pub fn check_entries(
             "the log of this replica differs from its leader's at the committed entry {index}"
         ),
     };
-    Err(stop(shared, &what))
+    let (replica, leader) = (shared.clone(), request.vote.leader_id);
+    refuse_and_run(shared, async move {
+        if !is_standby {
+            stop(&replica, &what).await;
+        } else if let Err(why) = lost_branch::resolve(&replica, leader, index).await {
+            standby::mark_far_behind(&replica).await;
+            stop(&replica, &format!("{what}, and {why}")).await;
+        }
+    })
 }
 
 /// Checks a snapshot that ends with `last`. It would replace the log, of which the set has deleted the part before `trim_to`.
 ///
 /// # Errors
 /// The log has more than that, and this replica stops.
-pub fn check_snapshot(shared: &Shared, last: &LogId, trim_to: u64) -> Result<(), Status> {
+pub fn check_snapshot(shared: &Arc<Shared>, last: &LogId, trim_to: u64) -> Result<(), Status> {
+    check_open(shared)?;
     let log = &shared.store.log;
     let applied = shared.applied.applied();
     let replaces = applied.is_some_and(|a| *last > log_id(a.term, a.index));
@@ -116,14 +171,36 @@ pub fn check_snapshot(shared: &Shared, last: &LogId, trim_to: u64) -> Result<(),
     } else {
         return Ok(());
     };
-    Err(stop(shared, what))
+    let replica = shared.clone();
+    refuse_and_run(shared, async move { stop(&replica, what).await })
 }
 
-fn stop(shared: &Shared, what: &str) -> Status {
-    shared.give_up(format!(
-        "{what}: {} may have the only copy of acknowledged messages. Keep that directory; to follow this master, start the broker \
-         with an empty one",
-        shared.options.store_dir.display()
-    ));
-    Status::failed_precondition(what)
+/// Refuses this request and the following ones. Only the first of several concurrent callers gets its task run.
+fn refuse_and_run(
+    shared: &Shared,
+    task: impl Future<Output = ()> + Send + 'static,
+) -> Result<(), Status> {
+    if !shared
+        .divergence
+        .refuses_entries
+        .swap(true, Ordering::AcqRel)
+    {
+        shared.tasks.spawn(task);
+    }
+    Err(refusal())
+}
+
+fn refusal() -> Status {
+    Status::failed_precondition("the log of this replica does not fit its leader's")
+}
+
+async fn stop(shared: &Shared, what: &str) {
+    let dir = shared.options.store_dir.display();
+    let reason = format!(
+        "{what}: {dir} may have the only copy of acknowledged messages. Keep that directory; to follow this master, start the broker \
+         with an empty one: stop it, run `mv {dir} ELSEWHERE`, and start it again. `mqstore dump ELSEWHERE` shows the messages"
+    );
+    shared.eligibility.set_stopping();
+    notes::report_stop(shared, &reason).await;
+    shared.give_up(reason);
 }

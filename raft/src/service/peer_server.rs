@@ -418,6 +418,7 @@ impl Peer for PeerService {
     ) -> Result<Response<pb::StandingResponse>, Status> {
         let shared = self.shared()?;
         let (raft, _) = any_core(&shared, request.metadata())?;
+        crate::members::notes::receive_stop(&shared, request.metadata());
         let caller = wire::caller(request.metadata());
         let mut status = own_status(&shared, raft, caller);
         if !request.get_ref().compares_logs {

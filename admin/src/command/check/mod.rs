@@ -10,6 +10,7 @@ pub mod groups;
 mod names;
 mod next_step;
 mod retentions;
+mod standby;
 mod unconsumed;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,8 +56,9 @@ pub struct Args {
 /// # Errors
 /// Nothing can be printed.
 pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<ExitCode> {
-    let (mut findings, stopped) = look(admin, args).await;
+    let (mut findings, stopped, statuses) = look(admin, args).await;
     // These come last, where an operator looks first. `top` has no time for them.
+    findings.extend(standby::look(admin, &statuses).await);
     for (set, cause) in &stopped {
         findings.extend(next_step::look(admin, set, cause).await);
     }
@@ -91,8 +93,11 @@ pub async fn all(admin: &Admin, cluster: Option<&str>) -> Vec<Finding> {
     look(admin, &args).await.0
 }
 
-/// Returns the findings, and the sets that cannot serve.
-async fn look(admin: &Admin, args: &Args) -> (Vec<Finding>, Vec<(String, Stopped)>) {
+/// Returns the findings, the sets that cannot serve, and the status of each set that has one.
+async fn look(
+    admin: &Admin,
+    args: &Args,
+) -> (Vec<Finding>, Vec<(String, Stopped)>, Vec<RaftStatus>) {
     let (mut findings, info) = names::look(admin).await;
     let (has_name_server, info) = (info.is_some(), info.unwrap_or_default());
     let mut stopped = Vec::new();
@@ -123,13 +128,13 @@ async fn look(admin: &Admin, args: &Args) -> (Vec<Finding>, Vec<(String, Stopped
         stopped.push((name.clone(), Stopped::SuccessorDown(successor.clone())));
     }
     if info.broker_addr_table.is_empty() {
-        return (findings, stopped);
+        return (findings, stopped, Vec::new());
     }
     let sets = match sets::of_cluster(&info, args.cluster.as_deref()) {
         Ok(sets) => sets,
         Err(e) => {
             findings.push(Finding::new(Level::Fail, "leader", e.to_string()));
-            return (findings, stopped);
+            return (findings, stopped, Vec::new());
         }
     };
     let (mut statuses, mut leaders) = (Vec::new(), Vec::new());
@@ -181,7 +186,7 @@ async fn look(admin: &Admin, args: &Args) -> (Vec<Finding>, Vec<(String, Stopped
     findings.extend(differences::look(admin, &info, &leaders, &with_bucket).await);
     findings.extend(unconsumed::look(admin, &statuses).await);
     findings.extend(groups::look(admin, &leaders, args.lag).await);
-    (findings, stopped)
+    (findings, stopped, statuses)
 }
 
 /// Reads the logs and disks of the reachable replicas from their runtime figures. Each failure is a finding.

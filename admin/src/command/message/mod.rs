@@ -15,6 +15,7 @@ mod query_by_offset;
 mod query_by_unique_key;
 mod quick_start;
 mod read;
+mod resend;
 mod send;
 mod send_times;
 mod tail;
@@ -28,6 +29,8 @@ use raftmq_client::Admin;
 pub enum Command {
     /// Sends a message
     SendMessage(send::Args),
+    /// Sends messages again; reads the output of `mqstore dump --bodies base64` from standard input
+    ResendMessages(resend::Args),
     /// Shows messages by message ID, and which groups have consumed them
     QueryMsgById(query_by_id::Args),
     /// Lists the messages with a key
@@ -67,6 +70,7 @@ pub enum Command {
 pub async fn run(admin: &Admin, command: &Command) -> anyhow::Result<()> {
     match command {
         Command::SendMessage(args) => send::run(admin, args).await,
+        Command::ResendMessages(args) => resend::run(admin, args).await,
         Command::QueryMsgById(args) => query_by_id::run(admin, args).await,
         Command::QueryMsgByKey(args) => query_by_key::run(admin, args).await,
         Command::QueryMsgByUniqueKey(args) => query_by_unique_key::run(admin, args).await,

@@ -12,7 +12,7 @@ use serde::Serialize;
 use crate::{output, table};
 
 /// The producer group of everything that this tool sends.
-const GROUP: &str = "MQADMIN";
+pub const GROUP: &str = "MQADMIN";
 /// Longest wait for the brokers to forget the producer.
 const GOODBYE: Duration = Duration::from_secs(1);
 

@@ -20,6 +20,7 @@ pub mod registration;
 pub mod removed_sets;
 mod same_cluster;
 pub mod settings;
+pub mod standby;
 mod survey;
 pub mod topics;
 pub mod write;

@@ -184,7 +184,9 @@ fn of_set(state: &SetState<'_>) -> Vec<Finding> {
         let store = state.stores.get(&one.node_id);
         let damage = store.and_then(|store| damage(store, copies));
         let found = [
-            standby::lag(set, one).or_else(|| replica(set, one)),
+            stopped(one)
+                .or_else(|| standby::lag(set, one))
+                .or_else(|| replica(set, one)),
             standby::lacks_bucket(state, one),
             settings::access_control(set, one),
             copies::lacks_messages(set, one),
@@ -295,6 +297,15 @@ fn shortfall(set: &RaftStatus) -> Option<Finding> {
     );
     let finding = Finding::new(Level::Warn, "voters", text).code("fewVoters");
     Some(finding.arg("voters", voters).arg("wanted", wanted))
+}
+
+/// A replica that has reported why it stops. It does not return without an operator.
+fn stopped(replica: &RaftReplica) -> Option<Finding> {
+    let why = &replica.restriction;
+    (!replica.reachable && !why.is_empty()).then(|| {
+        let finding = Finding::new(Level::Fail, "replica", format!("{IT} has stopped: {why}"));
+        finding.code("replicaStopped").arg("why", why)
+    })
 }
 
 /// None for a healthy leader.

@@ -1,0 +1,175 @@
+//! Tests whether a standby would serve clients after its promotion. `promoteStandby --dry-run` and `check` share the tests,
+//! which change nothing.
+
+use std::collections::BTreeMap;
+
+use raftmq_client::admin::{health, members};
+use raftmq_client::{Admin, ClientError};
+use raftmq_remoting::body::RaftStatus;
+use raftmq_remoting::settings_text::{addresses, host_and_port};
+use raftmq_remoting::survey::{CopyState, Step, Survey};
+
+type Settings = BTreeMap<String, String>;
+
+/// These settings describe a machine: its identity, addresses, files, size and monitoring. A `*` stands for any ending. All
+/// other settings are compared, so a new one is not forgotten.
+const OF_MACHINE: &str = "accessMessageInMemoryMaxRatio asyncLearner bindAddress brokerIP* brokerId brokerName* console* \
+    controllerAddr diskMaxUsedSpaceRatio diskSpace* drainTimeout enableDLegerCommitLog external* fetchName* haFlowControlEnable \
+    healthCheckEnable import* initAuthenticationUser listenPort logDir logFormat logLevel maxHaTransferByteInSecond metrics* \
+    namesrvAddr peer* preferredLeaderId proxyProtocolTrusted rack raft* regionId registerAtMemberNameServers rmqAddressServer* \
+    scrubBytesPerSecond sendThreadPoolQueueCapacity serverWorkerThreads storePath* tieredStoreAbandon tieredStoreAddressStyle \
+    tieredStoreAdopt tieredStoreCredentialsFile tieredStoreEndpoint tieredStoreLocalLogBytes tieredStoreRegion tieredStoreRole* \
+    updateNameServerAddrPeriod waitingRoomBytes warmMapedFileEnable";
+
+/// The result for one set.
+pub struct Drill {
+    /// The reasons why the promotion would be refused or could not be requested.
+    pub obstacles: Vec<String>,
+    /// The commands without which the promoted standby would acknowledge no send.
+    pub one_copy_step: Option<String>,
+    /// Each setting that differs from the leader's: its key, and a text with both values.
+    pub differences: Vec<(String, String)>,
+}
+
+/// Tests the standby at `addr`, whose survey this is. `first_site` is the status of the set there, while that site serves.
+///
+/// # Errors
+/// The standby or the leader does not respond.
+pub async fn run(
+    admin: &Admin,
+    addr: &str,
+    survey: &Survey,
+    first_site: Option<&RaftStatus>,
+    accepts_loss: bool,
+) -> Result<Drill, ClientError> {
+    let (status, figures, own) = tokio::try_join!(
+        admin.raft_status(addr),
+        admin.runtime_info(addr),
+        admin.broker_config(addr)
+    )?;
+    let mut obstacles = Vec::new();
+    if survey.own.end.is_none_or(|end| end.index == 0) {
+        obstacles.push("it has not copied anything yet".to_owned());
+    }
+    let mut expected = survey.clone();
+    if first_site.is_some() || survey.others.iter().any(|copy| copy.serves) {
+        // The drill assumes the loss of that site.
+        expected
+            .others
+            .retain(|copy| copy.state == CopyState::Successor);
+        (expected.witness, expected.own.leader_id) = (None, 0);
+        // In controller mode, a learner need not be meant as a second site.
+        let is_learner = own
+            .get("enableControllerMode")
+            .is_some_and(|on| on == "true");
+        let name_servers = figures.get("standbyNameServers").filter(|_| !is_learner);
+        if name_servers.is_some_and(|list| !has_surviving_name_server(list, addr, &status)) {
+            obstacles.push(
+                "it is registered at no name server outside the first site: run one at its site, and add that to its namesrvAddr".to_owned(),
+            );
+        }
+    }
+    obstacles.extend(expected.refusal(Step::Promote, accepts_loss));
+    let differences = match first_site.and_then(members::leader) {
+        Some(leader) => differences(&own, &admin.broker_config(&leader.client_addr).await?),
+        None => Vec::new(),
+    };
+    Ok(Drill {
+        obstacles,
+        one_copy_step: health::how_to_accept_one_copy(&promoted(status, survey.own.node_id)),
+        differences,
+    })
+}
+
+pub fn host_of(addr: &str) -> &str {
+    host_and_port(addr).map_or(addr, |(host, _)| host)
+}
+
+fn has_surviving_name_server(list: &str, standby: &str, set: &RaftStatus) -> bool {
+    let voters = set
+        .replicas
+        .iter()
+        .filter(|one| one.voter)
+        .map(|one| &one.client_addr);
+    let lost = Vec::from_iter(
+        voters
+            .chain(set.witness.iter().map(|one| &one.addr))
+            .map(|addr| host_of(addr)),
+    );
+    addresses(list)
+        .iter()
+        .map(|addr| host_of(addr))
+        .any(|host| host == host_of(standby) || !lost.contains(&host))
+}
+
+/// Returns the status that the set would have with this member alone.
+fn promoted(mut set: RaftStatus, node_id: u64) -> RaftStatus {
+    set.replicas.retain(|one| one.node_id == node_id);
+    set.replicas.iter_mut().for_each(|one| one.voter = true);
+    RaftStatus {
+        leader_id: node_id,
+        voters: vec![node_id],
+        witness: None,
+        ..set
+    }
+}
+
+/// A setting that only one of the two binaries has is left out.
+fn differences(standby: &Settings, leader: &Settings) -> Vec<(String, String)> {
+    let difference = |(key, own): (&String, &String)| {
+        let other = leader.get(key)?;
+        let fits = |pattern: &str| {
+            pattern
+                .strip_suffix('*')
+                .map_or(pattern == key, |start| key.starts_with(start))
+        };
+        // A port or a file may differ between machines, but must not be missing on one.
+        let is_off = |value: &str| matches!(value, "" | "0");
+        let differs = match ["Port", "Path", "File"]
+            .iter()
+            .any(|end| key.ends_with(end))
+        {
+            true => is_off(own) != is_off(other),
+            false => own != other,
+        };
+        (differs && !OF_MACHINE.split_whitespace().any(fits))
+            .then(|| (key.clone(), format!("{key}={own} instead of {other:?}")))
+    };
+    standby.iter().filter_map(difference).collect()
+}
+
+impl Drill {
+    /// Describes [`Self::differences`], after the name of the standby.
+    pub fn other_settings(&self) -> Option<String> {
+        let list =
+            Vec::from_iter(self.differences.iter().map(|(_, text)| text.as_str())).join("; ");
+        (!list.is_empty()).then(|| {
+            format!("has other settings than the leader, and they apply after a promotion ({list}): restart it with the first site's settings")
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raftmq_remoting::body::RaftReplica;
+
+    use super::*;
+
+    #[test]
+    fn a_name_server_on_a_voters_machine_does_not_survive_the_first_site() {
+        let voter = RaftReplica {
+            voter: true,
+            client_addr: "a:10911".to_owned(),
+            ..RaftReplica::default()
+        };
+        let set = RaftStatus {
+            replicas: vec![voter],
+            ..RaftStatus::default()
+        };
+        let survives = |list| has_surviving_name_server(list, "d:10911", &set);
+        assert_eq!(
+            ["", "a:9876", "a:9876;d:9876", "x:9876"].map(survives),
+            [false, false, true, true]
+        );
+    }
+}
