@@ -65,6 +65,9 @@ pub async fn remove(
     if witness::is_meant(&role, replica) {
         return witness::remove(shared).await;
     }
+    if role.find(replica).is_err() && super::notes::forget(shared, replica).await? {
+        return Ok(());
+    }
     let member = role.find(replica)?.clone();
     if role.leads() && member.node_id == role.me.node_id {
         // Another leader has to remove this replica.
