@@ -156,10 +156,13 @@ impl BrokerSet {
             Some(_) => self.found_name_servers.lock().clone(),
             None => Vec::new(),
         };
-        match found.is_empty() {
+        let listed = match found.is_empty() {
             true => config.name_servers(),
             false => found,
-        }
+        };
+        let own = crate::set::standby::OWN_NAME_SERVER.get();
+        let own = own.filter(|own| !listed.contains(own)).cloned();
+        own.into_iter().chain(listed).collect()
     }
 }
 
