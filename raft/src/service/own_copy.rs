@@ -31,9 +31,10 @@ fn is_slave(shared: &Shared) -> bool {
 }
 
 /// As in a pair, no third replica has the messages that the leader lacks.
-fn votes_beside_witness(shared: &Shared) -> bool {
+fn is_copy_beside_witness(shared: &Shared) -> bool {
     let role = shared.role.borrow();
-    role.witness.is_some() && role.voters.contains(&role.me.node_id)
+    role.witness.is_some()
+        && (shared.options.policy.standby || role.voters.contains(&role.me.node_id))
 }
 
 /// The index at which a request contradicts entries that must stay. Only those that the master may never have written can go.
@@ -166,7 +167,7 @@ pub fn check_snapshot(shared: &Arc<Shared>, last: &LogId, trim_to: u64) -> Resul
     }
     let what = if is_slave(shared) {
         "the master cannot continue the log of this slave, and the messages here have not expired"
-    } else if votes_beside_witness(shared) {
+    } else if is_copy_beside_witness(shared) {
         "the leader cannot continue the log of this replica, and the messages here have not expired"
     } else {
         return Ok(());

@@ -126,6 +126,56 @@ async fn a_pair_gets_a_witness_and_its_slave_takes_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replica_and_a_standby_with_messages_that_the_leader_has_deleted_stop_and_report_it() {
+    let mut set = Set::start(false, |_| {}).await;
+    let mut standby = with_short_elections(newcomer(set.dir.path(), 2));
+    standby.policy.standby = true;
+    set.options.push(standby);
+    set.replicas.push(None);
+    set.open(2).await;
+    send_somewhere(&set.replicas, "unexpired").await;
+    for nth in 0..3 {
+        set.until_stored(nth, &["unexpired"]).await;
+    }
+    until("the standby knows the witness", || {
+        set.replica(2).role().witness.is_some()
+    })
+    .await;
+    let leader = set.until_listed(2).await;
+    set.close(2).await;
+    set.close(1 - leader).await;
+    for _ in 0..7 {
+        send_somewhere(&set.replicas, &"x".repeat(400_000)).await;
+    }
+    let alone = set.replica(leader).clone();
+    until("it has boundaries", || alone.boundaries().len() >= 3).await;
+    let start = alone.boundaries()[1].position;
+    alone.trim_alone(start);
+    until("it begins later", || alone.log().start() == start).await;
+    let reported = async {
+        for nth in [1 - leader, 2] {
+            set.open(nth).await;
+            set.replica(nth).stopped().await;
+            set.close(nth).await;
+        }
+        loop {
+            let replicas = alone.set_status().await.replicas.into_iter();
+            let reasons = replicas.filter_map(|one| one.restriction);
+            if reasons
+                .filter(|why| why.contains("cannot continue"))
+                .count()
+                == 2
+            {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    let reported = tokio::time::timeout(super::support::PATIENCE, reported).await;
+    reported.expect("both stop, and the leader knows why");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_is_not_listed_waits_for_the_other_one() {
     let mut set = Set::start(false, |_| {}).await;
     let leader = set.until_listed(2).await;
