@@ -28,12 +28,14 @@ mod partial_changes;
 mod removed_sets;
 #[path = "processes/replaced_machines.rs"]
 mod replaced_machines;
-#[path = "processes/role_changes.rs"]
-mod role_changes;
 #[path = "processes/replaced_sets.rs"]
 mod replaced_sets;
+#[path = "processes/role_changes.rs"]
+mod role_changes;
 #[path = "processes/second_site.rs"]
 mod second_site;
+#[path = "processes/standby_faults.rs"]
+mod standby_faults;
 #[path = "processes/topic_updates.rs"]
 mod topic_updates;
 

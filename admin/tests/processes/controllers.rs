@@ -357,7 +357,7 @@ async fn an_async_learner_is_a_standby() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_jraft_controller_listens_at_its_entry_unless_sets_use_its_old_port() {
+async fn a_jraft_controller_listens_at_its_entry_unless_it_has_run_at_its_old_port() {
     let mut machines = machines();
     let [unused, old, new] = [(); 3].map(|()| address(free_port()));
     let jraft = |before: &str, own: &str| {
@@ -366,7 +366,6 @@ async fn a_jraft_controller_listens_at_its_entry_unless_sets_use_its_old_port() 
              jRaftInitConf=127.0.0.1:1,127.0.0.1:2 jRaftControllerRPCAddr=127.0.0.1:3,{own}"
         )
     };
-    drop(Controller::at(&machines, unused.clone()).await);
     let controller = Controller::with(&machines, &jraft(&unused, &old), old.clone()).await;
     start_two(&mut machines, &old, "").await;
     drop(controller);

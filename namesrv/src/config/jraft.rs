@@ -1,7 +1,6 @@
 //! With `controllerType=jRaft`, a controller listens at its entry of `jRaftControllerRPCAddr`.
 
 use std::collections::HashMap;
-use std::path::Path;
 
 use raftmq_remoting::settings_text::{Pair, host_and_port};
 
@@ -39,9 +38,9 @@ impl Settings {
         };
         if let Ok(old) = config.witness_addr() {
             let (old_dir, new_dir) = (config.witness_dir(old.port()), config.witness_dir(port));
-            if has_sets(&old_dir) && !new_dir.exists() {
+            if old_dir.exists() && !new_dir.exists() {
                 return Err(format!(
-                    "the witness stays at port {}, because sets use it there. For port {port} of {ADDRESSES}, create the \
+                    "the witness stays at port {}, because brokers may name that one. For port {port} of {ADDRESSES}, create the \
                      directory {}, restart this process, and correct the brokers' controllerAddr",
                     old.port(),
                     new_dir.display()
@@ -59,15 +58,4 @@ impl Settings {
         let position = entries(IDS)?.position(|id| id == own)?;
         host_and_port(entries(ADDRESSES)?.nth(position)?)
     }
-}
-
-/// A file that cannot be read may have sets.
-fn has_sets(dir: &Path) -> bool {
-    let path = dir.join("witness.json");
-    let is_empty = || {
-        let content: serde_json::Value =
-            serde_json::from_slice(&std::fs::read(&path).ok()?).ok()?;
-        Some(content.get("sets")?.as_object()?.is_empty())
-    };
-    path.exists() && is_empty() != Some(true)
 }

@@ -18,6 +18,8 @@ use crate::shared::Shared;
 
 /// The time between two searches for other witnesses at the address of the set's own.
 const SEARCH_EVERY: Duration = Duration::from_secs(300);
+/// After its start, a replica waits so long for all controllers, because any of them may have the record of its set.
+const ALL_AWAITED_MS: i64 = 60_000;
 /// The pause after a search without a response.
 const SEARCH_AGAIN: Duration = Duration::from_secs(5);
 
@@ -55,11 +57,14 @@ pub async fn claim_creation(shared: &Shared) -> Result<(), ChangeError> {
     let listed = listed(&shared.policy.read());
     let found = join_all(listed.iter().map(|addr| shared.witness.find_all(addr))).await;
     // All brokers ask in the order of the incarnations, so no two of them hold a part of the claims each.
+    let is_early = shared.time.now_ms() - shared.time.started_ms() < ALL_AWAITED_MS;
     let mut witnesses = BTreeMap::new();
     for (nth, (addr, found)) in listed.iter().zip(found).enumerate() {
         match found {
             Ok(found) => witnesses.extend(found.into_iter().map(|(id, one)| (id, (addr, one)))),
-            Err(status) if nth == 0 => return Err(ChangeError::Refused(silent(addr, &status))),
+            Err(status) if nth == 0 || is_early => {
+                return Err(ChangeError::Refused(silent(addr, &status)));
+            }
             Err(_) => {}
         }
     }

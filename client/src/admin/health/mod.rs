@@ -7,6 +7,7 @@ mod tiered;
 mod witness;
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
 
 use raftmq_remoting::body::{RaftReplica, RaftStatus, TieredStatus};
 use serde::Serialize;
@@ -184,7 +185,9 @@ fn of_set(state: &SetState<'_>) -> Vec<Finding> {
         let store = state.stores.get(&one.node_id);
         let damage = store.and_then(|store| damage(store, copies));
         let found = [
-            standby::lag(set, one).or_else(|| replica(set, one)),
+            stopped(one)
+                .or_else(|| standby::lag(set, one))
+                .or_else(|| replica(set, one)),
             standby::lacks_bucket(state, one),
             settings::access_control(set, one),
             copies::lacks_messages(set, one),
@@ -227,21 +230,34 @@ fn voters(set: &RaftStatus) -> Finding {
     finding.arg("up", reachable).arg("voters", voters)
 }
 
-/// A set that survives the loss of any voter, but not that of one machine. Replicas that all share a machine are a trial.
+/// A set that survives the loss of any voter, but not that of one machine. Voters that all share a machine are a trial.
 pub fn critical_machine(set: &RaftStatus) -> Option<Finding> {
     let layout = set.layout();
+    let machines = layout.voting_machines();
+    // A host name or a loopback address may stand for the replicas' machine.
+    let witness_ip = set
+        .witness
+        .as_ref()
+        .and_then(|one| Some(one.addr.parse::<SocketAddr>().ok()?.ip()));
+    let has_remote_witness = witness_ip.is_some_and(|ip| {
+        !ip.is_loopback()
+            && machines.iter().all(|host| {
+                host.parse::<IpAddr>()
+                    .is_ok_and(|own| own != ip && !own.is_loopback())
+            })
+    });
     let is_meant_to_survive =
-        layout.voters().spare(|_| true) > Some(0) && layout.voting_machines().len() > 1;
+        layout.voters().spare(|_| true) > Some(0) && (machines.len() > 1 || has_remote_witness);
     let host = layout
         .critical_machines()
         .pop_first()
         .filter(|host| is_meant_to_survive && !host.is_empty())?;
     let step = match set.witness {
-        Some(_) => &format!(
+        Some(_) if machines.len() > 1 => &format!(
             "name a witness or controller on a third machine with `mqadmin updateBrokerConfig -b {} -k raftWitness -v HOST:PORT`",
             set.set
         ),
-        None => "move one of them with mqadmin moveReplica",
+        _ => "move one of them with mqadmin moveReplica",
     };
     let text =
         format!("{IT}: the loss of {host} stops writes, because several voters run there: {step}");
@@ -298,6 +314,15 @@ fn shortfall(set: &RaftStatus) -> Option<Finding> {
     );
     let finding = Finding::new(Level::Warn, "voters", text).code("fewVoters");
     Some(finding.arg("voters", voters).arg("wanted", wanted))
+}
+
+/// A replica that has reported why it stops. It does not return without an operator.
+fn stopped(replica: &RaftReplica) -> Option<Finding> {
+    let why = &replica.restriction;
+    (!replica.reachable && !why.is_empty()).then(|| {
+        let finding = Finding::new(Level::Fail, "replica", format!("{IT} has stopped: {why}"));
+        finding.code("replicaStopped").arg("why", why)
+    })
 }
 
 /// None for a healthy leader.

@@ -49,8 +49,14 @@ pub(super) fn lacks_bucket(state: &SetState<'_>, replica: &RaftReplica) -> Optio
 /// A set without a standby in a cluster whose other sets have one.
 pub(super) fn missing(set: &RaftStatus, all: &[SetState<'_>]) -> Option<Finding> {
     let has_standby = |set: &RaftStatus| set.replicas.iter().any(|one| one.standby);
+    // RocketMQ's asyncLearner is a standby of one set only.
+    let has_second_site = |set: &RaftStatus| {
+        set.replicas
+            .iter()
+            .any(|one| one.standby && (one.name == "standby" || set.configured_witness.is_none()))
+    };
     let mut others = all.iter().map(|other| other.status);
-    let is_expected = others.any(|other| other.cluster == set.cluster && has_standby(other));
+    let is_expected = others.any(|other| other.cluster == set.cluster && has_second_site(other));
     (is_expected && !has_standby(set)).then(|| {
         let text = format!(
             "{IT}: no copy at the second site, although other sets have one: see the log of the standby"

@@ -42,6 +42,11 @@ fn two_votes_on_one_machine_are_a_warning() {
     );
     set.replicas[0].peer_addr = "b:3".to_owned();
     assert!(notable(&[set]).is_empty(), "a trial on one machine");
+    let mut set = with_witness("10.0.0.2:2", &[1, 2], &[]);
+    set.replicas
+        .iter_mut()
+        .for_each(|one| one.peer_addr = "10.0.0.1:1".to_owned());
+    assert!(notable(&[set]).concat().contains("moveReplica"));
 }
 
 #[test]
