@@ -12,9 +12,10 @@ use raftmq_broker_core::set::blocking;
 use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_broker_core::task::boxed;
 use raftmq_remoting::body::{ProcessStatus, ReplicaOfProcess};
-use raftmq_remoting::header::{AddBrokerRequestHeader, RemoveBrokerRequestHeader};
+use raftmq_remoting::header::{AddBrokerRequestHeader, RemoveBrokerRequestHeader, extra};
 use raftmq_remoting::settings_text;
 use raftmq_server::logging;
+use raftmq_store::vfs::{FileSystem, RealFs};
 
 use super::Door;
 use super::call::Call;
@@ -22,6 +23,8 @@ use super::response::Response;
 
 /// Longest settings of a new set, bytes.
 const MAX_SETTINGS: u64 = 64 * 1024;
+/// A replica with this file creates its set although a name server or the witness has a record of it.
+const CREATE_SET: &str = "create-set";
 
 /// PROCESS_STATUS.
 pub fn status(door: &Arc<Door>, call: Call, local: LocalState) {
@@ -63,11 +66,13 @@ pub fn recent_log(_: &Arc<Door>, call: Call, local: LocalState) {
     call.reply(Response::success(local).with_body(logging::recent()));
 }
 
-/// ADD_BROKER.
+/// ADD_BROKER. With [`extra::ACCEPT_DATA_LOSS`] the replica may exist already, and disregards records of an earlier set.
 pub fn add(door: &Arc<Door>, call: Call, local: LocalState) {
     let header: AddBrokerRequestHeader = header!(call);
     let path = header.config_path.filter(|path| !path.is_empty());
     let body = call.cmd.body.to_bytes();
+    let accepts_loss = call.cmd.ext.get(extra::ACCEPT_DATA_LOSS) == Some("true");
+    let own = door.set.clone();
     change(door, call, local, |container| {
         Box::pin(async move {
             let text = match path {
@@ -76,8 +81,27 @@ pub fn add(door: &Arc<Door>, call: Call, local: LocalState) {
             };
             let text = text.ok_or_else(|| refused("the process ends"))??;
             let settings = settings_text::pairs(&text).map_err(refused)?;
-            let settings = settings.into_iter().map(|pair| (pair.key, pair.value));
-            container.add_set(settings.collect()).await
+            let name = settings.iter().rfind(|pair| pair.key == "brokerName");
+            let name = name.map(|pair| pair.value.clone()).unwrap_or_default();
+            let find = || {
+                own.siblings()
+                    .into_iter()
+                    .find(|set| set.config().name == name)
+            };
+            if !accepts_loss || find().is_none() {
+                let settings = settings.into_iter().map(|pair| (pair.key, pair.value));
+                container.add_set(settings.collect()).await?;
+            }
+            if let Some(set) =
+                find().filter(|set| accepts_loss && set.replica.cluster_id().is_none())
+            {
+                let file = Path::new(&set.config().store_dir).join(CREATE_SET);
+                let written = blocking(move || RealFs.replace(&file, &[])).await;
+                written
+                    .ok_or_else(|| refused("the process ends"))?
+                    .map_err(|e| refused(format!("write {CREATE_SET}: {e}")))?;
+            }
+            Ok(())
         })
     });
 }

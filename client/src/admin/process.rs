@@ -1,7 +1,7 @@
 //! Processes that hold several broker sets: which sets, and adding and removing one while the process runs.
 
 use raftmq_remoting::body::ProcessStatus;
-use raftmq_remoting::header::{AddBrokerRequestHeader, RemoveBrokerRequestHeader};
+use raftmq_remoting::header::{AddBrokerRequestHeader, RemoveBrokerRequestHeader, extra};
 use raftmq_remoting::{RemotingCommand, request_code};
 
 use super::Admin;
@@ -24,12 +24,20 @@ impl Admin {
 
     /// Starts a replica of a further set in the process at `addr`. `settings` are lines `key=value`, as in `broker.conf`.
     pub async fn add_broker_at(&self, addr: &str, settings: String) -> Result<(), ClientError> {
+        self.add_broker_accepting_loss(addr, settings, false).await
+    }
+
+    /// As [`Self::add_broker_at`]. With `accepts_loss` the set is created although a name server or the witness has a record of it.
+    pub async fn add_broker_accepting_loss(
+        &self,
+        addr: &str,
+        settings: String,
+        accepts_loss: bool,
+    ) -> Result<(), ClientError> {
         let header = AddBrokerRequestHeader::default();
-        self.change_process(
-            addr,
-            RemotingCommand::request_with(request_code::ADD_BROKER, &header).with_body(settings),
-        )
-        .await
+        let cmd = RemotingCommand::request_with(request_code::ADD_BROKER, &header)
+            .with_ext(extra::ACCEPT_DATA_LOSS, accepts_loss.to_string());
+        self.change_process(addr, cmd.with_body(settings)).await
     }
 
     /// As [`Self::add_broker_at`], with the settings in a file on the machine of the process.

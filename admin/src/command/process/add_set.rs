@@ -9,7 +9,6 @@ use anyhow::{Context, bail};
 use raftmq_client::Admin;
 use raftmq_client::admin::{members, removal};
 use raftmq_remoting::body::{ClusterInfo, ProcessStatus};
-use raftmq_remoting::header::set_memory;
 
 use super::fill_set;
 use crate::output;
@@ -68,28 +67,32 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     if let Some(question) = question(name, &processes) {
         output::confirm(&question, args.yes)?;
     }
-    if args.accepts_loss && !known.broker_addr_table.contains_key(name) {
-        // The brokers create no set that a name server remembers.
-        if let Err(error) = admin.delete_kv_config(set_memory::NAMESPACE, name).await {
-            eprintln!("mqadmin: a name server may still remember {name}: {error}");
-        }
-    }
     for (addr, process) in args.on.iter().zip(&processes) {
+        let settings = settings(name, process, &processes);
+        let add = admin.add_broker_accepting_loss(addr, settings, args.accepts_loss);
         if process.sets.iter().any(|r| r.set == *name) {
+            if args.accepts_loss {
+                // It may be waiting for this flag. An older broker refuses the request, and does not wait.
+                let _ = add.await;
+            }
             output::print(&format!(
                 "{} has a replica of {name} already\n",
                 process.name
             ))?;
             continue;
         }
-        let added = admin
-            .add_broker_at(addr, settings(name, process, &processes))
-            .await;
+        let added = add.await;
         added.map_err(|e| anyhow::anyhow!("{}: {}", process.name, told(&e)))?;
         output::print(&format!("{} has a replica of {name}\n", process.name))?;
     }
     let leader = progress::until(PATIENCE, async || leader(admin, args).await).await;
-    let (leader, addr) = leader.with_context(|| format!("{name} has no leader yet"))?;
+    let hint = match may_create {
+        true => "",
+        false => {
+            " (if a broker logs a record of an earlier set whose data is lost, add --accept-data-loss)"
+        }
+    };
+    let (leader, addr) = leader.with_context(|| format!("{name} has no leader yet{hint}"))?;
     output::print(&format!("{leader} leads {name}\n"))?;
     fill_set::run(admin, &processes[0].cluster, name, &addr).await
 }
