@@ -55,9 +55,17 @@ impl Consumer {
             request_code::UPDATE_CONSUMER_OFFSET,
             &format!("commitOffset={offset}"),
         );
-        let is_accepted = async || (self.call(commit.clone()).await.code == 0).then_some(());
-        eventually("the group exists", is_accepted).await;
-        self.offset(request_code::QUERY_CONSUMER_OFFSET).await
+        let is_accepted = eventually("the group exists", async || {
+            let response = self.call(commit.clone()).await;
+            let is_refused = response
+                .remark
+                .is_some_and(|why| why.contains("resetOffsetByTime"));
+            (response.code == 0 || is_refused).then_some(response.code == 0)
+        })
+        .await;
+        let stored = self.offset(request_code::QUERY_CONSUMER_OFFSET).await;
+        assert_eq!(is_accepted, stored == Some(offset));
+        stored
     }
 
     async fn offset(&self, code: i32) -> Option<i64> {
@@ -171,6 +179,16 @@ async fn only_a_consumer_that_may_have_lost_retries_returns_to_the_stored_offset
         assert_eq!(consumer.redirect(offset).await, None, "{group}");
         assert_eq!(consumer.commit(20).await, Some(20), "{group}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pull_before_the_first_heartbeat_earns_no_trust() {
+    let mut machines = with_messages(20, 1).await;
+    jump(&mut machines).await;
+    let early = Consumer::new(&machines, "early");
+    assert_eq!(early.redirect(20).await, None);
+    early.heartbeat("PASSIVELY", "CLUSTERING").await;
+    assert_eq!(early.redirect(20).await, Some(0));
 }
 
 #[tokio::test(flavor = "multi_thread")]

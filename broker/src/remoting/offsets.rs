@@ -29,9 +29,6 @@ use super::reads::{with_lease, with_lease_or_as_slave};
 use super::response::{self, Response};
 use super::slave_offsets::SLAVE_APPLIED;
 
-/// RocketMQ's remark for a commit that does not count.
-const IGNORED: &str = "Offset has been previously reset";
-
 /// QUERY_CONSUMER_OFFSET.
 pub fn query(door: &Arc<Door>, call: Call) {
     let h: QueryConsumerOffsetRequestHeader = header!(call);
@@ -127,13 +124,14 @@ pub fn update(door: &Arc<Door>, call: Call) {
     }
     let after_jump = &door.offsets.after_jump;
     let queue = (&*h.consumer_group, &*h.topic, h.queue_id);
+    // A slave would repeat a refused commit, so `take_from_slave` drops it instead.
     if !is_slave
+        && slave_applied.is_none()
         && after_jump.ignores_commit(queue, h.commit_offset, Some(call.client), call.is_oneway())
     {
-        return match door.set.nothing_to_change() {
-            Ok(lease) => call.reply(Response::success(lease).with_remark(IGNORED)),
-            Err(failure) => door.failed(call, failure),
-        };
+        let remark = "queue offsets have jumped, and this commit would skip messages whose retries may be lost. To skip them, \
+                      use mqadmin resetOffsetByTime";
+        return call.error(response::SYSTEM_ERROR, remark);
     }
     if call.is_oneway() && !is_slave {
         let (group, topic) = (&h.consumer_group, &h.topic);
@@ -170,7 +168,7 @@ pub fn update(door: &Arc<Door>, call: Call) {
             Ok((confirmed, true)) => call.ok(confirmed),
             Ok((confirmed, false)) => {
                 let answer = Response::success(confirmed);
-                call.reply(answer.with_remark(IGNORED));
+                call.reply(answer.with_remark("Offset has been previously reset"));
             }
             Err(failure) => shared.failed(call, failure),
         });

@@ -165,18 +165,17 @@ impl AfterJump {
             start.filter(|start| {
                 is_pull_consumer && stored.is_none() && offset >= end && offset > *start
             })
-        } else if !is_lite
-            && self
+        } else if !is_lite && let Some(from) = self.skipped_from(queue, ahead, offset) {
+            // While the kind of the consumer is unknown, it is neither sent back nor trusted.
+            let has_retries = self
                 .has_retries(group, stored)
-                .unwrap_or(known.has_committed)
-        {
+                .or(known.has_committed.then_some(true))?;
             // A group whose first commit was lost returns to where it would start now.
             let has_begun_at_end = stored.is_none()
                 && !is_retry_topic(topic)
                 && self.clients.starts_at_end(group) == Some(true)
                 && !replicas.starts_in_memory(topic, id);
-            self.skipped_from(queue, ahead, offset)
-                .filter(|_| !has_begun_at_end)
+            (has_retries && !has_begun_at_end).then_some(from)
         } else {
             None
         };
