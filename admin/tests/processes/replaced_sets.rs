@@ -118,15 +118,15 @@ async fn until_logged(machines: &LoopbackMachines, n: usize, text: &str) -> Stri
     eventually(text, read).await
 }
 
-/// Runs the shell command that a text has between backticks.
-fn run_printed(text: &str) {
-    let command = text
-        .split("run `")
-        .nth(1)
-        .unwrap()
-        .split('`')
-        .next()
-        .unwrap();
+/// Returns the command of this program that a text has between backticks.
+fn printed<'a>(text: &'a str, program: &str) -> &'a str {
+    text.split('`')
+        .find(|part| part.starts_with(program))
+        .expect(text)
+}
+
+fn run_printed(text: &str, program: &str) {
+    let command = printed(text, program);
     assert!(
         Command::new("sh")
             .args(["-c", command])
@@ -148,8 +148,12 @@ async fn the_fence_outlasts_its_name_server_and_a_restart_until_the_printed_comm
     start(&mut old, 0, &[&own], "");
     let (remark, accepted) = until_refused(&old.addr(0), FENCED).await;
     assert_eq!(accepted, 0);
-    own.until("check", |said| said.contains("has replaced the set at"))
-        .await;
+    own.until("check", |said| {
+        ["has replaced the set at", "deleteKvConfig", "replaced-by"]
+            .iter()
+            .all(|text| said.contains(text))
+    })
+    .await;
     until_unregistered(&own, &["a"]).await;
     let pop = format!(
         "consumerGroup=G topic=T queueId=0 maxMsgNums=1 invisibleTime=60000 pollTime=0 initMode=0 bornTime={}",
@@ -168,7 +172,7 @@ async fn the_fence_outlasts_its_name_server_and_a_restart_until_the_printed_comm
         assert_ne!(response.unwrap().code, 0, "{}", write.code);
     }
 
-    run_printed(&remark);
+    run_printed(&remark, "rm ");
     until_accepted(&old.addr(0), send(1)).await;
     own.status("a").await;
     until_accepted(&old.addr(0), writes[1].clone()).await;
@@ -232,6 +236,93 @@ async fn a_recovery_of_a_marked_store_needs_the_flag_and_ends_the_mark() {
     until_accepted(&old.addr(0), send(1)).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_printed_way_back_covers_every_name_server_that_has_the_record() {
+    let (mut old, first, second) = (LoopbackMachines::new(1, &[]), name_server(), name_server());
+    start(&mut old, 0, &[&first, &second], "");
+    let id = second.status("a").await.cluster_id;
+    replace(&old, &first).await;
+    until_unregistered(&second, &["a"]).await;
+    register_successor(&second, Some(&id)).await.close();
+    eventually("the mark has both name servers", async || {
+        let mark = std::fs::read_to_string(mark(&old, 0)).ok()?;
+        mark.contains(&second.names_addr()).then_some(())
+    })
+    .await;
+    drop(first);
+    let (remark, _) = until_refused(&old.addr(0), FENCED).await;
+    let erase = printed(&remark, "mqadmin ").replace("mqadmin ", "");
+    second.run(&erase.replace('\'', "")).await;
+    run_printed(&remark, "rm ");
+    second.status("a").await;
+    until_accepted(&old.addr(0), send(1)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_mark_of_a_removed_replica_fences_nobody() {
+    let (mut old, own, other) = (LoopbackMachines::new(3, &[]), name_server(), name_server());
+    (0..2).for_each(|n| start(&mut old, n, &[&own], "preferredLeaderId=n0"));
+    start(&mut old, 2, &[&own, &other], "preferredLeaderId=n0");
+    until_accepted(&old.addr(0), send(1)).await;
+    let id = other.status("a").await.cluster_id;
+    let _successor = register_successor(&other, Some(&id)).await;
+    until_refused(&old.addr(0), "of the replica at").await;
+    own.done(&format!("removeReplica -b {} -r n2 -y", old.addr(0)))
+        .await;
+    until_accepted(&old.addr(0), send(1)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_set_gives_up_no_transaction() {
+    const GIVEN_UP: &str = "ended after its last check";
+    let (mut old, names) = (LoopbackMachines::new(1, &[]), name_server());
+    start(&mut old, 0, &[&names], "");
+    let half = send(1).with_ext("i", "TRAN_MSG\u{1}true\u{2}PGROUP\u{1}P\u{2}");
+    until_accepted(&old.addr(0), half).await;
+    replace(&old, &names).await;
+    let hasty = "transactionCheckInterval=1000 transactionTimeOut=1 transactionCheckMax=1";
+    start(&mut old, 0, &[&names], hasty);
+    until_refused(&old.addr(0), FENCED).await;
+    let body = r#"{"clientID":"c","producerDataSet":[{"groupName":"P"}]}"#;
+    let (producer, heartbeat) = (
+        client(),
+        request(request_code::HEART_BEAT, "").with_body(body),
+    );
+    producer
+        .invoke(&old.addr(0), heartbeat, PATIENCE)
+        .await
+        .unwrap();
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    assert!(!until_logged(&old, 0, FENCED).await.contains(GIVEN_UP));
+    names.done("deleteKvConfig -s REPLICATED_SETS -k a").await;
+    until_logged(&old, 0, GIVEN_UP).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn add_set_overrides_the_record_of_a_name_server_that_only_the_broker_knows() {
+    let (mut lost, own, other) = (LoopbackMachines::new(2, &[]), name_server(), name_server());
+    (0..2).for_each(|n| start(&mut lost, n, &[&other], ""));
+    until_remembered(&other, &["a"]).await;
+    lost.kill_all();
+    let mut new = LoopbackMachines::new(2, &[]);
+    (0..2).for_each(|n| start(&mut new, n, &[&own, &other], "brokerName=b"));
+    until_accepted(&new.addr(0), send(1)).await;
+    own.until("clusterList", |said| {
+        new.addrs().iter().all(|addr| said.contains(addr))
+    })
+    .await;
+    // An earlier run without the flag has left a waiting replica.
+    let peers = format!("n0-{};n1-{}", new.peer_addr(0), new.peer_addr(1));
+    let settings = format!("brokerName=a\nraftSelfId=n0\nraftPeers={peers}\n");
+    own.admin()
+        .add_broker_at(&new.addr(0), settings)
+        .await
+        .unwrap();
+    let on = new.addrs().join(",");
+    own.done(&format!("addSet a --on {on} -y --accept-data-loss"))
+        .await;
+}
+
 fn files(dir: &Path) -> Vec<PathBuf> {
     let paths = dir
         .read_dir()
@@ -271,8 +362,13 @@ async fn keeps_files(has_bucket: bool, part: &str) {
     }
     let kept = eventually("there are such files", async || {
         let mut all = files(old.dir.path());
+        // A trim ends only at a snapshot, and a stop discards those that are not written yet.
+        let snapshots = all
+            .iter()
+            .filter(|path| path.extension().is_some_and(|end| end == "snap"))
+            .count();
         all.retain(|path| path.to_string_lossy().contains(part));
-        (all.len() >= 3).then_some(all)
+        (snapshots >= 2 && all.len() >= 3).then_some(all)
     })
     .await;
     replace(&old, &names).await;
@@ -328,7 +424,10 @@ async fn empty_peers_do_not_create_a_set_that_a_name_server_remembers() {
     machines.kill_all();
     machines.delete_all_stores();
     (0..2).for_each(|n| start(&mut machines, n, &[&names], ""));
-    run_printed(&until_logged(&machines, 0, "has a record of it").await);
+    run_printed(
+        &until_logged(&machines, 0, "has a record of it").await,
+        "touch ",
+    );
     until_accepted(&machines.addr(0), send(1)).await;
 }
 
@@ -373,6 +472,6 @@ async fn nobody_creates_a_set_of_which_only_the_witness_has_a_record() {
         .find(|line| line.contains("broker-a/create-set"))
         .unwrap();
     assert!(line.contains("the witness"), "{line}");
-    run_printed(line);
+    run_printed(line, "touch ");
     until_accepted(&machines.addr(0), send(1)).await;
 }

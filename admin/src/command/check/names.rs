@@ -141,8 +141,8 @@ fn second_sets(answers: &[(&str, Answer)]) -> Vec<Finding> {
         let text = match replaced_by.get(name) {
             Some(successor) => format!(
                 "{name}: an operator has replaced the set at {refused} by the one at {successor}. The old set refuses sends, and \
-                 consumers do not find its messages: stop it, save its last messages with `mqstore dump`, and start its brokers \
-                 with empty directories (after promoteStandby: with --join)"
+                 consumers do not find its messages. Once the new set runs, stop the old one, save its last messages with \
+                 `mqstore dump`, and start its brokers with empty directories (after promoteStandby: with --join)"
             ),
             None => format!(
                 "two sets are named {name}: clients get the one at {kept}. The one at {refused} refuses sends, and \

@@ -53,7 +53,7 @@ pub async fn run(retention: &Retention) {
     loop {
         let waits_for = *beginning.borrow_and_update();
         let role = set.replica.role();
-        if role.serving {
+        if role.serving && !set.replacement.is_replaced() {
             clear_before = check(retention, role.term, waits_for, clear_before, &mut copies).await;
             set.replica.note_no_pending_before(clear_before);
         }

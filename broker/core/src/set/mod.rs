@@ -163,7 +163,7 @@ impl BrokerSet {
         changes: Arc<StateChanges>,
     ) -> Self {
         let runtime = Handle::current();
-        let replacement = Replacement::open(tiered.replica.clone(), config.store_dir.as_ref());
+        let replacement = Replacement::open(tiered.replica.clone(), &config);
         Self {
             place,
             siblings: OnceLock::new(),

@@ -57,7 +57,8 @@ pub async fn run(pops: Arc<Pops>) {
         pops.ask_again();
         loop {
             let role = pops.set.replica.role();
-            if !role.serving {
+            // A replaced set refuses acknowledgements.
+            if !role.serving || pops.set.replacement.is_replaced() {
                 break;
             }
             let due = cold.local_due(&pops, role.term);

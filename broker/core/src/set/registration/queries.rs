@@ -9,7 +9,7 @@ use raftmq_remoting::client::RemotingClient;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{
-    GetBrokerMemberGroupRequestHeader, GetKVListByNamespaceRequestHeader, set_memory,
+    GetBrokerMemberGroupRequestHeader, GetKVListByNamespaceRequestHeader, extra, set_memory,
 };
 use raftmq_remoting::json;
 use serde::de::DeserializeOwned;
@@ -47,6 +47,12 @@ pub async fn remembered_sets(
     let request = RemotingCommand::request_with(request::GET_KVLIST_BY_NAMESPACE, &header);
     let list: KVTable = body(&client.invoke(name_server, request, timeout).await.ok()?)?;
     Some(list.table)
+}
+
+/// Whether a response of [`member_group`] says that an operator has replaced the set with this id.
+pub(super) fn lists_as_replaced(response: &RemotingCommand, id: &str) -> bool {
+    let replaced = response.ext.get(extra::REPLACED_SETS);
+    replaced.is_some_and(|ids| ids.split(',').any(|one| one == id))
 }
 
 /// A name server's response about one set. Our name servers add fields to its header. `None`: it gave no response in time.

@@ -351,7 +351,8 @@ impl NameServer {
         Ok(step)
     }
 
-    /// Leaves a name server that has not seen the successor.
+    /// Leaves a name server that is not in the mark. It enters the mark if it has the record, too, so that the loss of one
+    /// name server's files does not end the fence.
     async fn report_replacement(&mut self, successor: &str) -> Result<Step, String> {
         self.set.registrations.forget(&self.addr);
         self.set.replacement.forget_report(&self.addr);
@@ -359,15 +360,23 @@ impl NameServer {
             return Ok(Step::Wait);
         }
         let own_id = self.set.replica.cluster_id().unwrap_or_default();
-        let request = self
-            .unregistration(self.registered.unwrap_or(NO_ID))
-            .with_ext(extra::REPLACED_SETS, own_id)
-            .with_ext(extra::NAME_HELD_BY, successor);
+        let mut request = self.unregistration(self.registered.unwrap_or(NO_ID));
+        // A removed replica withdraws its report, because the operator has continued the set without it.
+        if !self.set.replica.role().removed {
+            request = request
+                .with_ext(extra::REPLACED_SETS, &own_id)
+                .with_ext(extra::NAME_HELD_BY, successor);
+        }
         self.base = None;
         let connected = self.client.channel(&self.addr).await;
         self.connection = Some(connected.map_err(|e| e.to_string())?);
         check(self.client.invoke(&self.addr, request, GOODBYE).await)?;
         self.registered = None;
+        let response = self.member_group().await;
+        if response.is_some_and(|response| queries::lists_as_replaced(&response, &own_id)) {
+            let verdict = Verdict::Replaced(successor.to_owned());
+            self.set.replacement.note(&self.addr, verdict).await;
+        }
         Ok(Step::Idle)
     }
 
@@ -422,11 +431,15 @@ impl NameServer {
         Step::Register(role.me.broker_id as i64)
     }
 
-    /// Whether this name server has another leader than this broker.
-    async fn has_another_leader(&self) -> bool {
+    async fn member_group(&self) -> Option<RemotingCommand> {
         let config = Arc::clone(&self.set.config());
         let set = (&*config.cluster, &*config.name);
-        let response = queries::member_group(&self.client, &self.addr, set, GOODBYE).await;
+        queries::member_group(&self.client, &self.addr, set, GOODBYE).await
+    }
+
+    /// Whether this name server has another leader than this broker.
+    async fn has_another_leader(&self) -> bool {
+        let response = self.member_group().await;
         let members = response.and_then(|response| queries::members(&response));
         let leader = members.and_then(|mut members| members.remove(&MASTER_ID));
         leader.is_some_and(|addr| addr != self.set.client_addr)

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -16,6 +16,8 @@ use raftmq_store::vfs::{FileSystem, RealFs};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use super::name_claim::erase_command;
+use crate::config::Config;
 use crate::set::{BrokerSet, blocking};
 
 /// The mark lists at most so many name servers.
@@ -51,6 +53,7 @@ pub(super) struct State {
 /// This replica's knowledge of a successor.
 pub(crate) struct Replacement {
     replica: Replica,
+    name: String,
     dir: PathBuf,
     state: watch::Sender<State>,
     /// Writes read this without a lock.
@@ -61,7 +64,8 @@ pub(crate) struct Replacement {
 
 impl Replacement {
     /// Reads the file. A damaged one is ignored, because it may be about an earlier generation.
-    pub(crate) fn open(replica: Replica, dir: &Path) -> Self {
+    pub(crate) fn open(replica: Replica, config: &Config) -> Self {
+        let dir = PathBuf::from(&config.store_dir);
         let path = dir.join(FILE);
         let read = RealFs.read(&path);
         let stored = match read.and_then(|json| Ok(serde_json::from_slice::<Mark>(&json)?)) {
@@ -76,7 +80,8 @@ impl Replacement {
         let mark = stored.clone().filter(is_own).unwrap_or_default();
         let replacement = Self {
             replica,
-            dir: dir.to_owned(),
+            name: config.name.clone(),
+            dir,
             state: watch::Sender::default(),
             is_replaced: AtomicBool::new(false),
             stored: Mutex::new(stored),
@@ -117,16 +122,21 @@ impl Replacement {
             Some(successor) => {
                 let path = self.dir.join(FILE);
                 let path = std::path::absolute(&path).unwrap_or(path);
-                (
-                    successor,
-                    format!("run `rm '{}'` for each replica", path.display()),
-                )
+                let name_servers = Vec::from_iter(state.mark.successors.keys().cloned());
+                let remedy = format!(
+                    "run `{}`. If one of those name servers is gone, then run `rm '{}'` for each replica",
+                    erase_command(&name_servers, &self.name),
+                    path.display()
+                );
+                (successor, remedy)
             }
             None => {
                 let (successor, reporter) = state.reports.values().next()?;
                 (
                     successor,
-                    format!("delete the file {FILE} of the replica at {reporter}"),
+                    format!(
+                        "run the commands in the log of the replica at {reporter}, which has the file {FILE}"
+                    ),
                 )
             }
         };

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use raftmq_raft::RaftError;
 use raftmq_remoting::client::RemotingClient;
-use raftmq_remoting::header::{SetClaimHeader, extra};
+use raftmq_remoting::header::SetClaimHeader;
 
 use super::replacement::Verdict;
 use super::{name_claim, queries};
@@ -36,10 +36,6 @@ pub async fn check(set: &BrokerSet, client: &RemotingClient) -> Result<(), RaftE
         (Some(addr), _) => Err(set.replica.stop_for_promoted_slave(&addr)),
         (None, Some(Successor::Registered(at))) => Err(set.replica.stop_for_registration(&at)),
         (None, Some(Successor::Remembered(at))) => {
-            let successor = format!("an address that the name server {at} knows");
-            set.replacement
-                .note(&at, Verdict::Replaced(successor))
-                .await;
             let erase = name_claim::erase_command(&name_servers, &set.config().name);
             Err(set.replica.stop_for_replacement(&at, &erase))
         }
@@ -67,15 +63,16 @@ enum Successor {
 }
 
 /// The successor that a name server has in this cluster. RocketMQ's name servers know no sets, and name none.
+/// A name server that remembers a replacement enters the mark.
 async fn ask(set: &BrokerSet, client: &RemotingClient, name_server: &str) -> Option<Successor> {
     let config = Arc::clone(&set.config());
     let name = (&*config.cluster, &*config.name);
     let answer = queries::member_group(client, name_server, name, ANSWER).await?;
-    let (own, replaced) = (
-        set.replica.cluster_id()?,
-        answer.ext.get(extra::REPLACED_SETS),
-    );
-    if replaced.is_some_and(|ids| ids.split(',').any(|id| id == own)) {
+    if queries::lists_as_replaced(&answer, &set.replica.cluster_id()?) {
+        let successor = format!("an address that the name server {name_server} knows");
+        set.replacement
+            .note(name_server, Verdict::Replaced(successor))
+            .await;
         return Some(Successor::Remembered(name_server.to_owned()));
     }
     let master: SetClaimHeader = answer.header().ok()?;
