@@ -166,6 +166,14 @@ pub struct Shared {
     pub lock: Mutex<Option<RunLock>>,
 }
 
+/// See [`Divergence::stall`].
+pub struct Stall {
+    /// The stall is over when the log ends with another entry.
+    pub last: Option<raftmq_store::commitlog::EntryId>,
+    pub since_ms: i64,
+    pub cause: String,
+}
+
 /// See [`Shared::divergence`].
 #[derive(Default)]
 pub struct Divergence {
@@ -175,6 +183,8 @@ pub struct Divergence {
     pub compared_term: AtomicU64,
     /// The index of the first saved entry that this standby removes when it closes, and its last entry.
     pub rewind: OnceLock<(u64, raftmq_store::commitlog::EntryId)>,
+    /// The last failure to compare the logs.
+    pub stall: Mutex<Option<Stall>>,
     /// The reasons for which members have stopped, by node id, until the log has them.
     pub reported_stops: Mutex<std::collections::BTreeMap<u64, String>>,
 }

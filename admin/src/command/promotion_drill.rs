@@ -14,9 +14,9 @@ type Settings = BTreeMap<String, String>;
 /// These settings describe a machine: its identity, addresses, files, size and monitoring. A `*` stands for any ending. All
 /// other settings are compared, so a new one is not forgotten.
 const OF_MACHINE: &str = "accessMessageInMemoryMaxRatio asyncLearner bindAddress brokerIP* brokerId brokerName* console* \
-    controllerAddr diskMaxUsedSpaceRatio diskSpace* drainTimeout enableDLegerCommitLog external* fetchName* haFlowControlEnable \
-    healthCheckEnable import* initAuthenticationUser listenPort logDir logFormat logLevel maxHaTransferByteInSecond metrics* \
-    namesrvAddr peer* preferredLeaderId proxyProtocolTrusted rack raft* regionId registerAtMemberNameServers rmqAddressServer* \
+    controllerAddr diskMaxUsedSpaceRatio diskSpace* drainTimeout enableDLegerCommitLog externalListenPort externalPortIndex \
+    fetchName* haFlowControlEnable healthCheckEnable import* initAuthenticationUser listenPort logDir logFormat logLevel \
+    maxHaTransferByteInSecond metrics* namesrvAddr peer* preferredLeaderId rack raft* regionId registerAtMemberNameServers rmqAddressServer* \
     scrubBytesPerSecond sendThreadPoolQueueCapacity serverWorkerThreads storePath* tieredStoreAbandon tieredStoreAddressStyle \
     tieredStoreAdopt tieredStoreCredentialsFile tieredStoreEndpoint tieredStoreLocalLogBytes tieredStoreRegion tieredStoreRole* \
     updateNameServerAddrPeriod waitingRoomBytes warmMapedFileEnable";
@@ -53,6 +53,21 @@ pub async fn run(
     }
     let mut expected = survey.clone();
     if first_site.is_some() || survey.others.iter().any(|copy| copy.serves) {
+        // The backup survives that site. It is measured later than the standby, so it may seem ahead of one that keeps up.
+        let keeps_up = first_site.iter().flat_map(|set| &set.replicas).any(|one| {
+            one.node_id == survey.own.node_id && (0..=health::MAX_LAG_MS).contains(&one.lag_ms)
+        });
+        let backup_has_more = survey
+            .others
+            .iter()
+            .any(|copy| copy.is_backup && copy.end > survey.own.end);
+        if backup_has_more && !keeps_up && !accepts_loss {
+            // The real refusal advises a restore, which would replace the running site.
+            obstacles.push(
+                "the backup has more, so it needs --accept-data-loss until it has caught up"
+                    .to_owned(),
+            );
+        }
         // The drill assumes the loss of that site.
         expected
             .others
@@ -123,11 +138,17 @@ fn differences(standby: &Settings, leader: &Settings) -> Vec<(String, String)> {
                 .strip_suffix('*')
                 .map_or(pattern == key, |start| key.starts_with(start))
         };
-        // A port or a file may differ between machines, but must not be missing on one.
+        // A port, a file or a load balancer may differ between machines, but must not be missing on one.
         let is_off = |value: &str| matches!(value, "" | "0");
-        let differs = match ["Port", "Path", "File"]
-            .iter()
-            .any(|end| key.ends_with(end))
+        let differs = match [
+            "Port",
+            "Path",
+            "File",
+            "externalAddress",
+            "proxyProtocolTrusted",
+        ]
+        .iter()
+        .any(|end| key.ends_with(end))
         {
             true => is_off(own) != is_off(other),
             false => own != other,

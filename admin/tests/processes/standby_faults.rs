@@ -111,16 +111,20 @@ async fn cut_power(machines: &mut LoopbackMachines, first: &At) {
     for_stores("rm -r DIR && mv DIR.flushed DIR && echo another-boot > DIR/sets/broker-a/abort");
 }
 
+fn forget_commits(machines: &mut LoopbackMachines) {
+    machines.kill(STANDBY);
+    for derived in ["metadata", "consumequeue", "index", "snapshots"] {
+        std::fs::remove_dir_all(set_dir(machines, STANDBY).join(derived)).unwrap();
+    }
+    start(machines, STANDBY, &[]);
+}
+
 async fn follows_after_power_cut(forgets_commits: bool) {
     let (mut machines, first, second) = two_sites(machines()).await;
     fill_segment(&machines).await;
     cut_power(&mut machines, &first).await;
     if forgets_commits {
-        machines.kill(STANDBY);
-        for derived in ["metadata", "consumequeue", "index", "snapshots"] {
-            std::fs::remove_dir_all(set_dir(&machines, STANDBY).join(derived)).unwrap();
-        }
-        start(&mut machines, STANDBY, &[]);
+        forget_commits(&mut machines);
     }
     (0..STANDBY).for_each(|machine| start(&mut machines, machine, &[]));
     let output = until_result(&first, "check", 1, "messages that the first site has lost").await;
@@ -289,11 +293,17 @@ async fn a_standby_registers_at_its_name_server_whatever_is_set_at_run_time() {
 async fn other_settings_of_a_standby_are_a_warning() {
     let (mut machines, first, second) = two_sites(machines()).await;
     until_result(&first, "check", 0, "").await;
-    let settings = ["messageDelayLevel=1h", "tls.server.mode=disabled", "rack=b"];
+    let settings = [
+        "messageDelayLevel=1h",
+        "tls.server.mode=disabled",
+        "rack=b",
+        "proxyProtocolTrusted=127.0.0.9",
+    ];
     start(&mut machines, STANDBY, &settings);
     for (admin, command, status) in [(first, "check", 1), (second, "promoteStandby --dry-run", 0)] {
         let output = until_result(&admin, command, status, "messageDelayLevel=1h").await;
         assert!(output.contains("tls.server.mode=disabled"), "{output}");
+        assert!(output.contains("proxyProtocolTrusted="), "{output}");
         assert!(!output.contains("rack="), "{output}");
     }
 }
@@ -341,4 +351,75 @@ async fn a_demand_for_two_copies_is_predicted_and_the_printed_command_ends_it() 
     second.refused("sendMessage -t T -p refused").await;
     second.done(step).await;
     send(&second, SET, "accepted").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_saves_what_an_async_master_has_lost_without_a_jump() {
+    let settings = [SETTINGS[0], SETTINGS[1], "brokerRole=ASYNC_MASTER"];
+    let (mut machines, first, _) = two_sites(LoopbackMachines::new(4, &settings)).await;
+    let abort = std::fs::read(set_dir(&machines, 0).join("abort")).unwrap();
+    cut_power(&mut machines, &first).await;
+    forget_commits(&mut machines);
+    for machine in 0..STANDBY {
+        // With the same boot id, the voters suspect no loss.
+        std::fs::write(set_dir(&machines, machine).join("abort"), &abort).unwrap();
+        start(&mut machines, machine, &[]);
+    }
+    until_result(&first, "check", 1, "messages that the first site has lost").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dry_run_fails_while_the_backup_has_more() {
+    let bucket = tempfile::tempdir().unwrap();
+    let url = format!("tieredStoreUrl=file://{}", bucket.path().display());
+    let settings = [SETTINGS[0], SETTINGS[1], &url];
+    let (mut machines, first, second) = two_sites(LoopbackMachines::new(4, &settings)).await;
+    until_result(&second, "promoteStandby --dry-run", 0, WOULD_SERVE).await;
+    start_without_link(&mut machines);
+    send(&first, SET, "not-copied").await;
+    until_result(
+        &second,
+        "promoteStandby --dry-run",
+        1,
+        "the backup has more, so",
+    )
+    .await;
+    until_result(
+        &second,
+        "promoteStandby --dry-run --accept-data-loss",
+        0,
+        WOULD_SERVE,
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resend_skips_ended_records_and_obeys_the_duplicate_window() {
+    let (machines, first, _) = two_sites(machines()).await;
+    first
+        .done("updateTopic -c DefaultCluster -t T -a +duplicate.window=300")
+        .await;
+    let message = |position: i64, topic: &str| {
+        serde_json::json!({
+            "type": "message", "position": position, "topic": topic, "size": 6, "body": "cmVzZW50",
+            "properties": {"REAL_TOPIC": "T", "REAL_QID": "0", "UNIQ_KEY": "A1", "CLUSTER": "C"},
+        })
+        .to_string()
+    };
+    let lines = [
+        &message(1, "RMQ_SYS_TRANS_HALF_TOPIC"),
+        &message(2, "rmq_sys_wheel_timer"),
+        r#"{"type":"command","command":{"TransactionDone":{"positions":[1]}}}"#,
+        &message(3, "T"),
+        r#"{"type":"command","command":{"TimerDone":{"keys":[{"at":5,"p":2}]}}}"#,
+    ];
+    let dump = machines.dir.path().join("dump");
+    std::fs::write(&dump, lines.join("\n")).unwrap();
+    let resend = format!("mqadmin resendMessages -b {SET} < {}", dump.display());
+    for _ in 0..2 {
+        let (_, output) = shell(&first, &resend);
+        assert!(output.contains("1 message sent, 2 internal"), "{output}");
+    }
+    let output = first.done("printMsg -t T").await;
+    assert_eq!(output.matches("resent").count(), 1, "{output}");
 }

@@ -1,13 +1,13 @@
 //! The files in which a standby keeps entries that its set has lost. Only an operator deletes them.
 //!
 //! A file has the entries as the log had them, one after the other. Its name is `FIRST-CHECKSUM-MESSAGES.entries`: the index of
-//! its first entry, the checksum of its last one, and its number of messages. So a repeated attempt writes the same file.
+//! its first entry, the checksum of its last one, and its number of messages.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use raftmq_store::commitlog::CommitLog;
-use raftmq_store::commitlog::format::{EntryHeader, Record, records};
+use raftmq_store::commitlog::format::{EntryHeader, Record, check_entry, records};
 use raftmq_store::vfs::FileSystem;
 
 const DIRECTORY: &str = "lost-entries";
@@ -46,13 +46,30 @@ pub fn save(
     last: u64,
 ) -> io::Result<PathBuf> {
     let dir = store.join(DIRECTORY);
+    // After a crash the file may exist already, and the truncation may have removed a part of its entries.
+    let files = list(fs, store)?;
+    let newest = log
+        .read_entries(last, last + 1, 1)
+        .map_err(io::Error::other)?;
+    let prefix = format!("{}-", first.index);
+    for (path, _) in &files {
+        if path
+            .file_name()
+            .is_some_and(|name| name.to_string_lossy().starts_with(&prefix))
+            && let Some(newest) = newest.first()
+            && is_intact_up_to(&fs.read(path)?, &newest.bytes)
+        {
+            fs.sync_dir(&dir)?;
+            return Ok(path.clone());
+        }
+    }
     if log.end().saturating_sub(first.position) > MAX_BYTES {
         return Err(io::Error::other(format!(
             "they exceed {} MiB",
             MAX_BYTES >> 20
         )));
     }
-    if list(fs, store)?.len() >= MAX_FILES {
+    if files.len() >= MAX_FILES {
         return Err(io::Error::other(format!(
             "{DIRECTORY} has {MAX_FILES} files already"
         )));
@@ -68,6 +85,20 @@ pub fn save(
     fs.rename(&temp, &path)?;
     fs.sync_dir(&dir)?;
     Ok(path)
+}
+
+/// The checksum of `wanted` covers the earlier entries, so a file with it has the same ones as the log.
+fn is_intact_up_to(mut file: &[u8], wanted: &[u8]) -> bool {
+    while let Some(header) = EntryHeader::decode(file)
+        && let Some((entry, rest)) = file.split_at_checked(header.size as usize)
+        && check_entry(entry).is_ok()
+    {
+        if entry == wanted {
+            return true;
+        }
+        file = rest;
+    }
+    false
 }
 
 /// Returns the name that the file gets.

@@ -14,7 +14,7 @@ use crate::error::ChangeError;
 use crate::identity::CATCHING_UP;
 use crate::members::upgrade;
 use crate::options::Member;
-use crate::shared::Shared;
+use crate::shared::{Shared, Stall};
 
 /// A standby with a longer lag is catching up, and not merely a few entries behind.
 pub const FAR_BEHIND: Duration = Duration::from_secs(5);
@@ -68,6 +68,38 @@ pub async fn mark_far_behind(shared: &Arc<Shared>) {
     let shared = shared.clone();
     // A full disk may be the reason for the stop.
     let _ = blocking::run(move || write_marker(&shared, true)).await;
+}
+
+/// Records why this standby could not compare its log with the leader's, and logs each new cause.
+pub fn note_stall(shared: &Shared, cause: String) {
+    let (last, now_ms) = (shared.store.log.bounds().1, shared.time.now_ms());
+    let mut stall = shared.divergence.stall.lock();
+    let earlier = stall.take().filter(|one| one.last == last);
+    if earlier.as_ref().is_none_or(|one| one.cause != cause) {
+        tracing::info!(
+            cause,
+            "this standby cannot compare its log with the leader's yet"
+        );
+    }
+    let since_ms = earlier.map_or(now_ms, |one| one.since_ms);
+    *stall = Some(Stall {
+        last,
+        since_ms,
+        cause,
+    });
+}
+
+/// Describes a stall that has lasted longer than a fail-over does.
+pub fn why_stalled(shared: &Shared) -> Option<String> {
+    let (last, now_ms) = (shared.store.log.bounds().1, shared.time.now_ms());
+    let stall = shared.divergence.stall.lock();
+    let stall = stall.as_ref().filter(|one| one.last == last)?;
+    (now_ms - stall.since_ms > FAR_BEHIND.as_millis() as i64).then(|| {
+        format!(
+            "it copies nothing until it has compared its log with the leader's, and {}",
+            stall.cause
+        )
+    })
 }
 
 fn write_marker(shared: &Shared, is_behind: bool) -> std::io::Result<()> {

@@ -178,7 +178,9 @@ pub fn own_status(shared: &Shared, raft: &Raft, caller: u64) -> pb::StandingResp
         }),
         last_position: log.end(),
         applied_position: applied.map_or(0, |a| a.position),
-        restriction: eligibility.why_not_lead().unwrap_or_default(),
+        restriction: super::standby::why_stalled(shared)
+            .or_else(|| eligibility.why_not_lead())
+            .unwrap_or_default(),
         followers: progress.iter().map(follower).collect(),
         caller_removed,
         about: Some(shared.compatibility.message()),

@@ -79,6 +79,7 @@ pub async fn install(
     };
     // Checked before openraft has it: the sender repeats a damaged transfer, and this replica must not stop for it.
     check(shared.environment.storage.fs.clone(), &file.path, &last).await?;
+    own_copy::check_received_snapshot(shared, &file.path).await?;
     let snapshot = Snapshot {
         meta: Meta {
             last_log_id: Some(last),

@@ -5,10 +5,13 @@
 //! place without storing them. So the follower compares first, and stops if the logs differ. A standby first tries to save
 //! its entries instead ([`lost_branch`]).
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use openraft::raft::AppendEntriesRequest;
+use raftmq_remoting::offset_jump::{MIN_JUMP, is_after_jump};
+use raftmq_store::snapshots::{SnapshotItem, SnapshotReader};
 use tonic::Status;
 
 use crate::environment::blocking;
@@ -147,7 +150,6 @@ pub fn check_entries(
         if !is_standby {
             stop(&replica, &what).await;
         } else if let Err(why) = lost_branch::resolve(&replica, leader, index).await {
-            standby::mark_far_behind(&replica).await;
             stop(&replica, &format!("{what}, and {why}")).await;
         }
     })
@@ -176,6 +178,47 @@ pub fn check_snapshot(shared: &Arc<Shared>, last: &LogId, trim_to: u64) -> Resul
     refuse_and_run(shared, async move { stop(&replica, what).await })
 }
 
+/// Checks the content of a snapshot for a standby. With a bucket, the set trims unexpired messages, and the bucket lacks those
+/// that the set has lost. The logs can no longer be compared, so a jump of queue offsets is the only sign of such a loss.
+///
+/// # Errors
+/// The file cannot be read, or the offsets have jumped and this standby stops.
+pub async fn check_received_snapshot(shared: &Arc<Shared>, path: &Path) -> Result<(), Status> {
+    if !is_standby(shared) || shared.store.state.tiered_store_url().is_none() {
+        return Ok(());
+    }
+    let (replica, path) = (shared.clone(), path.to_owned());
+    let jumped = blocking::run(move || has_jumped(&replica, &path)).await;
+    let jumped = jumped.map_err(|e| Status::internal(e.to_string()))?;
+    if !jumped.map_err(|e| Status::data_loss(e.to_string()))? {
+        return Ok(());
+    }
+    let what = "the leader cannot continue the log of this standby, and the set may have lost messages meanwhile";
+    let replica = shared.clone();
+    refuse_and_run(shared, async move { stop(&replica, what).await })
+}
+
+fn has_jumped(shared: &Shared, snapshot: &Path) -> raftmq_store::Result<bool> {
+    let mut reader = SnapshotReader::open(shared.environment.storage.fs.as_ref(), snapshot)?;
+    let applied = shared.applied.applied().map_or(0, |mark| mark.position);
+    let ends = shared.store.machine.lock().queue_offsets();
+    // A second jump can be narrow, but without one no queue grows by more messages than the log by bytes.
+    let bytes = reader.header().mark.position.saturating_sub(applied);
+    let max_growth = bytes.min(MIN_JUMP as u64) as i64;
+    while let Some(items) = reader.next()? {
+        for item in items {
+            if let SnapshotItem::Queue(topic, id, next) = item
+                && is_after_jump(next)
+                // A new queue may begin at a high offset.
+                && (1..next - max_growth).contains(&ends.get(&topic, id))
+            {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
 /// Refuses this request and the following ones. Only the first of several concurrent callers gets its task run.
 fn refuse_and_run(
     shared: &Shared,
@@ -195,13 +238,16 @@ fn refusal() -> Status {
     Status::failed_precondition("the log of this replica does not fit its leader's")
 }
 
-async fn stop(shared: &Shared, what: &str) {
+async fn stop(shared: &Arc<Shared>, what: &str) {
     let dir = shared.options.store_dir.display();
     let reason = format!(
         "{what}: {dir} may have the only copy of acknowledged messages. Keep that directory; to follow this master, start the broker \
          with an empty one: stop it, run `mv {dir} ELSEWHERE`, and start it again. `mqstore dump ELSEWHERE` shows the messages"
     );
     shared.eligibility.set_stopping();
+    if is_standby(shared) {
+        standby::mark_far_behind(shared).await;
+    }
     notes::report_stop(shared, &reason).await;
     shared.give_up(reason);
 }

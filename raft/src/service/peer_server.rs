@@ -379,11 +379,14 @@ impl Peer for PeerService {
         if let Some(term) = request.get_ref().ended_term {
             end_term(&shared, wire::caller(request.metadata()), term).await?;
         }
+        let limit = request.metadata().get(super::lost_branch::MAX_BYTES);
+        let limit = limit.and_then(|value| value.to_str().ok()?.parse().ok());
+        let max_bytes = limit.unwrap_or(MAX_REPAIR).min(MAX_REPAIR);
         let (log, from) = (shared.store.log.clone(), request.into_inner().from);
         let last = shared.eligibility.last_entry();
         let term = voted_term(&log)?;
         let read = blocking::run(move || match from {
-            Some(from) => log.read_entries(from, u64::MAX, MAX_REPAIR),
+            Some(from) => log.read_entries(from, u64::MAX, max_bytes),
             None => Ok(Vec::new()),
         });
         let entries = read.await.map_err(fatal)?.map_err(fatal)?;

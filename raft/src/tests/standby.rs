@@ -1,10 +1,14 @@
 //! Three voters and a standby.
 
+use raftmq_remoting::offset_jump;
 use raftmq_remoting::survey::Step;
+use raftmq_store::{AppliedState, Command};
 
 use super::membership::newcomer;
 use super::support::{bodies, founded, open_all, open_with, peers, send_somewhere, until};
 use crate::identity::CATCHING_UP;
+use crate::log::lost_entries;
+use crate::members::standby::note_stall;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stopped_standby_holds_back_no_trim_and_remembers_that_it_was_behind() {
@@ -43,4 +47,99 @@ async fn a_stopped_standby_holds_back_no_trim_and_remembers_that_it_was_behind()
     let refusal = survey.expect("a survey").refusal(Step::Promote, false);
     assert!(refusal.expect("refused").contains("still catching up"));
     standby.shutdown().await.expect("closes");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_save_of_lost_entries_reuses_its_file() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let voters = open_all(dir.path(), &peers(1)).await;
+    for body in ["a", "b", "c", "d"] {
+        send_somewhere(&voters, body).await;
+    }
+    let shared = voters[0].as_ref().expect("runs").shared();
+    let (fs, log) = (shared.environment.storage.fs.as_ref(), &shared.store.log);
+    let first = log.read_entries(1, 2, 1).expect("reads")[0].header;
+    let save = |last| lost_entries::save(fs, dir.path(), log, &first, last).ok();
+    let file = save(3).expect("saved");
+    for n in 0..15 {
+        std::fs::write(file.with_file_name(format!("{n}-0-0.entries")), "").expect("written");
+    }
+    assert_eq!([2, 3, 4].map(save), [Some(file.clone()), Some(file), None]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lasting_stall_is_a_restriction_until_the_log_changes() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let voters = open_all(dir.path(), &peers(1)).await;
+    let replica = voters[founded(&voters).await].as_ref().expect("runs");
+    let restriction = async || replica.set_status().await.replicas.remove(0).restriction;
+    let reported = async {
+        while !restriction()
+            .await
+            .is_some_and(|why| why.contains("timed out"))
+        {
+            note_stall(replica.shared(), "timed out".to_owned());
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(super::support::PATIENCE, reported)
+        .await
+        .expect("reported");
+    send_somewhere(&voters, "next").await;
+    assert_eq!(restriction().await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_a_bucket_a_standby_takes_a_snapshot_unless_the_offsets_have_jumped() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let peers = peers(1);
+    let voters = open_all(dir.path(), &peers).await;
+    let leader = voters[founded(&voters).await].as_ref().expect("runs");
+    let commit = async |command| {
+        leader
+            .propose_commands(vec![command])
+            .await
+            .expect("committed");
+    };
+    commit(Command::PutKv {
+        namespace: AppliedState::ATTACHMENT_NAMESPACE.to_owned(),
+        key: AppliedState::ATTACHED_URL_KEY.to_owned(),
+        value: "file:///bucket".to_owned(),
+    })
+    .await;
+    let mut options = newcomer(dir.path(), 1);
+    options.policy.standby = true;
+    for jumps in [false, true] {
+        let standby = open_with(options.clone()).await;
+        standby.suggest_peers(vec![peers[0].addr.clone()]);
+        send_somewhere(&voters, "copied").await;
+        let end = |one: &crate::Replica| one.queue_range("T", 0).map(|range| range.1);
+        until("it has a copy", || end(&standby) == end(leader)).await;
+        standby.shutdown().await.expect("closes");
+        if jumps {
+            commit(Command::StartQueue {
+                topic: "T".to_owned(),
+                queue_id: 0,
+                next: offset_jump::target(0, 0),
+            })
+            .await;
+        }
+        let beyond = leader.log().end() + (1 << 20);
+        for _ in 0..7 {
+            send_somewhere(&voters, &"x".repeat(400_000)).await;
+        }
+        let boundary = || leader.boundaries().last().map_or(0, |one| one.position);
+        until("it has a boundary", || boundary() > beyond).await;
+        commit(Command::TrimTo {
+            position: boundary(),
+        })
+        .await;
+        until("it begins later", || leader.log().start() > beyond).await;
+    }
+    let marker = options.store_dir.join(CATCHING_UP);
+    let _ = std::fs::remove_file(&marker);
+    let standby = open_with(options).await;
+    let stopped = tokio::time::timeout(super::support::PATIENCE, standby.stopped()).await;
+    assert!(format!("{stopped:?}").contains("may have lost messages"));
+    assert!(marker.exists() && standby.log().end() < leader.log().start());
 }

@@ -35,6 +35,15 @@ async fn of_set(admin: &Admin, set: &RaftStatus) -> Vec<Finding> {
                 .remove("missingStandbyName")
                 .zip(figures.remove("missingStandbyAddr")));
         }
+        // The finding about a standby's long lag omits the cause.
+        if replica.standby
+            && !replica.voter
+            && replica.reachable
+            && replica.lag_ms > health::MAX_LAG_MS
+            && !replica.restriction.is_empty()
+        {
+            found.push((Level::Warn, format!("reports that {}", replica.restriction)));
+        }
         let has_stopped = !replica.reachable && !replica.restriction.is_empty();
         if replica.standby && !replica.voter && !has_stopped {
             let silent = |error| {

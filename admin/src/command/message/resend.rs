@@ -1,6 +1,7 @@
 //! `resendMessages`: sends the messages of `mqstore dump` to their queues again, in their order and with their ids.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::BufRead;
 
 use anyhow::{Context, bail, ensure};
 use base64::Engine;
@@ -31,6 +32,11 @@ const DROPPED: [&str; 11] = [
     prop::WAIT,
 ];
 
+/// A broker takes a send with one of these for a consumer's, and exempts it from `duplicate.window`.
+const STAMPS: [&str; 3] = [prop::CLUSTER, prop::MSG_REGION, prop::TRACE_ON];
+/// The most bytes of input, whose messages are held in memory. The dump of a standby's largest file fits.
+const MAX_INPUT: u64 = 2 << 30;
+
 #[derive(clap::Args)]
 pub struct Args {
     /// The broker set that gets the messages
@@ -52,6 +58,41 @@ struct Line {
     properties: BTreeMap<String, String>,
     size: usize,
     body: Option<String>,
+    command: serde_json::Value,
+}
+
+/// Returns the messages of a dump, and the positions of the half and delayed messages that it ends. Those were rolled back
+/// or recalled, or the dump has a later copy.
+fn read(input: impl BufRead) -> anyhow::Result<(Vec<Line>, BTreeSet<i64>)> {
+    let (mut messages, mut ended) = (Vec::new(), BTreeSet::new());
+    let (mut input, mut text) = (input.take(MAX_INPUT), String::new());
+    while input.read_line(&mut text)? > 0 {
+        ensure!(
+            input.limit() > 0,
+            "the input exceeds {} GiB: divide it with --from and --to",
+            MAX_INPUT >> 30
+        );
+        let line: Line =
+            serde_json::from_str(&text).context("the input is not from mqstore dump")?;
+        text.clear();
+        match line.r#type.as_str() {
+            "message" => messages.push(line),
+            "command" => {
+                let list = |kind: &str, field: &str| {
+                    line.command[kind][field].as_array().into_iter().flatten()
+                };
+                let timers = list("TimerDone", "keys").map(|key| &key["p"]);
+                let positions = timers.chain(list("TransactionDone", "positions"));
+                ended.extend(positions.filter_map(serde_json::Value::as_i64));
+            }
+            "entry" => {}
+            _ => bail!(
+                "the dump reports damage after {}: remove that line to send the rest",
+                counted(messages.len(), "message")
+            ),
+        }
+    }
+    Ok((messages, ended))
 }
 
 /// # Errors
@@ -65,22 +106,14 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let set =
         BrokerSet::from(set.with_context(|| format!("no broker of {} is registered", args.set))?);
     let (mut sent, mut skipped, mut failed) = (0usize, 0usize, 0usize);
-    for text in std::io::stdin().lines() {
-        let line: Line =
-            serde_json::from_str(&text?).context("the input is not from mqstore dump")?;
-        match line.r#type.as_str() {
-            "message" => {}
-            "entry" | "command" => continue,
-            _ => bail!(
-                "the dump is damaged after {}",
-                counted(sent, "sent message")
-            ),
-        }
+    let (messages, ended) = read(std::io::stdin().lock()).context("nothing was sent")?;
+    for line in messages {
+        let has_ended = ended.contains(&line.position);
         let which = format!(
             "the message of {} at position {}",
             line.topic, line.position
         );
-        let Some(request) = line.into_request()? else {
+        let Some(request) = line.into_request()?.filter(|_| !has_ended) else {
             skipped += 1;
             continue;
         };
@@ -131,6 +164,7 @@ impl Line {
         {
             return Ok(None);
         }
+        properties.retain(|name, _| !STAMPS.contains(&name.as_str()));
         // A half message stays one, so its producer decides about it again.
         if !is_half {
             let due = properties.remove(prop::TIMER_OUT_MS).filter(|_| is_delayed);

@@ -16,7 +16,7 @@ use super::members::{Quorum, newer_version};
 pub use copies::how_to_accept_one_copy;
 
 /// Largest lag of a healthy replica. The brokers' log and the alert have the same limit.
-const MAX_LAG_MS: i64 = 5_000;
+pub const MAX_LAG_MS: i64 = 5_000;
 /// A disk that will be full sooner is reported: three days.
 const FULL_SOON_MS: i64 = 3 * 86_400_000;
 /// Stands for the sets, or for a replica and its sets, until equal findings are merged.
