@@ -15,6 +15,9 @@ use crate::options::Node;
 /// the cluster.
 pub const JOIN_ONLY: &str = "join-only";
 
+/// A directory with this file creates its set although a name server or the witness has a record of it.
+pub const CREATE_SET: &str = "create-set";
+
 /// A standby has this file while it is far behind its leader.
 pub const CATCHING_UP: &str = "catching-up";
 

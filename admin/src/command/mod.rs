@@ -18,6 +18,7 @@ mod promote_standby;
 mod promotion_drill;
 mod raft_status;
 mod replicas;
+mod site_lines;
 mod top;
 mod topic;
 mod trace;

@@ -13,11 +13,11 @@ use raftmq_client::admin::{health, members};
 use raftmq_remoting::body::{ClusterInfo, RaftStatus};
 use raftmq_remoting::codes::NAME_SERVER_NOT_READY;
 use raftmq_remoting::printable;
-use raftmq_remoting::settings_text::host_and_port;
 use raftmq_remoting::survey::{Step, Survey};
 
 use super::promote_slave;
 use super::promotion_drill::{self, host_of};
+use super::site_lines::{join_line, stay_line};
 use crate::words::counted;
 use crate::{output, sets};
 
@@ -26,9 +26,6 @@ const WARM_UP: Duration = Duration::from_secs(75);
 const RETRY: Duration = Duration::from_millis(500);
 /// The longest wait for a broker of the first site.
 const RESPONSE: Duration = Duration::from_secs(3);
-/// The ports of a host in `--cluster` that names none.
-const CLIENT_PORT: u16 = 10911;
-const NAME_SERVER_PORT: u16 = 9876;
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -368,51 +365,6 @@ async fn promote(
     promote_slave::until_serving(admin, addr, &survey.cluster_id).await
 }
 
-/// The command line with which empty machines join the promoted standby. It has to name the hosts that created the cluster, and
-/// not its last members. `--cluster` has put them into the standby's list of name servers, after its own and before the witness.
-fn join_line(settings: &BTreeMap<String, String>) -> String {
-    let value = |key: &str| settings.get(key).map_or("", String::as_str);
-    let host = |name_server: &str| match host_and_port(name_server) {
-        Some((host, NAME_SERVER_PORT)) => host.to_owned(),
-        Some((host, port)) => format!(
-            "{host}:{}",
-            port.saturating_add(CLIENT_PORT - NAME_SERVER_PORT)
-        ),
-        None => name_server.to_owned(),
-    };
-    let hosts = Vec::from_iter(value("namesrvAddr").split(';').map(host));
-    let is_from_line = value("raftSelfId") == "standby"
-        && hosts
-            .first()
-            .is_some_and(|own| host_of(own) == value("brokerIP1"));
-    let layout = match &hosts[..] {
-        [own, a, b, witness] if is_from_line && !value("raftWitness").is_empty() => {
-            format!("{a},{b} --witness {witness} --standby {own}")
-        }
-        [own, first_site @ ..] if is_from_line && first_site.len() >= 3 => {
-            format!("{} --standby {own}", first_site.join(","))
-        }
-        _ => "HOST,HOST,HOST --standby HOST".to_owned(),
-    };
-    format!("mqbroker --cluster {layout} --join --secret FILE")
-}
-
-/// The command line that makes the promoted standby the first machine of a cluster at its own site.
-fn stay_line(settings: &BTreeMap<String, String>) -> String {
-    let line = join_line(settings);
-    let own = line
-        .split(' ')
-        .skip_while(|word| *word != "--standby")
-        .nth(1);
-    let own = own.filter(|own| *own != "HOST").unwrap_or("STANDBY");
-    let third = if line.contains("--witness") {
-        " --witness HOST"
-    } else {
-        ",HOST"
-    };
-    format!("mqbroker --cluster {own},HOST{third} --join --secret FILE")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -427,24 +379,5 @@ mod tests {
         let refusal = choose(&info, None).unwrap_err().to_string();
         assert!(refusal.contains("on d, e"), "{refusal}");
         assert_eq!(choose(&info, Some("e")).unwrap()["a"], "e:10911");
-    }
-
-    #[test]
-    fn the_line_for_the_first_site_is_the_one_that_the_standby_was_started_with() {
-        let line = |witness: &str| {
-            let settings = [
-                ("raftSelfId", "standby"),
-                ("brokerIP1", "d"),
-                ("namesrvAddr", "d:9876;b:9876;c:19876;a:9876"),
-                ("raftWitness", witness),
-            ];
-            let settings = settings
-                .map(|(key, value)| (key.to_owned(), value.to_owned()))
-                .into();
-            join_line(&settings) + &stay_line(&settings)
-        };
-        assert!(line("a:10912").contains(" --cluster d,HOST --witness HOST --join "));
-        assert!(line("").contains(" --cluster b,c:20911,a --standby d --join "));
-        assert!(line("a:10912").contains(" --cluster b,c:20911 --witness a --standby d "));
     }
 }

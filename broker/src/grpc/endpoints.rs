@@ -189,6 +189,10 @@ impl GrpcDoor {
         endpoints
             .addresses
             .sort_by_key(|address| Some(address) != own);
+        // Java's client tries them in a random order, and never accepts a route again once that has taken too long.
+        if own.is_some() && self.set.replica.role().generation() > 0 {
+            endpoints.addresses.truncate(1);
+        }
         Some(endpoints)
     }
 

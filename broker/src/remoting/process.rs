@@ -11,6 +11,7 @@ use raftmq_broker_core::failure::{Reason, Refusal};
 use raftmq_broker_core::set::blocking;
 use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_broker_core::task::boxed;
+use raftmq_raft::rescue::CREATE_SET;
 use raftmq_remoting::body::{ProcessStatus, ReplicaOfProcess};
 use raftmq_remoting::header::{AddBrokerRequestHeader, RemoveBrokerRequestHeader, extra};
 use raftmq_remoting::settings_text;
@@ -23,8 +24,6 @@ use super::response::Response;
 
 /// Longest settings of a new set, bytes.
 const MAX_SETTINGS: u64 = 64 * 1024;
-/// A replica with this file creates its set although a name server or the witness has a record of it.
-const CREATE_SET: &str = "create-set";
 
 /// PROCESS_STATUS.
 pub fn status(door: &Arc<Door>, call: Call, local: LocalState) {

@@ -16,7 +16,7 @@ use raftmq_proto::raft as pb;
 use raftmq_store::vfs::is_present;
 
 use crate::environment::{Net, PeerClient, blocking};
-use crate::identity::{Identity, JOIN_ONLY, OwnMembership, new_id};
+use crate::identity::{CREATE_SET, Identity, JOIN_ONLY, OwnMembership, new_id};
 use crate::log::applied::Observer;
 use crate::options::{Node, Peer, Policy};
 use crate::shared::Shared;
@@ -33,9 +33,6 @@ const ANSWER: Duration = Duration::from_secs(1);
 const REGISTERED_ANSWER: Duration = Duration::from_secs(3);
 /// Rounds before the name servers are asked again, when the set seemed to exist.
 const RECHECK_ROUNDS: u32 = 10;
-
-/// A directory with this file creates its set although a name server or the witness has a record of it.
-const CREATE_SET: &str = "create-set";
 
 /// Raft members by node id.
 pub type Members = BTreeMap<u64, Node>;

@@ -14,7 +14,7 @@ use raftmq_store::Result;
 use raftmq_store::commitlog::vote;
 use raftmq_store::vfs::{FileSystem, is_present};
 
-pub use crate::identity::{Identity, JOIN_ONLY, OwnMembership, new_id};
+pub use crate::identity::{CREATE_SET, Identity, JOIN_ONLY, OwnMembership, new_id};
 pub use crate::log::pending_jump::write as write_pending_jump;
 pub use alone::{Alone, ChooseName, go_alone, go_alone_as, start_generation};
 pub use alone::{Amend, Append, drafts, start_amended_generation};

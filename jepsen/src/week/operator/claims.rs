@@ -35,8 +35,11 @@ fn expected_warnings(cluster: &Cluster, model: &Model) -> Vec<&'static str> {
     if model.has_done(Step::DamageBackup) || model.has_done(Step::LoseObject) {
         parts.push("lost or damaged");
     }
-    // A power cut may take messages that the standby has. The history allows their loss, so they are not sent again.
-    if model.has_done(Step::PowerAll) || model.has_done(Step::Power) {
+    // A power cut or an asynchronous fail-over may take messages that the standby has. The history allows their loss, so they are not sent again.
+    if model.has_done(Step::PowerAll)
+        || model.has_done(Step::Power)
+        || cluster.has(Feature::AsyncMaster)
+    {
         parts.push("that the first site has lost");
     }
     if model.is_upgrading {
