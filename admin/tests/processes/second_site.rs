@@ -3,6 +3,7 @@
 use raftmq_client::admin::{BrokerSet, removal};
 use raftmq_remoting::body::RemovedSet;
 use raftmq_remoting::{ClientOptions, RemotingClient, RemotingCommand, request_code};
+use raftmq_testbed::load::grpc::GrpcClient;
 
 use super::*;
 
@@ -333,4 +334,36 @@ async fn a_promotion_names_a_lost_set_that_is_no_longer_registered() {
     })
     .await;
     assert!(said.contains("no running copy of broker-c."), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_grpc_route_of_a_promoted_standby_repeats_no_lost_endpoint() {
+    let mut machines = LoopbackMachines::new(4, &["drainTimeout=0"]);
+    (0..=STANDBY).for_each(|machine| start(&mut machines, machine, &[]));
+    until_copied(
+        &At(machines.name_server(0)),
+        &["broker-a", "broker-b", "broker-c"],
+    )
+    .await;
+    promote(&mut machines)
+        .await
+        .done("updateTopic -b broker-a -t T")
+        .await;
+    let client = GrpcClient::new(&machines.addr(STANDBY), "client", PATIENCE).unwrap();
+    let endpoints = async |named| {
+        client
+            .route("T", named)
+            .await
+            .ok()?
+            .pop()?
+            .broker?
+            .endpoints
+    };
+    let mut own = eventually("a route", async || endpoints(Default::default()).await).await;
+    // A client names the gRPC port, which no broker registers.
+    own.addresses[0].port = 1;
+    let mut with_lost = own.clone();
+    with_lost.addresses.extend(own.addresses.clone());
+    with_lost.addresses[0].host = "127.0.0.9".to_owned();
+    assert_eq!(endpoints(with_lost).await, Some(own));
 }

@@ -68,7 +68,7 @@ fn start_without_link(machines: &mut LoopbackMachines) {
 async fn send_with(machines: &LoopbackMachines, topic: &str, body: &str, properties: &str) {
     let client = RemotingClient::new(ClientOptions::default(), None);
     eventually("the message is stored", async || {
-        let send = send_request(topic, body.to_owned()).with_ext("i", properties.to_owned());
+        let send = send_request(topic, body.to_owned()).with_ext("i", properties);
         let response = client.invoke(&machines.addr(0), send, PATIENCE).await;
         (response.ok()?.code == 0).then_some(())
     })
