@@ -137,7 +137,8 @@ impl Operator<'_> {
         served.and(self.join(Join::Standby, self.sites()).await)
     }
 
-    /// The old machines learn of their successor, and then restart while it is down. What they acknowledge is lost.
+    /// The old machines learn of their successor, and then restart while it is down. They must acknowledge no message, because
+    /// the operator empties their disks afterwards.
     async fn start_old_site(&self) -> Result<(), StepError> {
         let (cluster, (first_site, standby)) = (self.cluster, self.sites());
         self.end_machine_faults().await?;
