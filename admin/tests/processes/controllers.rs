@@ -9,6 +9,7 @@ use raftmq_testbed::cluster::own_bin_dir;
 use raftmq_testbed::system::free_port::free_port;
 use tokio::net::{TcpListener, TcpStream};
 
+use super::replaced_sets::until_logged;
 use super::*;
 
 const SET: &str = "broker-a";
@@ -236,6 +237,18 @@ async fn controllers_behind_one_address_make_one_set_that_fails_over() {
         &all[2].addr,
     )
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn empty_brokers_wait_for_a_controller_that_starts_late() {
+    let mut machines = machines();
+    let first = Controller::on(&machines, "127.0.0.3").await;
+    let late = format!("127.0.0.4:{}", free_port());
+    let both = format!("{};{late}", first.addr);
+    (0..2).for_each(|machine| start(&mut machines, machine, &both, ""));
+    until_logged(&machines, 0, &format!("no witness responds at {late}")).await;
+    let _late = Controller::at(&machines, late).await;
+    until(&machines, "two replicas are listed", is_whole).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -38,7 +38,7 @@ impl Consumer {
     async fn heartbeat(&self, kind: &str, model: &str) {
         let body = format!(
             r#"{{"clientID":"c","consumerDataSet":[{{"groupName":"{}","consumeType":"CONSUME_{kind}","messageModel":"{model}",
-                "consumeFromWhere":"CONSUME_FROM_LAST_OFFSET","subscriptionDataSet":[]}}]}}"#,
+                "consumeFromWhere":"CONSUME_FROM_LAST_OFFSET","subscriptionDataSet":[{{"topic":"T","subString":"*"}}]}}]}}"#,
             self.group
         );
         assert_eq!(
@@ -77,14 +77,16 @@ impl Consumer {
             .ok()
     }
 
-    /// Pulls, and returns the offset to which the consumer is sent instead.
-    async fn redirect(&self, offset: i64) -> Option<i64> {
+    fn pull(&self, offset: i64) -> RemotingCommand {
         let fields = format!(
             "queueOffset={offset} maxMsgNums=1 sysFlag=4 commitOffset=0 suspendTimeoutMillis=0 subscription=* subVersion=0"
         );
-        let response = self
-            .call(self.request(request_code::PULL_MESSAGE, &fields))
-            .await;
+        self.request(request_code::PULL_MESSAGE, &fields)
+    }
+
+    /// Pulls, and returns the offset to which the consumer is sent instead.
+    async fn redirect(&self, offset: i64) -> Option<i64> {
+        let response = self.call(self.pull(offset)).await;
         let next = response.ext.get("nextBeginOffset").unwrap().parse().ok();
         next.filter(|_| response.code == response_code::PULL_OFFSET_MOVED)
     }
@@ -191,10 +193,9 @@ async fn a_pull_before_the_first_heartbeat_earns_no_trust() {
     assert_eq!(early.redirect(20).await, Some(0));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_pull_consumer_without_an_offset_starts_at_the_jump_instead_of_the_end() {
-    // A new group would get the whole queue while that has its first message.
-    let mut machines = with_messages(20, 128 << 10).await;
+/// A new group would get the whole queue while that has its first message.
+async fn with_expired_messages() -> LoopbackMachines {
+    let machines = with_messages(20, 128 << 10).await;
     machines
         .done("updateBrokerConfig -b a -k fileReservedTime -v 0")
         .await;
@@ -210,6 +211,64 @@ async fn a_pull_consumer_without_an_offset_starts_at_the_jump_instead_of_the_end
         .done("updateBrokerConfig -b a -k fileReservedTime -v 72")
         .await;
     assert!(min < 20);
+    machines
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_began_at_the_end_returns_there_if_its_first_commit_is_lost() {
+    let mut machines = with_expired_messages().await;
+    let young = Consumer::new(&machines, "young");
+    young.heartbeat("PASSIVELY", "CLUSTERING").await;
+    assert_eq!(
+        young.offset(request_code::QUERY_CONSUMER_OFFSET).await,
+        None
+    );
+    machines
+        .until("topicList", |said| said.contains("%RETRY%young"))
+        .await;
+    until_accepted(&young.addr, send(1)).await;
+    jump(&mut machines).await;
+    assert_eq!(
+        Consumer::new(&machines, "young").redirect(21).await,
+        Some(20)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_whose_creation_may_be_lost_reuses_no_offset() {
+    let mut machines = with_messages(1, 1).await;
+    let start = jump(&mut machines).await;
+    machines.done("updateTopic -b a -t T -r 2 -w 2").await;
+    let running = Consumer::new(&machines, "running");
+    for (topic, queue) in [("T", "1"), ("CreatedBySend", "0")] {
+        for _ in 0..3 {
+            until_accepted(
+                &running.addr,
+                send(1).with_ext("b", topic).with_ext("e", queue),
+            )
+            .await;
+        }
+        let pull = running
+            .pull(1)
+            .with_ext("topic", topic)
+            .with_ext("queueId", queue);
+        let response = running.call(pull).await;
+        assert_eq!(
+            response.ext.get("nextBeginOffset"),
+            Some(&*start.to_string()),
+            "{topic}"
+        );
+        assert_eq!(
+            response.ext.get("maxOffset"),
+            Some(&*(start + 3).to_string()),
+            "{topic}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pull_consumer_without_an_offset_starts_at_the_jump_instead_of_the_end() {
+    let mut machines = with_expired_messages().await;
     let start = jump(&mut machines).await;
     for (group, offset, expected) in [("last", start + 1, Some(start)), ("earlier", 19, None)] {
         let consumer = Consumer::new(&machines, group);

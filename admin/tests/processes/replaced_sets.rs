@@ -108,7 +108,7 @@ async fn until_marked(machines: &LoopbackMachines, n: usize) {
     .await;
 }
 
-async fn until_logged(machines: &LoopbackMachines, n: usize, text: &str) -> String {
+pub async fn until_logged(machines: &LoopbackMachines, n: usize, text: &str) -> String {
     let log = machines.store(n).with_extension("log");
     let read = async || {
         std::fs::read_to_string(&log)
@@ -296,6 +296,36 @@ async fn a_replaced_set_gives_up_no_transaction() {
     assert!(!until_logged(&old, 0, FENCED).await.contains(GIVEN_UP));
     names.done("deleteKvConfig -s REPLICATED_SETS -k a").await;
     until_logged(&old, 0, GIVEN_UP).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_set_delivers_no_delayed_message() {
+    let (mut old, names) = (LoopbackMachines::new(1, &[]), name_server());
+    start(&mut old, 0, &[&names], "");
+    let addr = old.addr(0);
+    let end = async || {
+        let query = request(request_code::GET_MAX_OFFSET, "topic=T queueId=0");
+        let response = client().invoke(&addr, query, PATIENCE).await.ok()?;
+        response.ext.get("offset")?.parse::<i64>().ok()
+    };
+    // Some of them are due after the replacement, however long that takes.
+    for seconds in 1..100 {
+        until_accepted(
+            &addr,
+            send(1).with_ext("i", format!("TIMER_DELAY_SEC\u{1}{seconds}\u{2}")),
+        )
+        .await;
+    }
+    replace(&old, &names).await;
+    start(&mut old, 0, &[&names], "");
+    let before = eventually("it responds", &end).await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert_eq!(end().await, Some(before));
+    names.done("deleteKvConfig -s REPLICATED_SETS -k a").await;
+    eventually("they are delivered", async || {
+        end().await.filter(|end| *end > before)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -119,14 +119,37 @@ fn forget_commits(machines: &mut LoopbackMachines) {
     start(machines, STANDBY, &[]);
 }
 
-async fn follows_after_power_cut(forgets_commits: bool) {
+/// Kills the standby when it begins to save its entries, and then ever later after each start.
+async fn kill_while_it_truncates(machines: &mut LoopbackMachines) {
+    let end = Instant::now() + PATIENCE;
+    while !set_dir(machines, STANDBY).join("lost-entries").exists() {
+        assert!(Instant::now() < end, "the standby saves nothing");
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    for round in 1..12 {
+        machines.kill(STANDBY);
+        start(machines, STANDBY, &[]);
+        tokio::time::sleep(Duration::from_millis(60) * round).await;
+    }
+}
+
+#[derive(PartialEq)]
+enum StandbyFault {
+    ForgetsCommits,
+    IsKilled,
+}
+
+async fn follows_after_power_cut(fault: Option<StandbyFault>) {
     let (mut machines, first, second) = two_sites(machines()).await;
     fill_segment(&machines).await;
     cut_power(&mut machines, &first).await;
-    if forgets_commits {
+    if fault == Some(StandbyFault::ForgetsCommits) {
         forget_commits(&mut machines);
     }
     (0..STANDBY).for_each(|machine| start(&mut machines, machine, &[]));
+    if fault == Some(StandbyFault::IsKilled) {
+        kill_while_it_truncates(&mut machines).await;
+    }
     let output = until_result(&first, "check", 1, "messages that the first site has lost").await;
     send(&first, SET, "later").await;
     until_copied(&first, &[SET]).await;
@@ -168,12 +191,17 @@ async fn follows_after_power_cut(forgets_commits: bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_standby_saves_applied_entries_that_the_first_site_has_lost_and_follows() {
-    follows_after_power_cut(false).await;
+    follows_after_power_cut(None).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_standby_also_saves_lost_entries_that_it_does_not_know_as_committed() {
-    follows_after_power_cut(true).await;
+    follows_after_power_cut(Some(StandbyFault::ForgetsCommits)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_that_is_killed_meanwhile_still_saves_all_lost_entries() {
+    follows_after_power_cut(Some(StandbyFault::IsKilled)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

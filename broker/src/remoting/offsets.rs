@@ -64,25 +64,34 @@ fn tell_offset(
         let remark = "Not found, do not set to zero, maybe this group boot first";
         return call.error(response::QUERY_NOT_FOUND, remark);
     }
-    // The client would request the end next, and skip a first message that is stored in between.
     let (first, end) = door.set.queue_range(topic, h.queue_id);
-    if first == end && !is_retry_topic(topic) && door.clients.starts_at_end(group) == Some(true) {
-        return found(call, end);
-    }
-    // A new group starts at the beginning of a queue when the queue's first message is still in memory.
-    if door.pulls.replicas.starts_in_memory(&h.topic, h.queue_id) {
-        return found(call, first);
-    }
     // Clients read a retry topic from its beginning by themselves.
-    if !is_retry_topic(topic)
-        && let Some(start) = door.set.start_after_recent_jump(topic, h.queue_id)
+    let starts_at_end = match is_retry_topic(topic) {
+        true => Some(false),
+        false => door.clients.starts_at_end(group),
+    };
+    // The client would request the end next, and skip a first message that is stored in between.
+    let start = if first == end && starts_at_end == Some(true)
+        // A new group starts at the beginning of a queue when the queue's first message is still in memory.
+        || door.pulls.replicas.starts_in_memory(topic, h.queue_id)
     {
-        match door.clients.starts_at_end(group) {
-            Some(true) => return found(call, start),
+        Some(first)
+    } else {
+        let jump = door.set.start_after_recent_jump(topic, h.queue_id);
+        jump.and_then(|jump| match starts_at_end {
+            Some(true) => Some(jump),
             // A rebalance may come before the first heartbeat. Only the beginning skips nothing for any kind of group.
-            None => return found(call, first),
-            Some(false) => {}
-        }
+            None => Some(first),
+            Some(false) => None,
+        })
+    };
+    // After a recovery, other groups without an offset return to the beginning.
+    if starts_at_end == Some(true) && start != Some(0) {
+        door.offsets
+            .store_start(group, topic, h.queue_id, start.unwrap_or(end));
+    }
+    if let Some(start) = start {
+        return found(call, start);
     }
     door.offsets
         .after_jump

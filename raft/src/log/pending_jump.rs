@@ -31,7 +31,11 @@ pub struct PendingJump {
 /// I/O.
 pub fn write(fs: &dyn FileSystem, dir: &Path) -> io::Result<()> {
     let text = b"committed entries may be lost: queue offsets jump if this replica is elected\n";
-    fs.replace(&dir.join(FILE), text)
+    fs.replace(&dir.join(FILE), text).or_else(|_| {
+        // An empty file means the same, and fits on a full disk.
+        fs.open(&dir.join(FILE), true)?;
+        fs.sync_dir(dir)
+    })
 }
 
 impl PendingJump {
@@ -48,7 +52,7 @@ impl PendingJump {
         self.is_pending.load(Ordering::Acquire)
     }
 
-    /// Begins the doubt. It waits for the disk. A full disk must not stop the replica, so the doubt is then kept in memory only.
+    /// Begins the doubt. It waits for the disk. A failed write must not stop the replica, so the doubt is then kept in memory only.
     pub fn raise(&self) {
         let dir = self.dir.lock();
         if !self.is_pending.swap(true, Ordering::AcqRel)

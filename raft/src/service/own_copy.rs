@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 
 use openraft::raft::AppendEntriesRequest;
 use raftmq_remoting::offset_jump::{MIN_JUMP, is_after_jump};
+use raftmq_store::AppliedState;
 use raftmq_store::snapshots::{SnapshotItem, SnapshotReader};
 use tonic::Status;
 
@@ -184,11 +185,11 @@ pub fn check_snapshot(shared: &Arc<Shared>, last: &LogId, trim_to: u64) -> Resul
 /// # Errors
 /// The file cannot be read, or the offsets have jumped and this standby stops.
 pub async fn check_received_snapshot(shared: &Arc<Shared>, path: &Path) -> Result<(), Status> {
-    if !is_standby(shared) || shared.store.state.tiered_store_url().is_none() {
+    if !is_standby(shared) {
         return Ok(());
     }
     let (replica, path) = (shared.clone(), path.to_owned());
-    let jumped = blocking::run(move || has_jumped(&replica, &path)).await;
+    let jumped = blocking::run(move || has_jumped_with_bucket(&replica, &path)).await;
     let jumped = jumped.map_err(|e| Status::internal(e.to_string()))?;
     if !jumped.map_err(|e| Status::data_loss(e.to_string()))? {
         return Ok(());
@@ -198,25 +199,30 @@ pub async fn check_received_snapshot(shared: &Arc<Shared>, path: &Path) -> Resul
     refuse_and_run(shared, async move { stop(&replica, what).await })
 }
 
-fn has_jumped(shared: &Shared, snapshot: &Path) -> raftmq_store::Result<bool> {
+fn has_jumped_with_bucket(shared: &Shared, snapshot: &Path) -> raftmq_store::Result<bool> {
     let mut reader = SnapshotReader::open(shared.environment.storage.fs.as_ref(), snapshot)?;
     let applied = shared.applied.applied().map_or(0, |mark| mark.position);
     let ends = shared.store.machine.lock().queue_offsets();
     // A second jump can be narrow, but without one no queue grows by more messages than the log by bytes.
     let bytes = reader.header().mark.position.saturating_sub(applied);
     let max_growth = bytes.min(MIN_JUMP as u64) as i64;
+    let mut has_bucket = shared.store.state.tiered_store_url().is_some();
+    let mut has_jumped = false;
     while let Some(items) = reader.next()? {
         for item in items {
-            if let SnapshotItem::Queue(topic, id, next) = item
-                && is_after_jump(next)
+            match item {
                 // A new queue may begin at a high offset.
-                && (1..next - max_growth).contains(&ends.get(&topic, id))
-            {
-                return Ok(true);
+                SnapshotItem::Queue(topic, id, next) if is_after_jump(next) => {
+                    has_jumped |= (1..next - max_growth).contains(&ends.get(&topic, id));
+                }
+                SnapshotItem::Pair(family, key, _) => {
+                    has_bucket |= AppliedState::is_attachment_key(family, &key);
+                }
+                _ => {}
             }
         }
     }
-    Ok(false)
+    Ok(has_jumped && has_bucket)
 }
 
 /// Refuses this request and the following ones. Only the first of several concurrent callers gets its task run.

@@ -211,6 +211,8 @@ async fn a_jump_that_the_log_could_not_store_is_made_after_the_restart() {
     let host = Host::founder();
     let leader = host.lead().await;
     fill_to(&leader, 0).await;
+    host.disk
+        .fail_on(FaultOp::Write, "jump-pending", StorageFull);
     host.disk.fail_on(FaultOp::Write, "segments/", Other);
     leader.shared().eligibility.jump.raise();
     let leader = host.restart_after_failure(leader).await;

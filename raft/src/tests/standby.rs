@@ -91,6 +91,16 @@ async fn a_lasting_stall_is_a_restriction_until_the_log_changes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_a_bucket_a_standby_takes_a_snapshot_unless_the_offsets_have_jumped() {
+    miss_trims(&[false, true]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bucket_also_counts_if_the_standby_has_missed_its_attachment() {
+    miss_trims(&[true]).await;
+}
+
+/// In each round the set attaches a bucket and trims its log while the standby is down. The argument says whether its offsets jump.
+async fn miss_trims(rounds: &[bool]) {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(1);
     let voters = open_all(dir.path(), &peers).await;
@@ -101,21 +111,21 @@ async fn with_a_bucket_a_standby_takes_a_snapshot_unless_the_offsets_have_jumped
             .await
             .expect("committed");
     };
-    commit(Command::PutKv {
-        namespace: AppliedState::ATTACHMENT_NAMESPACE.to_owned(),
-        key: AppliedState::ATTACHED_URL_KEY.to_owned(),
-        value: "file:///bucket".to_owned(),
-    })
-    .await;
     let mut options = newcomer(dir.path(), 1);
     options.policy.standby = true;
-    for jumps in [false, true] {
+    for &jumps in rounds {
         let standby = open_with(options.clone()).await;
         standby.suggest_peers(vec![peers[0].addr.clone()]);
         send_somewhere(&voters, "copied").await;
         let end = |one: &crate::Replica| one.queue_range("T", 0).map(|range| range.1);
         until("it has a copy", || end(&standby) == end(leader)).await;
         standby.shutdown().await.expect("closes");
+        commit(Command::PutKv {
+            namespace: AppliedState::ATTACHMENT_NAMESPACE.to_owned(),
+            key: AppliedState::ATTACHED_URL_KEY.to_owned(),
+            value: "file:///bucket".to_owned(),
+        })
+        .await;
         if jumps {
             commit(Command::StartQueue {
                 topic: "T".to_owned(),

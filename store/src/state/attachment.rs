@@ -24,4 +24,10 @@ impl AppliedState {
         let key = kv_key(Self::ATTACHMENT_NAMESPACE, Self::ATTACHED_URL_KEY);
         Ok(kv.get(Family::KvConfig, &key)?.is_some())
     }
+
+    /// Whether only the metadata of an attached set has a row with this key.
+    pub fn is_attachment_key(family: Family, key: &[u8]) -> bool {
+        family == Family::KvConfig
+            && key == kv_key(Self::ATTACHMENT_NAMESPACE, Self::ATTACHED_URL_KEY)
+    }
 }

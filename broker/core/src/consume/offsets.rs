@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 use ahash::RandomState;
 use parking_lot::Mutex;
 use raftmq_remoting::ByteStr;
+use raftmq_remoting::body::{ConsumeType, MessageModel};
 use raftmq_store::{Command, OffsetCommit, storable};
 use tokio::sync::oneshot;
 
@@ -151,6 +152,20 @@ impl Offsets {
         let mut pending = self.pending.lock();
         if pending.contains_key(&key) || (stored != Some(offset) && pending.len() < MAX_PENDING) {
             pending.insert(key, offset);
+        }
+    }
+
+    /// Stores where a push consumer starts in a queue. Its first commit may be lost together with its retries, and a recovered set
+    /// needs an offset to which it can send the consumer back.
+    pub fn store_start(&self, group: &ByteStr, topic: &ByteStr, queue_id: i32, offset: i64) {
+        let is_consumed = self.clients.consumes_as(group)
+            == Some((MessageModel::Clustering, ConsumeType::Passively))
+            && self.clients.subscription(group, topic).is_some()
+            && self.set.read_queues(topic).contains(&queue_id);
+        if is_consumed && self.set.leads() {
+            self.commit_soon(group, topic, queue_id, offset);
+            // It must precede the next messages in the log.
+            self.flush();
         }
     }
 

@@ -89,6 +89,10 @@ impl Timers {
     /// One term of leadership.
     async fn lead(&self, term: u64) {
         while self.leads_in(term) {
+            if self.set.replacement.is_replaced() {
+                tokio::time::sleep(PAUSE).await;
+                continue;
+            }
             let mut claims = self.claims.lock().await;
             if !claims.enter(term) {
                 return;

@@ -115,7 +115,7 @@ impl Operator<'_> {
     }
 
     /// Loses the first site, promotes the standby, and returns to three empty machines. [`Step::LoseSite`] describes the variants.
-    pub(super) async fn lose_site(&self, step: Step, variant: usize) -> Result<(), StepError> {
+    pub(super) async fn lose_site(&mut self, step: Step, variant: usize) -> Result<(), StepError> {
         let in_sync_ms = match self.model.is_degraded() {
             true => self.healthy_ms,
             false => machine_ms(),
@@ -147,6 +147,10 @@ impl Operator<'_> {
         sleep(2 * TRAFFIC).await;
         cluster.kill(standby);
         cluster.kill_each(&first_site);
+        // Name servers that have never seen the successor leave the fence to the replicas.
+        for machine in first_site {
+            cluster.remove(machine, &cluster.store(machine).join("namesrv"))?;
+        }
         cluster.start_each(&first_site)?;
         sleep(3 * TRAFFIC).await;
         cluster.kill_each(&first_site);
@@ -173,11 +177,17 @@ impl Operator<'_> {
         self.wait_for_standby().await
     }
 
-    async fn promote_standby(&self, step: Step, in_sync_ms: i64) -> Result<(), StepError> {
+    async fn promote_standby(&mut self, step: Step, in_sync_ms: i64) -> Result<(), StepError> {
         let (cluster, (first_site, _)) = (self.cluster, self.sites());
+        if step == Step::CutSite {
+            // The standby gets messages that the stopped groups have not read.
+            sleep(TRAFFIC).await;
+        }
         // A lost site is silent: it does not even refuse connections.
         self.cut_remote_link()?;
         if step == Step::CutSite {
+            // Their retries are lost, and the consumers keep running.
+            self.clients.run_groups(Schedule::Sometimes).await?;
             // The first site goes on acknowledging messages until the operator fences it.
             sleep(TRAFFIC).await;
             cluster.kill_each(&first_site);

@@ -10,7 +10,7 @@ use raftmq_store::StoreError;
 
 use super::Pulls;
 use super::request::{CheckedPull, PullStatus, QueuePosition};
-use crate::consume::replica_choice::is_whole_queue;
+use crate::consume::replica_choice::{is_first_offset, is_whole_queue};
 use crate::set::read::entries::Entries;
 use crate::set::read::expiring::{self, Location};
 use crate::set::read::scan::{Interruption, MAX_FILTERED_ENTRIES, Scan};
@@ -160,8 +160,9 @@ impl Pulls {
             return nothing(status, "NO_MESSAGE_IN_QUEUE", 0);
         }
         // A stopped broadcasting consumer keeps the offsets of a deleted topic in a file.
-        let is_of_deleted =
-            offset > max && min == 0 && set.state().topic_deletion(&pull.topic).is_some();
+        let is_of_deleted = offset > max
+            && is_first_offset(min)
+            && set.state().topic_deletion(&pull.topic).is_some();
         if is_of_deleted || set.is_foreign_offset(&pull.topic, pull.queue_id, offset) {
             // Commits of such offsets are ignored, so the group's last one is from this log. Without one, nothing is known.
             let committed = set.state().offset(&pull.group, &pull.topic, pull.queue_id);

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use raftmq_remoting::offset_jump;
 
+use crate::names::SELF_TEST_TOPIC;
 use crate::set::BrokerSet;
 
 /// For so long after a jump, a group without an offset may be one whose commits were lost.
@@ -14,6 +15,12 @@ impl BrokerSet {
     /// with the messages before the jump, and at the end it would skip what was sent since.
     pub fn start_after_recent_jump(&self, topic: &str, queue_id: i32) -> Option<i64> {
         self.recent_jumps(topic, queue_id).first().copied()
+    }
+
+    /// Returns the offset at which the set's empty queues have continued after its last jump, if that is recent.
+    pub(crate) fn last_recent_jump(&self) -> Option<i64> {
+        // Every set has this topic, and it accepts no messages.
+        self.recent_jumps(SELF_TEST_TOPIC, 0).pop()
     }
 
     /// Returns the offsets at which a queue has continued after its recent jumps, or its first offset if that is later.

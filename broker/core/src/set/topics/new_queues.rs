@@ -2,7 +2,7 @@
 //!
 //! A group without an offset in a queue counts as a new group, and may start at the queue's end. So every group that
 //! already consumes the topic gets the queue's first offset, before clients can see the queue. That is 0, except in the successor of
-//! a deleted topic (`deletions`).
+//! a deleted topic (`deletions`), and after a recent jump of queue offsets.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -47,10 +47,15 @@ impl NewQueues {
         let before = set.state().topic(&topic);
         let ids = before.map_or(0, |before| before.read_queue_nums)..config.read_queue_nums;
         let count = config.read_queue_nums.max(config.write_queue_nums);
-        let first_offset = set.successor_start(&topic).unwrap_or(0);
-        if ids.is_empty() && first_offset == 0 {
+        let successor_start = set.successor_start(&topic);
+        if ids.is_empty() && successor_start.is_none() {
             return None;
         }
+        // The set may have lost an earlier creation of these queues, and running consumers still have their offsets from it.
+        let jump = set
+            .last_recent_jump()
+            .filter(|_| !names::has_system_name(&topic));
+        let first_offset = successor_start.max(jump).unwrap_or(0);
         let siblings = set.others_in_routes();
         let sets = siblings.iter().map(Arc::as_ref).chain([set]);
         let groups = sets.flat_map(|set| set.state().groups_with_offsets(&topic));
@@ -63,7 +68,7 @@ impl NewQueues {
         // Also when the topic exists: a send may have created it again with fewer queues than it had.
         outdated.retain(|group| set.has_group(group));
         groups.extend(outdated.iter().cloned());
-        if first_offset > 0 {
+        if successor_start.is_some() {
             outdated.clear();
         }
         Some(Self {
