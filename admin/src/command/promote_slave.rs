@@ -6,8 +6,9 @@ use anyhow::{anyhow, bail};
 use raftmq_client::Admin;
 use raftmq_remoting::body::{RaftReplica, RaftStatus};
 use raftmq_remoting::printable;
-use raftmq_remoting::survey::Step;
+use raftmq_remoting::survey::{Step, Survey};
 
+use super::promotion_drill::damage_refusal;
 use crate::{output, sets};
 
 /// Longest wait until the slave serves. It has to close its store and to open it twice.
@@ -44,8 +45,8 @@ pub async fn run(
     let survey = admin.survey(addr, addrs).await;
     let survey = survey.map_err(|e| anyhow!("nothing was changed: {}", sets::told(&e)))?;
     eprint!("{}", printable::lines(&survey.report()));
-    // The slave checks this again, unless it has an older program.
-    if let Some(why) = survey.refusal(Step::Promote, consent.accepts_loss) {
+    // The slave checks its survey again, unless it has an older program.
+    if let Some(why) = refusal(admin, addr, &survey, consent.accepts_loss).await {
         bail!("nothing was changed: {why}");
     }
     eprint!("{}", survey.consequences());
@@ -58,6 +59,19 @@ pub async fn run(
         eprintln!("{}", raftmq_remoting::printable::lines(&step));
     }
     Ok(successor)
+}
+
+/// Explains why the slave or standby at `addr`, whose survey this is, must not be promoted.
+pub async fn refusal(
+    admin: &Admin,
+    addr: &str,
+    survey: &Survey,
+    accepts_loss: bool,
+) -> Option<String> {
+    // A replica that does not respond here fails its promotion, too.
+    let figures = admin.runtime_info(addr).await.unwrap_or_default();
+    let damage = damage_refusal(&figures, accepts_loss);
+    survey.refusal(Step::Promote, accepts_loss).or(damage)
 }
 
 /// Waits until the promoted replica at `addr` leads the successor of the set `old_id`, and returns that.

@@ -13,7 +13,7 @@ use raftmq_client::admin::{health, members};
 use raftmq_remoting::body::{ClusterInfo, RaftStatus};
 use raftmq_remoting::codes::NAME_SERVER_NOT_READY;
 use raftmq_remoting::printable;
-use raftmq_remoting::survey::{Step, Survey};
+use raftmq_remoting::survey::Survey;
 
 use super::promote_slave;
 use super::promotion_drill::{self, host_of};
@@ -71,7 +71,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         let refusal = match serving.get(&survey.set) {
             first_site if args.dry_run => dry_run(admin, addr, survey, first_site, args).await?,
             Some(set) if !survey.others.iter().any(|copy| copy.serves) => Some(still_serves(set)),
-            _ => survey.refusal(Step::Promote, args.accepts_loss),
+            _ => promote_slave::refusal(admin, addr, survey, args.accepts_loss).await,
         };
         refusals.extend(refusal.map(|why| format!("{}: {why}", survey.set)));
     }
@@ -130,6 +130,10 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     warn_of_external_address(&settings);
     for (addr, survey) in &surveys {
         let figures = admin.runtime_info(addr).await.unwrap_or_default();
+        let settings = admin.broker_config(addr).await.unwrap_or_default();
+        if let Some(why) = promotion_drill::refuses_clients(&settings, &figures) {
+            eprintln!("Warning: {}: {why}.", survey.set);
+        }
         if figures
             .get("overriddenSettings")
             .is_some_and(|keys| keys.contains("raftWitness"))
@@ -191,6 +195,8 @@ async fn dry_run(
     drill.obstacles.extend(
         drill
             .one_copy_step
+            .into_iter()
+            .chain(drill.refuses_clients)
             .map(|step| format!("after a promotion, {step}")),
     );
     Ok(Some(drill.obstacles.join(". ")).filter(|text| !text.is_empty()))

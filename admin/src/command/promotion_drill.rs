@@ -6,11 +6,13 @@ use std::collections::BTreeMap;
 use raftmq_client::admin::{health, members};
 use raftmq_client::{Admin, ClientError};
 use raftmq_remoting::body::RaftStatus;
+use raftmq_remoting::message::perm;
 use raftmq_remoting::settings_text::{addresses, host_and_port};
 use raftmq_remoting::survey::{CopyState, Step, Survey};
 
 type Settings = BTreeMap<String, String>;
 
+const PERMISSION: &str = "brokerPermission";
 /// These settings describe a machine: its identity, addresses, files, size and monitoring. A `*` stands for any ending. All
 /// other settings are compared, so a new one is not forgotten.
 const OF_MACHINE: &str = "accessMessageInMemoryMaxRatio asyncLearner bindAddress brokerIP* brokerId brokerName* console* \
@@ -27,6 +29,8 @@ pub struct Drill {
     pub obstacles: Vec<String>,
     /// The commands without which the promoted standby would acknowledge no send.
     pub one_copy_step: Option<String>,
+    /// Why the promoted standby would refuse clients, although the first site does not.
+    pub refuses_clients: Option<String>,
     /// Each setting that differs from the leader's: its key, and a text with both values.
     pub differences: Vec<(String, String)>,
 }
@@ -42,7 +46,7 @@ pub async fn run(
     first_site: Option<&RaftStatus>,
     accepts_loss: bool,
 ) -> Result<Drill, ClientError> {
-    let (status, figures, own) = tokio::try_join!(
+    let (status, figures, mut own) = tokio::try_join!(
         admin.raft_status(addr),
         admin.runtime_info(addr),
         admin.broker_config(addr)
@@ -85,15 +89,47 @@ pub async fn run(
         }
     }
     obstacles.extend(expected.refusal(Step::Promote, accepts_loss));
+    obstacles.extend(damage_refusal(&figures, accepts_loss));
     let differences = match first_site.and_then(members::leader) {
         Some(leader) => differences(&own, &admin.broker_config(&leader.client_addr).await?),
         None => Vec::new(),
     };
+    // An operator may have closed the whole set.
+    if first_site.is_some() && !differences.iter().any(|(key, _)| key == PERMISSION) {
+        own.remove(PERMISSION);
+    }
     Ok(Drill {
+        refuses_clients: refuses_clients(&own, &figures),
         obstacles,
         one_copy_step: health::how_to_accept_one_copy(&promoted(status, survey.own.node_id)),
         differences,
     })
+}
+
+/// Refuses to promote a replica that has found damage in its log, because no other one could repair that afterwards.
+pub fn damage_refusal(figures: &Settings, accepts_loss: bool) -> Option<String> {
+    let is_damaged = figures
+        .get("storeDamagedRanges")
+        .is_some_and(|count| count != "0");
+    (is_damaged && !accepts_loss).then(|| {
+        "its log is damaged, and consumers would stop there. Start another replica, which repairs that, or restore a backup. To go \
+         on all the same, add --accept-data-loss, and keep the other directories"
+            .to_owned()
+    })
+}
+
+/// Explains why a leader with these settings and figures refuses producers or consumers.
+pub fn refuses_clients(settings: &Settings, figures: &Settings) -> Option<String> {
+    if figures
+        .get("diskFull")
+        .is_some_and(|is_full| is_full == "true")
+    {
+        return Some("sends are refused until its disk has room".to_owned());
+    }
+    let permission: i32 = settings.get(PERMISSION)?.parse().ok()?;
+    let needed = perm::READ | perm::WRITE;
+    (permission & needed != needed)
+        .then(|| format!("{PERMISSION}={permission} refuses clients: set it to {needed}"))
 }
 
 pub fn host_of(addr: &str) -> &str {

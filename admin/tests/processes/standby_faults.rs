@@ -254,15 +254,48 @@ async fn a_standby_of_a_replaced_generation_fails_the_check() {
     first.until("check", is_forgotten).await;
 }
 
+fn damage_log(machines: &LoopbackMachines, machine: usize) {
+    let segment = set_dir(machines, machine).join(format!("commitlog/segments/{:020}", 0));
+    let mut bytes = std::fs::read(&segment).unwrap();
+    bytes[400_000] ^= 1;
+    std::fs::write(&segment, bytes).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn known_damage_prevents_a_promotion() {
+    let (mut machines, first, second) = two_sites(machines()).await;
+    fill_segment(&machines).await;
+    fill_segment(&machines).await;
+    until_copied(&first, &[SET]).await;
+    machines.stop_all();
+    damage_log(&machines, STANDBY);
+    start(&mut machines, STANDBY, &[]);
+    for command in ["promoteStandby --dry-run", "promoteStandby -y"] {
+        until_result(&second, command, 1, "its log is damaged").await;
+    }
+    second.done("promoteStandby -y --accept-data-loss").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_only_standby_fails_the_drill_unless_the_whole_set_is_read_only() {
+    const REFUSES: &str = "brokerPermission=4 refuses clients";
+    let (mut machines, first, second) = two_sites(machines()).await;
+    start(&mut machines, STANDBY, &["brokerPermission=4"]);
+    until_result(&second, "promoteStandby --dry-run", 1, REFUSES).await;
+    first
+        .done("updateBrokerConfig -b broker-a -k brokerPermission -v 4")
+        .await;
+    until_result(&second, "promoteStandby --dry-run", 0, WOULD_SERVE).await;
+    (0..STANDBY).for_each(|machine| machines.kill(machine));
+    until_result(&second, "promoteStandby -y", 0, REFUSES).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn recover_alone_refuses_a_damaged_log() {
     let (mut machines, first, _) = two_sites(machines()).await;
     fill_segment(&machines).await;
     machines.stop_all();
-    let segment = set_dir(&machines, 0).join(format!("commitlog/segments/{:020}", 0));
-    let mut bytes = std::fs::read(&segment).unwrap();
-    bytes[400_000] ^= 1;
-    std::fs::write(&segment, bytes).unwrap();
+    damage_log(&machines, 0);
     let recover = format!("mqstore recover-alone -y {}", machines.store(0).display());
     let (succeeds, output) = shell(&first, &recover);
     assert!(!succeeds && output.contains("is damaged"), "{output}");

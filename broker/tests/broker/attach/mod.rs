@@ -220,8 +220,11 @@ async fn a_message_is_found_by_the_id_that_the_other_broker_gave() {
         given.await.code == response::SUCCESS
     })
     .await;
-    let dead = follower.bodies("%DLQ%CG", 0).await;
-    assert_eq!(dead, copies(&[(0, "without an id of its own")]));
+    // The topic is created after a jump of queue offsets.
+    let response = follower.client.pull("%DLQ%CG", 0).await;
+    let first = response.ext.get("minOffset").unwrap().parse().unwrap();
+    let dead = follower.bodies("%DLQ%CG", first).await;
+    assert_eq!(dead, copies(&[(first, "without an id of its own")]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
