@@ -10,7 +10,7 @@
 //!
 //! The file is a hint. Without it, or with a damaged one, the name server starts and waits for nobody.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -45,6 +45,9 @@ pub struct KnownSets {
     sets: Mutex<BTreeMap<String, KnownSet>>,
     /// By broker name. The file follows a moment later.
     replaced: Mutex<BTreeMap<String, ReplacedSets>>,
+    /// The names that an operator has erased since the start.
+    erased: Mutex<BTreeSet<String>>,
+    started: Instant,
 }
 
 struct KnownSet {
@@ -100,6 +103,8 @@ impl KnownSets {
             replaced: Mutex::new(replaced.collect()),
             sets: Mutex::new(sets.collect()),
             file,
+            erased: Mutex::default(),
+            started: now,
         };
         known.write(KvChange::Put {
             namespace: WRITABLE.0.to_owned(),
@@ -169,6 +174,11 @@ impl KnownSets {
         self.replaced.lock().get(name).cloned()
     }
 
+    /// Whether the lack of a record proves nothing yet: the file may be lost, and a running successor may not have registered again.
+    pub fn may_lack_successor(&self, name: &str, now: Instant) -> bool {
+        now < self.started + DEFAULT_PERIOD && !self.erased.lock().contains(name)
+    }
+
     /// Notes that a set replaces those with these comma-separated ids.
     pub fn note_replaced(&self, name: &str, successor: &Successor, ids: &str) {
         let mut all = self.replaced.lock();
@@ -196,6 +206,11 @@ impl KnownSets {
             KvChange::Delete { namespace, key } if namespace == set_memory::NAMESPACE => key,
             _ => return None,
         };
+        let mut erased = self.erased.lock();
+        if erased.len() < MAX_SETS && name.len() <= MAX_NAME {
+            erased.insert(name.clone());
+        }
+        drop(erased);
         routes.forget_ordered(name);
         self.save_ordered(routes);
         let mut all = self.replaced.lock();

@@ -266,8 +266,8 @@ impl Eligibility {
         }
     }
 
-    /// Notes a vote for this replica from one that may have forgotten committed entries.
-    pub fn note_doubtful_vote(&self) {
+    /// Notes that consumers may rely on entries that this log lacks, as after a vote from a replica that may have forgotten some.
+    pub fn require_jump(&self) {
         self.raise_jump(&mut self.quarantine.lock());
     }
 

@@ -80,8 +80,9 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         match args.accepts_loss {
             true => eprintln!("Warning: {}.", printable::lines(&lacks)),
             false => refusals.push(format!(
-                "{lacks}. If it has just started, try again. If a set is retired or of another cluster, run `mqadmin \
-                 deleteKvConfig -s REPLICATED_SETS -k NAME`. To promote only the other sets, add --accept-data-loss"
+                "{lacks}. If it has just started, try again. If a set has stopped there, its copy is kept: restart the standby while \
+                 the first site is down. If a set is retired or of another cluster, run `mqadmin deleteKvConfig -s REPLICATED_SETS -k \
+                 NAME`. To promote only the other sets, add --accept-data-loss"
             )),
         }
     }

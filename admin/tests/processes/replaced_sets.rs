@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use raftmq_remoting::header::{RegisterBrokerRequestHeader, SetClaimHeader, extra};
+use raftmq_remoting::offset_jump::is_after_jump;
 use raftmq_remoting::{ClientOptions, RemotingClient, RemotingCommand, request_code};
 
 use super::*;
@@ -71,6 +72,15 @@ async fn register_successor(names: &LoopbackMachines, replaces: Option<&str>) ->
     let response = client.invoke(&names.names_addr(), request, PATIENCE).await;
     assert_eq!(response.unwrap().code, 0);
     client
+}
+
+async fn queue_end(addr: &str) -> i64 {
+    eventually("the broker responds", async || {
+        let query = request(request_code::GET_MAX_OFFSET, "topic=T queueId=0");
+        let response = client().invoke(addr, query, PATIENCE).await.ok()?;
+        response.ext.get("offset")?.parse().ok()
+    })
+    .await
 }
 
 fn name_server() -> LoopbackMachines {
@@ -303,11 +313,6 @@ async fn a_replaced_set_delivers_no_delayed_message() {
     let (mut old, names) = (LoopbackMachines::new(1, &[]), name_server());
     start(&mut old, 0, &[&names], "");
     let addr = old.addr(0);
-    let end = async || {
-        let query = request(request_code::GET_MAX_OFFSET, "topic=T queueId=0");
-        let response = client().invoke(&addr, query, PATIENCE).await.ok()?;
-        response.ext.get("offset")?.parse::<i64>().ok()
-    };
     // Some of them are due after the replacement, however long that takes.
     for seconds in 1..100 {
         until_accepted(
@@ -318,14 +323,63 @@ async fn a_replaced_set_delivers_no_delayed_message() {
     }
     replace(&old, &names).await;
     start(&mut old, 0, &[&names], "");
-    let before = eventually("it responds", &end).await;
+    let before = queue_end(&addr).await;
     tokio::time::sleep(Duration::from_secs(3)).await;
-    assert_eq!(end().await, Some(before));
+    assert_eq!(queue_end(&addr).await, before);
     names.done("deleteKvConfig -s REPLICATED_SETS -k a").await;
+    until_accepted(&addr, send(1)).await;
+    let resumed = queue_end(&addr).await;
     eventually("they are delivered", async || {
-        end().await.filter(|end| *end > before)
+        (queue_end(&addr).await > resumed).then_some(())
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queue_offsets_jump_once_when_the_mark_ends() {
+    for is_stopped in [false, true] {
+        let (mut old, own, other) = (LoopbackMachines::new(1, &[]), name_server(), name_server());
+        start(&mut old, 0, &[&own, &other], "");
+        let addr = old.addr(0);
+        until_accepted(&addr, send(1)).await;
+        own.status("a").await;
+        own.done("finalizeUpgrade -b a -y").await;
+        replace(&old, &other).await;
+        drop(other);
+        assert!(!is_after_jump(queue_end(&addr).await));
+        if is_stopped {
+            old.kill(0);
+        }
+        std::fs::remove_file(mark(&old, 0)).unwrap();
+        if is_stopped {
+            start(&mut old, 0, &[&own], "");
+        }
+        until_accepted(&addr, send(1)).await;
+        let end = queue_end(&addr).await;
+        assert!(is_after_jump(end), "{is_stopped}");
+        old.stop(0);
+        start(&mut old, 0, &[&own], "");
+        assert_eq!(queue_end(&addr).await, end);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_name_server_with_a_new_disk_waits_for_the_successor_before_it_ends_the_mark() {
+    let (mut old, other) = (LoopbackMachines::new(1, &[]), name_server());
+    start(&mut old, 0, &[&other], "");
+    until_accepted(&old.addr(0), send(1)).await;
+    replace(&old, &other).await;
+    old.kill(0);
+    let (empty, path) = (name_server(), mark(&old, 0));
+    let text = std::fs::read_to_string(&path).unwrap();
+    std::fs::write(
+        &path,
+        text.replace(&other.names_addr(), &empty.names_addr()),
+    )
+    .unwrap();
+    start(&mut old, 0, &[&empty], "");
+    until_logged(&old, 0, "waits for the set that has replaced this one").await;
+    until_accepted(&old.addr(0), send(1)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

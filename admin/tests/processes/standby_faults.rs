@@ -10,6 +10,7 @@ use super::*;
 
 const SET: &str = "broker-a";
 const SETTINGS: [&str; 2] = ["drainTimeout=0", "brokerNames=broker-a"];
+const STOPPED: &str = "standby of broker-a has stopped";
 const WOULD_SERVE: &str = "A promotion would serve clients.";
 
 /// Starts both sites, and waits until the standby has a message.
@@ -204,18 +205,43 @@ async fn a_standby_that_is_killed_meanwhile_still_saves_all_lost_entries() {
     follows_after_power_cut(Some(StandbyFault::IsKilled)).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_standby_that_cannot_save_lost_entries_stops_and_fails_the_check() {
-    let (mut machines, first, _) = two_sites(machines()).await;
+async fn with_stopped_standby() -> (LoopbackMachines, At, At) {
+    let (mut machines, first, second) = two_sites(machines()).await;
     let full = set_dir(&machines, STANDBY).join("lost-entries");
     std::fs::create_dir(&full).unwrap();
     (0..16).for_each(|n| std::fs::write(full.join(format!("{n}-0-0.entries")), "").unwrap());
     cut_power(&mut machines, &first).await;
     (0..STANDBY).for_each(|machine| start(&mut machines, machine, &[]));
-    let stopped = "standby of broker-a has stopped";
-    until_result(&first, "check", 2, stopped).await;
+    until_result(&first, "check", 2, STOPPED).await;
+    (machines, first, second)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopped_standby_is_promoted_after_a_restart_and_a_partial_return_is_a_warning() {
+    let (mut machines, first, second) = with_stopped_standby().await;
+    machines.kill_all();
+    start(&mut machines, STANDBY, &[]);
+    until_result(&second, "promoteStandby -y --accept-data-loss", 0, "").await;
+    until_result(&second, "printMsg -t T", 0, "lost-plain").await;
+    for machine in 0..STANDBY {
+        if machine == 2 {
+            until_result(&first, "check", 1, "standby of broker-a still votes").await;
+        }
+        std::fs::remove_dir_all(machines.store(machine)).unwrap();
+        start(&mut machines, machine, &["--join"]);
+    }
+    first
+        .until("check", |output| {
+            output.contains("is a standby with a lag") && !output.contains("still votes")
+        })
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_that_cannot_save_lost_entries_stops_and_fails_the_check() {
+    let (mut machines, first, _) = with_stopped_standby().await;
     (0..STANDBY).for_each(|machine| start(&mut machines, machine, &[]));
-    let output = until_result(&first, "check", 2, stopped).await;
+    let output = until_result(&first, "check", 2, STOPPED).await;
 
     machines.kill(STANDBY);
     let kept = machines.dir.path().join("kept");

@@ -120,6 +120,15 @@ impl NamesrvHandler {
         if let Some(refusal) = self.refuse_reported(&h, &claim) {
             return Ok(refusal);
         }
+        if cmd.ext.contains(extra::FENCED)
+            && self
+                .known_sets
+                .may_lack_successor(&h.broker_name, Instant::now())
+        {
+            return Err(Refused::system_error(
+                "register broker failed: this name server has just started, and waits for the set that has replaced this one",
+            ));
+        }
         // Older brokers and RocketMQ's do not say it. Their registered members are counted.
         let members = Some(claim.members).filter(|members| *members > 0);
         let cluster = h.cluster_name.clone();

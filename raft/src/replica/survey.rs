@@ -22,6 +22,11 @@ impl Replica {
         *self.shared.replaced_by.lock() = addr;
     }
 
+    /// Makes the queue offsets jump before this replica serves as the leader again. It waits for the disk.
+    pub fn require_offset_jump(&self) {
+        self.shared.eligibility.require_jump();
+    }
+
     /// Queries all members of the set `name`, and the brokers that the name servers list for it. The backup is not included.
     ///
     /// # Errors

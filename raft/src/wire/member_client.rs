@@ -367,7 +367,7 @@ impl MemberClient {
         // A vote that comes after the lease has begun was not needed.
         if response.granted && response.jump_pending && !pre_vote && !self.network.lease.is_valid()
         {
-            self.network.eligibility.note_doubtful_vote();
+            self.network.eligibility.require_jump();
         }
         Ok(VoteResponse {
             vote,

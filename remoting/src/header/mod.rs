@@ -77,6 +77,8 @@ pub mod extra {
     /// UNREGISTER_BROKER with [`REPLACED_SETS`] and [`NAME_HELD_BY`] reports that the broker's own set was replaced. The response that
     /// refuses another member for that reason has the address of the reporting broker in this field.
     pub const REPORTED_BY: &str = "__RAFTMQ_REPORTED_BY";
+    /// In REGISTER_BROKER: this name server has said that the broker's set was replaced, and an acceptance would end that fence.
+    pub const FENCED: &str = "__RAFTMQ_FENCED";
     /// The response to GET_BROKER_MEMBER_GROUP has the id of the registered set, with or without a master.
     pub const REGISTERED_SET: &str = "__RAFTMQ_REGISTERED_SET";
     /// REGISTER_BROKER of a set with an `externalAddress`: an [`crate::body::ExternalPort`] as JSON.

@@ -190,7 +190,8 @@ impl Survey {
         let mut others = self.others.iter();
         let successor = others.find(|copy| copy.state == CopyState::Successor)?;
         Some(format!(
-            "a newer set at {} has replaced this one: start {} with an empty directory, and it joins that set",
+            "a newer set at {} has replaced this one: if it still runs, move the directory of {} away, and it joins that set. \
+             Otherwise this may be the last copy",
             successor.place, self.own.name
         ))
     }

@@ -44,6 +44,10 @@ async fn of_set(admin: &Admin, set: &RaftStatus) -> Vec<Finding> {
         {
             found.push((Level::Warn, format!("reports that {}", replica.restriction)));
         }
+        if replica.standby && replica.voter && set.voters.len() > 1 {
+            let text = "still votes, so the return to the first site is not finished: start its remaining machines with --join";
+            found.push((Level::Warn, text.to_owned()));
+        }
         let has_stopped = !replica.reachable && !replica.restriction.is_empty();
         if replica.standby && !replica.voter && !has_stopped {
             let silent = |error| {

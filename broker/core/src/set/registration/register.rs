@@ -510,8 +510,11 @@ impl NameServer {
         &mut self,
         channel: &Channel,
         state: TableState,
-        request: RemotingCommand,
+        mut request: RemotingCommand,
     ) -> Result<(), String> {
+        if self.set.replacement.successors().contains_key(&self.addr) {
+            request.ext.set(extra::FENCED, "true");
+        }
         let timeout = Duration::from_millis(self.set.config().register_timeout_ms);
         let answer = self.client.invoke(&self.addr, request, timeout).await;
         let ext = answer.as_ref().ok().map(|answer| &answer.ext);

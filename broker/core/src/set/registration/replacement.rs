@@ -1,11 +1,12 @@
 //! A replica stores that an operator has replaced its set, so that it stays fenced while the successor is unreachable.
 //!
 //! Only a name server that has seen the successor causes this mark. The mark ends when each of those name servers has accepted the
-//! set again, when the directory starts a new generation, or when an operator deletes the file.
+//! set again, when the directory starts a new generation, or when an operator deletes the file. Queue offsets jump then,
+//! because the offsets of running consumers may rest on retries that only the successor has.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -20,6 +21,8 @@ use super::name_claim::erase_command;
 use crate::config::Config;
 use crate::set::{BrokerSet, blocking};
 
+/// This file accompanies the mark, so that a start notices that an operator has deleted that.
+const WAS_REPLACED: &str = "was-replaced";
 /// The mark lists at most so many name servers.
 const MAX_NAME_SERVERS: usize = 64;
 
@@ -76,6 +79,10 @@ impl Replacement {
                 None
             }
         };
+        if stored.is_none() && RealFs.has_marker(&dir.join(WAS_REPLACED)) {
+            replica.require_offset_jump();
+            remove_was_replaced(&dir);
+        }
         let is_own = |mark: &Mark| Some(&mark.cluster_id) == replica.cluster_id().as_ref();
         let mark = stored.clone().filter(is_own).unwrap_or_default();
         let replacement = Self {
@@ -98,6 +105,9 @@ impl Replacement {
             change(state);
             let reported = state.reports.values().map(|(successor, _)| successor);
             let successor = state.mark.successors.values().chain(reported).next();
+            if successor.is_none() && self.is_replaced() {
+                self.replica.require_offset_jump();
+            }
             self.is_replaced
                 .store(successor.is_some(), Ordering::Release);
             self.replica.note_successor(successor.cloned());
@@ -171,11 +181,17 @@ impl Replacement {
         }
         let mark = self.state.borrow().mark.clone();
         let wanted = Some(mark).filter(|mark| !mark.successors.is_empty());
+        if wanted.is_none() {
+            remove_was_replaced(&self.dir);
+        }
         if wanted == *stored {
             return Ok(());
         }
         match &wanted {
-            Some(mark) => RealFs.replace(&path, &serde_json::to_vec(mark)?)?,
+            Some(mark) => {
+                RealFs.open(&self.dir.join(WAS_REPLACED), true)?;
+                RealFs.replace(&path, &serde_json::to_vec(mark)?)?;
+            }
             None => RealFs.remove_file(&path)?,
         }
         *stored = wanted;
@@ -219,6 +235,11 @@ impl Replacement {
             self.sync_file().await;
         }
     }
+}
+
+fn remove_was_replaced(dir: &Path) {
+    // If the file stays, the offsets only jump once more.
+    let _ = RealFs.remove_file(&dir.join(WAS_REPLACED));
 }
 
 impl BrokerSet {
