@@ -238,7 +238,7 @@ async fn a_group_that_began_at_the_end_returns_there_if_its_first_commit_is_lost
 async fn a_queue_whose_creation_may_be_lost_reuses_no_offset() {
     let mut machines = with_messages(1, 1).await;
     let start = jump(&mut machines).await;
-    machines.done("updateTopic -b a -t T -r 2 -w 2").await;
+    machines.done("updateTopic -b a -t T -r 1 -w 2").await;
     let running = Consumer::new(&machines, "running");
     for (topic, queue) in [("T", "1"), ("CreatedBySend", "0")] {
         for _ in 0..3 {
@@ -248,6 +248,7 @@ async fn a_queue_whose_creation_may_be_lost_reuses_no_offset() {
             )
             .await;
         }
+        machines.done("updateTopic -b a -t T -r 2 -w 2").await;
         let pull = running
             .pull(1)
             .with_ext("topic", topic)
@@ -264,6 +265,23 @@ async fn a_queue_whose_creation_may_be_lost_reuses_no_offset() {
             "{topic}"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_only_queue_keeps_its_messages_for_groups_after_a_jump() {
+    let mut machines = with_messages(1, 1).await;
+    let running = Consumer::new(&machines, "running");
+    running.heartbeat("PASSIVELY", "CLUSTERING").await;
+    running.commit(1).await;
+    machines.done("updateTopic -b a -t T -r 1 -w 2").await;
+    until_accepted(&running.addr, send(1).with_ext("e", "1")).await;
+    jump(&mut machines).await;
+    machines.done("updateTopic -b a -t T -r 2 -w 2").await;
+    let running = Consumer::new(&machines, "running");
+    let query = running
+        .request(request_code::QUERY_CONSUMER_OFFSET, "")
+        .with_ext("queueId", "1");
+    assert_eq!(running.call(query).await.ext.get("offset"), Some("0"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -178,7 +178,12 @@ impl Replica {
 
     /// Whether this replica leads, has applied the first entry of its term, and holds its lease at this moment.
     pub fn is_serving(&self) -> bool {
-        self.shared.role.borrow().serving && self.shared.lease.is_valid()
+        self.shared.role.borrow().serving && self.shared.lease.is_valid() && !self.is_jump_pending()
+    }
+
+    /// Whether the queue offsets have to jump before this replica serves. Its role shows that only a moment later.
+    pub fn is_jump_pending(&self) -> bool {
+        self.shared.eligibility.jump.is_pending()
     }
 
     /// Whether this leader is handing over. It appends no further proposal, although it may still hold its lease.

@@ -29,7 +29,11 @@ pub async fn run(shared: Arc<Shared>, raft: Raft) {
     loop {
         let role = roles.borrow_and_update().clone();
         let applied_term = shared.applied.applied().map(|mark| mark.term);
-        if !role.leads() || !shared.eligibility.jump.is_pending() {
+        let is_pending = shared.eligibility.jump.is_pending();
+        if role.leads() && !role.serving && !is_pending {
+            // A jump that becomes pending now would not change the role.
+            let _ = tokio::time::timeout(RETRY, roles.changed()).await;
+        } else if !role.leads() || !is_pending {
             if roles.changed().await.is_err() {
                 return;
             }

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use super::replica_choice::is_whole_queue;
 use crate::clients::Clients;
 use crate::set::BrokerSet;
 use crate::set::read::expiring;
@@ -19,12 +20,13 @@ pub fn instead_of_end(
     connection: u64,
     (topic, queue_id): (&str, i32),
 ) -> Option<impl Future<Output = Option<i64>> + use<>> {
-    let start = set.successor_start(topic)?;
+    set.successor_start(topic)?;
     let joined_ms = clients.broadcasting_since(connection, topic)?;
     let (set, topic) = (set.clone(), topic.to_owned());
     Some(async move {
         let first_ms = expiring::earliest_time(&set, &topic, queue_id).await.ok()?;
         let is_new = joined_ms <= first_ms && set.now_ms() < first_ms + REBALANCED_MS;
-        (is_new && set.queue_range(&topic, queue_id).0 == start).then_some(start)
+        let start = set.queue_range(&topic, queue_id).0;
+        (is_new && is_whole_queue(&set, &topic, start)).then_some(start)
     })
 }

@@ -131,16 +131,20 @@ impl Offsets {
         &self.set
     }
 
-    /// Whether a commit is older than a reset, or comes from another generation of the set. The consumer's next pull moves it.
+    /// Whether a commit is older than a reset, or may come from another generation of the set. The consumer's next pull moves it.
     fn is_outdated(&self, group: &str, topic: &str, queue_id: i32, offset: i64) -> bool {
         self.set.state().reset(group, topic, queue_id).is_some()
             || self.set.is_foreign_offset(topic, queue_id, offset)
+            || self.set.replica.is_jump_pending()
     }
 
     /// Takes a commit without an answer.
     pub fn commit_soon(&self, group: &ByteStr, topic: &ByteStr, queue_id: i32, offset: i64) {
         let state = self.set.state();
-        if offset < 0 || self.is_outdated(group, topic, queue_id, offset) {
+        if offset < 0
+            || self.set.replacement.is_replaced()
+            || self.is_outdated(group, topic, queue_id, offset)
+        {
             return;
         }
         if let Err(error) = storable::commit(group, topic, queue_id, offset) {

@@ -34,6 +34,8 @@ pub struct NewQueues {
     /// The topic's number of queues, with those that only producers see.
     count: i32,
     first_offset: i64,
+    /// The offset of the groups. It ignores a jump, because a queue that only producers saw may have messages before that.
+    group_offset: i64,
     groups: BTreeSet<String>,
     /// Those of the groups that need a reset, because the topic reuses the offsets that they have from a deleted one.
     outdated: BTreeSet<String>,
@@ -45,16 +47,19 @@ impl NewQueues {
     pub fn of(set: &BrokerSet, config: &TopicConfig, elsewhere: &[String]) -> Option<Self> {
         let topic = config.topic_name.clone();
         let before = set.state().topic(&topic);
-        let ids = before.map_or(0, |before| before.read_queue_nums)..config.read_queue_nums;
+        let ids =
+            before.as_ref().map_or(0, |before| before.read_queue_nums)..config.read_queue_nums;
         let count = config.read_queue_nums.max(config.write_queue_nums);
         let successor_start = set.successor_start(&topic);
-        if ids.is_empty() && successor_start.is_none() {
-            return None;
-        }
+        let has_more =
+            before.is_none_or(|before| before.write_queue_nums < config.write_queue_nums);
         // The set may have lost an earlier creation of these queues, and running consumers still have their offsets from it.
         let jump = set
             .last_recent_jump()
             .filter(|_| !names::has_system_name(&topic));
+        if ids.is_empty() && successor_start.is_none() && !(has_more && jump.is_some()) {
+            return None;
+        }
         let first_offset = successor_start.max(jump).unwrap_or(0);
         let siblings = set.others_in_routes();
         let sets = siblings.iter().map(Arc::as_ref).chain([set]);
@@ -76,6 +81,7 @@ impl NewQueues {
             ids,
             count,
             first_offset,
+            group_offset: successor_start.unwrap_or(0),
             groups,
             outdated,
         })
@@ -102,7 +108,7 @@ impl NewQueues {
                 group: group.clone(),
                 topic: self.topic.clone(),
                 queue_id,
-                offset: self.first_offset,
+                offset: self.group_offset,
             })
     }
 }
