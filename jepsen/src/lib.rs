@@ -7,7 +7,7 @@
 //!
 //! [`sim`] does the same with simulated machines, and repeats a run exactly. [`hostile`] sends servers every request
 //! they know, right and wrong. [`week`] runs README's cluster through faults and an operator's tasks.
-//! `soak` runs it for hours under load. `witness_model` searches all states of a model of the witness.
+//! `soak` runs it for hours under load, and `progress` with a sick machine. `witness_model` searches all states of a model of the witness.
 //! [`cli`] has the commands, [`run`] one run, [`report`] its page.
 
 pub mod checker;
@@ -17,6 +17,7 @@ pub mod history;
 pub mod hostile;
 pub mod nemesis;
 pub mod ops;
+mod progress;
 pub mod report;
 pub mod run;
 pub mod settings;

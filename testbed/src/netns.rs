@@ -196,6 +196,19 @@ impl NetworkNamespaces {
         self.set_fault(LinkFault::Drop, &self.peers(node), true)
     }
 
+    /// Drops a broker's packets for this TCP port of any other end, also after [`Self::heal_all`].
+    ///
+    /// # Errors
+    /// The routing rule cannot be created.
+    pub fn block_port_permanently(&self, node: usize, port: u16) -> Result<(), TestbedError> {
+        let (first, table) = LinkFault::Drop.numbers();
+        let rule = format!(
+            "rule add pref {} iif n{node} ipproto tcp dport {port} lookup {table}\n",
+            first - 1
+        );
+        in_namespace(&self.hub(), &rule)
+    }
+
     /// Ends [`Self::cut`].
     ///
     /// # Errors

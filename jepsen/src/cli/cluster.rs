@@ -175,7 +175,9 @@ async fn start(args: &ClusterArgs, dir: PathBuf) -> Result<FaultyCluster, Testbe
 }
 
 /// The variables of RaftMQ's tools and of the scripts in `interop/`.
-fn variables(cluster: &FaultyCluster) -> Result<Vec<(&'static str, String)>, TestbedError> {
+pub(super) fn variables(
+    cluster: &FaultyCluster,
+) -> Result<Vec<(&'static str, String)>, TestbedError> {
     let network = cluster.network()?;
     let endpoints = (0..MACHINES).map(|machine| format!("{}:{GRPC_PORT}", network.host(machine)));
     let pids = (0..MACHINES).filter_map(|machine| cluster.process(machine).pid());

@@ -5,6 +5,7 @@ mod cluster;
 mod hostile;
 mod matrix;
 mod programs;
+mod progress;
 mod smoke;
 mod soak;
 mod test;
@@ -63,6 +64,8 @@ enum What {
     Enemy(hostile::HostileArgs),
     /// Runs README's cluster for hours under load and faults. Fails on a loss, and when something keeps growing.
     Soak(soak::SoakArgs),
+    /// Keeps one machine of the production cluster sick, and demands that RocketMQ's Java clients regain their rates. Needs root.
+    Progress(progress::ProgressArgs),
     /// Tests simulated sets instead of real processes.
     Simulate(SimulateArgs),
     /// Runs a cluster through faults, operations and recoveries, and checks what groups received and what commands said.
@@ -182,6 +185,7 @@ async fn run(what: What) -> Result<Valid, TestbedError> {
         }
         What::Enemy(args) => hostile::run(args).await,
         What::Week(args) => week::run(args).await,
+        What::Progress(args) => progress::run(args).await,
         What::Soak(args) => soak::run(args).await,
         What::Smoke(args) => {
             programs::ensure(&own_bin_dir()?, !args.without_controls)?;

@@ -291,7 +291,7 @@ fn valid(results: &Value) -> Valid {
     Valid::of_json(results.get("valid?"))
 }
 
-fn text(valid: Valid) -> &'static str {
+pub(super) fn text(valid: Valid) -> &'static str {
     match valid {
         Valid::True => "true",
         Valid::Unknown => "unknown",

@@ -4,7 +4,7 @@
 //! - [`production`] starts it as the cluster that users run.
 //! - [`replica`]: processes, power, store directories. [`release`]: old programs. [`status`]: who leads, which replica is behind. [`membership`]:
 //!   members.
-//! - [`disk`], [`file_damage`], [`machine`] (boot id and clock), [`packet_relay`] and [`packet`] (late, lost, changed
+//! - [`disk`], [`hanging_disk`], [`file_damage`], [`machine`] (boot id and clock), [`packet_relay`] and [`packet`] (late, lost, changed
 //!   packets) make one kind of fault each. [`crate::netns`] cuts links.
 //!
 //! With several sets each process holds a replica of each, as on one machine, and a fault of a process meets all of
@@ -16,6 +16,7 @@
 mod clients;
 pub mod disk;
 pub mod file_damage;
+pub mod hanging_disk;
 pub mod machine;
 pub mod membership;
 pub mod packet;

@@ -32,6 +32,8 @@ const BURST: usize = 64;
 #[derive(Debug, Default)]
 struct Links {
     faults: PacketFaults,
+    /// Larger packets are dropped.
+    max_bytes: Option<usize>,
     /// The links that have these faults.
     disturbed: Vec<Link>,
     delays: BTreeMap<Link, Duration>,
@@ -99,8 +101,19 @@ impl PacketRelay {
         {
             let mut links = self.shared.links.lock();
             (links.faults, links.disturbed) = (faults, pairs.clone());
+            links.max_bytes = None;
         }
         self.namespaces.set_fault(LinkFault::Relay, &pairs, true)
+    }
+
+    /// As [`Self::begin`], for links with a wrong MTU. The sender gets no error.
+    ///
+    /// # Errors
+    /// As [`Self::begin`].
+    pub fn drop_larger_than(&self, bytes: usize, links: Vec<Link>) -> Result<(), TestbedError> {
+        self.begin(PacketFaults::default(), links)?;
+        self.shared.links.lock().max_bytes = Some(bytes);
+        Ok(())
     }
 
     /// Sets the permanent delay of these links. A link has one direction, so this is half of a round trip.
@@ -200,6 +213,10 @@ fn relay(tun: &Tun, shared: &Shared, seed: u64) -> std::io::Result<()> {
             };
             let delay = links.delays.get(&link).copied().unwrap_or_default();
             let faults = match links.disturbed.contains(&link) {
+                true if links.max_bytes.is_some_and(|max| length > max) => PacketFaults {
+                    loss: 1.0,
+                    ..links.faults
+                },
                 true => links.faults,
                 false => PacketFaults::default(),
             };

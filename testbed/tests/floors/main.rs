@@ -180,7 +180,7 @@ const HOUSES: &[House] = &[
         "jepsen",
         &[
             "cli",
-            "run soak week",
+            "progress run soak week",
             "nemesis",
             "hostile report",
             "checker",

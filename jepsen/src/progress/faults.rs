@@ -1,0 +1,166 @@
+//! Faults that leave a machine running, and never end.
+
+use std::fmt;
+use std::time::Duration;
+
+use clap::ValueEnum;
+use raftmq_client::{Message, MessageQueue, Producer, ProducerConfig};
+use raftmq_testbed::TestbedError;
+use raftmq_testbed::faults::FaultyCluster;
+use raftmq_testbed::faults::hanging_disk::{DiskCall, HangingDisk};
+use raftmq_testbed::faults::packet::PacketFaults;
+use raftmq_testbed::netns::LinkFault;
+use raftmq_testbed::netns::NetworkEnd::{Node, Outside};
+use tokio::time::sleep;
+
+/// The machine that gets the fault. It leads the first set.
+const SICK: usize = 0;
+const PEER_PORT: u16 = 10912;
+/// Only the hanging read uses this topic.
+const OLD_TOPIC: &str = "old-messages";
+/// With so many messages, the first entries of a queue are only in its file.
+const OLD_MESSAGES: usize = 1000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum LastingFault {
+    /// The control: no leader may change, and mqadmin check must pass.
+    None,
+    /// The process runs for 20 ms in every 400.
+    LongStalls,
+    /// The process runs for 10 ms in every 100.
+    ShortStalls,
+    /// The process stalls for 5 s in every 40.
+    Flapping,
+    /// The machine loses 20 % of its packets.
+    PacketLoss,
+    /// The machine and one peer cannot reach each other.
+    CutLink,
+    /// One consumer's read of an old queue entry never returns.
+    ReadHangs,
+    /// No fsync returns.
+    FsyncHangs,
+    /// Packets over 1400 bytes vanish between the machine and its peers.
+    LargePackets,
+    /// The process is frozen, and its kernel responds.
+    Frozen,
+    /// The machine cannot connect to peer ports, but its peers can connect to it.
+    NoOutgoing,
+}
+
+impl fmt::Display for LastingFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.to_possible_value().ok_or(fmt::Error)?.get_name())
+    }
+}
+
+impl LastingFault {
+    /// The time that the cluster gets to heal.
+    pub fn patience(self) -> Duration {
+        Duration::from_secs(match self {
+            // These two recur each time that the leadership returns.
+            Self::Flapping | Self::NoOutgoing => 170,
+            _ => 60,
+        })
+    }
+
+    /// The most leader changes in one set.
+    pub(super) fn max_leader_changes(self) -> usize {
+        match self {
+            Self::None => 0,
+            // Three stalls may hit a leader, and the leadership may return after each.
+            Self::Flapping => 6,
+            _ => 2,
+        }
+    }
+
+    /// Whether `mqadmin check` has to pass at the end. Between two stalls it may do either.
+    pub(super) fn check_must_pass(self) -> Option<bool> {
+        (self != Self::Flapping).then_some(self == Self::None)
+    }
+
+    pub(super) async fn prepare(self, cluster: &FaultyCluster) -> Result<(), TestbedError> {
+        if self != Self::ReadHangs {
+            return Ok(());
+        }
+        let (set, name_servers) = (cluster.set(), cluster.namesrv_addr());
+        cluster
+            .mqadmin(&format!("updateTopic -b {set} -t {OLD_TOPIC} -r 1 -w 1"))
+            .await?;
+        let producer = Producer::new(ProducerConfig {
+            client: cluster.access().config(&name_servers),
+            ..ProducerConfig::new(&name_servers, OLD_TOPIC)
+        })?;
+        for _ in 0..OLD_MESSAGES {
+            producer
+                .send_to(
+                    Message::new(OLD_TOPIC, "old"),
+                    MessageQueue::new(OLD_TOPIC, set, 0),
+                )
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Begins the fault. A periodic one lasts while this future is polled.
+    pub(super) async fn apply(
+        self,
+        cluster: &FaultyCluster,
+        disk: &HangingDisk,
+    ) -> Result<(), TestbedError> {
+        let (network, process) = (cluster.network()?, cluster.process(SICK));
+        let stall = async |stalled_ms, running_ms| loop {
+            for (is_stalled, ms) in [(true, stalled_ms), (false, running_ms)] {
+                process.hold(is_stalled);
+                sleep(Duration::from_millis(ms)).await;
+            }
+        };
+        let links_with = |other| [(Node(SICK), other), (other, Node(SICK))];
+        match self {
+            Self::None => {}
+            Self::LongStalls => stall(380, 20).await,
+            Self::ShortStalls => stall(90, 10).await,
+            Self::Flapping => stall(5_000, 35_000).await,
+            Self::Frozen => process.hold(true),
+            Self::PacketLoss => {
+                let faults = PacketFaults {
+                    loss: 0.2,
+                    ..PacketFaults::default()
+                };
+                let links = [&network.peers(SICK)[..], &links_with(Outside)].concat();
+                cluster.relay()?.begin(faults, links)?;
+            }
+            Self::CutLink => network.set_fault(LinkFault::Drop, &links_with(Node(1)), true)?,
+            Self::LargePackets => cluster
+                .relay()?
+                .drop_larger_than(1400, network.peers(SICK))?,
+            Self::NoOutgoing => network.block_port_permanently(SICK, PEER_PORT)?,
+            Self::FsyncHangs => disk.hang(process, DiskCall::Sync, "/")?,
+            Self::ReadHangs => {
+                disk.hang(process, DiskCall::Read, OLD_TOPIC)?;
+                let read = format!(
+                    "consumeMessage -t {OLD_TOPIC} -b {} -i 0 -o 0 -c 1",
+                    cluster.set()
+                );
+                // This consumer is expected to time out.
+                let _ = cluster.mqadmin(&read).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a packet or a call has met the fault. Otherwise a valid run would prove nothing.
+    pub(super) fn has_struck(
+        self,
+        cluster: &FaultyCluster,
+        disk: &HangingDisk,
+    ) -> Result<bool, TestbedError> {
+        Ok(match self {
+            Self::PacketLoss | Self::LargePackets => cluster.relay()?.touched() > 0,
+            Self::CutLink | Self::NoOutgoing => cluster.network()?.dropped()? > 0,
+            Self::ReadHangs | Self::FsyncHangs => disk.has_hung(),
+            Self::None | Self::LongStalls | Self::ShortStalls | Self::Flapping | Self::Frozen => {
+                true
+            }
+        })
+    }
+}

@@ -1,0 +1,37 @@
+// The library that hanging_disk.rs preloads. A rule is the symbolic link $HANGING_DISK/CALL.PID, whose target is a part of a path.
+#define _GNU_SOURCE
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+static void hang_if_chosen(const char *call, int fd) {
+    const char *dir = getenv("HANGING_DISK");
+    char name[PATH_MAX], part[PATH_MAX] = "", path[PATH_MAX] = "";
+    if (!dir) return;
+    snprintf(name, sizeof name, "%s/%s.%d", dir, call, getpid());
+    if (readlink(name, part, sizeof part - 1) < 0) return;
+    snprintf(name, sizeof name, "/proc/self/fd/%d", fd);
+    if (readlink(name, path, sizeof path - 1) < 0 || !strstr(path, part)) return;
+    snprintf(name, sizeof name, "%s/hung", dir);
+    close(creat(name, 0600));
+    for (;;) pause();
+}
+
+ssize_t pread64(int fd, void *buffer, size_t bytes, off64_t position) {
+    hang_if_chosen("Read", fd);
+    return syscall(SYS_pread64, fd, buffer, bytes, position);
+}
+
+int fsync(int fd) {
+    hang_if_chosen("Sync", fd);
+    return syscall(SYS_fsync, fd);
+}
+
+int fdatasync(int fd) {
+    hang_if_chosen("Sync", fd);
+    return syscall(SYS_fdatasync, fd);
+}
