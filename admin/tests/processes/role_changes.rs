@@ -3,6 +3,7 @@
 use raftmq_client::admin::members::leader;
 use raftmq_testbed::cluster::own_bin_dir;
 
+use super::replaced_sets::until_logged;
 use super::*;
 
 const STANDBY: usize = 3;
@@ -178,4 +179,23 @@ async fn the_first_site_returns_after_the_printed_restore_on_the_standby() {
             output.contains("only-in-the-bucket")
         })
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_removal_of_a_leader_waits_until_its_successor_has_heard_the_third_voter() {
+    let mut machines = LoopbackMachines::with_name_server(3, &SETTINGS);
+    let peers = Vec::from_iter((0..3).map(|n| format!("n{n}-{}", machines.peer_addr(n)))).join(";");
+    for n in 0..3 {
+        let line = format!("brokerName=a raftPeers={peers} raftSelfId=n{n} preferredLeaderId=n0");
+        machines.start_as(n, &Vec::from_iter(line.split(' ')));
+    }
+    until_members(&At(machines.names_addr()), &["a"], "n0 n1 n2").await;
+    machines.done("transferLeader -b a -r n0").await;
+    machines.hold(2, true);
+    let remove = format!("removeReplica -b {} -r n0 -y", machines.addr(0));
+    tokio::join!(machines.done(&remove), async {
+        until_logged(&machines, 0, "leadership is handed over").await;
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        machines.hold(2, false);
+    });
 }

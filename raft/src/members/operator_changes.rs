@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::environment::clock;
 use crate::error::ChangeError;
 use crate::members::log_ranges::{has_only_copy, progress_of_learners};
 use crate::members::membership::{
@@ -84,7 +85,16 @@ pub async fn remove(
             return Err(ChangeError::Refused("it is the only voter".to_owned()));
         }
         let own = role.me.node_id;
-        let progress = shared.lag.progress(&raft, own);
+        // A new leader serves before it has heard every voter, as just after the transfer above.
+        let deadline = clock::now() + SILENT.saturating_sub(shared.lag.led_for());
+        let progress = loop {
+            let progress = shared.lag.progress(&raft, own);
+            let alive = left.count(|id| id == own || answers(&progress, &id));
+            if alive == left.size() || clock::now() >= deadline {
+                break progress;
+            }
+            tokio::time::sleep(shared.options.heartbeat).await;
+        };
         let is_alive = |id| id == own || answers(&progress, &id);
         let alive = left.count(is_alive);
         if !left.has_majority(is_alive) {
