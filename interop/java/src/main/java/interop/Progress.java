@@ -4,6 +4,7 @@ import java.util.concurrent.locks.LockSupport;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
+import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.client.producer.SendStatus;
@@ -38,7 +39,7 @@ public final class Progress {
     }
 
     private static void consume(String group) throws Exception {
-        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(null, group, Env.user());
+        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(group, Env.user(), new AllocateMessageQueueAveragely());
         consumer.setInstanceName(group);
         consumer.subscribe(TOPIC, "*");
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
