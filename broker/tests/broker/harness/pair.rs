@@ -54,6 +54,17 @@ impl Pair {
         self.start_one(1).await;
         self.start_one(0).await;
         self.in_sync(2).await;
+        // A new slave counts as in sync, but the master may be about to leave it out until its first response.
+        eventually("the master has heard its slave", || async {
+            let master = &self.service(0).set().replica;
+            let replicas = master.set_status().await.replicas;
+            let last = Some(master.log_end().index);
+            replicas
+                .iter()
+                .all(|one| one.last_contact_ms.is_some() && one.applied >= last)
+        })
+        .await;
+        self.in_sync(2).await;
         self
     }
 

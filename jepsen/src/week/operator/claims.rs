@@ -19,6 +19,8 @@ use crate::week::plan::setup::Feature;
 const LAGGING_GROUP: &str = "slow-push";
 /// A producer tries each send so often, and every try may be stored.
 const TRIES: usize = 3;
+/// `check` reports a failed read of the bucket for 60 s, which is the whole time that a cluster gets to become healthy.
+const FAILED_READ_MARGIN: Duration = Duration::from_secs(10);
 
 /// Parts of the warnings that the manual announces for a cluster that works.
 fn expected_warnings(cluster: &Cluster, model: &Model) -> Vec<&'static str> {
@@ -85,6 +87,14 @@ pub async fn wait_until_healthy(
             why = why.or(cluster.first_replica(machine).await.err());
         }
         let finding = findings(cluster, model, sets).await?;
+        let is_about_reads = |output: &Output| {
+            let mut warnings = output.notable().filter(|line| !line.starts_with("NOTE"));
+            warnings.all(|line| line.contains("cannot read cold messages"))
+        };
+        let limit = match why.is_none() && finding.as_ref().is_some_and(is_about_reads) {
+            true => limit + FAILED_READ_MARGIN,
+            false => limit,
+        };
         match finding.map(|output| output.failure()).or(why) {
             None => return Ok(()),
             Some(why) if began.elapsed() > limit => {

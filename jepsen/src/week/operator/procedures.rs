@@ -245,11 +245,15 @@ impl Operator<'_> {
         while began.elapsed() < RECOVERY_LIMIT {
             sleep(POLL).await;
             let status = self.cluster.look_up(async |admin| {
-                let masters = admin.masters(CLUSTER).await?;
-                match masters.iter().find(|(one, _)| one == set) {
-                    Some((_, addr)) => Ok(admin.raft_status(addr).await?.replicas),
-                    None => Ok(Vec::new()),
+                // The name server of a machine that is cut off may know no master.
+                for name_server in self.cluster.client_config().namesrv_addrs.split(';') {
+                    let info = admin.cluster_info_at(name_server).await.unwrap_or_default();
+                    let brokers = info.broker_addr_table.get(set);
+                    if let Some(master) = brokers.and_then(|one| one.broker_addrs.get(&0)) {
+                        return Ok(admin.raft_status(master).await?.replicas);
+                    }
                 }
+                Ok(Vec::new())
             });
             let mut replicas = status.await.unwrap_or_default().into_iter();
             if let Some(found) =
