@@ -573,7 +573,8 @@ async fn in_sync_replicas_two_counts_for_a_bootstrapped_set_once_it_has_had_a_sl
         assert_eq!(send(&master, "as ever").await, None);
         let slave = join(slave_options(&dir, 1, 1), &of_master).await;
         let logged = || master.state().kv(NAMESPACE, "ack").is_some();
-        until("the slave has joined", logged).await;
+        until("the guarantees are in the log", logged).await;
+        until("the slave has joined", || master.role().members.len() == 2).await;
         slave.shutdown().await.expect("closes");
         master
             .remove_replica("slave1", true)
