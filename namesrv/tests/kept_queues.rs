@@ -170,7 +170,9 @@ async fn an_absent_set_is_listed_until_a_leader_reports_its_removal() {
     f.text(code::PUT_KV_CONFIG, &conf).await;
     leave(&f, "lone", 0).await;
     let is_in = async |namespace| {
-        // Changes are written in their order.
+        // Each of the two files writes its changes in their order.
+        let unknown = [("namespace", set_memory::NAMESPACE), ("key", "unknown")];
+        f.text(code::DELETE_KV_CONFIG, &unknown).await;
         let other = [("namespace", "n"), ("key", "k"), ("value", "v")];
         f.text(code::PUT_KV_CONFIG, &other).await;
         f.text(code::GET_KVLIST_BY_NAMESPACE, &[("namespace", namespace)])
