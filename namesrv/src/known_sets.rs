@@ -26,6 +26,8 @@ use crate::route_table::RouteTable;
 const NAMESPACE: &str = "registerPeriodMs";
 /// The namespace with the [`ReplacedSets`] of each broker name, as JSON.
 const REPLACED: &str = "replacedSets";
+/// The namespace with the comma-separated ids of each broker name whose replacement an operator has erased.
+const REINSTATED: &str = "reinstatedSets";
 /// The namespace with the ordered topics of each broker name, as JSON.
 const ORDERED: &str = "orderedQueues";
 /// Namespace and key of an entry that is written at the start. It is there only if the file can be written.
@@ -45,6 +47,8 @@ pub struct KnownSets {
     sets: Mutex<BTreeMap<String, KnownSet>>,
     /// By broker name. The file follows a moment later.
     replaced: Mutex<BTreeMap<String, ReplacedSets>>,
+    /// The entries of [`REINSTATED`]. The file follows a moment later.
+    reinstated: Mutex<BTreeMap<String, String>>,
     /// The names that an operator has erased since the start.
     erased: Mutex<BTreeSet<String>>,
     started: Instant,
@@ -99,7 +103,9 @@ impl KnownSets {
         let replaced = replaced.into_iter().flatten().take(MAX_SETS);
         let replaced =
             replaced.filter_map(|(name, json)| Some((name, serde_json::from_str(&json).ok()?)));
+        let reinstated = file.as_ref().and_then(|file| file.namespace(REINSTATED));
         let known = Self {
+            reinstated: Mutex::new(reinstated.unwrap_or_default()),
             replaced: Mutex::new(replaced.collect()),
             sets: Mutex::new(sets.collect()),
             file,
@@ -214,13 +220,38 @@ impl KnownSets {
         routes.forget_ordered(name);
         self.save_ordered(routes);
         let mut all = self.replaced.lock();
-        if all.remove(name).is_some() {
+        if let Some(replaced) = all.remove(name) {
+            let mut reinstated = self.reinstated.lock();
+            if reinstated.len() < MAX_SETS {
+                reinstated.insert(name.clone(), replaced.ids());
+                self.write(KvChange::Put {
+                    namespace: REINSTATED.to_owned(),
+                    key: name.clone(),
+                    value: replaced.ids(),
+                });
+            }
             self.write(KvChange::Delete {
                 namespace: REPLACED.to_owned(),
                 key: name.clone(),
             });
         }
         self.file.as_ref()
+    }
+
+    /// Whether an operator has erased the replacement of a set, and no leader has confirmed a jump of its queue offsets since.
+    pub fn needs_jump(&self, name: &str, id: &str, has_jumped: bool) -> bool {
+        let mut all = self.reinstated.lock();
+        let is_listed = all
+            .get(name)
+            .is_some_and(|ids| ids.split(',').any(|one| one == id));
+        if is_listed && has_jumped {
+            all.remove(name);
+            self.write(KvChange::Delete {
+                namespace: REINSTATED.to_owned(),
+                key: name.to_owned(),
+            });
+        }
+        is_listed && !has_jumped
     }
 
     /// The sets from before the start whose masters may still register.
@@ -306,6 +337,30 @@ mod tests {
         let dangling = dir.path().join("dangling");
         std::os::unix::fs::symlink(dir.path().join("no/such/folder"), &dangling).unwrap();
         assert_eq!(claims(Some(&dangling.join("sets.json"))), None);
+    }
+
+    #[test]
+    fn a_reinstated_set_needs_a_jump_until_its_leader_confirms_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || KnownSets::open(Some(&dir.path().join("sets.json")), Instant::now());
+        let sets = open();
+        let successor = Successor {
+            generation: 1,
+            id: "new".to_owned(),
+            addr: "there".to_owned(),
+        };
+        sets.note_replaced("a", &successor, "old");
+        let (namespace, key) = (set_memory::NAMESPACE.to_owned(), "a".to_owned());
+        sets.erase(&KvChange::Delete { namespace, key }, &RouteTable::default());
+        sets.close();
+        for (id, has_jumped, needs_jump) in [
+            ("new", true, false),
+            ("old", false, true),
+            ("old", true, false),
+            ("old", false, false),
+        ] {
+            assert_eq!(open().needs_jump("a", id, has_jumped), needs_jump, "{id}");
+        }
     }
 
     #[test]

@@ -68,9 +68,13 @@ pub async fn refusal(
     survey: &Survey,
     accepts_loss: bool,
 ) -> Option<String> {
-    // A replica that does not respond here fails its promotion, too.
-    let figures = admin.runtime_info(addr).await.unwrap_or_default();
-    let damage = damage_refusal(&figures, accepts_loss);
+    let damage = match admin.runtime_info(addr).await {
+        Ok(figures) => damage_refusal(&figures, accepts_loss),
+        Err(_) if accepts_loss => None,
+        Err(error) => Some(format!(
+            "{addr} has not reported whether its log is damaged: {error}. Try again"
+        )),
+    };
     survey.refusal(Step::Promote, accepts_loss).or(damage)
 }
 

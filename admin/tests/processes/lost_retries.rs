@@ -186,11 +186,17 @@ async fn only_a_consumer_that_may_have_lost_retries_returns_to_the_stored_offset
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pull_before_the_first_heartbeat_earns_no_trust() {
     let mut machines = with_messages(20, 1).await;
-    jump(&mut machines).await;
-    let early = Consumer::new(&machines, "early");
-    assert_eq!(early.redirect(20).await, None);
-    early.heartbeat("PASSIVELY", "CLUSTERING").await;
-    assert_eq!(early.redirect(20).await, Some(0));
+    let start = jump(&mut machines).await;
+    for (group, reached) in [("early", 20), ("fast", start + 1)] {
+        let consumer = Consumer::new(&machines, group);
+        assert_eq!(consumer.redirect(20).await, None);
+        assert_eq!(consumer.redirect(reached).await, None);
+        consumer.heartbeat("PASSIVELY", "CLUSTERING").await;
+        assert_ne!(consumer.commit(reached).await, Some(reached));
+        assert_eq!(consumer.redirect(reached).await, Some(0));
+        assert_eq!(consumer.redirect(0).await, None);
+        assert_eq!(consumer.commit(reached).await, Some(reached));
+    }
 }
 
 /// A new group would get the whole queue while that has its first message.

@@ -364,6 +364,36 @@ async fn queue_offsets_jump_once_when_the_mark_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn queue_offsets_jump_on_the_way_back_of_a_set_that_never_had_the_mark() {
+    let (mut old, names) = (LoopbackMachines::new(1, &[]), name_server());
+    start(&mut old, 0, &[&names], "");
+    let addr = old.addr(0);
+    until_accepted(&addr, send(1)).await;
+    let id = names.status("a").await.cluster_id;
+    names.done("finalizeUpgrade -b a -y").await;
+    let end_after = async |before| {
+        eventually("the offsets jump", async || {
+            Some(queue_end(&addr).await).filter(|end| is_after_jump(*end) && *end > before)
+        })
+        .await
+    };
+    old.stop(0);
+    register_successor(&names, Some(&id)).await.close();
+    until_unregistered(&names, &["a"]).await;
+    names.done("deleteKvConfig -s REPLICATED_SETS -k a").await;
+    start(&mut old, 0, &[&names], "");
+    let end = end_after(0).await;
+
+    // The successor was lost together with its name server.
+    std::fs::write(old.store(0).join("was-replaced"), "").unwrap();
+    let end = end_after(end).await;
+    until_accepted(&addr, send(1)).await;
+    names.done("updateTopic -b a -t CausesRegistration").await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!(queue_end(&addr).await, end + 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_name_server_with_a_new_disk_waits_for_the_successor_before_it_ends_the_mark() {
     let (mut old, other) = (LoopbackMachines::new(1, &[]), name_server());
     start(&mut old, 0, &[&other], "");

@@ -131,7 +131,7 @@ impl NamesrvHandler {
         }
         // Older brokers and RocketMQ's do not say it. Their registered members are counted.
         let members = Some(claim.members).filter(|members| *members > 0);
-        let cluster = h.cluster_name.clone();
+        let (cluster, set_id) = (h.cluster_name.clone(), claim.set_id.clone());
         let is_partial = cmd.ext.contains(extra::PARTIAL_TOPICS);
         let registration = Registration {
             is_partial,
@@ -201,6 +201,16 @@ impl NamesrvHandler {
             ha_server_addr,
             master_addr,
         });
+        if h.broker_id == MASTER_ID
+            && !stale
+            && self.known_sets.needs_jump(
+                &h.broker_name,
+                &set_id,
+                cmd.ext.contains(extra::WAS_REPLACED),
+            )
+        {
+            response = response.with_ext(extra::WAS_REPLACED, "true");
+        }
         // The partial registration of an older broker cannot say that a topic is gone.
         if !stale && !config.delete_topic_with_broker_registration {
             response = response.with_ext(extra::PARTIAL_TOPICS, "true");

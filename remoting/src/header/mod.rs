@@ -79,6 +79,9 @@ pub mod extra {
     pub const REPORTED_BY: &str = "__RAFTMQ_REPORTED_BY";
     /// In REGISTER_BROKER: this name server has said that the broker's set was replaced, and an acceptance would end that fence.
     pub const FENCED: &str = "__RAFTMQ_FENCED";
+    /// In the response to a leader's REGISTER_BROKER: an operator has given up the set's successor, so the queue offsets must jump.
+    /// In the request: they have jumped.
+    pub const WAS_REPLACED: &str = "__RAFTMQ_WAS_REPLACED";
     /// The response to GET_BROKER_MEMBER_GROUP has the id of the registered set, with or without a master.
     pub const REGISTERED_SET: &str = "__RAFTMQ_REGISTERED_SET";
     /// REGISTER_BROKER of a set with an `externalAddress`: an [`crate::body::ExternalPort`] as JSON.

@@ -27,8 +27,8 @@ pub async fn look(admin: &Admin, set: &str, stopped: &Stopped) -> Vec<Finding> {
         Stopped::SuccessorDown(addr) => {
             return only(&format!(
                 "start the broker at {addr}, which has replaced the running ones, or add its name server to -n. Only if that set is \
-                 lost or was given up, run `mqadmin deleteKvConfig -s REPLICATED_SETS -k {set}` with all name servers in -n, and then \
-                 `rm DIR/replaced-by` for each old replica that still has this file (its log has the path). If they have no majority, \
+                 lost or was given up, run `mqadmin deleteKvConfig -s REPLICATED_SETS -k {set}` with all name servers in -n, and then, \
+                 if one is gone, `rm -f DIR/replaced-by; touch DIR/was-replaced` for each old replica (its log has the path). If they have no majority, \
                  stop the old broker with the best copy, and run `mqstore recover-alone DIR --set {set} --accept-data-loss`"
             ));
         }

@@ -37,9 +37,18 @@ struct Progress {
     trusted: Vec<SocketAddr>,
     /// A commit was ignored, so a consumer runs, even if its heartbeat has not arrived.
     has_committed: bool,
+    /// The first pulls of consumers of an unknown kind. They may pass the jump before a heartbeat or commit shows that they retry.
+    undecided: Vec<(SocketAddr, i64)>,
     /// The end of the queue when a consumer learned that its group has no offset.
     end_at_start: Option<i64>,
     redirects: u8,
+}
+
+impl Progress {
+    fn undecided_pull(&self, consumer: SocketAddr) -> Option<i64> {
+        let (_, offset) = self.undecided.iter().find(|(addr, _)| *addr == consumer)?;
+        Some(*offset)
+    }
 }
 
 /// Tracks the consumers of groups that have not passed a recent jump.
@@ -93,17 +102,19 @@ impl AfterJump {
         }
     }
 
-    /// Returns the group's position in this log, if messages lie between it and an `offset` from before the jump.
+    /// Returns the group's position in this log, if messages lie between it and a consumer's present or first offset before the jump.
     fn skipped_from(
         &self,
         (_, topic, id): Queue<'_>,
         (jump, stored): (i64, Option<i64>),
         offset: i64,
+        first_pull: Option<i64>,
     ) -> Option<i64> {
         let from = stored.unwrap_or(0).max(self.set.queue_range(topic, id).0);
-        let skips =
-            (from..jump).contains(&offset) && self.set.count_messages(topic, id, from..offset) > 0;
-        skips.then_some(from)
+        let skips = |offset: i64| {
+            (from..jump).contains(&offset) && self.set.count_messages(topic, id, from..offset) > 0
+        };
+        (skips(offset) || offset >= jump && first_pull.is_some_and(skips)).then_some(from)
     }
 
     /// Whether a commit may rest on lost retries. Consumers commit `oneway`, and tools do not.
@@ -121,7 +132,9 @@ impl AfterJump {
             progress.has_committed = true;
             from.is_none_or(|from| !progress.trusted.contains(&from))
         };
-        self.skipped_from(queue, ahead, offset).is_some()
+        let first_pull = self.update(queue, jump, |progress| progress.undecided_pull(from?));
+        self.skipped_from(queue, ahead, offset, first_pull.flatten())
+            .is_some()
             && self.has_retries(queue.0, stored).unwrap_or(oneway)
             && self.update(queue, jump, ignore) == Some(true)
     }
@@ -129,11 +142,14 @@ impl AfterJump {
     /// Notes that a consumer now chooses its first offset by itself.
     pub fn note_start(&self, queue @ (_, topic, id): Queue<'_>) {
         if let Some((jump, _)) = self.jump_ahead(queue) {
-            let started = Progress {
-                end_at_start: Some(self.set.queue_range(topic, id).1),
-                ..Progress::default()
-            };
-            self.update(queue, jump, |progress| *progress = started);
+            let end_at_start = Some(self.set.queue_range(topic, id).1);
+            self.update(queue, jump, |progress| {
+                *progress = Progress {
+                    end_at_start,
+                    undecided: std::mem::take(&mut progress.undecided),
+                    ..Progress::default()
+                };
+            });
         }
     }
 
@@ -155,7 +171,9 @@ impl AfterJump {
         if known.trusted.contains(&consumer) || self.set.is_foreign_offset(topic, id, offset) {
             return None;
         }
-        let target = if let Some(end) = known.end_at_start {
+        let target = if let Some(end) = known.end_at_start
+            && known.undecided_pull(consumer).is_none()
+        {
             // The heartbeat of Java's lite pull consumer always says that it starts at the end. Only its first pull shows that.
             let is_pull_consumer = matches!(
                 self.clients.consumes_as(group),
@@ -165,11 +183,21 @@ impl AfterJump {
             start.filter(|start| {
                 is_pull_consumer && stored.is_none() && offset >= end && offset > *start
             })
-        } else if !is_lite && let Some(from) = self.skipped_from(queue, ahead, offset) {
+        } else if !is_lite
+            && let Some(from) =
+                self.skipped_from(queue, ahead, offset, known.undecided_pull(consumer))
+        {
             // While the kind of the consumer is unknown, it is neither sent back nor trusted.
-            let has_retries = self
-                .has_retries(group, stored)
-                .or(known.has_committed.then_some(true))?;
+            let has_retries = self.has_retries(group, stored);
+            let Some(has_retries) = has_retries.or(known.has_committed.then_some(true)) else {
+                self.update(queue, jump, |progress| {
+                    if progress.undecided_pull(consumer).is_none() {
+                        progress.undecided.insert(0, (consumer, offset));
+                        progress.undecided.truncate(MAX_TRUSTED);
+                    }
+                });
+                return None;
+            };
             // A group whose first commit was lost returns to where it would start now.
             let has_begun_at_end = stored.is_none()
                 && !is_retry_topic(topic)
@@ -186,6 +214,7 @@ impl AfterJump {
                 progress.trusted.insert(0, consumer);
                 progress.trusted.truncate(MAX_TRUSTED);
                 (progress.end_at_start, progress.redirects) = (None, 0);
+                progress.undecided.retain(|(addr, _)| *addr != consumer);
             }
         });
         target

@@ -118,6 +118,8 @@ struct NameServer {
     followed: bool,
     /// When it took over.
     took_over: Option<Instant>,
+    /// The term in which this name server has last demanded a jump of queue offsets.
+    jump_term: Option<u64>,
     /// The registration was just refused, because the set of the broker at this address has the name.
     name_held_by: Option<String>,
 }
@@ -234,6 +236,7 @@ pub async fn run(
         deposed: None,
         followed: false,
         took_over: None,
+        jump_term: None,
         name_held_by: None,
     };
     let mut pause = MIN_PAUSE;
@@ -515,6 +518,10 @@ impl NameServer {
         if self.set.replacement.successors().contains_key(&self.addr) {
             request.ext.set(extra::FENCED, "true");
         }
+        let term = Some(self.set.replica.role().term);
+        if self.jump_term == term && !self.set.replica.is_jump_pending() {
+            request.ext.set(extra::WAS_REPLACED, "true");
+        }
         let timeout = Duration::from_millis(self.set.config().register_timeout_ms);
         let answer = self.client.invoke(&self.addr, request, timeout).await;
         let ext = answer.as_ref().ok().map(|answer| &answer.ext);
@@ -524,6 +531,12 @@ impl NameServer {
             state,
         });
         self.name_held_by = ext.and_then(|ext| Some(ext.get(extra::NAME_HELD_BY)?.to_owned()));
+        if let Some(ext) = ext {
+            let demanded = term.filter(|_| ext.contains(extra::WAS_REPLACED));
+            if std::mem::replace(&mut self.jump_term, demanded) != demanded && demanded.is_some() {
+                self.set.replacement.note_former_successor();
+            }
+        }
         if let Some(verdict) = answer.as_ref().ok().and_then(verdict) {
             // The mark takes the place of a rival's refusal, which would outlast the deletion of its file.
             if matches!(verdict, Verdict::Replaced(_)) {

@@ -21,7 +21,8 @@ use super::name_claim::erase_command;
 use crate::config::Config;
 use crate::set::{BrokerSet, blocking};
 
-/// This file accompanies the mark, so that a start notices that an operator has deleted that.
+/// This file accompanies the mark, so that a start notices that an operator has deleted that. Where there was no mark, the
+/// operator creates it.
 const WAS_REPLACED: &str = "was-replaced";
 /// The mark lists at most so many name servers.
 const MAX_NAME_SERVERS: usize = 64;
@@ -130,13 +131,13 @@ impl Replacement {
         let state = self.is_replaced().then(|| self.state.borrow())?;
         let (successor, remedy) = match state.mark.successors.values().next() {
             Some(successor) => {
-                let path = self.dir.join(FILE);
-                let path = std::path::absolute(&path).unwrap_or(path);
+                let dir = std::path::absolute(&self.dir).unwrap_or_else(|_| self.dir.clone());
                 let name_servers = Vec::from_iter(state.mark.successors.keys().cloned());
                 let remedy = format!(
-                    "run `{}`. If one of those name servers is gone, then run `rm '{}'` for each replica",
+                    "run `{}`. If one of those name servers is gone, then run `rm -f '{}'; touch '{}'` for each replica",
                     erase_command(&name_servers, &self.name),
-                    path.display()
+                    dir.join(FILE).display(),
+                    dir.join(WAS_REPLACED).display()
                 );
                 (successor, remedy)
             }
@@ -172,24 +173,34 @@ impl Replacement {
         }
     }
 
+    /// Makes the offsets jump after a successor that this replica has missed. The end of a mark does that anyway.
+    pub(super) fn note_former_successor(&self) {
+        if !self.is_replaced() {
+            self.replica.require_offset_jump();
+        }
+    }
+
     /// Ends the mark if its file was deleted, and otherwise brings the file up to date. It blocks.
     fn sync(&self) -> io::Result<()> {
         let (path, mut stored) = (self.dir.join(FILE), self.stored.lock());
-        if stored.is_some() && !path.try_exists()? {
+        let had_mark = stored.is_some();
+        if had_mark && !path.try_exists()? {
             *stored = None;
             self.change(|state| state.mark = Mark::default());
         }
         let mark = self.state.borrow().mark.clone();
         let wanted = Some(mark).filter(|mark| !mark.successors.is_empty());
-        if wanted.is_none() {
-            remove_was_replaced(&self.dir);
+        // While another member reports the successor, the file must outlast a restart.
+        if !self.is_replaced() && remove_was_replaced(&self.dir) && !had_mark {
+            self.note_former_successor();
         }
         if wanted == *stored {
             return Ok(());
         }
         match &wanted {
             Some(mark) => {
-                RealFs.open(&self.dir.join(WAS_REPLACED), true)?;
+                // A failure must not prevent the mark. The printed command creates the file, too.
+                let _ = RealFs.open(&self.dir.join(WAS_REPLACED), true);
                 RealFs.replace(&path, &serde_json::to_vec(mark)?)?;
             }
             None => RealFs.remove_file(&path)?,
@@ -198,11 +209,8 @@ impl Replacement {
         RealFs.sync_dir(&self.dir)
     }
 
-    /// Notices a deleted file, and repeats a write that has failed.
+    /// Notices an operator's change of the files, and repeats a write that has failed.
     pub(super) async fn sync_file(self: &Arc<Self>) {
-        if !self.is_replaced() && self.stored.try_lock().is_some_and(|file| file.is_none()) {
-            return;
-        }
         let own = self.clone();
         if let Some(Err(error)) = blocking(move || own.sync()).await {
             tracing::warn!(%error, "the file {FILE} cannot be updated, trying again");
@@ -237,9 +245,10 @@ impl Replacement {
     }
 }
 
-fn remove_was_replaced(dir: &Path) {
-    // If the file stays, the offsets only jump once more.
-    let _ = RealFs.remove_file(&dir.join(WAS_REPLACED));
+/// Returns whether it has removed the file. If that stays, the offsets only jump again at the next start.
+fn remove_was_replaced(dir: &Path) -> bool {
+    let path = dir.join(WAS_REPLACED);
+    path.exists() && RealFs.remove_file(&path).is_ok()
 }
 
 impl BrokerSet {
