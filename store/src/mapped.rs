@@ -64,6 +64,21 @@ pub fn make_resident(bytes: &[u8]) -> io::Result<()> {
     }
 }
 
+/// Reads the bytes from `offset` on that are in the page cache.
+///
+/// # Errors
+/// `WouldBlock` if the first one is not, and `Unsupported` on some file systems.
+pub(crate) fn read_without_waiting(file: &File, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+    let part = libc::iovec {
+        iov_base: buf.as_mut_ptr().cast(),
+        iov_len: buf.len(),
+    };
+    // SAFETY: The descriptor is open while `file` lives, and the one vector is `buf`, which is borrowed mutably.
+    let read =
+        unsafe { libc::preadv2(file.as_raw_fd(), &part, 1, offset as i64, libc::RWF_NOWAIT) };
+    usize::try_from(read).map_err(|_| io::Error::last_os_error())
+}
+
 /// Lets the kernel begin to write a range of a file to the disk. It makes nothing durable. Without a flag that waits, the call does not
 /// consume an error of the write-back, so the next fsync still reports it.
 pub fn start_write_back(file: &File, offset: u64, len: u64) {

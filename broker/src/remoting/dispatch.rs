@@ -57,7 +57,9 @@ impl Door {
             return self.deny(call, refusal);
         }
         self.audit_change(&call, &row.permission);
-        if row.answer == AnswerSize::Large && call.large.is_none() {
+        if row.answer == AnswerSize::Large {
+            // A request that starts again needs a thread that may block, too.
+            call.large = None;
             return self.run_in_turn(call, row.handler);
         }
         (row.handler)(self, call);

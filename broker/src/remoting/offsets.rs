@@ -25,7 +25,7 @@ use raftmq_store::OffsetCommit;
 use super::Door;
 use super::call::Call;
 use super::lines::reset_body;
-use super::reads::{with_lease, with_lease_or_as_slave};
+use super::reads::{with_disk, with_lease, with_lease_or_as_slave};
 use super::response::{self, Response};
 use super::slave_offsets::SLAVE_APPLIED;
 
@@ -36,9 +36,23 @@ pub fn query(door: &Arc<Door>, call: Call) {
         let (shared, deadline) = (door.clone(), call.deadline);
         door.offsets
             .after_commits(deadline, move |committed| match committed {
-                Ok(()) => with_lease_or_as_slave(&shared, call, |call, lease| {
-                    tell_offset(&shared, call, lease, &h)
-                }),
+                Ok(()) => {
+                    let (set, topic, id) = (&shared.set, &*h.topic, h.queue_id);
+                    // A new group needs the queue's first entry, and this may run in the task that applies the log.
+                    let needs_disk = set.state().offset(&h.consumer_group, topic, id).is_none()
+                        && set
+                            .cached_entries(topic, id, set.queue_range(topic, id).0, 1)
+                            .is_none();
+                    let respond = move |door: &Arc<Door>, call| {
+                        with_lease_or_as_slave(door, call, |call, lease| {
+                            tell_offset(door, call, lease, &h)
+                        })
+                    };
+                    match needs_disk {
+                        true => with_disk(&shared, call, respond),
+                        false => respond(&shared, call),
+                    }
+                }
                 Err(failure) => shared.failed(call, failure),
             });
     });

@@ -20,7 +20,7 @@ use raftmq_store::time_index::{self, Boundary};
 use raftmq_store::vfs::Space;
 use raftmq_store::{AppliedState, StoreError, housekeeping, key_query};
 
-use crate::environment::clock;
+use crate::environment::{blocking, clock};
 use crate::members::log_ranges;
 use crate::options::Member;
 use crate::repair::earlier_log::{self, FetchLimits, Fetched};
@@ -175,7 +175,19 @@ impl Replica {
         true
     }
 
-    /// Entries of a queue.
+    /// As [`Replica::read_queue`]. It returns `None` instead of waiting for the disk.
+    pub fn read_queue_cached(
+        &self,
+        topic: &str,
+        queue_id: i32,
+        from: i64,
+        max: usize,
+    ) -> Option<Vec<QueueEntry>> {
+        let queue = self.shared.store.queues.get(topic, queue_id);
+        queue.map_or(Some(Vec::new()), |queue| queue.read_cached(from, max))
+    }
+
+    /// Entries of a queue. If an async thread has to wait for the disk here, its other tasks move to another thread.
     ///
     /// # Errors
     /// I/O.
@@ -187,7 +199,9 @@ impl Replica {
         max: usize,
     ) -> Result<Vec<QueueEntry>, StoreError> {
         match self.shared.store.queues.get(topic, queue_id) {
-            Some(queue) => queue.read(from, max),
+            Some(queue) => queue
+                .read_cached(from, max)
+                .map_or_else(|| blocking::in_place(|| queue.read(from, max)), Ok),
             None => Ok(Vec::new()),
         }
     }

@@ -141,6 +141,7 @@ impl Segment {
         let at = at as usize;
         let slice = self.map()?.slice(at..at + len);
         if !resident {
+            let _call = crate::vfs::running_calls::RunningCall::begin();
             mapped::make_resident(&slice).map_err(failed)?;
         }
         Ok(slice)

@@ -20,7 +20,7 @@ use super::{ENTRY_LEN, file_end, file_of, position_of};
 use crate::error::{Result, StoreError};
 use crate::io_error::is_damage;
 use crate::stored::MAX_QUEUE_OFFSET;
-use crate::vfs::File;
+use crate::vfs::{File, page_cache};
 
 /// Unit for testing whether a file is readable, bytes: whole pages and whole entries.
 const PART: usize = 5 << 12;
@@ -420,6 +420,13 @@ impl ConsumeQueue {
         }
     }
 
+    /// As [`ConsumeQueue::read`], but it never waits for the disk. It returns `None` instead, and for any error.
+    pub fn read_cached(&self, from: i64, max: usize) -> Option<Vec<QueueEntry>> {
+        let (uid, limit) = (self.uid(), i64::try_from(max).unwrap_or(i64::MAX));
+        let read = page_cache::only(|| self.read_behind_gaps(uid, from.max(self.min()), limit));
+        read.ok().filter(|_| !self.is_gone() && self.uid() == uid)
+    }
+
     /// Up to `limit` entries from `from` on.
     pub(super) fn read_behind_gaps(
         &self,
@@ -473,7 +480,9 @@ impl ConsumeQueue {
             let mut bytes = vec![0; (stop - at) as usize * ENTRY_LEN];
             if let Err(error) = file.read_exact_at(&mut bytes, position_of(at)) {
                 let needed = position_of(at) + bytes.len() as u64;
-                if file.len().is_ok_and(|len| len < needed) {
+                if error.kind() != std::io::ErrorKind::WouldBlock
+                    && file.len().is_ok_and(|len| len < needed)
+                {
                     return Err(missing("the file is too short"));
                 }
                 return Err(StoreError::io(format!("read {}", self.name()), error));

@@ -66,33 +66,57 @@ impl QueueTable {
 }
 
 impl ConsumeQueue {
-    /// Raises `min`. Returns true when files may have become superfluous.
-    fn trim(&self, log_start: u64) -> Result<bool> {
-        let Some(_files) = self.own_files() else {
-            return Ok(false);
-        };
-        let (min, max) = (self.min(), self.max());
-        if min >= max || log_start <= self.first_position.load(Ordering::Acquire) {
-            return Ok(false);
-        }
-        let position = |offset: i64| -> Result<Option<u64>> {
-            let read = self.read_behind_gaps(self.uid(), offset, 1)?;
-            Ok(read.first().map(|e| e.physical_offset as u64))
-        };
-        let first = position(min)?.unwrap_or(log_start);
-        if first >= log_start {
-            self.first_position.store(first, Ordering::Release);
-            return Ok(false);
-        }
+    /// Returns the first offset whose message is not before `log_start`. `min` is before it.
+    fn first_kept(&self, (min, max): (i64, i64), log_start: u64) -> Result<i64> {
         let (mut low, mut high) = (min + 1, max);
         while low < high {
             let middle = low + (high - low) / 2;
-            if position(middle)?.is_some_and(|at| at < log_start) {
+            if self.position(middle)?.is_some_and(|at| at < log_start) {
                 low = middle + 1;
             } else {
                 high = middle;
             }
         }
+        Ok(low)
+    }
+
+    fn position(&self, offset: i64) -> Result<Option<u64>> {
+        let read = self.read_behind_gaps(self.uid(), offset, 1)?;
+        Ok(read.first().map(|e| e.physical_offset as u64))
+    }
+
+    /// Raises `min`. Returns true when files may have become superfluous.
+    fn trim(&self, log_start: u64) -> Result<bool> {
+        let untrimmed = || {
+            let (min, max) = (self.min(), self.max());
+            (min < max && log_start > self.first_position.load(Ordering::Acquire))
+                .then_some((min, max))
+        };
+        // Apply needs the lock. So a first search without it brings the pages into memory, and meets a read that hangs.
+        let Some(bounds) = untrimmed() else {
+            return Ok(false);
+        };
+        if self
+            .position(bounds.0)
+            .is_ok_and(|first| first < Some(log_start))
+        {
+            let _ = self.first_kept(bounds, log_start);
+        }
+        let (Some(_files), Some((min, max))) = (self.own_files(), untrimmed()) else {
+            return Ok(false);
+        };
+        let first = self.position(min)?.unwrap_or(log_start);
+        if first >= log_start {
+            self.first_position.store(first, Ordering::Release);
+            return Ok(false);
+        }
+        // With the same bounds, the search reads the same pages.
+        let max = if min == bounds.0 && self.position(bounds.1)? >= Some(log_start) {
+            max.min(bounds.1)
+        } else {
+            max
+        };
+        let mut low = self.first_kept((min, max), log_start)?;
         let gaps = &self.shared.gaps;
         low = gaps::behind(&gaps.of(&self.topic, self.id), low);
         self.raise_min(low);

@@ -1,8 +1,10 @@
 //! The interface to the file system. The store accesses files only through [`FileSystem`] and [`File`], so tests can
 //! replace them by disks that fail (`testing/`). [`RealFs`] is the real disk.
 
+pub(crate) mod page_cache;
 mod read_only;
 mod real;
+pub(crate) mod running_calls;
 
 pub use read_only::ReadOnlyFs;
 pub use real::RealFs;
@@ -10,6 +12,7 @@ pub use real::RealFs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -102,6 +105,10 @@ pub trait FileSystem: Send + Sync {
     fn sync_all(&self, dir: &Path) -> io::Result<()>;
     /// Total and free space of the file system that holds `dir`.
     fn space(&self, dir: &Path) -> io::Result<Space>;
+    /// The age of this process's oldest call that has not returned.
+    fn longest_running_call(&self) -> Duration {
+        Duration::ZERO
+    }
 
     /// Creates `dir` and makes its name durable.
     fn make_dir(&self, dir: &Path) -> io::Result<()> {

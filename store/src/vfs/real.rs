@@ -5,11 +5,13 @@ use std::io::{self, IoSlice};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use raftmq_remoting::open_files::with_room;
 
-use super::{File, FileSystem, Space};
+use super::running_calls::{self, RunningCall};
+use super::{File, FileSystem, Space, page_cache};
 use crate::mapped;
 
 /// Buffers for one `pwritev`; the kernel's limit is 1 024.
@@ -25,6 +27,10 @@ struct RealFile {
 
 impl FileSystem for RealFs {
     fn open(&self, path: &Path, create: bool) -> io::Result<Arc<dyn File>> {
+        if page_cache::is_required() {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        let _call = RunningCall::begin();
         let mut options = fs::OpenOptions::new();
         options
             .read(true)
@@ -36,6 +42,7 @@ impl FileSystem for RealFs {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
+        let _call = RunningCall::begin();
         let mut names = Vec::new();
         for entry in with_room(|| fs::read_dir(dir))? {
             if let Some(name) = entry?.file_name().to_str() {
@@ -47,26 +54,32 @@ impl FileSystem for RealFs {
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
+        let _call = RunningCall::begin();
         fs::create_dir_all(dir)
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
+        let _call = RunningCall::begin_bulk();
         fs::remove_file(path)
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        let _call = RunningCall::begin_bulk();
         with_room(|| fs::remove_dir_all(path))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let _call = RunningCall::begin();
         fs::rename(from, to)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        let _call = RunningCall::begin();
         with_room(|| fs::File::open(dir))?.sync_all()
     }
 
     fn try_exists(&self, path: &Path) -> io::Result<bool> {
+        let _call = RunningCall::begin();
         match path.try_exists() {
             Err(e) if e.kind() == io::ErrorKind::NotADirectory => Ok(false),
             found => found,
@@ -74,14 +87,21 @@ impl FileSystem for RealFs {
     }
 
     fn exists(&self, path: &Path) -> bool {
+        let _call = RunningCall::begin();
         path.exists()
     }
 
     fn sync_all(&self, dir: &Path) -> io::Result<()> {
+        let _call = RunningCall::begin_bulk();
         Ok(rustix::fs::syncfs(&with_room(|| fs::File::open(dir))?)?)
     }
 
+    fn longest_running_call(&self) -> Duration {
+        running_calls::longest()
+    }
+
     fn space(&self, dir: &Path) -> io::Result<Space> {
+        let _call = RunningCall::begin();
         let stat = rustix::fs::statvfs(dir)?;
         // Blocks that are reserved for root count as used, as in `df`.
         let used = stat.f_blocks.saturating_sub(stat.f_bfree);
@@ -94,10 +114,15 @@ impl FileSystem for RealFs {
 
 impl File for RealFile {
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        if page_cache::is_required() {
+            return page_cache::read_exact_at(&self.file, buf, offset);
+        }
+        let _call = RunningCall::begin();
         self.file.read_exact_at(buf, offset)
     }
 
     fn write_all_vectored_at(&self, bufs: &[Bytes], mut offset: u64) -> io::Result<()> {
+        let _call = RunningCall::begin();
         for group in bufs.chunks(MAX_IOVECS) {
             let total: usize = group.iter().map(Bytes::len).sum();
             let slices: Vec<IoSlice<'_>> = group.iter().map(|b| IoSlice::new(b)).collect();
@@ -121,14 +146,17 @@ impl File for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        let _call = RunningCall::begin();
         self.file.sync_data()
     }
 
     fn start_write_back(&self, offset: u64, len: u64) {
+        let _call = RunningCall::begin();
         crate::mapped::start_write_back(&self.file, offset, len);
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
+        let _call = RunningCall::begin_bulk();
         match rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::empty(), 0, len) {
             Ok(()) => Ok(()),
             // File systems without fallocate: only the length is set.
@@ -144,6 +172,7 @@ impl File for RealFile {
     }
 
     fn zero_range(&self, offset: u64, len: u64) -> io::Result<()> {
+        let _call = RunningCall::begin_bulk();
         use rustix::fs::FallocateFlags;
         let flags = FallocateFlags::ZERO_RANGE | FallocateFlags::KEEP_SIZE;
         Ok(rustix::fs::fallocate(&self.file, flags, offset, len)?)
@@ -154,6 +183,7 @@ impl File for RealFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
+        let _call = RunningCall::begin();
         self.file.set_len(len)
     }
 

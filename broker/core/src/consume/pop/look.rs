@@ -403,7 +403,10 @@ impl QueueReader<'_> {
 
     /// Whether the message at an offset is in the newest part of the log.
     fn is_hot(&self, offset: i64) -> bool {
-        let entry = self.set.local_entry(self.topic, self.queue_id, offset);
+        let entries = self
+            .set
+            .cached_entries(self.topic, self.queue_id, offset, 1);
+        let entry = entries.and_then(|entries| entries.local()?.pop());
         entry.is_some_and(|entry| self.set.replica.is_hot(entry.physical_offset))
     }
 
@@ -466,7 +469,12 @@ impl QueueReader<'_> {
             true => self.count.min(PLACES as usize),
             false => MAX_FILTERED_ENTRIES,
         };
-        let entries = set.queue_entries(topic, queue, scan.next, examined);
+        let entries = match self.disk {
+            true => set.queue_entries(topic, queue, scan.next, examined),
+            false => Ok(set
+                .cached_entries(topic, queue, scan.next, examined)
+                .ok_or(OnDisk)?),
+        };
         let scanned = entries.map_err(Interruption::Failed).and_then(|entries| {
             // If the queue has just been trimmed, the next round reads the bucket.
             let entries = entries.local().unwrap_or_default();

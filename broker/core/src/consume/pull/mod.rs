@@ -228,7 +228,12 @@ impl Pulls {
                         Err(e) => requester.answer(Err(not_read(&pull, &e))),
                     }
                 };
-                if let Err((_, requester)) = self.set.cold_reads.run((pull, requester), work) {
+                let queue = (pull.topic.to_string(), pull.queue_id);
+                if let Err((_, requester)) =
+                    self.set
+                        .cold_reads
+                        .run_in_queue(queue, (pull, requester), work)
+                {
                     let remark = "[OVERLOAD]too many pulls read from disk, start flow control";
                     requester.answer(Err(Refusal::new(Reason::Busy, remark).into()));
                 }

@@ -188,7 +188,12 @@ impl Pulls {
         } else {
             MAX_FILTERED_ENTRIES
         };
-        let entries = match set.queue_entries(&pull.topic, pull.queue_id, offset, examined)? {
+        let entries = match set.cached_entries(&pull.topic, pull.queue_id, offset, examined) {
+            Some(entries) => entries,
+            None if from == ReadFrom::Memory => return Ok(ReadOutcome::OnDisk),
+            None => set.queue_entries(&pull.topic, pull.queue_id, offset, examined)?,
+        };
+        let entries = match entries {
             Entries::Local(entries) => entries,
             Entries::InBucket => return Ok(ReadOutcome::InBucket),
             Entries::AtMember => return Ok(ReadOutcome::AtMember),

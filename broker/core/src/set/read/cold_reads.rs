@@ -2,13 +2,18 @@
 //!
 //! So a set whose disk hangs takes few threads from the other sets of its process: these, and one for each of its long-lived tasks.
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 /// Blocking reads at once: enough to keep a disk busy.
 const MAX_RUNNING: usize = 16;
+
+/// Those of one queue. Consumers repeat a read that hangs, and would otherwise take every thread.
+const MAX_RUNNING_IN_QUEUE: usize = 4;
 
 /// Reads that may wait for a thread. Each belongs to one client's request.
 const MAX_WAITING: usize = 4_096;
@@ -17,6 +22,7 @@ const MAX_WAITING: usize = 4_096;
 pub struct ColdReads {
     places: Arc<Semaphore>,
     running: Arc<Semaphore>,
+    by_queue: Mutex<HashMap<(String, i32), Weak<Semaphore>>>,
     runtime: Handle,
 }
 
@@ -25,6 +31,7 @@ impl ColdReads {
         Self {
             places: Arc::new(Semaphore::new(MAX_RUNNING + MAX_WAITING)),
             running: Arc::new(Semaphore::new(MAX_RUNNING)),
+            by_queue: Mutex::default(),
             runtime,
         }
     }
@@ -46,6 +53,44 @@ impl ColdReads {
         };
         self.start(place, Box::new(move || work(item)));
         Ok(())
+    }
+
+    /// As [`Self::run`], for a read of one queue.
+    pub fn run_in_queue<T: Send + 'static>(
+        &self,
+        queue: (String, i32),
+        item: T,
+        work: impl FnOnce(T) + Send + 'static,
+    ) -> Result<(), T> {
+        let Ok(place) = self.places.clone().try_acquire_owned() else {
+            return Err(item);
+        };
+        let (of_queue, running) = (self.limit_of(queue), self.running.clone());
+        self.runtime.spawn(async move {
+            let permits = (
+                place,
+                of_queue.acquire_owned().await,
+                running.acquire_owned().await,
+            );
+            tokio::task::spawn_blocking(move || {
+                work(item);
+                drop(permits);
+            });
+        });
+        Ok(())
+    }
+
+    fn limit_of(&self, queue: (String, i32)) -> Arc<Semaphore> {
+        let mut all = self.by_queue.lock();
+        if all.len() >= 2 * MAX_WAITING {
+            all.retain(|_, limit| limit.strong_count() > 0);
+        }
+        let known = all.entry(queue).or_default();
+        let limit = known
+            .upgrade()
+            .unwrap_or_else(|| Arc::new(Semaphore::new(MAX_RUNNING_IN_QUEUE)));
+        *known = Arc::downgrade(&limit);
+        limit
     }
 
     /// Not generic, so that its three tasks are compiled once.

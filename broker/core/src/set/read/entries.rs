@@ -41,18 +41,42 @@ impl BrokerSet {
         count: usize,
     ) -> Result<Entries, StoreError> {
         let entries = self.replica.read_queue(topic, queue_id, offset, count)?;
+        Ok(self.located(topic, queue_id, offset, entries))
+    }
+
+    /// As [`Self::queue_entries`]. It returns `None` instead of waiting for the disk.
+    pub fn cached_entries(
+        &self,
+        topic: &str,
+        queue_id: i32,
+        offset: i64,
+        count: usize,
+    ) -> Option<Entries> {
+        let entries = self
+            .replica
+            .read_queue_cached(topic, queue_id, offset, count)?;
+        Some(self.located(topic, queue_id, offset, entries))
+    }
+
+    fn located(
+        &self,
+        topic: &str,
+        queue_id: i32,
+        offset: i64,
+        entries: Vec<QueueEntry>,
+    ) -> Entries {
         if entries
             .first()
             .is_some_and(|first| first.queue_offset <= offset)
         {
-            return Ok(Entries::Local(entries));
+            return Entries::Local(entries);
         }
         // The offset is located after the read, because the queue may be trimmed at any time.
-        Ok(match expiring::locate(self, topic, queue_id, offset) {
+        match expiring::locate(self, topic, queue_id, offset) {
             Location::Bucket => Entries::InBucket,
             Location::Member => Entries::AtMember,
             Location::Local | Location::Expired => Entries::Local(entries),
-        })
+        }
     }
 
     /// The entry of the first message at or after `offset`. `None`: there is none, it is not in this replica's log, or the read failed.
