@@ -16,6 +16,8 @@ mod controllers;
 mod elect_master;
 #[path = "processes/external_address.rs"]
 mod external_address;
+#[path = "processes/hanging_disks.rs"]
+mod hanging_disks;
 #[path = "processes/late_changes.rs"]
 mod late_changes;
 #[path = "processes/lost_retries.rs"]

@@ -93,6 +93,31 @@ tests:
               summary: "the copy of broker-a at the second site is at least 240 s old"
               runbook: docs/second-site.md#monitor-the-standby
 
+  # Two replicas report one sick leader. The deposed leader of another set raises no alert.
+  - interval: 1m
+    input_series:
+      - {series: 'raftmq_raft_replica_sick{cluster="C",node_id="a",instance="1",replica="n0",reason="it hangs"}', values: "1x5"}
+      - {series: 'raftmq_raft_replica_sick{cluster="C",node_id="a",instance="2",replica="n0",reason="it hangs"}', values: "1x5"}
+      - {series: 'raftmq_raft_uncommitted_seconds{cluster="C",node_id="a"}', values: "9x5"}
+      - {series: 'raftmq_raft_serving{cluster="C",node_id="a"}', values: "1x5"}
+      - {series: 'raftmq_raft_uncommitted_seconds{cluster="C",node_id="b"}', values: "9x5"}
+      - {series: 'raftmq_raft_serving{cluster="C",node_id="b"}', values: "0x5"}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: RaftMQSickMachine
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: C, node_id: a, replica: n0, reason: it hangs}
+            exp_annotations:
+              summary: "n0 of a is sick: it hangs"
+              runbook: docs/members.md#a-sick-machine
+      - eval_time: 3m
+        alertname: RaftMQNoCommit
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: C, node_id: a}
+            exp_annotations:
+              summary: "a has a leader, but has committed nothing for 9 s"
+              runbook: docs/members.md#a-sick-machine
+
   # A group loses messages in two sets. One replica has restarted and knows only a part. Later the brokers forget the loss.
   - interval: 1m
     input_series:

@@ -65,6 +65,22 @@ groups:
           summary: "{{ $labels.replica }} of {{ $labels.node_id }} is {{ $value | humanize }} ms behind its leader"
           runbook: docs/troubleshooting.md#a-replica-lags
 
+      - alert: RaftMQSickMachine
+        expr: max by (cluster, node_id, replica, reason) (raftmq_raft_replica_sick) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.replica }} of {{ $labels.node_id }} is sick: {{ $labels.reason }}"
+          runbook: docs/members.md#a-sick-machine
+
+      # A deposed leader does not serve, and may keep its uncommitted entries.
+      - alert: RaftMQNoCommit
+        expr: max by (cluster, node_id) (raftmq_raft_uncommitted_seconds >= 5 and raftmq_raft_serving == 1)
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.node_id }} has a leader, but has committed nothing for {{ $value | humanize }} s"
+          runbook: docs/members.md#a-sick-machine
+
       - alert: RaftMQEvenVoters
         expr: |
           max by (cluster, node_id) (raftmq_raft_voters)

@@ -21,6 +21,7 @@ use raftmq_store::commitlog::damage::Damage;
 use raftmq_store::vfs::{FileSystem, is_present};
 
 use crate::environment::{blocking, clock};
+use crate::health::Health;
 use crate::log::pending_jump::PendingJump;
 use crate::log::types::{LogId, Vote};
 use crate::log::vote::decode_vote;
@@ -56,6 +57,8 @@ pub struct Eligibility {
     found_lost_end: bool,
     /// Whether queue offsets jump before this replica serves, or a candidate that gets its vote.
     pub jump: Arc<PendingJump>,
+    /// A sick replica votes, and leads only while no other voter can.
+    pub health: Arc<Health>,
 }
 
 #[derive(Default)]
@@ -124,6 +127,7 @@ impl Eligibility {
             lost_ranges: Mutex::default(),
             found_lost_end,
             jump,
+            health: Arc::default(),
             quarantine: Mutex::new(Quarantine {
                 lost_end,
                 ..Quarantine::default()

@@ -5,7 +5,7 @@
 //! requests.
 //!
 //! Folders import downwards only: `replica`, `service`, `repair`, `members`, `shared.rs`, `wire`, `eligibility.rs`,
-//! `log`, `lease` and `agreed_time`, `identity.rs` and `error.rs`, `options.rs`, `environment`. `rescue` is for tools
+//! `log`, `health`, `lease` and `agreed_time`, `identity.rs` and `error.rs`, `options.rs`, `environment`. `rescue` is for tools
 //! that are no replica, and [`witness`] is the voter without a log.
 //!
 //! [`Replica::open`] returns a boxed future, and so does the broker's `Service::start`. The code of an `async fn` is
@@ -17,6 +17,7 @@ mod agreed_time;
 mod eligibility;
 pub mod environment;
 mod error;
+mod health;
 mod identity;
 mod lease;
 mod log;
@@ -39,6 +40,7 @@ pub use error::{ChangeError, ProposeError, RaftError};
 pub use log::applied::Observer;
 pub use log::proposal::{ForeignMessages, Proposal, Short, Stored};
 pub use log::role::{HandOver, Role};
+pub use members::leader_policy::TransferMotive;
 pub use members::log_ranges::MemberLog;
 pub use members::promises::SETTINGS_NAMESPACE;
 pub use members::status::{ReplicaRole, ReplicaStatus, SetStatus};

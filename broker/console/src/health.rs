@@ -1,9 +1,11 @@
 //! The findings about the cluster's health as the first page shows them, and what one more failure would cost.
 
+use std::collections::BTreeMap;
+
 use raftmq_broker_core::admin::replica::ReplicaFacts;
 use raftmq_broker_core::admin::views::values::Text;
 use raftmq_client::admin::health::{self, Finding, Level, SetState, StoreState, spare_voters};
-use raftmq_remoting::body::TieredStatus;
+use raftmq_remoting::body::{Sickness, TieredStatus};
 
 use super::asked::MissingSet;
 use super::cluster::{Told, Trouble};
@@ -41,6 +43,15 @@ fn state(set: &Told) -> SetState<'_> {
         status: &set.status,
         stores: stores.collect(),
     }
+}
+
+fn sickness(set: &Told) -> BTreeMap<u64, Sickness> {
+    let replicas = set.status.replicas.iter().zip(&set.facts);
+    replicas
+        .filter_map(|(one, facts)| {
+            Some((one.node_id, Sickness::from_table(&facts.value()?.sickness)))
+        })
+        .collect()
 }
 
 fn trouble(mut finding: Finding) -> Trouble {
@@ -109,7 +120,10 @@ pub fn verdict(sets: &[Told], missing: &[MissingSet]) -> Verdict {
         .iter()
         .map(|one| health::unavailable(&one.set, &one.why));
     let mut findings = Vec::from_iter(unavailable);
-    findings.extend(health::judge(&Vec::from_iter(sets.iter().map(state))));
+    findings.extend(health::judge_with_sickness(
+        &Vec::from_iter(sets.iter().map(state)),
+        &Vec::from_iter(sets.iter().map(sickness)),
+    ));
     findings.retain(Finding::is_wrong);
     // A machine's problem is the cause of its sets' problems.
     findings.sort_by_key(|one| (one.status != Level::Fail, one.machine.is_none()));

@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -37,6 +37,12 @@ const PONG: Duration = Duration::from_secs(20);
 /// A process that has heard no leader for so long beyond `waitingRoomMs` disconnects its clients.
 const LEADERLESS_LIMIT: Duration = Duration::from_secs(3);
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// After a GOAWAY, calls get so long to finish, which exceeds a long poll. A telemetry stream never ends by itself.
+const GOAWAY_GRACE: Duration = Duration::from_secs(35);
+/// An election, or a verdict that is out of date, must not move clients.
+const GOAWAY_AFTER: Duration = Duration::from_secs(5);
+/// A client may return to the same replica. It gets another GOAWAY after so long.
+const GOAWAY_AGAIN: Duration = Duration::from_secs(30);
 
 /// Serves connections until `stop`. Then clients are told to use another replica, and running calls are finished.
 pub async fn run(
@@ -47,16 +53,19 @@ pub async fn run(
     let calls = Calls::new(&door);
     let mut served = JoinSet::new();
     let mut cut_off = pin!(wait_until_cut_off(&door));
+    let go_away = watch::Sender::new(());
+    let mut send_away = pin!(send_clients_away(&door, &go_away));
     loop {
         tokio::select! {
             next = connections.recv() => match next {
                 Some(connection) => {
                     let calls = calls.of(connection.from.clone());
-                    served.spawn(serve(connection, calls, door.closing.subscribe()));
+                    served.spawn(serve(connection, calls, door.closing.subscribe(), go_away.subscribe()));
                 }
                 None => break,
             },
             Some(_) = served.join_next() => {}
+            () = &mut send_away => {}
             // The other replicas may have a leader, and only the end of its connection moves a client there.
             () = &mut cut_off => {
                 served.abort_all();
@@ -67,6 +76,27 @@ pub async fn run(
     }
     door.closing.send_replace(true);
     while served.join_next().await.is_some() {}
+}
+
+/// Makes the clients reconnect when this set's replica is drained, and repeatedly while it is sick or has no leader. It never returns.
+async fn send_clients_away(door: &GrpcDoor, go_away: &watch::Sender<()>) {
+    let replica = &door.set.replica;
+    let mut due = Some(Instant::now() + GOAWAY_AFTER);
+    loop {
+        tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
+        let (role, now) = (replica.role(), Instant::now());
+        let is_cut_off = !replica.hears_leader() && role.voters.len() > 1;
+        if !is_cut_off && !replica.avoided_addrs().contains(&door.set.client_addr) {
+            due = Some(now + GOAWAY_AFTER);
+        } else if due.is_some_and(|due| now >= due) {
+            go_away.send_replace(());
+            let is_sick = replica
+                .sick_members()
+                .iter()
+                .any(|(member, _)| member.node_id == role.me.node_id);
+            due = (is_cut_off || is_sick).then_some(now + GOAWAY_AGAIN);
+        }
+    }
 }
 
 /// All sets of the process count, because a connection carries calls for each of them.
@@ -84,7 +114,12 @@ async fn wait_until_cut_off(own: &GrpcDoor) {
     }
 }
 
-async fn serve(connection: GrpcConnection, calls: Calls, mut closing: watch::Receiver<bool>) {
+async fn serve(
+    connection: GrpcConnection,
+    calls: Calls,
+    mut closing: watch::Receiver<bool>,
+    mut go_away: watch::Receiver<()>,
+) {
     let begun = BegunCalls::default();
     let mut http = http2::Builder::new(begun.clone());
     http.timer(TokioTimer::new())
@@ -98,12 +133,23 @@ async fn serve(connection: GrpcConnection, calls: Calls, mut closing: watch::Rec
         .keep_alive_timeout(PONG);
     let io = TokioIo::new(BatchedWrites::new(connection));
     let mut connection = pin!(http.serve_connection(io, calls));
-    let mut closes = pin!(closing.wait_for(|closing| *closing));
-    let (mut running, mut is_closing) = (FuturesUnordered::new(), false);
+    let mut closes = pin!(async {
+        tokio::select! {
+            _ = closing.wait_for(|closing| *closing) => {}
+            Ok(()) = go_away.changed() => {}
+        }
+    });
+    let (mut running, mut grace) = (FuturesUnordered::new(), None);
     let ended = poll_fn(|cx| {
-        if !is_closing && closes.as_mut().poll(cx).is_ready() {
-            is_closing = true;
+        if grace.is_none() && closes.as_mut().poll(cx).is_ready() {
+            grace = Some(Box::pin(tokio::time::sleep(GOAWAY_GRACE)));
             connection.as_mut().graceful_shutdown();
+        }
+        if grace
+            .as_mut()
+            .is_some_and(|grace| grace.as_mut().poll(cx).is_ready())
+        {
+            return Poll::Ready(Ok(()));
         }
         // Calls that have their answers come first, so that the connection writes these now.
         while let Poll::Ready(Some(())) = running.poll_next_unpin(cx) {}

@@ -215,8 +215,8 @@ impl GrpcDoor {
         })
     }
 
-    /// The replicas of a set without those that may be cut off from its leader: this process's own, or the ones that it does not
-    /// hear as the leader. A client stays with an address that accepts its connection, and Java's chooses one at random.
+    /// The replicas of a set without those that are sick, drained, or cut off from its leader.
+    /// A client stays with an address that accepts its connection, and Java's chooses one at random.
     fn connected_replicas(&self, data: &BrokerData) -> Option<BrokerData> {
         let sibling = self.siblings.get(&data.broker_name);
         let set = sibling.as_ref().map_or(&self.set, |sibling| &sibling.set);
@@ -231,21 +231,28 @@ impl GrpcDoor {
         };
         let has_others = role.voters.len() > 1 && !role.has_former_members();
         let mut addrs = Vec::from_iter(data.broker_addrs.values().cloned());
-        if is_cut_off && has_others {
-            // The name servers in its reach may know no other member.
+        let add_members = |addrs: &mut Vec<String>| {
             for member in role.members_without_standbys() {
                 if !addrs.contains(&member.client_addr) {
                     addrs.push(member.client_addr.clone());
                 }
             }
+        };
+        if is_cut_off && has_others {
+            // The name servers in its reach may know no other member.
+            add_members(&mut addrs);
             // A leader may have its lease again in a moment, and a standby may be promoted.
-            match role.serving || role.me.standby {
+            match role.serving && !set.replica.has_hanging_disk() || role.me.standby {
                 true => addrs.sort_by_key(|addr| *addr == set.client_addr),
                 false => addrs.retain(|addr| *addr != set.client_addr),
             }
         } else {
-            let silent = set.replica.silent_members(CUT_OFF_AFTER);
-            addrs.retain(|addr| !silent.contains(addr));
+            let avoided = set.replica.avoided_addrs();
+            // The name servers in reach of a sick machine may know no other member.
+            if avoided.contains(&set.client_addr) {
+                add_members(&mut addrs);
+            }
+            addrs.retain(|addr| !avoided.contains(addr));
         }
         (!addrs.is_empty()).then(|| BrokerData {
             broker_addrs: (0..).zip(addrs).collect(),

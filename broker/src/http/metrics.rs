@@ -1,6 +1,7 @@
 //! `/metrics`: the counters, and gauges that are computed at every scrape.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use metrics::with_local_recorder;
 use raftmq_broker_core::set::blocking;
@@ -17,8 +18,8 @@ pub async fn render(services: &Arc<Services>) -> Option<String> {
     let exporter = services.set.stats.exporter.as_ref()?;
     let _one_at_a_time = exporter.scraping.lock().await;
     let status = services.set.status.get(&services.set).await;
-    let (shared, counters) = (services.clone(), exporter.clone());
-    let gauges = blocking(move || {
+    let (shared, counters, own_status) = (services.clone(), exporter.clone(), status.clone());
+    let all_gauges = move || {
         let set = &shared.set;
         let gauges = recorder(&set.config());
         let mut backlogs = String::new();
@@ -35,10 +36,26 @@ pub async fn render(services: &Arc<Services>) -> Option<String> {
             tiered_gauges::observe(&shared);
         });
         counters.render() + &gauges.handle().render() + &backlogs
-    });
+    };
+    // Most gauges may read the disk. The others must still say that it hangs.
+    let gauges = tokio::select! {
+        biased;
+        () = until_disk_hangs(services) => {
+            let gauges = recorder(&services.set.config());
+            with_local_recorder(&gauges, || raft_gauges::observe(&services.set, &own_status));
+            exporter.render() + &gauges.handle().render()
+        }
+        gauges = async { blocking(all_gauges).await } => gauges?,
+    };
     let (config, stats) = (services.set.config(), &services.set.stats);
     let sends = histogram(&config, "raftmq_send_seconds", &stats.put_latency);
     let reads = histogram(&config, "raftmq_read_seconds", &stats.get_latency);
     drop(config);
-    Some(sends + &reads + &gauges.await?)
+    Some(sends + &reads + &gauges)
+}
+
+async fn until_disk_hangs(services: &Services) {
+    while !services.set.replica.has_hanging_disk() {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
 }

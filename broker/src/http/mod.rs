@@ -139,6 +139,7 @@ async fn respond(overview: &Overview, request: &Request<Incoming>) -> Response<F
                 }
             };
         }
+        "/healthz" if request.uri().query() == Some("sick=fail") => overview.wants_clients().await,
         "/healthz" => overview.alive().await,
         "/readyz" => {
             let excuse_leaderless = request.uri().query() == Some("leaderless=ok");

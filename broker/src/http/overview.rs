@@ -69,6 +69,25 @@ impl Overview {
         Health { good, reasons }
     }
 
+    /// As [`Self::alive`], but it also fails while the process is sick and leads no set. So one process always passes.
+    pub async fn wants_clients(&self) -> Health {
+        let (mut health, (running, _)) = (self.alive().await, self.all());
+        let is_avoided = |one: &Arc<Services>| {
+            let (replica, addr) = (&one.set.replica, &one.set.client_addr);
+            replica.avoided_addrs().contains(addr)
+                && replica
+                    .sick_members()
+                    .iter()
+                    .any(|(member, _)| member.client_addr == *addr)
+        };
+        if running.iter().any(is_avoided) && !running.iter().any(|one| one.set.replica.is_serving())
+        {
+            health.good = false;
+            health.reasons.push("this machine is sick".to_owned());
+        }
+        health
+    }
+
     /// Whether every set can serve clients. A new set whose other founders are not there does not count beside one that is
     /// founded: Kubernetes waits until this process is ready before it gives the others the settings that found the set.
     ///

@@ -15,6 +15,11 @@ pub fn observe(set: &BrokerSet, status: &SetStatus) {
     gauge!("raftmq_raft_serving").set(flag(set.replica.is_serving()));
     gauge!("raftmq_raft_has_leader").set(flag(status.leader.is_some()));
     gauge!("raftmq_raft_voters").set(role.voters_with_witness().len() as f64);
+    gauge!("raftmq_raft_uncommitted_seconds").set(set.replica.uncommitted_age().as_secs_f64());
+    gauge!("raftmq_async_lost_messages").set(set.replica.lost_async_messages() as f64);
+    for (member, why) in set.replica.sick_members() {
+        gauge!("raftmq_raft_replica_sick", "replica" => member.name, "reason" => why).set(1.0);
+    }
     let own = status
         .replicas
         .iter()

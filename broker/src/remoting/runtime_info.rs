@@ -78,6 +78,9 @@ fn runtime_table(door: &Door) -> Vec<(String, String)> {
     if door.set.replica.witness_has_shared_address() {
         put("witnessAddressIsShared", true.to_string());
     }
+    for (key, value) in runtime::sickness(&door.set).to_table() {
+        put(&key, value);
+    }
     put("diskFull", told.is_full.to_string());
     // GET_BROKER_CONFIG does not show whether a value comes from the file. A tool needs that to undo its change.
     let mut overridden = Config::LIVE.to_vec();

@@ -346,6 +346,9 @@ async fn serve(
         )),
         spawn(raftmq_tiered::run(set.tiered.clone())),
         spawn(disk::watch(set.clone())),
+        spawn(raftmq_broker_core::set::health::watch_client_threads(
+            set.clone(),
+        )),
         spawn(duplicates::run(set.clone(), shared.recent_sends_budget)),
         spawn(system_topics::run(set.clone())),
         spawn(

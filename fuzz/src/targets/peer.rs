@@ -71,6 +71,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let length = record.len() as u32;
     record[..4].copy_from_slice(&length.to_be_bytes());
     let request = pb::AppendRequest {
+        health: Some(pb::HealthVerdict::default()),
         vote: Some(pb::Vote {
             term: 2,
             node_id: 1,
@@ -88,6 +89,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     };
     let conflict = pb::append_response::Result::Conflict(pb::LogId { term: 2, index: 9 });
     let response = pb::AppendResponse {
+        health: Some(pb::HealthReport::default()),
         result: Some(conflict),
         hint: Some(pb::ConflictHint {
             log_ids: vec![

@@ -50,7 +50,8 @@ pub struct Run {
     pub events: Vec<Event>,
     /// It has every set.
     pub leader_changes: Vec<(String, usize)>,
-    pub check_passes: bool,
+    /// The output of `mqadmin check`, unless it has passed.
+    pub failed_check: Option<String>,
 }
 
 pub struct Report {
@@ -96,10 +97,20 @@ pub fn check(run: &Run) -> Report {
         longest_pause_ms = longest_pause_ms.max(pause_ms);
         most_changes = most_changes.max(*changes);
     }
-    match (run.fault.check_must_pass(), run.check_passes) {
+    match (run.fault.check_must_pass(), run.failed_check.is_none()) {
         (Some(false), true) => findings.push("unreported: mqadmin check passes".to_owned()),
         (Some(true), false) => findings.push("false-alarm: mqadmin check fails".to_owned()),
         _ => {}
+    }
+    let sick = run
+        .failed_check
+        .iter()
+        .flat_map(|output| output.lines())
+        .filter(|line| line.contains(" is sick: "));
+    let (right, wrong): (Vec<&str>, Vec<&str>) = sick.partition(|line| line.contains(" n0 of "));
+    findings.extend(wrong.iter().map(|line| format!("false-alarm: {line}")));
+    if run.fault.makes_sick() && right.is_empty() {
+        findings.push("unnamed: mqadmin check does not call n0 sick".to_owned());
     }
     let valid = if counts.values().map(|(healthy, _)| *healthy).min() < Some(MIN_HEALTHY) {
         findings = vec!["not-covered: a client was too slow even before the fault".to_owned()];
@@ -154,7 +165,7 @@ mod tests {
             sick: 80_000..100_000,
             events: Vec::new(),
             leader_changes: vec![("a".into(), 2), ("b".into(), 0)],
-            check_passes: false,
+            failed_check: Some(String::new()),
         };
         for ms in (0..100_000).step_by(200) {
             for (client, kind) in [
@@ -222,12 +233,28 @@ mod tests {
             invalid("unstable: b has 3 leader changes")
         );
         assert_eq!(
-            judge(|run| run.check_passes = true),
+            judge(|run| run.failed_check = None),
             invalid("unreported: mqadmin check passes")
         );
         assert_eq!(
             judge(|run| run.fault = LastingFault::None),
             invalid("unstable: a has 2 leader changes; false-alarm: mqadmin check fails")
+        );
+    }
+
+    #[test]
+    fn the_check_must_name_the_sick_machine() {
+        let with = |line: &str| {
+            judge(|run| {
+                (run.fault, run.failed_check) = (LastingFault::PacketLoss, Some(line.into()))
+            })
+        };
+        assert_eq!(with("WARN n0 of a is sick: x").0, Valid::True);
+        assert_eq!(
+            with("WARN n1 of a is sick: x"),
+            invalid(
+                "false-alarm: WARN n1 of a is sick: x; unnamed: mqadmin check does not call n0 sick"
+            )
         );
     }
 

@@ -78,6 +78,14 @@ impl LastingFault {
         (self != Self::Flapping).then_some(self == Self::None)
     }
 
+    /// Whether the machine keeps responding, and is worse than both of its peers.
+    pub(super) fn makes_sick(self) -> bool {
+        !matches!(
+            self,
+            Self::None | Self::Flapping | Self::CutLink | Self::Frozen
+        )
+    }
+
     pub(super) async fn prepare(self, cluster: &FaultyCluster) -> Result<(), TestbedError> {
         if self != Self::ReadHangs {
             return Ok(());

@@ -45,9 +45,16 @@ pub async fn run(
             sick = measure => sick,
             never = count_leader_changes(cluster, &mut leader_changes) => never,
         };
-        (sick, cluster.mqadmin("check").await.is_ok())
+        (
+            sick,
+            cluster
+                .mqadmin("check")
+                .await
+                .err()
+                .map(|error| error.to_string()),
+        )
     };
-    let (sick, check_passes) = tokio::select! {
+    let (sick, failed_check) = tokio::select! {
         observed = observe => observed,
         Err(error) = fault.apply(cluster, disk) => return Err(error),
     };
@@ -61,7 +68,7 @@ pub async fn run(
         sick,
         events: clients.events()?,
         leader_changes,
-        check_passes,
+        failed_check,
     }))
 }
 

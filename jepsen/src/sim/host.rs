@@ -361,6 +361,12 @@ impl Host {
         self.process.is_some()
     }
 
+    /// Makes the caller read this process's clock instead of the real one, until the guard is dropped.
+    #[cfg(test)]
+    pub fn enter(&self) -> Option<tokio::runtime::EnterGuard<'_>> {
+        Some(self.process.as_ref()?.runtime.enter())
+    }
+
     /// The replica of a set, when its process runs.
     pub fn replica(&self, set: usize) -> Option<&Replica> {
         self.process.as_ref()?.replicas.get(set)

@@ -119,6 +119,8 @@ struct LinkQuality {
     slow: Micros,
     /// Lost packets of a thousand.
     loss: u64,
+    /// A larger packet stops its call, as if the path had a smaller MTU.
+    max_bytes: Option<usize>,
 }
 
 struct NetworkState {
@@ -252,6 +254,12 @@ impl Net {
         let mut state = self.state.lock();
         let link = &mut state.links[from][to];
         (link.slow, link.loss) = (slow, loss);
+    }
+
+    /// Makes the packets of a link vanish if they have more bytes.
+    #[cfg(test)]
+    pub fn limit_packets(&self, from: usize, to: usize, max_bytes: Option<usize>) {
+        self.state.lock().links[from][to].max_bytes = max_bytes;
     }
 
     /// Puts the hosts at different distances, so that many entries are in flight when a fault begins.

@@ -9,6 +9,8 @@ mod elections;
 mod members;
 mod set;
 #[cfg(test)]
+mod sickness;
+#[cfg(test)]
 mod spread;
 mod standby;
 mod witness;

@@ -6,6 +6,8 @@ pub mod blocking;
 pub mod clock;
 pub mod coarse_timer;
 pub mod heartbeats;
+pub(crate) mod links;
+pub(crate) mod load;
 pub mod locks;
 pub mod peer_secret;
 pub mod peer_stream;

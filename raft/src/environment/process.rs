@@ -13,6 +13,8 @@ use raftmq_store::commitlog::{DirectWrites, TailBudget};
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::environment::heartbeats::Heartbeats;
+use crate::environment::links::Links;
+use crate::environment::load::Load;
 use crate::environment::locks::Locks;
 use crate::environment::take_overs::TakeOvers;
 
@@ -33,6 +35,9 @@ pub struct Process {
     pub take_overs: TakeOvers,
     /// The heartbeats of those that lead.
     pub heartbeats: Arc<Heartbeats>,
+    /// The results of its probes.
+    pub(crate) links: Links,
+    pub(crate) load: Load,
     /// The locks on its store directories.
     pub locks: Arc<Locks>,
     /// Leaves a thread of the runtime to the other sets while the disk of one hangs.
@@ -56,6 +61,8 @@ impl Process {
             ports: OnceLock::new(),
             take_overs: TakeOvers::default(),
             heartbeats: Arc::default(),
+            links: Links::default(),
+            load: Load::default(),
             locks: Arc::default(),
             direct_writes: Arc::new(DirectWrites::new(threads)),
             tail_budget: Arc::default(),

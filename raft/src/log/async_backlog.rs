@@ -16,6 +16,7 @@ pub const MAX_AGE: Duration = Duration::from_millis(300);
 struct Acknowledged {
     index: u64,
     bytes: u64,
+    messages: u64,
     at: Instant,
 }
 
@@ -25,6 +26,7 @@ struct State {
     entries: VecDeque<Acknowledged>,
     committed: Option<u64>,
     is_closed: bool,
+    lost_messages: u64,
 }
 
 #[derive(Default)]
@@ -40,7 +42,13 @@ impl AsyncBacklog {
     }
 
     /// Adds a persisted entry if its sends may be acknowledged now. `uncommitted` are the bytes of all uncommitted entries.
-    pub fn try_add(&self, index: u64, bytes: u64, uncommitted: u64, now: Instant) -> bool {
+    pub fn try_add(
+        &self,
+        index: u64,
+        (messages, bytes): (u64, u64),
+        uncommitted: u64,
+        now: Instant,
+    ) -> bool {
         let mut state = self.state.lock();
         let is_old = |oldest: &Acknowledged| now >= oldest.at + MAX_AGE;
         if state.is_closed
@@ -52,7 +60,12 @@ impl AsyncBacklog {
         // The followers can be faster than the leader's disk.
         if Some(index) > state.committed {
             let at = now;
-            state.entries.push_back(Acknowledged { index, bytes, at });
+            state.entries.push_back(Acknowledged {
+                index,
+                bytes,
+                messages,
+                at,
+            });
         }
         true
     }
@@ -66,7 +79,37 @@ impl AsyncBacklog {
 
     /// Another leader has replaced the entries after `last`.
     pub fn truncate_after(&self, last: Option<u64>) {
-        (self.state.lock().entries).retain(|entry| Some(entry.index) <= last);
+        let mut state = self.state.lock();
+        let kept = state
+            .entries
+            .partition_point(|entry| Some(entry.index) <= last);
+        let messages: u64 = state
+            .entries
+            .drain(kept..)
+            .map(|entry| entry.messages)
+            .sum();
+        state.lost_messages += messages;
+        drop(state);
+        if messages > 0 {
+            tracing::error!(
+                messages,
+                "asynchronously acknowledged messages are lost: the new leader does not have them"
+            );
+        }
+    }
+
+    pub fn lost_messages(&self) -> u64 {
+        self.state.lock().lost_messages
+    }
+
+    /// Returns the number of messages that a fail-over could lose now.
+    pub fn messages(&self) -> u64 {
+        self.state
+            .lock()
+            .entries
+            .iter()
+            .map(|entry| entry.messages)
+            .sum()
     }
 
     /// Lets all further sends wait for their commit. Returns false if they do already.

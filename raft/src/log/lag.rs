@@ -188,6 +188,11 @@ impl ReplicationLag {
         (messages, lag)
     }
 
+    /// Returns the age of the entry after `index`, or zero if there is none or this replica does not lead.
+    pub fn age_after(&self, index: u64) -> Duration {
+        self.behind(index, u64::MAX).1
+    }
+
     /// All other members, by node id; empty when this replica does not lead.
     pub fn progress(&self, raft: &Raft, own: u64) -> BTreeMap<u64, FollowerProgress> {
         let metrics = raft.data_metrics();

@@ -274,8 +274,8 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
             }
             observer.answering(&mut || {
                 for (index, ticket) in &tickets {
-                    let bytes = ticket.bytes() as u64;
-                    let fits = || backlog.try_add(*index, bytes, log.uncommitted(), clock::now());
+                    let size = (ticket.async_messages(), ticket.bytes() as u64);
+                    let fits = || backlog.try_add(*index, size, log.uncommitted(), clock::now());
                     if lease.is_valid() && fits() || sabotage::on(Sabotage::AckBeforeCommit) {
                         ticket.persisted_under_lease();
                     }

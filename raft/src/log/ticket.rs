@@ -123,6 +123,15 @@ impl Ticket {
         }
     }
 
+    /// Returns the number of messages that [`Self::persisted_under_lease`] would acknowledge.
+    pub fn async_messages(&self) -> u64 {
+        let Stage::Appended(_, waiting) = &*self.stage.lock() else {
+            return 0;
+        };
+        let early = waiting.iter().filter(|one| one.ack == AckLevel::Leader);
+        early.map(|one| one.placed.len() as u64).sum()
+    }
+
     /// This replica has persisted the entry under its lease: requests of the leader level are answered.
     pub fn persisted_under_lease(&self) {
         let mut ready = Vec::new();

@@ -201,6 +201,7 @@ impl Campaign<'_> {
                 () = self.listen_until(end) => {}
                 () = former_leader::until_ended(self.shared, self.raft, self.call, vote) => {}
             }
+            *self.shared.eligibility.health.lost_leader.lock() = Some((voted_for, clock::now()));
             let ahead = Order::of(self.shared).ahead_of(me, Some(voted_for));
             self.ask_for_votes(step * ahead).await;
         }

@@ -70,6 +70,10 @@ fn wanted(policy: &Policy, role: &Role) -> Result<(Member, bool), String> {
 pub struct Preferred {
     /// The replica that should lead, and since when it has kept up.
     well_since: Option<(u64, Instant)>,
+    /// The node id of the sick voter.
+    pub sick: Option<u64>,
+    /// When the probation of a voter ends, by node id.
+    pub probations: BTreeMap<u64, Instant>,
     tried: Option<Instant>,
     /// When and why the target asked to wait.
     put_off: Option<(Instant, String)>,
@@ -118,7 +122,11 @@ impl Preferred {
                 return (HandOver::none(why), None);
             }
         };
-        if let Some(why) = unwell(progress.get(&to.node_id)) {
+        let (progress, is_sick) = (progress.get(&to.node_id), self.sick == Some(to.node_id));
+        if let Some(why) = is_sick
+            .then(|| "is sick".to_owned())
+            .or_else(|| unwell(progress))
+        {
             self.well_since = None;
             let why = format!("{} should lead, and {why}", to.name);
             return (HandOver::none(why), None);
@@ -142,13 +150,15 @@ impl Preferred {
         };
         let tried = self.tried.map(|at| at + BETWEEN_ATTEMPTS);
         let put_off = self.put_off.as_ref().map(|(at, _)| *at + ASK_AGAIN);
-        let due_at = [Some(since + patience), tried, put_off];
+        let probation = self.probations.get(&to.node_id).copied();
+        let due_at = [Some(since + patience), probation, tried, put_off];
         let due_at = due_at.into_iter().flatten().max().unwrap_or(now);
         let why = match &self.put_off {
             Some((_, why)) => format!("{} should lead, and {why}: it is asked again", to.name),
             None => format!(
-                "{} should lead and keeps up: it gets the leadership in {} s",
+                "{} should lead and keeps up{}: it gets the leadership in {} s",
                 to.name,
+                probation.map_or("", |_| ", but has failed repeatedly"),
                 due_at.saturating_duration_since(now).as_secs()
             ),
         };

@@ -15,7 +15,8 @@ use crate::log::lag::FollowerProgress;
 use crate::log::role::{HandOver, Role};
 use crate::members::hand_over::{Preferred, RESTART_WINDOW};
 use crate::members::{
-    automatic_changes, log_ranges, promises, secret_comments, transfer, upgrade, voter_count,
+    automatic_changes, leader_policy, log_ranges, promises, secret_comments, transfer, upgrade,
+    voter_count,
 };
 use crate::shared::Shared;
 use crate::wire::Call;
@@ -165,10 +166,14 @@ async fn hand_over(
     preferred: &mut Preferred,
 ) {
     let policy = shared.policy.read().clone();
+    let health = &shared.eligibility.health;
+    preferred.sick = health.demoted();
+    preferred.probations = health.probations();
     let (next, due) = preferred.next(&policy, role, progress, clock::now());
     if let Some(to) = &next.to {
         if preferred.asks_for_log(to, clock::now()) {
-            preferred.unfit = log_ranges::why_unfit_to_lead(shared, call, to).await;
+            let log = log_ranges::of_member(shared, call, to, true).await;
+            preferred.unfit = leader_policy::objection(&log_ranges::as_leader(shared), &log);
         }
         if let Some(why) = preferred.unfit {
             let why = format!("{} should lead, and {why}", to.name);

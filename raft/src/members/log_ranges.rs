@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use crate::environment::clock;
 use crate::log::Raft;
 use crate::log::lag::FollowerProgress;
+use crate::members::leader_policy::{LACKS_MESSAGES, Leader, SHORT_OF_SPACE};
 use crate::members::membership::has_caught_up;
 use crate::options::Member;
 use crate::shared::Shared;
@@ -23,10 +24,6 @@ const ANSWER: Duration = Duration::from_millis(500);
 /// For so long after a fetch the log still counts as lacking messages. A request may have missed a message before the fetch
 /// ended, and ask afterwards whether it has expired.
 const AFTER_FETCH: Duration = Duration::from_secs(5);
-
-const LACKS_MESSAGES: &str = "lacks the oldest messages";
-const SHORT_OF_SPACE: &str = "is short of disk space";
-const CANNOT_UPLOAD: &str = "cannot use the tiered store";
 
 /// The log of another member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -88,7 +85,8 @@ pub async fn of_others(shared: &Shared) -> Vec<MemberLog> {
     others
 }
 
-async fn of_member(shared: &Shared, call: &Call, member: &Member, voter: bool) -> MemberLog {
+/// Queries one member.
+pub async fn of_member(shared: &Shared, call: &Call, member: &Member, voter: bool) -> MemberLog {
     let silent = MemberLog {
         member: member.clone(),
         voter,
@@ -195,26 +193,18 @@ pub fn why_it_would_hand_over(shared: &Shared) -> Option<&'static str> {
     }
 }
 
-/// Why a voter would hand the leadership back to this replica, as the end of a sentence that begins with its name.
-pub async fn why_unfit_to_lead(
-    shared: &Shared,
-    call: &Call,
-    voter: &Member,
-) -> Option<&'static str> {
-    let other = of_member(shared, call, voter, true).await;
-    let needed = match other.cannot_upload {
-        true => shared.store.state.trim_to(),
-        false => needed_from(shared),
-    };
-    let own_start = shared.store.log.start().max(needed);
-    if other.start().is_some_and(|start| start > own_start) {
-        return Some(LACKS_MESSAGES);
+/// Returns the state with which the policy compares the other voters.
+pub fn as_leader(shared: &Shared) -> Leader {
+    Leader {
+        log_start: shared.store.log.start(),
+        short_of_space: shared.log_space.is_short.load(Ordering::Relaxed),
+        cannot_upload: shared.log_space.cannot_upload.load(Ordering::Relaxed),
+        needed_from: needed_from(shared),
+        trimmed_to: shared.store.state.trim_to(),
+        uploaded_to: shared.store.state.tiered_up_to(),
+        sick: shared.eligibility.health.demoted(),
+        on_probation: shared.eligibility.health.probations().into_keys().collect(),
     }
-    if other.cannot_upload && !shared.log_space.cannot_upload.load(Ordering::Relaxed) {
-        return Some(CANNOT_UPLOAD);
-    }
-    let has_room = !shared.log_space.is_short.load(Ordering::Relaxed);
-    (other.short_of_space && has_room).then_some(SHORT_OF_SPACE)
 }
 
 /// Whether this member has messages that the set keeps, and that neither this replica nor another member that responds has.

@@ -200,6 +200,7 @@ pub fn own_status(shared: &Shared, raft: &Raft, caller: u64) -> pb::StandingResp
         lacks_access_control: promises::lacks_access_control(shared),
         lacks_messages: log_ranges::lacks_unexpired_messages(shared),
         secret_files: super::secret_comments::own_files(shared),
+        health: Some(eligibility.health.own_report()),
     }
 }
 

@@ -20,14 +20,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use openraft::raft::VoteRequest;
 use raftmq_proto::raft as pb;
 
 use crate::environment::Net;
 use crate::environment::clock;
 use crate::error::ChangeError;
+use crate::health::{describe, judge};
 use crate::log::Raft;
+use crate::log::role::Role;
 use crate::log::types::{LeaderId, TypeConfig, Vote, log_id};
+use crate::members::leader_policy::{self, TransferMotive};
+use crate::members::log_ranges::{self, MemberLog};
 use crate::members::membership::{MembershipChange, commit, final_membership};
 use crate::options::Member;
 use crate::shared::Shared;
@@ -53,7 +58,7 @@ impl Drop for Paused<'_> {
     }
 }
 
-/// Transfers leadership to a voter, by node id or name. `None`: to the voter with the smallest lag. Returns the new
+/// Transfers leadership to a voter, by node id or name. `None`: to the best voter. Returns the new
 /// leader.
 ///
 /// # Errors
@@ -61,6 +66,96 @@ impl Drop for Paused<'_> {
 /// campaign, and this replica did not see it elected. The term has ended, and an election follows.
 pub async fn transfer(shared: &Arc<Shared>, to: Option<&str>) -> Result<Member, ChangeError> {
     let _one_at_a_time = shared.changing.lock().await;
+    transfer_locked(shared, to).await
+}
+
+/// Gives up the leadership of a sick machine. If no transfer succeeds, and the others can elect a healthy leader, it ends its term.
+/// That is a fail-over, which may lose the asynchronous backlog. Returns the new leader after a transfer.
+///
+/// # Errors
+/// As [`transfer`].
+pub async fn step_down(shared: &Arc<Shared>, raft: &Raft) -> Result<Option<Member>, ChangeError> {
+    let _one_at_a_time = shared.changing.lock().await;
+    let term = shared.role.borrow().term;
+    if !may_force(shared, term) {
+        return transfer_locked(shared, None).await.map(Some);
+    }
+    shared.proposer.pause(true);
+    let _resumes = Paused(shared);
+    // Without new entries, followers behind a bad link may catch up.
+    let deadline = clock::now() + FINISH;
+    while !(shared.proposer.is_drained() && shared.lease.is_valid()) && clock::now() < deadline {
+        tokio::time::sleep(LOOK).await;
+    }
+    let error = match transfer_locked(shared, None).await {
+        Err(error @ (ChangeError::Refused(_) | ChangeError::NoLeader))
+            if may_force(shared, term) =>
+        {
+            error
+        }
+        other => return other.map(Some),
+    };
+    shared.proposer.pause(true);
+    shared.lease.suspend(true);
+    let messages_at_risk = shared.proposer.async_backlog.messages();
+    tracing::warn!(%error, messages_at_risk, "this sick leader steps down without a transfer");
+    // No target is campaigning, and a later term would depose the next leader.
+    leave_term(shared, raft, term, term + 1).await;
+    Ok(None)
+}
+
+/// Whether this replica leads in `term`, is evidently sick, and is not needed for an election.
+fn may_force(shared: &Shared, term: u64) -> bool {
+    let role = shared.role.borrow().clone();
+    let (me, reports) = (
+        role.me.node_id,
+        shared.eligibility.health.reports(&role.voters),
+    );
+    let can_elect = |id| id != me && reports.get(&id).is_some_and(|report| report.may_lead);
+    role.leads()
+        && role.term == term
+        && role.settled
+        && role.layout().voters().has_majority(can_elect)
+        && judge::is_evident(&reports, me)
+}
+
+/// Returns the other voters in the order of the policy, and by their lag among equals.
+async fn ranked(
+    shared: &Shared,
+    raft: &Raft,
+    call: &Call,
+    role: &Role,
+    motive: TransferMotive,
+) -> Vec<Member> {
+    let progress = shared.lag.progress(raft, call.from);
+    let is_other_voter =
+        |one: &&Member| one.node_id != call.from && role.voters.contains(&one.node_id);
+    let mut voters = Vec::from_iter(role.members.iter().filter(is_other_voter));
+    voters.sort_by_key(|one| {
+        progress
+            .get(&one.node_id)
+            .map_or((Duration::MAX, 0), |r| (r.lag, u64::MAX - r.matched))
+    });
+    let logs = voters.iter().map(|&member| async {
+        // A dead voter must not delay the transfer.
+        match progress
+            .get(&member.node_id)
+            .is_some_and(|one| one.silent_for() < MOST_LAG)
+        {
+            true => log_ranges::of_member(shared, call, member, true).await,
+            false => MemberLog {
+                member: member.clone(),
+                voter: true,
+                ..MemberLog::default()
+            },
+        }
+    });
+    let logs = join_all(Vec::from_iter(logs)).await;
+    let best = leader_policy::successors(&log_ranges::as_leader(shared), &logs, motive);
+    best.into_iter().map(|log| log.member.clone()).collect()
+}
+
+async fn transfer_locked(shared: &Arc<Shared>, to: Option<&str>) -> Result<Member, ChangeError> {
     let role = shared.role.borrow().clone();
     let (raft, call, term) = match shared.core.get() {
         // Such a leader never has a lease, and needs none to hand over.
@@ -69,8 +164,13 @@ pub async fn transfer(shared: &Arc<Shared>, to: Option<&str>) -> Result<Member, 
         }
         _ => shared.leading_in_term()?,
     };
-    let others = role.members.iter().filter(|m| m.node_id != role.me.node_id);
-    let mut candidates: Vec<Member> = match to {
+    let (eligibility, health) = (&shared.eligibility, &shared.eligibility.health);
+    // A replica that gives up leading itself gets the leadership only from one that is sick or may not lead at all.
+    let may_stay = to.is_none()
+        && eligibility.gives_up_leading()
+        && eligibility.why_not_lead().is_none()
+        && health.demoted() != Some(call.from);
+    let candidates: Vec<Member> = match to {
         Some(wanted) => {
             let found = role.find(wanted)?;
             if found.node_id == role.me.node_id {
@@ -82,34 +182,32 @@ pub async fn transfer(shared: &Arc<Shared>, to: Option<&str>) -> Result<Member, 
                     found.name
                 )));
             }
+            if let Some((_, symptom)) = health
+                .sick()
+                .filter(|_| health.demoted() == Some(found.node_id))
+            {
+                return Err(ChangeError::Refused(format!(
+                    "{} is sick: {}",
+                    found.name,
+                    describe(symptom)
+                )));
+            }
             vec![found.clone()]
         }
-        None => others
-            .filter(|m| role.voters.contains(&m.node_id))
-            .cloned()
-            .collect(),
+        None if may_stay => ranked(shared, &raft, &call, &role, TransferMotive::Drained).await,
+        None => ranked(shared, &raft, &call, &role, TransferMotive::Leaves).await,
     };
-    let progress = shared.lag.progress(&raft, role.me.node_id);
-    candidates.sort_by_key(|m| {
-        let progress = progress.get(&m.node_id);
-        progress.map_or((Duration::MAX, 0), |r| (r.lag, u64::MAX - r.matched))
-    });
-    let mut refused = ChangeError::Refused("there is no other voter".to_owned());
-    // A replica that gives up leading itself gets the leadership only from one that may not lead at all.
-    let eligibility = &shared.eligibility;
-    let may_stay = eligibility.gives_up_leading() && eligibility.why_not_lead().is_none();
-    let also_unwilling: &[bool] = match to {
-        Some(_) => &[true],
-        None if may_stay => &[false],
-        None => &[false, true],
+    let nobody = if role.voters.len() > 1 {
+        "the other voter is sick"
+    } else {
+        "there is no other voter"
     };
-    for also_unwilling in also_unwilling {
-        for target in &candidates {
-            match to_one(shared, &raft, &call, term, target, *also_unwilling).await {
-                Ok(()) => return Ok(target.clone()),
-                Err(error @ ChangeError::Refused(_)) => refused = error,
-                Err(error) => return Err(error),
-            }
+    let mut refused = ChangeError::Refused(nobody.to_owned());
+    for target in &candidates {
+        match to_one(shared, &raft, &call, term, target, !may_stay).await {
+            Ok(()) => return Ok(target.clone()),
+            Err(error @ ChangeError::Refused(_)) => refused = error,
+            Err(error) => return Err(error),
         }
     }
     Err(refused)
@@ -252,10 +350,14 @@ async fn tell(
 /// and it campaigns again after its election timeout. The vote names no replica, because openraft treats a vote for a
 /// replica as a vote by that replica.
 pub(super) async fn close_term(shared: &Shared, raft: &Raft, term: u64) {
+    leave_term(shared, raft, term, term + 2).await;
+}
+
+async fn leave_term(shared: &Shared, raft: &Raft, term: u64, next_term: u64) {
     const NOBODY: u64 = 0;
     let beyond = Vote {
         leader_id: LeaderId {
-            term: term + 2,
+            term: next_term,
             voted_for: NOBODY,
         },
         committed: false,

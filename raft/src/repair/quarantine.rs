@@ -11,7 +11,7 @@
 //!
 //! A witness has no log, so nobody waits for it. Its vote counts for the others only if it would give it to one of them.
 //!
-//! A replica whose process an operator empties gives its leadership away, and keeps it while no other voter can lead. It
+//! A replica that is drained or sick gives its leadership away, and keeps it while no other voter can lead. It
 //! campaigns only after [`OTHERS_FAIL`] without a leader.
 
 use std::collections::BTreeSet;
@@ -44,6 +44,8 @@ const OTHERS_FAIL: u32 = 4;
 const NO_ELECTION: Duration = Duration::from_secs(10);
 /// Pause after a transfer that failed.
 const TRANSFER_AGAIN: Duration = Duration::from_secs(1);
+/// Each attempt of a sick leader may pause sends. The time between two doubles up to this.
+const STEP_DOWN_AGAIN: Duration = Duration::from_secs(60);
 
 /// Runs for the life of the replica. It begins after `quiet`, when no lease from before the restart can still hold.
 pub async fn watch(shared: Arc<Shared>, raft: Raft, call: Call, quiet: Duration) {
@@ -53,6 +55,7 @@ pub async fn watch(shared: Arc<Shared>, raft: Raft, call: Call, quiet: Duration)
     let mut leaderless = clock::now();
     let mut all_answer_since = None;
     let mut told = None;
+    let (mut step_down_at, mut step_down_pause) = (clock::now(), TRANSFER_AGAIN);
     loop {
         let applied = shared.applied.applied().map(|mark| mark.index);
         if eligibility.note_applied(applied) && eligibility.is_quarantined() {
@@ -62,7 +65,8 @@ pub async fn watch(shared: Arc<Shared>, raft: Raft, call: Call, quiet: Duration)
         let newer = shared.applied.newer();
         let outdated = newer.is_some();
         eligibility.set_newer_entry(newer);
-        let gives_up = eligibility.gives_up_leading() && !eligibility.is_only_voter();
+        let is_sick = eligibility.health.demoted() == Some(call.from);
+        let gives_up = (eligibility.gives_up_leading() || is_sick) && !eligibility.is_only_voter();
         let is_free = !restricted && !outdated && !gives_up;
         let leads =
             !is_free && raft.metrics().borrow_watched().state == openraft::ServerState::Leader;
@@ -77,6 +81,7 @@ pub async fn watch(shared: Arc<Shared>, raft: Raft, call: Call, quiet: Duration)
             && (!gives_up || others_fail);
         eligibility.allow_campaigns(may_campaign);
         if is_free {
+            step_down_pause = TRANSFER_AGAIN;
             told = None;
             // Damage is rare and found while it is read: looking now and then is enough.
             tokio::time::sleep(LOOK).await;
@@ -100,14 +105,26 @@ pub async fn watch(shared: Arc<Shared>, raft: Raft, call: Call, quiet: Duration)
                     "still waiting: the end of the log may be missing, and there is no leader to catch up with"
                 );
             }
-        } else if leads {
+        } else if leads && (!is_sick || clock::now() >= step_down_at) {
             let why = match (outdated, restricted) {
                 (true, _) => "the program is older than the set",
                 (_, true) => "the log is damaged here",
+                _ if is_sick => "this machine is sick",
                 _ => "an operator empties this process",
             };
-            match transfer::transfer(&shared, None).await {
-                Ok(to) => {
+            let outcome = match is_sick {
+                true => transfer::step_down(&shared, &raft).await,
+                false => transfer::transfer(&shared, None).await.map(Some),
+            };
+            // The others' time for an election begins now.
+            leaderless = clock::now();
+            if is_sick {
+                step_down_pause = (step_down_pause * 2).min(STEP_DOWN_AGAIN);
+                step_down_at = leaderless + step_down_pause;
+            }
+            match outcome {
+                Ok(None) => told = None,
+                Ok(Some(to)) => {
                     tracing::warn!(to = to.name, why, "leadership was handed over");
                     told = None;
                 }

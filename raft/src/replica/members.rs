@@ -120,7 +120,7 @@ impl Replica {
         *self.shared.log_space.tiered_store_report.lock() = report;
     }
 
-    /// Transfers leadership to a voter, by name or node id. `None`: to the voter with the smallest lag. Clients notice
+    /// Transfers leadership to a voter, by name or node id. `None`: to the best voter. Clients notice
     /// a pause of some ten milliseconds. Returns the new leader.
     ///
     /// # Errors

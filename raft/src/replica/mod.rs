@@ -3,6 +3,7 @@
 
 pub mod backup;
 mod former_port;
+mod health;
 mod housekeeping;
 mod imports;
 mod member_reads;

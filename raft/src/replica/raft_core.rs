@@ -330,6 +330,11 @@ fn spawn_tasks(shared: &Arc<Shared>, parts: &CoreParts, raft: &Raft, call: &Call
     tasks.spawn(lag::run(shared.lag.clone(), role(), log.clone()));
     tasks.spawn(join::stay(shared.clone(), raft.clone(), call.clone()));
     tasks.spawn(offset_jump::run(shared.clone(), raft.clone()));
+    tasks.spawn(crate::members::health_checks::run(
+        shared.clone(),
+        raft.clone(),
+        call.clone(),
+    ));
     tasks.spawn(in_sync::run(shared.clone(), raft.clone()));
     tasks.spawn(sync_state::run(shared.clone(), raft.clone(), call.clone()));
     tasks.spawn(leader_tasks::run(

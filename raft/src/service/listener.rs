@@ -94,7 +94,8 @@ impl Service<http::Request<Body>> for Calls {
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let name = request.headers().get(SET).and_then(|set| set.to_str().ok());
-        let found = match request.uri().path().ends_with("/RunEnded") {
+        let path = request.uri().path();
+        let found = match path.ends_with("/RunEnded") || path.ends_with("/Probe") {
             true => self.0.any(),
             false => self.0.find(name),
         };

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, StreamExt, TryStreamExt};
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use parking_lot::Mutex;
 use raftmq_proto::raft as pb;
@@ -18,7 +18,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Response, Status, Streaming};
 
 use crate::environment::locks::Locks;
-use crate::environment::{blocking, clock};
+use crate::environment::{blocking, clock, load};
 use crate::log::Raft;
 use crate::log::types::TypeConfig;
 use crate::members::admission;
@@ -218,6 +218,13 @@ fn may_take_over(shared: &Shared, after_restart: bool) -> Result<(), String> {
     if shared.eligibility.gives_up_leading() {
         return Err("is being emptied".to_owned());
     }
+    if shared
+        .eligibility
+        .health
+        .was_left_sick(shared.role.borrow().me.node_id)
+    {
+        return Err("was sick a short while ago".to_owned());
+    }
     if after_restart {
         return Ok(());
     }
@@ -245,7 +252,17 @@ impl Peer for PeerService {
         let requests = request.into_inner().map(|item| item.map(wire::apart));
         let mut stopped = shared.stopped.subscribe();
         let end = async move { drop(stopped.wait_for(Option::is_some).await) };
-        let output = Box::pin(replicate(&shared, &raft, requests).take_until(Box::pin(end)));
+        // Entries use another connection, unless the leader is too old to read the report.
+        let health = shared.eligibility.health.clone();
+        let with_report = move |response| pb::AppendResponse {
+            health: Some(health.own_report()),
+            ..response
+        };
+        let output = Box::pin(
+            replicate(&shared, &raft, requests)
+                .map_ok(with_report)
+                .take_until(Box::pin(end)),
+        );
         let mut response: Response<AppendStream> = Response::new(output);
         if let Some((_, call)) = shared.core.get() {
             call.tell(response.metadata_mut());
@@ -324,6 +341,19 @@ impl Peer for PeerService {
     ) -> Result<Response<pb::RunEndedResponse>, Status> {
         let ended = self.0.locks.has_ended(request.get_ref());
         Ok(Response::new(pb::RunEndedResponse { ended }))
+    }
+
+    async fn probe(
+        &self,
+        _request: Request<pb::ProbeRequest>,
+    ) -> Result<Response<pb::ProbeResponse>, Status> {
+        // A process that is opening its store is busy, too.
+        let tolerance = self.shared().map_or(load::SATURATED, |shared| {
+            shared.environment.process.load.tolerance()
+        });
+        Ok(Response::new(pb::ProbeResponse {
+            tolerance_ms: tolerance.as_millis() as u64,
+        }))
     }
 
     async fn install_snapshot(

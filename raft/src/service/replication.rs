@@ -43,6 +43,7 @@ pub fn replicate(
     let is_no_heartbeat = had_entries.clone();
     let requests = requests.scan(0, move |checked, mut item| {
         let run = item.as_mut().ok().and_then(|request| request.run.take());
+        let verdict = item.as_mut().ok().and_then(|request| request.health.take());
         let agreed_ms = item.as_ref().ok().and_then(|request| request.agreed_ms);
         let leader_jumps = item.as_ref().is_ok_and(|request| request.jump_pending);
         let request = item.and_then(wire::append_from).and_then(|request| {
@@ -63,6 +64,11 @@ pub fn replicate(
             let commit = request.leader_commit.map_or(0, |id| id.index);
             lag.note_leader_commit(request.vote.leader_id.term, commit);
             time.told(agreed_ms);
+            if let Some(verdict) = verdict {
+                eligibility
+                    .health
+                    .note_heartbeat(request.vote.leader_id.term, &verdict);
+            }
             if let Some(run) = run {
                 promise.note_run(request.vote.leader_id.term, run);
             }

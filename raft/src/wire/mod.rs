@@ -189,6 +189,7 @@ pub fn result_to(result: AppendResult<TypeConfig>) -> pb::AppendResponse {
         result: Some(result),
         clock_ms: None,
         hint: log_ids.map(|log_ids| pb::ConflictHint { log_ids }),
+        health: None,
     }
 }
 

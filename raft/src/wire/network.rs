@@ -89,9 +89,12 @@ impl MemberClient {
         let own_run = self.network.own_run.clone();
         let run = self.heartbeats.then(|| own_run.for_heartbeat());
         let jump = self.network.eligibility.jump.clone();
+        let (health, target) = (self.network.eligibility.health.clone(), self.target);
+        let verdict = self.heartbeats.then(|| health.for_heartbeat());
         let requests = requests.map(move |request| pb::AppendRequest {
             agreed_ms,
             run: run.clone(),
+            health: verdict.clone(),
             jump_pending: jump.is_pending(),
             ..request
         });
@@ -111,6 +114,13 @@ impl MemberClient {
         let responses: AppendStream = Box::pin(responses.inspect(move |response| {
             if let (Some((time, follower)), Ok(response)) = (&beats, response) {
                 time.heard(*follower, response.clock_ms, began);
+            }
+            if let Ok(pb::AppendResponse {
+                health: Some(report),
+                ..
+            }) = response
+            {
+                health.note_report(target, report.clone());
             }
         }));
 

@@ -58,6 +58,10 @@ pub struct TestProcess {
 impl TestProcess {
     /// Starts `mqbroker` on a store. Its output goes to a new file beside the store, with the extension `log`.
     pub fn broker(store: &Path, arguments: &[&str]) -> Self {
+        Self::broker_with(&[], store, arguments)
+    }
+
+    fn broker_with(environment: &[String], store: &Path, arguments: &[&str]) -> Self {
         let is_given = |default: &str| {
             let key = default.split_inclusive('=').next().unwrap_or(default);
             arguments.iter().any(|argument| argument.starts_with(key))
@@ -65,10 +69,10 @@ impl TestProcess {
         let defaults = DEFAULTS.into_iter().filter(|default| !is_given(default));
         let root = format!("storePathRootDir={}", store.display());
         let all = [arguments, &[&root], &Vec::from_iter(defaults)].concat();
-        Self::start("mqbroker", &all, store.with_extension("log"))
+        Self::start(environment, "mqbroker", &all, store.with_extension("log"))
     }
 
-    fn start(name: &str, arguments: &[&str], log: PathBuf) -> Self {
+    fn start(environment: &[String], name: &str, arguments: &[&str], log: PathBuf) -> Self {
         let program = own_bin_dir().expect("a directory").join(name);
         assert!(
             program.is_file(),
@@ -78,7 +82,14 @@ impl TestProcess {
         let _ = std::fs::remove_file(&log);
         // A name server in the developer's environment must not learn of the test's brokers.
         let program = program.to_string_lossy();
-        let line = [&["-u", "NAMESRV_ADDR", &program], arguments].concat();
+        let variables = Vec::from_iter(environment.iter().map(String::as_str));
+        let line = [
+            &["-u", "NAMESRV_ADDR"],
+            &variables[..],
+            &[&program],
+            arguments,
+        ]
+        .concat();
         let process = ServerProcess::start(Program {
             name: name.to_owned(),
             path: "/usr/bin/env".into(),
@@ -136,6 +147,8 @@ pub struct LoopbackMachines {
     pub secret: PathBuf,
     pub dir: TempDir,
     settings: Vec<String>,
+    /// `NAME=value` for each broker.
+    environment: Vec<String>,
 }
 
 impl LoopbackMachines {
@@ -147,6 +160,7 @@ impl LoopbackMachines {
         Self {
             running: (0..count).map(|_| None).collect(),
             separate_name_server: None,
+            environment: Vec::new(),
             ports: (0..count).map(|_| first_port()).collect(),
             secret,
             dir,
@@ -177,7 +191,7 @@ impl LoopbackMachines {
         );
         std::fs::write(&file, text).expect("written");
         let line = ["-c", &file.to_string_lossy()];
-        let process = TestProcess::start("mqnamesrv", &line, file.with_extension("log"));
+        let process = TestProcess::start(&[], "mqnamesrv", &line, file.with_extension("log"));
         let addr = address(port);
         wait_for("the name server listens", || TcpStream::connect(&addr).ok());
         machines.settings.push(format!("namesrvAddr={addr}"));
@@ -217,7 +231,7 @@ impl LoopbackMachines {
             line.push(&port);
         }
         line.extend(self.settings.iter().map(String::as_str));
-        TestProcess::broker(&self.store(machine), &line)
+        TestProcess::broker_with(&self.environment, &self.store(machine), &line)
     }
 
     /// Stops a machine's broker with SIGTERM. It must end without an error.
@@ -238,8 +252,20 @@ impl LoopbackMachines {
 
     /// Freezes a machine's broker with SIGSTOP, or lets it continue.
     pub fn hold(&self, machine: usize, hold: bool) {
-        let broker = self.running[machine].as_ref().expect("it runs");
-        broker.process.hold(hold);
+        self.process(machine).hold(hold);
+    }
+
+    /// The running broker of a machine.
+    pub fn process(&self, machine: usize) -> &ServerProcess {
+        &self.running[machine].as_ref().expect("it runs").process
+    }
+
+    /// Brokers that start from now on get these variables.
+    pub fn set_environment(&mut self, variables: Vec<(String, String)>) {
+        self.environment = variables
+            .into_iter()
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect();
     }
 
     pub fn kill_all(&mut self) {

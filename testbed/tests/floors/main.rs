@@ -57,7 +57,7 @@ const HOUSES: &[House] = &[
             "eligibility",
             "log",
             "error identity",
-            "agreed_time lease options",
+            "agreed_time health lease options",
             "environment",
         ],
     ),

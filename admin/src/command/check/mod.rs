@@ -21,7 +21,7 @@ use raftmq_client::Admin;
 use raftmq_client::admin::health::{self, SetState, StoreState};
 pub use raftmq_client::admin::health::{Finding, Level};
 use raftmq_client::admin::{members, removal};
-use raftmq_remoting::body::{RaftStatus, TieredStatus};
+use raftmq_remoting::body::{RaftStatus, Sickness, TieredStatus};
 use raftmq_remoting::header::set_memory::{NAMESPACE, UNKNOWN_CLUSTER};
 
 use self::next_step::Stopped;
@@ -174,12 +174,14 @@ async fn look(
             stopped.retain(|(set, _)| set != name);
         }
     }
-    let mut states = Vec::new();
+    let (mut states, mut views) = (Vec::new(), Vec::new());
     for status in &statuses {
-        states.push(with_stores(admin, status, &mut findings).await);
+        let (state, of_replicas) = with_stores(admin, status, &mut findings).await;
+        states.push(state);
+        views.push(of_replicas);
     }
     probe_buckets(admin, &mut states).await;
-    findings.extend(health::judge(&states));
+    findings.extend(health::judge_with_sickness(&states, &views));
     findings.extend(failure_domains::look(admin, &statuses).await);
     findings.extend(external_ports::look(admin, &info, args.cluster.as_deref()).await);
     let has_bucket = |state: &&SetState<'_>| state.stores.values().any(|one| one.tiered.is_some());
@@ -196,8 +198,8 @@ async fn with_stores<'a>(
     admin: &Admin,
     status: &'a RaftStatus,
     findings: &mut Vec<Finding>,
-) -> SetState<'a> {
-    let mut stores = BTreeMap::new();
+) -> (SetState<'a>, BTreeMap<u64, Sickness>) {
+    let (mut stores, mut views) = (BTreeMap::new(), BTreeMap::new());
     for replica in status.replicas.iter().filter(|replica| replica.reachable) {
         let addr = &replica.client_addr;
         match tokio::try_join!(admin.runtime_info(addr), admin.broker_config(addr)) {
@@ -213,6 +215,7 @@ async fn with_stores<'a>(
                     is_probed: false,
                 };
                 stores.insert(replica.node_id, store);
+                views.insert(replica.node_id, Sickness::from_table(&info));
                 findings.extend(external_ports::listen_error(addr, &info));
             }
             Err(e) => {
@@ -226,7 +229,23 @@ async fn with_stores<'a>(
             }
         }
     }
-    SetState { status, stores }
+    // A sick replica may be wrong about who is reachable.
+    let source = status
+        .replicas
+        .iter()
+        .find(|replica| replica.name == status.answered_by);
+    if source.is_some_and(|source| {
+        views
+            .values()
+            .any(|view| view.reasons.contains_key(&source.node_id))
+    }) {
+        for replica in status.replicas.iter().filter(|replica| !replica.reachable) {
+            if let Ok(info) = admin.runtime_info(&replica.client_addr).await {
+                views.insert(replica.node_id, Sickness::from_table(&info));
+            }
+        }
+    }
+    (SetState { status, stores }, views)
 }
 
 /// Makes each replica with a tiered store probe it. A replica that stops responding keeps the status that it has reported.

@@ -116,6 +116,9 @@ answers! {
         /// The runtime figures of its tiered store. Older replicas, and those without a store, have none.
         #[serde(default)]
         tiered_store: BTreeMap<String, String>,
+        /// The runtime figures about sick machines. Older replicas have none.
+        #[serde(default)]
+        sickness: BTreeMap<String, String>,
     }
 }
 
@@ -127,8 +130,11 @@ const OLDEST_FRESH: Duration = Duration::from_secs(30);
 pub struct OldestMessage(Mutex<Option<(Instant, i64)>>);
 
 impl OldestMessage {
-    /// Ms since 1970; -1: there is no message.
+    /// Ms since 1970; -1: there is no message, or the disk hangs.
     pub fn get(&self, set: &BrokerSet) -> i64 {
+        if set.replica.has_hanging_disk() {
+            return -1;
+        }
         let mut known = self.0.lock();
         match *known {
             Some((at, time)) if time >= 0 && at.elapsed() < OLDEST_FRESH => time,
@@ -185,6 +191,7 @@ pub fn facts(
         elections: elections.iter().map(|one| elected(set, one)).collect(),
         follows: followed(attach),
         tiered_store: tiered_store.unwrap_or_default(),
+        sickness: super::runtime::sickness(set).to_table(),
     }
 }
 

@@ -49,15 +49,35 @@ pub fn runtime(set: &BrokerSet) -> Runtime {
         this_morning,
         yesterday_morning,
         log: set.replica.log_range(),
-        oldest_ms: oldest_message(set),
+        // The figures must still say that the disk hangs.
+        oldest_ms: if set.replica.has_hanging_disk() {
+            -1
+        } else {
+            oldest_message(set)
+        },
         damaged_ranges: set.replica.damaged_ranges(),
         is_full: set.replica.is_full(),
-        space: set.replica.space().ok(),
+        space: if set.replica.has_hanging_disk() {
+            set.disk.space()
+        } else {
+            set.replica.space().ok()
+        },
         timers: set.stats.pending_timers(set.state()),
         timers_late_s: seconds_late(set),
         reads: set.cold_reads.fill(),
         has_leader: set.replica.role().leader.is_some(),
     }
+}
+
+/// Returns the figures about sick machines.
+pub fn sickness(set: &BrokerSet) -> raftmq_remoting::body::Sickness {
+    let mut sickness = raftmq_remoting::body::Sickness::default();
+    let sick = set.replica.sick_members().into_iter();
+    sickness.reasons = sick
+        .map(|(member, why)| (member.node_id, why.to_owned()))
+        .collect();
+    sickness.uncommitted_ms = set.replica.uncommitted_age().as_millis() as u64;
+    sickness
 }
 
 fn seconds_late(set: &BrokerSet) -> i64 {

@@ -263,6 +263,9 @@ raftmq_server::settings! {
     dleger: bool = "enableDLegerCommitLog", true;
     /// The name of the replica that should lead whenever possible. Default none.
     @live preferred_leader: String = "preferredLeaderId", String::new();
+    /// Whether [a sick machine](members.md#a-sick-machine) loses its leaderships and gRPC clients. It is reported in any
+    /// case. Default true.
+    @live avoid_sick: bool = "avoidSickMachines", true;
     /// The number of voters that the set should have, up to 9. Default 0: as many as it was created with, or three once
     /// it has two slaves, or a witness and a third replica.
     @live replicas: u32 = "raftReplicas", 0, 0..=9;

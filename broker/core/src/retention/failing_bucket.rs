@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use raftmq_raft::MemberLog;
+use raftmq_raft::TransferMotive::LacksBucket;
 use raftmq_tiered::Successors;
 
 use super::hand_over;
@@ -43,17 +43,10 @@ pub async fn run(set: &BrokerSet) {
             failing.get_or_insert_with(|| (last_failure, Successors::default()));
         let mut others = set.replica.member_logs().await;
         successors.retain_working(&mut others);
-        let needed_from = set.replica.local_start().max(set.replica.needed_from());
-        let needed_from = needed_from.max(set.state().tiered_up_to());
-        let would_stay = |other: &&MemberLog| {
-            other.may_lead
-                && other.start().is_some_and(|start| start <= needed_from)
-                && (!other.short_of_space || set.replica.is_short_of_space())
-        };
-        let voters: Vec<&MemberLog> = others.iter().filter(would_stay).collect();
+        let voters = set.replica.successors(&others, LacksBucket);
         if !voters.is_empty() && since.elapsed() >= first_wait.saturating_mul(1 << doublings) {
             // A failure is logged, and the next attempt comes after a longer wait.
-            let _ = hand_over::because(set, voters, "cannot use the tiered store").await;
+            let _ = hand_over::attempt(set, &others, LacksBucket).await;
             (failing, doublings) = (None, MAX_DOUBLINGS.min(doublings + 1));
         }
     }

@@ -236,7 +236,8 @@ impl Retention {
         {
             return false;
         }
-        let outcome = hand_over::attempt(&self.set, others, true).await;
+        let outcome =
+            hand_over::attempt(&self.set, others, raftmq_raft::TransferMotive::LacksSpace).await;
         *self.hand_over_failed.lock() = outcome.is_err().then_some(began);
         outcome == Ok(true)
     }

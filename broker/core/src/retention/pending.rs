@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use raftmq_raft::MemberLog;
+use raftmq_raft::TransferMotive;
 
 use super::{Retention, hand_over, lost};
 use crate::schedule::moves::{self as timer_moves, pending_before};
@@ -116,10 +116,8 @@ async fn check(
     if let Some(first) = left.iter().find(|position| is_at_successor(position))
         && !set.replica.lacks_messages()
     {
-        let has_it = |other: &&MemberLog| other.log.as_ref().is_some_and(|l| l.contains(first));
-        let voters = others.iter().filter(|other| other.may_lead).filter(has_it);
         // A failure is logged, and the next round tries again.
-        let _ = hand_over::to_one_of(set, voters.collect()).await;
+        let _ = hand_over::attempt(set, &others, TransferMotive::LacksPending(*first)).await;
     }
     if !repairable && silent == 0 && !left.iter().any(somewhere) {
         lost::delete(&retention.timers, set, term, floor).await;

@@ -86,3 +86,11 @@ pub async fn hindrances(set: &BrokerSet) -> Vec<String> {
     }
     all
 }
+
+/// Lets the Raft threads notice when the threads for clients hang. It runs for the life of the set.
+pub async fn watch_client_threads(set: Arc<BrokerSet>) {
+    loop {
+        set.replica.note_client_threads_run();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}

@@ -224,6 +224,7 @@ fn apply(set: &BrokerSet) {
         rank: rank(set).or(set.place.number),
         ..policy(&config)
     });
+    set.replica.set_avoids_sick_machines(config.avoid_sick);
     set.tiered.set_settings(config.tiered_settings());
     if set.led_by().is_none() {
         logging::set_level(&config.log_level);

@@ -222,6 +222,18 @@ pub const METRICS: &[(&str, &str)] = &[
         "Age of the oldest acknowledged send that is not committed",
     ),
     (
+        "raftmq_async_lost_messages",
+        "Acknowledged messages of this replica that a new leader has replaced, since its start",
+    ),
+    (
+        "raftmq_raft_uncommitted_seconds",
+        "Age of the leader's oldest uncommitted entry",
+    ),
+    (
+        "raftmq_raft_replica_sick",
+        "1 for a sick replica, and absent otherwise; by replica and reason",
+    ),
+    (
         "rocketmq_storage_message_reserve_time_milliseconds",
         "Age of the oldest message",
     ),

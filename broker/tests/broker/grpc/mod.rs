@@ -358,6 +358,40 @@ async fn any_replica_serves_a_client() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_routes_of_a_follower_omit_a_drained_or_silent_replica() {
+    let mut cluster = Cluster::start().await;
+    let leader = cluster.wait_for_leader().await;
+    cluster.client(leader).invoke_ok(Send::to("T")).await;
+    let (follower, other) = (cluster.addr((leader + 1) % 3), (leader + 2) % 3);
+    let other_addr = cluster.addr(other);
+    let until_listed = async |is_listed| {
+        eventually("the route changes", async || {
+            let mut client = Client::new(&follower, "c").await;
+            let route = client.ask(QueryRouteRequest {
+                topic: Some(named("T")),
+                endpoints: None,
+            });
+            let mut route = client.stub.query_route(route).await.unwrap().into_inner();
+            route.message_queues.pop().is_some_and(|queue| {
+                let addresses = queue.broker.unwrap().endpoints.unwrap().addresses;
+                is_listed
+                    == addresses
+                        .iter()
+                        .any(|one| other_addr.ends_with(&format!(":{}", one.port)))
+            })
+        })
+        .await;
+    };
+    for is_drained in [false, true, false] {
+        cluster.set(other).replica.give_up_leading(is_drained);
+        until_listed(!is_drained).await;
+    }
+    cluster.stop_one(other).await;
+    until_listed(false).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_leader_without_a_majority_sends_its_clients_to_the_others() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.wait_for_leader().await;

@@ -2,6 +2,7 @@
 
 mod copies;
 mod settings;
+mod sickness;
 mod standby;
 mod tiered;
 mod witness;
@@ -9,7 +10,7 @@ mod witness;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-use raftmq_remoting::body::{RaftReplica, RaftStatus, TieredStatus};
+use raftmq_remoting::body::{RaftReplica, RaftStatus, Sickness, TieredStatus};
 use serde::Serialize;
 
 use super::members::{Quorum, newer_version};
@@ -109,9 +110,21 @@ pub struct StoreState {
 
 /// Checks the sets. A problem that several sets have for one reason, such as a dead machine, is one finding.
 pub fn judge(sets: &[SetState<'_>]) -> Vec<Finding> {
+    judge_with_sickness(sets, &[])
+}
+
+/// As [`judge`]. For each set, `views` has those of its replicas by node id.
+pub fn judge_with_sickness(
+    sets: &[SetState<'_>],
+    views: &[BTreeMap<u64, Sickness>],
+) -> Vec<Finding> {
     let mut all: Vec<Finding> = Vec::new();
-    for set in sets {
-        for finding in of_set(set)
+    for (nth, set) in sets.iter().enumerate() {
+        let mut findings = of_set(set);
+        if let Some(views) = views.get(nth) {
+            sickness::amend(&mut findings, set.status, views);
+        }
+        for finding in findings
             .into_iter()
             .chain(standby::missing(set.status, sets))
         {

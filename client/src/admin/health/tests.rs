@@ -44,6 +44,42 @@ fn notable(sets: &[RaftStatus]) -> Vec<String> {
 }
 
 #[test]
+fn a_sick_leader_is_named_instead_of_the_peers_that_it_cannot_reach() {
+    let mut status = set("s");
+    status.answered_by = "n0".into();
+    (status.replicas[1].reachable, status.replicas[2].lag_ms) = (false, 9_000);
+    let found = |responding: &[u64], uncommitted_ms| {
+        let mut view = Sickness::default();
+        (view.reasons, view.uncommitted_ms) = ([(1, "why".into())].into(), uncommitted_ms);
+        let views = responding
+            .iter()
+            .map(|id| (*id, Sickness::from_table(&view.to_table())));
+        let all = judge_with_sickness(
+            &[SetState {
+                status: &status,
+                stores: [].into(),
+            }],
+            &[views.collect()],
+        );
+        Vec::from_iter(
+            all.into_iter()
+                .filter(Finding::is_wrong)
+                .map(|one| format!("{:?} {}", one.status, one.text)),
+        )
+    };
+    let sick = "Warn n0 of s on 10.0.0.1 is sick: why";
+    assert_eq!(found(&[1, 2, 3], 4_999), [sick]);
+    assert_eq!(
+        found(&[1, 2, 3], 5_000),
+        [
+            sick,
+            "Fail s: sends fail, because an entry has been uncommitted for 5 s"
+        ]
+    );
+    assert!(found(&[1, 3], 0).contains(&"Warn n1 of s is unreachable".to_owned()));
+}
+
+#[test]
 fn a_healthy_set_is_all_ok() {
     assert_eq!(
         found(&[set("s")], Level::Ok, StoreState::default),

@@ -71,6 +71,11 @@ impl NetworkState {
         if self.random.permille(link.loss) {
             delay += self.random.within(200_000, 1_000_000);
         }
+        if matches!(&packet.content, PacketContent::Data(bytes) if link.max_bytes.is_some_and(|max| bytes.len() > max))
+        {
+            // No run lasts for an hour.
+            delay += 3_600_000_000;
+        }
         self.post(to, packet, delay);
     }
 

@@ -15,7 +15,7 @@ const HEARTBEAT: u64 = 50;
 const ELECTION: u64 = 120;
 
 /// Sets that have had leaders and clients for a second.
-fn serving(seed: u64, sets: usize, replicas: usize, policy: Policy) -> World {
+pub(super) fn serving(seed: u64, sets: usize, replicas: usize, policy: Policy) -> World {
     let options = Options {
         sets,
         replicas,
@@ -37,7 +37,7 @@ fn serving(seed: u64, sets: usize, replicas: usize, policy: Policy) -> World {
     world
 }
 
-fn pass(world: &mut World, ms: u64) {
+pub(super) fn pass(world: &mut World, ms: u64) {
     for _ in 0..ms {
         world.clients();
         world.tick().expect("no rule is broken");

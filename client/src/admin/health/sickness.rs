@@ -1,0 +1,55 @@
+//! Findings about sick machines, and about sets that commit nothing.
+
+use std::collections::BTreeMap;
+
+use raftmq_remoting::body::{RaftStatus, Sickness};
+
+use super::{Finding, IT, Level};
+
+/// A set whose oldest uncommitted entry has this age stores nothing.
+const MAX_UNCOMMITTED_MS: u64 = 5_000;
+/// These findings rest on the links of the replica that has reported the status.
+const SEEN_OVER_LINKS: [&str; 4] = ["replicaGone", "replicaBehind", "votersDown", "noMajority"];
+
+/// Adds the findings from the `views` of a set's replicas, and removes those with which a sick replica blames its peers.
+pub(super) fn amend(
+    findings: &mut Vec<Finding>,
+    set: &RaftStatus,
+    views: &BTreeMap<u64, Sickness>,
+) {
+    for replica in &set.replicas {
+        let Some(why) = views
+            .values()
+            .find_map(|view| view.reasons.get(&replica.node_id))
+        else {
+            continue;
+        };
+        // Peers that have responded to this client are not down.
+        if replica.name == set.answered_by && views.len() == set.replicas.len() {
+            findings.retain(|finding| !SEEN_OVER_LINKS.contains(&finding.code));
+        }
+        let host = replica.peer_addr.rsplit_once(':').unwrap_or_default().0;
+        let finding = Finding {
+            machine: Some((replica.name.clone(), host.to_owned())),
+            ..Finding::new(
+                Level::Warn,
+                "sick",
+                format!("{IT} on {host} is sick: {why}"),
+            )
+        };
+        findings.push(finding.code("replicaSick").arg("why", why));
+    }
+    // A deposed leader may keep its uncommitted entries.
+    let oldest = views.get(&set.leader_id).map(|view| view.uncommitted_ms);
+    if let Some(ms) = oldest.filter(|ms| *ms >= MAX_UNCOMMITTED_MS) {
+        let text = format!(
+            "{IT}: sends fail, because an entry has been uncommitted for {} s",
+            ms / 1000
+        );
+        findings.push(
+            Finding::new(Level::Fail, "commit", text)
+                .code("noCommit")
+                .arg("ms", ms),
+        );
+    }
+}

@@ -1,0 +1,125 @@
+//! The quality of this process's links to other peer ports. Its sets share the probes, so their number does not raise the cost.
+//!
+//! A probe is bad if it fails, or is much slower than the link's best recent one. So distance alone makes no link bad.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+/// A link remembers so many probes.
+pub const WINDOW: u32 = 20;
+/// The best round trip counts for so long.
+const BEST_KEPT: Duration = Duration::from_secs(600);
+/// After so long without a response, all probes count as bad.
+const DOWN_AFTER: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub struct Links {
+    by_addr: Mutex<BTreeMap<String, Weak<Link>>>,
+}
+
+#[derive(Default)]
+pub struct Link {
+    /// The set that holds this lock sends the probes.
+    pub prober: tokio::sync::Mutex<()>,
+    pub probes: Mutex<Probes>,
+}
+
+impl Links {
+    /// Returns the link to a peer address. It is forgotten with its last user.
+    pub fn to(&self, addr: &str) -> Arc<Link> {
+        let mut all = self.by_addr.lock();
+        all.get(addr).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let link = Arc::default();
+            all.retain(|_, link| link.strong_count() > 0);
+            all.insert(addr.to_owned(), Arc::downgrade(&link));
+            link
+        })
+    }
+}
+
+/// The recent results of one link.
+#[derive(Default)]
+pub struct Probes {
+    /// A bit for each bad probe. The newest is the lowest.
+    bad: u32,
+    best: Option<(Duration, Instant)>,
+    unanswered_since: Option<Instant>,
+    has_failed: bool,
+}
+
+impl Probes {
+    pub fn note_attempt(&mut self, now: Instant) {
+        self.unanswered_since.get_or_insert(now);
+    }
+
+    /// Failures in a row count once when they are over, so a machine is not sick after a restart or a partition.
+    pub fn note_failure(&mut self) {
+        if !std::mem::replace(&mut self.has_failed, true) {
+            self.push(true);
+        }
+    }
+
+    pub fn note_response(&mut self, round_trip: Duration, tolerance: Duration, now: Instant) {
+        // A machine may return at another distance.
+        self.best.take_if(|_| {
+            self.unanswered_since
+                .is_some_and(|since| now >= since + DOWN_AFTER)
+        });
+        let kept = self
+            .best
+            .filter(|(best, at)| *best < round_trip && now < *at + BEST_KEPT);
+        let (best, _) = *self.best.insert(kept.unwrap_or((round_trip, now)));
+        self.push(round_trip > best * 2 + tolerance);
+        (self.unanswered_since, self.has_failed) = (None, false);
+    }
+
+    fn push(&mut self, is_bad: bool) {
+        self.bad = (self.bad << 1 | u32::from(is_bad)) & ((1 << WINDOW) - 1);
+    }
+
+    /// Returns the bad probes among the last [`WINDOW`].
+    pub fn bad(&self, now: Instant) -> u32 {
+        match self.unanswered_since {
+            Some(since) if now >= since + DOWN_AFTER => WINDOW,
+            _ => self.bad.count_ones(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// 0 ms stands for a failure.
+    fn bad(round_trips_ms: &[&[u64]], tolerance_ms: u64) -> u32 {
+        let (mut probes, mut now) = (Probes::default(), Instant::now());
+        for ms in round_trips_ms.concat() {
+            probes.note_attempt(now);
+            now += Duration::from_millis(500);
+            match ms {
+                0 => probes.note_failure(),
+                _ => probes.note_response(
+                    Duration::from_millis(ms),
+                    Duration::from_millis(tolerance_ms),
+                    now,
+                ),
+            }
+        }
+        probes.bad(now)
+    }
+
+    #[test]
+    fn distance_load_and_a_past_outage_make_no_link_bad() {
+        assert_eq!(bad(&[&[60, 90, 140, 60]], 30), 0);
+        assert_eq!(bad(&[&[1, 90, 140, 205]], 30), 3);
+        assert_eq!(bad(&[&[1, 90, 140, 205]], 180), 1);
+        assert_eq!(bad(&[&[1], &[0; 10]], 30), WINDOW);
+        assert_eq!(bad(&[&[1], &[0; 10], &[90; 9]], 30), 1);
+        assert_eq!(bad(&[&[1], &[90; 30]], 30), WINDOW);
+        assert_eq!(bad(&[&[1], &[90; 30], &[1; 18]], 30), 2);
+        assert_eq!(bad(&[&[1], &[90; 1300]], 30), 0);
+    }
+}

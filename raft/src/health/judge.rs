@@ -1,0 +1,160 @@
+//! Decides from the voters' reports which one is clearly worse than the others. It has no I/O.
+//!
+//! All rules compare, so a fault or a load that all machines share marks none of them.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use raftmq_proto::raft::{HealthReport, Symptom};
+
+/// The fresh reports of the voters, by node id. An older binary and a silent voter have none.
+pub type Reports = BTreeMap<u64, HealthReport>;
+
+/// Every link of a suspect needs so many bad probes, and so many times those of the worst link between its peers.
+#[derive(Clone, Copy)]
+struct Threshold {
+    bad: u32,
+    times: u32,
+}
+
+const BECOMES_SICK: Threshold = Threshold { bad: 8, times: 4 };
+const STAYS_SICK: Threshold = Threshold { bad: 3, times: 2 };
+/// The evidence must last for so long. After a partition, heartbeats may resume up to 3 s before the probes do.
+const CONFIRMED_AFTER: Duration = Duration::from_secs(4);
+const RECOVERED_AFTER: Duration = Duration::from_secs(10);
+
+fn symptom(reports: &Reports, suspect: u64, threshold: Threshold) -> Option<Symptom> {
+    let own = reports.get(&suspect)?;
+    let peers = || reports.keys().copied().filter(|id| *id != suspect);
+    if peers().count() == 0 || peers().any(|id| reports[&id].symptom() != Symptom::None) {
+        return None;
+    }
+    if own.symptom() != Symptom::None {
+        return Some(own.symptom());
+    }
+    let one_way = |from: u64, to: u64| {
+        let link = reports[&from].links.iter().find(|link| link.node_id == to);
+        link.map_or(0, |link| link.bad_probes)
+    };
+    let link = |a, b| one_way(a, b).max(one_way(b, a));
+    let between_peers =
+        peers().flat_map(|a| peers().filter(move |b| a < *b).map(move |b| link(a, b)));
+    // With one peer, nobody can say which end of the link is at fault.
+    let limit = threshold
+        .bad
+        .max(between_peers.max()?.saturating_mul(threshold.times));
+    (!own.is_catching_up && peers().all(|peer| link(suspect, peer) >= limit))
+        .then_some(Symptom::BadLinks)
+}
+
+/// Whether a voter would be found sick now, and is not merely waiting for its recovery.
+pub fn is_evident(reports: &Reports, suspect: u64) -> bool {
+    symptom(reports, suspect, BECOMES_SICK).is_some()
+}
+
+/// The state of one leadership.
+#[derive(Default)]
+pub struct Judge {
+    /// A result that differs from the verdict, and since when it has.
+    change: Option<(Option<u64>, Instant)>,
+}
+
+impl Judge {
+    /// Returns the verdict that follows `sick`, which may be that of an earlier leader.
+    pub fn next(
+        &mut self,
+        sick: Option<(u64, Symptom)>,
+        reports: &Reports,
+        now: Instant,
+    ) -> Option<(u64, Symptom)> {
+        let find = |id: u64, threshold| Some((id, symptom(reports, id, threshold)?));
+        let id = |verdict: Option<(u64, Symptom)>| verdict.map(|(id, _)| id);
+        let (found, wait) = match sick {
+            Some((id, _)) => (find(id, STAYS_SICK), RECOVERED_AFTER),
+            None => (
+                reports.keys().find_map(|id| find(*id, BECOMES_SICK)),
+                CONFIRMED_AFTER,
+            ),
+        };
+        let same = self.change.take().filter(|(to, _)| *to == id(found));
+        let since = same.map_or(now, |(_, since)| since);
+        if id(found) == id(sick) || now >= since + wait {
+            return found;
+        }
+        self.change = Some((id(found), since));
+        sick
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raftmq_proto::raft::LinkReport;
+
+    use super::*;
+
+    /// `1>2:9` are nine bad probes from 1 to 2. `1:disk` hangs, `1:new` catches up, and `1:old` reports nothing.
+    fn reports(text: &str) -> Reports {
+        let mut all = Reports::from_iter((1..=3).map(|id| (id, HealthReport::default())));
+        for word in text.split_whitespace() {
+            let (id, rest) = (word[..1].parse().unwrap(), &word[2..]);
+            let report = all.get_mut(&id).unwrap();
+            match rest {
+                "disk" => report.set_symptom(Symptom::DiskHangs),
+                "new" => report.is_catching_up = true,
+                "old" => drop(all.remove(&id)),
+                _ => report.links.push(LinkReport {
+                    node_id: rest[..1].parse().unwrap(),
+                    bad_probes: rest[2..].parse().unwrap(),
+                }),
+            }
+        }
+        all
+    }
+
+    #[test]
+    fn only_the_odd_one_out_is_sick() {
+        for (text, sick) in [
+            ("", None),
+            ("2>1:8 3>1:9 2>3:2", Some(1)),
+            ("1>2:20 1>3:20", Some(1)),
+            ("2>1:7 3>1:20", None),
+            ("1>2:20 2>1:20", None),
+            ("2>1:11 3>1:11 3>2:3", None),
+            ("1>2:20 2>3:20 3>1:20", None),
+            ("2>1:20 3>1:20 1:new", None),
+            ("2>1:20 3>1:20 1:old", None),
+            ("2>1:20 1>3:20 3:old", None),
+            ("2:disk", Some(2)),
+            ("2:disk 3:old", Some(2)),
+            ("2:disk 1:old 3:old", None),
+            ("2:disk 3:disk", None),
+            ("2:disk 2>1:20 3>1:20", Some(2)),
+        ] {
+            let found = (1..=3).filter(|id| is_evident(&reports(text), *id));
+            assert_eq!(Vec::from_iter(found), Vec::from_iter(sick), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_verdict_begins_and_ends_only_with_lasting_evidence() {
+        let (mut judge, mut sick, start) = (Judge::default(), None, Instant::now());
+        let (bad, better) = ("2>1:9 3>1:9", "2>1:3 3>1:3");
+        for (seconds, text, expected) in [
+            (0, bad, None),
+            (3, better, None),
+            (4, bad, None),
+            (7, bad, None),
+            (8, bad, Some(1)),
+            (9, "", Some(1)),
+            (30, better, Some(1)),
+            (31, "2:disk", Some(1)),
+            (40, "2:disk", Some(1)),
+            (41, "2:disk", None),
+            (42, "2:disk", None),
+            (46, "2:disk", Some(2)),
+        ] {
+            sick = judge.next(sick, &reports(text), start + Duration::from_secs(seconds));
+            assert_eq!(sick.map(|(id, _)| id), expected, "after {seconds} s");
+        }
+    }
+}

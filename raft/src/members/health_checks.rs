@@ -1,0 +1,249 @@
+//! Gathers the evidence for [`crate::health`]: it examines this process, probes the other voters, and judges while this replica leads.
+//!
+//! Existing traffic is not enough: followers send each other nothing, and an idle set sends no large packet.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use raftmq_proto::raft::{HealthReport, LinkReport, ProbeRequest, Symptom};
+use tokio::time::{sleep, sleep_until};
+use tonic::{Code, Status};
+
+use crate::environment::links::Link;
+use crate::environment::{Net, PeerClient, clock, load};
+use crate::health::describe;
+use crate::health::judge::Judge;
+use crate::log::Raft;
+use crate::log::role::Role;
+use crate::shared::Shared;
+use crate::wire::Call;
+use crate::wire::dial::{ask_status, dial_patiently};
+
+const PERIOD: Duration = Duration::from_millis(500);
+/// It is no multiple of 10 ms, so that the probes meet every phase of a throttled CPU.
+const PROBE_PERIOD: Duration = Duration::from_millis(537);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// It exceeds an Ethernet frame. With headers, both directions of a link take about 8 KiB/s.
+static PADDING: [u8; 1600] = [0; 1600];
+/// A disk call or a timer of the client threads hangs after so long.
+const HANGS_AFTER: Duration = Duration::from_secs(5);
+/// Clients should leave a member that has not responded to the leader for so long.
+const SILENT_AFTER: Duration = Duration::from_secs(5);
+/// The leader fetches a report that is so late. It waits longer after a response from an older binary.
+const REPORT_LATE: Duration = Duration::from_secs(1);
+const OLDER_BINARY_PAUSE: Duration = Duration::from_secs(30);
+/// So long a silence restarts a probation.
+const DOWN_AFTER: Duration = Duration::from_secs(1);
+/// An election within this time after a leader's silence was caused by it.
+const ELECTION: Duration = Duration::from_secs(5);
+
+/// Runs for the life of the replica.
+pub async fn run(shared: Arc<Shared>, raft: Raft, call: Call) {
+    tokio::join!(
+        probe_voters(&shared),
+        examine(&shared, &raft),
+        fetch_late_reports(&shared, &call)
+    );
+}
+
+/// Returns the node ids and peer addresses to probe. With fewer than three voters, a bad link identifies nobody.
+fn probed(role: &Role) -> Vec<(u64, String)> {
+    let takes_part =
+        role.voters.len() >= 3 && role.voters.contains(&role.me.node_id) && !role.removed;
+    let is_probed = |id: u64| takes_part && id != role.me.node_id && role.voters.contains(&id);
+    let voters = role.members.iter().filter(|one| is_probed(one.node_id));
+    voters
+        .map(|one| (one.node_id, one.peer_addr.clone()))
+        .collect()
+}
+
+async fn probe_voters(shared: &Shared) {
+    let mut roles = shared.role.subscribe();
+    loop {
+        let voters = probed(&roles.borrow_and_update());
+        tokio::select! {
+            biased;
+            _ = roles.wait_for(|role| probed(role) != voters) => {}
+            _ = join_all(voters.iter().map(|(_, addr)| probe_link(shared, addr))), if !voters.is_empty() => {}
+        }
+    }
+}
+
+/// Never returns.
+async fn probe_link(shared: &Shared, addr: &str) {
+    let link = shared.environment.process.links.to(addr);
+    let _only_prober = link.prober.lock().await;
+    let (mut client, mut began) = (None, clock::now());
+    loop {
+        sleep_until((began + PROBE_PERIOD).into()).await;
+        began = clock::now();
+        if let Net::Tcp(_) = shared.environment.net {
+            shared.environment.process.load.measure(began);
+        }
+        link.probes.lock().note_attempt(began);
+        client = probe(shared, addr, &link, client).await.ok();
+        if client.is_none() {
+            link.probes.lock().note_failure();
+        }
+    }
+}
+
+async fn probe(
+    shared: &Shared,
+    addr: &str,
+    link: &Link,
+    connected: Option<PeerClient>,
+) -> Result<PeerClient, Status> {
+    let mut client = match connected {
+        Some(client) => client,
+        None => dial_patiently(&shared.environment.net, addr, PROBE_TIMEOUT).await?,
+    };
+    let (padding, sent) = (Bytes::from_static(&PADDING), clock::now());
+    let peer_tolerance = match client.probe(ProbeRequest { padding }).await {
+        Ok(response) => Duration::from_millis(response.get_ref().tolerance_ms).min(load::SATURATED),
+        Err(status) if status.code() == Code::Unimplemented => load::SATURATED,
+        Err(status) => return Err(status),
+    };
+    let now = clock::now();
+    let tolerance = peer_tolerance.max(shared.environment.process.load.tolerance());
+    link.probes.lock().note_response(now - sent, tolerance, now);
+    Ok(client)
+}
+
+/// A heartbeat ends after one interval, and a follower that cannot write confirms none. So the reports that matter most may not arrive.
+async fn fetch_late_reports(shared: &Shared, call: &Call) {
+    let health = &shared.eligibility.health;
+    loop {
+        sleep(REPORT_LATE).await;
+        let role = shared.role.borrow().clone();
+        let is_late = |id: u64| {
+            role.leads()
+                && id != call.from
+                && role.voters.contains(&id)
+                && !health.has_reported_within(id, REPORT_LATE)
+        };
+        let mut fetches = Vec::new();
+        for voter in role.members.iter().filter(|one| is_late(one.node_id)) {
+            fetches.push(async {
+                let status = ask_status(
+                    &shared.environment.net,
+                    &voter.peer_addr,
+                    voter.node_id,
+                    call,
+                    REPORT_LATE,
+                )
+                .await;
+                match status.map(|status| status.health) {
+                    Ok(Some(report)) => health.note_report(voter.node_id, report),
+                    Ok(None) => sleep(OLDER_BINARY_PAUSE).await,
+                    Err(_) => {}
+                }
+            });
+        }
+        join_all(fetches).await;
+    }
+}
+
+async fn examine(shared: &Shared, raft: &Raft) {
+    let health = &shared.eligibility.health;
+    let (mut judge, mut logged) = (Judge::default(), None);
+    loop {
+        sleep(PERIOD).await;
+        let (role, now) = (shared.role.borrow().clone(), clock::now());
+        let report = own_report(shared, &role, now);
+        match report.symptom() {
+            same if same == health.own_report().symptom() => {}
+            Symptom::None => tracing::info!("this machine no longer hangs"),
+            symptom => tracing::error!(why = describe(symptom), "this machine hangs"),
+        }
+        health.set_own_report(report.clone());
+        if role.leads() {
+            health.note_report(role.me.node_id, report);
+            decide(shared, raft, &role, &mut judge);
+        } else {
+            judge = Judge::default();
+        }
+        let name = |id| {
+            role.members
+                .iter()
+                .find(|one| one.node_id == id)
+                .map(|one| &one.name)
+        };
+        let sick = health.sick();
+        match (std::mem::replace(&mut logged, sick), sick) {
+            (before, Some((id, symptom))) if before != sick => tracing::warn!(
+                name = name(id),
+                why = describe(symptom),
+                "a replica is sick"
+            ),
+            (Some((id, _)), None) => {
+                tracing::info!(name = name(id), "the replica no longer counts as sick")
+            }
+            _ => {}
+        }
+    }
+}
+
+fn own_report(shared: &Shared, role: &Role, now: Instant) -> HealthReport {
+    let client_threads_ran = *shared.eligibility.health.client_threads_ran.lock();
+    let symptom = if shared.environment.storage.fs.longest_running_call() >= HANGS_AFTER {
+        Symptom::DiskHangs
+    } else if client_threads_ran.is_some_and(|at| now >= at + HANGS_AFTER) {
+        Symptom::ClientThreadsHang
+    } else {
+        Symptom::None
+    };
+    let link = |(node_id, addr): (u64, String)| {
+        let bad_probes = shared
+            .environment
+            .process
+            .links
+            .to(&addr)
+            .probes
+            .lock()
+            .bad(now);
+        (bad_probes > 0).then_some(LinkReport {
+            node_id,
+            bad_probes,
+        })
+    };
+    HealthReport {
+        symptom: symptom.into(),
+        links: probed(role).into_iter().filter_map(link).collect(),
+        is_catching_up: shared.lag.own().is_none(),
+        is_drained: shared.eligibility.gives_up_leading(),
+        may_lead: shared.eligibility.why_not_lead().is_none()
+            && !super::promises::lacks_access_control(shared),
+    }
+}
+
+fn decide(shared: &Shared, raft: &Raft, role: &Role, judge: &mut Judge) {
+    let health = &shared.eligibility.health;
+    let (before, reports) = (health.sick(), health.reports(&role.voters));
+    let sick = judge.next(before, &reports, clock::now());
+    let lost_leader = health.lost_leader.lock().take();
+    if let Some((id, _)) = lost_leader.filter(|(_, at)| clock::since(*at) < ELECTION) {
+        health.note_failure(id);
+    }
+    if let (None, Some((id, _))) = (before, sick) {
+        health.note_failure(id);
+    }
+    let (led_for, was_avoided) = (shared.lag.led_for(), health.avoided());
+    let mut members = shared.lag.progress(raft, role.me.node_id);
+    let is_down = |id| {
+        sick.is_some_and(|(sick, _)| sick == id)
+            || members
+                .get(&id)
+                .is_some_and(|one| one.silent_for().min(led_for) >= DOWN_AFTER)
+    };
+    health.restart_probations(is_down);
+    members.retain(|id, progress| {
+        // A new leader has heard nobody yet, and a route that changes back and forth disturbs consumers.
+        let is_silent = progress.silent_for() >= SILENT_AFTER
+            && (led_for >= SILENT_AFTER || was_avoided.contains(id));
+        is_silent || reports.get(id).is_some_and(|report| report.is_drained)
+    });
+    health.decide(role.term, sick, members.into_keys().collect());
+}

@@ -1,0 +1,43 @@
+//! One replica's view of the sick machines of its set.
+
+use std::collections::BTreeMap;
+
+const SICK: &str = "sickReplica_";
+const UNCOMMITTED: &str = "oldestUncommittedMs";
+
+/// A part of the runtime figures. That of an older broker is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Sickness {
+    /// The reason for each sick replica, by node id.
+    pub reasons: BTreeMap<u64, String>,
+    /// The age of the oldest uncommitted entry. It is 0 at a follower.
+    pub uncommitted_ms: u64,
+}
+
+impl Sickness {
+    /// Reads it from the runtime figures.
+    pub fn from_table(table: &BTreeMap<String, String>) -> Self {
+        let reason = |(key, why): (&String, &String)| {
+            Some((key.strip_prefix(SICK)?.parse().ok()?, why.clone()))
+        };
+        Self {
+            reasons: table.iter().filter_map(reason).collect(),
+            uncommitted_ms: table
+                .get(UNCOMMITTED)
+                .and_then(|ms| ms.parse().ok())
+                .unwrap_or(0),
+        }
+    }
+
+    /// Returns its runtime figures.
+    pub fn to_table(&self) -> BTreeMap<String, String> {
+        let reasons = self
+            .reasons
+            .iter()
+            .map(|(id, why)| (format!("{SICK}{id}"), why.clone()));
+        reasons
+            .chain([(UNCOMMITTED.to_owned(), self.uncommitted_ms.to_string())])
+            .collect()
+    }
+}
