@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use raftmq_remoting::request_code;
 use raftmq_testbed::faults::hanging_disk::{DiskCall, HangingDisk};
 
-use super::replaced_sets::{client, request, send, until_accepted};
+use super::replaced_sets::{client, request, send, until_accepted, until_logged};
 use super::*;
 
 const HANGS: &str = "a call to its disk hangs";
@@ -112,4 +112,16 @@ async fn a_leader_whose_fsync_hangs_is_named_and_replaced() {
     until_accepted(&machines.addr(1), send(1)).await;
     assert!(get(http, "/healthz?sick=fail").contains("503"));
     assert!(get(http, "/healthz").contains("200 OK"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_whose_fsync_hangs_stays_if_an_election_needs_its_vote() {
+    let (mut machines, disk, _) = start(3).await;
+    machines.kill(2);
+    disk.hang(machines.process(0), DiskCall::Sync, "commitlog")
+        .unwrap();
+    until_accepted(&machines.addr(0), send(64 << 10)).await;
+    until_logged(&machines, 0, "an election would need the vote").await;
+    until_accepted(&machines.addr(0), send(1)).await;
+    assert_eq!(machines.status("a").await.leader_name, "n0");
 }

@@ -3,7 +3,7 @@
 //! Every automatic transfer takes its targets from [`successors`]. One order serves all motives, so that a leadership never goes back and
 //! forth: health, an operator's drain, the oldest messages, disk space, the bucket, and recent failures.
 
-use crate::members::log_ranges::MemberLog;
+use crate::members::member_log::MemberLog;
 
 pub const LACKS_MESSAGES: &str = "lacks the oldest messages";
 pub const SHORT_OF_SPACE: &str = "is short of disk space";

@@ -18,6 +18,7 @@ pub mod leader_tasks;
 pub mod log_ranges;
 pub mod lone_founding;
 mod master_gone;
+mod member_log;
 pub mod membership;
 pub mod notes;
 pub mod operator_changes;

@@ -78,6 +78,12 @@ pub async fn step_down(shared: &Arc<Shared>, raft: &Raft) -> Result<Option<Membe
     let _one_at_a_time = shared.changing.lock().await;
     let term = shared.role.borrow().term;
     if !may_force(shared, term) {
+        if election_needs_hanging_disk(shared, raft) {
+            return Err(ChangeError::Refused(
+                "an election would need the vote of this replica, which its disk may not store"
+                    .to_owned(),
+            ));
+        }
         return transfer_locked(shared, None).await.map(Some);
     }
     shared.proposer.pause(true);
@@ -102,6 +108,18 @@ pub async fn step_down(shared: &Arc<Shared>, raft: &Raft) -> Result<Option<Membe
     // No target is campaigning, and a later term would depose the next leader.
     leave_term(shared, raft, term, term + 1).await;
     Ok(None)
+}
+
+fn election_needs_hanging_disk(shared: &Shared, raft: &Raft) -> bool {
+    let role = shared.role.borrow().clone();
+    let others = shared.lag.progress(raft, role.me.node_id);
+    let responds = |id| {
+        others
+            .get(&id)
+            .is_some_and(|one| one.silent_for() < shared.options.election_max)
+    };
+    shared.eligibility.health.own_report().symptom() == pb::Symptom::DiskHangs
+        && !role.layout().voters().has_majority(responds)
 }
 
 /// Whether this replica leads in `term`, is evidently sick, and is not needed for an election.

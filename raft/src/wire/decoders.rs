@@ -19,8 +19,9 @@ pub fn append_request(bytes: &[u8]) -> bool {
     let Ok(mut request) = pb::AppendRequest::decode(bytes) else {
         return false;
     };
-    // openraft does not get the agreed time.
-    request.agreed_ms = None;
+    // openraft does not get these fields.
+    (request.agreed_ms, request.run, request.health) = (None, None, None);
+    request.jump_pending = false;
     let taken: Result<AppendEntriesRequest<TypeConfig>, _> = wire::append_from(request.clone());
     taken.is_ok_and(|taken| {
         assert_eq!(wire::append_to(taken), request);
@@ -36,7 +37,7 @@ pub fn append_response(bytes: &[u8]) -> bool {
     let Ok(mut response) = pb::AppendResponse::decode(bytes) else {
         return false;
     };
-    response.clock_ms = None;
+    (response.clock_ms, response.health) = (None, None);
     if !matches!(
         response.result,
         Some(pb::append_response::Result::Conflict(_))
