@@ -1,4 +1,4 @@
-//! What a replica knows about the health of its set's machines.
+//! This module holds the health reports of a set's voters, and the leader's verdict on them.
 //!
 //! Each replica reports its own symptom and its links in its responses to heartbeats. Only the leader judges ([`judge`]), so a set has
 //! at most one sick voter. Its heartbeats carry the verdict, so a machine that loses all large packets still learns it, and the next
