@@ -489,6 +489,7 @@ async fn serve(
     };
     tokio::select! {
         () = serves => {}
+        () = standalone::report_sickness(&node, name_server.as_ref()) => {}
         _ = signals.next() => {}
         error = node.ended() => {
             node.close().await;

@@ -1,14 +1,28 @@
 //! The name server inside the broker's process, for `--standalone` and `--cluster`.
 
+use std::time::Duration;
+
 use raftmq_broker::BrokerError;
 use raftmq_broker::config::Notes;
 use raftmq_broker::node::cluster::ClusterLine;
-use raftmq_broker::node::{NodeSettings, SetSettings};
+use raftmq_broker::node::{Node, NodeSettings, SetSettings};
 use raftmq_namesrv::{NameServer, NamesrvConfig};
 use raftmq_remoting::tls::{ClientCertificates, TlsMode};
 
 /// Its address for the broker in the same process.
 pub const ADDR: &str = "127.0.0.1:9876";
+const SICKNESS_PERIOD: Duration = Duration::from_millis(500);
+
+/// Keeps the name server informed of the machine's health. It never returns.
+pub async fn report_sickness(node: &Node, name_server: Option<&NameServer>) {
+    let Some(name_server) = name_server else {
+        return std::future::pending().await;
+    };
+    loop {
+        tokio::time::sleep(SICKNESS_PERIOD).await;
+        name_server.note_sickness(node.is_sick());
+    }
+}
 
 /// Gives the name server the TLS of the broker's client ports, because clients call both, and makes the sets able to register there.
 /// It keeps its own default in place of `disabled`.

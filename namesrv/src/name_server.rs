@@ -86,6 +86,11 @@ impl NameServer {
         self.handler.routes()
     }
 
+    /// While the machine is sick, clients are disconnected between their requests, so that they use another name server. Call it regularly.
+    pub fn note_sickness(&self, is_sick: bool) {
+        self.handler.note_sickness(is_sick);
+    }
+
     /// Closes all connections and writes the remaining changes.
     pub fn shutdown(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {

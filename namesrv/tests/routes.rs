@@ -272,3 +272,33 @@ async fn every_route_is_stale_while_only_a_follower_of_some_set_registers() {
             .unwrap();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_leave_the_name_server_of_a_sick_machine_before_their_next_request() {
+    use raftmq_remoting::header::extra::STALE_SET;
+
+    let (f, client) = (start("").await, support::client());
+    f.register("a", 0, "10.0.0.1:10911", 0).await;
+    let channel = client
+        .channel(&f.server.local_addr().to_string())
+        .await
+        .unwrap();
+    channel
+        .invoke(request(105, &[("topic", "T1")]), support::PATIENCE)
+        .await
+        .unwrap();
+    let closed = async {
+        while !channel.is_closed() {
+            f.server.note_sickness(true);
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(support::PATIENCE, closed)
+        .await
+        .unwrap();
+    for (is_sick, stale) in [(true, Some("a")), (false, None)] {
+        f.server.note_sickness(is_sick);
+        let response = f.ask(105, &[("topic", "T1")]).await;
+        assert_eq!((response.code, response.ext.get(STALE_SET)), (0, stale));
+    }
+}

@@ -71,7 +71,17 @@ impl Overview {
 
     /// As [`Self::alive`], but it also fails while the process is sick and leads no set. So one process always passes.
     pub async fn wants_clients(&self) -> Health {
-        let (mut health, (running, _)) = (self.alive().await, self.all());
+        let mut health = self.alive().await;
+        if self.is_sick() {
+            health.good = false;
+            health.reasons.push("this machine is sick".to_owned());
+        }
+        health
+    }
+
+    /// Whether the process is sick and leads no set.
+    pub(crate) fn is_sick(&self) -> bool {
+        let (running, _) = self.all();
         let is_avoided = |one: &Arc<Services>| {
             let (replica, addr) = (&one.set.replica, &one.set.client_addr);
             replica.avoided_addrs().contains(addr)
@@ -80,12 +90,7 @@ impl Overview {
                     .iter()
                     .any(|(member, _)| member.client_addr == *addr)
         };
-        if running.iter().any(is_avoided) && !running.iter().any(|one| one.set.replica.is_serving())
-        {
-            health.good = false;
-            health.reasons.push("this machine is sick".to_owned());
-        }
-        health
+        running.iter().any(is_avoided) && !running.iter().any(|one| one.set.replica.is_serving())
     }
 
     /// Whether every set can serve clients. A new set whose other founders are not there does not count beside one that is

@@ -227,6 +227,11 @@ impl Node {
         Ok(node)
     }
 
+    /// Whether this machine is sick and has given up its leaderships, so that its clients should leave.
+    pub fn is_sick(&self) -> bool {
+        self.shared.http.overview.is_sick()
+    }
+
     /// Runs one set.
     fn begin(&self, mut settings: SetSettings, start: Start) {
         let name = settings.config.name.clone();

@@ -14,6 +14,7 @@ mod warm_up;
 mod zones;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use ahash::AHashMap;
@@ -57,6 +58,8 @@ pub struct NamesrvHandler {
     known_sets: KnownSets,
     warm_up: warm_up::WarmUp,
     stale_connections: stale_routes::StaleConnections,
+    /// The broker in this process reports that the machine is sick.
+    is_sick: AtomicBool,
     /// The result of [`RouteTable::set_without_topics`] at the last scan.
     set_without_topics: Mutex<Option<String>>,
     /// Open connections by id, for notifications.
@@ -135,6 +138,7 @@ impl NamesrvHandler {
             known_sets,
             warm_up: warm_up::WarmUp::default(),
             stale_connections: Mutex::default(),
+            is_sick: AtomicBool::default(),
             set_without_topics: Mutex::default(),
             config: Arc::new(ArcSwap::from_pointee(config.with(&kept))),
             changes,

@@ -3,7 +3,10 @@
 //! A name server can be cut off from the brokers while clients still reach it. It then never learns of the next master, and a Java
 //! client stays with it as long as its connection is open. The name server cannot tell this from a set that is really down. So it
 //! still gives its route, and closes the connection afterwards, which does no harm if the others know no more.
+//!
+//! On a sick machine every route counts as stale, because registrations may not arrive.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ahash::AHashMap;
@@ -22,8 +25,10 @@ impl NamesrvHandler {
     /// Returns a set whose master is overdue, and notes that the connection is to be closed.
     pub(super) fn note_route(&self, connection: u64, route: &TopicRouteData) -> Option<String> {
         let now = Instant::now();
-        let stale = (route.broker_datas.iter().map(|set| &set.broker_name))
-            .find(|set| (self.routes).is_master_overdue(set, self.known_sets.period_of(set), now));
+        let stale = (route.broker_datas.iter().map(|set| &set.broker_name)).find(|set| {
+            self.is_sick.load(Ordering::Relaxed)
+                || (self.routes).is_master_overdue(set, self.known_sets.period_of(set), now)
+        });
         let stale = stale
             .cloned()
             .or_else(|| self.set_without_topics.lock().clone());
@@ -32,6 +37,21 @@ impl NamesrvHandler {
             connections.insert(connection, now);
         }
         stale
+    }
+
+    pub(crate) fn note_sickness(&self, is_sick: bool) {
+        let (was_sick, now) = (
+            self.is_sick.swap(is_sick, Ordering::Relaxed),
+            Instant::now(),
+        );
+        // A client that leaves now reads even its next route elsewhere.
+        if is_sick && !was_sick {
+            let all = Vec::from_iter(self.channels.lock().keys().map(|id| (*id, now)));
+            self.stale_connections.lock().extend(all);
+        }
+        if is_sick {
+            self.close_stale_connections(now);
+        }
     }
 
     pub(super) fn close_stale_connections(&self, now: Instant) {

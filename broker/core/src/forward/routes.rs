@@ -21,6 +21,8 @@ use crate::task::boxed;
 
 /// How long to wait for an answer.
 const ANSWER: Duration = Duration::from_secs(1);
+/// After a stale route, the other name servers get so long. The set may really be down, and they with it.
+const FRESHER_ROUTE: Duration = Duration::from_millis(200);
 /// How long it is cached whether a broker is of RaftMQ.
 const KNOWN: Duration = Duration::from_secs(300);
 /// When a broker that has not answered is asked again.
@@ -302,28 +304,58 @@ impl Routes {
         topic: &str,
         for_client: bool,
     ) -> Result<TopicRouteData, NoRoute> {
+        let mut missing = NoRoute::Unknown;
+        for (nth, name_server) in name_servers.iter().enumerate() {
+            match (
+                self.query(name_server, topic, for_client).await,
+                &name_servers[nth + 1..],
+            ) {
+                (Ok((route, false)), _) | (Ok((route, true)), []) => return Ok(route),
+                (Ok((stale, true)), others) => {
+                    let mut queries = Vec::new();
+                    for other in others {
+                        queries.push(Box::pin(async move {
+                            let found = self.query(other, topic, for_client).await.ok();
+                            found.filter(|(_, is_stale)| !is_stale).ok_or(())
+                        }));
+                    }
+                    return match tokio::time::timeout(FRESHER_ROUTE, select_ok(queries)).await {
+                        Ok(Ok(((route, _), _))) => Ok(route),
+                        _ => Ok(stale),
+                    };
+                }
+                (Err(NoRoute::NoTopic), _) => missing = NoRoute::NoTopic,
+                (Err(NoRoute::Unknown), _) => {}
+            }
+        }
+        Err(missing)
+    }
+
+    /// Returns one name server's route, and whether it may be stale.
+    async fn query(
+        &self,
+        name_server: &str,
+        topic: &str,
+        for_client: bool,
+    ) -> Result<(TopicRouteData, bool), NoRoute> {
         let header = GetRouteInfoRequestHeader {
             topic: topic.to_owned(),
             ..Default::default()
         };
-        let mut missing = NoRoute::Unknown;
-        for name_server in name_servers {
-            let request = RemotingCommand::request_with(request::GET_ROUTEINFO_BY_TOPIC, &header);
-            let mut request = request.with_ext(extra::OWN_ADDRESSES, ASKED_BY_BROKER);
-            if for_client {
-                request.ext.set(extra::FOR_CLIENT, "true");
-            }
-            let answer = self.client.invoke(&name_server, request, ANSWER).await;
-            let Ok(answer) = answer else { continue };
-            if answer.code == response::TOPIC_NOT_EXIST {
-                missing = NoRoute::NoTopic;
-            } else if answer.code == response::SUCCESS
-                && let Ok(route) = json::from_slice(&answer.body.to_bytes())
-            {
-                return Ok(route);
-            }
+        let request = RemotingCommand::request_with(request::GET_ROUTEINFO_BY_TOPIC, &header);
+        let mut request = request.with_ext(extra::OWN_ADDRESSES, ASKED_BY_BROKER);
+        if for_client {
+            request.ext.set(extra::FOR_CLIENT, "true");
         }
-        Err(missing)
+        match self.client.invoke(name_server, request, ANSWER).await {
+            Ok(found) if found.code == response::SUCCESS => {
+                let route =
+                    json::from_slice(&found.body.to_bytes()).map_err(|_| NoRoute::Unknown)?;
+                Ok((route, found.ext.contains(extra::STALE_SET)))
+            }
+            Ok(found) if found.code == response::TOPIC_NOT_EXIST => Err(NoRoute::NoTopic),
+            _ => Err(NoRoute::Unknown),
+        }
     }
 
     /// The route of a topic in this set, as this replica knows it.
