@@ -18,6 +18,7 @@ use prost::Message;
 use raftmq_proto::ROCKETMQ_DESCRIPTION;
 use raftmq_proto::rocketmq::messaging_service_server::MessagingServiceServer;
 use raftmq_proto::rocketmq::{AckMessageRequest, SendMessageRequest};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 use tonic::codegen::Service as _;
@@ -27,7 +28,7 @@ use tonic::service::Routes;
 use super::call::Unary;
 use super::meter::{Meter, Metered};
 use super::service::Service;
-use super::{GrpcDoor, MAX_REQUEST, ack};
+use super::{GrpcDoor, MAX_REQUEST, ack, telemetry};
 use crate::listener::entrance::ConnectionOrigin;
 
 /// Bytes before each message: whether it is compressed, and its length.
@@ -43,6 +44,8 @@ pub struct Calls {
     others: Routes,
     meter: Meter,
     from: Option<ConnectionOrigin>,
+    /// Ends the telemetry streams of the connection, which never end by themselves.
+    pub reconnect: CancellationToken,
 }
 
 impl Calls {
@@ -64,6 +67,7 @@ impl Calls {
             others: others.prepare(),
             meter: Meter::default(),
             from: None,
+            reconnect: CancellationToken::new(),
         }
     }
 
@@ -71,11 +75,15 @@ impl Calls {
     pub fn of(&self, from: ConnectionOrigin) -> Self {
         Self {
             from: Some(from),
+            reconnect: CancellationToken::new(),
             ..self.clone()
         }
     }
 
-    fn other(&self, request: Request<Metered<Incoming>>) -> BoxFuture<'static, Answer> {
+    fn other(&self, mut request: Request<Metered<Incoming>>) -> BoxFuture<'static, Answer> {
+        if request.uri().path() == telemetry::PATH {
+            request.extensions_mut().insert(self.reconnect.clone());
+        }
         let mut others = self.others.clone();
         let answer = AbortOnDropHandle::new(tokio::spawn(others.call(request)));
         let answer = answer.map(|answer| match answer {

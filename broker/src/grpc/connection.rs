@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use super::GrpcDoor;
 use super::batching::BatchedWrites;
 use super::calls::Calls;
-use crate::listener::entrance::GrpcConnection;
+use crate::listener::entrance::{ConnectionOrigin, GrpcConnection};
 
 /// Calls at a time on one connection. A client with many queues waits for messages with one call for each.
 const MAX_CALLS: u32 = 4_096;
@@ -37,7 +37,7 @@ const PONG: Duration = Duration::from_secs(20);
 /// A process that has heard no leader for so long beyond `waitingRoomMs` disconnects its clients.
 const LEADERLESS_LIMIT: Duration = Duration::from_secs(3);
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// After a GOAWAY, calls get so long to finish, which exceeds a long poll. A telemetry stream never ends by itself.
+/// After a GOAWAY, calls get so long to finish, which exceeds a long poll.
 const GOAWAY_GRACE: Duration = Duration::from_secs(35);
 /// An election, or a verdict that is out of date, must not move clients.
 const GOAWAY_AFTER: Duration = Duration::from_secs(5);
@@ -53,14 +53,14 @@ pub async fn run(
     let calls = Calls::new(&door);
     let mut served = JoinSet::new();
     let mut cut_off = pin!(wait_until_cut_off(&door));
-    let go_away = watch::Sender::new(());
-    let mut send_away = pin!(send_clients_away(&door, &go_away));
+    let mut send_away = pin!(send_clients_away(&door));
     loop {
         tokio::select! {
             next = connections.recv() => match next {
                 Some(connection) => {
                     let calls = calls.of(connection.from.clone());
-                    served.spawn(serve(connection, calls, door.closing.subscribe(), go_away.subscribe()));
+                    let leaves = until_client_leaves(&door, connection.from.clone());
+                    served.spawn(serve(connection, calls, door.closing.subscribe(), leaves));
                 }
                 None => break,
             },
@@ -79,7 +79,7 @@ pub async fn run(
 }
 
 /// Makes the clients reconnect when this set's replica is drained, and repeatedly while it is sick or has no leader. It never returns.
-async fn send_clients_away(door: &GrpcDoor, go_away: &watch::Sender<()>) {
+async fn send_clients_away(door: &GrpcDoor) {
     let replica = &door.set.replica;
     let mut due = Some(Instant::now() + GOAWAY_AFTER);
     loop {
@@ -89,7 +89,10 @@ async fn send_clients_away(door: &GrpcDoor, go_away: &watch::Sender<()>) {
         if !is_cut_off && !replica.avoided_addrs().contains(&door.set.client_addr) {
             due = Some(now + GOAWAY_AFTER);
         } else if due.is_some_and(|due| now >= due) {
-            go_away.send_replace(());
+            for sibling in door.siblings.doors() {
+                // It fails if that set has no connection.
+                let _ = sibling.go_away.send(door.set.config().name.clone());
+            }
             let is_sick = replica
                 .sick_members()
                 .iter()
@@ -97,6 +100,21 @@ async fn send_clients_away(door: &GrpcDoor, go_away: &watch::Sender<()>) {
             due = (is_cut_off || is_sick).then_some(now + GOAWAY_AGAIN);
         }
     }
+}
+
+/// Ends when a set for which the client uses this connection sends its clients away. Other replicas follow the leader by themselves.
+fn until_client_leaves(door: &GrpcDoor, from: ConnectionOrigin) -> BoxFuture<'static, ()> {
+    if from.replica {
+        return Box::pin(std::future::pending());
+    }
+    let (mut sets, own) = (door.go_away.subscribe(), door.set.config().name.clone());
+    Box::pin(async move {
+        while sets
+            .recv()
+            .await
+            .is_ok_and(|set| set != own && !from.told.read().contains(&set))
+        {}
+    })
 }
 
 /// All sets of the process count, because a connection carries calls for each of them.
@@ -118,8 +136,9 @@ async fn serve(
     connection: GrpcConnection,
     calls: Calls,
     mut closing: watch::Receiver<bool>,
-    mut go_away: watch::Receiver<()>,
+    leaves: BoxFuture<'static, ()>,
 ) {
+    let reconnect = calls.reconnect.clone();
     let begun = BegunCalls::default();
     let mut http = http2::Builder::new(begun.clone());
     http.timer(TokioTimer::new())
@@ -136,7 +155,7 @@ async fn serve(
     let mut closes = pin!(async {
         tokio::select! {
             _ = closing.wait_for(|closing| *closing) => {}
-            Ok(()) = go_away.changed() => {}
+            () = leaves => reconnect.cancel(),
         }
     });
     let (mut running, mut grace) = (FuturesUnordered::new(), None);

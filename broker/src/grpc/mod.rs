@@ -44,7 +44,7 @@ use std::sync::Arc;
 use raftmq_broker_core::forward::routes::Routes;
 use raftmq_broker_core::forward::siblings::Siblings;
 use raftmq_raft::PeerSecret;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{broadcast, mpsc, watch};
 
 use crate::listener::entrance::GrpcConnection;
 use crate::services::Services;
@@ -59,6 +59,8 @@ pub use message_group::store_fifo_sets;
 
 /// New connections that wait to be served.
 const MAX_READY: usize = 64;
+/// Names in `go_away` that a connection has not read. If it misses one, it ends.
+const MAX_GO_AWAY: usize = 64;
 /// Bytes of one request, as in the remoting protocol.
 const MAX_REQUEST: usize = 16 << 20;
 
@@ -77,6 +79,8 @@ pub struct GrpcDoor {
     /// Only a connection that has proved to be a replica's may forward calls.
     hops_need_secret: bool,
     closing: watch::Sender<bool>,
+    /// Gets the name of each set of this process whose clients should reconnect.
+    go_away: broadcast::Sender<String>,
 }
 
 /// So that calls write `door.set` instead of `door.services.set`.
@@ -111,6 +115,7 @@ impl GrpcDoor {
             forwarder: Forwarder::new(peer_secret.clone(), &name),
             other_processes: OtherProcesses::new(peer_secret),
             closing: watch::Sender::new(false),
+            go_away: broadcast::Sender::new(MAX_GO_AWAY),
         }
     }
 

@@ -17,6 +17,7 @@ use raftmq_proto::rocketmq::{
     QueryAssignmentResponse, QueryRouteRequest, QueryRouteResponse, Resource, Status,
 };
 use raftmq_remoting::body::{QueueData, TopicRouteData};
+use raftmq_remoting::command::LanguageCode;
 use raftmq_remoting::message::perm;
 use tonic::{Request, Response};
 
@@ -148,7 +149,14 @@ async fn route_of(
         } else if external.is_some() {
             caller.told.write().remove(set);
         }
-        brokers.extend(door.broker(data, caller, only.or(external.as_ref())));
+        let only = only.or(external.as_ref());
+        let mut broker = door.broker(data, caller, only);
+        if let (Some(broker), Some(configured), None, LanguageCode::Java) =
+            (&mut broker, asked, only, caller.language)
+        {
+            door.omit_own_machine(broker, &configured.addresses);
+        }
+        brokers.extend(broker);
     }
     Ok((route, brokers))
 }

@@ -17,6 +17,7 @@ use raftmq_proto::rocketmq::telemetry_command::Command;
 use raftmq_proto::rocketmq::{ClientType, Settings, TelemetryCommand};
 use tokio::sync::futures::Notified;
 use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status as Failed};
@@ -61,7 +62,7 @@ pub fn serve(
 ) {
     match Caller::of(door, TelemetryCommand::NAME, &request) {
         Ok(caller) => {
-            let (metadata, _, from_client) = request.into_parts();
+            let (metadata, mut extensions, from_client) = request.into_parts();
             let stream = Stream {
                 door: door.clone(),
                 caller,
@@ -69,6 +70,7 @@ pub fn serve(
                 from_client,
                 to_client,
                 settings: None,
+                reconnect: extensions.remove().unwrap_or_default(),
             };
             tokio::spawn(boxed(stream.run()));
         }
@@ -92,6 +94,8 @@ struct Stream {
     to_client: ToClient,
     /// The last settings of the client.
     settings: Option<Settings>,
+    /// It is cancelled when the connection gets a GOAWAY.
+    reconnect: CancellationToken,
 }
 
 /// Why serving or forwarding a stream has ended.
@@ -100,7 +104,7 @@ enum End {
     Over,
     /// Another replica leads.
     Elsewhere,
-    /// The broker stops.
+    /// The broker stops, or the client should use another replica.
     Closing,
 }
 
@@ -111,7 +115,7 @@ impl Stream {
             let until = Instant::now() + PATIENCE;
             let leader = tokio::select! {
                 leader = door.wait_for_leader(&self.caller, until, || 0) => leader,
-                () = door.closes() => break,
+                () = closes(&door, &self.reconnect) => break,
             };
             let end = match leader {
                 Ok(ServedBy::ThisReplica) => self.talk().await,
@@ -189,7 +193,7 @@ impl Stream {
                     end = End::Elsewhere;
                     break;
                 }
-                () = door.closes() => {
+                () = closes(&door, &self.reconnect) => {
                     end = End::Closing;
                     break;
                 }
@@ -294,7 +298,7 @@ impl Stream {
         loop {
             tokio::select! {
                 () = &mut replaced => return End::Elsewhere,
-                () = door.closes() => return End::Closing,
+                () = closes(&door, &self.reconnect) => return End::Closing,
                 command = self.from_client.next() => {
                     let Some(Ok(command)) = command else {
                         return End::Over;
@@ -328,6 +332,10 @@ impl Stream {
             }
         }
     }
+}
+
+async fn closes(door: &GrpcDoor, reconnect: &CancellationToken) {
+    reconnect.run_until_cancelled(door.closes()).await;
 }
 
 /// Ends [`GATHER`] after a change.

@@ -40,6 +40,20 @@ impl Service<Uri> for Connection {
     }
 }
 
+/// tonic notices a GOAWAY only with its next call, which it drops unsent. Published clients then use a new connection.
+macro_rules! call {
+    ($client:ident.$method:ident($message:expr)) => {{
+        let message = $message;
+        let (first, second) = ($client.ask(message.clone()), $client.ask(message));
+        match $client.stub.$method(first).await {
+            Err(status) if status.message() == "operation was canceled" => {
+                $client.stub.$method(second).await.unwrap()
+            }
+            response => response.unwrap(),
+        }
+    }};
+}
+
 /// A client with its connection.
 pub struct Client {
     pub stub: MessagingServiceClient<Channel>,
@@ -90,8 +104,7 @@ impl Client {
 
     pub async fn send(&mut self, message: Message) -> SendMessageResponse {
         let messages = vec![message];
-        let request = self.ask(SendMessageRequest { messages });
-        self.stub.send_message(request).await.unwrap().into_inner()
+        call!(self.send_message(SendMessageRequest { messages })).into_inner()
     }
 
     pub async fn receive(&mut self, topic: &str, invisible_s: i64) -> (Code, Vec<Message>) {
@@ -136,7 +149,7 @@ impl Client {
         queue: MessageQueue,
         invisible_s: i64,
     ) -> (Code, Vec<Message>) {
-        let request = self.ask(ReceiveMessageRequest {
+        let request = ReceiveMessageRequest {
             group: Some(group),
             message_queue: Some(queue),
             filter_expression: self.filter(),
@@ -145,8 +158,8 @@ impl Client {
             auto_renew: self.auto_renew,
             long_polling_timeout: Some(seconds(self.poll_seconds)),
             ..Default::default()
-        });
-        let answer = self.stub.receive_message(request).await.unwrap();
+        };
+        let answer = call!(self.receive_message(request));
         let mut answers: Streaming<ReceiveMessageResponse> = answer.into_inner();
         let (mut code, mut messages) = (Code::Unspecified, Vec::new());
         while let Some(answer) = answers.message().await.unwrap() {
@@ -188,7 +201,7 @@ impl Client {
 
     pub async fn ack(&mut self, topic: &str, message: &Message) -> Code {
         let own = own(message);
-        let request = self.ask(AckMessageRequest {
+        let request = AckMessageRequest {
             group: Some(named("G")),
             topic: Some(named(topic)),
             entries: vec![AckMessageEntry {
@@ -196,8 +209,8 @@ impl Client {
                 receipt_handle: own.receipt_handle().to_owned(),
                 ..Default::default()
             }],
-        });
-        let answer = self.stub.ack_message(request).await.unwrap().into_inner();
+        };
+        let answer = call!(self.ack_message(request)).into_inner();
         answer.status.unwrap().code()
     }
 
@@ -231,9 +244,16 @@ impl Presented {
         self.say.send(command).unwrap();
     }
 
-    pub async fn wait_until_closed(&mut self) {
-        let closed = async { while let Ok(Some(_)) = self.hears.message().await {} };
+    /// Returns the last command.
+    pub async fn wait_until_closed(&mut self) -> Option<Command> {
+        let mut last = None;
+        let closed = async {
+            while let Ok(Some(next)) = self.hears.message().await {
+                last = next.command;
+            }
+        };
         tokio::time::timeout(TIMEOUT * 3, closed).await.unwrap();
+        last
     }
 
     pub async fn hear(&mut self) -> Command {

@@ -345,6 +345,44 @@ async fn a_message_goes_to_another_set_while_its_own_has_no_master() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_set_without_a_leader_ends_only_the_connections_that_serve_it() {
+    let server = Names::start().await;
+    let mut cluster = Host::cluster(&["a", "b"], &server.addr(), |_| {}).await;
+    for name in ["a", "b"] {
+        let admin = leading_host(&cluster, name).await.admin(name);
+        topic(&admin, "T", "NORMAL").await.assert_ok();
+        admin.close();
+    }
+    let mut clients = Vec::new();
+    for (id, port_of) in [("only-a", "a"), ("both", "b"), ("only-b", "b")] {
+        let mut client = Client::new(&cluster[0].addr(port_of), id).await;
+        let began = Instant::now();
+        while id == "both" && route(&mut client, "T").await.len() < 2 {
+            assert!(began.elapsed() < PATIENCE);
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        let mut stream = client.present(producer("T")).await;
+        assert!(matches!(stream.hear().await, Command::Settings(_)));
+        clients.push((client, stream));
+    }
+    for process in &mut cluster[1..] {
+        process.stop_one("a").await;
+    }
+    for (client, stream) in &mut clients[..2] {
+        let last = stream.wait_until_closed().await;
+        assert!(matches!(last, Some(Command::ReconnectEndpointsCommand(_))));
+        let sent = client.send(message("T", "01", "x")).await;
+        assert_eq!(sent.status.unwrap().code(), Code::Ok);
+    }
+    clients[2].1.say(Command::Settings(producer("T")));
+    assert!(matches!(clients[2].1.hear().await, Command::Settings(_)));
+    drop(clients);
+    for process in cluster {
+        process.stop().await;
+    }
+}
+
 /// A consumer has one stream, and is a member of its group in every set as long as it sends heartbeats.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_set_knows_a_client_of_one_address() {
