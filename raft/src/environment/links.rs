@@ -38,6 +38,23 @@ impl Links {
             link
         })
     }
+
+    /// Returns how many links lead to the machine of `addr`. Sets may have separate peer ports.
+    pub fn count_to_host(&self, addr: &str, own_addr: &str) -> u32 {
+        fn host(addr: &str) -> &str {
+            addr.rsplit_once(':').unwrap_or_default().0
+        }
+        let all = self.by_addr.lock();
+        let same = all
+            .iter()
+            .filter(|(other, link)| host(other) == host(addr) && link.strong_count() > 0);
+        // Probes within one machine use no network.
+        if host(addr) == host(own_addr) {
+            1
+        } else {
+            same.count().max(1) as u32
+        }
+    }
 }
 
 /// The recent results of one link.
@@ -64,10 +81,9 @@ impl Probes {
 
     pub fn note_response(&mut self, round_trip: Duration, tolerance: Duration, now: Instant) {
         // A machine may return at another distance.
-        self.best.take_if(|_| {
-            self.unanswered_since
-                .is_some_and(|since| now >= since + DOWN_AFTER)
-        });
+        if self.is_down(now) {
+            self.best = None;
+        }
         let kept = self
             .best
             .filter(|(best, at)| *best < round_trip && now < *at + BEST_KEPT);
@@ -82,10 +98,16 @@ impl Probes {
 
     /// Returns the bad probes among the last [`WINDOW`].
     pub fn bad(&self, now: Instant) -> u32 {
-        match self.unanswered_since {
-            Some(since) if now >= since + DOWN_AFTER => WINDOW,
-            _ => self.bad.count_ones(),
+        if self.is_down(now) {
+            WINDOW
+        } else {
+            self.bad.count_ones()
         }
+    }
+
+    pub fn is_down(&self, now: Instant) -> bool {
+        self.unanswered_since
+            .is_some_and(|since| now >= since + DOWN_AFTER)
     }
 }
 
@@ -109,6 +131,17 @@ mod tests {
             }
         }
         probes.bad(now)
+    }
+
+    #[test]
+    fn the_ports_of_one_other_machine_are_counted_together() {
+        let links = Links::default();
+        let _used = ["a:2", "a:3", "b:1", "b:2", "c:1"].map(|addr| links.to(addr));
+        drop(links.to("b:3"));
+        assert_eq!(
+            ["a:2", "b:1", "c:1"].map(|addr| links.count_to_host(addr, "a:1")),
+            [1, 2, 1]
+        );
     }
 
     #[test]

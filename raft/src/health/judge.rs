@@ -2,7 +2,7 @@
 //!
 //! All rules compare, so a fault or a load that all machines share marks none of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use raftmq_proto::raft::{HealthReport, Symptom};
@@ -19,6 +19,8 @@ struct Threshold {
 
 const BECOMES_SICK: Threshold = Threshold { bad: 8, times: 4 };
 const STAYS_SICK: Threshold = Threshold { bad: 3, times: 2 };
+/// A link that is down counts as so many bad probes, because it is clearly worse than one that is always slow.
+const DOWN: u32 = 100;
 /// The evidence must last for so long. After a partition, heartbeats may resume up to 3 s before the probes do.
 const CONFIRMED_AFTER: Duration = Duration::from_secs(4);
 const RECOVERED_AFTER: Duration = Duration::from_secs(10);
@@ -34,7 +36,7 @@ fn symptom(reports: &Reports, suspect: u64, threshold: Threshold) -> Option<Symp
     }
     let one_way = |from: u64, to: u64| {
         let link = reports[&from].links.iter().find(|link| link.node_id == to);
-        link.map_or(0, |link| link.bad_probes)
+        link.map_or(0, |link| if link.is_down { DOWN } else { link.bad_probes })
     };
     let link = |a, b| one_way(a, b).max(one_way(b, a));
     let between_peers =
@@ -52,14 +54,62 @@ pub fn is_evident(reports: &Reports, suspect: u64) -> bool {
     symptom(reports, suspect, BECOMES_SICK).is_some()
 }
 
+/// Two voters that cannot reach each other, although a third one reaches both. Neither of them is sick, but only under the third one do
+/// all replicas get the log and serve clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CutLink {
+    pub ends: [u64; 2],
+    pub third: u64,
+}
+
+fn cut_link(reports: &Reports) -> Option<CutLink> {
+    let down = |report: &HealthReport| {
+        Vec::from_iter(
+            report
+                .links
+                .iter()
+                .filter(|link| link.is_down)
+                .map(|link| link.node_id),
+        )
+    };
+    let pairs = reports.iter().flat_map(|(id, report)| {
+        down(report)
+            .into_iter()
+            .map(|peer| [peer.min(*id), peer.max(*id)])
+    });
+    let pairs = BTreeSet::from_iter(pairs);
+    let ends = *pairs.first().filter(|_| pairs.len() == 1)?;
+    let is_busy = |id| reports.get(id).is_some_and(|report| report.is_catching_up);
+    let (third, _) = reports.iter().find(|(id, report)| {
+        !ends.contains(id)
+            && report
+                .links
+                .iter()
+                .all(|link| link.bad_probes < BECOMES_SICK.bad)
+    })?;
+    (!ends.iter().any(is_busy)).then_some(CutLink {
+        ends,
+        third: *third,
+    })
+}
+
 /// The state of one leadership.
 #[derive(Default)]
 pub struct Judge {
     /// A result that differs from the verdict, and since when it has.
     change: Option<(Option<u64>, Instant)>,
+    cut_since: Option<(CutLink, Instant)>,
 }
 
 impl Judge {
+    /// Returns the link that the reports have shown as cut for long enough.
+    pub fn next_cut_link(&mut self, reports: &Reports, now: Instant) -> Option<CutLink> {
+        let (before, cut) = (self.cut_since.take(), cut_link(reports)?);
+        let same = before.filter(|(before, _)| *before == cut);
+        let (_, since) = *self.cut_since.insert(same.unwrap_or((cut, now)));
+        (now >= since + CONFIRMED_AFTER).then_some(cut)
+    }
+
     /// Returns the verdict that follows `sick`, which may be that of an earlier leader.
     pub fn next(
         &mut self,
@@ -92,7 +142,7 @@ mod tests {
 
     use super::*;
 
-    /// `1>2:9` are nine bad probes from 1 to 2. `1:disk` hangs, `1:new` catches up, and `1:old` reports nothing.
+    /// `1>2:9` are nine bad probes from 1 to 2, and with 20 the link is down. `1:disk` hangs, `1:new` catches up, and `1:old` reports nothing.
     fn reports(text: &str) -> Reports {
         let mut all = Reports::from_iter((1..=3).map(|id| (id, HealthReport::default())));
         for word in text.split_whitespace() {
@@ -105,6 +155,7 @@ mod tests {
                 _ => report.links.push(LinkReport {
                     node_id: rest[..1].parse().unwrap(),
                     bad_probes: rest[2..].parse().unwrap(),
+                    is_down: rest.ends_with("20"),
                 }),
             }
         }
@@ -117,6 +168,7 @@ mod tests {
             ("", None),
             ("2>1:8 3>1:9 2>3:2", Some(1)),
             ("1>2:20 1>3:20", Some(1)),
+            ("1>2:20 1>3:20 2>3:19", Some(1)),
             ("2>1:7 3>1:20", None),
             ("1>2:20 2>1:20", None),
             ("2>1:11 3>1:11 3>2:3", None),
@@ -132,6 +184,25 @@ mod tests {
         ] {
             let found = (1..=3).filter(|id| is_evident(&reports(text), *id));
             assert_eq!(Vec::from_iter(found), Vec::from_iter(sick), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_link_is_cut_only_if_a_third_voter_reaches_both_ends() {
+        for (text, third) in [
+            ("1>2:20 2>1:20", Some(3)),
+            ("1>3:20 3:old", Some(2)),
+            ("1>2:19 2>1:19", None),
+            ("1>2:20 3>2:20 2:old", None),
+            ("1>2:20 3>2:12", None),
+            ("1>2:20 1>3:20", None),
+            ("1>2:20 3:old", None),
+            ("1>2:20 2:new", None),
+        ] {
+            let (mut judge, now) = (Judge::default(), Instant::now());
+            assert_eq!(judge.next_cut_link(&reports(text), now), None);
+            let cut = judge.next_cut_link(&reports(text), now + CONFIRMED_AFTER);
+            assert_eq!(cut.map(|cut| cut.third), third, "{text}");
         }
     }
 

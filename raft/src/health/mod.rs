@@ -4,6 +4,7 @@
 //! at most one sick voter. Its heartbeats carry the verdict, so a machine that loses all large packets still learns it, and the next
 //! leader inherits it. Nothing is stored, and no rule for leases, votes or commits reads it.
 
+pub mod catch_up;
 mod failures;
 pub mod judge;
 
@@ -35,6 +36,8 @@ pub struct Health {
     pub client_threads_ran: Mutex<Option<Instant>>,
     /// The leader whose silence has last made this replica campaign, and when.
     pub lost_leader: Mutex<Option<(u64, Instant)>>,
+    /// Only a leader knows one.
+    pub cut_link: Mutex<Option<judge::CutLink>>,
 }
 
 #[derive(Default)]
@@ -106,6 +109,14 @@ impl Health {
     /// Returns the sick voter, unless the operator wants no action.
     pub fn demoted(&self) -> Option<u64> {
         self.sick().filter(|_| self.acts()).map(|(id, _)| id)
+    }
+
+    /// Returns the cut link, if its third voter should lead.
+    pub fn bypassed_link(&self) -> Option<judge::CutLink> {
+        let cut = (*self.cut_link.lock()).filter(|_| self.acts())?;
+        let state = self.state.lock();
+        let (third, _) = state.reports.get(&cut.third)?;
+        (third.may_lead && !third.is_drained && third.symptom() == Symptom::None).then_some(cut)
     }
 
     /// Returns the members that clients should leave.

@@ -24,8 +24,8 @@ use crate::environment::clock;
 use crate::log::Raft;
 use crate::log::role::Role;
 use crate::log::types::{TypeConfig, Vote};
-use crate::members::former_leader;
-use crate::options::{Member, Policy};
+use crate::members::{former_leader, leader_policy};
+use crate::options::Policy;
 use crate::shared::Shared;
 use crate::wire::Call;
 use crate::wire::pace::DELAY;
@@ -34,6 +34,8 @@ use crate::wire::pace::DELAY;
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 /// Stalls of this process that postpone one campaign. A machine that is always late has to campaign, too.
 const MAX_STALLS: u32 = 3;
+/// A leader ends its term with a vote for this node id.
+pub(super) const NOBODY: u64 = 0;
 
 /// The core's vote, and when a leader or a candidate last renewed it.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -51,7 +53,7 @@ pub async fn last_contact(raft: &Raft) -> Option<Contact> {
     contact.await.ok()
 }
 
-/// The order in which voters with equal logs campaign: by name, beginning with the one that should lead.
+/// The order in which voters with equal logs campaign ([`leader_policy::election_order`]).
 struct Order {
     /// Node ids.
     voters: Vec<u64>,
@@ -60,24 +62,17 @@ struct Order {
 }
 
 impl Order {
-    fn new(policy: &Policy, role: &Role) -> Self {
-        let is_voter = |member: &&Member| role.voters.contains(&member.node_id);
-        let mut voters: Vec<&Member> = role.members.iter().filter(is_voter).collect();
-        voters.sort_by(|a, b| a.name.cmp(&b.name));
-        let preferred = match &policy.preferred_leader {
-            Some(name) => voters.iter().position(|v| role.member(name) == Some(*v)),
-            None => policy.rank.and_then(|rank| rank.checked_rem(voters.len())),
-        };
-        voters.rotate_left(preferred.unwrap_or(0));
+    fn new(policy: &Policy, role: &Role, on_probation: &[u64]) -> Self {
         Self {
-            voters: voters.iter().map(|voter| voter.node_id).collect(),
-            has_preferred: preferred.is_some(),
+            voters: leader_policy::election_order(policy, role, on_probation),
+            has_preferred: leader_policy::preferred(policy, role, None).is_ok(),
         }
     }
 
     fn of(shared: &Shared) -> Self {
         let role = shared.role.borrow().clone();
-        Self::new(&shared.policy.read(), &role)
+        let on_probation = Vec::from_iter(shared.eligibility.health.probations().into_keys());
+        Self::new(&shared.policy.read(), &role, &on_probation)
     }
 
     fn place(&self, node_id: u64) -> Option<usize> {
@@ -182,6 +177,7 @@ impl Campaign<'_> {
         let (options, vote) = (&self.shared.options, self.contact.vote);
         let (me, voted_for) = (self.call.from, vote.leader_id.voted_for);
         let step = options.heartbeat / 4;
+        let lost_leader = *self.shared.eligibility.health.lost_leader.lock();
         if is_start && vote.leader_id.term > 0 && !self.shared.eligibility.is_only_voter() {
             let quiet_end = self.shared.no_votes_before.get().copied();
             self.listen_until(quiet_end.unwrap_or_else(clock::now))
@@ -203,6 +199,14 @@ impl Campaign<'_> {
             }
             *self.shared.eligibility.health.lost_leader.lock() = Some((voted_for, clock::now()));
             let ahead = Order::of(self.shared).ahead_of(me, Some(voted_for));
+            self.ask_for_votes(step * ahead).await;
+        } else if let Some((former, at)) = lost_leader
+            && voted_for == NOBODY
+            && clock::since(at) < options.election_max
+        {
+            // The leader has ended its term, and its response to the pre-vote has interrupted the campaign. openraft's timer would
+            // wait for seconds, because it has seen that leader's longer log.
+            let ahead = Order::of(self.shared).ahead_of(me, Some(former));
             self.ask_for_votes(step * ahead).await;
         }
         loop {
@@ -247,6 +251,7 @@ impl Campaign<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::options::Member;
 
     /// Node ids 1, 2, … with these names. The last one is a learner.
     fn order(names: &[&str], preferred: Option<&str>, rank: Option<usize>) -> Order {
@@ -265,7 +270,7 @@ mod tests {
             rank,
             ..Policy::default()
         };
-        Order::new(&policy, &role)
+        Order::new(&policy, &role, &[])
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Which replica should lead, and when leadership is handed to it without an operator.
+//! When leadership is handed to the replica that [`leader_policy::preferred`] names.
 //!
 //! `preferredLeaderId` names that replica. Without it, the sets spread their leaders ([`Policy::rank`]): then the target's
 //! process is asked first, so that it takes over one set at a time. A single set with slaves prefers its configured master. A
@@ -12,8 +12,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use crate::health::judge::CutLink;
 use crate::log::lag::FollowerProgress;
 use crate::log::role::{HandOver, Role};
+use crate::members::leader_policy::{self, Preference};
 use crate::options::{Member, Policy};
 
 /// The replica has to keep up for so long before it gets the leadership.
@@ -33,38 +35,6 @@ const WELL_LAG: Duration = Duration::from_millis(200);
 /// A replica that was silent for longer does not keep up.
 const WELL_SILENCE: Duration = Duration::from_secs(1);
 
-/// The voter that should lead, and whether an operator has named it.
-///
-/// # Errors
-/// Why no other replica should: a sentence.
-fn wanted(policy: &Policy, role: &Role) -> Result<(Member, bool), String> {
-    let found = if let Some(name) = &policy.preferred_leader {
-        let member = role.member(name);
-        let voter = member.filter(|m| role.voters.contains(&m.node_id));
-        let voter = voter.ok_or_else(|| format!("preferredLeaderId={name} names no voter"))?;
-        (voter.clone(), true)
-    } else if let Some(master) = role.configured_master().filter(|_| policy.rank.is_none()) {
-        let votes = role.voters.contains(&master.node_id);
-        let voter = votes.then(|| (master.clone(), true));
-        voter.ok_or_else(|| format!("{} should lead, and does not vote", master.name))?
-    } else {
-        let rank = policy.rank.ok_or("no replica is preferred")?;
-        let is_voter = |m: &&Member| role.voters.contains(&m.node_id);
-        let mut voters: Vec<&Member> = role.members.iter().filter(is_voter).collect();
-        // A promoted standby gives leadership back to the first site.
-        if voters.iter().any(|m| !m.standby) {
-            voters.retain(|m| !m.standby);
-        }
-        voters.sort_by(|a, b| a.name.cmp(&b.name));
-        let nth = rank.checked_rem(voters.len()).ok_or("there is no voter")?;
-        (voters[nth].clone(), false)
-    };
-    match found.0.node_id == role.me.node_id {
-        true => Err(format!("{} should lead, and does", found.0.name)),
-        false => Ok(found),
-    }
-}
-
 /// Decides when to hand over.
 #[derive(Default)]
 pub struct Preferred {
@@ -72,6 +42,7 @@ pub struct Preferred {
     well_since: Option<(u64, Instant)>,
     /// The node id of the sick voter.
     pub sick: Option<u64>,
+    pub cut_link: Option<CutLink>,
     /// When the probation of a voter ends, by node id.
     pub probations: BTreeMap<u64, Instant>,
     tried: Option<Instant>,
@@ -90,7 +61,7 @@ pub struct Preferred {
 pub struct Due {
     /// To this replica.
     pub to: Member,
-    /// An operator has named it: it is not asked whether this is a good moment.
+    /// An operator has named it, or clients need it: it is not asked whether this is a good moment.
     pub is_named: bool,
 }
 
@@ -115,7 +86,14 @@ impl Preferred {
         progress: &BTreeMap<u64, FollowerProgress>,
         now: Instant,
     ) -> (HandOver, Option<Due>) {
-        let (to, is_named) = match wanted(policy, role) {
+        let wanted =
+            leader_policy::preferred(policy, role, self.cut_link).and_then(|(to, preference)| {
+                match to.node_id == role.me.node_id {
+                    true => Err(format!("{} should lead, and does", to.name)),
+                    false => Ok((to.clone(), preference)),
+                }
+            });
+        let (to, preference) = match wanted {
             Ok(wanted) => wanted,
             Err(why) => {
                 self.well_since = None;
@@ -143,10 +121,11 @@ impl Preferred {
             );
             return (HandOver::none(why), None);
         }
-        let patience = match is_named {
+        let patience = match preference {
+            Preference::ReachesAll => Duration::ZERO,
             _ if self.is_after_restart => WELL_FOR_AFTER_RESTART,
-            true => WELL_FOR,
-            false => WELL_FOR_BY_RANK,
+            Preference::Named => WELL_FOR,
+            Preference::Rank => WELL_FOR_BY_RANK,
         };
         let tried = self.tried.map(|at| at + BETWEEN_ATTEMPTS);
         let put_off = self.put_off.as_ref().map(|(at, _)| *at + ASK_AGAIN);
@@ -166,6 +145,7 @@ impl Preferred {
             to: Some(to.clone()),
             why,
         };
+        let is_named = preference != Preference::Rank;
         let due = (now >= due_at).then_some(Due { to, is_named });
         (next, due)
     }

@@ -13,6 +13,7 @@ use tonic::{Code, Status};
 
 use crate::environment::links::Link;
 use crate::environment::{Net, PeerClient, clock, load};
+use crate::health::catch_up::CatchUp;
 use crate::health::describe;
 use crate::health::judge::Judge;
 use crate::log::Raft;
@@ -77,7 +78,9 @@ async fn probe_link(shared: &Shared, addr: &str) {
     let _only_prober = link.prober.lock().await;
     let (mut client, mut began) = (None, clock::now());
     loop {
-        sleep_until((began + PROBE_PERIOD).into()).await;
+        let links = &shared.environment.process.links;
+        let sharing = links.count_to_host(addr, &shared.role.borrow().me.peer_addr);
+        sleep_until((began + PROBE_PERIOD * sharing).into()).await;
         began = clock::now();
         if let Net::Tcp(_) = shared.environment.net {
             shared.environment.process.load.measure(began);
@@ -149,10 +152,15 @@ async fn fetch_late_reports(shared: &Shared, call: &Call) {
 async fn examine(shared: &Shared, raft: &Raft) {
     let health = &shared.eligibility.health;
     let (mut judge, mut logged) = (Judge::default(), None);
+    let mut catch_up = CatchUp::new(clock::now());
     loop {
         sleep(PERIOD).await;
         let (role, now) = (shared.role.borrow().clone(), clock::now());
-        let report = own_report(shared, &role, now);
+        let has_leader = shared.eligibility.has_heard_leader(SILENT_AFTER)
+            || shared.lag.last_led().is_some_and(|ago| ago < SILENT_AFTER);
+        let (_, last_index) = shared.eligibility.last_entry().unwrap_or_default();
+        let is_catching_up = catch_up.next(has_leader, shared.lag.own(), last_index, now);
+        let report = own_report(shared, &role, is_catching_up && !role.leads(), now);
         match report.symptom() {
             same if same == health.own_report().symptom() => {}
             Symptom::None => tracing::info!("this machine no longer hangs"),
@@ -164,6 +172,7 @@ async fn examine(shared: &Shared, raft: &Raft) {
             decide(shared, raft, &role, &mut judge);
         } else {
             judge = Judge::default();
+            *health.cut_link.lock() = None;
         }
         let name = |id| {
             role.members
@@ -186,7 +195,7 @@ async fn examine(shared: &Shared, raft: &Raft) {
     }
 }
 
-fn own_report(shared: &Shared, role: &Role, now: Instant) -> HealthReport {
+fn own_report(shared: &Shared, role: &Role, is_catching_up: bool, now: Instant) -> HealthReport {
     let client_threads_ran = *shared.eligibility.health.client_threads_ran.lock();
     let symptom = if shared.environment.storage.fs.longest_running_call() >= HANGS_AFTER {
         Symptom::DiskHangs
@@ -196,23 +205,19 @@ fn own_report(shared: &Shared, role: &Role, now: Instant) -> HealthReport {
         Symptom::None
     };
     let link = |(node_id, addr): (u64, String)| {
-        let bad_probes = shared
-            .environment
-            .process
-            .links
-            .to(&addr)
-            .probes
-            .lock()
-            .bad(now);
+        let link = shared.environment.process.links.to(&addr);
+        let probes = link.probes.lock();
+        let (bad_probes, is_down) = (probes.bad(now), probes.is_down(now));
         (bad_probes > 0).then_some(LinkReport {
             node_id,
             bad_probes,
+            is_down,
         })
     };
     HealthReport {
         symptom: symptom.into(),
         links: probed(role).into_iter().filter_map(link).collect(),
-        is_catching_up: shared.lag.own().is_none(),
+        is_catching_up,
         is_drained: shared.eligibility.gives_up_leading(),
         may_lead: shared.eligibility.why_not_lead().is_none()
             && !super::promises::lacks_access_control(shared),
@@ -239,6 +244,15 @@ fn decide(shared: &Shared, raft: &Raft, role: &Role, judge: &mut Judge) {
                 .is_some_and(|one| one.silent_for().min(led_for) >= DOWN_AFTER)
     };
     health.restart_probations(is_down);
+    // A voter that responds, and whose report is missing, may be catching up over a full link.
+    let is_known = |id: &u64| {
+        reports.contains_key(id)
+            || members
+                .get(id)
+                .is_some_and(|one| one.silent_for() >= SILENT_AFTER)
+    };
+    let cut = judge.next_cut_link(&reports, clock::now());
+    *health.cut_link.lock() = cut.filter(|cut| sick.is_none() && cut.ends.iter().all(is_known));
     members.retain(|id, progress| {
         // A new leader has heard nobody yet, and a route that changes back and forth disturbs consumers.
         let is_silent = progress.silent_for() >= SILENT_AFTER

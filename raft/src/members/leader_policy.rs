@@ -1,9 +1,14 @@
-//! Decides which voters should lead instead of this leader. It has no I/O.
+//! Decides which voter should lead. It has no I/O.
 //!
-//! Every automatic transfer takes its targets from [`successors`]. One order serves all motives, so that a leadership never goes back and
+//! [`preferred`] names the voter that leads when nothing speaks against it. Elections and the balancing of leaders both follow it.
+//!
+//! Every other automatic transfer takes its targets from [`successors`]. One order serves all motives, so that a leadership never goes back and
 //! forth: health, an operator's drain, the oldest messages, disk space, the bucket, and recent failures.
 
+use crate::health::judge::CutLink;
+use crate::log::role::Role;
 use crate::members::member_log::MemberLog;
+use crate::options::{Member, Policy};
 
 pub const LACKS_MESSAGES: &str = "lacks the oldest messages";
 pub const SHORT_OF_SPACE: &str = "is short of disk space";
@@ -40,6 +45,88 @@ pub struct Leader {
     pub sick: Option<u64>,
     /// The node ids of the voters that have failed repeatedly, and have not been up for long since.
     pub on_probation: Vec<u64>,
+}
+
+/// The reason why a voter is preferred.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Preference {
+    /// It reaches the voter that this leader does not.
+    ReachesAll,
+    /// `preferredLeaderId` names it, or it is the configured master.
+    Named,
+    /// The sets spread their leaders.
+    Rank,
+}
+
+fn voters_by_name(role: &Role) -> Vec<&Member> {
+    let mut voters = Vec::from_iter(
+        role.members
+            .iter()
+            .filter(|one| role.voters.contains(&one.node_id)),
+    );
+    voters.sort_by_key(|one| &one.name);
+    voters
+}
+
+/// Returns the voter that should lead.
+///
+/// # Errors
+/// A sentence that says why none is preferred.
+pub fn preferred<'a>(
+    policy: &Policy,
+    role: &'a Role,
+    cut: Option<CutLink>,
+) -> Result<(&'a Member, Preference), String> {
+    let mut voters = voters_by_name(role);
+    // A promoted standby gives leadership back to the first site.
+    if voters.iter().any(|one| !one.standby) {
+        voters.retain(|one| !one.standby);
+    }
+    let cut_at = |member: &Member| cut.filter(|cut| cut.ends.contains(&member.node_id));
+    if let Some(third) =
+        cut_at(&role.me).and_then(|cut| voters.iter().find(|one| one.node_id == cut.third))
+    {
+        return Ok((third, Preference::ReachesAll));
+    }
+    let votes = |member: &&Member| role.voters.contains(&member.node_id);
+    let (voter, preference) = if let Some(name) = &policy.preferred_leader {
+        let voter = role.member(name).filter(votes);
+        (
+            voter.ok_or_else(|| format!("preferredLeaderId={name} names no voter"))?,
+            Preference::Named,
+        )
+    } else if let Some(master) = role.configured_master().filter(|_| policy.rank.is_none()) {
+        let voter = Some(master).filter(votes);
+        (
+            voter.ok_or_else(|| format!("{} should lead, and does not vote", master.name))?,
+            Preference::Named,
+        )
+    } else {
+        let rank = policy.rank.ok_or("no replica is preferred")?;
+        (
+            voters[rank.checked_rem(voters.len()).ok_or("there is no voter")?],
+            Preference::Rank,
+        )
+    };
+    match cut_at(voter) {
+        Some(_) => Err(format!(
+            "{} should lead, and cannot reach another voter",
+            voter.name
+        )),
+        None => Ok((voter, preference)),
+    }
+}
+
+/// Returns the order in which voters with equal logs campaign: by name from the preferred one on, and those on probation last.
+pub fn election_order(policy: &Policy, role: &Role, on_probation: &[u64]) -> Vec<u64> {
+    let first = preferred(policy, role, None)
+        .ok()
+        .map(|(voter, _)| voter.node_id);
+    let mut ids = Vec::from_iter(voters_by_name(role).iter().map(|one| one.node_id));
+    let start = ids.iter().position(|id| Some(*id) == first);
+    ids.rotate_left(start.unwrap_or(0));
+    ids.sort_by_key(|id| on_probation.contains(id));
+    ids
 }
 
 /// Returns the voters that should get the leadership, the best first. Equal ones keep their order.
@@ -103,7 +190,6 @@ pub fn objection(leader: &Leader, preferred: &MemberLog) -> Option<&'static str>
 mod tests {
     use super::TransferMotive::*;
     use super::*;
-    use crate::options::Member;
 
     fn voter(node_id: u64, may_lead: bool, start: Option<u64>, short_of_space: bool) -> MemberLog {
         MemberLog {
@@ -158,6 +244,52 @@ mod tests {
                 "{motive:?} {log_start} {needed_from}"
             );
         }
+    }
+
+    #[test]
+    fn a_cut_link_overrides_the_settings_and_a_probation_the_election_order() {
+        let members = [1, 2, 3].map(|node_id| Member {
+            node_id,
+            name: format!("n{node_id}"),
+            ..Member::default()
+        });
+        let role = Role {
+            me: members[0].clone(),
+            members: members.to_vec(),
+            voters: vec![1, 2, 3],
+            ..Role::default()
+        };
+        let policy = |name: Option<&str>, rank| Policy {
+            preferred_leader: name.map(str::to_owned),
+            rank,
+            ..Policy::default()
+        };
+        for (name, rank, cut, expected) in [
+            (None, None, None, None),
+            (None, Some(4), None, Some((2, Preference::Rank))),
+            (Some("n3"), Some(4), None, Some((3, Preference::Named))),
+            (
+                Some("n1"),
+                None,
+                Some(([1, 2], 3)),
+                Some((3, Preference::ReachesAll)),
+            ),
+            (
+                None,
+                None,
+                Some(([1, 3], 2)),
+                Some((2, Preference::ReachesAll)),
+            ),
+            (Some("n3"), None, Some(([2, 3], 1)), None),
+        ] {
+            let cut = cut.map(|(ends, third)| CutLink { ends, third });
+            let found = preferred(&policy(name, rank), &role, cut).ok();
+            assert_eq!(found.map(|(voter, why)| (voter.node_id, why)), expected);
+        }
+        assert_eq!(
+            election_order(&policy(None, Some(1)), &role, &[2]),
+            [3, 1, 2]
+        );
     }
 
     #[test]

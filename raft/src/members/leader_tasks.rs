@@ -168,6 +168,7 @@ async fn hand_over(
     let policy = shared.policy.read().clone();
     let health = &shared.eligibility.health;
     preferred.sick = health.demoted();
+    preferred.cut_link = health.bypassed_link();
     preferred.probations = health.probations();
     let (next, due) = preferred.next(&policy, role, progress, clock::now());
     if let Some(to) = &next.to {

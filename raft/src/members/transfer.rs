@@ -31,6 +31,7 @@ use crate::health::{describe, judge};
 use crate::log::Raft;
 use crate::log::role::Role;
 use crate::log::types::{LeaderId, TypeConfig, Vote, log_id};
+use crate::members::campaign::NOBODY;
 use crate::members::leader_policy::{self, TransferMotive};
 use crate::members::log_ranges::{self, MemberLog};
 use crate::members::membership::{MembershipChange, commit, final_membership};
@@ -66,7 +67,7 @@ impl Drop for Paused<'_> {
 /// campaign, and this replica did not see it elected. The term has ended, and an election follows.
 pub async fn transfer(shared: &Arc<Shared>, to: Option<&str>) -> Result<Member, ChangeError> {
     let _one_at_a_time = shared.changing.lock().await;
-    transfer_locked(shared, to).await
+    transfer_locked(shared, to, false).await
 }
 
 /// Gives up the leadership of a sick machine. If no transfer succeeds, and the others can elect a healthy leader, it ends its term.
@@ -84,7 +85,7 @@ pub async fn step_down(shared: &Arc<Shared>, raft: &Raft) -> Result<Option<Membe
                     .to_owned(),
             ));
         }
-        return transfer_locked(shared, None).await.map(Some);
+        return transfer_locked(shared, None, false).await.map(Some);
     }
     shared.proposer.pause(true);
     let _resumes = Paused(shared);
@@ -93,7 +94,7 @@ pub async fn step_down(shared: &Arc<Shared>, raft: &Raft) -> Result<Option<Membe
     while !(shared.proposer.is_drained() && shared.lease.is_valid()) && clock::now() < deadline {
         tokio::time::sleep(LOOK).await;
     }
-    let error = match transfer_locked(shared, None).await {
+    let error = match transfer_locked(shared, None, true).await {
         Err(error @ (ChangeError::Refused(_) | ChangeError::NoLeader))
             if may_force(shared, term) =>
         {
@@ -101,7 +102,6 @@ pub async fn step_down(shared: &Arc<Shared>, raft: &Raft) -> Result<Option<Membe
         }
         other => return other.map(Some),
     };
-    shared.proposer.pause(true);
     shared.lease.suspend(true);
     let messages_at_risk = shared.proposer.async_backlog.messages();
     tracing::warn!(%error, messages_at_risk, "this sick leader steps down without a transfer");
@@ -173,7 +173,12 @@ async fn ranked(
     best.into_iter().map(|log| log.member.clone()).collect()
 }
 
-async fn transfer_locked(shared: &Arc<Shared>, to: Option<&str>) -> Result<Member, ChangeError> {
+/// With `is_paused`, the caller has paused the proposals, and resumes them.
+async fn transfer_locked(
+    shared: &Arc<Shared>,
+    to: Option<&str>,
+    is_paused: bool,
+) -> Result<Member, ChangeError> {
     let role = shared.role.borrow().clone();
     let (raft, call, term) = match shared.core.get() {
         // Such a leader never has a lease, and needs none to hand over.
@@ -222,6 +227,7 @@ async fn transfer_locked(shared: &Arc<Shared>, to: Option<&str>) -> Result<Membe
     };
     let mut refused = ChangeError::Refused(nobody.to_owned());
     for target in &candidates {
+        let _resumes = (!is_paused).then(|| Paused(shared));
         match to_one(shared, &raft, &call, term, target, !may_stay).await {
             Ok(()) => return Ok(target.clone()),
             Err(error @ ChangeError::Refused(_)) => refused = error,
@@ -231,6 +237,7 @@ async fn transfer_locked(shared: &Arc<Shared>, to: Option<&str>) -> Result<Membe
     Err(refused)
 }
 
+/// The caller resumes the proposals and the lease.
 async fn to_one(
     shared: &Arc<Shared>,
     raft: &Raft,
@@ -271,7 +278,6 @@ async fn to_one(
 
     let began = clock::now();
     shared.proposer.pause(true);
-    let _resumes = Paused(shared);
     let deadline = began + FINISH;
     let mut last = loop {
         let last = shared.store.log.bounds().1;
@@ -372,7 +378,6 @@ pub(super) async fn close_term(shared: &Shared, raft: &Raft, term: u64) {
 }
 
 async fn leave_term(shared: &Shared, raft: &Raft, term: u64, next_term: u64) {
-    const NOBODY: u64 = 0;
     let beyond = Vote {
         leader_id: LeaderId {
             term: next_term,

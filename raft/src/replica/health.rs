@@ -39,6 +39,16 @@ impl Replica {
         role.members.iter().filter_map(with_reason).collect()
     }
 
+    /// Returns the node ids of two voters that cannot reach each other, although a third one reaches both. Only a leader knows them.
+    pub fn cut_link(&self) -> Option<[u64; 2]> {
+        self.shared
+            .eligibility
+            .health
+            .cut_link
+            .lock()
+            .map(|cut| cut.ends)
+    }
+
     /// Whether a call of this process to its disk has not returned for seconds.
     pub fn has_hanging_disk(&self) -> bool {
         self.shared.eligibility.health.own_report().symptom() == Symptom::DiskHangs

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 const SICK: &str = "sickReplica_";
 const UNCOMMITTED: &str = "oldestUncommittedMs";
+const CUT_LINK: &str = "cutLink";
 
 /// A part of the runtime figures. That of an older broker is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -13,6 +14,8 @@ pub struct Sickness {
     pub reasons: BTreeMap<u64, String>,
     /// The age of the oldest uncommitted entry. It is 0 at a follower.
     pub uncommitted_ms: u64,
+    /// The node ids of two voters that cannot reach each other. Only a leader knows them.
+    pub cut_link: Option<[u64; 2]>,
 }
 
 impl Sickness {
@@ -27,6 +30,10 @@ impl Sickness {
                 .get(UNCOMMITTED)
                 .and_then(|ms| ms.parse().ok())
                 .unwrap_or(0),
+            cut_link: table.get(CUT_LINK).and_then(|ids| {
+                let (a, b) = ids.split_once(',')?;
+                Some([a.parse().ok()?, b.parse().ok()?])
+            }),
         }
     }
 
@@ -38,6 +45,10 @@ impl Sickness {
             .map(|(id, why)| (format!("{SICK}{id}"), why.clone()));
         reasons
             .chain([(UNCOMMITTED.to_owned(), self.uncommitted_ms.to_string())])
+            .chain(
+                self.cut_link
+                    .map(|[a, b]| (CUT_LINK.to_owned(), format!("{a},{b}"))),
+            )
             .collect()
     }
 }

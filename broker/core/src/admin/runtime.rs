@@ -76,6 +76,7 @@ pub fn sickness(set: &BrokerSet) -> raftmq_remoting::body::Sickness {
     sickness.reasons = sick
         .map(|(member, why)| (member.node_id, why.to_owned()))
         .collect();
+    sickness.cut_link = set.replica.cut_link();
     sickness.uncommitted_ms = set.replica.uncommitted_age().as_millis() as u64;
     sickness
 }

@@ -39,6 +39,22 @@ pub(super) fn amend(
         };
         findings.push(finding.code("replicaSick").arg("why", why));
     }
+    let ends = views.get(&set.leader_id).and_then(|view| view.cut_link);
+    let at_ends = set
+        .replicas
+        .iter()
+        .filter(|one| ends.is_some_and(|ends| ends.contains(&one.node_id)));
+    let mut names = Vec::from_iter(at_ends.map(|one| &one.name));
+    names.sort();
+    if let [a, b] = names[..] {
+        let text = format!("{IT}: the network between {a} and {b} is cut");
+        findings.push(
+            Finding::new(Level::Warn, "link", text)
+                .code("linkCut")
+                .arg("a", a)
+                .arg("b", b),
+        );
+    }
     // A deposed leader may keep its uncommitted entries.
     let oldest = views.get(&set.leader_id).map(|view| view.uncommitted_ms);
     if let Some(ms) = oldest.filter(|ms| *ms >= MAX_UNCOMMITTED_MS) {

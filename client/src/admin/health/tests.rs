@@ -80,6 +80,26 @@ fn a_sick_leader_is_named_instead_of_the_peers_that_it_cannot_reach() {
 }
 
 #[test]
+fn a_cut_link_is_a_warning_although_all_replicas_are_in_sync() {
+    let (status, mut view) = (set("s"), Sickness::default());
+    view.cut_link = Some([3, 2]);
+    let state = SetState {
+        status: &status,
+        stores: [].into(),
+    };
+    let all = judge_with_sickness(
+        &[state],
+        &[[(1, Sickness::from_table(&view.to_table()))].into()],
+    );
+    let wrong = Vec::from_iter(
+        all.into_iter()
+            .filter(Finding::is_wrong)
+            .map(|one| one.text),
+    );
+    assert_eq!(wrong, ["s: the network between n1 and n2 is cut"]);
+}
+
+#[test]
 fn a_healthy_set_is_all_ok() {
     assert_eq!(
         found(&[set("s")], Level::Ok, StoreState::default),

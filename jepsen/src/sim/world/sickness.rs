@@ -92,7 +92,11 @@ fn a_leader_whose_entries_vanish_steps_down_and_counts_its_loss() {
         links_of(0).for_each(|(from, to)| world.net.limit_packets(from, to, Some(150)));
         pass(&mut world, 8_000);
         assert_eq!(leading(&world), 0);
-        pass(&mut world, 12_000);
+        let leaderless = (0..120).filter(|_| {
+            pass(&mut world, 100);
+            leader(&world).is_none()
+        });
+        assert!(leaderless.count() <= 10, "the election takes over a second");
         assert_ne!(leading(&world), 0);
         assert_eq!(sick(&world), ["n0"; 3]);
         links_of(0).for_each(|(from, to)| world.net.limit_packets(from, to, None));
@@ -121,7 +125,7 @@ fn a_sick_machine_leads_if_no_other_can() {
 fn a_common_fault_one_bad_link_and_an_outage_make_nobody_sick() {
     let faults: [fn(&mut World); 3] = [
         |world| (0..3).for_each(|host| jitter(world, host)),
-        |world| world.net.cut(0, 1, true),
+        |world| world.net.cut(2, 1, true),
         |world| {
             links_of(2).for_each(|(from, to)| world.net.cut(from, to, true));
             idle(world, 12);
@@ -137,6 +141,21 @@ fn a_common_fault_one_bad_link_and_an_outage_make_nobody_sick() {
             assert_eq!(sick(&world), [""; 3]);
         }
         assert_eq!(leader(&world), before);
+    }
+}
+
+#[test]
+fn the_third_voter_leads_while_a_link_of_the_preferred_one_is_cut() {
+    let mut world = led_by_n0(AckLevel::Majority);
+    let (term, _) = leader(&world).unwrap();
+    for (is_cut, expected) in [(true, (term + 1, 2)), (false, (term + 2, 0))] {
+        world.net.cut(0, 1, is_cut);
+        world.net.cut(1, 0, is_cut);
+        for _ in 0..2 {
+            idle(&mut world, 20);
+            assert_eq!(leader(&world), Some(expected));
+            assert_eq!(sick(&world), [""; 3]);
+        }
     }
 }
 
