@@ -39,10 +39,13 @@ const LEADERLESS_LIMIT: Duration = Duration::from_secs(3);
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// After a GOAWAY, calls get so long to finish, which exceeds a long poll.
 const GOAWAY_GRACE: Duration = Duration::from_secs(35);
-/// An election, or a verdict that is out of date, must not move clients.
+/// An election, or a silence that is over, must not move clients.
 const GOAWAY_AFTER: Duration = Duration::from_secs(5);
 /// A client may return to the same replica. It gets another GOAWAY after so long.
 const GOAWAY_AGAIN: Duration = Duration::from_secs(30);
+/// A client with a list of addresses returns to the same one, unless that refuses it. A sick replica does so for this time after its
+/// first GOAWAY, and no longer, because other clients may know only its address.
+const REFUSES_FOR: Duration = Duration::from_secs(3);
 
 /// Serves connections until `stop`. Then clients are told to use another replica, and running calls are finished.
 pub async fn run(
@@ -53,10 +56,12 @@ pub async fn run(
     let calls = Calls::new(&door);
     let mut served = JoinSet::new();
     let mut cut_off = pin!(wait_until_cut_off(&door));
-    let mut send_away = pin!(send_clients_away(&door));
+    let refuses_until = Mutex::new(Instant::now());
+    let mut send_away = pin!(send_clients_away(&door, &refuses_until));
     loop {
         tokio::select! {
             next = connections.recv() => match next {
+                Some(connection) if !connection.from.replica && Instant::now() < *refuses_until.lock() => {}
                 Some(connection) => {
                     let calls = calls.of(connection.from.clone());
                     let leaves = until_client_leaves(&door, connection.from.clone());
@@ -79,24 +84,30 @@ pub async fn run(
 }
 
 /// Makes the clients reconnect when this set's replica is drained, and repeatedly while it is sick or has no leader. It never returns.
-async fn send_clients_away(door: &GrpcDoor) {
+async fn send_clients_away(door: &GrpcDoor, refuses_until: &Mutex<Instant>) {
     let replica = &door.set.replica;
-    let mut due = Some(Instant::now() + GOAWAY_AFTER);
+    let (mut due, mut was_sick) = (Some(Instant::now() + GOAWAY_AFTER), false);
     loop {
         tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
         let (role, now) = (replica.role(), Instant::now());
         let is_cut_off = !replica.hears_leader() && role.voters.len() > 1;
-        if !is_cut_off && !replica.avoided_addrs().contains(&door.set.client_addr) {
+        let is_avoided = replica.avoided_addrs().contains(&door.set.client_addr);
+        let is_sick = is_avoided
+            && replica
+                .sick_members()
+                .iter()
+                .any(|(member, _)| member.node_id == role.me.node_id);
+        if is_sick && !was_sick {
+            (due, *refuses_until.lock()) = (Some(now), now + REFUSES_FOR);
+        }
+        was_sick = is_sick;
+        if !is_cut_off && !is_avoided {
             due = Some(now + GOAWAY_AFTER);
         } else if due.is_some_and(|due| now >= due) {
             for sibling in door.siblings.doors() {
                 // It fails if that set has no connection.
                 let _ = sibling.go_away.send(door.set.config().name.clone());
             }
-            let is_sick = replica
-                .sick_members()
-                .iter()
-                .any(|(member, _)| member.node_id == role.me.node_id);
             due = (is_cut_off || is_sick).then_some(now + GOAWAY_AGAIN);
         }
     }

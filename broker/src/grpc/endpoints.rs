@@ -215,36 +215,6 @@ impl GrpcDoor {
         })
     }
 
-    /// Removes this machine from a set's addresses, if the client has `configured` two other voters, too.
-    ///
-    /// Java's client keeps a connection to a frozen process for 330 s. With its routes on one machine and its messages on another, either
-    /// the messages keep flowing or a new route moves them. It picks an address at random, so no more calls are forwarded than otherwise.
-    pub(super) fn omit_own_machine(&self, broker: &mut Broker, configured: &[Address]) {
-        let (Some(own), Some(endpoints)) = (self.siblings.get(&broker.name), &mut broker.endpoints)
-        else {
-            return;
-        };
-        let is_at = |address: &Address, addr: &str| {
-            host_and_port(addr)
-                .is_some_and(|(host, port)| address.host == host && address.port == i32::from(port))
-        };
-        let role = own.set.replica.role();
-        let others = role.members.iter().filter(|one| {
-            let is_usable = |address: &Address| {
-                is_at(address, &one.client_addr)
-                    && configured.iter().any(|known| known.host == address.host)
-            };
-            one.client_addr != own.set.client_addr
-                && role.voters.contains(&one.node_id)
-                && endpoints.addresses.iter().any(is_usable)
-        });
-        if (3..=MAX_ADDRESSES).contains(&configured.len()) && others.count() >= 2 {
-            endpoints
-                .addresses
-                .retain(|address| !is_at(address, &own.set.client_addr));
-        }
-    }
-
     /// The replicas of a set without those that are sick, drained, or cut off from its leader.
     /// A client stays with an address that accepts its connection, and Java's chooses one at random.
     fn connected_replicas(&self, data: &BrokerData) -> Option<BrokerData> {

@@ -5,6 +5,9 @@
 //!
 //! The Java client shuffles the addresses once, so it returns to the same follower after a GOAWAY. Repeating the leader's
 //! address would steer it, but a client at the leader needs about 30 s to leave a machine that has lost power.
+//!
+//! Routes and assignments must have equal addresses. Otherwise a push consumer receives over another connection than that of its
+//! telemetry stream, and the leader would not notice that a response is lost.
 
 use std::sync::Arc;
 
@@ -17,7 +20,6 @@ use raftmq_proto::rocketmq::{
     QueryAssignmentResponse, QueryRouteRequest, QueryRouteResponse, Resource, Status,
 };
 use raftmq_remoting::body::{QueueData, TopicRouteData};
-use raftmq_remoting::command::LanguageCode;
 use raftmq_remoting::message::perm;
 use tonic::{Request, Response};
 
@@ -149,14 +151,7 @@ async fn route_of(
         } else if external.is_some() {
             caller.told.write().remove(set);
         }
-        let only = only.or(external.as_ref());
-        let mut broker = door.broker(data, caller, only);
-        if let (Some(broker), Some(configured), None, LanguageCode::Java) =
-            (&mut broker, asked, only, caller.language)
-        {
-            door.omit_own_machine(broker, &configured.addresses);
-        }
-        brokers.extend(broker);
+        brokers.extend(door.broker(data, caller, only.or(external.as_ref())));
     }
     Ok((route, brokers))
 }

@@ -64,7 +64,7 @@ pub struct Probes {
     bad: u32,
     best: Option<(Duration, Instant)>,
     unanswered_since: Option<Instant>,
-    has_failed: bool,
+    pub has_failed: bool,
 }
 
 impl Probes {

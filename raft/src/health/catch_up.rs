@@ -6,13 +6,10 @@ use std::time::{Duration, Instant};
 const MIN_LAG: Duration = Duration::from_secs(1);
 /// After an outage, a backlog shows as a lag within this time.
 const SHOWS_WITHIN: Duration = Duration::from_secs(3);
-/// A link remembers the bad probes of a copy for about so long. A copy that has got no entry for so long excuses nothing.
-const EXCUSED_FOR: Duration = Duration::from_secs(12);
 
 pub struct CatchUp {
     /// The end of the last outage, until its backlog is copied.
     returned_at: Option<Instant>,
-    /// When the last entry of that backlog has arrived.
     copied_at: Option<Instant>,
     last_index: u64,
 }
@@ -26,6 +23,8 @@ impl CatchUp {
         }
     }
 
+    /// Returns when the last entry of a backlog has arrived.
+    ///
     /// `lag` is unknown until the replica has caught up once. A lag without an outage may be a symptom, and does not count.
     pub fn next(
         &mut self,
@@ -33,7 +32,7 @@ impl CatchUp {
         lag: Option<Duration>,
         last_index: u64,
         now: Instant,
-    ) -> bool {
+    ) -> Option<Instant> {
         let has_grown = std::mem::replace(&mut self.last_index, last_index) != last_index;
         if !has_leader {
             self.returned_at = Some(now);
@@ -42,7 +41,7 @@ impl CatchUp {
         } else if has_grown && self.returned_at.is_some() {
             self.copied_at = Some(now);
         }
-        self.copied_at.is_some_and(|at| now < at + EXCUSED_FOR)
+        self.copied_at
     }
 }
 
@@ -58,7 +57,7 @@ mod tests {
             (1, true, None, 1, true),
             (20, true, None, 1, false),
             (21, true, None, 2, true),
-            (22, true, Some(0), 3, true),
+            (22, true, Some(0), 3, false),
             (40, true, Some(9), 4, false),
             (50, false, Some(0), 4, false),
             (51, true, Some(0), 5, false),
@@ -69,7 +68,7 @@ mod tests {
                 start + Duration::from_secs(seconds),
             );
             assert_eq!(
-                catch_up.next(has_leader, lag, last_index, now),
+                catch_up.next(has_leader, lag, last_index, now) == Some(now),
                 expected,
                 "after {seconds} s"
             );

@@ -15,10 +15,20 @@ pub type Reports = BTreeMap<u64, HealthReport>;
 struct Threshold {
     bad: u32,
     times: u32,
+    /// A sick machine falls behind again and again, which must not end its verdict.
+    excuses_catch_up: bool,
 }
 
-const BECOMES_SICK: Threshold = Threshold { bad: 8, times: 4 };
-const STAYS_SICK: Threshold = Threshold { bad: 3, times: 2 };
+const BECOMES_SICK: Threshold = Threshold {
+    bad: 8,
+    times: 4,
+    excuses_catch_up: true,
+};
+const STAYS_SICK: Threshold = Threshold {
+    bad: 3,
+    times: 2,
+    excuses_catch_up: false,
+};
 /// A link that is down counts as so many bad probes, because it is clearly worse than one that is always slow.
 const DOWN: u32 = 100;
 /// The evidence must last for so long. After a partition, heartbeats may resume up to 3 s before the probes do.
@@ -45,8 +55,8 @@ fn symptom(reports: &Reports, suspect: u64, threshold: Threshold) -> Option<Symp
     let limit = threshold
         .bad
         .max(between_peers.max()?.saturating_mul(threshold.times));
-    (!own.is_catching_up && peers().all(|peer| link(suspect, peer) >= limit))
-        .then_some(Symptom::BadLinks)
+    let is_excused = own.is_catching_up && threshold.excuses_catch_up;
+    (!is_excused && peers().all(|peer| link(suspect, peer) >= limit)).then_some(Symptom::BadLinks)
 }
 
 /// Whether a voter would be found sick now, and is not merely waiting for its recovery.
@@ -62,7 +72,7 @@ pub struct CutLink {
     pub third: u64,
 }
 
-fn cut_link(reports: &Reports) -> Option<CutLink> {
+fn cut_link(reports: &Reports, leader: u64) -> Option<CutLink> {
     let down = |report: &HealthReport| {
         Vec::from_iter(
             report
@@ -79,13 +89,23 @@ fn cut_link(reports: &Reports) -> Option<CutLink> {
     });
     let pairs = BTreeSet::from_iter(pairs);
     let ends = *pairs.first().filter(|_| pairs.len() == 1)?;
+    // Under the third voter, one end first catches up. That must not hide the cut, or the leadership would return.
+    if !ends.contains(&leader) {
+        return ends
+            .iter()
+            .all(|id| reports.contains_key(id))
+            .then_some(CutLink {
+                ends,
+                third: leader,
+            });
+    }
     let is_busy = |id| reports.get(id).is_some_and(|report| report.is_catching_up);
     let (third, _) = reports.iter().find(|(id, report)| {
         !ends.contains(id)
             && report
                 .links
                 .iter()
-                .all(|link| link.bad_probes < BECOMES_SICK.bad)
+                .all(|link| !link.has_failed && link.bad_probes < BECOMES_SICK.bad)
     })?;
     (!ends.iter().any(is_busy)).then_some(CutLink {
         ends,
@@ -103,8 +123,13 @@ pub struct Judge {
 
 impl Judge {
     /// Returns the link that the reports have shown as cut for long enough.
-    pub fn next_cut_link(&mut self, reports: &Reports, now: Instant) -> Option<CutLink> {
-        let (before, cut) = (self.cut_since.take(), cut_link(reports)?);
+    pub fn next_cut_link(
+        &mut self,
+        reports: &Reports,
+        leader: u64,
+        now: Instant,
+    ) -> Option<CutLink> {
+        let (before, cut) = (self.cut_since.take(), cut_link(reports, leader)?);
         let same = before.filter(|(before, _)| *before == cut);
         let (_, since) = *self.cut_since.insert(same.unwrap_or((cut, now)));
         (now >= since + CONFIRMED_AFTER).then_some(cut)
@@ -142,7 +167,8 @@ mod tests {
 
     use super::*;
 
-    /// `1>2:9` are nine bad probes from 1 to 2, and with 20 the link is down. `1:disk` hangs, `1:new` catches up, and `1:old` reports nothing.
+    /// `1>2:9` are nine bad probes from 1 to 2, with 20 the link is down, and a single one has just failed.
+    /// `1:disk` hangs, `1:new` catches up, and `1:old` reports nothing.
     fn reports(text: &str) -> Reports {
         let mut all = Reports::from_iter((1..=3).map(|id| (id, HealthReport::default())));
         for word in text.split_whitespace() {
@@ -156,6 +182,7 @@ mod tests {
                     node_id: rest[..1].parse().unwrap(),
                     bad_probes: rest[2..].parse().unwrap(),
                     is_down: rest.ends_with("20"),
+                    has_failed: rest.ends_with(":1"),
                 }),
             }
         }
@@ -198,10 +225,13 @@ mod tests {
             ("1>2:20 1>3:20", None),
             ("1>2:20 3:old", None),
             ("1>2:20 2:new", None),
+            ("1>2:20 3>2:1 2:old", None),
+            ("3>2:20 2:old", None),
+            ("3>2:20 1>2:15 2:new", Some(1)),
         ] {
             let (mut judge, now) = (Judge::default(), Instant::now());
-            assert_eq!(judge.next_cut_link(&reports(text), now), None);
-            let cut = judge.next_cut_link(&reports(text), now + CONFIRMED_AFTER);
+            assert_eq!(judge.next_cut_link(&reports(text), 1, now), None);
+            let cut = judge.next_cut_link(&reports(text), 1, now + CONFIRMED_AFTER);
             assert_eq!(cut.map(|cut| cut.third), third, "{text}");
         }
     }
@@ -209,7 +239,7 @@ mod tests {
     #[test]
     fn a_verdict_begins_and_ends_only_with_lasting_evidence() {
         let (mut judge, mut sick, start) = (Judge::default(), None, Instant::now());
-        let (bad, better) = ("2>1:9 3>1:9", "2>1:3 3>1:3");
+        let (bad, better) = ("2>1:9 3>1:9", "2>1:3 3>1:3 1:new");
         for (seconds, text, expected) in [
             (0, bad, None),
             (3, better, None),

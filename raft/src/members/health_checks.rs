@@ -11,7 +11,7 @@ use raftmq_proto::raft::{HealthReport, LinkReport, ProbeRequest, Symptom};
 use tokio::time::{sleep, sleep_until};
 use tonic::{Code, Status};
 
-use crate::environment::links::Link;
+use crate::environment::links::{Link, WINDOW};
 use crate::environment::{Net, PeerClient, clock, load};
 use crate::health::catch_up::CatchUp;
 use crate::health::describe;
@@ -72,15 +72,18 @@ async fn probe_voters(shared: &Shared) {
     }
 }
 
+fn probe_period(shared: &Shared, addr: &str) -> Duration {
+    let links = &shared.environment.process.links;
+    PROBE_PERIOD * links.count_to_host(addr, &shared.role.borrow().me.peer_addr)
+}
+
 /// Never returns.
 async fn probe_link(shared: &Shared, addr: &str) {
     let link = shared.environment.process.links.to(addr);
     let _only_prober = link.prober.lock().await;
     let (mut client, mut began) = (None, clock::now());
     loop {
-        let links = &shared.environment.process.links;
-        let sharing = links.count_to_host(addr, &shared.role.borrow().me.peer_addr);
-        sleep_until((began + PROBE_PERIOD * sharing).into()).await;
+        sleep_until((began + probe_period(shared, addr)).into()).await;
         began = clock::now();
         if let Net::Tcp(_) = shared.environment.net {
             shared.environment.process.load.measure(began);
@@ -159,7 +162,15 @@ async fn examine(shared: &Shared, raft: &Raft) {
         let has_leader = shared.eligibility.has_heard_leader(SILENT_AFTER)
             || shared.lag.last_led().is_some_and(|ago| ago < SILENT_AFTER);
         let (_, last_index) = shared.eligibility.last_entry().unwrap_or_default();
-        let is_catching_up = catch_up.next(has_leader, shared.lag.own(), last_index, now);
+        let copied_at = catch_up.next(has_leader, shared.lag.own(), last_index, now);
+        // The links remember the bad probes of a copy.
+        let remembered = |(_, addr): &(u64, String)| probe_period(shared, addr) * (WINDOW + 2);
+        let remembered = probed(&role)
+            .iter()
+            .map(remembered)
+            .max()
+            .unwrap_or_default();
+        let is_catching_up = copied_at.is_some_and(|at| now < at + remembered);
         let report = own_report(shared, &role, is_catching_up && !role.leads(), now);
         match report.symptom() {
             same if same == health.own_report().symptom() => {}
@@ -212,6 +223,7 @@ fn own_report(shared: &Shared, role: &Role, is_catching_up: bool, now: Instant) 
             node_id,
             bad_probes,
             is_down,
+            has_failed: probes.has_failed,
         })
     };
     HealthReport {
@@ -251,7 +263,7 @@ fn decide(shared: &Shared, raft: &Raft, role: &Role, judge: &mut Judge) {
                 .get(id)
                 .is_some_and(|one| one.silent_for() >= SILENT_AFTER)
     };
-    let cut = judge.next_cut_link(&reports, clock::now());
+    let cut = judge.next_cut_link(&reports, role.me.node_id, clock::now());
     *health.cut_link.lock() = cut.filter(|cut| sick.is_none() && cut.ends.iter().all(is_known));
     members.retain(|id, progress| {
         // A new leader has heard nobody yet, and a route that changes back and forth disturbs consumers.

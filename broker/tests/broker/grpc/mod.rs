@@ -392,47 +392,6 @@ async fn the_routes_of_a_follower_omit_a_drained_or_silent_replica() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_java_client_of_all_machines_gets_its_routes_and_its_messages_from_different_ones() {
-    let cluster = Cluster::start().await;
-    let leader = cluster.wait_for_leader().await;
-    cluster.client(leader).invoke_ok(Send::to("T")).await;
-    let addresses = [0, 1, 2].map(|n| {
-        let addr: std::net::SocketAddr = cluster.addr((leader + n) % 3).parse().unwrap();
-        Address {
-            host: addr.ip().to_string(),
-            port: addr.port().into(),
-        }
-    });
-    let mut client = Client::new(&cluster.addr(leader), "c").await;
-    for (configured, expected) in [
-        (&addresses[..1], &addresses[..]),
-        (&addresses[..], &addresses[1..]),
-    ] {
-        let route = client.ask(QueryRouteRequest {
-            topic: Some(named("T")),
-            endpoints: Some(Endpoints {
-                scheme: AddressScheme::IPv4.into(),
-                addresses: configured.to_vec(),
-            }),
-        });
-        let mut route = client.stub.query_route(route).await.unwrap().into_inner();
-        let listed = route
-            .message_queues
-            .remove(0)
-            .broker
-            .unwrap()
-            .endpoints
-            .unwrap()
-            .addresses;
-        assert!(
-            listed.len() == expected.len() && listed.iter().all(|one| expected.contains(one)),
-            "{listed:?}"
-        );
-    }
-    cluster.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_leader_without_a_majority_sends_its_clients_to_the_others() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.wait_for_leader().await;
