@@ -27,7 +27,7 @@ use raftmq_store::sabotage::{self, Sabotage};
 use raftmq_store::snapshots::Snapshots;
 use tokio::sync::watch;
 
-use crate::environment::clock;
+use crate::environment::{blocking, clock};
 use crate::lease::Lease;
 use crate::log::applied::{AppliedView, Observer};
 use crate::log::async_backlog::AsyncBacklog;
@@ -297,7 +297,7 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         let (done, wait) = waiter();
         let last = last_log_id.map(|id| id.index);
-        self.log.truncate_after(last, done)?;
+        blocking::in_place(|| self.log.truncate_after(last, done))?;
         wait.await?;
         self.async_backlog.truncate_after(last);
         Ok(())
@@ -310,7 +310,7 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
             index: upto.index,
         };
         let known = self.snapshots.base().map(|base| base.header.mark);
-        self.log.purge(upto, known, done)?;
+        blocking::in_place(|| self.log.purge(upto, known, done))?;
         wait.await
     }
 }

@@ -21,6 +21,7 @@ use super::segments::Segment;
 use super::{CommitLog, LogShared};
 use crate::error::{Result, StoreError};
 use crate::io_error::is_damage;
+use crate::vfs::page_cache;
 
 /// Largest stored message, bytes: a record with a body of 4 MiB and full properties is far below.
 const MAX_RECORD_LEN: u32 = 24 * 1024 * 1024;
@@ -191,6 +192,11 @@ impl CommitLog {
             ));
         }
         Ok(bytes)
+    }
+
+    /// As [`CommitLog::read_record_at`], but it never waits for the disk. It returns `None` instead, and for any error.
+    pub fn read_cached_record_at(&self, position: u64) -> Option<Bytes> {
+        page_cache::only(|| self.read_record_at(position)).ok()
     }
 
     pub(super) fn out_of_range(&self, position: u64) -> StoreError {

@@ -13,7 +13,7 @@ use crate::error::{Result, StoreError};
 use crate::io_error::{is_damage, is_no_space};
 use crate::mapped;
 use crate::testing::sabotage::sync_data;
-use crate::vfs::File;
+use crate::vfs::{File, page_cache};
 
 /// Bytes zeroed at once.
 const ZEROS: usize = 256 * 1024;
@@ -141,6 +141,9 @@ impl Segment {
         let at = at as usize;
         let slice = self.map()?.slice(at..at + len);
         if !resident {
+            if page_cache::is_required() && !mapped::is_cached(&slice) {
+                return Err(failed(io::ErrorKind::WouldBlock.into()));
+            }
             let _call = crate::vfs::running_calls::RunningCall::begin();
             mapped::make_resident(&slice).map_err(failed)?;
         }

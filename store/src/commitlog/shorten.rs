@@ -17,6 +17,10 @@ impl CommitLog {
     /// # Errors
     /// [`StoreError::Corrupt`] when a removed entry is committed, or cannot be read back.
     pub fn truncate_after(&self, last: Option<u64>, done: Done) -> Result<()> {
+        let committed = self.shared.state.lock().committed_index;
+        if last >= committed && last < self.bounds().1.map(|present| present.index) {
+            self.preload(last.unwrap_or(0), u64::MAX);
+        }
         let mut state = self.shared.state.lock();
         let Some(present) = state.last else {
             done(Ok(()));
@@ -92,6 +96,12 @@ impl CommitLog {
         Ok(())
     }
 
+    /// Brings the entries `[from, to)` into the page cache. Every reader needs the state's lock, so a read that hangs must not hold it.
+    fn preload(&self, from: u64, to: u64) {
+        // The read under the lock reports any error.
+        let _ = self.read_entries(from, to, usize::MAX);
+    }
+
     /// Purges everything up to and including the entry `upto`. `known` is the mark of a snapshot at that entry. With it
     /// the entry need not be read, so it may be damaged.
     ///
@@ -99,20 +109,21 @@ impl CommitLog {
     /// [`StoreError::Refused`] for a purge beyond the last entry, unless the anchor of an installed snapshot for
     /// exactly that entry is on disk. Anything else would delete acknowledged messages.
     pub fn purge(&self, upto: EntryId, known: Option<Mark>, done: Done) -> Result<()> {
+        let anchor = self.anchor();
+        let is_at_entry = |mark: &Mark| (mark.index, mark.term) == (upto.index, upto.term);
+        if !known.as_ref().is_some_and(is_at_entry) || anchor.iter().flatten().any(is_at_entry) {
+            self.preload(upto.index, upto.index.saturating_add(2));
+        }
         let mut state = self.shared.state.lock();
         if state.purged.is_some_and(|p| p.index >= upto.index) {
             done(Ok(()));
             return Ok(());
         }
         // Only an installed snapshot may end beyond the last entry, or replace another history.
-        let anchor = self
-            .anchor()?
-            .filter(|mark| mark.index == upto.index && mark.term == upto.term);
+        let anchor = anchor?.filter(is_at_entry);
         let beyond = state.last.is_none_or(|last| last.index < upto.index);
         // Not after an installation: the log may have another history there.
-        let known = known.filter(|mark| {
-            anchor.is_none() && !beyond && (mark.index, mark.term) == (upto.index, upto.term)
-        });
+        let known = known.filter(|mark| anchor.is_none() && !beyond && is_at_entry(mark));
         let entries = match beyond || known.is_some() {
             true => Vec::new(),
             false => self

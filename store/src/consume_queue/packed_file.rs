@@ -192,7 +192,10 @@ impl PackedFile {
         let position = block.position_of(offsets.start);
         let read = |bytes: &mut [u8]| self.open(false)?.read_exact_at(bytes, position);
         let mut bytes = vec![0; (offsets.end - offsets.start) as usize * SLOT_LEN];
-        if read(&mut bytes).is_err() {
+        if let Err(error) = read(&mut bytes) {
+            if error.kind() == io::ErrorKind::WouldBlock {
+                return Err(self.failed("read", error));
+            }
             // The file may be too short.
             bytes.truncate(self.len()?.saturating_sub(position) as usize);
             if !bytes.is_empty() {

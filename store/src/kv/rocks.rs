@@ -24,6 +24,7 @@ use super::memory::MemoryKv;
 use super::{Batch, Family, FrozenKv, Kv, Pair, Pairs};
 use crate::error::{Result, StoreError};
 use crate::io_error::{ErrorMeaning, is_no_space, meaning_of_text};
+use crate::vfs::running_calls::RunningCall;
 use crate::vfs::{FileSystem, RealFs};
 
 /// Memory of all stores of a process, bytes: a third for cached reads, the rest for recent writes. The metadata is small,
@@ -135,6 +136,18 @@ fn handle(db: &DB, family: Family) -> Result<&rocksdb::ColumnFamily> {
     db.cf_handle(family.name()).ok_or_else(missing)
 }
 
+fn encode(db: &DB, batch: &Batch) -> Result<WriteBatch> {
+    let mut out = WriteBatch::default();
+    for (family, key, value) in &batch.changes {
+        let handle = handle(db, *family)?;
+        match value {
+            Some(value) => out.put_cf(handle, key, value),
+            None => out.delete_cf(handle, key),
+        }
+    }
+    Ok(out)
+}
+
 /// The families to open. RocksDB requires all existing ones, also those of a later version, which are empty until the
 /// set version is raised.
 fn names_in(dir: &Path) -> BTreeSet<String> {
@@ -213,6 +226,7 @@ impl RocksKv {
     }
 
     fn open_db(dir: &Path, shared: &Arc<RocksShared>) -> Result<DB> {
+        let _call = RunningCall::begin_bulk();
         let mut options = Options::default();
         options.set_env(&shared.threads());
         options.set_write_buffer_manager(&shared.write_buffers);
@@ -234,6 +248,7 @@ impl RocksKv {
         {
             let db = self.db.read();
             if let Some(db) = db.as_ref() {
+                let _call = RunningCall::begin();
                 return work(db);
             }
         }
@@ -242,7 +257,16 @@ impl RocksKv {
             Some(db) => db,
             none => none.insert(self.open_again()?),
         };
+        let _call = RunningCall::begin();
         work(db)
+    }
+
+    /// As [`Self::with`], for work that can take seconds on a healthy disk. Even a short scan may pass millions of deleted keys.
+    fn with_bulk<T>(&self, work: impl FnOnce(&DB) -> Result<T>) -> Result<T> {
+        self.with(|db| {
+            let _call = RunningCall::begin_bulk();
+            work(db)
+        })
     }
 }
 
@@ -252,7 +276,7 @@ impl Kv for RocksKv {
     }
 
     fn scan(&self, family: Family, from: &[u8], limit: usize) -> Result<Vec<Pair>> {
-        self.with(|db| {
+        self.with_bulk(|db| {
             let mode = IteratorMode::From(from, rocksdb::Direction::Forward);
             let pairs = db.iterator_cf(handle(db, family)?, mode).take(limit);
             pairs
@@ -265,7 +289,7 @@ impl Kv for RocksKv {
     }
 
     fn scan_into(&self, family: Family, from: &[u8], limit: usize, out: &mut Pairs) -> Result<()> {
-        self.with(|db| {
+        self.with_bulk(|db| {
             let mut options = ReadOptions::default();
             options.fill_cache(false);
             let mut cursor = db.raw_iterator_cf_opt(handle(db, family)?, options);
@@ -286,15 +310,16 @@ impl Kv for RocksKv {
             self.reopen()?;
         }
         let written = self.with(|db| {
-            let mut out = WriteBatch::default();
-            for (family, key, value) in &batch.changes {
-                let handle = handle(db, *family)?;
-                match value {
-                    Some(value) => out.put_cf(handle, key, value),
-                    None => out.delete_cf(handle, key),
+            let mut at_once = WriteOptions::default();
+            at_once.set_no_slowdown(true);
+            match db.write_opt(encode(db, batch)?, &at_once) {
+                // Nothing was written, because a flush or compaction has to catch up first. That wait is no hang.
+                Err(error) if error.kind() == ErrorKind::Incomplete => {
+                    let _call = RunningCall::begin_bulk();
+                    db.write(encode(db, batch)?).map_err(failed)
                 }
+                written => written.map_err(failed),
             }
-            db.write_opt(out, &WriteOptions::default()).map_err(failed)
         });
         if written.as_ref().is_err_and(is_no_space) {
             self.closed_to_writes.store(true, Ordering::Release);
@@ -313,15 +338,16 @@ impl Kv for RocksKv {
 
     fn freeze(&self, dir: &Path) -> Result<FrozenKv> {
         // A checkpoint waits for several fsyncs, behind those of the commitlog, and every send waits with it.
-        if let Some(copy) = self.with(|db| Ok(small_copy(db)))? {
+        if let Some(copy) = self.with_bulk(|db| Ok(small_copy(db)))? {
             return copy.freeze(dir);
         }
-        self.with(|db| {
+        self.with_bulk(|db| {
             let checkpoint = Checkpoint::new(db).map_err(failed)?;
             checkpoint.create_checkpoint(dir).map_err(failed)
         })?;
         let (dir, shared) = (dir.to_path_buf(), self.shared.clone());
         Ok(Box::new(move || {
+            let _call = RunningCall::begin_bulk();
             let families = shared.families(&dir);
             let db = DB::open_cf_descriptors_read_only(&Options::default(), &dir, families, false);
             Ok(Box::new(RocksKv {
@@ -361,6 +387,18 @@ mod tests {
             used.push(shared.read_cache.get_usage() >> 20);
         }
         assert!(used.iter().all(|mib| (3..=8).contains(mib)), "{used:?}");
+    }
+
+    #[test]
+    fn a_running_call_is_watched() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let kv = RocksKv::open(dir.path(), RocksShared::new().expect("RocksDB")).expect("opens");
+        let pause = std::time::Duration::from_millis(200);
+        let seen = kv.with(|_| {
+            std::thread::sleep(pause);
+            Ok(RealFs.longest_running_call())
+        });
+        assert!(seen.expect("runs") >= pause);
     }
 
     #[test]

@@ -68,12 +68,15 @@ impl Kv for WaitingKv {
         {
             return Ok(value.clone());
         }
+        // Apply needs the lock, and the read may wait for the disk.
+        drop(changes);
         self.kv.get(family, key)
     }
 
     fn scan(&self, family: Family, from: &[u8], limit: usize) -> Result<Vec<Pair>> {
         let changes = self.changes.read();
         if changes.last.is_empty() {
+            drop(changes);
             return self.kv.scan(family, from, limit);
         }
         let mut from = from.to_vec();

@@ -19,7 +19,7 @@ pub(crate) fn only<T>(read: impl FnOnce() -> T) -> T {
     result
 }
 
-pub(super) fn is_required() -> bool {
+pub(crate) fn is_required() -> bool {
     IS_REQUIRED.get()
 }
 

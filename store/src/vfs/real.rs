@@ -168,6 +168,7 @@ impl File for RealFile {
     fn taken(&self) -> io::Result<u64> {
         /// Unit of `stat`'s block count, bytes. The same on every file system.
         const BLOCK: u64 = 512;
+        let _call = RunningCall::begin();
         Ok(self.file.metadata()?.blocks() * BLOCK)
     }
 
@@ -179,6 +180,7 @@ impl File for RealFile {
     }
 
     fn len(&self) -> io::Result<u64> {
+        let _call = RunningCall::begin();
         Ok(self.file.metadata()?.len())
     }
 
@@ -188,6 +190,7 @@ impl File for RealFile {
     }
 
     fn map(&self, len: u64) -> io::Result<Bytes> {
+        let _call = RunningCall::begin();
         mapped::map_readonly(&self.file, len)
     }
 }
