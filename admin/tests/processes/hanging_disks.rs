@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
+use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::request_code;
 use raftmq_testbed::faults::hanging_disk::{DiskCall, HangingDisk};
 
@@ -31,6 +32,44 @@ async fn start(count: usize) -> (LoopbackMachines, HangingDisk, u16) {
         .until("check", |said| said.contains("n0 leads a"))
         .await;
     (machines, disk, http[0])
+}
+
+fn send_to(topic: &str, properties: &str) -> RemotingCommand {
+    let properties = properties.replace('=', "\u{1}").replace(';', "\u{2}");
+    send(1).with_ext("b", topic).with_ext("i", properties)
+}
+
+fn pull_first(topic: &str) -> RemotingCommand {
+    let fields = "consumerGroup=G queueId=0 queueOffset=0 maxMsgNums=1 sysFlag=4 commitOffset=0 suspendTimeoutMillis=0 subscription=* subVersion=0";
+    request(request_code::PULL_MESSAGE, fields).with_ext("topic", topic)
+}
+
+fn pop(topic: &str, more: &str) -> RemotingCommand {
+    let fields = format!(
+        "consumerGroup=G topic={topic} queueId=-1 maxMsgNums=1 pollTime=0 bornTime=0 {more}"
+    );
+    request(request_code::POP_MESSAGE, &fields)
+}
+
+/// Makes the reads of all messages so far hang. Later ones stay in memory.
+async fn hang_old_messages(machines: &LoopbackMachines, disk: &HangingDisk) {
+    disk.hang(machines.process(0), DiskCall::Read, "commitlog")
+        .unwrap();
+    for _ in 0..23 {
+        until_accepted(&machines.addr(0), send(3 << 20)).await;
+    }
+}
+
+/// Sends so many messages that the first queue entries are only in a file.
+async fn fill(addr: &str, topic: &str) {
+    until_accepted(addr, send_to(topic, "")).await;
+    let client = client();
+    for _ in 0..600 {
+        client
+            .invoke(addr, send_to(topic, ""), PATIENCE)
+            .await
+            .unwrap();
+    }
 }
 
 fn get(port: u16, path: &str) -> String {
@@ -124,4 +163,100 @@ async fn a_leader_whose_fsync_hangs_stays_if_an_election_needs_its_vote() {
     until_logged(&machines, 0, "an election would need the vote").await;
     until_accepted(&machines.addr(0), send(1)).await;
     assert_eq!(machines.status("a").await.leader_name, "n0");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn timers_retries_and_deletions_pass_messages_whose_reads_hang() {
+    let (machines, disk, _) = start(1).await;
+    let addr = machines.addr(0);
+    until_accepted(&addr, send_to("T", "TIMER_DELAY_SEC=8;")).await;
+    until_accepted(&addr, pop("T", "initMode=0 invisibleTime=8000")).await;
+    let both_due = tokio::time::sleep(Duration::from_secs(8));
+    hang_old_messages(&machines, &disk).await;
+    both_due.await;
+    until_accepted(&addr, send_to("U", "TIMER_DELAY_SEC=1;")).await;
+    // The second pop gets the retry.
+    for _ in 0..2 {
+        until_accepted(&addr, pop("U", "initMode=0 invisibleTime=1000")).await;
+    }
+    until_accepted(
+        &addr,
+        request(request_code::DELETE_TOPIC_IN_BROKER, "topic=U"),
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeat_whose_first_copy_hangs_is_refused_and_holds_no_other_repeat() {
+    let (machines, disk, _) = start(1).await;
+    let (client, addr) = (client(), machines.addr(0));
+    let fields = "topic=U defaultTopic=TBW102 readQueueNums=1 writeQueueNums=1 perm=6 topicFilterType=SINGLE_TAG order=false attributes=+duplicate.window=300";
+    until_accepted(
+        &addr,
+        request(request_code::UPDATE_AND_CREATE_TOPIC, fields),
+    )
+    .await;
+    let [old, new] = ["UNIQ_KEY=A;", "UNIQ_KEY=B;"].map(|id| send_to("U", id));
+    until_accepted(&addr, old.clone()).await;
+    hang_old_messages(&machines, &disk).await;
+    assert_ne!(client.invoke(&addr, old, PATIENCE).await.unwrap().code, 0);
+    for _ in 0..2 {
+        until_accepted(&addr, new.clone()).await;
+    }
+    let end = request(request_code::GET_MAX_OFFSET, "topic=U queueId=0");
+    let end = client.invoke(&addr, end, PATIENCE).await.unwrap();
+    assert_eq!(end.ext.get("offset"), Some("2"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pop_group_whose_start_hangs_does_not_hold_its_connection() {
+    let (machines, disk, _) = start(1).await;
+    let (client, addr) = (client(), machines.addr(0));
+    fill(&addr, "T").await;
+    disk.hang(machines.process(0), DiskCall::Read, "consumequeue")
+        .unwrap();
+    let channel = client.channel(&addr).await.unwrap();
+    let first = pop("T", "initMode=1 invisibleTime=1000");
+    channel
+        .invoke(first, Duration::from_secs(1))
+        .await
+        .unwrap_err();
+    assert_eq!(channel.invoke(send(1), PATIENCE).await.unwrap().code, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_requests_for_hanging_queues_leave_threads_and_permits_to_others() {
+    let (machines, disk, _) = start(1).await;
+    let (client, addr) = (client(), machines.addr(0));
+    let topics = ["H0", "H1", "H2", "H3", "H4"];
+    for topic in topics {
+        fill(&addr, topic).await;
+    }
+    disk.hang(machines.process(0), DiskCall::Read, "consumequeue/H")
+        .unwrap();
+    let channel = client.channel(&addr).await.unwrap();
+    let of = |code, topic: &str| {
+        request(code, "queueId=0 index=0 count=1 timestamp=1").with_ext("topic", topic)
+    };
+    let reset = request(
+        request_code::INVOKE_BROKER_TO_RESET_OFFSET,
+        "topic=H0 group=G timestamp=1 isForce=true",
+    );
+    let reads = topics.repeat(4).into_iter().flat_map(|topic| {
+        [
+            pull_first(topic),
+            of(request_code::QUERY_CONSUME_QUEUE, topic),
+        ]
+    });
+    for read in reads.chain([reset.clone(), reset]) {
+        let _ = channel.invoke(read, Duration::from_millis(20)).await;
+    }
+    for code in [
+        request_code::SEARCH_OFFSET_BY_TIMESTAMP,
+        request_code::GET_ALL_TOPIC_CONFIG,
+        request_code::GET_TOPIC_STATS_INFO,
+    ] {
+        until_accepted(&addr, of(code, "T")).await;
+    }
+    assert!(disk.has_hung());
 }

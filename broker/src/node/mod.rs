@@ -54,7 +54,7 @@ pub use settings::{NodeSettings, SetSettings};
 const FIRST_ALONE: Duration = Duration::from_secs(10);
 
 /// Blocking threads of a set: its cold reads, its large answers, and its long-lived tasks.
-const BLOCKING_OF_A_SET: usize = 40;
+const BLOCKING_OF_A_SET: usize = 96;
 /// Enough blocking threads for all sets, so that one whose disk hangs holds up no other.
 pub const BLOCKING_THREADS: usize = settings::MAX_SETS * BLOCKING_OF_A_SET;
 

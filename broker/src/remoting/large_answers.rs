@@ -8,12 +8,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use raftmq_broker_core::set::read::cold_reads::hold_permit;
+use raftmq_broker_core::task::boxed;
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::unread::Unread;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Semaphore, oneshot};
 
 /// Requests that run at a time.
 const AT_ONCE: usize = 2;
+/// Requests that no longer count as running, because they hang.
+const MAX_HANGING: usize = 8;
 /// Requests that wait for their turn. Each is small.
 const WAITING: usize = 1_024;
 /// Bytes of answers that clients have not read yet.
@@ -26,6 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// See the module's text.
 pub struct LargeAnswers {
     running: Arc<Semaphore>,
+    hanging: Arc<Semaphore>,
     waiting: AtomicUsize,
     unread: Unread,
 }
@@ -34,6 +39,7 @@ impl Default for LargeAnswers {
     fn default() -> Self {
         Self {
             running: Arc::new(Semaphore::new(AT_ONCE)),
+            hanging: Arc::new(Semaphore::new(MAX_HANGING)),
             waiting: AtomicUsize::new(0),
             unread: Unread::default(),
         }
@@ -42,7 +48,8 @@ impl Default for LargeAnswers {
 
 /// The right to run one such request, until it is answered.
 pub struct Ticket {
-    running: Option<OwnedSemaphorePermit>,
+    /// Dropping it releases the permit.
+    running: Option<oneshot::Sender<()>>,
     unread: Unread,
 }
 
@@ -88,8 +95,10 @@ impl LargeAnswers {
             }
         };
         tokio::time::timeout(PATIENCE, room).await.ok()?;
+        let (release, released) = oneshot::channel();
+        tokio::spawn(boxed(hold_permit(running, self.hanging.clone(), released)));
         Some(Ticket {
-            running: Some(running),
+            running: Some(release),
             unread: self.unread.clone(),
         })
     }

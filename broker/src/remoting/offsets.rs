@@ -25,7 +25,7 @@ use raftmq_store::OffsetCommit;
 use super::Door;
 use super::call::Call;
 use super::lines::reset_body;
-use super::reads::{with_disk, with_lease, with_lease_or_as_slave};
+use super::reads::{with_lease, with_lease_or_as_slave, with_queue};
 use super::response::{self, Response};
 use super::slave_offsets::SLAVE_APPLIED;
 
@@ -43,14 +43,15 @@ pub fn query(door: &Arc<Door>, call: Call) {
                         && set
                             .cached_entries(topic, id, set.queue_range(topic, id).0, 1)
                             .is_none();
+                    let on_disk = needs_disk.then(|| (topic.to_owned(), id));
                     let respond = move |door: &Arc<Door>, call| {
                         with_lease_or_as_slave(door, call, |call, lease| {
                             tell_offset(door, call, lease, &h)
                         })
                     };
-                    match needs_disk {
-                        true => with_disk(&shared, call, respond),
-                        false => respond(&shared, call),
+                    match on_disk {
+                        Some(queue) => with_queue(&shared, call, queue, respond),
+                        None => respond(&shared, call),
                     }
                 }
                 Err(failure) => shared.failed(call, failure),

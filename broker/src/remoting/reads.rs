@@ -53,9 +53,27 @@ pub fn with_disk(
     let shared = door.clone();
     let run = move |call: Call| work(&shared, call);
     if let Err(call) = door.set.cold_reads.run(call, run) {
-        let remark = "[OVERLOAD]too many requests read from disk, start flow control";
-        door.failed(call, Refusal::new(Reason::Busy, remark).into());
+        refuse(door, call);
     }
+}
+
+/// As [`with_disk`], for a read of one queue.
+pub(super) fn with_queue(
+    door: &Arc<Door>,
+    call: Call,
+    queue: (String, i32),
+    work: impl FnOnce(&Arc<Door>, Call) + Send + 'static,
+) {
+    let shared = door.clone();
+    let run = move |call: Call| work(&shared, call);
+    if let Err(call) = door.set.cold_reads.run_in_queue(queue, call, run) {
+        refuse(door, call);
+    }
+}
+
+fn refuse(door: &Arc<Door>, call: Call) {
+    let remark = "[OVERLOAD]too many requests read from disk, start flow control";
+    door.failed(call, Refusal::new(Reason::Busy, remark).into());
 }
 
 /// As [`on_disk`], for work that reads messages which may be in the bucket. It runs once for each pass of the [`Lookup`].

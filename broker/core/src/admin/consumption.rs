@@ -47,8 +47,8 @@ pub fn earliest_store_time(lookup: &Lookup, topic: &str, queue_id: i32) -> Resul
 /// Store time of the oldest message that the local log has of a queue. Reads the disk.
 pub(super) fn earliest_local_time(set: &BrokerSet, topic: &str, queue_id: i32) -> Option<i64> {
     let time_at = |offset| {
-        let entry = set.local_entry(topic, queue_id, offset)?;
-        let record = set.replica.read_queued(topic, queue_id, &entry);
+        let entries = set.timed_entries(topic, queue_id, offset, 1).ok()?;
+        let record = set.timed_queued(topic, queue_id, entries.local()?.pop()?);
         Some(StoredRecord::parse(&record.ok()?).ok()?.store_timestamp())
     };
     let local_first = set.local_queue_range(topic, queue_id).0;

@@ -139,7 +139,7 @@ pub fn queue_entries(
             }));
         }
     } else if (min..max).contains(&offset) {
-        let entries = set.queue_entries(topic, queue_id, offset, count)?.local();
+        let entries = set.timed_entries(topic, queue_id, offset, count)?.local();
         let shown = entries.iter().flatten().map(|entry| ConsumeQueueData {
             physic_offset: entry.physical_offset,
             physic_size: entry.size as i32,

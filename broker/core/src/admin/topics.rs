@@ -218,9 +218,7 @@ fn has_retries_in(set: &BrokerSet, group: &str, topic: &str) -> bool {
         if next >= max {
             return false;
         }
-        match raftmq_raft::environment::blocking::in_place(|| {
-            read_local(set, topic, queue_id, next)
-        }) {
+        match read_local(set, topic, queue_id, next) {
             Ok(Queued::Local(bytes)) => !StoredRecord::parse(&bytes).is_ok_and(is_foreign),
             _ => true,
         }

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use raftmq_remoting::body::{ConsumeType, MessageModel};
 
-use super::replica_choice::ReplicaChoice;
 use crate::clients::Clients;
 use crate::names::{is_retry_topic, retry_topic};
 use crate::set::BrokerSet;
@@ -158,13 +157,14 @@ impl AfterJump {
         self.jump_ahead(queue).is_some()
     }
 
-    /// Returns the offset to which the leader sends a consumer that pulls at `offset`.
+    /// Returns the offset to which the leader sends a consumer that pulls at `offset`. If `starts_in_memory` returns `None`,
+    /// nothing is decided, and the caller has to call again.
     pub(super) fn redirect(
         &self,
         queue @ (group, topic, id): Queue<'_>,
         offset: i64,
         (consumer, is_lite): (SocketAddr, bool),
-        replicas: &ReplicaChoice,
+        starts_in_memory: impl FnOnce() -> Option<bool>,
     ) -> Option<i64> {
         let ahead @ (jump, stored) = self.jump_ahead(queue)?;
         let known = self.update(queue, jump, |progress| progress.clone())?;
@@ -202,7 +202,7 @@ impl AfterJump {
             let has_begun_at_end = stored.is_none()
                 && !is_retry_topic(topic)
                 && self.clients.starts_at_end(group) == Some(true)
-                && !replicas.starts_in_memory(topic, id);
+                && !starts_in_memory()?;
             (has_retries && !has_begun_at_end).then_some(from)
         } else {
             None

@@ -61,6 +61,12 @@ impl ReplicaChoice {
         }
     }
 
+    /// Whether [`Self::starts_in_memory`] would wait for the disk.
+    pub(crate) fn start_needs_disk(&self, topic: &str, queue_id: i32) -> bool {
+        let (set, min) = (&self.set, self.set.queue_range(topic, queue_id).0);
+        is_whole_queue(set, topic, min) && set.cached_entries(topic, queue_id, min, 1).is_none()
+    }
+
     /// The id of the replica to read from, for a consumer whose last message lies at `position`. A follower that its group
     /// `prefers` comes first.
     pub fn suggest(&self, prefers: i64, position: i64) -> i64 {

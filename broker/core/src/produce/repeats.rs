@@ -6,6 +6,7 @@ use std::time::Instant;
 use raftmq_raft::ProposeError;
 use raftmq_remoting::body::TopicConfig;
 use raftmq_remoting::message::NewMessage;
+use raftmq_store::StoreError;
 
 use super::{Produce, Send, Sent};
 use crate::failure::Failure;
@@ -47,16 +48,20 @@ impl<F: FnOnce(Result<Sent, Failure>) + std::marker::Send + 'static> CheckedRequ
     for CheckedSend<F>
 {
     fn has_first_copy(&self) -> bool {
-        self.first_copy().is_some()
+        matches!(self.first_copy(), Some(Ok(_)))
     }
 
     fn go_on(self: Box<Self>, verdict: Verdict) -> bool {
         let first = match verdict {
-            Verdict::New => None,
-            Verdict::Compare => self.first_copy(),
-            Verdict::Refused(error) => {
+            Verdict::New => Ok(None),
+            Verdict::Compare => self.first_copy().transpose().map_err(Failure::from),
+            Verdict::Refused(error) => Err(error.into()),
+        };
+        let first = match first {
+            Ok(first) => first,
+            Err(failure) => {
                 self.produce.set.stats.put_failed();
-                (self.done)(Err(error.into()));
+                (self.done)(Err(failure));
                 return false;
             }
         };
@@ -71,14 +76,14 @@ impl<F: FnOnce(Result<Sent, Failure>) + std::marker::Send + 'static> CheckedRequ
 }
 
 impl<F> CheckedSend<F> {
-    fn first_copy(&self) -> Option<FirstCopy> {
+    fn first_copy(&self) -> Option<Result<FirstCopy, StoreError>> {
         let RepeatCheck::Hash(hash) = self.send.repeat_check else {
             return None;
         };
         let Send {
             topic, messages, ..
         } = &self.send;
-        self.produce.set.first_copy(topic, hash, messages)
+        self.produce.set.try_first_copy(topic, hash, messages)
     }
 }
 

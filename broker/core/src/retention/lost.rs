@@ -87,7 +87,7 @@ async fn end(set: &BrokerSet, term: u64, command: Command, count: usize) -> bool
 
 /// Whether a message is damaged, or not in this replica's log any more.
 fn is_lost(set: &BrokerSet, position: i64) -> bool {
-    match set.replica.read_record_at(position) {
+    match set.timed_record_at(position) {
         Err(StoreError::Expired { .. } | StoreError::NotLocal { .. }) => true,
         Err(error) => is_damage(&error),
         Ok(_) => false,

@@ -6,6 +6,7 @@ use raftmq_remoting::message::{NewMessage, StoredRecord};
 use raftmq_store::{Command, StoreError, TimerKey};
 
 use crate::set::BrokerSet;
+use crate::set::read::timed_reads::is_hang;
 use crate::set::write::entry_room::EntryRoom;
 
 /// Timers in one proposal.
@@ -67,8 +68,9 @@ fn read(
     make: impl Fn(&BrokerSet, &TimerKey, &Bytes, &StoredRecord<'_>) -> DueMessage,
 ) -> DueMessage {
     let position = key.physical_offset;
-    let bytes = match set.replica.read_record_at(position) {
+    let bytes = match set.timed_record_at(position) {
         Ok(bytes) => bytes,
+        Err(e) if is_hang(&e) => return DueMessage::Unreadable,
         // It lies before this replica's log. Retention logs how many such messages there are.
         Err(StoreError::Expired { .. } | StoreError::NotLocal { .. }) => {
             return DueMessage::Unreadable;

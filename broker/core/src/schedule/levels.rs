@@ -9,6 +9,7 @@ use raftmq_store::StoreError;
 
 use crate::names::SCHEDULE_TOPIC;
 use crate::set::BrokerSet;
+use crate::set::read::timed_reads::is_hang;
 use crate::stats::DelayLevels;
 
 /// Queue entries that are read together.
@@ -30,7 +31,7 @@ pub fn progress(set: &BrokerSet) -> Result<DelayLevels, StoreError> {
             let from = (end - CHUNK).max(first);
             let size = (end - from) as usize;
             let before = *count;
-            let entries = set.queue_entries(SCHEDULE_TOPIC, queue_id, from, size)?;
+            let entries = set.timed_entries(SCHEDULE_TOPIC, queue_id, from, size)?;
             for entry in entries.local().unwrap_or_default() {
                 if let Ok(nth) = pending.binary_search(&entry.physical_offset) {
                     *count += i64::from(!std::mem::replace(&mut is_counted[nth], true));
@@ -41,7 +42,10 @@ pub fn progress(set: &BrokerSet) -> Result<DelayLevels, StoreError> {
     }
     // These were overtaken, or belong to a level that the settings do not have any more.
     for (position, _) in pending.iter().zip(is_counted).filter(|(_, known)| !known) {
-        let bytes = set.replica.read_record_at(*position).unwrap_or_default();
+        let bytes = match set.timed_record_at(*position) {
+            Err(error) if is_hang(&error) => return Err(error),
+            read => read.unwrap_or_default(),
+        };
         let record = StoredRecord::parse(&bytes).ok();
         if let Some(record) = record.filter(|record| record.topic() == SCHEDULE_TOPIC) {
             *waiting.entry(record.queue_id()).or_default() += 1;

@@ -20,8 +20,8 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::Timers;
 use crate::failure::{Failure, Reason, Refusal};
 use crate::names;
-use crate::set::BrokerSet;
 use crate::set::write::evidence::{Confirmed, Written};
+use crate::set::{BrokerSet, blocking};
 
 /// Requests under way at once.
 pub const MAX_UNDER_WAY: usize = 1_024;
@@ -265,7 +265,8 @@ impl Timers {
                 return Err(RecallError::Refused(ProposeError::WrongTerm));
             }
             let (state, looked_at) = (self.set.state().clone(), found.clone());
-            let pending = reads.result(move || state.timers().still_pending(looked_at).ok());
+            // Deliveries wait for the lock, so this must not queue behind the reads of other requests.
+            let pending = blocking(move || state.timers().still_pending(looked_at).ok());
             let pending = pending.await;
             let pending = pending.flatten().ok_or(RecallError::Contested)?;
             if pending.iter().any(|key| claims.is_unknown(key)) {
@@ -306,7 +307,7 @@ fn find(set: &BrokerSet, wanted: &RecalledMessage) -> Option<Vec<TimerKey>> {
     let mut found = Vec::with_capacity(like.len());
     for key in like {
         let position = key.physical_offset;
-        let bytes = match set.replica.read_record_at(position) {
+        let bytes = match set.timed_record_at(position) {
             Ok(bytes) => bytes,
             Err(e) => {
                 tracing::error!(position, error = %e, "a delayed message cannot be read");

@@ -17,6 +17,7 @@ use super::{BATCH, TransactionClaim, Transactions, claim, target, with_checks};
 use crate::clients::line::{HalfMessage, Line, Notice};
 use crate::message::copy;
 use crate::names;
+use crate::set::read::timed_reads::is_hang;
 use crate::set::topics::creation::plain_topic;
 use crate::set::topics::new_queues;
 use crate::set::write::entry_room::EntryRoom;
@@ -163,7 +164,7 @@ impl CheckBatch {
             let Some((claim, pending)) = claim(of, patience.term, position) else {
                 continue;
             };
-            match of.set.replica.read_record_at(position) {
+            match of.set.timed_record_at(position) {
                 Ok(bytes) if room.take(bytes.len()) => {
                     batch.add(of, (patience, kind), (pending, bytes), claim);
                 }
@@ -171,6 +172,7 @@ impl CheckBatch {
                     batch.next = Some(position);
                     break;
                 }
+                Err(e) if is_hang(&e) => {}
                 Err(e) => tracing::error!(position, error = %e, "a half message cannot be read"),
             }
         }

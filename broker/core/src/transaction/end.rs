@@ -18,6 +18,7 @@ use crate::message::properties::{self, COMMITTED, DELIVERED, MAX_PROPERTIES, Sen
 use crate::names;
 use crate::set::BrokerSet;
 use crate::set::duplicates::Verdict;
+use crate::set::read::timed_reads::is_hang;
 use crate::set::topics::fewer_queues::delivery_queue;
 use crate::set::write::evidence::{Confirmed, confirmed};
 use crate::task::boxed;
@@ -44,11 +45,11 @@ impl Transactions {
         (self.early_ends).when_applied(&self.set, position, deadline, resume);
     }
 
-    fn find_and_decide(
+    fn find_and_decide<F: FnOnce(Result<Confirmed, Failure>) + Send + 'static>(
         self: &Arc<Self>,
         end: TransactionEnd,
         deadline: Instant,
-        done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
+        done: F,
     ) {
         let position = end.position;
         let is_there = || matches!(self.set.state().transaction(position), Ok(Some(_)));
@@ -56,8 +57,14 @@ impl Transactions {
             return self.decide(&end, Some(position), deadline, done);
         }
         let shared = self.clone();
-        let work = move |(end, done): (TransactionEnd, _)| {
+        let work = move |(end, done): (TransactionEnd, F)| {
             let position = find::position(&shared.set, &end);
+            // The decision delays deletions, and other ends wait behind those. So the half message is brought into memory first.
+            if let Some(Err(error)) = position.map(|position| shared.set.timed_record_at(position))
+                && is_hang(&error)
+            {
+                return done(Err(missing(&error).into()));
+            }
             shared.decide(&end, position, deadline, done);
         };
         if let Err((_, done)) = self.set.cold_reads.run((end, done), work) {
@@ -139,7 +146,7 @@ impl Transactions {
         let go_on = move |verdict| {
             let is_repeat = match verdict {
                 Verdict::New => false,
-                Verdict::Compare => repeats::is_committed_already(&set, position),
+                Verdict::Compare => repeats::is_known_repeat(&set, &topic, position),
                 Verdict::Refused(error) => {
                     drop(claim);
                     done(Err(error.into()));

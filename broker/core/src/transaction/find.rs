@@ -24,7 +24,7 @@ pub fn position(set: &BrokerSet, end: &TransactionEnd) -> Option<i64> {
     }
     let id = &end.unique_id;
     // A check names the position of the copy that it has read.
-    let checked = end.from_check.then(|| set.replica.read_record_at(known));
+    let checked = end.from_check.then(|| set.timed_record_at(known));
     let checked = checked.and_then(Result::ok).unwrap_or_default();
     let original = StoredRecord::parse(&checked).map_or(known, |copy| original_position(&copy));
     let is_its_copy = |record: &StoredRecord<'_>| is_copy_of(record, original);

@@ -110,7 +110,7 @@ fn read_to_move(
         let Some((claim, pending)) = claim(of, term, pending.position) else {
             continue;
         };
-        let Ok(bytes) = of.set.replica.read_record_at(pending.position) else {
+        let Ok(bytes) = of.set.timed_record_at(pending.position) else {
             continue;
         };
         let Ok(record) = StoredRecord::parse(&bytes) else {

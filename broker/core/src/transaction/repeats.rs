@@ -22,6 +22,7 @@ use super::{TransactionEnd, Transactions, find, target};
 use crate::message::properties::DELIVERED;
 use crate::message::{copy, duplicates};
 use crate::set::duplicates::{Candidate, Verdict};
+use crate::set::read::timed_reads::Area;
 use crate::set::{BrokerSet, blocking};
 
 /// The longest time for which a commit waits for another set. Then it is delivered, perhaps twice.
@@ -69,6 +70,16 @@ pub fn is_committed_already(set: &Arc<BrokerSet>, position: i64) -> bool {
     let others = others(set).filter(|other| is_usable(other));
     let mut sets = std::iter::once(set.clone()).chain(others);
     sets.any(|one| one.has_committed(&topic, &half, sent_ms))
+}
+
+/// As [`is_committed_already`], for the task that compares the repeats of all topics. If the search hangs, the message is
+/// delivered, perhaps twice.
+pub(super) fn is_known_repeat(set: &Arc<BrokerSet>, topic: &str, position: i64) -> bool {
+    let shared = set.clone();
+    let search = move || Ok(is_committed_already(&shared, position));
+    set.timed_reads
+        .run(Area::Keys(topic.to_owned()), search)
+        .unwrap_or(false)
 }
 
 /// The half message at a position, with its real topic and its store time. None: it is never dropped. Reads the disk.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::ranges::OffsetRanges;
 use crate::names;
 use crate::set::BrokerSet;
+use crate::set::read::timed_reads::is_hang;
 
 /// The key is the name of the group.
 const NAMESPACE: &str = "deadLetterResends";
@@ -159,5 +160,15 @@ pub fn is_resent(set: &BrokerSet, record: &StoredRecord<'_>) -> bool {
 
 /// How many of a group's dead letters were resent. Reads the disk.
 pub fn resent_count(set: &BrokerSet, group: &str) -> i64 {
+    let Some(stored) = Ledger::stored(set, group) else {
+        return 0;
+    };
+    // The console lists all groups together, so it gets an unchecked count while the read of this queue hangs.
+    if let Some((offset, _)) = stored.newest
+        && let Err(error) = set.timed_entries(&names::dlq_topic(group), QUEUE, offset, 1)
+        && is_hang(&error)
+    {
+        return stored.resent.count();
+    }
     Ledger::load(set, group).resent.count()
 }

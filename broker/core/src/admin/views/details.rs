@@ -79,7 +79,7 @@ fn size(lookup: &Lookup, topic: &str) -> (Option<i64>, i64) {
         );
         let count = set.count_messages(topic, queue, min..max);
         let read = || {
-            set.queue_entries(topic, queue, min, count as usize)
+            set.timed_entries(topic, queue, min, count as usize)
                 .ok()?
                 .local()
         };

@@ -123,7 +123,7 @@ pub fn here(set: &BrokerSet) -> PendingHere {
 
 /// A message at a position, and the topic that gets it. None: it is gone.
 fn waiting(set: &BrokerSet, position: i64) -> Option<(MessageRow, String)> {
-    let bytes = set.replica.read_record_at(position).ok()?;
+    let bytes = set.timed_record_at(position).ok()?;
     let record = StoredRecord::parse(&bytes).ok()?;
     let target = record.property(prop::REAL_TOPIC);
     let target = target.unwrap_or_else(|| record.topic()).to_owned();
@@ -178,7 +178,7 @@ pub fn halves(set: &BrokerSet, asked: &AskHalves) -> Result<Vec<HalfRow>, Failur
     let all = set.state().transactions(from, asked.limit.min(MAX_ROWS))?;
     let rows = all.into_iter().filter_map(|one| {
         let (base, target) = waiting(set, one.position)?;
-        let bytes = set.replica.read_record_at(one.position).ok()?;
+        let bytes = set.timed_record_at(one.position).ok()?;
         let record = StoredRecord::parse(&bytes).ok()?;
         Some(HalfRow {
             producer_group: record.property(prop::PGROUP).map(str::to_owned),

@@ -93,17 +93,22 @@ impl Pops {
         term: u64,
         queue: (&str, &str, i32),
         from_end: bool,
-    ) -> QueueCursor {
+        disk: bool,
+    ) -> Result<QueueCursor, OnDisk> {
         let (_, topic, queue_id) = queue;
         // Checked before any applied state is read, so that a pop which is being applied is not missed.
         let blocked = self.proposed.lock().has_ordered(queue);
         let Progress { offset, in_flight } = self.progress(term, queue);
-        QueueCursor {
+        if offset.is_none() && from_end && !disk && self.replicas.start_needs_disk(topic, queue_id)
+        {
+            return Err(OnDisk);
+        }
+        Ok(QueueCursor {
             from: offset.unwrap_or(-1),
             next: offset.unwrap_or_else(|| self.first_offset(topic, queue_id, from_end)),
             in_flight,
             blocked,
-        }
+        })
     }
 
     /// Where a new group begins. As in RocketMQ, a group that begins at the end gets a whole queue while its first message is
@@ -116,6 +121,11 @@ impl Pops {
         if !from_end || max == 0 || self.replicas.starts_in_memory(topic, queue_id) {
             return min;
         }
+        self.offset_at_end(topic, queue_id, (min, max))
+    }
+
+    /// Where a group that does not get the whole queue begins.
+    pub(super) fn offset_at_end(&self, topic: &str, queue_id: i32, (min, max): (i64, i64)) -> i64 {
         let last = self.set.last_before(topic, queue_id, max);
         let after_jump = self.set.start_after_recent_jump(topic, queue_id);
         after_jump.map_or(last, |start| start.min(last)).max(min)

@@ -25,6 +25,7 @@ use crate::message::copy;
 use crate::message::properties::{self, EARLIER_TRIES, MAX_PROPERTIES};
 use crate::message::tries::Tries;
 use crate::set::read::lookup::{ColdQueue, Queued, read_local};
+use crate::set::read::timed_reads::is_hang;
 use crate::set::topics::creation::plain_topic;
 use crate::set::topics::fewer_queues::delivery_queue;
 use crate::set::topics::retry_topics;
@@ -251,6 +252,7 @@ impl Pops {
                         batch.messages.extend(message);
                         ended |= bit;
                     }
+                    Err(error) if is_hang(&error) => left |= bit,
                     Err(error) => {
                         tracing::error!(topic = id.topic, queue = id.queue_id, offset, %error, "a popped message cannot be read");
                         left |= bit;

@@ -3,6 +3,7 @@
 
 use std::cell::Cell;
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -83,7 +84,9 @@ impl Pops {
             Err((waiting, OnDisk)) => {
                 let pops = self.clone();
                 let work = move |(group, waiting)| pops.round(group, waiting, true);
-                if let Err((group, waiting)) = self.set.cold_reads.run((group, waiting), work) {
+                // A round may read any queue, so the groups of a topic share one limit.
+                let (reads, queues) = (&self.set.cold_reads, (group.topic.to_string(), -1));
+                if let Err((group, waiting)) = reads.run_in_queue(queues, (group, waiting), work) {
                     self.end_round(&group, Vec::new(), None);
                     let remark = "[OVERLOAD]too many requests read from disk, start flow control";
                     for pop in waiting {
@@ -212,7 +215,10 @@ impl Pops {
             // Every message of a retry topic is meant for the group, also if it was offline for long.
             let from_end = request.from_end && retries == PopTopic::Own;
             let queue = (look.group, look.topic, queue_id);
-            let cursor = cursor.or_insert_with(|| self.cursor(round.term, queue, from_end));
+            let cursor = match cursor {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(self.cursor(round.term, queue, from_end, disk)?),
+            };
             let kept = |id: &PopId, one: &InFlight| self.is_kept(id, one);
             let got = match &request.in_order {
                 Some(attempt) => look.in_order(cursor, attempt, kept, &mut round.look_at)?,

@@ -13,8 +13,8 @@ use raftmq_store::{Command, version};
 use super::{Pops, pop_id};
 use crate::consume::check::{ConsumerCheck, ReadKind};
 use crate::failure::Failure;
-use crate::set::group_starts;
 use crate::set::read::expiring;
+use crate::set::{BrokerSet, group_starts};
 
 /// A start that another replica reports is made earlier by so much. A message gets its store time before its acknowledgement.
 const COMMIT_MARGIN_MS: i64 = 20;
@@ -28,7 +28,7 @@ pub(super) struct OwnStart {
     group: String,
     topic: String,
     at_ms: i64,
-    /// The queues without an offset, each with its first one.
+    /// The queues without an offset, each with its first one unless the group gets the whole queue.
     offsets: Vec<(i32, i64)>,
 }
 
@@ -65,7 +65,12 @@ impl Pops {
         let queues = set
             .state()
             .queues_without_offset(group, topic, set.read_queues(topic).end);
-        let first = |queue_id| (queue_id, self.first_offset(topic, queue_id, true));
+        let first = |id| {
+            (
+                id,
+                self.offset_at_end(topic, id, set.queue_range(topic, id)),
+            )
+        };
         (!queues.is_empty()).then(|| OwnStart {
             group: group.to_owned(),
             topic: topic.to_owned(),
@@ -74,11 +79,27 @@ impl Pops {
         })
     }
 
+    async fn starts_in_memory(&self, topic: &str, queue_id: i32) -> Result<bool, Failure> {
+        if !self.replicas.start_needs_disk(topic, queue_id) {
+            return Ok(self.replicas.starts_in_memory(topic, queue_id));
+        }
+        let first = move |set: &BrokerSet, topic: &str| {
+            Ok(set.local_entry(topic, queue_id, set.queue_range(topic, queue_id).0))
+        };
+        let first = expiring::from_disk(&self.set, topic, queue_id, first).await?;
+        Ok(first.is_some_and(|entry| !self.replicas.is_far_behind(entry.physical_offset)))
+    }
+
     /// Stores the first offsets. One that a reset or another pop has stored meanwhile stays.
     pub(super) async fn start(&self, mut start: OwnStart) -> Result<(), Failure> {
         let (set, group, topic) = (&self.set, &start.group, &start.topic);
         let term = set.replica.role().term;
         let skips = |(queue_id, offset): &(i32, i64)| *offset > set.queue_range(topic, *queue_id).0;
+        for (queue_id, offset) in start.offsets.iter_mut().filter(|queue| skips(queue)) {
+            if self.starts_in_memory(topic, *queue_id).await? {
+                *offset = set.queue_range(topic, *queue_id).0;
+            }
+        }
         // The own offsets already include the messages that were not applied at `at_ms`.
         let mut since_ms = start.at_ms + 1;
         if start.offsets.iter().any(skips)

@@ -195,6 +195,16 @@ impl Pulls {
         requester: Box<dyn ConsumerRequest<PullResult>>,
         may_wait: bool,
     ) {
+        self.redirect_or_read(pull, requester, may_wait, ReadFrom::Memory);
+    }
+
+    fn redirect_or_read(
+        self: &Arc<Self>,
+        pull: CheckedPull,
+        requester: Box<dyn ConsumerRequest<PullResult>>,
+        may_wait: bool,
+        from: ReadFrom,
+    ) {
         let state = self.set.state();
         if let Some(offset) = state.reset(&pull.group, &pull.topic, pull.queue_id) {
             if !self.set.replica.is_slave_without_master() {
@@ -212,8 +222,20 @@ impl Pulls {
         let queue = (&*pull.group, &*pull.topic, pull.queue_id);
         if self.set.leads() {
             let puller = (pull.consumer, pull.is_lite);
-            if let Some(offset) = after_jump.redirect(queue, pull.offset, puller, &self.replicas) {
+            let mut needs_disk = false;
+            let starts_in_memory = || {
+                needs_disk = from == ReadFrom::Memory
+                    && self.replicas.start_needs_disk(&pull.topic, pull.queue_id);
+                (!needs_disk).then(|| self.replicas.starts_in_memory(&pull.topic, pull.queue_id))
+            };
+            if let Some(offset) = after_jump.redirect(queue, pull.offset, puller, starts_in_memory)
+            {
                 return requester.answer(Ok(self.moved_to(&pull, offset)));
+            }
+            if needs_disk {
+                return self.on_disk(pull, requester, move |pulls, pull, requester| {
+                    pulls.redirect_or_read(pull, requester, may_wait, ReadFrom::Disk);
+                });
             }
         } else if after_jump.needs_leader(queue) && !self.set.answers_pulls() {
             return requester.answer(Err(Failure::NotMaster));
@@ -221,25 +243,37 @@ impl Pulls {
         match self.read_from(&pull, ReadFrom::Memory) {
             Ok(ReadOutcome::OnDisk)
             | Err(StoreError::Expired { .. } | StoreError::NotLocal { .. }) => {
-                let pulls = self.clone();
-                let work = move |(pull, requester): (CheckedPull, Box<dyn ConsumerRequest<_>>)| {
+                self.on_disk(pull, requester, move |pulls, pull, requester| {
                     match pulls.read_disk(&pull) {
                         Ok(outcome) => pulls.finish(pull, requester, outcome, may_wait),
                         Err(e) => requester.answer(Err(not_read(&pull, &e))),
                     }
-                };
-                let queue = (pull.topic.to_string(), pull.queue_id);
-                if let Err((_, requester)) =
-                    self.set
-                        .cold_reads
-                        .run_in_queue(queue, (pull, requester), work)
-                {
-                    let remark = "[OVERLOAD]too many pulls read from disk, start flow control";
-                    requester.answer(Err(Refusal::new(Reason::Busy, remark).into()));
-                }
+                });
             }
             Ok(outcome) => self.finish(pull, requester, outcome, may_wait),
             Err(e) => requester.answer(Err(not_read(&pull, &e))),
+        }
+    }
+
+    /// Continues a pull on a thread that may wait for the disk.
+    fn on_disk(
+        self: &Arc<Self>,
+        pull: CheckedPull,
+        requester: Box<dyn ConsumerRequest<PullResult>>,
+        work: impl FnOnce(&Arc<Self>, CheckedPull, Box<dyn ConsumerRequest<PullResult>>)
+        + Send
+        + 'static,
+    ) {
+        let pulls = self.clone();
+        let work = move |(pull, requester)| work(&pulls, pull, requester);
+        let queue = (pull.topic.to_string(), pull.queue_id);
+        if let Err((_, requester)) =
+            self.set
+                .cold_reads
+                .run_in_queue(queue, (pull, requester), work)
+        {
+            let remark = "[OVERLOAD]too many pulls read from disk, start flow control";
+            requester.answer(Err(Refusal::new(Reason::Busy, remark).into()));
         }
     }
 

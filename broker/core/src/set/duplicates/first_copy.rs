@@ -1,19 +1,21 @@
 //! Finds the stored copy of a repeated send or commit. Only this decides that a message is dropped.
 //!
 //! The copy must be committed, equal, inside the window, of the present topic, and not expired. Whatever cannot be read counts
-//! as no copy, so the message is stored. All functions here may read the disk.
+//! as no copy, so the message is stored. But a send is refused while the read of its copy hangs.
+//! All functions here may read the disk.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use raftmq_remoting::message::{NewMessage, StoredRecord, properties as prop, sysflag};
-use raftmq_store::TimerKey;
 use raftmq_store::commitlog::draft::PlacedMessage;
 use raftmq_store::sabotage::{self, Sabotage};
+use raftmq_store::{StoreError, TimerKey};
 
 use crate::message::duplicates::is_equal;
 use crate::names::{SCHEDULE_TOPIC, TIMER_TOPIC};
 use crate::set::BrokerSet;
+use crate::set::read::timed_reads::is_hang;
 use crate::set::topics::fewer_queues::delivery_queue;
 
 /// Messages with the id of a half message that are read in each topic, the newest first.
@@ -55,12 +57,36 @@ impl BrokerSet {
 
     /// The first copy of a send to `topic` with this hash. The messages of a batch must lie one after the other in one queue.
     pub fn first_copy(&self, topic: &str, hash: u64, messages: &[NewMessage]) -> Option<FirstCopy> {
+        self.try_first_copy(topic, hash, messages)?.ok()
+    }
+
+    /// Reads a record, and brings its queue entry into memory.
+    fn read_with_entry(&self, topic: &str, position: i64) -> Result<Bytes, StoreError> {
+        let bytes = self.timed_record_at(position)?;
+        if let Ok(record) = StoredRecord::parse(&bytes)
+            && !is_delayed(&record)
+        {
+            self.timed_entries(topic, record.queue_id(), record.queue_offset(), 1)?;
+        }
+        Ok(bytes)
+    }
+
+    /// As [`Self::first_copy`]. An error means that there may be a copy, whose read hangs.
+    pub(crate) fn try_first_copy(
+        &self,
+        topic: &str,
+        hash: u64,
+        messages: &[NewMessage],
+    ) -> Option<Result<FirstCopy, StoreError>> {
         let window = self.state().topic(topic)?.duplicate_window()?;
         let mut position = self.state().recent_sends().position(hash)? as i64;
         let now_ms = self.now_ms();
         let mut first: Option<FirstCopy> = None;
         for message in messages {
-            let bytes = self.replica.read_record_at(position).ok()?;
+            let bytes = match self.read_with_entry(topic, position) {
+                Err(error) if is_hang(&error) => return Some(Err(error)),
+                read => read.ok()?,
+            };
             let record = StoredRecord::parse(&bytes).ok()?;
             let queue_id = self.queue_for_consumers(topic, &record)?;
             let due = due_ms(record.properties()).filter(|_| is_delayed(&record));
@@ -87,7 +113,7 @@ impl BrokerSet {
             });
             position += bytes.len() as i64;
         }
-        first
+        first.map(Ok)
     }
 
     /// Whether this set has committed an equal half message for `topic`. `half` was stored at `sent_ms`, in any set.

@@ -4,24 +4,44 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-/// Blocking reads at once: enough to keep a disk busy.
+/// Blocking reads at once: enough to keep a disk busy. Reads of queues have as many of their own, so that hanging lookups stop
+/// no consumer, and hanging pulls stop no lookup.
 const MAX_RUNNING: usize = 16;
 
 /// Those of one queue. Consumers repeat a read that hangs, and would otherwise take every thread.
 const MAX_RUNNING_IN_QUEUE: usize = 4;
 
+/// Reads of queues that no longer count as running, because they have taken [`HANGS_AFTER`]. One place in the log can stop many queues.
+const MAX_HANGING: usize = 32;
+const HANGS_AFTER: Duration = Duration::from_secs(5);
+
 /// Reads that may wait for a thread. Each belongs to one client's request.
 const MAX_WAITING: usize = 4_096;
+
+/// Holds `running` until `end`. Work that hangs exchanges it for a permit of `hanging`, if one is left, so that other work can start.
+pub async fn hold_permit(
+    running: OwnedSemaphorePermit,
+    hanging: Arc<Semaphore>,
+    mut end: impl Future + Unpin,
+) {
+    if tokio::time::timeout(HANGS_AFTER, &mut end).await.is_err() {
+        let _permit = hanging.try_acquire_owned().unwrap_or(running);
+        end.await;
+    }
+}
 
 /// See the module's text.
 pub struct ColdReads {
     places: Arc<Semaphore>,
     running: Arc<Semaphore>,
+    running_in_queues: Arc<Semaphore>,
+    hanging: Arc<Semaphore>,
     by_queue: Mutex<HashMap<(String, i32), Weak<Semaphore>>>,
     runtime: Handle,
 }
@@ -31,6 +51,8 @@ impl ColdReads {
         Self {
             places: Arc::new(Semaphore::new(MAX_RUNNING + MAX_WAITING)),
             running: Arc::new(Semaphore::new(MAX_RUNNING)),
+            running_in_queues: Arc::new(Semaphore::new(MAX_RUNNING)),
+            hanging: Arc::new(Semaphore::new(MAX_HANGING)),
             by_queue: Mutex::default(),
             runtime,
         }
@@ -65,17 +87,15 @@ impl ColdReads {
         let Ok(place) = self.places.clone().try_acquire_owned() else {
             return Err(item);
         };
-        let (of_queue, running) = (self.limit_of(queue), self.running.clone());
+        let (of_queue, running) = (self.limit_of(queue), self.running_in_queues.clone());
+        let hanging = self.hanging.clone();
         self.runtime.spawn(async move {
-            let permits = (
-                place,
-                of_queue.acquire_owned().await,
-                running.acquire_owned().await,
-            );
-            tokio::task::spawn_blocking(move || {
-                work(item);
-                drop(permits);
-            });
+            let _permits = (place, of_queue.acquire_owned().await);
+            let Ok(running) = running.acquire_owned().await else {
+                return;
+            };
+            let read = tokio::task::spawn_blocking(move || work(item));
+            hold_permit(running, hanging, read).await;
         });
         Ok(())
     }
@@ -127,8 +147,6 @@ impl ColdReads {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]

@@ -58,6 +58,18 @@ impl BrokerSet {
         Some(self.located(topic, queue_id, offset, entries))
     }
 
+    /// As [`Self::queue_entries`]. It gives up if the disk hangs ([`super::timed_reads`]).
+    pub(crate) fn timed_entries(
+        &self,
+        topic: &str,
+        queue_id: i32,
+        offset: i64,
+        count: usize,
+    ) -> Result<Entries, StoreError> {
+        let entries = self.timed_queue(topic, queue_id, offset, count)?;
+        Ok(self.located(topic, queue_id, offset, entries))
+    }
+
     fn located(
         &self,
         topic: &str,

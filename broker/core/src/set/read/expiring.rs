@@ -179,7 +179,7 @@ pub async fn search_offset(
     let local = move |set: &BrokerSet, topic: &str| {
         local_offset_at(set, topic, queue_id, time_ms, boundary)
     };
-    if let Some(offset) = from_disk(set, topic, local).await? {
+    if let Some(offset) = from_disk(set, topic, queue_id, local).await? {
         return Ok(offset);
     }
     // The last message until a time is the one before the first message after it.
@@ -190,7 +190,7 @@ pub async fn search_offset(
         let search = || (set.replica).offset_at(topic, queue_id, since_ms, Boundary::Lower);
         Ok(retry_expired(search)?)
     };
-    let in_log = from_disk(set, topic, local).await?;
+    let in_log = from_disk(set, topic, queue_id, local).await?;
     // The bucket also has segments that are still local. It is not asked for those, so that it may be down.
     let is_all_local =
         newest_cold_time(set).is_none_or(|time| time < since_ms) && !set.replica.lacks_messages();
@@ -228,7 +228,7 @@ pub async fn earliest_time(
         let (offset, record) = retry_expired(oldest)?;
         Ok((offset, record.map_or(-1, |record| time_of(&record))))
     };
-    let (local_first, in_log) = from_disk(set, topic, local).await?;
+    let (local_first, in_log) = from_disk(set, topic, queue_id, local).await?;
     let first = set.replica.first_offset(topic, queue_id, local_first);
     if first >= local_first {
         return Ok(in_log);
@@ -239,16 +239,22 @@ pub async fn earliest_time(
     Ok(oldest.map_or(in_log, |message| time_of(&message.record)))
 }
 
-/// Runs a read of a topic on a thread that may block.
-async fn from_disk<T: Send + 'static>(
+/// Runs a read of a queue on a thread that may block.
+pub(crate) async fn from_disk<T: Send + 'static>(
     set: &Arc<BrokerSet>,
     topic: &str,
+    queue_id: i32,
     read: impl FnOnce(&BrokerSet, &str) -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
     let (shared, topic) = (set.clone(), topic.to_owned());
-    let result = set.cold_reads.result(move || read(&shared, &topic)).await;
+    let (queue, (done, result)) = ((topic.clone(), queue_id), tokio::sync::oneshot::channel());
+    let work = move |()| drop(done.send(read(&shared, &topic)));
+    // A refusal drops the sender.
+    let _ = set.cold_reads.run_in_queue(queue, (), work);
     let remark = "[OVERLOAD]too many requests read from disk, start flow control";
-    result.unwrap_or_else(|| Err(Refusal::new(Reason::Busy, remark).into()))
+    result
+        .await
+        .unwrap_or_else(|_| Err(Refusal::new(Reason::Busy, remark).into()))
 }
 
 /// As [`search_offset`], within this replica's log.

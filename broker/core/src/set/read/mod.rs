@@ -8,3 +8,4 @@ pub(crate) mod gaps;
 pub mod lookup;
 pub(crate) mod member_reads;
 pub(crate) mod scan;
+pub(crate) mod timed_reads;

@@ -8,6 +8,7 @@ use raftmq_store::StoreError;
 
 use super::{Lookup, try_again};
 use crate::failure::{Failure, Reason, Refusal};
+use crate::set::read::timed_reads::is_hang;
 
 /// Searches of the bucket for a key that one request starts. Each has its own bound on requests.
 const MAX_KEY_SEARCHES: usize = 32;
@@ -91,7 +92,7 @@ impl Lookup {
     /// # Errors
     /// It cannot be read now.
     pub fn record_at(&self, position: i64) -> Result<Option<Bytes>, Failure> {
-        match self.set.replica.read_record_at(position) {
+        match self.set.timed_record_at(position) {
             Ok(_) if self.is_trimmed(position) => {}
             Ok(record) => return Ok(Some(record).filter(|record| !self.is_hidden(record))),
             Err(StoreError::NotLocal { .. }) if self.has_cold() => {}
@@ -101,6 +102,10 @@ impl Lookup {
                 | StoreError::NotCommitted { .. }
                 | StoreError::Corrupt { .. },
             ) => return Ok(None),
+            // After any other response, older Go clients drop a message that they send back.
+            Err(error) if is_hang(&error) => {
+                return Err(Refusal::new(Reason::Busy, error.to_string()).into());
+            }
             Err(error) => return Err(error.into()),
         }
         let reader = self.set.cold();

@@ -32,14 +32,14 @@ pub enum Queued {
 /// Reads the disk.
 ///
 /// # Errors
-/// I/O or damage.
+/// I/O, damage, or a read that hangs.
 pub fn read_local(
     set: &BrokerSet,
     topic: &str,
     queue_id: i32,
     offset: i64,
 ) -> Result<Queued, StoreError> {
-    let entries = set.replica.read_queue(topic, queue_id, offset, 1)?;
+    let entries = set.timed_queue(topic, queue_id, offset, 1)?;
     // This is asked second, because the queue may be trimmed at any time.
     match expiring::locate(set, topic, queue_id, offset) {
         Location::Expired => return Ok(Queued::Gone),
@@ -49,7 +49,7 @@ pub fn read_local(
     let Some(entry) = entries.first().filter(|entry| entry.queue_offset == offset) else {
         return Ok(Queued::Gone);
     };
-    match set.replica.read_queued(topic, queue_id, entry) {
+    match set.timed_queued(topic, queue_id, *entry) {
         Ok(record) => Ok(Queued::Local(record)),
         Err(StoreError::Expired { .. }) => Ok(Queued::Gone),
         Err(StoreError::NotLocal { .. }) => Ok(Queued::NotLocal),
