@@ -212,6 +212,9 @@ async fn a_repeat_whose_first_copy_hangs_is_refused_and_holds_no_other_repeat() 
 async fn a_pop_group_whose_start_hangs_does_not_hold_its_connection() {
     let (machines, disk, _) = start(1).await;
     let (client, addr) = (client(), machines.addr(0));
+    // A pop that has to wait for the version of a new set leaves its connection's task anyway.
+    let other = pop("T", "initMode=0 invisibleTime=600000").with_ext("consumerGroup", "other");
+    until_accepted(&addr, other).await;
     fill(&addr, "T").await;
     disk.hang(machines.process(0), DiskCall::Read, "consumequeue")
         .unwrap();
