@@ -161,14 +161,18 @@ impl NetworkNamespaces {
         nodes.chain([self.own_host()]).collect()
     }
 
-    pub(crate) fn links_between_nodes(&self) -> Vec<Link> {
+    /// The links between any two brokers, in both directions.
+    pub fn links_between_nodes(&self) -> Vec<Link> {
         let nodes = || (0..self.nodes).map(NetworkEnd::Node);
         let links = nodes().flat_map(|from| nodes().map(move |to| (from, to)));
         links.filter(|(from, to)| from != to).collect()
     }
 
     /// Raises the MTU of all links and of the relay, which must exist, for connections that are opened afterwards.
-    pub(crate) fn use_large_packets(&self) -> Result<(), TestbedError> {
+    ///
+    /// # Errors
+    /// A device cannot be changed.
+    pub fn use_large_packets(&self) -> Result<(), TestbedError> {
         let raise = |device: &str| format!("link set {device} mtu {LARGE_MTU}\n");
         ip(&raise(&format!("raftmq{}", self.cluster)))?;
         let mut of_hub = raise("out") + &raise("drop") + &raise(&self.relay_name());

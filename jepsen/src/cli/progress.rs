@@ -1,5 +1,6 @@
-//! The command `progress`: a new production cluster for each lasting fault, and a line for each result.
+//! The command `progress`: a new production cluster for each lasting fault or control, and a line for each result.
 
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use raftmq_testbed::programs::key_value;
 
 use super::{cluster, programs, week};
 use crate::checker::verdict::Valid;
-use crate::progress::{self, LastingFault, Report};
+use crate::progress::{self, Control, LastingFault, Report};
 
 #[derive(Args)]
 pub(super) struct ProgressArgs {
@@ -19,11 +20,16 @@ pub(super) struct ProgressArgs {
     #[arg(long, value_delimiter = ',')]
     faults: Vec<LastingFault>,
 
+    /// Runs these conditions instead, in which nobody may count as sick and no leader may move [default: all].
+    #[arg(long, value_delimiter = ',', num_args = 0..=1, conflicts_with = "faults")]
+    controls: Option<Vec<Control>>,
+
     /// The time from the beginning of a fault until the rates are measured [default: 60; 170 for flapping and no-outgoing].
+    /// It is also the length of a control [default: 60; 600 for full-load].
     #[arg(long)]
     seconds: Option<u32>,
 
-    /// Directory of mqbroker and mqadmin [default: the one of this program].
+    /// Directory of mqbroker, mqadmin and, for the controls, mqbench [default: the one of this program].
     #[arg(long)]
     bin_dir: Option<PathBuf>,
 
@@ -33,18 +39,57 @@ pub(super) struct ProgressArgs {
 }
 
 pub(super) async fn run(args: ProgressArgs) -> Result<Valid, TestbedError> {
-    let bin_dir = programs::directory(args.bin_dir.as_deref(), &["mqbroker", "mqadmin"])?;
-    let faults = match &args.faults[..] {
-        [] => LastingFault::value_variants(),
-        faults => faults,
+    let mut needed = vec!["mqbroker", "mqadmin"];
+    needed.extend(args.controls.as_ref().map(|_| "mqbench"));
+    let bin_dir = programs::directory(args.bin_dir.as_deref(), &needed)?;
+    let seconds = args.seconds.map(u64::from);
+    let prepare = |dir: &Path| {
+        let disk = HangingDisk::create(dir)?;
+        let mut options = ProductionOptions::new(bin_dir.clone(), dir.to_owned());
+        options.cluster.settings = args.settings.clone();
+        options.cluster.env = disk.environment();
+        Ok::<_, TestbedError>((options, disk))
     };
+    if let Some(controls) = &args.controls {
+        let controls = or_all(controls, Some(Control::OneStalls));
+        return run_each("control", &controls, async |control, dir| {
+            let (options, disk) = prepare(dir)?;
+            let duration = seconds.map_or(control.duration(), Duration::from_secs);
+            control.run((options, &disk), &bin_dir, duration).await
+        })
+        .await;
+    }
+    let faults = or_all(&args.faults, None);
+    run_each("fault", &faults, async |fault, dir| {
+        let ((options, disk), patience) = (prepare(dir)?, fault.patience(seconds));
+        let cluster = options.start().await?;
+        let variables = cluster::variables(&cluster)?;
+        progress::run((&cluster, &disk), &variables, fault, patience).await
+    })
+    .await
+}
+
+fn or_all<T: ValueEnum + Copy + PartialEq>(chosen: &[T], except: Option<T>) -> Vec<T> {
+    let all = T::value_variants().iter().copied();
+    match chosen {
+        [] => all.filter(|one| Some(*one) != except).collect(),
+        _ => chosen.to_vec(),
+    }
+}
+
+/// Runs each case in a new directory. `key` names a case in the result lines.
+async fn run_each<T: Copy + Display>(
+    key: &str,
+    cases: &[T],
+    run_one: impl AsyncFn(T, &Path) -> Result<Report, TestbedError>,
+) -> Result<Valid, TestbedError> {
     let mut all = Valid::True;
-    for &fault in faults {
+    for &case in cases {
         let dir = tempfile::Builder::new()
             .prefix("raftmq-progress-")
             .tempdir();
         let dir = dir.map_err(TestbedError::io(std::env::temp_dir()))?;
-        let report = run_one(&args, &bin_dir, dir.path(), fault)
+        let report = run_one(case, dir.path())
             .await
             .unwrap_or_else(|error| Report {
                 valid: Valid::Unknown,
@@ -52,7 +97,7 @@ pub(super) async fn run(args: ProgressArgs) -> Result<Valid, TestbedError> {
                 findings: vec![format!("error: {error}")],
             });
         println!(
-            "fault={fault} {} valid={}",
+            "{key}={case} {} valid={}",
             report.figures,
             week::text(report.valid)
         );
@@ -67,33 +112,6 @@ pub(super) async fn run(args: ProgressArgs) -> Result<Valid, TestbedError> {
         }
         all = all.max(report.valid);
     }
-    println!(
-        "progress: faults={} valid={}",
-        faults.len(),
-        week::text(all)
-    );
+    println!("progress: {key}s={} valid={}", cases.len(), week::text(all));
     Ok(all)
-}
-
-async fn run_one(
-    args: &ProgressArgs,
-    bin_dir: &Path,
-    dir: &Path,
-    fault: LastingFault,
-) -> Result<Report, TestbedError> {
-    let disk = HangingDisk::create(dir)?;
-    let mut options = ProductionOptions::new(bin_dir.to_owned(), dir.to_owned());
-    options.cluster.settings = args.settings.clone();
-    options.cluster.env = disk.environment();
-    let cluster = options.start().await?;
-    let patience = args.seconds.map_or(fault.patience(), |seconds| {
-        Duration::from_secs(seconds.into())
-    });
-    progress::run(
-        (&cluster, &disk),
-        &cluster::variables(&cluster)?,
-        fault,
-        patience,
-    )
-    .await
 }

@@ -14,6 +14,8 @@ const MAX_AGE_MS: i64 = 5_000;
 const MAX_PAUSE_MS: i64 = 20_000;
 /// With fewer messages of a client in a set, the healthy rate is too uncertain.
 const MIN_HEALTHY: i64 = 20;
+/// So many stalls of a flapping machine may hit a leader, however long the run is.
+const MAX_LEADER_HITS: usize = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum EventKind {
@@ -50,6 +52,10 @@ pub struct Run {
     pub events: Vec<Event>,
     /// It has every set.
     pub leader_changes: Vec<(String, usize)>,
+    /// The stalls of a flapping machine that began while it led a set.
+    pub leader_hits: usize,
+    /// When the machine was first named.
+    pub reported_ms: Option<i64>,
     /// The output of `mqadmin check`, unless it has passed.
     pub failed_check: Option<String>,
 }
@@ -97,6 +103,12 @@ pub fn check(run: &Run) -> Report {
         longest_pause_ms = longest_pause_ms.max(pause_ms);
         most_changes = most_changes.max(*changes);
     }
+    if run.leader_hits > MAX_LEADER_HITS {
+        findings.push(format!(
+            "unstable: {} stalls have hit a leader",
+            run.leader_hits
+        ));
+    }
     match (run.fault.check_must_pass(), run.failed_check.is_none()) {
         (Some(false), true) => findings.push("unreported: mqadmin check passes".to_owned()),
         (Some(true), false) => findings.push("false-alarm: mqadmin check fails".to_owned()),
@@ -123,9 +135,15 @@ pub fn check(run: &Run) -> Report {
     let failed = during_fault(run)
         .filter(|event| event.kind == EventKind::Failed)
         .count();
-    let figures = format!(
-        "lowest_percent={lowest_percent} longest_pause_ms={longest_pause_ms} failed_sends={failed} leader_changes={most_changes}"
+    let reported = run
+        .reported_ms
+        .map_or("none".to_owned(), |ms| (ms - run.healthy.end).to_string());
+    let mut figures = format!(
+        "lowest_percent={lowest_percent} longest_pause_ms={longest_pause_ms} failed_sends={failed} leader_changes={most_changes} reported_after_ms={reported}"
     );
+    if run.fault == LastingFault::Flapping {
+        figures += &format!(" leader_hits={}", run.leader_hits);
+    }
     Report {
         valid,
         figures,
@@ -165,6 +183,8 @@ mod tests {
             sick: 80_000..100_000,
             events: Vec::new(),
             leader_changes: vec![("a".into(), 2), ("b".into(), 0)],
+            leader_hits: 0,
+            reported_ms: None,
             failed_check: Some(String::new()),
         };
         for ms in (0..100_000).step_by(200) {
@@ -240,6 +260,16 @@ mod tests {
             judge(|run| run.fault = LastingFault::None),
             invalid("unstable: a has 2 leader changes; false-alarm: mqadmin check fails")
         );
+    }
+
+    #[test]
+    fn three_flaps_may_hit_a_leader_and_none_the_measurement() {
+        let with =
+            |hits| judge(|run| (run.fault, run.leader_hits) = (LastingFault::Flapping, hits));
+        assert_eq!(with(3).0, Valid::True);
+        assert_eq!(with(4), invalid("unstable: 4 stalls have hit a leader"));
+        let patience = |chosen| LastingFault::Flapping.patience(chosen).as_secs();
+        assert_eq!([None, Some(0), Some(600)].map(patience), [170, 10, 610]);
     }
 
     #[test]

@@ -1,25 +1,32 @@
 //! Faults that leave a machine running, and never end.
 
+use std::cell::Cell;
 use std::fmt;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use futures_util::future::join_all;
 use raftmq_client::{Message, MessageQueue, Producer, ProducerConfig};
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::faults::FaultyCluster;
 use raftmq_testbed::faults::hanging_disk::{DiskCall, HangingDisk};
 use raftmq_testbed::faults::packet::PacketFaults;
+use raftmq_testbed::faults::production::MACHINES;
 use raftmq_testbed::netns::LinkFault;
 use raftmq_testbed::netns::NetworkEnd::{Node, Outside};
-use tokio::time::sleep;
+use raftmq_testbed::process::ServerProcess;
+use tokio::time::{interval, sleep};
 
 /// The machine that gets the fault. It leads the first set.
-const SICK: usize = 0;
+pub const SICK: usize = 0;
 const PEER_PORT: u16 = 10912;
 /// Only the hanging read uses this topic.
 const OLD_TOPIC: &str = "old-messages";
 /// With so many messages, the first entries of a queue are only in its file.
 const OLD_MESSAGES: usize = 1000;
+/// The period of [`LastingFault::Flapping`] and the length of its stalls, in seconds.
+const FLAP_PERIOD: u64 = 40;
+const FLAP_STALL: u64 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum LastingFault {
@@ -54,12 +61,18 @@ impl fmt::Display for LastingFault {
 }
 
 impl LastingFault {
-    /// The time that the cluster gets to heal.
-    pub fn patience(self) -> Duration {
-        Duration::from_secs(match self {
+    /// The time that the cluster gets to heal, given the seconds that the user has chosen.
+    pub fn patience(self, chosen: Option<u64>) -> Duration {
+        let seconds = chosen.unwrap_or(match self {
             // These two recur each time that the leadership returns.
             Self::Flapping | Self::NoOutgoing => 170,
             _ => 60,
+        });
+        let phase = 2 * FLAP_STALL;
+        Duration::from_secs(match self {
+            // The rates are measured between two stalls.
+            Self::Flapping => seconds.saturating_sub(phase).next_multiple_of(FLAP_PERIOD) + phase,
+            _ => seconds,
         })
     }
 
@@ -109,33 +122,39 @@ impl LastingFault {
         Ok(())
     }
 
-    /// Begins the fault. A periodic one lasts while this future is polled.
+    /// Begins the fault. A periodic one lasts while this future is polled. `leader_hits` counts the flaps that hit a leader.
     pub(super) async fn apply(
         self,
         cluster: &FaultyCluster,
         disk: &HangingDisk,
+        leader_hits: &Cell<usize>,
     ) -> Result<(), TestbedError> {
         let (network, process) = (cluster.network()?, cluster.process(SICK));
-        let stall = async |stalled_ms, running_ms| loop {
-            for (is_stalled, ms) in [(true, stalled_ms), (false, running_ms)] {
-                process.hold(is_stalled);
-                sleep(Duration::from_millis(ms)).await;
-            }
-        };
+        let processes = std::slice::from_ref(process);
         let links_with = |other| [(Node(SICK), other), (other, Node(SICK))];
         match self {
             Self::None => {}
-            Self::LongStalls => stall(380, 20).await,
-            Self::ShortStalls => stall(90, 10).await,
-            Self::Flapping => stall(5_000, 35_000).await,
-            Self::Frozen => process.hold(true),
+            Self::LongStalls => stall(processes, 380, 20).await,
+            Self::ShortStalls => stall(processes, 90, 10).await,
+            Self::Flapping => {
+                let mut periods = interval(Duration::from_secs(FLAP_PERIOD));
+                loop {
+                    periods.tick().await;
+                    let leaders = join_all((0..MACHINES).map(|set| cluster.status_of(set))).await;
+                    let leads = leaders
+                        .iter()
+                        .flatten()
+                        .any(|(machine, _)| *machine == SICK);
+                    leader_hits.set(leader_hits.get() + usize::from(leads));
+                    hold(processes, true);
+                    sleep(Duration::from_secs(FLAP_STALL)).await;
+                    hold(processes, false);
+                }
+            }
+            Self::Frozen => hold(processes, true),
             Self::PacketLoss => {
-                let faults = PacketFaults {
-                    loss: 0.2,
-                    ..PacketFaults::default()
-                };
                 let links = [&network.peers(SICK)[..], &links_with(Outside)].concat();
-                cluster.relay()?.begin(faults, links)?;
+                cluster.relay()?.begin(packet_loss(), links)?;
             }
             Self::CutLink => network.set_fault(LinkFault::Drop, &links_with(Node(1)), true)?,
             Self::LargePackets => cluster
@@ -171,4 +190,27 @@ impl LastingFault {
             }
         })
     }
+}
+
+pub fn packet_loss() -> PacketFaults {
+    PacketFaults {
+        loss: 0.2,
+        ..PacketFaults::default()
+    }
+}
+
+/// Never returns. The processes may be stopped when this future is dropped.
+pub async fn stall(processes: &[ServerProcess], stalled_ms: u64, running_ms: u64) {
+    loop {
+        for (is_stalled, ms) in [(true, stalled_ms), (false, running_ms)] {
+            hold(processes, is_stalled);
+            sleep(Duration::from_millis(ms)).await;
+        }
+    }
+}
+
+fn hold(processes: &[ServerProcess], is_stalled: bool) {
+    processes
+        .iter()
+        .for_each(|process| process.hold(is_stalled));
 }

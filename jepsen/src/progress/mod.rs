@@ -1,13 +1,17 @@
 //! Demands progress during a lasting fault. One machine of the production cluster gets sick and stays so, while RocketMQ's Java
 //! [`clients`] send and consume. The [`checker`] compares each client's rate in each set with its rate before the fault.
+//! The [`controls`] look for false alarms.
 
 mod checker;
 mod clients;
+mod controls;
 mod faults;
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use raftmq_remoting::body::Sickness;
 use raftmq_remoting::clock::machine_ms;
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::faults::FaultyCluster;
@@ -16,11 +20,13 @@ use tokio::time::sleep;
 
 pub use checker::Report;
 use clients::JavaClients;
+pub use controls::Control;
 pub use faults::LastingFault;
+use faults::SICK;
 
 /// The rates are measured for so long before the fault, and at the end of the run.
 const WINDOW: Duration = Duration::from_secs(20);
-const LEADER_POLL: Duration = Duration::from_secs(1);
+const POLL: Duration = Duration::from_secs(1);
 
 /// Runs one fault, and measures the clients when it has lasted for `patience`. `variables` lead clients to the cluster.
 ///
@@ -36,13 +42,20 @@ pub async fn run(
     let mut clients = JavaClients::start(cluster, variables).await?;
     let healthy = window().await;
     let mut leader_changes = Vec::from_iter(cluster.sets().into_iter().map(|set| (set, 0)));
+    let (leader_hits, mut reported_ms) = (Cell::new(0), None);
     let observe = async {
         let measure = async {
             sleep(patience).await;
             window().await
         };
+        let note_report = async {
+            wait_until_named(cluster, fault).await;
+            reported_ms = Some(machine_ms());
+            std::future::pending().await
+        };
         let sick = tokio::select! {
             sick = measure => sick,
+            never = note_report => never,
             never = count_leader_changes(cluster, &mut leader_changes) => never,
         };
         (
@@ -56,7 +69,7 @@ pub async fn run(
     };
     let (sick, failed_check) = tokio::select! {
         observed = observe => observed,
-        Err(error) = fault.apply(cluster, disk) => return Err(error),
+        Err(error) = fault.apply(cluster, disk, &leader_hits) => return Err(error),
     };
     if !fault.has_struck(cluster, disk)? {
         return Err(TestbedError::Failed(format!("{fault} has had no effect")));
@@ -68,6 +81,8 @@ pub async fn run(
         sick,
         events: clients.events()?,
         leader_changes,
+        leader_hits: leader_hits.get(),
+        reported_ms,
         failed_check,
     }))
 }
@@ -76,6 +91,41 @@ async fn window() -> std::ops::Range<i64> {
     let from = machine_ms();
     sleep(WINDOW).await;
     from..machine_ms()
+}
+
+/// Waits until a peer calls the machine sick in the runtime figures from which `check` and the metric come. A silent machine is not sick,
+/// so it is named by any warning of `check`.
+async fn wait_until_named(cluster: &FaultyCluster, fault: LastingFault) {
+    let name = format!("n{SICK}");
+    let is_sick_in = async |set| {
+        let (admin, peer) = (cluster.admin(), &cluster.addrs_of(set)[SICK + 1]);
+        let (id, _) = Sickness::from_table(&admin.runtime_info(peer).await.ok()?)
+            .reasons
+            .pop_first()?;
+        let replicas = admin.raft_status(peer).await.ok()?.replicas;
+        Some(
+            replicas
+                .iter()
+                .any(|one| one.node_id == id && one.name == name),
+        )
+    };
+    let warns =
+        |line: &str| (line.contains("WARN ") || line.contains("FAIL ")) && line.contains(&name);
+    loop {
+        sleep(POLL).await;
+        let is_named = match fault.makes_sick() {
+            true => join_all((0..cluster.sets().len()).map(is_sick_in))
+                .await
+                .contains(&Some(true)),
+            false => cluster
+                .mqadmin("check")
+                .await
+                .is_err_and(|output| output.to_string().lines().any(warns)),
+        };
+        if is_named {
+            return;
+        }
+    }
 }
 
 async fn count_leader_changes(cluster: &FaultyCluster, changes: &mut [(String, usize)]) -> ! {
@@ -92,6 +142,6 @@ async fn count_leader_changes(cluster: &FaultyCluster, changes: &mut [(String, u
                 (*leader, *term) = (now, status.term);
             }
         }
-        sleep(LEADER_POLL).await;
+        sleep(POLL).await;
     }
 }
