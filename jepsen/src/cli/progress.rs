@@ -12,7 +12,7 @@ use raftmq_testbed::programs::key_value;
 
 use super::{cluster, programs, week};
 use crate::checker::verdict::Valid;
-use crate::progress::{self, Control, LastingFault, Report};
+use crate::progress::{self, Control, LastingFault, Report, RocketMq};
 
 #[derive(Args)]
 pub(super) struct ProgressArgs {
@@ -23,6 +23,10 @@ pub(super) struct ProgressArgs {
     /// Runs these conditions instead, in which nobody may count as sick and no leader may move [default: all].
     #[arg(long, value_delimiter = ',', num_args = 0..=1, conflicts_with = "faults")]
     controls: Option<Vec<Control>>,
+
+    /// Runs RocketMQ's controller mode through the faults, except read-hangs. jepsen/run fetches its jars.
+    #[arg(long, conflicts_with = "controls")]
+    rocketmq: bool,
 
     /// The time from the beginning of a fault until the rates are measured [default: 60; 170 for flapping and no-outgoing].
     /// It is also the length of a control [default: 60; 600 for full-load].
@@ -59,9 +63,19 @@ pub(super) async fn run(args: ProgressArgs) -> Result<Valid, TestbedError> {
         })
         .await;
     }
-    let faults = or_all(&args.faults, None);
+    let faults = or_all(
+        &args.faults,
+        args.rocketmq.then_some(LastingFault::ReadHangs),
+    );
     run_each("fault", &faults, async |fault, dir| {
         let ((options, disk), patience) = (prepare(dir)?, fault.patience(seconds));
+        if args.rocketmq {
+            let cluster = RocketMq::start(options.cluster).await?;
+            let (controller, variables) = (cluster.controller().await?, cluster.variables());
+            let mut report = progress::run((&cluster, &disk), &variables, fault, patience).await?;
+            report.figures += &format!(" first_controller={controller}");
+            return Ok(report);
+        }
         let cluster = options.start().await?;
         let variables = cluster::variables(&cluster)?;
         progress::run((&cluster, &disk), &variables, fault, patience).await

@@ -56,6 +56,8 @@ pub struct Run {
     pub leader_hits: usize,
     /// When the machine was first named.
     pub reported_ms: Option<i64>,
+    /// RocketMQ has no `mqadmin check`.
+    pub has_check: bool,
     /// The output of `mqadmin check`, unless it has passed.
     pub failed_check: Option<String>,
 }
@@ -110,7 +112,9 @@ pub fn check(run: &Run) -> Report {
         ));
     }
     match (run.fault.check_must_pass(), run.failed_check.is_none()) {
-        (Some(false), true) => findings.push("unreported: mqadmin check passes".to_owned()),
+        (Some(false), true) if run.has_check => {
+            findings.push("unreported: mqadmin check passes".to_owned())
+        }
         (Some(true), false) => findings.push("false-alarm: mqadmin check fails".to_owned()),
         _ => {}
     }
@@ -121,7 +125,7 @@ pub fn check(run: &Run) -> Report {
         .filter(|line| line.contains(" is sick: "));
     let (right, wrong): (Vec<&str>, Vec<&str>) = sick.partition(|line| line.contains(" n0 of "));
     findings.extend(wrong.iter().map(|line| format!("false-alarm: {line}")));
-    if run.fault.makes_sick() && right.is_empty() {
+    if run.has_check && run.fault.makes_sick() && right.is_empty() {
         findings.push("unnamed: mqadmin check does not call n0 sick".to_owned());
     }
     let valid = if counts.values().map(|(healthy, _)| *healthy).min() < Some(MIN_HEALTHY) {
@@ -185,6 +189,7 @@ mod tests {
             leader_changes: vec![("a".into(), 2), ("b".into(), 0)],
             leader_hits: 0,
             reported_ms: None,
+            has_check: true,
             failed_check: Some(String::new()),
         };
         for ms in (0..100_000).step_by(200) {

@@ -8,11 +8,10 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use raftmq_testbed::TestbedError;
-use raftmq_testbed::faults::FaultyCluster;
-use raftmq_testbed::faults::production::CLUSTER_NAME;
 use tokio::time::sleep;
 
 use super::checker::{Event, EventKind};
+use super::target::{SETS, Target};
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../interop/progress");
 /// Each protocol has a topic of its name, producers and consumer groups. A gRPC client connects to a random replica of each set,
@@ -30,17 +29,13 @@ pub struct JavaClients(Vec<(Child, PathBuf)>);
 impl JavaClients {
     /// Returns when every client has used every set.
     pub async fn start(
-        cluster: &FaultyCluster,
+        cluster: &impl Target,
         variables: &[(&str, String)],
     ) -> Result<Self, TestbedError> {
         let (mut clients, mut expected, began) = (Self(Vec::new()), 0, Instant::now());
         for (protocol, producers, groups) in PROTOCOLS {
-            cluster
-                .mqadmin(&format!(
-                    "updateTopic -c {CLUSTER_NAME} -t {protocol} -r 2 -w 2"
-                ))
-                .await?;
-            let log = cluster.options().dir.join(format!("logs/{protocol}.log"));
+            cluster.create_topic(protocol).await?;
+            let log = cluster.dir().join(format!("logs/{protocol}.log"));
             let output = File::create(&log).map_err(TestbedError::io(&log))?;
             let child = Command::new(SCRIPT)
                 .args([protocol, &producers.to_string(), &groups.to_string()])
@@ -52,7 +47,7 @@ impl JavaClients {
             clients
                 .0
                 .push((child.map_err(TestbedError::io(SCRIPT))?, log));
-            expected += (producers + groups) * cluster.sets().len();
+            expected += (producers + groups) * SETS.len();
             while BTreeSet::from_iter(clients.events()?.iter().filter_map(Event::progress)).len()
                 < expected
             {

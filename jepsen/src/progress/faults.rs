@@ -17,9 +17,10 @@ use raftmq_testbed::netns::NetworkEnd::{Node, Outside};
 use raftmq_testbed::process::ServerProcess;
 use tokio::time::{interval, sleep};
 
+use super::target::Target;
+
 /// The machine that gets the fault. It leads the first set.
 pub const SICK: usize = 0;
-const PEER_PORT: u16 = 10912;
 /// Only the hanging read uses this topic.
 const OLD_TOPIC: &str = "old-messages";
 /// With so many messages, the first entries of a queue are only in its file.
@@ -99,10 +100,11 @@ impl LastingFault {
         )
     }
 
-    pub(super) async fn prepare(self, cluster: &FaultyCluster) -> Result<(), TestbedError> {
+    pub(super) async fn prepare(self, cluster: &impl Target) -> Result<(), TestbedError> {
         if self != Self::ReadHangs {
             return Ok(());
         }
+        let cluster = with_read_calls(cluster)?;
         let (set, name_servers) = (cluster.set(), cluster.namesrv_addr());
         cluster
             .mqadmin(&format!("updateTopic -b {set} -t {OLD_TOPIC} -r 1 -w 1"))
@@ -123,14 +125,18 @@ impl LastingFault {
     }
 
     /// Begins the fault. A periodic one lasts while this future is polled. `leader_hits` counts the flaps that hit a leader.
-    pub(super) async fn apply(
+    pub(super) async fn apply<T: Target>(
         self,
-        cluster: &FaultyCluster,
+        cluster: &T,
         disk: &HangingDisk,
         leader_hits: &Cell<usize>,
     ) -> Result<(), TestbedError> {
-        let (network, process) = (cluster.network()?, cluster.process(SICK));
-        let processes = std::slice::from_ref(process);
+        let ((network, relay), processes) = (cluster.links()?, cluster.processes(SICK));
+        let hang = |call, part| {
+            processes
+                .iter()
+                .try_for_each(|one| disk.hang(one, call, part))
+        };
         let links_with = |other| [(Node(SICK), other), (other, Node(SICK))];
         match self {
             Self::None => {}
@@ -140,7 +146,8 @@ impl LastingFault {
                 let mut periods = interval(Duration::from_secs(FLAP_PERIOD));
                 loop {
                     periods.tick().await;
-                    let leaders = join_all((0..MACHINES).map(|set| cluster.status_of(set))).await;
+                    let leaders =
+                        join_all((0..MACHINES).map(|set| cluster.leader_and_term(set))).await;
                     let leads = leaders
                         .iter()
                         .flatten()
@@ -154,16 +161,17 @@ impl LastingFault {
             Self::Frozen => hold(processes, true),
             Self::PacketLoss => {
                 let links = [&network.peers(SICK)[..], &links_with(Outside)].concat();
-                cluster.relay()?.begin(packet_loss(), links)?;
+                relay.begin(packet_loss(), links)?;
             }
             Self::CutLink => network.set_fault(LinkFault::Drop, &links_with(Node(1)), true)?,
-            Self::LargePackets => cluster
-                .relay()?
-                .drop_larger_than(1400, network.peers(SICK))?,
-            Self::NoOutgoing => network.block_port_permanently(SICK, PEER_PORT)?,
-            Self::FsyncHangs => disk.hang(process, DiskCall::Sync, "/")?,
+            Self::LargePackets => relay.drop_larger_than(1400, network.peers(SICK))?,
+            Self::NoOutgoing => T::PEER_PORTS
+                .iter()
+                .try_for_each(|port| network.block_port_permanently(SICK, *port))?,
+            Self::FsyncHangs => hang(DiskCall::Sync, "/")?,
             Self::ReadHangs => {
-                disk.hang(process, DiskCall::Read, OLD_TOPIC)?;
+                let cluster = with_read_calls(cluster)?;
+                hang(DiskCall::Read, OLD_TOPIC)?;
                 let read = format!(
                     "consumeMessage -t {OLD_TOPIC} -b {} -i 0 -o 0 -c 1",
                     cluster.set()
@@ -178,18 +186,26 @@ impl LastingFault {
     /// Whether a packet or a call has met the fault. Otherwise a valid run would prove nothing.
     pub(super) fn has_struck(
         self,
-        cluster: &FaultyCluster,
+        cluster: &impl Target,
         disk: &HangingDisk,
     ) -> Result<bool, TestbedError> {
+        let (network, relay) = cluster.links()?;
         Ok(match self {
-            Self::PacketLoss | Self::LargePackets => cluster.relay()?.touched() > 0,
-            Self::CutLink | Self::NoOutgoing => cluster.network()?.dropped()? > 0,
+            Self::PacketLoss | Self::LargePackets => relay.touched() > 0,
+            Self::CutLink | Self::NoOutgoing => network.dropped()? > 0,
             Self::ReadHangs | Self::FsyncHangs => disk.has_hung(),
             Self::None | Self::LongStalls | Self::ShortStalls | Self::Flapping | Self::Frozen => {
                 true
             }
         })
     }
+}
+
+fn with_read_calls(cluster: &impl Target) -> Result<&FaultyCluster, TestbedError> {
+    let why = "RocketMQ maps its files, so it has no read call that could hang";
+    cluster
+        .as_raftmq()
+        .ok_or_else(|| TestbedError::Failed(why.to_owned()))
 }
 
 pub fn packet_loss() -> PacketFaults {

@@ -6,6 +6,8 @@ mod checker;
 mod clients;
 mod controls;
 mod faults;
+mod rocketmq;
+mod target;
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -16,6 +18,8 @@ use raftmq_remoting::clock::machine_ms;
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::faults::FaultyCluster;
 use raftmq_testbed::faults::hanging_disk::HangingDisk;
+use raftmq_testbed::faults::production::MACHINES;
+use raftmq_testbed::process::ServerProcess;
 use tokio::time::sleep;
 
 pub use checker::Report;
@@ -23,6 +27,8 @@ use clients::JavaClients;
 pub use controls::Control;
 pub use faults::LastingFault;
 use faults::SICK;
+pub use rocketmq::RocketMq;
+use target::{SETS, Target};
 
 /// The rates are measured for so long before the fault, and at the end of the run.
 const WINDOW: Duration = Duration::from_secs(20);
@@ -33,7 +39,7 @@ const POLL: Duration = Duration::from_secs(1);
 /// # Errors
 /// The harness has failed, or the fault has had no effect.
 pub async fn run(
-    (cluster, disk): (&FaultyCluster, &HangingDisk),
+    (cluster, disk): (&impl Target, &HangingDisk),
     variables: &[(&str, String)],
     fault: LastingFault,
     patience: Duration,
@@ -41,7 +47,7 @@ pub async fn run(
     fault.prepare(cluster).await?;
     let mut clients = JavaClients::start(cluster, variables).await?;
     let healthy = window().await;
-    let mut leader_changes = Vec::from_iter(cluster.sets().into_iter().map(|set| (set, 0)));
+    let mut leader_changes = Vec::from_iter(SETS.map(|set| (set.to_owned(), 0)));
     let (leader_hits, mut reported_ms) = (Cell::new(0), None);
     let observe = async {
         let measure = async {
@@ -49,8 +55,10 @@ pub async fn run(
             window().await
         };
         let note_report = async {
-            wait_until_named(cluster, fault).await;
-            reported_ms = Some(machine_ms());
+            if let Some(cluster) = cluster.as_raftmq() {
+                wait_until_named(cluster, fault).await;
+                reported_ms = Some(machine_ms());
+            }
             std::future::pending().await
         };
         let sick = tokio::select! {
@@ -58,14 +66,11 @@ pub async fn run(
             never = note_report => never,
             never = count_leader_changes(cluster, &mut leader_changes) => never,
         };
-        (
-            sick,
-            cluster
-                .mqadmin("check")
-                .await
-                .err()
-                .map(|error| error.to_string()),
-        )
+        let failed_check = match cluster.as_raftmq() {
+            Some(cluster) => cluster.mqadmin("check").await.err(),
+            None => None,
+        };
+        (sick, failed_check.map(|error| error.to_string()))
     };
     let (sick, failed_check) = tokio::select! {
         observed = observe => observed,
@@ -74,7 +79,9 @@ pub async fn run(
     if !fault.has_struck(cluster, disk)? {
         return Err(TestbedError::Failed(format!("{fault} has had no effect")));
     }
-    cluster.check_processes().await?;
+    (0..MACHINES)
+        .flat_map(|machine| cluster.processes(machine))
+        .try_for_each(ServerProcess::check)?;
     Ok(checker::check(&checker::Run {
         fault,
         healthy,
@@ -83,6 +90,7 @@ pub async fn run(
         leader_changes,
         leader_hits: leader_hits.get(),
         reported_ms,
+        has_check: cluster.as_raftmq().is_some(),
         failed_check,
     }))
 }
@@ -114,7 +122,7 @@ async fn wait_until_named(cluster: &FaultyCluster, fault: LastingFault) {
     loop {
         sleep(POLL).await;
         let is_named = match fault.makes_sick() {
-            true => join_all((0..cluster.sets().len()).map(is_sick_in))
+            true => join_all((0..SETS.len()).map(is_sick_in))
                 .await
                 .contains(&Some(true)),
             false => cluster
@@ -128,18 +136,18 @@ async fn wait_until_named(cluster: &FaultyCluster, fault: LastingFault) {
     }
 }
 
-async fn count_leader_changes(cluster: &FaultyCluster, changes: &mut [(String, usize)]) -> ! {
+async fn count_leader_changes(cluster: &impl Target, changes: &mut [(String, usize)]) -> ! {
     // Machine N leads set N at first. A deposed leader may still respond, with its old term.
     let mut known = Vec::from_iter((0..changes.len()).map(|machine| (machine, 0)));
     loop {
-        let statuses = join_all((0..changes.len()).map(|set| cluster.status_of(set))).await;
+        let statuses = join_all((0..changes.len()).map(|set| cluster.leader_and_term(set))).await;
         for ((status, (leader, term)), (_, count)) in
             statuses.into_iter().zip(&mut known).zip(&mut *changes)
         {
-            if let Some((now, status)) = status.filter(|(_, status)| status.term > *term) {
+            if let Some((now, new_term)) = status.filter(|(_, new_term)| *new_term > *term) {
                 // The same leader in a later term has needed an election, too.
                 *count += usize::from(now != *leader || *term != 0);
-                (*leader, *term) = (now, status.term);
+                (*leader, *term) = (now, new_term);
             }
         }
         sleep(POLL).await;
