@@ -18,6 +18,7 @@ use crate::checker::verdict::Valid;
 use crate::week::plan::everyday::EverydayStep;
 use crate::week::plan::setup::{Feature, Layout, Setup};
 use crate::week::plan::shrink::shrink;
+use crate::week::plan::sickness::Sickness;
 use crate::week::plan::{ChosenStep, Plan};
 use crate::week::{self, PROGRAMS, RESULTS, SCRIPT};
 
@@ -57,6 +58,11 @@ pub struct WeekArgs {
     /// STEP[@TARGET][:quiet] as in a printed plan; jepsen/README.md lists them [default: eight, by the seed].
     #[arg(long, value_name = "STEPS", value_delimiter = ',', num_args = 0..=1, conflicts_with_all = ["steps", "old_bin_dir"])]
     everyday: Option<Vec<EverydayStep>>,
+
+    /// Also makes machines sick between the steps. The faults are stalls, fsync-hangs, packet-loss, large-packets and cut-link
+    /// [default: two, by the seed].
+    #[arg(long, value_name = "FAULT@MACHINE", value_delimiter = ',', num_args = 0..=1, conflicts_with = "everyday")]
+    sick: Option<Vec<Sickness>>,
 
     /// The machines [default: by the seed; three with --steps, --with or --settings].
     #[arg(long)]
@@ -180,6 +186,9 @@ fn plan(args: &WeekArgs, seed: u64) -> Result<Plan, TestbedError> {
         Some(chosen) => Plan::everyday(seed, setup, chosen)?,
         None => Plan::with(seed, setup, &args.steps)?,
     };
+    if let Some(chosen) = &args.sick {
+        plan.add_sicknesses(chosen)?;
+    }
     if let Some(file) = &args.settings {
         plan.settings_file = Some(file.canonicalize().map_err(TestbedError::io(file))?);
     }

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use raftmq_client::{Admin, ClientConfig, ClientError};
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::access::ClientAccess;
+use raftmq_testbed::faults::hanging_disk::{DiskCall, HangingDisk};
 use raftmq_testbed::faults::production::ROUND_TRIP;
 use raftmq_testbed::machines::Machines;
 use raftmq_testbed::security::Security;
@@ -17,6 +18,7 @@ use raftmq_testbed::system::blocking;
 use tokio::task::JoinSet;
 
 use super::plan::setup::{Feature, Layout};
+use super::plan::sickness::SickFault;
 use super::plan::{FOUNDERS, Plan, Step};
 use super::settings::Settings;
 use super::{SCRIPT, balancer};
@@ -97,6 +99,8 @@ pub struct Cluster {
     transcript: File,
     /// Only what changes the cluster.
     script: File,
+    /// Only a plan with a hanging fsync has it.
+    hanging_disk: Option<HangingDisk>,
     began: Instant,
     _balancer: Option<JoinSet<()>>,
 }
@@ -131,6 +135,10 @@ impl Cluster {
             let brokers = (0..MACHINES).map(Machines::name).collect();
             balancer = Some(balancer::start(&machines.own_host(), brokers).await?);
         }
+        let hangs = plan
+            .sicknesses
+            .iter()
+            .any(|one| one.fault == SickFault::FsyncHangs);
         Ok(Self {
             machines: Mutex::new(machines),
             settings: Mutex::new(settings),
@@ -140,6 +148,7 @@ impl Cluster {
             dir: dir.to_owned(),
             transcript: create("commands.log")?,
             script: create(SCRIPT)?,
+            hanging_disk: hangs.then(|| HangingDisk::create(dir)).transpose()?,
             began: Instant::now(),
             _balancer: balancer,
         })
@@ -164,7 +173,7 @@ impl Cluster {
         }
     }
 
-    fn host(&self, machine: usize) -> String {
+    pub fn host(&self, machine: usize) -> String {
         match self.uses_names {
             true => Machines::name(machine),
             false => self.machines.lock().address(machine),
@@ -255,7 +264,25 @@ impl Cluster {
     ) -> Result<(), TestbedError> {
         self.action(&format!("machine {machine}$ {}", shell_line(name, args)));
         let program = self.bin_dir.join(name);
-        self.machines.lock().start(machine, &program, args)
+        let Some(disk) = &self.hanging_disk else {
+            return self.machines.lock().start(machine, &program, args);
+        };
+        let mut line = Vec::from_iter(disk.environment().iter().map(|(k, v)| format!("{k}={v}")));
+        line.push(program.display().to_string());
+        line.extend_from_slice(args);
+        self.machines
+            .lock()
+            .start(machine, Path::new("/usr/bin/env"), &line)
+    }
+
+    /// No fsync of the machine's present process returns any more.
+    pub fn hang_fsyncs(&self, machine: usize) -> Result<(), TestbedError> {
+        match (&self.hanging_disk, self.machines.lock().process(machine)) {
+            (Some(disk), Some(process)) => disk.hang(process, DiskCall::Sync, "/"),
+            _ => Err(TestbedError::Failed(format!(
+                "machine {machine} has no process that can hang"
+            ))),
+        }
     }
 
     pub fn start_each(&self, machines: &[usize]) -> Result<(), TestbedError> {

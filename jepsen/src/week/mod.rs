@@ -87,12 +87,24 @@ async fn operate(
     if let (false, Some(old)) = (has_failed, &plan.old_bin_dir) {
         has_failed = record(history, None, operator.upgrade(old).await)?.is_none();
     }
+    let mut sicknesses = plan.sicknesses.iter().copied();
     for planned in &plan.steps {
+        if !has_failed
+            && !operator.is_degraded()
+            && let Some(sickness) = sicknesses.next()
+        {
+            has_failed = record(history, None, operator.sickness(sickness).await)?.is_none();
+        }
         // A fault on top of a failure could lose messages rightly.
         if !has_failed {
             let done = operator.step(*planned).await;
             has_failed = record(history, Some(planned.step), done)?.is_none();
         }
+    }
+    for sickness in sicknesses {
+        has_failed = has_failed
+            || record(history, None, operator.heal().await)?.is_none()
+            || record(history, None, operator.sickness(sickness).await)?.is_none();
     }
     // Also after a failure, so that `lost` does not count what a lasting fault only delays.
     match operator.heal().await {

@@ -212,6 +212,21 @@ impl Machines {
         self.relay()?.begin(faults, links)
     }
 
+    /// As [`Self::disturb`], for links with a wrong MTU.
+    ///
+    /// # Errors
+    /// As [`Self::disturb`].
+    pub fn drop_larger_than(
+        &mut self,
+        machine: usize,
+        others: std::ops::Range<usize>,
+        bytes: usize,
+    ) -> Result<(), TestbedError> {
+        let links = self.links(machine, others);
+        self.is_partitioned = true;
+        self.relay()?.drop_larger_than(bytes, links)
+    }
+
     /// Sets the permanent round trip between any two machines.
     ///
     /// # Errors

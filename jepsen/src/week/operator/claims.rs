@@ -221,8 +221,27 @@ impl Operator<'_> {
         }
     }
 
-    /// Every producer must get an acknowledgement, and every running group the messages that need no timer and no check.
     pub(super) async fn verify_progress(&self, schedule: Schedule) -> Result<(), StepError> {
+        match self.wait_for_progress(schedule).await {
+            None => Ok(()),
+            // A lasting fault may have got worse meanwhile.
+            Some(why) if self.model.is_degraded() && !self.is_called_healthy().await? => {
+                match self.must_serve() {
+                    true => Err(StepError::Product(format!(
+                        "the fault is tolerable, but {why}"
+                    ))),
+                    false => Ok(()),
+                }
+            }
+            Some(why) => Err(StepError::FalseClaim(format!(
+                "check has no warning, but {why}"
+            ))),
+        }
+    }
+
+    /// Every producer must get an acknowledgement, and every running group the messages that need no timer and no check. Returns what
+    /// is still missing at the time limit.
+    pub(super) async fn wait_for_progress(&self, schedule: Schedule) -> Option<String> {
         let (from, began, began_ms) = (self.history.read(<[_]>::len), Instant::now(), machine_ms());
         loop {
             sleep(POLL).await;
@@ -242,23 +261,8 @@ impl Operator<'_> {
                     })
                 })
             });
-            match stalled {
-                None => return Ok(()),
-                Some(_) if began.elapsed() < RECOVERY_LIMIT => {}
-                // A lasting fault may have got worse meanwhile.
-                Some(why) if self.model.is_degraded() && !self.is_called_healthy().await? => {
-                    return match self.must_serve() {
-                        true => Err(StepError::Product(format!(
-                            "the fault is tolerable, but {why}"
-                        ))),
-                        false => Ok(()),
-                    };
-                }
-                Some(why) => {
-                    return Err(StepError::FalseClaim(format!(
-                        "check has no warning, but {why}"
-                    )));
-                }
+            if stalled.is_none() || began.elapsed() >= RECOVERY_LIMIT {
+                return stalled;
             }
         }
     }

@@ -159,11 +159,14 @@ impl Operator<'_> {
 
     /// With `ASYNC_MASTER`, each change of a leader that is not planned may lose its last messages.
     pub(super) fn allow_unreplicated_loss(&self) {
+        self.allow_unreplicated_loss_since(machine_ms());
+    }
+
+    pub(super) fn allow_unreplicated_loss_since(&self, began_ms: i64) {
         if self.cluster.has(Feature::AsyncMaster) && self.model.master.is_none() {
-            let now_ms = machine_ms();
             self.allow_loss(
-                now_ms - UNREPLICATED_MS,
-                now_ms + UNREPLICATED_MS,
+                began_ms - UNREPLICATED_MS,
+                machine_ms() + UNREPLICATED_MS,
                 "ASYNC_MASTER",
             );
         }

@@ -10,6 +10,7 @@ mod everyday;
 mod faults;
 mod procedures;
 mod recoveries;
+mod sickness;
 mod sites;
 mod statements;
 

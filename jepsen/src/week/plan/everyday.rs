@@ -330,6 +330,7 @@ impl Plan {
             seed,
             steps: Vec::new(),
             everyday,
+            sicknesses: Vec::new(),
             setup,
             settings_file: None,
             old_bin_dir: None,

@@ -4,6 +4,7 @@ pub(crate) mod everyday;
 pub(crate) mod model;
 pub(crate) mod setup;
 pub(crate) mod shrink;
+pub(crate) mod sickness;
 mod step;
 
 use std::fmt;
@@ -17,6 +18,7 @@ use raftmq_testbed::random::Random;
 use everyday::EverydayStep;
 use model::Model;
 use setup::Setup;
+use sickness::Sickness;
 pub(crate) use step::Kind;
 pub use step::Step;
 
@@ -98,6 +100,8 @@ pub struct Plan {
     pub steps: Vec<PlannedStep>,
     /// A plan has either these or `steps`.
     pub(crate) everyday: Vec<EverydayStep>,
+    /// One precedes each step that begins on a healthy cluster. The rest follow the last step.
+    pub(crate) sicknesses: Vec<Sickness>,
     pub(crate) setup: Setup,
     /// A `broker.conf` of the user's, for all brokers.
     pub(crate) settings_file: Option<PathBuf>,
@@ -152,6 +156,7 @@ impl Plan {
             seed,
             steps,
             everyday: Vec::new(),
+            sicknesses: Vec::new(),
             setup,
             settings_file: None,
             old_bin_dir: None,
@@ -174,6 +179,7 @@ impl Plan {
         if !self.setup.features.is_empty() {
             flags.push(format!("--with={}", joined(&self.setup.features)));
         }
+        flags.extend(self.sickness_list().map(|list| format!("--sick={list}")));
         let file = self.settings_file.iter();
         flags.extend(file.map(|file| format!("--settings={}", file.display())));
         let old = self.old_bin_dir.iter();
@@ -208,7 +214,9 @@ impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (layout, with) = (name_of(&self.setup.layout), joined(&self.setup.features));
         let (seed, flag, steps) = (self.seed, self.step_flag(), self.step_list());
-        write!(f, "seed={seed} {flag}={steps} layout={layout} with={with}")
+        write!(f, "seed={seed} {flag}={steps} layout={layout} with={with}")?;
+        self.sickness_list()
+            .map_or(Ok(()), |list| write!(f, " sick={list}"))
     }
 }
 

@@ -11,6 +11,7 @@ use super::{Plan, allowed_steps};
 enum Part {
     Step(usize),
     Everyday(usize),
+    Sickness(usize),
     Interruption(usize),
     SlowGroups(usize),
     Feature(Feature),
@@ -60,6 +61,7 @@ fn parts(plan: &Plan) -> Vec<Part> {
     let with_slow_groups = steps().filter(|(_, planned)| planned.slow_groups_work);
     parts.extend(with_slow_groups.map(|(n, _)| Part::SlowGroups(n)));
     parts.extend((0..plan.everyday.len()).rev().map(Part::Everyday));
+    parts.extend((0..plan.sicknesses.len()).rev().map(Part::Sickness));
     let is_optional = |one: &Feature| !plan.is_everyday() || !everyday::FEATURES.contains(one);
     let features = plan.setup.features.iter().copied();
     parts.extend(features.filter(is_optional).map(Part::Feature));
@@ -71,10 +73,12 @@ fn without(plan: &Plan, parts: &[Part]) -> Plan {
     let mut setup = plan.setup.clone();
     let mut steps = Vec::from_iter(plan.steps.iter().copied().map(Some));
     let mut everyday = Vec::from_iter(plan.everyday.iter().copied().map(Some));
+    let mut sicknesses = Vec::from_iter(plan.sicknesses.iter().copied().map(Some));
     for part in parts {
         match *part {
             Part::Step(n) => steps[n] = None,
             Part::Everyday(n) => everyday[n] = None,
+            Part::Sickness(n) => sicknesses[n] = None,
             Part::Interruption(n) => steps[n].iter_mut().for_each(|one| one.during = None),
             Part::SlowGroups(n) => steps[n]
                 .iter_mut()
@@ -87,6 +91,7 @@ fn without(plan: &Plan, parts: &[Part]) -> Plan {
     let (mut inventory, everyday) = (Inventory::new(&setup), everyday.into_iter().flatten());
     Plan {
         everyday: everyday.filter(|step| inventory.apply(*step)).collect(),
+        sicknesses: sicknesses.into_iter().flatten().collect(),
         steps: allowed_steps(&setup, steps.into_iter().flatten()),
         setup,
         ..plan.clone()
