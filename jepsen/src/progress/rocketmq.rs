@@ -86,6 +86,8 @@ impl RocketMq {
             };
             cluster.wait_for("the brokers", is_ready).await?;
         }
+        // A proxy exits if it fails to create this topic, which happens when three start together.
+        cluster.create_topic("DefaultHeartBeatSyncerTopic").await?;
         (0..MACHINES).try_for_each(|machine| cluster.start_proxy(machine))?;
         cluster.wait_for_port(GRPC_PORT).await?;
         Ok(cluster)
@@ -135,7 +137,9 @@ impl RocketMq {
             namesrv: &self.addrs(NAME_SERVER_PORT).join(";"),
             dir: &self.home(machine),
         };
-        let mut settings = self.options.settings.clone();
+        // Flushing the timer wheel every second takes half of an idle broker's CPU.
+        let mut settings = vec![("timerFlushIntervalMs".to_owned(), "60000".to_owned())];
+        settings.extend_from_slice(&self.options.settings);
         settings.push(("haListenPort".to_owned(), Self::PEER_PORTS[set].to_string()));
         let command = self.options.servers.controlled(
             &place,

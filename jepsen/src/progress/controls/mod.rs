@@ -257,6 +257,10 @@ async fn restart(
         sleep(POLL).await;
         match cluster.wait_whole(Duration::ZERO).await {
             Err(TestbedError::Timeout { .. }) if began.elapsed() < limit => {}
+            Err(TestbedError::Timeout { what, .. }) => {
+                let seconds = limit.as_secs();
+                return Err(TestbedError::Timeout { what, seconds });
+            }
             waited => return waited,
         }
     }
