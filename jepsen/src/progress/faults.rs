@@ -1,25 +1,33 @@
 //! Faults that leave a machine running, and never end.
 
+use std::cell::Cell;
 use std::fmt;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use futures_util::future::join_all;
 use raftmq_client::{Message, MessageQueue, Producer, ProducerConfig};
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::faults::FaultyCluster;
 use raftmq_testbed::faults::hanging_disk::{DiskCall, HangingDisk};
 use raftmq_testbed::faults::packet::PacketFaults;
+use raftmq_testbed::faults::production::MACHINES;
 use raftmq_testbed::netns::LinkFault;
 use raftmq_testbed::netns::NetworkEnd::{Node, Outside};
-use tokio::time::sleep;
+use raftmq_testbed::process::ServerProcess;
+use tokio::time::{interval, sleep};
+
+use super::target::Target;
 
 /// The machine that gets the fault. It leads the first set.
-const SICK: usize = 0;
-const PEER_PORT: u16 = 10912;
+pub const SICK: usize = 0;
 /// Only the hanging read uses this topic.
 const OLD_TOPIC: &str = "old-messages";
 /// With so many messages, the first entries of a queue are only in its file.
 const OLD_MESSAGES: usize = 1000;
+/// The period of [`LastingFault::Flapping`] and the length of its stalls, in seconds.
+const FLAP_PERIOD: u64 = 40;
+const FLAP_STALL: u64 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum LastingFault {
@@ -54,12 +62,18 @@ impl fmt::Display for LastingFault {
 }
 
 impl LastingFault {
-    /// The time that the cluster gets to heal.
-    pub fn patience(self) -> Duration {
-        Duration::from_secs(match self {
+    /// The time that the cluster gets to heal, given the seconds that the user has chosen.
+    pub fn patience(self, chosen: Option<u64>) -> Duration {
+        let seconds = chosen.unwrap_or(match self {
             // These two recur each time that the leadership returns.
             Self::Flapping | Self::NoOutgoing => 170,
             _ => 60,
+        });
+        let phase = 2 * FLAP_STALL;
+        Duration::from_secs(match self {
+            // The rates are measured between two stalls.
+            Self::Flapping => seconds.saturating_sub(phase).next_multiple_of(FLAP_PERIOD) + phase,
+            _ => seconds,
         })
     }
 
@@ -86,10 +100,11 @@ impl LastingFault {
         )
     }
 
-    pub(super) async fn prepare(self, cluster: &FaultyCluster) -> Result<(), TestbedError> {
+    pub(super) async fn prepare(self, cluster: &impl Target) -> Result<(), TestbedError> {
         if self != Self::ReadHangs {
             return Ok(());
         }
+        let cluster = with_read_calls(cluster)?;
         let (set, name_servers) = (cluster.set(), cluster.namesrv_addr());
         cluster
             .mqadmin(&format!("updateTopic -b {set} -t {OLD_TOPIC} -r 1 -w 1"))
@@ -109,42 +124,54 @@ impl LastingFault {
         Ok(())
     }
 
-    /// Begins the fault. A periodic one lasts while this future is polled.
-    pub(super) async fn apply(
+    /// Begins the fault. A periodic one lasts while this future is polled. `leader_hits` counts the flaps that hit a leader.
+    pub(super) async fn apply<T: Target>(
         self,
-        cluster: &FaultyCluster,
+        cluster: &T,
         disk: &HangingDisk,
+        leader_hits: &Cell<usize>,
     ) -> Result<(), TestbedError> {
-        let (network, process) = (cluster.network()?, cluster.process(SICK));
-        let stall = async |stalled_ms, running_ms| loop {
-            for (is_stalled, ms) in [(true, stalled_ms), (false, running_ms)] {
-                process.hold(is_stalled);
-                sleep(Duration::from_millis(ms)).await;
-            }
+        let ((network, relay), processes) = (cluster.links()?, cluster.processes(SICK));
+        let hang = |call, part| {
+            processes
+                .iter()
+                .try_for_each(|one| disk.hang(one, call, part))
         };
         let links_with = |other| [(Node(SICK), other), (other, Node(SICK))];
         match self {
             Self::None => {}
-            Self::LongStalls => stall(380, 20).await,
-            Self::ShortStalls => stall(90, 10).await,
-            Self::Flapping => stall(5_000, 35_000).await,
-            Self::Frozen => process.hold(true),
+            Self::LongStalls => stall(processes, 380, 20).await,
+            Self::ShortStalls => stall(processes, 90, 10).await,
+            Self::Flapping => {
+                let mut periods = interval(Duration::from_secs(FLAP_PERIOD));
+                loop {
+                    periods.tick().await;
+                    let leaders =
+                        join_all((0..MACHINES).map(|set| cluster.leader_and_term(set))).await;
+                    let leads = leaders
+                        .iter()
+                        .flatten()
+                        .any(|(machine, _)| *machine == SICK);
+                    leader_hits.set(leader_hits.get() + usize::from(leads));
+                    hold(processes, true);
+                    sleep(Duration::from_secs(FLAP_STALL)).await;
+                    hold(processes, false);
+                }
+            }
+            Self::Frozen => hold(processes, true),
             Self::PacketLoss => {
-                let faults = PacketFaults {
-                    loss: 0.2,
-                    ..PacketFaults::default()
-                };
                 let links = [&network.peers(SICK)[..], &links_with(Outside)].concat();
-                cluster.relay()?.begin(faults, links)?;
+                relay.begin(packet_loss(), links)?;
             }
             Self::CutLink => network.set_fault(LinkFault::Drop, &links_with(Node(1)), true)?,
-            Self::LargePackets => cluster
-                .relay()?
-                .drop_larger_than(1400, network.peers(SICK))?,
-            Self::NoOutgoing => network.block_port_permanently(SICK, PEER_PORT)?,
-            Self::FsyncHangs => disk.hang(process, DiskCall::Sync, "/")?,
+            Self::LargePackets => relay.drop_larger_than(1400, network.peers(SICK))?,
+            Self::NoOutgoing => T::PEER_PORTS
+                .iter()
+                .try_for_each(|port| network.block_port_permanently(SICK, *port))?,
+            Self::FsyncHangs => hang(DiskCall::Sync, "/")?,
             Self::ReadHangs => {
-                disk.hang(process, DiskCall::Read, OLD_TOPIC)?;
+                let cluster = with_read_calls(cluster)?;
+                hang(DiskCall::Read, OLD_TOPIC)?;
                 let read = format!(
                     "consumeMessage -t {OLD_TOPIC} -b {} -i 0 -o 0 -c 1",
                     cluster.set()
@@ -159,16 +186,47 @@ impl LastingFault {
     /// Whether a packet or a call has met the fault. Otherwise a valid run would prove nothing.
     pub(super) fn has_struck(
         self,
-        cluster: &FaultyCluster,
+        cluster: &impl Target,
         disk: &HangingDisk,
     ) -> Result<bool, TestbedError> {
+        let (network, relay) = cluster.links()?;
         Ok(match self {
-            Self::PacketLoss | Self::LargePackets => cluster.relay()?.touched() > 0,
-            Self::CutLink | Self::NoOutgoing => cluster.network()?.dropped()? > 0,
+            Self::PacketLoss | Self::LargePackets => relay.touched() > 0,
+            Self::CutLink | Self::NoOutgoing => network.dropped()? > 0,
             Self::ReadHangs | Self::FsyncHangs => disk.has_hung(),
             Self::None | Self::LongStalls | Self::ShortStalls | Self::Flapping | Self::Frozen => {
                 true
             }
         })
     }
+}
+
+fn with_read_calls(cluster: &impl Target) -> Result<&FaultyCluster, TestbedError> {
+    let why = "RocketMQ maps its files, so it has no read call that could hang";
+    cluster
+        .as_raftmq()
+        .ok_or_else(|| TestbedError::Failed(why.to_owned()))
+}
+
+pub fn packet_loss() -> PacketFaults {
+    PacketFaults {
+        loss: 0.2,
+        ..PacketFaults::default()
+    }
+}
+
+/// Never returns. The processes may be stopped when this future is dropped.
+pub async fn stall(processes: &[ServerProcess], stalled_ms: u64, running_ms: u64) {
+    loop {
+        for (is_stalled, ms) in [(true, stalled_ms), (false, running_ms)] {
+            hold(processes, is_stalled);
+            sleep(Duration::from_millis(ms)).await;
+        }
+    }
+}
+
+fn hold(processes: &[ServerProcess], is_stalled: bool) {
+    processes
+        .iter()
+        .for_each(|process| process.hold(is_stalled));
 }

@@ -1,33 +1,45 @@
 //! Demands progress during a lasting fault. One machine of the production cluster gets sick and stays so, while RocketMQ's Java
 //! [`clients`] send and consume. The [`checker`] compares each client's rate in each set with its rate before the fault.
+//! The [`controls`] look for false alarms.
 
 mod checker;
 mod clients;
+mod controls;
 mod faults;
+mod rocketmq;
+mod target;
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use raftmq_remoting::body::Sickness;
 use raftmq_remoting::clock::machine_ms;
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::faults::FaultyCluster;
 use raftmq_testbed::faults::hanging_disk::HangingDisk;
+use raftmq_testbed::faults::production::MACHINES;
+use raftmq_testbed::process::ServerProcess;
 use tokio::time::sleep;
 
 pub use checker::Report;
 use clients::JavaClients;
+pub use controls::Control;
 pub use faults::LastingFault;
+use faults::SICK;
+pub use rocketmq::RocketMq;
+use target::{SETS, Target};
 
 /// The rates are measured for so long before the fault, and at the end of the run.
 const WINDOW: Duration = Duration::from_secs(20);
-const LEADER_POLL: Duration = Duration::from_secs(1);
+const POLL: Duration = Duration::from_secs(1);
 
 /// Runs one fault, and measures the clients when it has lasted for `patience`. `variables` lead clients to the cluster.
 ///
 /// # Errors
 /// The harness has failed, or the fault has had no effect.
 pub async fn run(
-    (cluster, disk): (&FaultyCluster, &HangingDisk),
+    (cluster, disk): (&impl Target, &HangingDisk),
     variables: &[(&str, String)],
     fault: LastingFault,
     patience: Duration,
@@ -35,39 +47,50 @@ pub async fn run(
     fault.prepare(cluster).await?;
     let mut clients = JavaClients::start(cluster, variables).await?;
     let healthy = window().await;
-    let mut leader_changes = Vec::from_iter(cluster.sets().into_iter().map(|set| (set, 0)));
+    let mut leader_changes = Vec::from_iter(SETS.map(|set| (set.to_owned(), 0)));
+    let (leader_hits, mut reported_ms) = (Cell::new(0), None);
     let observe = async {
         let measure = async {
             sleep(patience).await;
             window().await
         };
+        let note_report = async {
+            if let Some(cluster) = cluster.as_raftmq() {
+                wait_until_named(cluster, fault).await;
+                reported_ms = Some(machine_ms());
+            }
+            std::future::pending().await
+        };
         let sick = tokio::select! {
             sick = measure => sick,
+            never = note_report => never,
             never = count_leader_changes(cluster, &mut leader_changes) => never,
         };
-        (
-            sick,
-            cluster
-                .mqadmin("check")
-                .await
-                .err()
-                .map(|error| error.to_string()),
-        )
+        let failed_check = match cluster.as_raftmq() {
+            Some(cluster) => cluster.mqadmin("check").await.err(),
+            None => None,
+        };
+        (sick, failed_check.map(|error| error.to_string()))
     };
     let (sick, failed_check) = tokio::select! {
         observed = observe => observed,
-        Err(error) = fault.apply(cluster, disk) => return Err(error),
+        Err(error) = fault.apply(cluster, disk, &leader_hits) => return Err(error),
     };
     if !fault.has_struck(cluster, disk)? {
         return Err(TestbedError::Failed(format!("{fault} has had no effect")));
     }
-    cluster.check_processes().await?;
+    (0..MACHINES)
+        .flat_map(|machine| cluster.processes(machine))
+        .try_for_each(ServerProcess::check)?;
     Ok(checker::check(&checker::Run {
         fault,
         healthy,
         sick,
         events: clients.events()?,
         leader_changes,
+        leader_hits: leader_hits.get(),
+        reported_ms,
+        has_check: cluster.as_raftmq().is_some(),
         failed_check,
     }))
 }
@@ -78,20 +101,55 @@ async fn window() -> std::ops::Range<i64> {
     from..machine_ms()
 }
 
-async fn count_leader_changes(cluster: &FaultyCluster, changes: &mut [(String, usize)]) -> ! {
+/// Waits until a peer calls the machine sick in the runtime figures from which `check` and the metric come. A silent machine is not sick,
+/// so it is named by any warning of `check`.
+async fn wait_until_named(cluster: &FaultyCluster, fault: LastingFault) {
+    let name = format!("n{SICK}");
+    let is_sick_in = async |set| {
+        let (admin, peer) = (cluster.admin(), &cluster.addrs_of(set)[SICK + 1]);
+        let (id, _) = Sickness::from_table(&admin.runtime_info(peer).await.ok()?)
+            .reasons
+            .pop_first()?;
+        let replicas = admin.raft_status(peer).await.ok()?.replicas;
+        Some(
+            replicas
+                .iter()
+                .any(|one| one.node_id == id && one.name == name),
+        )
+    };
+    let warns =
+        |line: &str| (line.contains("WARN ") || line.contains("FAIL ")) && line.contains(&name);
+    loop {
+        sleep(POLL).await;
+        let is_named = match fault.makes_sick() {
+            true => join_all((0..SETS.len()).map(is_sick_in))
+                .await
+                .contains(&Some(true)),
+            false => cluster
+                .mqadmin("check")
+                .await
+                .is_err_and(|output| output.to_string().lines().any(warns)),
+        };
+        if is_named {
+            return;
+        }
+    }
+}
+
+async fn count_leader_changes(cluster: &impl Target, changes: &mut [(String, usize)]) -> ! {
     // Machine N leads set N at first. A deposed leader may still respond, with its old term.
     let mut known = Vec::from_iter((0..changes.len()).map(|machine| (machine, 0)));
     loop {
-        let statuses = join_all((0..changes.len()).map(|set| cluster.status_of(set))).await;
+        let statuses = join_all((0..changes.len()).map(|set| cluster.leader_and_term(set))).await;
         for ((status, (leader, term)), (_, count)) in
             statuses.into_iter().zip(&mut known).zip(&mut *changes)
         {
-            if let Some((now, status)) = status.filter(|(_, status)| status.term > *term) {
+            if let Some((now, new_term)) = status.filter(|(_, new_term)| *new_term > *term) {
                 // The same leader in a later term has needed an election, too.
                 *count += usize::from(now != *leader || *term != 0);
-                (*leader, *term) = (now, status.term);
+                (*leader, *term) = (now, new_term);
             }
         }
-        sleep(LEADER_POLL).await;
+        sleep(POLL).await;
     }
 }
