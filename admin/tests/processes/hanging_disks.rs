@@ -263,3 +263,15 @@ async fn repeated_requests_for_hanging_queues_leave_threads_and_permits_to_other
     }
     assert!(disk.has_hung());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hanging_write_of_the_metadata_is_reported() {
+    let (machines, disk, _) = start(1).await;
+    // The names of RocksDB's files begin so.
+    disk.hang(machines.process(0), DiskCall::Write, "/0000")
+        .unwrap();
+    let _ = client()
+        .invoke(&machines.addr(0), send_to("U", ""), Duration::from_secs(1))
+        .await;
+    until_logged(&machines, 0, HANGS).await;
+}

@@ -92,11 +92,7 @@ async fn send_clients_away(door: &GrpcDoor, refuses_until: &Mutex<Instant>) {
         let (role, now) = (replica.role(), Instant::now());
         let is_cut_off = !replica.hears_leader() && role.voters.len() > 1;
         let is_avoided = replica.avoided_addrs().contains(&door.set.client_addr);
-        let is_sick = is_avoided
-            && replica
-                .sick_members()
-                .iter()
-                .any(|(member, _)| member.node_id == role.me.node_id);
+        let is_sick = replica.is_avoided_as_sick();
         if is_sick && !was_sick {
             (due, *refuses_until.lock()) = (Some(now), now + REFUSES_FOR);
         }

@@ -82,14 +82,7 @@ impl Overview {
     /// Whether the process is sick and leads no set.
     pub(crate) fn is_sick(&self) -> bool {
         let (running, _) = self.all();
-        let is_avoided = |one: &Arc<Services>| {
-            let (replica, addr) = (&one.set.replica, &one.set.client_addr);
-            replica.avoided_addrs().contains(addr)
-                && replica
-                    .sick_members()
-                    .iter()
-                    .any(|(member, _)| member.client_addr == *addr)
-        };
+        let is_avoided = |one: &Arc<Services>| one.set.replica.is_avoided_as_sick();
         running.iter().any(is_avoided) && !running.iter().any(|one| one.set.replica.is_serving())
     }
 

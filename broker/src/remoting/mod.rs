@@ -62,6 +62,7 @@ mod runtime_info;
 mod send;
 mod settings;
 mod sharing;
+pub(crate) mod sick_replica;
 mod slave_offsets;
 pub(crate) mod stale_changes;
 mod stats;

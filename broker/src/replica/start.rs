@@ -362,6 +362,7 @@ async fn serve(
         spawn(remoting::external::follow_contact(door.clone())),
         spawn(remoting::stale_changes::watch(door.clone())),
         spawn(remoting::cut_off_slave::run(door.clone(), client.clone())),
+        spawn(remoting::sick_replica::run(door.clone())),
         spawn(grpc::store_fifo_sets(grpc_door)),
         spawn(counting::samples(set.clone())),
         spawn(counting::elections(set.clone())),

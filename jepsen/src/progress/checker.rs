@@ -12,6 +12,8 @@ const MIN_PERCENT: i64 = 70;
 const MAX_AGE_MS: i64 = 5_000;
 /// The longest time in which a set may acknowledge no send at all.
 const MAX_PAUSE_MS: i64 = 20_000;
+/// The Java clients may need so much longer, until their next route.
+const ROUTE_PERIOD_MS: i64 = 30_000;
 /// With fewer messages of a client in a set, the healthy rate is too uncertain.
 const MIN_HEALTHY: i64 = 20;
 /// So many stalls of a flapping machine may hit a leader, however long the run is.
@@ -50,6 +52,8 @@ pub struct Run {
     pub healthy: Range<i64>,
     pub sick: Range<i64>,
     pub events: Vec<Event>,
+    /// The set and the time of each acknowledged send that went straight to a leader during the fault.
+    pub direct_sends: Vec<(&'static str, i64)>,
     /// It has every set.
     pub leader_changes: Vec<(String, usize)>,
     /// The stalls of a flapping machine that began while it led a set.
@@ -90,10 +94,12 @@ pub fn check(run: &Run) -> Report {
             ));
         }
     }
-    let (mut longest_pause_ms, mut most_changes) = (0, 0);
+    let (mut longest_pause_ms, mut set_pause_ms, mut most_changes) = (0, 0, 0);
     for (set, changes) in &run.leader_changes {
-        let pause_ms = longest_pause(run, set);
-        if pause_ms > MAX_PAUSE_MS {
+        let pause_ms = longest_pause(run, set, &[]);
+        let own_pause_ms = longest_pause(run, set, &run.direct_sends);
+        set_pause_ms = set_pause_ms.max(own_pause_ms);
+        if own_pause_ms > MAX_PAUSE_MS || pause_ms > MAX_PAUSE_MS + ROUTE_PERIOD_MS {
             findings.push(format!(
                 "stopped: {set} acknowledges nothing for {} s",
                 pause_ms / 1000
@@ -143,7 +149,7 @@ pub fn check(run: &Run) -> Report {
         .reported_ms
         .map_or("none".to_owned(), |ms| (ms - run.healthy.end).to_string());
     let mut figures = format!(
-        "lowest_percent={lowest_percent} longest_pause_ms={longest_pause_ms} failed_sends={failed} leader_changes={most_changes} reported_after_ms={reported}"
+        "lowest_percent={lowest_percent} longest_pause_ms={longest_pause_ms} failed_sends={failed} leader_changes={most_changes} reported_after_ms={reported} set_pause_ms={set_pause_ms}"
     );
     if run.fault == LastingFault::Flapping {
         figures += &format!(" leader_hits={}", run.leader_hits);
@@ -161,10 +167,12 @@ fn during_fault(run: &Run) -> impl Iterator<Item = &Event> {
         .filter(|event| (run.healthy.end..run.sick.end).contains(&event.ms))
 }
 
-fn longest_pause(run: &Run, set: &str) -> i64 {
+fn longest_pause(run: &Run, set: &str, more_sends: &[(&str, i64)]) -> i64 {
+    let more = more_sends.iter().filter(|(of, _)| *of == set);
     let sent = during_fault(run).filter(|event| event.kind == EventKind::Sent && event.set == set);
     let mut times = Vec::from_iter(
         sent.map(|event| event.ms)
+            .chain(more.map(|(_, ms)| *ms))
             .chain([run.healthy.end, run.sick.end]),
     );
     times.sort_unstable();
@@ -186,6 +194,7 @@ mod tests {
             healthy: 0..20_000,
             sick: 80_000..100_000,
             events: Vec::new(),
+            direct_sends: Vec::new(),
             leader_changes: vec![("a".into(), 2), ("b".into(), 0)],
             leader_hits: 0,
             reported_ms: None,
@@ -233,6 +242,23 @@ mod tests {
             without("producer", 20_000..41_000),
             invalid("stopped: b acknowledges nothing for 21 s")
         );
+    }
+
+    #[test]
+    fn clients_get_one_route_period_more_than_the_set() {
+        for (direct_from, clients_from, expected) in [
+            (39_000, 69_000, Valid::True),
+            (41_000, 42_000, Valid::False),
+            (39_000, 71_000, Valid::False),
+        ] {
+            let (valid, _) = judge(|run| {
+                run.events
+                    .retain(|one| one.set != "b" || !(20_000..clients_from).contains(&one.ms));
+                run.direct_sends
+                    .extend((direct_from..100_000).step_by(1000).map(|ms| ("b", ms)));
+            });
+            assert_eq!(valid, expected);
+        }
     }
 
     #[test]

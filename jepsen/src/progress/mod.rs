@@ -15,12 +15,13 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use raftmq_remoting::body::Sickness;
 use raftmq_remoting::clock::machine_ms;
+use raftmq_remoting::{RemotingCommand, request_code};
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::faults::FaultyCluster;
 use raftmq_testbed::faults::hanging_disk::HangingDisk;
 use raftmq_testbed::faults::production::MACHINES;
 use raftmq_testbed::process::ServerProcess;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 pub use checker::Report;
 use clients::JavaClients;
@@ -33,6 +34,9 @@ use target::{SETS, Target};
 /// The rates are measured for so long before the fault, and at the end of the run.
 const WINDOW: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_secs(1);
+/// The topic of [`send_directly`], and the timeout of a Java producer.
+const DIRECT_TOPIC: &str = "direct";
+const SEND_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs one fault, and measures the clients when it has lasted for `patience`. `variables` lead clients to the cluster.
 ///
@@ -45,10 +49,12 @@ pub async fn run(
     patience: Duration,
 ) -> Result<Report, TestbedError> {
     fault.prepare(cluster).await?;
+    cluster.create_topic(DIRECT_TOPIC).await?;
     let mut clients = JavaClients::start(cluster, variables).await?;
     let healthy = window().await;
     let mut leader_changes = Vec::from_iter(SETS.map(|set| (set.to_owned(), 0)));
     let (leader_hits, mut reported_ms) = (Cell::new(0), None);
+    let mut direct_sends = Vec::new();
     let observe = async {
         let measure = async {
             sleep(patience).await;
@@ -64,6 +70,7 @@ pub async fn run(
         let sick = tokio::select! {
             sick = measure => sick,
             never = note_report => never,
+            never = send_directly(cluster, &mut direct_sends) => never,
             never = count_leader_changes(cluster, &mut leader_changes) => never,
         };
         let failed_check = match cluster.as_raftmq() {
@@ -87,6 +94,7 @@ pub async fn run(
         healthy,
         sick,
         events: clients.events()?,
+        direct_sends,
         leader_changes,
         leader_hits: leader_hits.get(),
         reported_ms,
@@ -150,6 +158,45 @@ async fn count_leader_changes(cluster: &impl Target, changes: &mut [(String, usi
                 (*leader, *term) = (now, new_term);
             }
         }
+        sleep(POLL).await;
+    }
+}
+
+/// Sends to each set's present leader, and notes the acknowledgements. The Java clients learn of a new leader up to 30 s later.
+async fn send_directly(cluster: &impl Target, acknowledged: &mut Vec<(&'static str, i64)>) -> ! {
+    let mut request =
+        RemotingCommand::request(request_code::SEND_MESSAGE_V2).with_body(vec![0_u8; 2048]);
+    // These are the group, topic, default topic and its queues, the queue, system flag, born time and flag.
+    let values = [
+        DIRECT_TOPIC,
+        DIRECT_TOPIC,
+        "TBW102",
+        "1",
+        "0",
+        "0",
+        "1",
+        "0",
+    ];
+    for (key, value) in ["a", "b", "c", "d", "e", "f", "g", "h"]
+        .into_iter()
+        .zip(values)
+    {
+        request.ext.set(key, value);
+    }
+    let send = async |set: usize| {
+        let (leader, _) = cluster.leader_and_term(set).await?;
+        let is_accepted = timeout(SEND_TIMEOUT, cluster.accepts(set, leader, request.clone()))
+            .await
+            .ok()?;
+        is_accepted.then(|| (SETS[set], machine_ms()))
+    };
+    loop {
+        acknowledged.extend(
+            join_all((0..SETS.len()).map(&send))
+                .await
+                .into_iter()
+                .flatten(),
+        );
         sleep(POLL).await;
     }
 }

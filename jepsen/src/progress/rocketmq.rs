@@ -20,8 +20,8 @@ use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
-use super::POLL;
 use super::target::{QUEUES, SETS, Target};
+use super::{POLL, SEND_TIMEOUT};
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../benches/java-peer/run");
 /// Fifteen JVMs must fit on two cores. This variable overrides the script's flags.
@@ -286,5 +286,13 @@ impl Target for RocketMq {
     async fn leader_and_term(&self, set: usize) -> Option<(usize, u64)> {
         let state = self.state(set).await?;
         Some((state.master, state.epoch))
+    }
+
+    async fn accepts(&self, set: usize, machine: usize, request: RemotingCommand) -> bool {
+        let addr = &self.addrs(BROKER_PORTS[set])[machine];
+        self.client
+            .invoke(addr, request, SEND_TIMEOUT)
+            .await
+            .is_ok_and(|response| response.code == 0)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use raftmq_remoting::RemotingCommand;
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::faults::FaultyCluster;
 use raftmq_testbed::faults::packet_relay::PacketRelay;
@@ -25,6 +26,8 @@ pub trait Target {
     fn as_raftmq(&self) -> Option<&FaultyCluster>;
     async fn create_topic(&self, topic: &str) -> Result<(), TestbedError>;
     async fn leader_and_term(&self, set: usize) -> Option<(usize, u64)>;
+    /// Whether the broker of a set on a machine responds with success.
+    async fn accepts(&self, set: usize, machine: usize, request: RemotingCommand) -> bool;
 }
 
 impl Target for FaultyCluster {
@@ -54,5 +57,12 @@ impl Target for FaultyCluster {
     async fn leader_and_term(&self, set: usize) -> Option<(usize, u64)> {
         let (machine, status) = self.status_of(set).await?;
         Some((machine, status.term))
+    }
+
+    async fn accepts(&self, set: usize, machine: usize, request: RemotingCommand) -> bool {
+        self.admin()
+            .call(&self.addrs_of(set)[machine], request)
+            .await
+            .is_ok()
     }
 }

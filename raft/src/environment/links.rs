@@ -18,6 +18,8 @@ const DOWN_AFTER: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub struct Links {
     by_addr: Mutex<BTreeMap<String, Weak<Link>>>,
+    /// When a set of this process has last got an entry of a backlog. The copy can fill the links for all sets.
+    pub copied_at: Mutex<Option<Instant>>,
 }
 
 #[derive(Default)]

@@ -10,7 +10,6 @@ const SHOWS_WITHIN: Duration = Duration::from_secs(3);
 pub struct CatchUp {
     /// The end of the last outage, until its backlog is copied.
     returned_at: Option<Instant>,
-    copied_at: Option<Instant>,
     last_index: u64,
 }
 
@@ -18,12 +17,11 @@ impl CatchUp {
     pub fn new(now: Instant) -> Self {
         Self {
             returned_at: Some(now),
-            copied_at: None,
             last_index: 0,
         }
     }
 
-    /// Returns when the last entry of a backlog has arrived.
+    /// Returns whether an entry of a backlog has arrived since the last call.
     ///
     /// `lag` is unknown until the replica has caught up once. A lag without an outage may be a symptom, and does not count.
     pub fn next(
@@ -32,16 +30,16 @@ impl CatchUp {
         lag: Option<Duration>,
         last_index: u64,
         now: Instant,
-    ) -> Option<Instant> {
+    ) -> bool {
         let has_grown = std::mem::replace(&mut self.last_index, last_index) != last_index;
         if !has_leader {
             self.returned_at = Some(now);
         } else if lag.is_some_and(|lag| lag < MIN_LAG) {
             self.returned_at.take_if(|at| now >= *at + SHOWS_WITHIN);
-        } else if has_grown && self.returned_at.is_some() {
-            self.copied_at = Some(now);
+        } else {
+            return has_grown && self.returned_at.is_some();
         }
-        self.copied_at
+        false
     }
 }
 
@@ -68,7 +66,7 @@ mod tests {
                 start + Duration::from_secs(seconds),
             );
             assert_eq!(
-                catch_up.next(has_leader, lag, last_index, now) == Some(now),
+                catch_up.next(has_leader, lag, last_index, now),
                 expected,
                 "after {seconds} s"
             );

@@ -72,7 +72,13 @@ impl Health {
     }
 
     pub fn set_own_report(&self, report: HealthReport) {
-        self.state.lock().own = report;
+        let symptom = report.symptom();
+        let before = std::mem::replace(&mut self.state.lock().own, report);
+        match symptom {
+            same if same == before.symptom() => {}
+            Symptom::None => tracing::info!("this machine no longer hangs"),
+            symptom => tracing::error!(why = describe(symptom), "this machine hangs"),
+        }
     }
 
     pub fn note_report(&self, from: u64, mut report: HealthReport) {

@@ -162,7 +162,10 @@ async fn examine(shared: &Shared, raft: &Raft) {
         let has_leader = shared.eligibility.has_heard_leader(SILENT_AFTER)
             || shared.lag.last_led().is_some_and(|ago| ago < SILENT_AFTER);
         let (_, last_index) = shared.eligibility.last_entry().unwrap_or_default();
-        let copied_at = catch_up.next(has_leader, shared.lag.own(), last_index, now);
+        let copied_at = &shared.environment.process.links.copied_at;
+        if catch_up.next(has_leader, shared.lag.own(), last_index, now) {
+            *copied_at.lock() = Some(now);
+        }
         // The links remember the bad probes of a copy.
         let remembered = |(_, addr): &(u64, String)| probe_period(shared, addr) * (WINDOW + 2);
         let remembered = probed(&role)
@@ -170,13 +173,8 @@ async fn examine(shared: &Shared, raft: &Raft) {
             .map(remembered)
             .max()
             .unwrap_or_default();
-        let is_catching_up = copied_at.is_some_and(|at| now < at + remembered);
-        let report = own_report(shared, &role, is_catching_up && !role.leads(), now);
-        match report.symptom() {
-            same if same == health.own_report().symptom() => {}
-            Symptom::None => tracing::info!("this machine no longer hangs"),
-            symptom => tracing::error!(why = describe(symptom), "this machine hangs"),
-        }
+        let is_catching_up = copied_at.lock().is_some_and(|at| now < at + remembered);
+        let report = own_report(shared, &role, is_catching_up, now);
         health.set_own_report(report.clone());
         if role.leads() {
             health.note_report(role.me.node_id, report);
@@ -206,9 +204,13 @@ async fn examine(shared: &Shared, raft: &Raft) {
     }
 }
 
+pub fn disk_hangs(shared: &Shared) -> bool {
+    shared.environment.storage.fs.longest_running_call() >= HANGS_AFTER
+}
+
 fn own_report(shared: &Shared, role: &Role, is_catching_up: bool, now: Instant) -> HealthReport {
     let client_threads_ran = *shared.eligibility.health.client_threads_ran.lock();
-    let symptom = if shared.environment.storage.fs.longest_running_call() >= HANGS_AFTER {
+    let symptom = if disk_hangs(shared) {
         Symptom::DiskHangs
     } else if client_threads_ran.is_some_and(|at| now >= at + HANGS_AFTER) {
         Symptom::ClientThreadsHang

@@ -46,6 +46,9 @@ const NO_ELECTION: Duration = Duration::from_secs(10);
 const TRANSFER_AGAIN: Duration = Duration::from_secs(1);
 /// Each attempt of a sick leader may pause sends. The time between two doubles up to this.
 const STEP_DOWN_AGAIN: Duration = Duration::from_secs(60);
+/// After a step-down without a transfer, the others get so many of these pauses for their election. They may have longer timeouts, and
+/// the former leader would win with its longer log.
+const AFTER_STEP_DOWN: u32 = 5;
 
 /// Runs for the life of the replica. It begins after `quiet`, when no lease from before the restart can still hold.
 pub async fn watch(shared: Arc<Shared>, raft: Raft, call: Call, quiet: Duration) {
@@ -56,6 +59,7 @@ pub async fn watch(shared: Arc<Shared>, raft: Raft, call: Call, quiet: Duration)
     let mut all_answer_since = None;
     let mut told = None;
     let (mut step_down_at, mut step_down_pause) = (clock::now(), TRANSFER_AGAIN);
+    let mut campaigns_from = None;
     loop {
         let applied = shared.applied.applied().map(|mark| mark.index);
         if eligibility.note_applied(applied) && eligibility.is_quarantined() {
@@ -73,8 +77,10 @@ pub async fn watch(shared: Arc<Shared>, raft: Raft, call: Call, quiet: Duration)
         if is_free || leads || eligibility.has_heard_leader(shared.options.election_max) {
             leaderless = clock::now();
             all_answer_since = None;
+            campaigns_from.take_if(|_| !leads);
         }
-        let others_fail = clock::since(leaderless) >= shared.options.election_max * OTHERS_FAIL;
+        let others_fail = clock::since(leaderless) >= shared.options.election_max * OTHERS_FAIL
+            && campaigns_from.is_none_or(|at| clock::now() >= at);
         let may_campaign = !eligibility.is_stopping()
             && !outdated
             && (!restricted || eligibility.has_most_complete_log())
@@ -123,7 +129,11 @@ pub async fn watch(shared: Arc<Shared>, raft: Raft, call: Call, quiet: Duration)
                 step_down_at = leaderless + step_down_pause;
             }
             match outcome {
-                Ok(None) => told = None,
+                Ok(None) => {
+                    campaigns_from =
+                        Some(leaderless + (step_down_pause * AFTER_STEP_DOWN).min(STEP_DOWN_AGAIN));
+                    told = None;
+                }
                 Ok(Some(to)) => {
                     tracing::warn!(to = to.name, why, "leadership was handed over");
                     told = None;

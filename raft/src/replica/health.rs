@@ -7,6 +7,7 @@ use raftmq_proto::raft::Symptom;
 
 use crate::environment::clock;
 use crate::health::describe;
+use crate::members::health_checks::disk_hangs;
 use crate::members::leader_policy::{self, TransferMotive};
 use crate::members::log_ranges::{self, MemberLog};
 use crate::options::Member;
@@ -20,7 +21,14 @@ impl Replica {
 
     /// The broker calls this each second from its client threads. After the first call, a pause of 5 s counts as a hang.
     pub fn note_client_threads_run(&self) {
-        *self.shared.eligibility.health.client_threads_ran.lock() = Some(clock::now());
+        let health = &self.shared.eligibility.health;
+        *health.client_threads_ran.lock() = Some(clock::now());
+        // A write of the metadata can hang on the very thread that examines this process.
+        if disk_hangs(&self.shared) {
+            let mut report = health.own_report();
+            report.set_symptom(Symptom::DiskHangs);
+            health.set_own_report(report);
+        }
     }
 
     /// Returns the voter that the leader has found sick, and this replica if it hangs, each with the reason.
@@ -78,6 +86,15 @@ impl Replica {
             .filter(is_avoided)
             .cloned()
             .collect()
+    }
+
+    /// Whether this replica is sick and no longer leads, so that its clients should leave.
+    pub fn is_avoided_as_sick(&self) -> bool {
+        let avoided = self.avoided_addrs();
+        let me = self.role().me.node_id;
+        self.sick_members()
+            .iter()
+            .any(|(member, _)| member.node_id == me && avoided.contains(&member.client_addr))
     }
 
     /// Returns the age of this leader's oldest uncommitted entry. A follower has none.

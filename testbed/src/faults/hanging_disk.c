@@ -43,6 +43,11 @@ ssize_t preadv2(int fd, const struct iovec *parts, int count, off_t position, in
     return syscall(SYS_preadv2, fd, parts, count, position, 0L, flags);
 }
 
+ssize_t write(int fd, const void *buffer, size_t bytes) {
+    hang_if_chosen("Write", fd);
+    return syscall(SYS_write, fd, buffer, bytes);
+}
+
 int fsync(int fd) {
     hang_if_chosen("Sync", fd);
     return syscall(SYS_fsync, fd);
@@ -51,4 +56,10 @@ int fsync(int fd) {
 int fdatasync(int fd) {
     hang_if_chosen("Sync", fd);
     return syscall(SYS_fdatasync, fd);
+}
+
+// RocketMQ flushes mapped files. A mapping has no descriptor, so the log file stands for it, which a rule for all files matches.
+int msync(void *address, size_t bytes, int flags) {
+    hang_if_chosen("Sync", STDOUT_FILENO);
+    return syscall(SYS_msync, address, bytes, flags);
 }

@@ -1,4 +1,4 @@
-//! Makes chosen reads or fsyncs of a process hang until it is killed. A preloaded library does that, because a frozen file system
+//! Makes chosen reads, writes or fsyncs of a process hang until it is killed. A preloaded library does that, because a frozen file system
 //! stops every write and no read, and a tracer slows every system call. It needs a C compiler, and misses reads of mapped files.
 
 use std::fs;
@@ -18,6 +18,8 @@ pub enum DiskCall {
     Read,
     /// `fsync` and `fdatasync`.
     Sync,
+    /// `write`, which RocksDB uses.
+    Write,
 }
 
 /// The directory with the library and its rules.
