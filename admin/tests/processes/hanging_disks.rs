@@ -151,6 +151,12 @@ async fn a_leader_whose_fsync_hangs_is_named_and_replaced() {
     until_accepted(&machines.addr(1), send(1)).await;
     assert!(get(http, "/healthz?sick=fail").contains("503"));
     assert!(get(http, "/healthz").contains("200 OK"));
+    let drain = format!("drainMachine -b {}", machines.addr(2));
+    machines
+        .until(&drain, |said| {
+            said.contains("a would depend on n0, which is sick")
+        })
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -274,4 +280,17 @@ async fn a_hanging_write_of_the_metadata_is_reported() {
         .invoke(&machines.addr(0), send_to("U", ""), Duration::from_secs(1))
         .await;
     until_logged(&machines, 0, HANGS).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_pops_from_its_other_queues_while_one_hangs() {
+    let (machines, disk, _) = start(1).await;
+    let addr = machines.addr(0);
+    until_accepted(&addr, send_to("U", "").with_ext("d", "2")).await;
+    hang_old_messages(&machines, &disk).await;
+    let any = pop("U", "initMode=0 invisibleTime=600000");
+    let first = client().invoke(&addr, any.clone(), PATIENCE).await.unwrap();
+    assert!(first.code != 0 && disk.has_hung());
+    until_accepted(&addr, send_to("U", "").with_ext("e", "1")).await;
+    until_accepted(&addr, any).await;
 }

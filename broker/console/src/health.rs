@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use raftmq_broker_core::admin::replica::ReplicaFacts;
 use raftmq_broker_core::admin::views::values::Text;
-use raftmq_client::admin::health::{self, Finding, Level, SetState, StoreState, spare_voters};
+use raftmq_client::admin::health::{
+    self, Finding, Level, SetState, StoreState, spare_healthy_voters,
+};
 use raftmq_remoting::body::{Sickness, TieredStatus};
 
 use super::asked::MissingSet;
@@ -80,8 +82,8 @@ fn trouble(mut finding: Finding) -> Trouble {
 
 fn next_failure(sets: &[Told], missing: &[MissingSet]) -> Trouble {
     let (mut stopped, mut would_stop, mut single) = (Vec::new(), Vec::new(), Vec::new());
-    for Told { status, .. } in sets {
-        match spare_voters(status) {
+    for set @ Told { status, .. } in sets {
+        match spare_healthy_voters(status, &Vec::from_iter(sickness(set).into_values())) {
             None => stopped.push(&status.set[..]),
             Some(0) if status.voters.len() == 1 => single.push(&status.set[..]),
             Some(0) => would_stop.push(&status.set[..]),

@@ -46,9 +46,9 @@ const NO_ELECTION: Duration = Duration::from_secs(10);
 const TRANSFER_AGAIN: Duration = Duration::from_secs(1);
 /// Each attempt of a sick leader may pause sends. The time between two doubles up to this.
 const STEP_DOWN_AGAIN: Duration = Duration::from_secs(60);
-/// After a step-down without a transfer, the others get so many of these pauses for their election. They may have longer timeouts, and
+/// After a step-down without a transfer, the others get so long for their election. They may have longer timeouts, and
 /// the former leader would win with its longer log.
-const AFTER_STEP_DOWN: u32 = 5;
+const AFTER_STEP_DOWN: Duration = Duration::from_secs(10);
 
 /// Runs for the life of the replica. It begins after `quiet`, when no lease from before the restart can still hold.
 pub async fn watch(shared: Arc<Shared>, raft: Raft, call: Call, quiet: Duration) {
@@ -130,8 +130,7 @@ pub async fn watch(shared: Arc<Shared>, raft: Raft, call: Call, quiet: Duration)
             }
             match outcome {
                 Ok(None) => {
-                    campaigns_from =
-                        Some(leaderless + (step_down_pause * AFTER_STEP_DOWN).min(STEP_DOWN_AGAIN));
+                    campaigns_from = Some(leaderless + AFTER_STEP_DOWN);
                     told = None;
                 }
                 Ok(Some(to)) => {

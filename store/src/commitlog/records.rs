@@ -127,6 +127,15 @@ impl CommitLog {
         Ok(window.bytes.slice(at..at + size as usize))
     }
 
+    /// Fills `window` as [`CommitLog::read_first`] does. It returns false instead of waiting for the disk, and for any error.
+    pub fn fill_window_from_cache(
+        &self,
+        records: impl Iterator<Item = (u64, u32)>,
+        window: &mut LogWindow,
+    ) -> bool {
+        page_cache::only(|| self.read_first(records, window)).is_ok()
+    }
+
     fn committed_range(&self, position: u64, size: u32) -> Option<Range<u64>> {
         let end = position.saturating_add(u64::from(size));
         let committed = self.shared.committed.load(Ordering::Acquire);

@@ -19,6 +19,8 @@ pub enum DueMessage {
     Drop,
     /// It cannot be read now, and is tried again.
     Unreadable,
+    /// As [`Self::Unreadable`], because the disk does not respond.
+    Hangs,
 }
 
 /// Timers that end together.
@@ -29,6 +31,8 @@ pub struct TimerBatch {
     pub messages: Vec<NewMessage>,
     /// Timers whose message cannot be read now.
     pub unreadable: Vec<TimerKey>,
+    /// The read of one of them hangs.
+    pub has_hang: bool,
 }
 
 impl TimerBatch {
@@ -57,6 +61,10 @@ pub fn read_batch(
             }
             DueMessage::Drop => batch.keys.push(key),
             DueMessage::Unreadable => batch.unreadable.push(key),
+            DueMessage::Hangs => {
+                batch.unreadable.push(key);
+                batch.has_hang = true;
+            }
         }
     }
     batch
@@ -70,7 +78,7 @@ fn read(
     let position = key.physical_offset;
     let bytes = match set.timed_record_at(position) {
         Ok(bytes) => bytes,
-        Err(e) if is_hang(&e) => return DueMessage::Unreadable,
+        Err(e) if is_hang(&e) => return DueMessage::Hangs,
         // It lies before this replica's log. Retention logs how many such messages there are.
         Err(StoreError::Expired { .. } | StoreError::NotLocal { .. }) => {
             return DueMessage::Unreadable;

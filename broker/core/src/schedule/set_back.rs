@@ -77,7 +77,7 @@ async fn hasten_some(
         })
     };
     let _no_deletion = timers.set.deletion_lock.hold().await;
-    let batch = blocking(read).await?;
+    let batch = blocking(read).await.filter(|batch| !batch.has_hang)?;
     let seen = batch.keys.len() + batch.unreadable.len();
     let rest = pending.split_off(seen.min(pending.len()));
     if batch.keys.is_empty() {

@@ -1,7 +1,7 @@
 //! The commit or rollback of a transaction by its producer.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use raftmq_raft::{AckLevel, Proposal, ProposeError};
@@ -24,6 +24,11 @@ use crate::set::write::evidence::{Confirmed, confirmed};
 use crate::task::boxed;
 
 const MISSING: &str = "Find prepared transaction message failed";
+/// Ends that wait for a hanging read of their half message. Further ones are left to the checks.
+pub(super) const MAX_HANGING: usize = 1_024;
+/// The pause before the next attempt of such an end, and the time that the attempt gets.
+const AFTER_HANG: Duration = Duration::from_secs(1);
+const ATTEMPT: Duration = Duration::from_secs(10);
 
 fn missing(why: &dyn std::fmt::Display) -> Refusal {
     Refusal::new(Reason::Other, format!("{MISSING}: {why}"))
@@ -63,7 +68,7 @@ impl Transactions {
             if let Some(Err(error)) = position.map(|position| shared.set.timed_record_at(position))
                 && is_hang(&error)
             {
-                return done(Err(missing(&error).into()));
+                return shared.end_after_hang(end, done);
             }
             shared.decide(&end, position, deadline, done);
         };
@@ -71,6 +76,28 @@ impl Transactions {
             let remark = "[OVERLOAD]too many reads from disk";
             done(Err(Refusal::new(Reason::Busy, remark).into()));
         }
+    }
+
+    /// Repeats an end while this replica leads. A remoting producer sends it only once, and may be gone before the next check.
+    fn end_after_hang(
+        self: &Arc<Self>,
+        end: TransactionEnd,
+        done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
+    ) {
+        let permit = self.hanging_ends.clone().try_acquire_owned().ok();
+        let Some(permit) = permit.filter(|_| self.set.replica.role().serving) else {
+            return done(Err(Refusal::new(
+                Reason::Busy,
+                "[OVERLOAD]too many reads from disk",
+            )
+            .into()));
+        };
+        let shared = self.clone();
+        self.set.runtime.spawn(boxed(async move {
+            tokio::time::sleep(AFTER_HANG).await;
+            drop(permit);
+            shared.find_and_decide(end, Instant::now() + ATTEMPT, done);
+        }));
     }
 
     /// Repeats an end when the claim of the transaction at this position is released.

@@ -31,7 +31,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use raftmq_remoting::message::{StoredRecord, properties as prop};
 use raftmq_store::PendingTransaction;
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 
 use crate::clients::Clients;
 use crate::message::properties::{self, MAX_PROPERTIES};
@@ -61,6 +61,8 @@ pub struct Transactions {
     clients: Arc<Clients>,
     claimed: Mutex<PerTerm<ClaimedTransactions>>,
     early_ends: Arc<early_ends::EarlyEnds>,
+    /// A permit for each end that waits for a hanging read.
+    hanging_ends: Arc<Semaphore>,
     /// Closes when the last commit that waits for its twin has gone on.
     last_waiting: Mutex<Option<oneshot::Receiver<()>>>,
 }
@@ -72,6 +74,7 @@ impl Transactions {
             clients,
             claimed: Mutex::default(),
             early_ends: Arc::default(),
+            hanging_ends: Arc::new(Semaphore::new(end::MAX_HANGING)),
             last_waiting: Mutex::default(),
         }
     }

@@ -16,6 +16,7 @@ use serde::Serialize;
 use super::members::{Quorum, newer_version};
 
 pub use copies::how_to_accept_one_copy;
+pub use sickness::spare_healthy_voters;
 
 /// Largest lag of a healthy replica. The brokers' log and the alert have the same limit.
 pub const MAX_LAG_MS: i64 = 5_000;

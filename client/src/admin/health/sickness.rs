@@ -4,12 +4,23 @@ use std::collections::BTreeMap;
 
 use raftmq_remoting::body::{RaftStatus, Sickness};
 
-use super::{Finding, IT, Level};
+use super::{Finding, IT, Level, spare_voters};
 
 /// A set whose oldest uncommitted entry has this age stores nothing.
 const MAX_UNCOMMITTED_MS: u64 = 5_000;
 /// These findings rest on the links of the replica that has reported the status.
 const SEEN_OVER_LINKS: [&str; 4] = ["replicaGone", "replicaBehind", "votersDown", "noMajority"];
+
+/// As [`spare_voters`]. The voters that one of the `views` calls sick do not count, because they may store neither an entry nor a vote.
+pub fn spare_healthy_voters(set: &RaftStatus, views: &[Sickness]) -> Option<usize> {
+    let voters = set.replicas.iter().filter(|one| one.voter && one.reachable);
+    let sick = voters.filter(|one| {
+        views
+            .iter()
+            .any(|view| view.reasons.contains_key(&one.node_id))
+    });
+    Some(spare_voters(set)?.saturating_sub(sick.count()))
+}
 
 /// Adds the findings from the `views` of a set's replicas, and removes those with which a sick replica blames its peers.
 pub(super) fn amend(
@@ -27,6 +38,15 @@ pub(super) fn amend(
         // Peers that have responded to this client are not down.
         if replica.name == set.answered_by && views.len() == set.replicas.len() {
             findings.retain(|finding| !SEEN_OVER_LINKS.contains(&finding.code));
+        }
+        if replica.node_id == set.leader_id {
+            // The leader measures the lags.
+            findings.retain(|finding| finding.code != "replicaBehind");
+            // A deposed leader whose disk hangs cannot store the next term.
+            if replica.term < set.term {
+                let text = format!("{IT}: no leader, nothing can be written");
+                findings.push(Finding::new(Level::Fail, "leader", text).code("noLeader"));
+            }
         }
         let host = replica.peer_addr.rsplit_once(':').unwrap_or_default().0;
         let finding = Finding {

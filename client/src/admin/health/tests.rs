@@ -80,6 +80,29 @@ fn a_sick_leader_is_named_instead_of_the_peers_that_it_cannot_reach() {
 }
 
 #[test]
+fn a_sick_voter_is_no_spare_one_and_no_leader_of_a_later_term() {
+    let (mut status, mut view) = (set("s"), Sickness::default());
+    assert_eq!(spare_healthy_voters(&status, &[]), Some(1));
+    view.reasons = [(1, "why".into())].into();
+    assert_eq!(
+        spare_healthy_voters(&status, std::slice::from_ref(&view)),
+        Some(0)
+    );
+    (status.term, status.replicas[2].lag_ms) = (status.replicas[0].term + 1, 9_000);
+    let state = SetState {
+        status: &status,
+        stores: [].into(),
+    };
+    let all = judge_with_sickness(&[state], &[[(2, view)].into()]);
+    let wrong = Vec::from_iter(
+        all.into_iter()
+            .filter(Finding::is_wrong)
+            .map(|one| one.code),
+    );
+    assert_eq!(wrong, ["noLeader", "replicaSick"]);
+}
+
+#[test]
 fn a_cut_link_is_a_warning_although_all_replicas_are_in_sync() {
     let (status, mut view) = (set("s"), Sickness::default());
     view.cut_link = Some([3, 2]);

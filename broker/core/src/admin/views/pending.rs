@@ -10,6 +10,7 @@ use crate::admin::messages::{MessageRow, row};
 use crate::failure::Failure;
 use crate::set::BrokerSet;
 use crate::set::read::lookup::Lookup;
+use crate::set::read::timed_reads::is_hang;
 
 /// Rows in one answer.
 const MAX_ROWS: usize = 500;
@@ -122,12 +123,16 @@ pub fn here(set: &BrokerSet) -> PendingHere {
 }
 
 /// A message at a position, and the topic that gets it. None: it is gone.
-fn waiting(set: &BrokerSet, position: i64) -> Option<(MessageRow, String)> {
-    let bytes = set.timed_record_at(position).ok()?;
-    let record = StoredRecord::parse(&bytes).ok()?;
-    let target = record.property(prop::REAL_TOPIC);
-    let target = target.unwrap_or_else(|| record.topic()).to_owned();
-    Some((row(set, &bytes, &record), target))
+fn waiting(set: &BrokerSet, position: i64) -> Result<Option<(MessageRow, String)>, Failure> {
+    let bytes = match set.timed_record_at(position) {
+        Err(error) if is_hang(&error) => return Err(error.into()),
+        read => read.unwrap_or_default(),
+    };
+    Ok(StoredRecord::parse(&bytes).ok().map(|record| {
+        let target = record.property(prop::REAL_TOPIC);
+        let target = target.unwrap_or_else(|| record.topic()).to_owned();
+        (row(set, &bytes, &record), target)
+    }))
 }
 
 /// See [`AskTimers`].
@@ -149,7 +154,7 @@ pub fn timers(set: &BrokerSet, asked: &AskTimers) -> Result<Vec<TimerRow>, Failu
         };
         looked_at += keys.len();
         for key in keys {
-            let Some((base, target)) = waiting(set, key.physical_offset) else {
+            let Some((base, target)) = waiting(set, key.physical_offset)? else {
                 continue;
             };
             if found.len() < limit && asked.topic.as_ref().is_none_or(|topic| *topic == target) {
@@ -176,18 +181,20 @@ fn state_timers(set: &BrokerSet, after: TimerKey, limit: usize) -> Result<Vec<Ti
 pub fn halves(set: &BrokerSet, asked: &AskHalves) -> Result<Vec<HalfRow>, Failure> {
     let from = asked.after.map_or(0, |position| position + 1);
     let all = set.state().transactions(from, asked.limit.min(MAX_ROWS))?;
-    let rows = all.into_iter().filter_map(|one| {
-        let (base, target) = waiting(set, one.position)?;
-        let bytes = set.timed_record_at(one.position).ok()?;
-        let record = StoredRecord::parse(&bytes).ok()?;
-        Some(HalfRow {
+    let mut rows = Vec::new();
+    for one in all {
+        let Some((base, target)) = waiting(set, one.position)? else {
+            continue;
+        };
+        let bytes = set.timed_record_at(one.position).unwrap_or_default();
+        rows.extend(StoredRecord::parse(&bytes).map(|record| HalfRow {
             producer_group: record.property(prop::PGROUP).map(str::to_owned),
             base,
             checks: one.checks,
             target,
-        })
-    });
-    Ok(rows.collect())
+        }));
+    }
+    Ok(rows)
 }
 
 /// How often a message was delivered before, as its retry topic has it.

@@ -17,6 +17,7 @@ use crate::set::read::expiring::{self, Location};
 use crate::set::read::lookup::{Queued, message_at_offset, read_local};
 use crate::set::read::member_reads::MemberMessages;
 use crate::set::read::scan::{Interruption, MAX_FILTERED_ENTRIES, Scan};
+use crate::set::read::timed_reads::is_hang;
 
 /// How often a queue in order is read whose messages a client keeps, ms.
 const KEPT_LOOK_MS: i64 = 1_000;
@@ -480,7 +481,7 @@ impl QueueReader<'_> {
             false => MAX_FILTERED_ENTRIES,
         };
         let entries = match self.disk {
-            true => set.queue_entries(topic, queue, scan.next, examined),
+            true => set.timed_entries(topic, queue, scan.next, examined),
             false => Ok(set
                 .cached_entries(topic, queue, scan.next, examined)
                 .ok_or(OnDisk)?),
@@ -495,7 +496,7 @@ impl QueueReader<'_> {
             Err(Interruption::Failed(StoreError::NotLocal { .. })) => {
                 self.has_missed.set(set.tiered.is_attached());
             }
-            Err(Interruption::Failed(error)) if scan.records.is_empty() => {
+            Err(Interruption::Failed(error)) if scan.records.is_empty() && !is_hang(&error) => {
                 tracing::error!(topic, queue, offset = scan.next, %error, "a queue cannot be popped from");
             }
             Err(Interruption::OnDisk) => return Err(OnDisk),

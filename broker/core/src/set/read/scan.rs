@@ -121,6 +121,11 @@ impl<'a> Scan<'a> {
             let others = entries[nth + 1..].iter();
             let others = others.filter(|entry| filter.may_match(entry.tags_code));
             let others = others.take(max_records.saturating_sub(self.records.len() + 1));
+            // A round of pops serves a whole group, from all queues.
+            if self.is_pop && may_read_disk {
+                set.timed_window(entry, others.clone(), &mut window)
+                    .map_err(Interruption::Failed)?;
+            }
             let record =
                 match replica.read_first_queued(topic, queue_id, entry, others, &mut window) {
                     Ok(record) => record,

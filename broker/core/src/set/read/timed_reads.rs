@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use raftmq_raft::Replica;
 use raftmq_raft::environment::blocking;
+use raftmq_raft::{LogWindow, Replica};
 use raftmq_store::StoreError;
 use raftmq_store::consume_queue::QueueEntry;
 
@@ -113,6 +113,33 @@ impl BrokerSet {
         })
     }
 
+    /// Reads `first`, and those of the `next` that lie close behind it, into `window`. The caller's own read reports any error but a hang.
+    pub(super) fn timed_window<'a>(
+        &self,
+        first: &'a QueueEntry,
+        next: impl Iterator<Item = &'a QueueEntry> + Clone,
+        window: &mut LogWindow,
+    ) -> Result<(), StoreError> {
+        let records = std::iter::once(first)
+            .chain(next)
+            .map(|entry| (entry.physical_offset as u64, entry.size));
+        if self
+            .replica
+            .log()
+            .fill_window_from_cache(records.clone(), window)
+            || !self.may_be_on_disk(first.physical_offset)
+        {
+            return Ok(());
+        }
+        let records = Vec::from_iter(records);
+        *window = self.timed_in_log(first.physical_offset, move |replica| {
+            let mut window = LogWindow::default();
+            let _ = replica.log().read_first(records.into_iter(), &mut window);
+            Ok(window)
+        })?;
+        Ok(())
+    }
+
     /// As [`Replica::read_queue`].
     pub(super) fn timed_queue(
         &self,
@@ -138,11 +165,11 @@ impl BrokerSet {
         !self.replica.is_hot(position) && position >= self.replica.log().start() as i64
     }
 
-    fn timed_in_log(
+    fn timed_in_log<T: Send + 'static>(
         &self,
         position: i64,
-        read: impl FnOnce(&Replica) -> Result<Bytes, StoreError> + Send + 'static,
-    ) -> Result<Bytes, StoreError> {
+        read: impl FnOnce(&Replica) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
         let (replica, area) = (
             self.replica.clone(),
             Area::Log(position - position % LOG_AREA_BYTES),
