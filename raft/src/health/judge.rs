@@ -20,7 +20,7 @@ struct Threshold {
 }
 
 const BECOMES_SICK: Threshold = Threshold {
-    bad: 8,
+    bad: 7,
     times: 4,
     excuses_catch_up: true,
 };
@@ -196,7 +196,7 @@ mod tests {
             ("2>1:8 3>1:9 2>3:2", Some(1)),
             ("1>2:20 1>3:20", Some(1)),
             ("1>2:20 1>3:20 2>3:19", Some(1)),
-            ("2>1:7 3>1:20", None),
+            ("2>1:6 3>1:20", None),
             ("1>2:20 2>1:20", None),
             ("2>1:11 3>1:11 3>2:3", None),
             ("1>2:20 2>3:20 3>1:20", None),

@@ -76,10 +76,11 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         if let Some(sick) =
             sick_peer_without_spare(admin, &process.name, &replica.client_addr).await
         {
-            return output::print(&format!(
-                "{} leads no set. Do not stop it yet: {} would depend on {sick}, which is sick.\n",
-                process.name, replica.set
-            ));
+            bail!(
+                "{} leads no set. Do not stop it yet: {} would depend on {sick}, which is sick",
+                process.name,
+                replica.set
+            );
         }
     }
     output::print(&last_line(&process, args))
