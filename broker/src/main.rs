@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use clap::Parser;
 use raftmq_broker::config::{IMPORTANT, Notes};
@@ -420,6 +421,9 @@ fn founding(args: &Args, settings: &NodeSettings) -> Founding {
     }
 }
 
+/// Sets that are closing already get so long after a second signal.
+const CLOSE_AFTER_SIGNAL: Duration = Duration::from_secs(10);
+
 async fn serve(
     args: Args,
     mut settings: NodeSettings,
@@ -498,17 +502,19 @@ async fn serve(
     }
     tracing::info!("stopping; a second signal stops at once");
     node.drain();
-    loop {
-        tokio::select! {
-            stopped = node.stopped() => {
-                stopped?;
-                break;
-            }
-            _ = signals.next() => match node.hurry() {
-                true => tracing::warn!("stopped at once"),
-                false => std::process::exit(1),
-            },
+    let gives_up = async {
+        signals.next().await;
+        if node.hurry() {
+            tracing::warn!("stopped at once");
+            signals.next().await;
+        } else {
+            // The sender cannot know that the wait for the clients has just ended.
+            let _ = tokio::time::timeout(CLOSE_AFTER_SIGNAL, signals.next()).await;
         }
+    };
+    tokio::select! {
+        stopped = node.stopped() => stopped?,
+        () = gives_up => std::process::exit(1),
     }
     if let Some(name_server) = name_server {
         name_server.shutdown().await;
