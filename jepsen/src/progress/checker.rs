@@ -16,7 +16,7 @@ const MAX_PAUSE_MS: i64 = 20_000;
 const ROUTE_PERIOD_MS: i64 = 30_000;
 /// With fewer messages of a client in a set, the healthy rate is too uncertain.
 const MIN_HEALTHY: i64 = 20;
-/// So many stalls of a flapping machine may hit a leader, however long the run is.
+/// A flapping machine may lead a set during at most this many of its stalls, however long the run is.
 const MAX_LEADER_HITS: usize = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! What the faults and the clients need of a cluster with three machines and three sets.
+//! The trait [`Target`] gives the faults and the clients access to a RaftMQ or RocketMQ cluster with three machines and three sets.
 
 use std::path::Path;
 

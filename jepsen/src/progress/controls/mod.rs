@@ -31,7 +31,7 @@ const WAIT_LIMIT: Duration = Duration::from_secs(60);
 /// A second SIGTERM then ends the wait for the clients.
 const DRAIN_TIME: Duration = Duration::from_secs(4);
 const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(60);
-/// What the slow link carries in a second. A message has 1 KiB.
+/// The slow link carries this many KiB in a second. A message has 1 KiB.
 const SLOW_LINK_KIB: u64 = 1024;
 /// A catch-up may take so many times as long as the link needs for the bodies.
 const CATCH_UP_FACTOR: u32 = 5;
