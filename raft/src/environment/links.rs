@@ -1,6 +1,6 @@
 //! The quality of this process's links to other peer ports. Its sets share the probes, so their number does not raise the cost.
 //!
-//! A probe is bad if it fails, or is much slower than the link's best recent one. So distance alone makes no link bad.
+//! A probe is bad if it fails, starts late, or is much slower than the link's best recent one. So distance alone makes no link bad.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -66,11 +66,18 @@ pub struct Probes {
     bad: u32,
     best: Option<(Duration, Instant)>,
     unanswered_since: Option<Instant>,
+    is_delayed: bool,
     pub has_failed: bool,
 }
 
 impl Probes {
+    /// Makes the running probe bad, whatever its round trip is.
+    pub fn note_delay(&mut self) {
+        self.is_delayed = true;
+    }
+
     pub fn note_attempt(&mut self, now: Instant) {
+        self.is_delayed = false;
         self.unanswered_since.get_or_insert(now);
     }
 
@@ -90,7 +97,7 @@ impl Probes {
             .best
             .filter(|(best, at)| *best < round_trip && now < *at + BEST_KEPT);
         let (best, _) = *self.best.insert(kept.unwrap_or((round_trip, now)));
-        self.push(round_trip > best * 2 + tolerance);
+        self.push(self.is_delayed || round_trip > best * 2 + tolerance);
         (self.unanswered_since, self.has_failed) = (None, false);
     }
 
@@ -144,6 +151,19 @@ mod tests {
             ["a:2", "b:1", "c:1"].map(|addr| links.count_to_host(addr, "a:1")),
             [1, 2, 1]
         );
+    }
+
+    #[test]
+    fn a_late_start_counts_at_any_tolerance() {
+        let (mut probes, now) = (Probes::default(), Instant::now());
+        for is_late in [true, false, true] {
+            probes.note_attempt(now);
+            if is_late {
+                probes.note_delay();
+            }
+            probes.note_response(Duration::from_millis(1), Duration::from_secs(1), now);
+        }
+        assert_eq!(probes.bad(now), 2);
     }
 
     #[test]

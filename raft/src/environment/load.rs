@@ -22,6 +22,7 @@ struct Sample {
     cpu: Duration,
     bytes: u64,
     tolerance: Duration,
+    timer_tolerance: Duration,
 }
 
 #[derive(Default)]
@@ -36,20 +37,17 @@ impl Load {
         }
         let cpu = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
         let bytes = network_bytes(&std::fs::read_to_string("/proc/net/dev").unwrap_or_default());
-        let tolerance = last.map_or(BUSY, |last| {
+        let (tolerance, timer_tolerance) = last.map_or((BUSY, BUSY), |last| {
             let seconds = (at - last.at).as_secs_f64();
             let cpus = cpu.saturating_sub(last.cpu).as_secs_f64() / seconds;
-            match bytes.saturating_sub(last.bytes) as f64 / seconds {
-                SATURATED_BYTES_PER_SECOND.. => SATURATED,
-                rate if rate >= BUSY_BYTES_PER_SECOND || cpus >= BUSY_CPUS => BUSY,
-                _ => IDLE,
-            }
+            tolerances(cpus, bytes.saturating_sub(last.bytes) as f64 / seconds)
         });
         *self.0.lock() = Some(Sample {
             at,
             cpu,
             bytes,
             tolerance,
+            timer_tolerance,
         });
     }
 
@@ -57,6 +55,24 @@ impl Load {
     pub fn tolerance(&self) -> Duration {
         self.0.lock().map_or(IDLE, |sample| sample.tolerance)
     }
+
+    /// Returns how late a timer may be at the present load.
+    pub fn timer_tolerance(&self) -> Duration {
+        self.0.lock().map_or(IDLE, |sample| sample.timer_tolerance)
+    }
+}
+
+/// Returns the tolerances of a round trip and of a timer. Traffic delays packets, but only a busy CPU delays timers.
+fn tolerances(cpus: f64, bytes_per_second: f64) -> (Duration, Duration) {
+    let round_trip = match bytes_per_second {
+        SATURATED_BYTES_PER_SECOND.. => SATURATED,
+        rate if rate >= BUSY_BYTES_PER_SECOND || cpus >= BUSY_CPUS => BUSY,
+        _ => IDLE,
+    };
+    (
+        round_trip,
+        if cpus >= BUSY_CPUS { round_trip } else { IDLE },
+    )
 }
 
 /// Adds the received and the sent bytes of all interfaces. Each direction has eight columns.
@@ -70,9 +86,20 @@ fn network_bytes(table: &str) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+
+    #[test]
+    fn traffic_excuses_no_late_timer() {
+        assert_eq!(tolerances(0.1, 1e5), (IDLE, IDLE));
+        assert_eq!(tolerances(0.1, 2e6), (BUSY, IDLE));
+        assert_eq!(tolerances(0.1, 1e7), (SATURATED, IDLE));
+        assert_eq!(tolerances(0.5, 1e5), (BUSY, BUSY));
+        assert_eq!(tolerances(0.5, 1e7), (SATURATED, SATURATED));
+    }
+
     #[test]
     fn both_directions_of_all_interfaces_count() {
         let table = " face |bytes packets\n  lo: 1 9 0 0 0 0 0 0 20 9 0 0 0 0 0 0\neth0:300 9 0 0 0 0 0 0 4000 9 0 0 0 0 0 0\n";
-        assert_eq!(super::network_bytes(table), 4321);
+        assert_eq!(network_bytes(table), 4321);
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use raftmq_proto::raft::{HealthReport, LinkReport, ProbeRequest, Symptom};
-use tokio::time::{sleep, sleep_until};
+use tokio::time::{sleep, sleep_until, timeout};
 use tonic::{Code, Status};
 
 use crate::environment::links::{Link, WINDOW};
@@ -26,8 +26,8 @@ const PERIOD: Duration = Duration::from_millis(500);
 /// It is no multiple of 10 ms, so that the probes meet every phase of a throttled CPU.
 const PROBE_PERIOD: Duration = Duration::from_millis(537);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// It exceeds an Ethernet frame. With headers, both directions of a link take about 8 KiB/s.
-static PADDING: [u8; 1600] = [0; 1600];
+/// It fills an Ethernet frame. With headers, both directions of a link take about 9 KiB/s.
+static PADDING: [u8; 1460] = [0; 1460];
 /// A disk call or a timer of the client threads hangs after so long.
 const HANGS_AFTER: Duration = Duration::from_secs(5);
 /// Clients should leave a member that has not responded to the leader for so long.
@@ -67,7 +67,7 @@ async fn probe_voters(shared: &Shared) {
         tokio::select! {
             biased;
             _ = roles.wait_for(|role| probed(role) != voters) => {}
-            _ = join_all(voters.iter().map(|(_, addr)| probe_link(shared, addr))), if !voters.is_empty() => {}
+            _ = join_all((0..).zip(&voters).map(|(nth, (_, addr))| probe_link(shared, addr, nth))), if !voters.is_empty() => {}
         }
     }
 }
@@ -78,17 +78,24 @@ fn probe_period(shared: &Shared, addr: &str) -> Duration {
 }
 
 /// Never returns.
-async fn probe_link(shared: &Shared, addr: &str) {
+async fn probe_link(shared: &Shared, addr: &str, nth: u32) {
     let link = shared.environment.process.links.to(addr);
     let _only_prober = link.prober.lock().await;
-    let (mut client, mut began) = (None, clock::now());
+    let load = &shared.environment.process.load;
+    // Each link has its own phase, so that one short stall does not count on all of them.
+    let (mut client, mut due) = (None, clock::now() + PROBE_PERIOD * nth / 3);
     loop {
-        sleep_until((began + probe_period(shared, addr)).into()).await;
-        began = clock::now();
+        due = clock::now().max(due + probe_period(shared, addr));
+        sleep_until(due.into()).await;
+        let began = clock::now();
         if let Net::Tcp(_) = shared.environment.net {
-            shared.environment.process.load.measure(began);
+            load.measure(began);
         }
         link.probes.lock().note_attempt(began);
+        // A late start shows a stall of this process, even while traffic would excuse a slow round trip.
+        if began > due + load.timer_tolerance() {
+            link.probes.lock().note_delay();
+        }
         client = probe(shared, addr, &link, client).await.ok();
         if client.is_none() {
             link.probes.lock().note_failure();
@@ -114,6 +121,14 @@ async fn probe(
     };
     let now = clock::now();
     let tolerance = peer_tolerance.max(shared.environment.process.load.tolerance());
+    // TCP hides most losses within a large message, but it resends a single small packet only after a timeout.
+    let small = client.probe(ProbeRequest::default());
+    if !matches!(
+        timeout((now - sent) * 2 + tolerance, small).await,
+        Ok(Ok(_))
+    ) {
+        link.probes.lock().note_delay();
+    }
     link.probes.lock().note_response(now - sent, tolerance, now);
     Ok(client)
 }
