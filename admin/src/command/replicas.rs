@@ -2,7 +2,7 @@
 
 use anyhow::anyhow;
 use raftmq_client::Admin;
-use raftmq_client::admin::members::{Quorum, named, newer_version};
+use raftmq_client::admin::members::{Quorum, named, needed_sick_voter, newer_version};
 use raftmq_remoting::body::{RaftReplica, RaftRole, RaftStatus, RaftWitness};
 
 use super::raft_status::{WITNESS, show};
@@ -122,7 +122,10 @@ pub async fn remove(admin: &Admin, args: &RemoveArgs) -> anyhow::Result<()> {
             return output::show(&sets::change(&addrs, forget).await?, show);
         }
         (Ok(replica), _) => {
-            let question = question_before_removing(&status, replica)?;
+            let mut question = question_before_removing(&status, replica)?;
+            if let Ok(Some(sick)) = needed_sick_voter(admin, &status, &replica.name).await {
+                question += &format!(" The set then depends on {sick}, which is sick.");
+            }
             (replica.name.as_str(), replica.node_id, question)
         }
     };

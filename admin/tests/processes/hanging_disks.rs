@@ -172,6 +172,24 @@ async fn a_leader_whose_fsync_hangs_stays_if_an_election_needs_its_vote() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_commit_whose_half_message_hangs_reaches_the_next_leader() {
+    let (machines, disk, _) = start(3).await;
+    let (addr, client) = (machines.addr(0), client());
+    let half = send_to("U", "TRAN_MSG=true;PGROUP=P;UNIQ_KEY=AB;").with_ext("f", "4");
+    let sent = client.invoke(&addr, half, PATIENCE).await.unwrap();
+    let [id, offset] = ["msgId", "queueOffset"].map(|key| sent.ext.get(key).unwrap());
+    let (_, position) = raftmq_remoting::message::parse_offset_msg_id(id).unwrap();
+    hang_old_messages(&machines, &disk).await;
+    let fields = format!(
+        "producerGroup=P tranStateTableOffset={offset} commitLogOffset={position} commitOrRollback=8 msgId=AB"
+    );
+    let commit = request(request_code::END_TRANSACTION, &fields);
+    client.oneway(&addr, commit).await.unwrap();
+    until_accepted(&machines.addr(1), pull_first("U")).await;
+    assert!(disk.has_hung());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn timers_retries_and_deletions_pass_messages_whose_reads_hang() {
     let (machines, disk, _) = start(1).await;
     let addr = machines.addr(0);

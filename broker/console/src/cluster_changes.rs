@@ -136,12 +136,24 @@ pub async fn remove(asked: Asked) -> Result<Reply, Problem> {
             &[("up", &up), ("voters", &voters), ("set", &line.name)];
         warnings.push(Text::new("noReserve", args, sentence));
     }
+    warnings.extend(sick_voter_warning(&asked, &status, &name).await);
     let header = RaftRemoveReplicaRequestHeader {
         replica: name,
         force,
     };
     let request = RemotingCommand::request_with(request::RAFT_REMOVE_REPLICA, &header);
     make(&asked, &line, (change, warnings), request).await
+}
+
+/// A failed query must not prevent the repair of a set, so it gives no warning.
+async fn sick_voter_warning(asked: &Asked, set: &RaftStatus, name: &str) -> Option<Text> {
+    let sick = members::needed_sick_voter(asked, set, name).await.ok()??;
+    let sentence = "Without this replica, {set} depends on {sick}, which is sick.";
+    Some(Text::new(
+        "dependsOnSick",
+        &[("set", &set.set), ("sick", &sick)],
+        sentence,
+    ))
 }
 
 /// POST /sets/{set}/finalizeUpgrade
@@ -176,6 +188,10 @@ pub async fn drain(asked: Asked) -> Result<Reply, Problem> {
     if !undo && let Some(refusal) = members::drain_refusal(&sets, &process.name) {
         return Err(Problem::refused(refusal));
     }
+    let mut warnings = Vec::new();
+    for set in sets.iter().filter(|_| !undo) {
+        warnings.extend(sick_voter_warning(&asked, set, &process.name).await);
+    }
     if asked.is_preview() {
         let led = sets
             .iter()
@@ -186,7 +202,7 @@ pub async fn drain(asked: Asked) -> Result<Reply, Problem> {
         );
         let changes =
             led.filter_map(|set| difference(&set.set, "leader", from.clone(), to.clone()));
-        return changes::preview(changes.collect(), Vec::new());
+        return changes::preview(changes.collect(), warnings);
     }
     let request =
         RemotingCommand::request_with(request::RAFT_DRAIN, &RaftDrainRequestHeader { undo });
@@ -204,5 +220,5 @@ pub async fn drain(asked: Asked) -> Result<Reply, Problem> {
         super::encoded(&name)
     );
     let back = changes::Undo::new("POST", path, serde_json::json!({"undo": !undo}));
-    changes::done(Some(back), Vec::new())
+    changes::done(Some(back), warnings)
 }

@@ -49,6 +49,7 @@ impl Unary for EndTransactionRequest {
             return Err(Refused::new(Code::InvalidTransactionId, why));
         };
         let end = TransactionEnd {
+            arrived: std::time::Instant::now(),
             rights: door.access.rights(&caller.requester),
             commit: match self.resolution() {
                 TransactionResolution::Commit => true,

@@ -1,11 +1,12 @@
 //! END_TRANSACTION (37) and RESUME_CHECK_HALF_MESSAGE (323).
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use raftmq_broker_core::access::RequestName;
 use raftmq_broker_core::access::policy::{Action, Resource};
-use raftmq_broker_core::failure::Refusal;
+use raftmq_broker_core::failure::{Failure, Refusal};
 use raftmq_broker_core::set::read::lookup::Lookup;
 use raftmq_broker_core::transaction::TransactionEnd;
 use raftmq_remoting::header::EndTransactionRequestHeader;
@@ -17,7 +18,7 @@ use super::reads::{Pass, in_passes, with_disk};
 use super::response;
 
 /// END_TRANSACTION.
-pub fn end(door: &Arc<Door>, call: Call) {
+pub fn end(door: &Arc<Door>, mut call: Call) {
     let header: EndTransactionRequestHeader = header!(call);
     let commit = match header.commit_or_rollback {
         sysflag::TRANSACTION_COMMIT => true,
@@ -31,6 +32,7 @@ pub fn end(door: &Arc<Door>, call: Call) {
     };
     let id = header.transaction_id.filter(|id| !id.is_empty());
     let end = TransactionEnd {
+        arrived: call.arrived,
         rights: door.access.rights(&call.requester),
         commit,
         producer_group: header.producer_group.to_string(),
@@ -40,8 +42,14 @@ pub fn end(door: &Arc<Door>, call: Call) {
         from_check: header.from_transaction_check,
     };
     let (shared, deadline) = (door.clone(), call.deadline);
-    door.transactions
-        .end(end, deadline, move |ended| shared.finish(call, ended));
+    door.transactions.end(end, deadline, move |ended| {
+        // The end has waited for a hanging read until the leader changed. Its producer does not send it again.
+        if matches!(ended, Err(Failure::NotMaster)) {
+            call.deadline = Instant::now() + (deadline - call.arrived);
+            call.hop_term = None;
+        }
+        shared.finish(call, ended);
+    });
 }
 
 /// The request may name the topic in which the message lies. With any other name, the topic to which the message was sent

@@ -1,6 +1,6 @@
 //! The members of a set: its quorum, who can lead, and whether a process can be drained.
 
-use raftmq_remoting::body::{ProcessStatus, RaftReplica, RaftStatus};
+use raftmq_remoting::body::{KVTable, ProcessStatus, RaftReplica, RaftStatus, Sickness};
 use raftmq_remoting::layout::majority_of;
 use raftmq_remoting::{RemotingCommand, request_code};
 
@@ -124,6 +124,35 @@ pub async fn sets_of_process(
         }
     }
     Ok(all)
+}
+
+/// Returns the name of a sick voter that the set would need without the replica `name`.
+///
+/// # Errors
+/// The set does not respond.
+pub async fn needed_sick_voter(
+    transport: &dyn Transport,
+    set: &RaftStatus,
+    name: &str,
+) -> Result<Option<String>, ClientError> {
+    let Some(own) = named(set, name).filter(|own| own.voter && own.reachable) else {
+        return Ok(None);
+    };
+    let target = BrokerSet {
+        name: set.set.clone(),
+        addrs: vec![own.client_addr.clone()],
+    };
+    let cmd = RemotingCommand::request(request_code::GET_BROKER_RUNTIME_INFO);
+    let (addr, response) = transport.to_set(&target, cmd).await?;
+    let reasons = Sickness::from_table(&body_of::<KVTable>(&addr, &response)?.table).reasons;
+    let sick = set
+        .replicas
+        .iter()
+        .find(|one| one.node_id != own.node_id && reasons.contains_key(&one.node_id));
+    let spare = Quorum::of(set, None).spare().unwrap_or_default();
+    Ok(sick
+        .filter(|sick| spare <= usize::from(sick.reachable))
+        .map(|sick| sick.name.clone()))
 }
 
 /// Why the process of this name must not be drained: in one of its sets no other replica could lead.

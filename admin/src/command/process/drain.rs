@@ -2,11 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use raftmq_client::Admin;
-use raftmq_client::admin::health::spare_healthy_voters;
-use raftmq_client::admin::members::{drain_refusal, named, sets_of_process};
-use raftmq_remoting::body::{ProcessStatus, ReplicaOfProcess, Sickness};
+use raftmq_client::admin::members::{drain_refusal, named, needed_sick_voter, sets_of_process};
+use raftmq_remoting::body::{ProcessStatus, ReplicaOfProcess};
 
 use super::add_set::process_at;
 use super::rebalance::leaders_view;
@@ -73,9 +72,17 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         }
     }
     for replica in running.iter().filter(|_| !args.undo) {
-        if let Some(sick) =
-            sick_peer_without_spare(admin, &process.name, &replica.client_addr).await
-        {
+        let sick = async {
+            let status = admin.raft_status(&replica.client_addr).await?;
+            needed_sick_voter(admin, &status, &process.name).await
+        };
+        let sick = sick.await.with_context(|| {
+            format!(
+                "{} leads no set. Do not stop it yet: the health of its peers in {} is unknown",
+                process.name, replica.set
+            )
+        })?;
+        if let Some(sick) = sick {
             bail!(
                 "{} leads no set. Do not stop it yet: {} would depend on {sick}, which is sick",
                 process.name,
@@ -84,21 +91,6 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         }
     }
     output::print(&last_line(&process, args))
-}
-
-/// Returns the name of a sick voter that the set at `addr` would need without this process.
-async fn sick_peer_without_spare(admin: &Admin, process: &str, addr: &str) -> Option<String> {
-    let view = Sickness::from_table(&admin.runtime_info(addr).await.ok()?);
-    if view.reasons.is_empty() {
-        return None;
-    }
-    let status = admin.raft_status(addr).await.ok()?;
-    let sick = status
-        .replicas
-        .iter()
-        .find(|one| one.name != process && view.reasons.contains_key(&one.node_id))?;
-    (named(&status, process)?.voter && spare_healthy_voters(&status, &[view]) <= Some(0))
-        .then(|| sick.name.clone())
 }
 
 /// Whether the leader of a set knows that the replica may lead again. It asks the others from time to time, and `rebalance`

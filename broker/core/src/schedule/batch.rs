@@ -31,8 +31,8 @@ pub struct TimerBatch {
     pub messages: Vec<NewMessage>,
     /// Timers whose message cannot be read now.
     pub unreadable: Vec<TimerKey>,
-    /// The read of one of them hangs.
-    pub has_hang: bool,
+    /// The reads of these unreadable timers hang.
+    pub hanging: Vec<TimerKey>,
 }
 
 impl TimerBatch {
@@ -63,7 +63,7 @@ pub fn read_batch(
             DueMessage::Unreadable => batch.unreadable.push(key),
             DueMessage::Hangs => {
                 batch.unreadable.push(key);
-                batch.has_hang = true;
+                batch.hanging.push(key);
             }
         }
     }

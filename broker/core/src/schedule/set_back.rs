@@ -39,29 +39,35 @@ async fn hasten(timers: &Timers, step: ClockStep) {
     let (mut left, mut count) = (VecDeque::from(keys), 0);
     while !left.is_empty() && timers.leads_in(step.term) {
         let some: Vec<_> = left.drain(..left.len().min(MAX_BATCH)).collect();
-        let (done, rest) = match hasten_some(timers, some.clone(), step).await {
+        let (done, rest, hanging) = match hasten_some(timers, some.clone(), step).await {
             Some(outcome) => outcome,
             None => {
                 tokio::time::sleep(PAUSE).await;
-                (0, some)
+                (0, some, Vec::new())
             }
         };
         count += done;
         rest.into_iter().rev().for_each(|key| left.push_front(key));
+        if done == 0 && !hanging.is_empty() {
+            tokio::time::sleep(PAUSE).await;
+        }
+        left.extend(hanging);
     }
     tracing::warn!(
         seconds = step.by_ms / 1_000,
         messages = count,
+        not_examined = left.len(),
         "the time of the set was set back: the delays of these messages were corrected"
     );
 }
 
-/// Corrects as many timers as fit into one proposal. Gives back their number and the timers that did not fit. `None`: it failed.
+/// Corrects as many timers as fit into one proposal. Returns their number, the timers that did not fit, and those whose reads
+/// hang. `None`: it failed.
 async fn hasten_some(
     timers: &Timers,
     keys: Vec<TimerKey>,
     step: ClockStep,
-) -> Option<(usize, Vec<TimerKey>)> {
+) -> Option<(usize, Vec<TimerKey>, Vec<TimerKey>)> {
     let mut claims = timers.claims.lock().await;
     if !claims.enter(step.term) {
         return None;
@@ -77,18 +83,19 @@ async fn hasten_some(
         })
     };
     let _no_deletion = timers.set.deletion_lock.hold().await;
-    let batch = blocking(read).await.filter(|batch| !batch.has_hang)?;
+    let mut batch = blocking(read).await?;
+    let hanging = std::mem::take(&mut batch.hanging);
     let seen = batch.keys.len() + batch.unreadable.len();
     let rest = pending.split_off(seen.min(pending.len()));
     if batch.keys.is_empty() {
-        return Some((0, rest));
+        return Some((0, rest, hanging));
     }
     let (keys, proposal) = batch.proposal(&timers.set, step.term);
     match timers.set.proposed(proposal).await {
-        Some(Ok(_)) => Some((keys.len(), rest)),
+        Some(Ok(_)) => Some((keys.len(), rest, hanging)),
         Some(Err(ProposeError::Unknown)) | None => {
             claims.add_unknown(keys);
-            Some((0, rest))
+            Some((0, rest, hanging))
         }
         Some(Err(error)) => {
             tracing::debug!(%error, "delays were not set back, trying again");

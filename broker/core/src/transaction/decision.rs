@@ -5,6 +5,8 @@ use crate::access::Rights;
 /// A producer's decision about its half message.
 #[derive(Clone)]
 pub struct TransactionEnd {
+    /// The check immunity time is compared with this moment, so a wait for the disk makes no end late.
+    pub arrived: std::time::Instant,
     /// False: roll it back.
     pub commit: bool,
     pub producer_group: String,

@@ -63,7 +63,9 @@ impl Transactions {
         }
         let shared = self.clone();
         let work = move |(end, done): (TransactionEnd, F)| {
-            let position = find::position(&shared.set, &end);
+            let Ok(position) = find::position(&shared.set, &end) else {
+                return shared.end_after_hang(end, done);
+            };
             // The decision delays deletions, and other ends wait behind those. So the half message is brought into memory first.
             if let Some(Err(error)) = position.map(|position| shared.set.timed_record_at(position))
                 && is_hang(&error)
@@ -84,8 +86,7 @@ impl Transactions {
         end: TransactionEnd,
         done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
-        let permit = self.hanging_ends.clone().try_acquire_owned().ok();
-        let Some(permit) = permit.filter(|_| self.set.replica.role().serving) else {
+        let Ok(permit) = self.hanging_ends.clone().try_acquire_owned() else {
             return done(Err(Refusal::new(
                 Reason::Busy,
                 "[OVERLOAD]too many reads from disk",
@@ -96,6 +97,9 @@ impl Transactions {
         self.set.runtime.spawn(boxed(async move {
             tokio::time::sleep(AFTER_HANG).await;
             drop(permit);
+            if !shared.set.replica.role().serving {
+                return done(Err(Failure::NotMaster));
+            }
             shared.find_and_decide(end, Instant::now() + ATTEMPT, done);
         }));
     }
@@ -232,7 +236,7 @@ fn outcome(
     let read = set.replica.read_record_at(position);
     let bytes = read.map_err(|e| missing(&e))?;
     let record = StoredRecord::parse(&bytes).map_err(|e| missing(&e))?;
-    if !end.from_check && is_late(set, &record, pending) {
+    if !end.from_check && is_late(set, &record, pending, end.arrived) {
         let remark = "its check immunity time is over, the transaction ends by a check";
         return Err(Refusal::new(Reason::IllegalOperation, remark));
     }
@@ -271,7 +275,12 @@ fn names_another(end: &TransactionEnd, record: &StoredRecord<'_>) -> bool {
 
 /// Whether a half message with a check immunity time is older than that, and than `transactionTimeOut`. Then its producer has been
 /// asked, or will be, and an end that answers no check may be older than its answer. Measured by the set's clock.
-fn is_late(set: &BrokerSet, record: &StoredRecord<'_>, pending: &PendingTransaction) -> bool {
+fn is_late(
+    set: &BrokerSet,
+    record: &StoredRecord<'_>,
+    pending: &PendingTransaction,
+    arrived: Instant,
+) -> bool {
     let Some(seconds) = record
         .property(prop::CHECK_IMMUNITY_TIME_IN_SECONDS)
         .filter(|s| !s.is_empty())
@@ -280,7 +289,8 @@ fn is_late(set: &BrokerSet, record: &StoredRecord<'_>, pending: &PendingTransact
     };
     let immune = seconds.parse::<i64>().unwrap_or(0).saturating_mul(1000);
     let limit = immune.max(set.config().transaction_timeout_ms as i64);
-    set.now_ms().saturating_sub(pending.since_ms) > limit
+    let arrived_ms = set.now_ms() - arrived.elapsed().as_millis() as i64;
+    arrived_ms.saturating_sub(pending.since_ms) > limit
 }
 
 /// The message that a commit stores.

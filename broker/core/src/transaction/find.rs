@@ -11,28 +11,34 @@ use raftmq_store::StoreError;
 use super::TransactionEnd;
 use crate::names;
 use crate::set::BrokerSet;
+use crate::set::read::timed_reads::is_hang;
 
 /// Copies of one half message that are read, the newest first. It is written again whenever the copy before is deleted.
 const MAX_COPIES: usize = 64;
 
 /// The position of the half message that an end is for. It has another one than the producer knows when it was moved. May read the
 /// disk. None: the transaction is not pending.
-pub fn position(set: &BrokerSet, end: &TransactionEnd) -> Option<i64> {
+///
+/// # Errors
+/// A read hangs.
+pub fn position(set: &BrokerSet, end: &TransactionEnd) -> Result<Option<i64>, StoreError> {
     let known = end.position;
     if !matches!(set.state().transaction(known), Ok(None)) {
-        return Some(known);
+        return Ok(Some(known));
     }
     let id = &end.unique_id;
     // A check names the position of the copy that it has read.
-    let checked = end.from_check.then(|| set.timed_record_at(known));
-    let checked = checked.and_then(Result::ok).unwrap_or_default();
+    let checked = match end.from_check.then(|| set.timed_record_at(known)) {
+        Some(Err(error)) if is_hang(&error) => return Err(error),
+        read => read.and_then(Result::ok).unwrap_or_default(),
+    };
     let original = StoredRecord::parse(&checked).map_or(known, |copy| original_position(&copy));
     let is_its_copy = |record: &StoredRecord<'_>| is_copy_of(record, original);
     match pending(set, id, &end.producer_group, is_its_copy) {
-        Ok(found) => found,
+        Ok(found) => Ok(found),
         Err(e) => {
             tracing::error!(id = %id, error = %e, "the key index cannot be searched for a half message");
-            None
+            Ok(None)
         }
     }
 }

@@ -186,7 +186,10 @@ pub fn halves(set: &BrokerSet, asked: &AskHalves) -> Result<Vec<HalfRow>, Failur
         let Some((base, target)) = waiting(set, one.position)? else {
             continue;
         };
-        let bytes = set.timed_record_at(one.position).unwrap_or_default();
+        let bytes = match set.timed_record_at(one.position) {
+            Err(error) if is_hang(&error) => return Err(error.into()),
+            read => read.unwrap_or_default(),
+        };
         rows.extend(StoredRecord::parse(&bytes).map(|record| HalfRow {
             producer_group: record.property(prop::PGROUP).map(str::to_owned),
             base,
