@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use super::load::BUSY;
+
 /// A link remembers so many probes.
 pub const WINDOW: u32 = 20;
 /// The best round trip counts for so long.
@@ -64,27 +66,32 @@ impl Links {
 pub struct Probes {
     /// A bit for each bad probe. The newest is the lowest.
     bad: u32,
+    /// The same for those with a delay above [`BUSY`]. They stand out while all machines are a little slow.
+    very_bad: u32,
     best: Option<(Duration, Instant)>,
     unanswered_since: Option<Instant>,
-    is_delayed: bool,
+    /// The longest delay of the running probe that exceeds its tolerance.
+    delay: Duration,
     pub has_failed: bool,
 }
 
 impl Probes {
-    /// Makes the running probe bad, whatever its round trip is.
-    pub fn note_delay(&mut self) {
-        self.is_delayed = true;
+    /// Makes the running probe bad if this delay exceeds its tolerance.
+    pub fn note_delay(&mut self, delay: Duration, tolerance: Duration) {
+        if delay > tolerance {
+            self.delay = self.delay.max(delay);
+        }
     }
 
     pub fn note_attempt(&mut self, now: Instant) {
-        self.is_delayed = false;
+        self.delay = Duration::ZERO;
         self.unanswered_since.get_or_insert(now);
     }
 
     /// Failures in a row count once when they are over, so a machine is not sick after a restart or a partition.
     pub fn note_failure(&mut self) {
         if !std::mem::replace(&mut self.has_failed, true) {
-            self.push(true);
+            self.push(Duration::MAX);
         }
     }
 
@@ -97,12 +104,19 @@ impl Probes {
             .best
             .filter(|(best, at)| *best < round_trip && now < *at + BEST_KEPT);
         let (best, _) = *self.best.insert(kept.unwrap_or((round_trip, now)));
-        self.push(self.is_delayed || round_trip > best * 2 + tolerance);
+        self.note_delay(round_trip.saturating_sub(best * 2), tolerance);
+        self.push(self.delay);
         (self.unanswered_since, self.has_failed) = (None, false);
     }
 
-    fn push(&mut self, is_bad: bool) {
-        self.bad = (self.bad << 1 | u32::from(is_bad)) & ((1 << WINDOW) - 1);
+    fn push(&mut self, delay: Duration) {
+        for (bits, limit) in [(&mut self.bad, Duration::ZERO), (&mut self.very_bad, BUSY)] {
+            *bits = (*bits << 1 | u32::from(delay > limit)) & ((1 << WINDOW) - 1);
+        }
+    }
+
+    pub fn very_bad(&self) -> u32 {
+        self.very_bad.count_ones()
     }
 
     /// Returns the bad probes among the last [`WINDOW`].
@@ -156,14 +170,12 @@ mod tests {
     #[test]
     fn a_late_start_counts_at_any_tolerance() {
         let (mut probes, now) = (Probes::default(), Instant::now());
-        for is_late in [true, false, true] {
+        for late_ms in [90, 20, 300] {
             probes.note_attempt(now);
-            if is_late {
-                probes.note_delay();
-            }
+            probes.note_delay(Duration::from_millis(late_ms), Duration::from_millis(30));
             probes.note_response(Duration::from_millis(1), Duration::from_secs(1), now);
         }
-        assert_eq!(probes.bad(now), 2);
+        assert_eq!((probes.bad(now), probes.very_bad()), (2, 1));
     }
 
     #[test]

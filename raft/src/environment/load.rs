@@ -9,7 +9,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// The delay that a probe may have on an idle machine.
 const IDLE: Duration = Duration::from_millis(30);
 /// The same under load. It is below the 200 ms after which TCP resends a lost packet.
-const BUSY: Duration = Duration::from_millis(180);
+pub const BUSY: Duration = Duration::from_millis(180);
 const BUSY_CPUS: f64 = 0.3;
 const BUSY_BYTES_PER_SECOND: f64 = 1e6;
 /// The same while the traffic may fill a link. A machine that loses many packets cannot keep up such a rate.

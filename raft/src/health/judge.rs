@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use raftmq_proto::raft::{HealthReport, Symptom};
+use raftmq_proto::raft::{HealthReport, LinkReport, Symptom};
 
 /// The fresh reports of the voters, by node id. An older binary and a silent voter have none.
 pub type Reports = BTreeMap<u64, HealthReport>;
@@ -44,19 +44,29 @@ fn symptom(reports: &Reports, suspect: u64, threshold: Threshold) -> Option<Symp
     if own.symptom() != Symptom::None {
         return Some(own.symptom());
     }
-    let one_way = |from: u64, to: u64| {
-        let link = reports[&from].links.iter().find(|link| link.node_id == to);
-        link.map_or(0, |link| if link.is_down { DOWN } else { link.bad_probes })
+    let stands_out = |count: fn(&LinkReport) -> u32| {
+        let one_way = |from: u64, to: u64| {
+            let link = reports[&from].links.iter().find(|link| link.node_id == to);
+            link.map_or(0, |link| if link.is_down { DOWN } else { count(link) })
+        };
+        let link = |a, b| one_way(a, b).max(one_way(b, a));
+        let between_peers =
+            peers().flat_map(|a| peers().filter(move |b| a < *b).map(move |b| link(a, b)));
+        // With one peer, nobody can say which end of the link is at fault.
+        between_peers.max().is_some_and(|worst| {
+            let limit = threshold.bad.max(worst.saturating_mul(threshold.times));
+            peers().all(|peer| link(suspect, peer) >= limit)
+        })
     };
-    let link = |a, b| one_way(a, b).max(one_way(b, a));
-    let between_peers =
-        peers().flat_map(|a| peers().filter(move |b| a < *b).map(move |b| link(a, b)));
-    // With one peer, nobody can say which end of the link is at fault.
-    let limit = threshold
-        .bad
-        .max(between_peers.max()?.saturating_mul(threshold.times));
+    // A report from an older binary has only one count.
+    let has_both = reports
+        .values()
+        .flat_map(|report| &report.links)
+        .all(|link| link.very_bad_probes.is_some());
+    let is_worst =
+        stands_out(|link| link.bad_probes) || has_both && stands_out(LinkReport::very_bad_probes);
     let is_excused = own.is_catching_up && threshold.excuses_catch_up;
-    (!is_excused && peers().all(|peer| link(suspect, peer) >= limit)).then_some(Symptom::BadLinks)
+    (is_worst && !is_excused).then_some(Symptom::BadLinks)
 }
 
 /// Whether a voter would be found sick now, and is not merely waiting for its recovery.
@@ -163,15 +173,14 @@ impl Judge {
 
 #[cfg(test)]
 mod tests {
-    use raftmq_proto::raft::LinkReport;
-
     use super::*;
 
     /// `1>2:9` are nine bad probes from 1 to 2, with 20 the link is down, and a single one has just failed.
-    /// `1:disk` hangs, `1:new` catches up, and `1:old` reports nothing.
+    /// `1:disk` hangs, `1:new` catches up, and `1:old` reports nothing. With `/7`, seven probes are very bad.
     fn reports(text: &str) -> Reports {
         let mut all = Reports::from_iter((1..=3).map(|id| (id, HealthReport::default())));
         for word in text.split_whitespace() {
+            let (word, very_bad) = word.split_once('/').unwrap_or((word, ""));
             let (id, rest) = (word[..1].parse().unwrap(), &word[2..]);
             let report = all.get_mut(&id).unwrap();
             match rest {
@@ -183,6 +192,7 @@ mod tests {
                     bad_probes: rest[2..].parse().unwrap(),
                     is_down: rest.ends_with("20"),
                     has_failed: rest.ends_with(":1"),
+                    very_bad_probes: very_bad.parse().ok(),
                 }),
             }
         }
@@ -199,6 +209,9 @@ mod tests {
             ("2>1:6 3>1:20", None),
             ("1>2:20 2>1:20", None),
             ("2>1:11 3>1:11 3>2:3", None),
+            ("2>1:15/9 3>1:15/8 3>2:9/1", Some(1)),
+            ("2>1:15/9 3>1:15/8 3>2:9/3", None),
+            ("1>2:15/9 1>3:15/8 3>2:15", None),
             ("1>2:20 2>3:20 3>1:20", None),
             ("2>1:20 3>1:20 1:new", None),
             ("2>1:20 3>1:20 1:old", None),

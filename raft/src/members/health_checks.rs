@@ -93,9 +93,9 @@ async fn probe_link(shared: &Shared, addr: &str, nth: u32) {
         }
         link.probes.lock().note_attempt(began);
         // A late start shows a stall of this process, even while traffic would excuse a slow round trip.
-        if began > due + load.timer_tolerance() {
-            link.probes.lock().note_delay();
-        }
+        link.probes
+            .lock()
+            .note_delay(began.saturating_duration_since(due), load.timer_tolerance());
         client = probe(shared, addr, &link, client).await.ok();
         if client.is_none() {
             link.probes.lock().note_failure();
@@ -123,12 +123,13 @@ async fn probe(
     let tolerance = peer_tolerance.max(shared.environment.process.load.tolerance());
     // TCP hides most losses within a large message, but it resends a single small packet only after a timeout.
     let small = client.probe(ProbeRequest::default());
-    if !matches!(
-        timeout((now - sent) * 2 + tolerance, small).await,
-        Ok(Ok(_))
-    ) {
-        link.probes.lock().note_delay();
-    }
+    let usual = (now - sent) * 2;
+    let delay = match timeout(usual + tolerance.max(load::BUSY), small).await {
+        Ok(Ok(_)) => clock::since(now).saturating_sub(usual),
+        Ok(Err(status)) if status.code() == Code::Unimplemented => Duration::ZERO,
+        _ => Duration::MAX,
+    };
+    link.probes.lock().note_delay(delay, tolerance);
     link.probes.lock().note_response(now - sent, tolerance, now);
     Ok(client)
 }
@@ -171,9 +172,18 @@ async fn examine(shared: &Shared, raft: &Raft) {
     let health = &shared.eligibility.health;
     let (mut judge, mut logged) = (Judge::default(), None);
     let mut catch_up = CatchUp::new(clock::now());
+    let mut late_rounds = 0_u8;
     loop {
-        sleep(PERIOD).await;
+        let due = clock::now() + PERIOD;
+        sleep_until(due.into()).await;
         let (role, now) = (shared.role.borrow().clone(), clock::now());
+        let tolerance = shared
+            .environment
+            .process
+            .load
+            .timer_tolerance()
+            .max(load::BUSY);
+        late_rounds = late_rounds << 1 | u8::from(now > due + tolerance);
         let has_leader = shared.eligibility.has_heard_leader(SILENT_AFTER)
             || shared.lag.last_led().is_some_and(|ago| ago < SILENT_AFTER);
         let (_, last_index) = shared.eligibility.last_entry().unwrap_or_default();
@@ -188,7 +198,9 @@ async fn examine(shared: &Shared, raft: &Raft) {
             .map(remembered)
             .max()
             .unwrap_or_default();
-        let is_catching_up = copied_at.lock().is_some_and(|at| now < at + remembered);
+        // A process that stalls in most rounds may never catch up, and no copy explains that.
+        let stalls = late_rounds.count_ones() > u8::BITS / 2;
+        let is_catching_up = !stalls && copied_at.lock().is_some_and(|at| now < at + remembered);
         let report = own_report(shared, &role, is_catching_up, now);
         health.set_own_report(report.clone());
         if role.leads() {
@@ -241,6 +253,7 @@ fn own_report(shared: &Shared, role: &Role, is_catching_up: bool, now: Instant) 
             bad_probes,
             is_down,
             has_failed: probes.has_failed,
+            very_bad_probes: Some(probes.very_bad()),
         })
     };
     HealthReport {
