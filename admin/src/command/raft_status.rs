@@ -3,7 +3,9 @@
 use anyhow::bail;
 use raftmq_client::Admin;
 use raftmq_client::admin::health::{self, Level, SetState};
-use raftmq_client::admin::members::{restart_obstacle, witness_restart_obstacle};
+use raftmq_client::admin::members::{
+    needed_sick_voter, restart_obstacle, witness_restart_obstacle,
+};
 use raftmq_remoting::body::{RaftReplica, RaftStatus, RaftWitness};
 
 use crate::brokers;
@@ -46,10 +48,17 @@ enum Restarted {
 pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let ask = async |addr: &str| admin.raft_status(addr).await;
     let columns = Columns::of(args.wide);
-    let obstacle = |set: &RaftStatus| {
+    let obstacle = async |set: &RaftStatus| {
         let why = match args.may_restart? {
-            Restarted::Broker => restart_obstacle(set)?,
-            Restarted::Witness => witness_restart_obstacle(set)?,
+            Restarted::Broker => restart_obstacle(set),
+            Restarted::Witness if set.witness.as_ref().is_none_or(|one| !one.reachable) => {
+                return None;
+            }
+            Restarted::Witness => witness_restart_obstacle(set),
+        };
+        let why = match why {
+            Some(why) => why,
+            None => sick_obstacle(admin, set, args.addr.as_ref()).await?,
         };
         Some(format!("{}: {why}", set.set))
     };
@@ -63,7 +72,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         output::show(&status, |status| {
             render(std::slice::from_ref(status), columns)
         })?;
-        return sets::none_failed(obstacle(&status).as_slice());
+        return sets::none_failed(obstacle(&status).await.as_slice());
     }
     let known = admin.cluster_info().await?;
     // As JSON an empty cluster is an empty array.
@@ -80,8 +89,26 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         }
     }
     output::show(&answered, |answered| render(answered, columns))?;
-    silent.extend(answered.iter().filter_map(obstacle));
+    for set in &answered {
+        silent.extend(obstacle(set).await);
+    }
     sets::none_failed(&silent)
+}
+
+/// A sick replica may itself restart. If `addr` names no replica, any of them may be the one that restarts.
+async fn sick_obstacle(admin: &Admin, set: &RaftStatus, addr: Option<&String>) -> Option<String> {
+    let own = set
+        .replicas
+        .iter()
+        .find(|one| Some(&one.client_addr) == addr);
+    for replica in own.map_or(&set.replicas[..], std::slice::from_ref) {
+        match needed_sick_voter(admin, set, &replica.name).await {
+            Ok(None) => {}
+            Ok(Some(sick)) => return Some(format!("{sick} is sick")),
+            Err(error) => return Some(sets::told(&error)),
+        }
+    }
+    None
 }
 
 /// The name and the role under which a set's witness is shown.

@@ -179,7 +179,7 @@ async fn both_fronts_judge_a_failing_cluster_alike() {
     // Both refuse to drain the last replica that can lead.
     let drain = format!("drainMachine -b {}", machines.addr(1));
     machines
-        .until(&drain, |said| said.contains("leads no set"))
+        .until(&drain, |said| said.contains("would lose its majority"))
         .await;
     let why = "n1 is drained, n2 is unreachable";
     let drain = format!("drainMachine -b {}", machines.addr(0));

@@ -138,7 +138,7 @@ async fn a_hanging_read_of_an_old_queue_entry_holds_only_its_request() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_fsync_hangs_is_named_and_replaced() {
-    let (machines, disk, http) = start(3).await;
+    let (mut machines, disk, http) = start(3).await;
     assert!(get(http, "/healthz?sick=fail").contains("200 OK"));
     disk.hang(machines.process(0), DiskCall::Sync, "/").unwrap();
     until_accepted(&machines.addr(0), send(64 << 10)).await;
@@ -149,6 +149,8 @@ async fn a_leader_whose_fsync_hangs_is_named_and_replaced() {
         })
         .await;
     until_accepted(&machines.addr(1), send(1)).await;
+    // A client with an old route still sends to n0.
+    until_accepted(&machines.addr(0), send(1)).await;
     assert!(get(http, "/healthz?sick=fail").contains("503"));
     assert!(get(http, "/healthz").contains("200 OK"));
     let drain = format!("drainMachine -b {}", machines.addr(2));
@@ -156,6 +158,10 @@ async fn a_leader_whose_fsync_hangs_is_named_and_replaced() {
         .until(&drain, |said| {
             said.contains("a would depend on n0, which is sick")
         })
+        .await;
+    machines.kill(2);
+    machines
+        .until("check", |said| said.contains("FAIL  "))
         .await;
 }
 
@@ -179,7 +185,12 @@ async fn a_commit_whose_half_message_hangs_reaches_the_next_leader() {
     let sent = client.invoke(&addr, half, PATIENCE).await.unwrap();
     let [id, offset] = ["msgId", "queueOffset"].map(|key| sent.ext.get(key).unwrap());
     let (_, position) = raftmq_remoting::message::parse_offset_msg_id(id).unwrap();
-    hang_old_messages(&machines, &disk).await;
+    // The hang begins afterwards, because a follower that lags would meet it first.
+    for _ in 0..23 {
+        until_accepted(&addr, send(3 << 20)).await;
+    }
+    disk.hang(machines.process(0), DiskCall::Read, "commitlog")
+        .unwrap();
     let fields = format!(
         "producerGroup=P tranStateTableOffset={offset} commitLogOffset={position} commitOrRollback=8 msgId=AB"
     );
@@ -187,6 +198,10 @@ async fn a_commit_whose_half_message_hangs_reaches_the_next_leader() {
     client.oneway(&addr, commit).await.unwrap();
     until_accepted(&machines.addr(1), pull_first("U")).await;
     assert!(disk.has_hung());
+    let gate = format!("raftStatus --may-restart broker -a {}", machines.addr(1));
+    machines
+        .until(&gate, |said| said.contains("a: n0 is sick"))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,7 +10,7 @@
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
@@ -89,12 +89,16 @@ impl Forwarder {
         self.client = RemotingClient::through(ClientOptions::default(), None, connector);
     }
 
+    fn addr_of<'a>(&self, member: &'a Member) -> &'a str {
+        match self.has_secret {
+            true => &member.peer_addr,
+            false => &member.client_addr,
+        }
+    }
+
     /// The connection to the leader. None: there is none yet, and this has started to connect.
     fn channel(&self, door: &Arc<Door>, master: &Member) -> Option<Channel> {
-        let addr = match self.has_secret {
-            true => &master.peer_addr,
-            false => &master.client_addr,
-        };
+        let addr = self.addr_of(master);
         if let Some(current) = self.current.load().as_deref()
             && current.0 == *addr
             && !current.1.is_closed()
@@ -189,6 +193,9 @@ pub fn reaches_leader(door: &Arc<Door>) -> bool {
 
 /// Starts a request again as soon as a leader can be reached. Refuses it when that takes too long.
 pub fn wait_for_leader(door: &Arc<Door>, call: Call) {
+    if has_unknown_successor(door, &call) {
+        return refuse_without_leader(door, call, NO_LEADER);
+    }
     let room = &door.waiting_room;
     let until = room.time_limit(call.arrived, call.deadline);
     // A waiting request must not keep the services of a stopped broker alive.
@@ -207,8 +214,16 @@ pub fn wait_for_leader(door: &Arc<Door>, call: Call) {
     });
 }
 
+/// Refuses a request that has had no effect, unless another voter may lead unknown to this one.
 /// Also disconnects a client of the external port, because this replica may be cut off from a set that has a leader.
-pub(super) fn refuse_without_leader(door: &Door, call: Call, remark: &'static str) {
+pub(super) fn refuse_without_leader(door: &Arc<Door>, call: Call, remark: &'static str) {
+    if has_unknown_successor(door, &call) {
+        return drop(
+            door.set
+                .runtime
+                .spawn(boxed(offer_to_voters(door.clone(), call))),
+        );
+    }
     let channel = call.channel().clone();
     call.refuse(remark);
     if door.is_external(&channel) && !door.set.replica.hears_leader() {
@@ -248,6 +263,20 @@ fn pass_on(door: &Arc<Door>, call: Call, leader: &Member, term: u64) {
     let Some(channel) = door.forwarder.channel(door, leader) else {
         return wait_for_leader(door, call);
     };
+    let cmd = forwarded(door, &call, term, left);
+    door.set.stats.forwarded.increment(1);
+    if call.is_oneway() {
+        channel.oneway(cmd);
+        return;
+    }
+    let door = door.clone();
+    channel.invoke_with(cmd, left + WAY_BACK, move |result| {
+        answered(&door, call, result)
+    });
+}
+
+/// Returns the request with the fields of a hop.
+fn forwarded(door: &Door, call: &Call, term: u64, left: Duration) -> RemotingCommand {
     let mut cmd = call.cmd.clone();
     // Most sends with a home set come this way, and the binary header is cheaper than JSON. It cannot carry empty fields.
     if call.home != Home::Open && cmd.ext.iter().all(|(_, value)| !value.is_empty()) {
@@ -272,15 +301,45 @@ fn pass_on(door: &Arc<Door>, call: Call, leader: &Member, term: u64) {
         Home::Asked => cmd.ext.set(hop::HOME, hop::ASKED_SET),
         Home::Other(set) => cmd.ext.set(hop::HOME, &**set),
     }
-    door.set.stats.forwarded.increment(1);
-    if call.is_oneway() {
-        channel.oneway(cmd);
-        return;
+    cmd
+}
+
+/// A deposed leader whose disk hangs cannot store the next term, so it never learns who leads.
+fn has_unknown_successor(door: &Door, call: &Call) -> bool {
+    let (replica, role) = (&door.set.replica, door.set.replica.role());
+    let may_forward =
+        call.hop_term.is_none() && (door.forwarder.has_secret || !door.access.authenticates());
+    may_forward
+        && role.leads()
+        && role.voters.len() > 1
+        && !replica.is_serving()
+        && replica.has_hanging_disk()
+}
+
+/// Offers a request to the other voters in turn. All but the leader refuse it without an effect.
+async fn offer_to_voters(door: Arc<Door>, call: Call) {
+    let (role, forwarder) = (door.set.replica.role(), &door.forwarder);
+    let until = door.waiting_room.time_limit(Instant::now(), call.deadline);
+    let mut voters = role.members.to_vec();
+    voters.retain(|one| one.node_id != role.me.node_id && role.voters.contains(&one.node_id));
+    while Instant::now() < until {
+        for voter in &voters {
+            let connected = forwarder.client.channel(forwarder.addr_of(voter));
+            let Ok(Ok(channel)) = tokio::time::timeout(RECONNECT_PAUSE, connected).await else {
+                continue;
+            };
+            let mut cmd = forwarded(&door, &call, role.term, call.left());
+            // A one-way request needs a response here, too.
+            cmd.flag = 0;
+            match channel.invoke(cmd, call.left() + WAY_BACK).await {
+                Ok(response) if response.ext.contains(hop::REFUSED) => {}
+                Err(error) if error.surely_not_sent() => {}
+                result => return answered(&door, call, result),
+            }
+        }
+        tokio::time::sleep(RECONNECT_PAUSE).await;
     }
-    let door = door.clone();
-    channel.invoke_with(cmd, left + WAY_BACK, move |result| {
-        answered(&door, call, result)
-    });
+    call.refuse(NO_LEADER);
 }
 
 fn answered(door: &Arc<Door>, mut call: Call, result: Result<RemotingCommand, RemotingError>) {

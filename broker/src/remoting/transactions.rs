@@ -43,10 +43,15 @@ pub fn end(door: &Arc<Door>, mut call: Call) {
     };
     let (shared, deadline) = (door.clone(), call.deadline);
     door.transactions.end(end, deadline, move |ended| {
-        // The end has waited for a hanging read until the leader changed. Its producer does not send it again.
-        if matches!(ended, Err(Failure::NotMaster)) {
-            call.deadline = Instant::now() + (deadline - call.arrived);
-            call.hop_term = None;
+        // The leader has changed while the end waited for the disk. Its producer does not send it again, so it gets new time.
+        if matches!(ended, Err(Failure::NotMaster | Failure::Nobody(_)))
+            && call.is_oneway()
+            && call.restarts == 0
+        {
+            let now = Instant::now();
+            (call.deadline, call.arrived) = (now + (deadline - call.arrived), now);
+            (call.hop_term, call.restarts) = (None, 1);
+            return shared.failed(call, Failure::NotMaster);
         }
         shared.finish(call, ended);
     });

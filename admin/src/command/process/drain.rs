@@ -4,7 +4,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use raftmq_client::Admin;
-use raftmq_client::admin::members::{drain_refusal, named, needed_sick_voter, sets_of_process};
+use raftmq_client::admin::members::{
+    Quorum, drain_refusal, named, needed_sick_voter, sets_of_process,
+};
 use raftmq_remoting::body::{ProcessStatus, ReplicaOfProcess};
 
 use super::add_set::process_at;
@@ -15,6 +17,7 @@ use crate::sets::{BrokerSet, told};
 
 /// Longest time until the leaders know that a process may lead again.
 const HEARS_OF_IT: Duration = Duration::from_secs(10);
+const HEARS_PEERS: Duration = Duration::from_secs(2);
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -72,25 +75,37 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         }
     }
     for replica in running.iter().filter(|_| !args.undo) {
-        let sick = async {
-            let status = admin.raft_status(&replica.client_addr).await?;
-            needed_sick_voter(admin, &status, &process.name).await
-        };
-        let sick = sick.await.with_context(|| {
-            format!(
-                "{} leads no set. Do not stop it yet: the health of its peers in {} is unknown",
-                process.name, replica.set
-            )
-        })?;
-        if let Some(sick) = sick {
-            bail!(
-                "{} leads no set. Do not stop it yet: {} would depend on {sick}, which is sick",
-                process.name,
-                replica.set
-            );
-        }
+        check_peers(admin, &process.name, replica)
+            .await
+            .with_context(|| format!("{} leads no set. Do not stop it yet", process.name))?;
     }
     output::print(&last_line(&process, args))
+}
+
+/// Fails if a set needs this process because a peer is sick or down, or if that is unknown.
+async fn check_peers(admin: &Admin, name: &str, replica: &ReplicaOfProcess) -> anyhow::Result<()> {
+    let set = &replica.set;
+    // A new leader may not have heard every voter yet.
+    let until = Instant::now() + HEARS_PEERS;
+    loop {
+        let status = admin.raft_status(&replica.client_addr).await?;
+        if let Some(sick) = needed_sick_voter(admin, &status, name).await? {
+            bail!("{set} would depend on {sick}, which is sick");
+        }
+        let quorum = Quorum::of(&status, None);
+        let counts = named(&status, name).is_some_and(|own| own.voter && own.reachable);
+        if !counts || quorum.reachable == quorum.voters || quorum.spare() > Some(0) {
+            return Ok(());
+        }
+        if Instant::now() >= until {
+            bail!(
+                "{set} would lose its majority, because only {} of {} voters are reachable",
+                quorum.reachable,
+                quorum.voters
+            );
+        }
+        tokio::time::sleep(HEARS_PEERS / 10).await;
+    }
 }
 
 /// Whether the leader of a set knows that the replica may lead again. It asks the others from time to time, and `rebalance`
