@@ -17,6 +17,7 @@ mod elsewhere;
 mod java_text;
 mod lag;
 mod output;
+mod password;
 mod progress;
 mod sets;
 mod spelling;
@@ -30,23 +31,27 @@ use std::time::Duration;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser};
-use raftmq_client::Admin;
+use raftmq_client::{Admin, ClientConfig, Profile};
 
 use command::Command;
 
-/// The name server without an option and a variable.
-const DEFAULT_NAMESRV: &str = "127.0.0.1:9876";
+const ENVIRONMENT: &str = "Environment:
+  RAFTMQ_CREDENTIALS  A profile, such as the admin.yml of initSecurity: accessKey, secretKey, namesrvAddr and caFile
+  RAFTMQ_TLS          true, false or the file of a CA; it overrides the profile, as NAMESRV_ADDR does";
 
 /// Pause of `--watch` without a number, seconds.
 const DEFAULT_PAUSE: &str = "2";
 
 /// Manages RaftMQ clusters.
 #[derive(Parser)]
-#[command(name = "mqadmin", version = raftmq_remoting::program_version!())]
+#[command(name = "mqadmin", version = raftmq_remoting::program_version!(), after_help = ENVIRONMENT)]
 struct Cli {
     /// Name servers, host:port separated by ';' [default: $NAMESRV_ADDR, else 127.0.0.1:9876]
     #[arg(short = 'n', long = "namesrvAddr", value_name = "ADDR", global = true)]
     namesrv: Option<String>,
+    /// Acts as this user, with a password from a prompt or the standard input; it stands before the command
+    #[arg(long, value_name = "USER")]
+    login: Option<String>,
     /// Prints one line of JSON for each result
     #[arg(long, global = true)]
     json: bool,
@@ -76,12 +81,7 @@ async fn main() -> ExitCode {
         }
         e.exit()
     });
-    let namesrv = cli
-        .namesrv
-        .or_else(|| std::env::var("NAMESRV_ADDR").ok())
-        .filter(|addr| !addr.is_empty())
-        .unwrap_or_else(|| DEFAULT_NAMESRV.to_owned());
-    let admin = Admin::new(namesrv).unwrap_or_else(|e| {
+    let admin = admin(&cli).unwrap_or_else(|e| {
         Cli::command()
             .error(ErrorKind::ValueValidation, e.to_string())
             .exit()
@@ -90,7 +90,10 @@ async fn main() -> ExitCode {
         output::as_json();
     }
     let pause = cli.watch.or(cli.command.usual_pause());
-    let round = async || command::run(&admin, &cli.command).await;
+    let round = async || match command::run(&admin, &cli.command).await {
+        Err(error) => Err(with_remedy(&admin, error).await),
+        status => status,
+    };
     let tell = |e: &anyhow::Error| {
         let hint = e.downcast_ref();
         let hint = hint.and_then(|e| brokers::no_name_server(&admin, e));
@@ -104,6 +107,33 @@ async fn main() -> ExitCode {
             tell(&e);
             ExitCode::FAILURE
         }
+    }
+}
+
+fn admin(cli: &Cli) -> anyhow::Result<Admin> {
+    // The environment may already name the files that this command creates.
+    if matches!(cli.command, Command::InitSecurity(_)) {
+        return Ok(Admin::with_config(ClientConfig::new("127.0.0.1:9876"))?);
+    }
+    let mut profile = Profile::of_tool()?;
+    if let Some(user) = &cli.login {
+        profile.user = Some((
+            user.clone(),
+            password::read(&format!("Password of {user}"))?,
+        ));
+    }
+    let namesrv = cli.namesrv.clone().filter(|addrs| !addrs.is_empty());
+    Ok(Admin::with_profile(
+        &profile,
+        namesrv.unwrap_or_else(|| profile.default_name_servers()),
+    )?)
+}
+
+async fn with_remedy(admin: &Admin, error: anyhow::Error) -> anyhow::Error {
+    let text = format!("{error:#}");
+    match admin.refusal(&text).await {
+        Some(remedy) => anyhow::anyhow!("{text}\nRefused: {remedy}"),
+        None => error,
     }
 }
 

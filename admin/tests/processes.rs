@@ -36,6 +36,8 @@ mod replaced_sets;
 mod role_changes;
 #[path = "processes/second_site.rs"]
 mod second_site;
+#[path = "processes/security_dir.rs"]
+mod security_dir;
 #[path = "processes/standby_faults.rs"]
 mod standby_faults;
 #[path = "processes/topic_updates.rs"]

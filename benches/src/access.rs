@@ -1,9 +1,9 @@
 //! The user and the TLS settings of a load tool, which are those of `mqadmin`, and what to set when a server refuses them.
 
-use std::io::ErrorKind;
 use std::time::Duration;
 
-use raftmq_client::{Admin, ClientConfig, ClientError, ClientTls};
+use raftmq_client::refusal::tls_refusal;
+use raftmq_client::{Admin, ClientConfig, ClientError};
 use raftmq_proto::rocketmq::Code;
 use raftmq_remoting::{ClientOptions, RemotingCommand, request_code, response_code};
 use raftmq_testbed::access::ClientAccess;
@@ -13,7 +13,6 @@ use tokio::time::timeout;
 /// Limit of each request that looks for the reason of a failure.
 const PATIENCE: Duration = Duration::from_secs(5);
 const SET_USER: &str = "set RAFTMQ_CREDENTIALS to a file with a valid accessKey and secretKey";
-const SET_TLS: &str = "set RAFTMQ_TLS to true, or to the file of your CA";
 
 /// For the end of `--help`.
 pub const HELP: &str = "Users and TLS work as in mqadmin: RAFTMQ_CREDENTIALS (else $ROCKETMQ_HOME/conf/tools.yml), RAFTMQ_TLS, \
@@ -62,7 +61,7 @@ pub async fn remoting_refusal(access: &ClientAccess, addr: &str) -> Option<Strin
             Some(user_refusal(addr, &response.remark.unwrap_or_default()))
         }
         Ok(_) => None,
-        Err(_) => tls_refusal(access, addr).await,
+        Err(_) => tls_refusal(access.tls.as_ref(), addr).await,
     }
 }
 
@@ -76,7 +75,7 @@ pub async fn grpc_refusal(access: &ClientAccess, addr: &str) -> Option<String> {
     match failure.code {
         Some(Code::Unauthorized) => Some(user_refusal(addr, &failure.why)),
         Some(_) => None,
-        None => tls_refusal(access, addr).await,
+        None => tls_refusal(access.tls.as_ref(), addr).await,
     }
 }
 
@@ -85,25 +84,4 @@ fn user_refusal(addr: &str, remark: &str) -> String {
         "{addr} refuses the user ({}): {SET_USER}",
         remark.escape_debug()
     )
-}
-
-/// A server closes a connection without a reason, so a handshake has to show whether TLS is one. It carries no request.
-async fn tls_refusal(access: &ClientAccess, addr: &str) -> Option<String> {
-    let tls = access
-        .tls
-        .clone()
-        .or_else(|| ClientTls::new(None, None).ok())?;
-    match (
-        timeout(PATIENCE, tls.connect(addr)).await.ok()?,
-        &access.tls,
-    ) {
-        (Ok(_), None) => Some(format!("{addr} requires TLS: {SET_TLS}")),
-        (Ok(_), Some(_)) => Some(format!(
-            "{addr} closes the TLS connection: if it requires a client certificate, set RAFTMQ_TLS_CERTIFICATE and RAFTMQ_TLS_KEY"
-        )),
-        (Err(error), Some(_)) if error.kind() != ErrorKind::ConnectionRefused => Some(format!(
-            "no TLS connection to {addr} ({error}): check RAFTMQ_TLS"
-        )),
-        (Err(_), _) => None,
-    }
 }

@@ -1,6 +1,7 @@
 //! `mqbroker`: the command line around [`raftmq_broker`].
 
 mod proxy;
+mod security_dir;
 mod standalone;
 mod witness;
 
@@ -12,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::Parser;
-use raftmq_broker::config::{IMPORTANT, Notes};
+use raftmq_broker::config::{IMPORTANT, Notes, Said};
 use raftmq_broker::node::cluster::{self, ClusterLine};
 use raftmq_broker::node::{
     BLOCKING_THREADS, Node, NodeSettings, SetSettings, Start, first_start, rejoin, second_site,
@@ -90,8 +91,17 @@ struct Args {
     own: Option<String>,
 
     /// Reads the replicas' shared secret for --cluster from this file. The secret must be the same on all machines.
-    #[arg(long, value_name = "FILE", requires = "cluster")]
+    #[arg(long, alias = "sec", value_name = "FILE", requires = "cluster")]
     secret: Option<PathBuf>,
+
+    /// Secures this machine with its directory from `mqadmin initSecurity`: the replicas' secret, users, enforced TLS and a protected
+    /// name server. It overrides configuration files, and KEY=VALUE overrides it.
+    #[arg(long, value_name = "DIR")]
+    security_dir: Option<PathBuf>,
+
+    /// Uses the files of --security-dir, but enforces nothing new. This is for the first of two rolling restarts of a running cluster.
+    #[arg(long, requires = "security_dir")]
+    permissive: bool,
 
     /// Starts a replica without waiting for the others, although its log may be incomplete after a power failure with ASYNC_FLUSH or
     /// disk damage. Acknowledged messages may be lost. Use it for one start, and only if the other replicas will not return.
@@ -235,7 +245,15 @@ fn settings(args: &Args) -> Result<ProcessSettings, BrokerError> {
             secret.to_string_lossy().into_owned(),
         ));
     }
-    let (mut settings, mut notes) = NodeSettings::read(&java, &args.config, &given)?;
+    let overridden = match &args.security_dir {
+        Some(dir) => {
+            given.splice(..0, security_dir::settings(dir, args.permissive)?);
+            Said::read(&java, args.config.first().map(PathBuf::as_path), &[])?.pairs
+        }
+        None => Vec::new(),
+    };
+    let (mut settings, mut notes) =
+        NodeSettings::read(&java, &args.config, &given).map_err(without_password)?;
     notes.warnings.extend(ignored);
     for SetSettings { config, .. } in &mut settings.sets {
         if config.namesrv_addr.is_empty() {
@@ -257,6 +275,22 @@ fn settings(args: &Args) -> Result<ProcessSettings, BrokerError> {
     if let Some(config) = &mut name_server {
         standalone::share_tls(config, &mut settings.sets, line.is_some(), &mut notes)?;
     }
+    if let Some(SetSettings { config, .. }) = settings.sets.first() {
+        security_dir::refuse_other_secrets(&overridden, config)?;
+        match security_dir::certificate_warning(config) {
+            Some(why) if args.permissive => {
+                return Err(BrokerError::BadSetting {
+                    key: "tls.server.certPath".to_owned(),
+                    value: config.tls_certificate.clone(),
+                    expected: format!("a certificate from the CA of the running cluster: {why}"),
+                });
+            }
+            warning => notes.warnings.extend(warning),
+        }
+        notes
+            .warnings
+            .extend(standalone::check_protection(config, name_server.is_some())?);
+    }
     let trusts_all = |set: &SetSettings| set.config.tls_client && set.config.tls_trusted.is_empty();
     if security.checks_servers && settings.sets.iter().any(trusts_all) {
         return Err(BrokerError::Unprotected(
@@ -272,6 +306,20 @@ fn settings(args: &Args) -> Result<ProcessSettings, BrokerError> {
         name_server,
         notes,
     })
+}
+
+/// The error about a mistyped account would otherwise put its password into the log.
+fn without_password(mut error: BrokerError) -> BrokerError {
+    let accounts = [
+        "initAuthenticationUser",
+        "innerClientAuthenticationCredentials",
+    ];
+    if let BrokerError::BadSetting { key, value, .. } = &mut error
+        && accounts.iter().any(|account| key.contains(account))
+    {
+        "***".clone_into(value);
+    }
+    error
 }
 
 /// The settings of RocketMQ's proxy. None: this broker does not stand in for one.
@@ -325,7 +373,7 @@ fn run(args: Args) -> Result<(), Arc<BrokerError>> {
     let ProcessSettings {
         settings,
         line,
-        name_server,
+        mut name_server,
         mut notes,
     } = settings(&args)?;
     notes
@@ -403,8 +451,13 @@ fn run(args: Args) -> Result<(), Arc<BrokerError>> {
         what: "threads".to_owned(),
         source,
     })?;
+    if line.is_some() && args.namesrv.is_some() {
+        name_server.take_if(|own| runtime.block_on(standalone::runs_already(own, config)));
+    }
     let served = match witness {
-        Some(witness) => (runtime.block_on(witness::serve(witness, name_server))).map_err(Arc::new),
+        Some(witness) => {
+            (runtime.block_on(witness::serve(witness, name_server, config))).map_err(Arc::new)
+        }
         None => runtime.block_on(serve(args, settings, line, name_server)),
     };
     if served.is_err() {
@@ -439,13 +492,13 @@ async fn serve(
         second_site::refuse_beside_promoted(&settings, standby, args.join).await?;
     }
     rejoin::before_start(&mut settings, line.as_ref()).await?;
-    let name_server = match name_server {
-        Some(config) => {
+    let name_server = match name_server.zip(settings.sets.first()) {
+        Some((config, first)) => {
             let without = match args.standalone {
                 true => "write --bootstrap in place of --standalone",
                 false => "name it with -n HOST:PORT",
             };
-            Some(standalone::start_name_server(config, without).await?)
+            Some(standalone::start_name_server(config, &first.config, without).await?)
         }
         None => standalone::start_for_standby(line.as_ref(), &settings).await,
     };

@@ -2,16 +2,20 @@
 
 use std::time::Duration;
 
-use raftmq_broker::BrokerError;
 use raftmq_broker::config::Notes;
 use raftmq_broker::node::cluster::ClusterLine;
 use raftmq_broker::node::{Node, NodeSettings, SetSettings};
-use raftmq_namesrv::{NameServer, NamesrvConfig};
+use raftmq_broker::replica::remoting_client;
+use raftmq_broker::{BrokerError, Config};
+use raftmq_namesrv::{ClusterUsers, NameServer, NamesrvConfig};
 use raftmq_remoting::tls::{ClientCertificates, TlsMode};
+use raftmq_remoting::{RemotingCommand, request_code, response_code};
 
 /// Its address for the broker in the same process.
 pub const ADDR: &str = "127.0.0.1:9876";
 const SICKNESS_PERIOD: Duration = Duration::from_millis(500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+const SEPARATE: &str = "this process runs no name server. A separate mqnamesrv is protected only by its own innerClientAuthenticationCredentials";
 
 /// Keeps the name server informed of the machine's health. It never returns.
 pub async fn report_sickness(node: &Node, name_server: Option<&NameServer>) {
@@ -66,25 +70,82 @@ pub fn share_tls(
             });
         }
     }
-    if sets
-        .iter()
-        .any(|set| !set.config.inner_client.name.is_empty())
-    {
-        notes.warnings.push(
-            "innerClientAuthenticationCredentials does not protect the name server in this process, where everybody may register a broker: \
-             run mqnamesrv with that setting, and name it with -n"
-                .to_owned(),
+    Ok(())
+}
+
+/// Returns a warning if users are configured, and the name server is open all the same.
+///
+/// # Errors
+/// `protectNameServer` lacks the brokers' user.
+pub fn check_protection(
+    broker: &Config,
+    has_name_server: bool,
+) -> Result<Option<String>, BrokerError> {
+    let has_user = !broker.inner_client.name.is_empty();
+    let warning = match (broker.protect_name_server, has_name_server) {
+        (true, _) if !has_user => {
+            return Err(BrokerError::Unprotected(
+                "protectNameServer=true needs innerClientAuthenticationCredentials".to_owned(),
+            ));
+        }
+        (true, false) => SEPARATE,
+        (false, true) if has_user || broker.authentication => {
+            "everybody may register a broker or stop all sends at the name server in this process: once all brokers have \
+             innerClientAuthenticationCredentials, restart them with protectNameServer=true"
+        }
+        _ => return Ok(None),
+    };
+    Ok(Some(warning.to_owned()))
+}
+
+/// Whether a name server responds at the port that the built-in one would use.
+pub async fn runs_already(name_server: &NamesrvConfig, broker: &Config) -> bool {
+    let Ok(client) = remoting_client(broker, false) else {
+        return false;
+    };
+    let addr = format!("{}:{}", broker.ip1, name_server.listen_port);
+    // Without this, another machine that the address leads to could replace the built-in name server.
+    if std::net::TcpListener::bind(name_server.listen_addr()).is_ok() {
+        return false;
+    }
+    let request = RemotingCommand::request(request_code::GET_NAMESRV_CONFIG);
+    let response = client.invoke(&addr, request, RESPONSE_TIMEOUT).await;
+    let runs = response
+        .as_ref()
+        .is_ok_and(|response| response.code == response_code::SUCCESS);
+    if !runs {
+        tracing::warn!(
+            addr,
+            ?response,
+            "the name server's port is in use, and this broker cannot use that server"
+        );
+    } else {
+        tracing::info!(
+            addr,
+            "a name server runs on this machine, so this process starts none"
         );
     }
-    Ok(())
+    if runs && broker.protect_name_server {
+        tracing::warn!("{SEPARATE}");
+    }
+    runs
 }
 
 /// Starts the name server. `without` says how this broker starts none.
 pub async fn start_name_server(
-    config: NamesrvConfig,
+    mut config: NamesrvConfig,
+    broker: &Config,
     without: &str,
 ) -> Result<NameServer, BrokerError> {
-    let started = NameServer::start(config).await;
+    let mut users = None;
+    if broker.protect_name_server {
+        config.inner_client.clone_from(&broker.inner_client);
+        users = Some(ClusterUsers {
+            cluster: broker.cluster.clone(),
+            client: remoting_client(broker, true)?,
+        });
+    }
+    let started = NameServer::start_with_users(config, users).await;
     started.map_err(|e| BrokerError::NameServer(format!("{e}. If one runs already, {without}")))
 }
 
@@ -94,6 +155,7 @@ pub async fn start_for_standby(
     settings: &NodeSettings,
 ) -> Option<NameServer> {
     let mut config = line?.further_name_server(settings)?;
+    let broker = &settings.sets.first()?.config;
     let started = async {
         // The sets keep the TLS settings with which they reach the other name servers.
         share_tls(
@@ -102,7 +164,7 @@ pub async fn start_for_standby(
             true,
             &mut Notes::default(),
         )?;
-        start_name_server(config, "add it to -n").await
+        start_name_server(config, broker, "add it to -n").await
     };
     let log =
         |error: &BrokerError| tracing::warn!(%error, "this standby runs no name server of its own");

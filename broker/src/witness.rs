@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
-use raftmq_broker::BrokerError;
 use raftmq_broker::config::PeerAuth;
 use raftmq_broker::node::NodeSettings;
+use raftmq_broker::{BrokerError, Config};
 use raftmq_namesrv::NamesrvConfig;
 use raftmq_raft::RaftError;
 use raftmq_raft::witness::{Witness, WitnessOptions};
@@ -54,6 +54,7 @@ pub fn options(settings: &NodeSettings, addr: &str) -> Result<WitnessOptions, Br
 pub async fn serve(
     options: WitnessOptions,
     name_server: Option<NamesrvConfig>,
+    broker: &Config,
 ) -> Result<(), BrokerError> {
     let mut signals = StopSignals::catch().map_err(|source| BrokerError::Io {
         what: "signals".to_owned(),
@@ -61,7 +62,7 @@ pub async fn serve(
     })?;
     let witness = Witness::start(options)?;
     let name_server = match name_server {
-        Some(config) => Some(start_name_server(config, "name it with -n HOST:PORT").await?),
+        Some(config) => Some(start_name_server(config, broker, "name it with -n HOST:PORT").await?),
         None => None,
     };
     let started = format!("The witness[{}] boot success.", witness.local_addr());

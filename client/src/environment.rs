@@ -2,8 +2,8 @@
 //!
 //! | variable | |
 //! |---|---|
-//! | `RAFTMQ_CREDENTIALS` | a file with `accessKey` and `secretKey`; else `$ROCKETMQ_HOME/conf/tools.yml`, where RocketMQ's tools read them |
-//! | `RAFTMQ_TLS` | `true`, or a PEM file with the certificates that have signed the servers'; else `-Dtls.enable` and `-Dtls.client.trustCertPath` in `JAVA_OPT` |
+//! | `RAFTMQ_CREDENTIALS` | the file of the [`Profile`]; else `$ROCKETMQ_HOME/conf/tools.yml`, where RocketMQ's tools read them |
+//! | `RAFTMQ_TLS` | `true`, or a PEM file with the certificates that have signed the servers'; else `-Dtls.enable` and `-Dtls.client.trustCertPath` in `JAVA_OPT`; else the profile's `caFile` |
 //! | `RAFTMQ_TLS_CERTIFICATE`, `RAFTMQ_TLS_KEY` | PEM files with a certificate of the tool's own, where servers ask for one |
 
 use std::path::{Path, PathBuf};
@@ -22,18 +22,80 @@ fn variable(name: &str) -> Option<PathBuf> {
     value.map(PathBuf::from)
 }
 
+/// What the tools need to reach one cluster. Options and other variables override it. Its paths are relative to its file.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct Profile {
+    /// `accessKey` and `secretKey`.
+    pub user: Option<(String, String)>,
+    /// `namesrvAddr`.
+    pub name_servers: Option<String>,
+    /// `caFile`, which also enables TLS.
+    pub ca_file: Option<PathBuf>,
+    /// `peerSecretFile`.
+    pub peer_secret_file: Option<PathBuf>,
+}
+
+impl Profile {
+    /// Reads the file that the environment names. Without one, the profile is empty.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn of_tool() -> Result<Self, ClientError> {
+        let java = variable("ROCKETMQ_HOME").map(|home| home.join("conf/tools.yml"));
+        let path = variable("RAFTMQ_CREDENTIALS").or(java.filter(|path| path.exists()));
+        path.map_or_else(|| Ok(Self::default()), |path| Self::read(&path))
+    }
+
+    /// # Errors
+    /// The file cannot be read, or has half of a user.
+    pub fn read(path: &Path) -> Result<Self, ClientError> {
+        let invalid = |why: String| ClientError::Invalid(format!("{}: {why}", path.display()));
+        let bytes = std::fs::read(path).map_err(|error| invalid(error.to_string()))?;
+        let keys = Keys::of_yaml(&settings_text::decode(&bytes).text)
+            .unwrap_or_else(|_| Keys::of_properties(&bytes));
+        let file = |name: &Option<String>| Some(path.with_file_name("").join(trimmed(name)?));
+        Ok(Self {
+            user: read(&bytes).map_err(invalid)?,
+            name_servers: trimmed(&keys.namesrv_addr).map(str::to_owned),
+            ca_file: file(&keys.ca_file),
+            peer_secret_file: file(&keys.peer_secret_file),
+        })
+    }
+
+    /// Returns the name servers of a tool that has no option for them: `NAMESRV_ADDR`, the profile's, or the local one.
+    pub fn default_name_servers(&self) -> String {
+        let variable = std::env::var("NAMESRV_ADDR")
+            .ok()
+            .filter(|addrs| !addrs.is_empty());
+        variable
+            .or_else(|| self.name_servers.clone())
+            .unwrap_or_else(|| "127.0.0.1:9876".to_owned())
+    }
+
+    /// Returns the defaults with these name servers, this profile and the variables for TLS.
+    ///
+    /// # Errors
+    /// A file for TLS cannot be used.
+    pub fn config(&self, namesrv_addrs: impl Into<String>) -> Result<ClientConfig, ClientError> {
+        Ok(ClientConfig {
+            credentials: self
+                .user
+                .as_ref()
+                .map(|(user, password)| Credentials::new(user, password)),
+            tls: tls(self.ca_file.as_deref()).map_err(ClientError::Invalid)?,
+            ..ClientConfig::new(namesrv_addrs)
+        })
+    }
+}
+
 impl ClientConfig {
     /// The defaults with these name servers, as the environment says.
     ///
     /// # Errors
     /// A file that it names cannot be used.
     pub fn of_tool(namesrv_addrs: impl Into<String>) -> Result<Self, ClientError> {
-        Ok(Self {
-            credentials: Self::tool_user()?
-                .map(|(user, password)| Credentials::new(user, &password)),
-            tls: tls().map_err(ClientError::Invalid)?,
-            ..Self::new(namesrv_addrs)
-        })
+        Profile::of_tool()?.config(namesrv_addrs)
     }
 
     /// The name and password of [`Self::of_tool`], for a tool that signs gRPC calls.
@@ -41,7 +103,7 @@ impl ClientConfig {
     /// # Errors
     /// The file cannot be used.
     pub fn tool_user() -> Result<Option<(String, String)>, ClientError> {
-        credentials().map_err(ClientError::Invalid)
+        Ok(Profile::of_tool()?.user)
     }
 }
 
@@ -54,7 +116,7 @@ fn java_option(key: &str) -> Option<PathBuf> {
     Some(value.trim_matches(['"', '\'']).into())
 }
 
-fn tls() -> Result<Option<ClientTls>, String> {
+fn tls(profile_ca: Option<&Path>) -> Result<Option<ClientTls>, String> {
     let (chain, key) = (
         variable("RAFTMQ_TLS_CERTIFICATE"),
         variable("RAFTMQ_TLS_KEY"),
@@ -63,7 +125,10 @@ fn tls() -> Result<Option<ClientTls>, String> {
     let of_java = java_option("tls.enable").filter(|value| is(value, "true"));
     let of_java = of_java.map(|on| java_option("tls.client.trustCertPath").unwrap_or(on));
     // A certificate can only be shown over TLS.
-    let implied = chain.as_ref().map(|_| PathBuf::from("true"));
+    let implied = chain
+        .as_deref()
+        .or(profile_ca)
+        .map(|_| PathBuf::from("true"));
     let Some(value) = variable("RAFTMQ_TLS").or(of_java).or(implied) else {
         return Ok(None);
     };
@@ -73,21 +138,16 @@ fn tls() -> Result<Option<ClientTls>, String> {
     if chain.is_some() != key.is_some() {
         return Err("RAFTMQ_TLS_CERTIFICATE and RAFTMQ_TLS_KEY belong together".to_owned());
     }
-    let trusted = Some(value.as_path()).filter(|value| !is(value, "true"));
+    let trusted = Some(value.as_path())
+        .filter(|value| !is(value, "true"))
+        .or(profile_ca);
     ClientTls::new(trusted, chain.as_deref().zip(key.as_deref())).map(Some)
 }
 
-fn credentials() -> Result<Option<(String, String)>, String> {
-    let java = variable("ROCKETMQ_HOME").map(|home| home.join("conf/tools.yml"));
-    let java = java.filter(|path: &PathBuf| path.exists());
-    let Some(path) = variable("RAFTMQ_CREDENTIALS").or(java) else {
-        return Ok(None);
-    };
-    read_file(&path).map_err(|why| format!("{}: {why}", path.display()))
-}
-
-fn read_file(path: &Path) -> Result<Option<(String, String)>, String> {
-    read(&std::fs::read(path).map_err(|e| e.to_string())?)
+/// Removes what pasting leaves around a value.
+fn trimmed(value: &Option<String>) -> Option<&str> {
+    let is_pasted = |c: char| matches!(c, '“' | '”') || c != ' ' && is_blank(c);
+    Some(value.as_deref()?.trim_matches(is_pasted)).filter(|value| !value.is_empty())
 }
 
 #[derive(Default, Deserialize)]
@@ -95,6 +155,9 @@ fn read_file(path: &Path) -> Result<Option<(String, String)>, String> {
 struct Keys {
     access_key: Option<String>,
     secret_key: Option<String>,
+    namesrv_addr: Option<String>,
+    ca_file: Option<String>,
+    peer_secret_file: Option<String>,
 }
 
 impl Keys {
@@ -128,16 +191,15 @@ impl Keys {
             // `accessKey: # none` names nobody.
             access_key: value("accessKey").filter(|user| !user.starts_with('#')),
             secret_key: value("secretKey"),
+            namesrv_addr: value("namesrvAddr"),
+            ca_file: value("caFile"),
+            peer_secret_file: value("peerSecretFile"),
         }
     }
 
     /// The user and the password, without what pasting leaves around them.
     fn both(&self) -> [Option<&str>; 2] {
-        let is_pasted = |c: char| matches!(c, '“' | '”') || c != ' ' && is_blank(c);
-        [&self.access_key, &self.secret_key].map(|value| {
-            let value = value.as_deref()?.trim_matches(is_pasted);
-            Some(value).filter(|value| !value.is_empty())
-        })
+        [&self.access_key, &self.secret_key].map(trimmed)
     }
 }
 

@@ -20,6 +20,7 @@ mod instance;
 mod message;
 mod name_servers;
 pub mod producer;
+pub mod refusal;
 mod route;
 
 pub use admin::Admin;
@@ -28,6 +29,7 @@ pub use consumer::{
     ConsumeFrom, ConsumeStatus, Filter, PullConsumer, PullResult, PullStatus, PushConfig,
     PushConsumer, Subscription,
 };
+pub use environment::Profile;
 pub use error::ClientError;
 pub use message::{Message, ReceivedMessage};
 pub use producer::{Producer, ProducerConfig, SendResult, SendStatus};

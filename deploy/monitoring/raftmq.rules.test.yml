@@ -93,6 +93,21 @@ tests:
               summary: "the copy of broker-a at the second site is at least 240 s old"
               runbook: docs/second-site.md#monitor-the-standby
 
+  # Two sets share a certificate, which expires after 14 days and 2 minutes.
+  - interval: 1m
+    input_series:
+      - {series: 'raftmq_tls_certificate_expiry_timestamp_seconds{cluster="C",node_id="a",instance="1"}', values: "1209720x5"}
+      - {series: 'raftmq_tls_certificate_expiry_timestamp_seconds{cluster="C",node_id="b",instance="1"}', values: "1209720x5"}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: RaftMQCertificateExpires}
+      - eval_time: 4m
+        alertname: RaftMQCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: C, instance: "1"}
+            exp_annotations:
+              summary: "The TLS certificate of 1 has expired, or will within 14 days"
+              runbook: docs/security.md#the-security-directory
+
   # Two replicas report one sick leader. The deposed leader of another set raises no alert.
   - interval: 1m
     input_series:

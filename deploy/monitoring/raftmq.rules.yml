@@ -65,6 +65,13 @@ groups:
           summary: "{{ $labels.replica }} of {{ $labels.node_id }} is {{ $value | humanize }} ms behind its leader"
           runbook: docs/troubleshooting.md#a-replica-lags
 
+      - alert: RaftMQCertificateExpires
+        expr: min by (cluster, instance) (raftmq_tls_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The TLS certificate of {{ $labels.instance }} has expired, or will within 14 days"
+          runbook: docs/security.md#the-security-directory
+
       - alert: RaftMQSickMachine
         expr: max by (cluster, node_id, replica, reason) (raftmq_raft_replica_sick) == 1
         for: 1m

@@ -27,5 +27,6 @@ pub mod route_table;
 
 pub use config::NamesrvConfig;
 pub use error::{ConfigError, KvError, NamesrvError};
+pub use handler::ClusterUsers;
 pub use name_server::{NameServer, server_tls};
 pub use route_table::RouteTable;

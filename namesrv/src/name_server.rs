@@ -11,7 +11,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::config::NamesrvConfig;
 use crate::error::NamesrvError;
-use crate::handler::NamesrvHandler;
+use crate::handler::{ClusterUsers, NamesrvHandler};
 use crate::kv_config::KvConfig;
 use crate::route_table::RouteTable;
 
@@ -22,6 +22,7 @@ pub struct NameServer {
     eviction: AbortOnDropHandle<()>,
     warm_up: AbortOnDropHandle<()>,
     freezes: AbortOnDropHandle<()>,
+    users: Option<AbortOnDropHandle<()>>,
 }
 
 /// TLS for clients. None: it is disabled.
@@ -49,6 +50,17 @@ impl NameServer {
     /// # Errors
     /// The KV file, or the one that keeps changed settings, is damaged, or the address cannot be bound.
     pub fn start(config: NamesrvConfig) -> BoxFuture<'static, Result<Self, NamesrvError>> {
+        Self::start_with_users(config, None)
+    }
+
+    /// As [`Self::start`]. Beside the user of `innerClientAuthenticationCredentials`, these users may make changes, but not register.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub fn start_with_users(
+        config: NamesrvConfig,
+        users: Option<ClusterUsers>,
+    ) -> BoxFuture<'static, Result<Self, NamesrvError>> {
         Box::pin(async move {
             let kv = KvConfig::open(&config.kv_config_path)?;
             let changes = KvConfig::open(&config.changes_path())?;
@@ -57,6 +69,9 @@ impl NameServer {
             let (tls, mode) = (server_tls(&config)?, config.tls_mode);
             let entrance = TlsEntrance::new(tls, mode, idle);
             let handler = Arc::new(NamesrvHandler::new(config, kv, changes));
+            let users = users.map(|users| {
+                AbortOnDropHandle::new(tokio::spawn(handler.clone().serve_users(users)))
+            });
             let options = ServerOptions {
                 idle,
                 ..ServerOptions::new(bind)
@@ -69,6 +84,7 @@ impl NameServer {
             let warm_up = AbortOnDropHandle::new(tokio::spawn(handler.clone().warm_up()));
             Ok(Self {
                 warm_up,
+                users,
                 freezes: AbortOnDropHandle::new(tokio::spawn(handler.clone().watch_freezes())),
                 server,
                 handler,
@@ -97,6 +113,7 @@ impl NameServer {
             self.eviction.abort();
             self.warm_up.abort();
             self.freezes.abort();
+            drop(self.users);
             self.server.shutdown().await;
             let handler = self.handler;
             if tokio::task::spawn_blocking(move || handler.close())

@@ -219,6 +219,19 @@ impl RemotingClient {
         cmd.version = self.0.options.version;
     }
 
+    /// Returns the addresses whose last connection has failed or was closed, in their order.
+    pub fn disconnected_addrs(&self) -> Vec<String> {
+        let slots = self.0.slots.lock();
+        let failed = slots.iter().filter(|(_, slot)| match slot {
+            Slot::Open(channel) => channel.is_closed(),
+            Slot::Connecting(_) => false,
+            Slot::Resting { .. } => true,
+        });
+        let mut addrs = Vec::from_iter(failed.map(|(addr, _)| addr.clone()));
+        addrs.sort_unstable();
+        addrs
+    }
+
     /// Closes all connections and refuses new ones.
     pub fn close(&self) {
         self.0.closed.store(true, Ordering::Release);

@@ -194,6 +194,8 @@ pub mod request {
         FREE_BUCKET = 7011;
         RECORD_REMOVED_SET = 7012;
         STOP_REMOVED_SET = 7013;
+        /// From a name server to a broker.
+        AUTHORIZE_NAMESRV_CHANGE = 7014;
         ADMIN_QUESTION = 7020;
         /// Also of name servers.
         RECENT_LOG = 7021;

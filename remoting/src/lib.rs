@@ -47,6 +47,7 @@ pub mod parts;
 pub mod printable;
 pub mod random;
 mod scan;
+pub mod security_dir;
 pub mod server;
 pub mod settings_text;
 pub mod signature;

@@ -244,3 +244,35 @@ async fn files_that_change_count_for_the_next_connection() {
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
+
+#[test]
+fn an_expired_certificate_does_not_replace_a_valid_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("both.pem").display().to_string();
+    let write = |year| {
+        let (mut params, key) = (
+            rcgen::CertificateParams::default(),
+            rcgen::KeyPair::generate().unwrap(),
+        );
+        params.not_after = rcgen::date_time_ymd(year, 1, 1);
+        let certificate = pem("CERTIFICATE", params.self_signed(&key).unwrap().der());
+        std::fs::write(
+            &path,
+            certificate + &pem("PRIVATE KEY", &key.serialize_der()),
+        )
+        .unwrap();
+        // A file counts as complete after a second.
+        std::thread::sleep(Duration::from_millis(1_200));
+        Some(params.not_after.unix_timestamp())
+    };
+    let valid = write(2200);
+    let tls = ServerTls::new(TlsOptions {
+        certificate: path.clone(),
+        key: path.clone(),
+        ..TlsOptions::default()
+    })
+    .unwrap();
+    write(2020);
+    assert_eq!(tls.expiry(), valid);
+    assert_eq!(write(2100), tls.expiry());
+}

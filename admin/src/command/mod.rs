@@ -10,6 +10,7 @@ mod controller;
 mod export;
 mod free_bucket;
 mod group;
+mod init_security;
 mod message;
 mod name_server;
 mod process;
@@ -41,6 +42,9 @@ pub enum Command {
 
     /// Writes an archive for a bug report: versions, settings, state, metrics, recent log lines; no messages or passwords
     Bundle(bundle::Args),
+
+    /// Writes the secrets, certificates and settings that secure a cluster; needs no running server
+    InitSecurity(init_security::Args),
 
     /// Lists the brokers with version, load and disk
     ClusterList(cluster_list::Args),
@@ -126,6 +130,7 @@ pub async fn run(admin: &Admin, command: &Command) -> anyhow::Result<ExitCode> {
         }
         Command::Top(args) => top::run(admin, args).await,
         Command::Bundle(args) => bundle::run(admin, args).await,
+        Command::InitSecurity(args) => init_security::run(args),
         Command::ClusterList(args) => cluster_list::run(admin, args).await,
         Command::RaftStatus(args) => raft_status::run(admin, args).await,
         Command::GetSyncStateSet(args) => controller::sync_state(admin, args).await,

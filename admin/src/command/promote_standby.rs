@@ -48,14 +48,15 @@ pub struct Args {
 pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let info = cluster_info(admin).await?;
     let addrs = choose(&info, args.host.as_deref())?;
-    let (missing, (surveys, failed), mut serving) = tokio::join!(
+    let (missing, (surveys, failed), serving) = tokio::join!(
         missing_sets(admin, &info, &addrs),
         survey_all(admin, &addrs),
-        serving_elsewhere(admin, &info, &addrs)
+        serving_elsewhere(admin, &info, &addrs, args)
     );
+    let mut serving = serving?;
     if !serving.is_empty() {
         // The site may have failed a moment ago.
-        serving = serving_elsewhere(admin, &info, &addrs).await;
+        serving = serving_elsewhere(admin, &info, &addrs, args).await?;
     }
     let missing = [missing.context("nothing was changed")?, failed].concat();
     let (done, due): (Vec<_>, Vec<_>) = surveys.iter().partition(|(_, survey)| leads(survey));
@@ -107,7 +108,9 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         output::confirm(question, args.yes)?;
         // The first site may have returned while the question was open.
         if !args.yes
-            && let Some((name, set)) = serving_elsewhere(admin, &info, &addrs).await.pop_first()
+            && let Some((name, set)) = serving_elsewhere(admin, &info, &addrs, args)
+                .await?
+                .pop_first()
         {
             bail!("nothing was changed: {name}: {}", still_serves(&set));
         }
@@ -209,24 +212,31 @@ async fn serving_elsewhere(
     admin: &Admin,
     info: &ClusterInfo,
     standbys: &BTreeMap<String, String>,
-) -> BTreeMap<String, RaftStatus> {
+    args: &Args,
+) -> anyhow::Result<BTreeMap<String, RaftStatus>> {
     let statuses = standbys
         .iter()
         .map(|(name, standby)| serving_status(admin, info, name, standby));
-    join_all(statuses)
-        .await
-        .into_iter()
-        .flatten()
-        .map(|set| (set.set.clone(), set))
-        .collect()
+    let mut serving = BTreeMap::new();
+    for status in join_all(statuses).await {
+        match status {
+            Ok(set) => serving.extend(set.map(|set| (set.set.clone(), set))),
+            Err(why) if args.accepts_loss => eprintln!("Warning: {why}."),
+            Err(why) => bail!(
+                "nothing was changed: {why}. Correct that, stop that broker, or add --accept-data-loss"
+            ),
+        }
+    }
+    Ok(serving)
 }
 
+/// Fails if no broker reports that the set serves, but one refuses this tool.
 async fn serving_status(
     admin: &Admin,
     info: &ClusterInfo,
     name: &str,
     standby: &str,
-) -> Option<RaftStatus> {
+) -> Result<Option<RaftStatus>, String> {
     let own = admin.raft_status(standby).await.ok();
     let registered = info
         .broker_addr_table
@@ -256,10 +266,24 @@ async fn serving_status(
     let requests = addrs
         .iter()
         .map(|addr| tokio::time::timeout(RESPONSE, admin.raft_status(addr)));
-    let responses = join_all(requests).await.into_iter().flatten().flatten();
-    responses
+    let responses = join_all(requests).await;
+    let statuses = responses.iter().flatten().flatten().cloned();
+    if let Some(set) = statuses
         .filter(serves)
         .max_by_key(|set| (set.leader_id != 0, set.term))
+    {
+        return Ok(Some(set));
+    }
+    for (addr, response) in addrs.iter().zip(responses) {
+        if let Ok(Err(error)) = response
+            && let Some(remedy) = admin.refusal(&error.to_string()).await
+        {
+            return Err(format!(
+                "{name} may still serve at {addr}, which refuses this tool: {remedy}"
+            ));
+        }
+    }
+    Ok(None)
 }
 
 fn still_serves(set: &RaftStatus) -> String {

@@ -36,7 +36,10 @@ pub fn join_line(settings: &BTreeMap<String, String>) -> String {
         }
         _ => "HOST,HOST,HOST --standby HOST".to_owned(),
     };
-    format!("mqbroker --cluster {layout} --join --secret FILE")
+    format!(
+        "mqbroker --cluster {layout} --join {}",
+        security_flag(settings)
+    )
 }
 
 /// The command line that makes the promoted standby the first machine of a cluster at its own site.
@@ -52,7 +55,17 @@ pub fn stay_line(settings: &BTreeMap<String, String>) -> String {
     } else {
         ",HOST"
     };
-    format!("mqbroker --cluster {own},HOST{third} --join --secret FILE")
+    format!(
+        "mqbroker --cluster {own},HOST{third} --join {}",
+        security_flag(settings)
+    )
+}
+
+fn security_flag(settings: &BTreeMap<String, String>) -> &'static str {
+    match settings.get("protectNameServer").map(String::as_str) {
+        Some("true") => "--security-dir DIR",
+        _ => "--secret FILE",
+    }
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ pub(super) fn start(machines: &mut LoopbackMachines, machine: usize, flags: &[&s
 }
 
 /// Waits until `n0` to `n2` are the voters of these sets, and the standby has their whole logs.
-pub(super) async fn until_copied(admin: &At, sets: &[&str]) {
+pub(super) async fn until_copied(admin: &impl Administered, sets: &[&str]) {
     // A broker reuses its status for this long, so an earlier one may lack the caller's last change.
     tokio::time::sleep(Duration::from_millis(500)).await;
     for set in sets {

@@ -3,6 +3,7 @@
 use metrics::gauge;
 use raftmq_broker_core::set::BrokerSet;
 use raftmq_raft::{ReplicaRole, SetStatus, WITNESS_NAME};
+use raftmq_remoting::tls::ServerTls;
 
 /// Sets the gauges in the recorder of this scrape.
 pub fn observe(set: &BrokerSet, status: &SetStatus) {
@@ -10,6 +11,9 @@ pub fn observe(set: &BrokerSet, status: &SetStatus) {
     let flag = |yes: bool| f64::from(u8::from(yes));
     let open = set.config().peer_port_is_open(&role.me.peer_addr);
     gauge!("raftmq_peer_port_open").set(flag(open));
+    if let Some(end) = set.tls.get().and_then(ServerTls::expiry) {
+        gauge!("raftmq_tls_certificate_expiry_timestamp_seconds").set(end as f64);
+    }
     gauge!("raftmq_raft_term").set(role.term as f64);
     gauge!("raftmq_raft_is_leader").set(flag(role.leads()));
     gauge!("raftmq_raft_serving").set(flag(set.replica.is_serving()));

@@ -161,7 +161,7 @@ impl ClusterLine {
             format!(
                 "the list that the cluster was founded with: a longer one adds no machine. To add {new}, start it with\n    \
                  mqbroker -n '{name_servers}' brokerName=broker-a {own} registerAtMemberNameServers=true peerSecretFile=FILE\n\
-                 and give it replicas:\n    \
+                 (in a secured cluster, with --security-dir DIR in place of peerSecretFile) and give it replicas:\n    \
                  mqadmin moveReplica --set broker-a --from {first} --to {new}\n    \
                  mqadmin addSet {further} --on {first},{second},{new}"
             ),

@@ -44,6 +44,7 @@ mod lists;
 mod locks;
 mod members;
 mod messages;
+mod name_server_changes;
 mod offsets;
 pub mod permission;
 mod pop;

@@ -232,8 +232,13 @@ impl Door {
 
     /// Records a permitted administrative request in the audit log.
     pub fn audit_change(&self, call: &Call, permission: &Permission) {
-        // Settings stand in the body. Their handler notes those that it has changed.
-        if !permission.is_administrative() || call.cmd.code == request::UPDATE_BROKER_CONFIG {
+        // Settings stand in the body. Their handler notes those that it has changed. The same holds for a name server's change.
+        if !permission.is_administrative()
+            || matches!(
+                call.cmd.code,
+                request::UPDATE_BROKER_CONFIG | request::AUTHORIZE_NAMESRV_CHANGE
+            )
+        {
             return;
         }
         let secret = [extra::ACCESS_KEY, extra::SIGNATURE, extra::SECURITY_TOKEN];

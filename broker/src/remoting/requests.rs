@@ -14,9 +14,9 @@ use super::call::Call;
 use super::permission::{Field, Permission};
 use super::{
     Door, assignment, attach, client_calls, clients, consumers, free_bucket, groups, ha_status,
-    lists, locks, members, messages, offsets, pop, process, pull, questions, queues, removed_sets,
-    reply, resend, route, runtime_info, send, settings, sharing, stats, topics, transactions,
-    users,
+    lists, locks, members, messages, name_server_changes, offsets, pop, process, pull, questions,
+    queues, removed_sets, reply, resend, route, runtime_info, send, settings, sharing, stats,
+    topics, transactions, users,
 };
 
 /// Reads the request, asks a service and answers.
@@ -205,6 +205,7 @@ pub const REQUESTS: &[RequestRow] = &[
     row(FREE_BUCKET,                              free_bucket::serve,         Leader, Once,   Small, Cluster(&[Update])),
     row(RECORD_REMOVED_SET,                       removed_sets::record,       Leader, Once,   Small, Cluster(&[Update])),
     local!(STOP_REMOVED_SET,                      removed_sets::stop,         Any,    Once,   Small, Cluster(&[Update])),
+    local!(AUTHORIZE_NAMESRV_CHANGE,              name_server_changes::authorize, Any, Once,  Small, Cluster(&[Update])),
     local!(ADMIN_QUESTION,                        questions::ask,             Any,    Repeat, Large, ByHandler(&[Get], "what the question is about")),
     local!(RECENT_LOG,                            process::recent_log,        Any,    Once,   Large, Cluster(&[Get])),
     // The handler also checks the dead letter topic, and the topic of the copies.

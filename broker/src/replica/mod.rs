@@ -46,6 +46,7 @@ pub use bootstrap::founding::Founding;
 pub use bootstrap::prospect::prospect;
 pub use bootstrap::set_inquiry::Absence;
 use hooks::FromPeers;
+pub use options::client as remoting_client;
 pub use shared::Shared;
 
 /// Time for the last answers before the ports close.

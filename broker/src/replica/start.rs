@@ -245,6 +245,9 @@ async fn serve(
     );
 
     let tls = options::server_tls(&set.config())?;
+    if let Some(tls) = &tls {
+        set.tls.get_or_init(|| tls.clone());
+    }
     let (grpc, connections) = grpc::entry();
     let entrance = Arc::new(Entrance::new(grpc, tls, set.clone()));
     let main = listen(&door, &entrance, SocketAddr::new(bind, port), true).await?;

@@ -28,6 +28,7 @@ mod transport;
 use std::pin::Pin;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use raftmq_remoting::body::{ClusterInfo, UnconsumedReport};
 use raftmq_remoting::pages::{Table, TableReader};
 use raftmq_remoting::{RemotingCommand, json, request_code};
@@ -37,8 +38,10 @@ use serde::de::DeserializeOwned;
 pub use self::routes::{ORDER_NAMESPACE, parse_order_conf};
 pub use self::transport::{BrokerSet, Call, Failure, Response, Responses, Transport, send_each};
 use crate::config::ClientConfig;
+use crate::environment::Profile;
 use crate::error::ClientError;
 use crate::instance::Instance;
+use crate::refusal::{tls_refusal, user_remedy};
 
 /// Limit of an administrative request.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -59,10 +62,31 @@ impl Admin {
     /// # Errors
     /// The name server list (`a:9876;b:9876`) is malformed, or the environment names a file that cannot be used. Nothing is connected yet.
     pub fn new(namesrv_addrs: impl Into<String>) -> Result<Self, ClientError> {
+        Self::with_profile(&Profile::of_tool()?, namesrv_addrs)
+    }
+
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn with_profile(
+        profile: &Profile,
+        namesrv_addrs: impl Into<String>,
+    ) -> Result<Self, ClientError> {
         Self::with_config(ClientConfig {
             request_timeout: ADMIN_TIMEOUT,
-            ..ClientConfig::of_tool(namesrv_addrs)?
+            ..profile.config(namesrv_addrs)?
         })
+    }
+
+    /// Returns the remedy if the failure with this text is a refusal of this tool's user or TLS settings, and no outage.
+    pub async fn refusal(&self, failure: &str) -> Option<String> {
+        if let Some(remedy) = user_remedy(failure) {
+            return Some(remedy.to_owned());
+        }
+        let mut addrs = self.instance.remoting.disconnected_addrs();
+        addrs.retain(|addr| failure.contains(addr));
+        let tls = self.instance.config.tls.as_ref();
+        let refusals = join_all(addrs.iter().map(|addr| tls_refusal(tls, addr))).await;
+        refusals.into_iter().flatten().next()
     }
 
     /// # Errors

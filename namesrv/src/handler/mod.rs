@@ -10,11 +10,12 @@ mod removed_sets;
 mod slow;
 mod stale_changes;
 mod stale_routes;
+mod user_changes;
 mod warm_up;
 mod zones;
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use ahash::AHashMap;
@@ -45,6 +46,7 @@ use crate::error::{ConfigError, KvError};
 use crate::known_sets::KnownSets;
 use crate::kv_config::{KvChange, KvConfig, ORDER_TOPIC_CONFIG};
 use crate::route_table::{RouteTable, UnitTopics};
+pub use user_changes::ClusterUsers;
 
 /// Serves the name server's requests.
 pub struct NamesrvHandler {
@@ -68,8 +70,10 @@ pub struct NamesrvHandler {
     replaced_brokers: Mutex<Vec<brokers::ReplacedBroker>>,
     slow: slow::SlowRequests,
     creators: creators::Creators,
-    /// The only user that may change something. None: everybody may.
+    /// The user that may register brokers and make changes. None: everybody may.
     writer: Option<(String, Key)>,
+    /// It is set if the cluster's users may make changes, too.
+    user_changes: OnceLock<user_changes::UserChanges>,
 }
 
 /// Requests that change nothing. All others count as changes.
@@ -150,6 +154,7 @@ impl NamesrvHandler {
             slow: slow::SlowRequests::default(),
             creators: creators::Creators::default(),
             writer,
+            user_changes: OnceLock::new(),
         }
     }
 
@@ -190,7 +195,11 @@ impl NamesrvHandler {
 
     /// Whether the sender may make this request. A registration is a change, too: it can replace a master, and get all its clients.
     fn check(&self, cmd: &RemotingCommand) -> Result<(), Refused> {
-        let is_change = || !READS.contains(&cmd.code) || cmd.ext.contains(extra::CREATOR);
+        // This query keeps a registration alive. A separate name server allows it, as it always has.
+        let is_heartbeat =
+            cmd.code == request_code::QUERY_DATA_VERSION && self.user_changes.get().is_some();
+        let is_change =
+            || !READS.contains(&cmd.code) || is_heartbeat || cmd.ext.contains(extra::CREATOR);
         let Some((name, key)) = self.writer.as_ref().filter(|_| is_change()) else {
             return Ok(());
         };
@@ -438,11 +447,9 @@ fn refusal(refused: Refused) -> RemotingCommand {
     RemotingCommand::response(refused.code).with_remark(refused.remark)
 }
 
-impl Handler for NamesrvHandler {
-    fn handle(&self, request: Request) {
-        if let Err(refused) = self.check(&request.cmd) {
-            return request.reply(refusal(refused));
-        }
+impl NamesrvHandler {
+    /// Serves a request that its sender may make.
+    fn serve(&self, request: Request) {
         if let Some(response) = self.refuse_stale(&request.cmd) {
             return request.reply(response);
         }
@@ -477,6 +484,15 @@ impl Handler for NamesrvHandler {
                 };
                 request.reply(answer);
             }
+        }
+    }
+}
+
+impl Handler for NamesrvHandler {
+    fn handle(&self, request: Request) {
+        match self.check(&request.cmd) {
+            Ok(()) => self.serve(request),
+            Err(refused) => self.queue_or_refuse(request, refused),
         }
     }
 

@@ -9,7 +9,7 @@ use raftmq_server::pauses::{TICK, TICKS_AFTER_FREEZE};
 
 use super::NamesrvHandler;
 
-const CHANGES: &[i32] = &[
+pub(super) const CHANGES: &[i32] = &[
     request_code::PUT_KV_CONFIG,
     request_code::DELETE_KV_CONFIG,
     request_code::UPDATE_NAMESRV_CONFIG,

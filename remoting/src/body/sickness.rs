@@ -1,10 +1,11 @@
-//! One replica's view of the sick machines of its set.
+//! One replica's view of the sick machines of its set, and of other conditions that stop clients.
 
 use std::collections::BTreeMap;
 
 const SICK: &str = "sickReplica_";
 const UNCOMMITTED: &str = "oldestUncommittedMs";
 const CUT_LINK: &str = "cutLink";
+const CERTIFICATE: &str = "certificateSecondsLeft";
 
 /// A part of the runtime figures. That of an older broker is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,6 +17,8 @@ pub struct Sickness {
     pub uncommitted_ms: u64,
     /// The node ids of two voters that cannot reach each other. Only a leader knows them.
     pub cut_link: Option<[u64; 2]>,
+    /// The remaining validity of its certificate file, by its own clock.
+    pub certificate_seconds_left: Option<i64>,
 }
 
 impl Sickness {
@@ -30,6 +33,9 @@ impl Sickness {
                 .get(UNCOMMITTED)
                 .and_then(|ms| ms.parse().ok())
                 .unwrap_or(0),
+            certificate_seconds_left: table
+                .get(CERTIFICATE)
+                .and_then(|seconds| seconds.parse().ok()),
             cut_link: table.get(CUT_LINK).and_then(|ids| {
                 let (a, b) = ids.split_once(',')?;
                 Some([a.parse().ok()?, b.parse().ok()?])
@@ -48,6 +54,10 @@ impl Sickness {
             .chain(
                 self.cut_link
                     .map(|[a, b]| (CUT_LINK.to_owned(), format!("{a},{b}"))),
+            )
+            .chain(
+                self.certificate_seconds_left
+                    .map(|left| (CERTIFICATE.to_owned(), left.to_string())),
             )
             .collect()
     }

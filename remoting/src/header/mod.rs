@@ -52,6 +52,11 @@ pub mod set_memory {
 
 /// Extension fields that may come with any request.
 pub mod extra {
+    /// In AUTHORIZE_NAMESRV_CHANGE: the client's address, and the common name of its certificate.
+    pub const CLIENT_IP: &str = "clientIp";
+    pub const CLIENT_COMMON_NAME: &str = "clientCommonName";
+    /// The verdict in its response. Without this field, the broker could not decide.
+    pub const IS_ALLOWED: &str = "isAllowed";
     /// The response refuses a change because its age is unknown. A caller that still waits should send it again.
     pub const MAY_BE_STALE: &str = "__RAFTMQ_MAY_BE_STALE";
     /// Broker name the client believes it talks to.

@@ -9,6 +9,7 @@ mod client;
 mod entrance;
 mod reload;
 mod server;
+mod validity;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +21,7 @@ pub use certificates::client_name;
 pub use client::ClientTls;
 pub use entrance::TlsEntrance;
 pub use server::{ServerTls, TlsOptions};
+pub use validity::verify_certificate;
 
 /// The first byte of a TLS connection: a handshake record.
 pub const HANDSHAKE: u8 = 0x16;

@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::server::{
     ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier,
@@ -16,7 +17,8 @@ use tokio_rustls::server::TlsStream;
 
 use super::certificates::{load, roots, self_signed};
 use super::reload::Reloaded;
-use super::{ClientCertificates, HANDSHAKE_TIME, crypto};
+use super::{ClientCertificates, HANDSHAKE_TIME, crypto, validity};
+use crate::clock::machine_ms;
 
 /// What a server shows to clients, and what it asks of them. The paths are those of PEM files. Empty: there is no such file.
 #[derive(Clone, Debug, Default)]
@@ -34,7 +36,10 @@ pub struct TlsOptions {
 
 /// How a server speaks TLS. Clones share it.
 #[derive(Clone)]
-pub struct ServerTls(Arc<Reloaded<ServerConfig>>);
+pub struct ServerTls {
+    config: Arc<Reloaded<ServerConfig>>,
+    expiry: Arc<Mutex<Option<i64>>>,
+}
 
 impl ServerTls {
     /// With these files. Without a certificate it makes one.
@@ -49,8 +54,33 @@ impl ServerTls {
         let files = [&options.certificate, &options.key, &options.trusted];
         let named = files.into_iter().filter(|path| !path.is_empty());
         let files = named.map(PathBuf::from).collect();
-        let config = Reloaded::new(files, move || options.config(own.as_ref()))?;
-        Ok(Self(Arc::new(config)))
+        let expiry: Arc<Mutex<Option<i64>>> = Arc::default();
+        let current = expiry.clone();
+        let config = Reloaded::new(files, move || {
+            if let Some(own) = &own {
+                return options.config(own.clone());
+            }
+            let shown = load(options.certificate.as_ref(), options.key.as_ref())?;
+            let new = shown.cert.first().and_then(validity::expiry);
+            // The comparison with the old date lets a machine with a wrong clock take a renewal.
+            if new.is_some_and(|end| end < machine_ms() / 1000) && new < *current.lock() {
+                return Err(format!("{} has expired", options.certificate));
+            }
+            let config = options.config(Arc::new(shown))?;
+            *current.lock() = new;
+            Ok(config)
+        })?;
+        Ok(Self {
+            config: Arc::new(config),
+            expiry,
+        })
+    }
+
+    /// Returns when the certificate for new connections expires, in seconds since 1970. A generated one does not.
+    pub fn expiry(&self) -> Option<i64> {
+        // This reloads changed files.
+        self.config.get();
+        *self.expiry.lock()
     }
 
     /// The server's side of a handshake.
@@ -62,18 +92,14 @@ impl ServerTls {
         tcp: T,
     ) -> io::Result<TlsStream<T>> {
         let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake takes too long");
-        let acceptor = TlsAcceptor::from(self.0.get());
+        let acceptor = TlsAcceptor::from(self.config.get());
         let done = timeout(HANDSHAKE_TIME, acceptor.accept(tcp)).await;
         done.map_err(late)?
     }
 }
 
 impl TlsOptions {
-    fn config(&self, own: Option<&Arc<CertifiedKey>>) -> Result<ServerConfig, String> {
-        let shown = match own {
-            Some(own) => own.clone(),
-            None => Arc::new(load(self.certificate.as_ref(), self.key.as_ref())?),
-        };
+    fn config(&self, shown: Arc<CertifiedKey>) -> Result<ServerConfig, String> {
         let versions =
             ServerConfig::builder_with_provider(crypto()).with_safe_default_protocol_versions();
         let builder = versions.map_err(|e| e.to_string())?;

@@ -11,7 +11,7 @@ use raftmq_remoting::survey::{CopyState, LogCopy, LogEnd, Survey};
 use raftmq_store::commitlog::marks::Mark;
 
 use crate::s3_options::S3Args;
-use crate::secret::Secret;
+use crate::secret::{PROFILE, Secret};
 
 /// The options with which a command reaches the members.
 #[derive(clap::Args)]
@@ -31,11 +31,25 @@ impl Reach {
         bucket: Option<(&str, &S3Args)>,
     ) -> anyhow::Result<Survey> {
         let peer_secret = self.secret.peer_secret()?;
+        let of_profile = || {
+            PROFILE
+                .name_servers
+                .is_some()
+                .then(|| PROFILE.default_name_servers())
+        };
+        let name_servers = self.name_servers.clone().or_else(of_profile);
+        let config = name_servers.as_ref().and_then(|addrs| {
+            PROFILE
+                .config(addrs)
+                .inspect_err(|error| eprintln!("mqstore: TLS is not used: {error}"))
+                .ok()
+        });
+        let tls = config.as_ref().and_then(|config| config.tls.as_ref());
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().build()?;
         let survey = runtime.block_on(async {
-            if let Some(addrs) = &self.name_servers {
-                surveyor.registered = name_servers::registered(addrs, &surveyor.set).await;
+            if let Some(addrs) = &name_servers {
+                surveyor.registered = name_servers::registered(tls, addrs, &surveyor.set).await;
             }
             let members = surveyor.survey(peer_secret.as_ref());
             let backup = async {
@@ -44,9 +58,9 @@ impl Reach {
             };
             let (mut survey, backup) = tokio::join!(members, backup);
             survey.others.extend(backup);
-            if let Some(addrs) = &self.name_servers
+            if let Some(addrs) = &name_servers
                 && let Some(addr) =
-                    name_servers::with_successor(addrs, &survey.set, &survey.cluster_id).await
+                    name_servers::with_successor(tls, addrs, &survey.set, &survey.cluster_id).await
             {
                 survey.note_successor(&format!("the name server {addr}"));
             }

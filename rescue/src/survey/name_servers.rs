@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use raftmq_client::ClientTls;
+use raftmq_client::refusal::{tls_refusal, unsigned_client};
 use raftmq_raft::rescue::Registered;
 use raftmq_remoting::body::{ClusterInfo, RaftStatus};
 use raftmq_remoting::header::{GetBrokerMemberGroupRequestHeader, extra};
 use raftmq_remoting::settings_text::{addresses, host_and_port};
-use raftmq_remoting::{
-    ClientOptions, RemotingClient, RemotingCommand, json, request_code, response_code,
-};
+use raftmq_remoting::{RemotingCommand, json, request_code, response_code};
 
 /// The longest wait for a response.
 const RESPONSE: Duration = Duration::from_secs(2);
@@ -20,8 +20,8 @@ const MAX_BROKERS: usize = 16;
 const PEER_PORT: &str = "raftmq";
 
 /// A name server that does not answer gives a warning.
-pub async fn registered(name_servers: &str, set: &str) -> Vec<Registered> {
-    let client = RemotingClient::new(ClientOptions::default(), None);
+pub async fn registered(tls: Option<&ClientTls>, name_servers: &str, set: &str) -> Vec<Registered> {
+    let client = unsigned_client(tls);
     let call = async |addr: &str, code| {
         let request = RemotingCommand::request(code);
         client.invoke(addr, request, RESPONSE).await.ok()
@@ -35,7 +35,10 @@ pub async fn registered(name_servers: &str, set: &str) -> Vec<Registered> {
                 let listed = info.broker_addr_table.remove(set).into_iter();
                 brokers.extend(listed.flat_map(|set| set.broker_addrs.into_values()));
             }
-            None => eprintln!("mqstore: the name server {addr} does not answer"),
+            None => match tls_refusal(tls, &addr).await {
+                Some(why) => eprintln!("mqstore: the name server {why}"),
+                None => eprintln!("mqstore: the name server {addr} does not answer"),
+            },
         }
     }
     let mut found = Vec::new();
@@ -52,8 +55,13 @@ pub async fn registered(name_servers: &str, set: &str) -> Vec<Registered> {
 }
 
 /// Returns a name server that remembers a successor of the set with this id.
-pub async fn with_successor(name_servers: &str, set: &str, cluster_id: &str) -> Option<String> {
-    let client = RemotingClient::new(ClientOptions::default(), None);
+pub async fn with_successor(
+    tls: Option<&ClientTls>,
+    name_servers: &str,
+    set: &str,
+    cluster_id: &str,
+) -> Option<String> {
+    let client = unsigned_client(tls);
     let header = GetBrokerMemberGroupRequestHeader {
         cluster_name: String::new(),
         broker_name: set.to_owned(),

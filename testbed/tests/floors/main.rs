@@ -26,7 +26,7 @@ const HOUSES: &[House] = &[
             "command",
             "body header survey",
             "ext json_file layout logging machine message",
-            "budget bytestr clock codes json names offset_jump open_files printable random scan settings_text slices stream version",
+            "budget bytestr clock codes json names offset_jump open_files printable random scan security_dir settings_text slices stream version",
         ],
     ),
     (
@@ -85,7 +85,7 @@ const HOUSES: &[House] = &[
     (
         "broker",
         &[
-            "proxy released witness",
+            "proxy released security_dir witness",
             "standalone",
             "node",
             "replica",
@@ -133,7 +133,7 @@ const HOUSES: &[House] = &[
             "admin broker_calls producer",
             "instance",
             "environment message name_servers",
-            "config error route",
+            "config error refusal route",
         ],
     ),
     (
@@ -143,7 +143,7 @@ const HOUSES: &[House] = &[
             "brokers progress",
             "java_text table",
             "output",
-            "elsewhere lag sets spelling status_line times words",
+            "elsewhere lag password sets spelling status_line times words",
         ],
     ),
     (

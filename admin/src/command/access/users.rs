@@ -7,6 +7,7 @@ use raftmq_remoting::body::UserInfo;
 use super::{change, listed, once};
 use crate::brokers::{self, Brokers};
 use crate::output;
+use crate::password;
 use crate::table;
 
 #[derive(clap::Args)]
@@ -15,8 +16,9 @@ pub struct CreateArgs {
     brokers: Brokers,
     #[arg(short = 'u', long = "username", value_name = "USER")]
     name: String,
+    /// Without a value, the password comes from a prompt or the standard input
     #[arg(short = 'p', long = "password", value_name = "PASSWORD")]
-    password: String,
+    password: Option<Option<String>>,
     /// Sets the user type; a super user has all permissions
     #[arg(short = 't', long = "userType", value_name = "Normal|Super")]
     kind: Option<String>,
@@ -27,7 +29,10 @@ pub struct CreateArgs {
 pub async fn create(admin: &Admin, args: &CreateArgs) -> anyhow::Result<()> {
     let user = UserInfo {
         username: Some(args.name.clone()),
-        password: Some(args.password.clone()),
+        password: Some(password::new_or(
+            args.password.clone().flatten().as_deref(),
+            &args.name,
+        )?),
         user_type: args.kind.clone(),
         user_status: None,
     };
@@ -42,13 +47,14 @@ pub struct UpdateArgs {
     brokers: Brokers,
     #[arg(short = 'u', long = "username", value_name = "USER")]
     name: String,
+    /// Without a value, the password comes from a prompt or the standard input
     #[arg(
         short = 'p',
         long = "password",
         value_name = "PASSWORD",
         group = "change"
     )]
-    password: Option<String>,
+    password: Option<Option<String>>,
     #[arg(
         short = 't',
         long = "userType",
@@ -68,7 +74,11 @@ pub struct UpdateArgs {
 pub async fn update(admin: &Admin, args: &UpdateArgs) -> anyhow::Result<()> {
     let user = UserInfo {
         username: Some(args.name.clone()),
-        password: args.password.clone(),
+        password: args
+            .password
+            .as_ref()
+            .map(|given| password::new_or(given.as_deref(), &args.name))
+            .transpose()?,
         user_type: args.kind.clone(),
         user_status: args.status.clone(),
     };

@@ -72,6 +72,19 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<ExitCode> {
     })
 }
 
+/// A refusal says nothing about the health of a server, so no advice on recovery may follow from it.
+fn refused(level: Level, subject: &str, remedy: &str) -> Finding {
+    Finding::new(
+        level,
+        "access",
+        format!("{subject} was not checked, because {remedy}"),
+    )
+}
+
+fn is_refusal(finding: &Finding) -> bool {
+    finding.check == "access"
+}
+
 pub fn render(findings: &[Finding]) -> String {
     let line = |finding: &Finding| {
         let status = match finding.status {
@@ -100,6 +113,9 @@ async fn look(
     args: &Args,
 ) -> (Vec<Finding>, Vec<(String, Stopped)>, Vec<RaftStatus>) {
     let (mut findings, info) = names::look(admin).await;
+    if info.is_none() && findings.iter().any(is_refusal) {
+        return (findings, Vec::new(), Vec::new());
+    }
     let (has_name_server, info) = (info.is_some(), info.unwrap_or_default());
     let mut stopped = Vec::new();
     let is_there = |name: &String| info.broker_addr_table.contains_key(name);
@@ -120,7 +136,7 @@ async fn look(
         let text = format!("{name} is missing: no broker of it is registered");
         findings.push(Finding::new(Level::Fail, "leader", text));
         match has_name_server {
-            true if info.replaced_by.contains_key(name) => {}
+            true if info.replaced_by.contains_key(name) || findings.iter().any(is_refusal) => {}
             true => stopped.push((name.clone(), Stopped::Silent)),
             false => stopped.push((name.clone(), Stopped::NoNameServer)),
         }
@@ -150,6 +166,10 @@ async fn look(
                 statuses.push(status);
             }
             Err(e) => {
+                if let Some(remedy) = admin.refusal(&format!("{e:#}")).await {
+                    findings.push(refused(Level::Fail, &set.name, &remedy));
+                    continue;
+                }
                 findings.push(health::unavailable(&set.name, &format!("{e:#}")));
                 stopped.push((set.name, Stopped::Silent));
             }
@@ -177,6 +197,7 @@ async fn look(
     let (mut states, mut views) = (Vec::new(), Vec::new());
     for status in &statuses {
         let (state, of_replicas) = with_stores(admin, status, &mut findings).await;
+        findings.extend(stalled_majority(status, &of_replicas));
         states.push(state);
         views.push(of_replicas);
     }
@@ -189,8 +210,24 @@ async fn look(
     let with_bucket = Vec::from_iter(with_bucket.map(|state| state.status.set.as_str()));
     findings.extend(differences::look(admin, &info, &leaders, &with_bucket).await);
     findings.extend(unconsumed::look(admin, &statuses).await);
-    findings.extend(groups::look(admin, &leaders, args.lag).await);
+    if !leaders.is_empty() || !findings.iter().any(is_refusal) {
+        findings.extend(groups::look(admin, &leaders, args.lag).await);
+    }
     (findings, stopped, statuses)
+}
+
+/// A leader that has lost its lease accepts no entry, so no uncommitted entry shows that the set has stopped.
+fn stalled_majority(set: &RaftStatus, views: &BTreeMap<u64, Sickness>) -> Option<Finding> {
+    let is_sick = |id| views.values().any(|view| view.reasons.contains_key(&id));
+    let stalled = set.replicas.iter().find(|one| {
+        one.voter && one.reachable && one.lag_ms >= health::MAX_LAG_MS && is_sick(one.node_id)
+    })?;
+    let text = format!(
+        "{}: sends fail, because its majority needs {}, which is sick and lags",
+        set.set, stalled.name
+    );
+    (health::spare_voters(set) == Some(0) && set.witness.is_none())
+        .then(|| Finding::new(Level::Fail, "commit", text))
 }
 
 /// Reads the logs and disks of the reachable replicas from their runtime figures. Each failure is a finding.
@@ -219,6 +256,14 @@ async fn with_stores<'a>(
                 findings.extend(external_ports::listen_error(addr, &info));
             }
             Err(e) => {
+                if let Some(remedy) = admin.refusal(&told(&e)).await {
+                    findings.push(refused(
+                        Level::Warn,
+                        &format!("{} of {}", replica.name, status.set),
+                        &remedy,
+                    ));
+                    continue;
+                }
                 let text = format!(
                     "{} of {} does not respond: {}",
                     replica.name,

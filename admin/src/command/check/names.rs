@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use raftmq_client::Admin;
+use raftmq_client::refusal::unsigned_client;
 use raftmq_remoting::body::ClusterInfo;
+use raftmq_remoting::{RemotingCommand, request_code, response_code};
 
-use super::{Finding, Level};
+use super::{Finding, Level, is_refusal, refused};
 use crate::brokers::{no_name_server, nobody};
 use crate::sets::told;
 use crate::words::counted;
@@ -25,12 +27,20 @@ pub async fn look(admin: &Admin) -> (Vec<Finding>, Option<ClusterInfo>) {
         answers.push((addr.as_str(), answer.map_err(why)));
     }
     let mut findings = judge(&answers);
+    for (finding, (addr, answer)) in findings.iter_mut().zip(&answers) {
+        if let Err(why) = answer
+            && let Some(remedy) = admin.refusal(why).await
+        {
+            *finding = refused(finding.status, &format!("name server {addr}"), &remedy);
+        }
+    }
+    findings.extend(unprotected(admin, &answers).await);
     findings.extend(second_sets(&answers));
     findings.extend(different_ids(admin, &answers).await);
     let infos = Vec::from_iter(answers.into_iter().filter_map(|(_, answer)| answer.ok()));
     let sets = |info: &&ClusterInfo| info.broker_addr_table.len();
     let info = (infos.iter().rev().max_by_key(sets)).filter(|info| sets(info) > 0);
-    if info.is_none() {
+    if info.is_none() && !(infos.is_empty() && findings.iter().any(is_refusal)) {
         findings.push(Finding::new(Level::Fail, "leader", nobody(admin)));
     }
     let replaced_by = infos.iter().flat_map(|info| info.replaced_by.clone());
@@ -39,6 +49,26 @@ pub async fn look(admin: &Admin) -> (Vec<Finding>, Option<ClusterInfo>) {
         ..info.clone()
     });
     (findings, info)
+}
+
+/// Returns a note if this tool has a user, and a name server requires none.
+async fn unprotected(admin: &Admin, answers: &[(&str, Answer)]) -> Option<Finding> {
+    let config = Some(admin.config()).filter(|config| config.credentials.is_some())?;
+    let (client, mut open) = (unsigned_client(config.tls.as_ref()), Vec::new());
+    for (addr, _) in answers.iter().filter(|(_, answer)| answer.is_ok()) {
+        // No name server supports this code, and a protected one checks the user first.
+        let request = RemotingCommand::request(request_code::UNREGISTER_CLIENT);
+        let response = client.invoke(addr, request, config.request_timeout).await;
+        if response.is_ok_and(|response| response.code == response_code::REQUEST_CODE_NOT_SUPPORTED)
+        {
+            open.push(*addr);
+        }
+    }
+    let text = format!(
+        "everybody may change the routes at {}: see \"Name servers\" in docs/security.md",
+        open.join(", ")
+    );
+    (!open.is_empty()).then(|| Finding::new(Level::Note, "users", text))
 }
 
 fn brokers(info: &ClusterInfo) -> BTreeSet<&str> {

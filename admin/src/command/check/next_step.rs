@@ -53,6 +53,15 @@ pub async fn look(admin: &Admin, set: &str, stopped: &Stopped) -> Vec<Finding> {
             }
         }
     }
+    for failure in findings.iter().filter(|_| found.is_none()) {
+        if let Some(remedy) = admin.refusal(&failure.text).await {
+            return vec![super::refused(
+                Level::Fail,
+                &format!("the data of {set}"),
+                &remedy,
+            )];
+        }
+    }
     let next = match found {
         Some(survey) => {
             let lines = survey.lines().into_iter();

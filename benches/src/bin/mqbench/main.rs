@@ -209,7 +209,10 @@ fn warm_up_seconds(text: &str) -> Result<f64, &'static str> {
 }
 
 fn namesrv() -> String {
-    std::env::var("NAMESRV_ADDR").unwrap_or_else(|_| "127.0.0.1:9876".to_owned())
+    // An unusable profile is reported when the user is read.
+    raftmq_client::Profile::of_tool()
+        .unwrap_or_default()
+        .default_name_servers()
 }
 
 #[derive(Clone, Copy, ValueEnum)]

@@ -77,6 +77,12 @@ pub fn sickness(set: &BrokerSet) -> raftmq_remoting::body::Sickness {
         .map(|(member, why)| (member.node_id, why.to_owned()))
         .collect();
     sickness.cut_link = set.replica.cut_link();
+    let expiry = set
+        .tls
+        .get()
+        .and_then(raftmq_remoting::tls::ServerTls::expiry);
+    sickness.certificate_seconds_left =
+        expiry.map(|end| end - raftmq_remoting::clock::machine_ms() / 1000);
     sickness.uncommitted_ms = set.replica.uncommitted_age().as_millis() as u64;
     sickness
 }

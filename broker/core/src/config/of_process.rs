@@ -20,6 +20,7 @@ const OF_PROCESS: &[&str] = &[
     "metricsPromExporterPort",
     "peerAuth",
     "peerSecretFile",
+    "protectNameServer",
     "rack",
     "remotingListenPort",
     "serverWorkerThreads",

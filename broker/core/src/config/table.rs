@@ -488,6 +488,9 @@ raftmq_server::settings! {
     /// The super user for this broker's requests to other sets and name servers: `{"accessKey":"…","secretKey":"…"}`.
     /// This set creates it like `initAuthenticationUser`. Default none.
     inner_client: Account = "innerClientAuthenticationCredentials", Account::default();
+    /// Whether the name server in this process accepts registrations only from that user, and changes only from
+    /// [users with a permission](security.md#name-servers). Default false.
+    protect_name_server: bool = "protectNameServer", false;
     /// A file with the keys that encrypt stored passwords, one per line. It must be the same on all replicas. The first
     /// key encrypts, and all keys decrypt. Default none: passwords are stored in plain text, as in RocketMQ.
     password_key_file: String = "authenticationKeyFile", String::new();

@@ -117,6 +117,8 @@ pub struct BrokerSet {
     pub registrations: Registrations,
     pub(crate) replacement: Arc<Replacement>,
     pub external: registration::external::ExternalState,
+    /// The TLS of the client ports, once they are open.
+    pub tls: std::sync::OnceLock<raftmq_remoting::tls::ServerTls>,
     pub status: StatusCache,
     pub stats: Stats,
     pub elections: Elections,
@@ -189,6 +191,7 @@ impl BrokerSet {
             registrations: Registrations::default(),
             replacement: Arc::new(replacement),
             external: registration::external::ExternalState::default(),
+            tls: std::sync::OnceLock::new(),
             status: StatusCache::default(),
             stats: Stats::new(&config),
             elections: Elections::default(),

@@ -230,6 +230,10 @@ pub const METRICS: &[(&str, &str)] = &[
         "Age of the leader's oldest uncommitted entry",
     ),
     (
+        "raftmq_tls_certificate_expiry_timestamp_seconds",
+        "When the certificate in tls.server.certPath expires; absent without one",
+    ),
+    (
         "raftmq_raft_replica_sick",
         "1 for a sick replica, and absent otherwise; by replica and reason",
     ),

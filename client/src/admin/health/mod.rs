@@ -1,5 +1,6 @@
 //! The health of broker sets, as `mqadmin check`, `top`, `raftStatus` and the console show it. No I/O.
 
+mod certificates;
 mod copies;
 mod settings;
 mod sickness;
@@ -124,6 +125,7 @@ pub fn judge_with_sickness(
         let mut findings = of_set(set);
         if let Some(views) = views.get(nth) {
             sickness::amend(&mut findings, set.status, views);
+            findings.extend(certificates::findings(set.status, views));
         }
         for finding in findings
             .into_iter()

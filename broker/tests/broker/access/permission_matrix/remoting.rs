@@ -284,6 +284,7 @@ impl Rows<'_> {
         self.refused(&succeed, "shop", "orders", Succeeds);
         let others = [
             ADMIN_QUESTION,
+            AUTHORIZE_NAMESRV_CHANGE,
             UPDATE_BROKER_CONFIG,
             GET_PRODUCER_CONNECTION_LIST,
             VIEW_BROKER_STATS_DATA,
