@@ -63,7 +63,9 @@ impl Operator<'_> {
             Step::Drain => {
                 let drain = format!("drainMachine -b {}", cluster.client_addr(machine).await?);
                 let undo = format!("{drain} --undo");
-                self.run_each([drain, undo, "rebalance".to_owned()]).await
+                // Beside a dead or sick peer the command fails, and the machine stays drained.
+                let drained = self.run_each([drain]).await;
+                drained.and(self.run_each([undo, "rebalance".to_owned()]).await)
             }
             Step::Swap => match cluster.first_replica(machine).await?.0 {
                 // An interrupted command has done it.
