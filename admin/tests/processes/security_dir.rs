@@ -374,7 +374,7 @@ async fn the_name_server_of_a_witness_follows_the_users_and_their_policies() {
         "",
         tools.execute(
             "mqadmin",
-            "updateUser -c DefaultCluster -p -u ops",
+            "updateUser -c DefaultCluster --read-password -u ops",
             "pass word\r\n",
         ),
     );

@@ -16,9 +16,9 @@ pub struct CreateArgs {
     brokers: Brokers,
     #[arg(short = 'u', long = "username", value_name = "USER")]
     name: String,
-    /// Without a value, the password comes from a prompt or the standard input
+    /// Without this option, the password comes from a prompt or the standard input
     #[arg(short = 'p', long = "password", value_name = "PASSWORD")]
-    password: Option<Option<String>>,
+    password: Option<String>,
     /// Sets the user type; a super user has all permissions
     #[arg(short = 't', long = "userType", value_name = "Normal|Super")]
     kind: Option<String>,
@@ -29,10 +29,7 @@ pub struct CreateArgs {
 pub async fn create(admin: &Admin, args: &CreateArgs) -> anyhow::Result<()> {
     let user = UserInfo {
         username: Some(args.name.clone()),
-        password: Some(password::new_or(
-            args.password.clone().flatten().as_deref(),
-            &args.name,
-        )?),
+        password: Some(password::new_or(args.password.as_deref(), &args.name)?),
         user_type: args.kind.clone(),
         user_status: None,
     };
@@ -47,14 +44,16 @@ pub struct UpdateArgs {
     brokers: Brokers,
     #[arg(short = 'u', long = "username", value_name = "USER")]
     name: String,
-    /// Without a value, the password comes from a prompt or the standard input
+    /// Reads the new password from a prompt or the standard input
+    #[arg(long, group = "change", conflicts_with = "password")]
+    read_password: bool,
     #[arg(
         short = 'p',
         long = "password",
         value_name = "PASSWORD",
         group = "change"
     )]
-    password: Option<Option<String>>,
+    password: Option<String>,
     #[arg(
         short = 't',
         long = "userType",
@@ -74,11 +73,10 @@ pub struct UpdateArgs {
 pub async fn update(admin: &Admin, args: &UpdateArgs) -> anyhow::Result<()> {
     let user = UserInfo {
         username: Some(args.name.clone()),
-        password: args
-            .password
-            .as_ref()
-            .map(|given| password::new_or(given.as_deref(), &args.name))
-            .transpose()?,
+        password: match args.read_password {
+            true => Some(password::new_or(None, &args.name)?),
+            false => args.password.clone(),
+        },
         user_type: args.kind.clone(),
         user_status: args.status.clone(),
     };
