@@ -22,7 +22,8 @@ fn variable(name: &str) -> Option<PathBuf> {
     value.map(PathBuf::from)
 }
 
-/// What the tools need to reach one cluster. Options and other variables override it. Its paths are relative to its file.
+/// A profile holds the user, the name servers and the files with which the tools reach one cluster.
+/// Options and other variables override it. Its paths are relative to its file.
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct Profile {
