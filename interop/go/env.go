@@ -19,6 +19,9 @@ import (
 // The queues of a topic made by a send: the Go client asks for 4, whatever its options say (on a cluster of one broker name).
 const autoQueues = 4
 
+// The two client versions that build this program spell this constant differently.
+const unknownState = primitive.RollbackMessageState + 1
+
 // checkFailed is what a failed check panics with: the reason.
 type checkFailed string
 

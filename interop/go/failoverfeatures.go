@@ -51,7 +51,7 @@ func parseFailoverFeatures(a []string) (*failoverFeatures, error) {
 // ExecuteLocalTransaction leaves every other transaction open until the broker asks.
 func (f *failoverFeatures) ExecuteLocalTransaction(m *primitive.Message) primitive.LocalTransactionState {
 	if strings.HasPrefix(string(m.Body), "open") {
-		return primitive.UnknowState
+		return unknownState
 	}
 	return decided(string(m.Body))
 }

@@ -91,7 +91,7 @@ func (d *decider) ExecuteLocalTransaction(m *primitive.Message) primitive.LocalT
 	case "rollback":
 		return primitive.RollbackMessageState
 	}
-	return primitive.UnknowState
+	return unknownState
 }
 
 func (d *decider) CheckLocalTransaction(m *primitive.MessageExt) primitive.LocalTransactionState {
@@ -103,7 +103,7 @@ func (d *decider) CheckLocalTransaction(m *primitive.MessageExt) primitive.Local
 	case strings.HasPrefix(body, "asked-rollback"):
 		return primitive.RollbackMessageState
 	case strings.HasPrefix(body, "asked-twice") && d.asked[body] < 2:
-		return primitive.UnknowState
+		return unknownState
 	}
 	return primitive.CommitMessageState
 }

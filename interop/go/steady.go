@@ -31,7 +31,7 @@ func steady(a []string) error {
 	if err1 != nil || err2 != nil || err3 != nil || threads < 1 || rate <= 0 {
 		return fmt.Errorf("not numbers: %v", a)
 	}
-	p, err := rocketmq.NewProducer(producer.WithNameServer(namesrv()), producer.WithGroupName("steady-go-producer"))
+	p, err := rocketmq.NewProducer(producer.WithNameServer(namesrv()), producer.WithGroupName("steady-go-producer"), producer.WithCredentials(user()))
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,8 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"io"
 	"os"
@@ -129,7 +131,24 @@ func consume(topic, group string) func() error {
 	return consumer.GracefulStop
 }
 
+// verifyServers makes all clients of the process check the server's CA and name. It replaces NewRpcClient, because the
+// client ignores WithConnOptions and WithRpcClientOptions.
+func verifyServers(caFile string) {
+	pem, err := os.ReadFile(caFile)
+	must(err)
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(pem)
+	verify := rmq.WithRpcClientConnOption(rmq.WithTLSConfig(&tls.Config{RootCAs: roots}))
+	connect := rmq.NewRpcClient
+	rmq.NewRpcClient = func(target string, options ...rmq.RpcClientOption) (rmq.RpcClient, error) {
+		return connect(target, append(options, verify)...)
+	}
+}
+
 func main() {
+	if caFile := os.Getenv("CA_FILE"); caFile != "" {
+		verifyServers(caFile)
+	}
 	args := os.Args[2:]
 	var stop func() error
 	if os.Args[1] == "produce" {

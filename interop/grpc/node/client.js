@@ -11,6 +11,7 @@ const silent = { info() {}, warn() {}, error() {}, debug() {} };
 const { ACCESS_KEY: accessKey, SECRET_KEY: accessSecret } = process.env;
 const options = { endpoints: process.env.ENDPOINTS.split(';').pop(), namespace: '', logger: silent };
 if (accessKey) options.sessionCredentials = { accessKey, accessSecret };
+if (process.env.CA_FILE) options.sslEnabled = true;
 
 async function send(producer, kind, topic, i) {
   const message = { topic, tag: `t${i % 3}`, keys: [`k${i}`], properties: new Map([['n', `${i}`]]), body: Buffer.from(`body ${i}`) };

@@ -7,6 +7,7 @@ import time
 from rocketmq import (ClientConfiguration, ConsumeResult, Credentials, FilterExpression, Message, MessageListener,
                       Producer, PushConsumer, TransactionChecker, TransactionResolution)
 
+TLS = "CA_FILE" in os.environ
 lock = threading.Lock()
 
 
@@ -66,7 +67,7 @@ def send(producer, kind, topic, i):
 
 
 def produce(kind, topic, count, pause):
-    producer = Producer(configuration(), (topic,), checker=Checker())
+    producer = Producer(configuration(), (topic,), checker=Checker(), tls_enable=TLS)
     producer.startup()
     say("ready")
     for i in range(int(count)):
@@ -89,7 +90,7 @@ class Listener(MessageListener):
 
 
 def consume(topic, group):
-    consumer = PushConsumer(configuration(), group, Listener(), {topic: FilterExpression()})
+    consumer = PushConsumer(configuration(), group, Listener(), {topic: FilterExpression()}, tls_enable=TLS)
     consumer.startup()
     say("ready")
     return consumer

@@ -16,8 +16,9 @@ public final class Delayed {
     private static final long TOLERANCE_MS = 1_000;
 
     public static void main(String[] args) throws Exception {
-        DefaultMQProducer producer = Example.configured(new DefaultMQProducer("java-delayed-producer"));
-        DefaultMQPushConsumer consumer = Example.configured(new DefaultMQPushConsumer("java-delayed-consumer"));
+        DefaultMQProducer producer = Example.configured(new DefaultMQProducer("java-delayed-producer", Example.USER));
+        DefaultMQPushConsumer consumer =
+            Example.configured(new DefaultMQPushConsumer("java-delayed-consumer", Example.USER));
         try {
             producer.start();
             long start = System.currentTimeMillis();

@@ -6,6 +6,8 @@ import java.util.List;
 import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.TimeUnit;
+import org.apache.rocketmq.acl.common.AclClientRPCHook;
+import org.apache.rocketmq.acl.common.SessionCredentials;
 import org.apache.rocketmq.client.ClientConfig;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
@@ -21,6 +23,10 @@ import org.apache.rocketmq.remoting.protocol.ResponseCode;
 final class Example {
     /** Part of every text that is sent: topics keep their names, so they may hold messages of earlier runs. */
     static final String RUN = Long.toString(System.currentTimeMillis(), 36);
+
+    /** Signs requests as the user in $ACCESS_KEY and $SECRET_KEY. It is null for a cluster without users. */
+    static final AclClientRPCHook USER = System.getenv("ACCESS_KEY") == null ? null
+        : new AclClientRPCHook(new SessionCredentials(System.getenv("ACCESS_KEY"), System.getenv("SECRET_KEY")));
 
     /** Longer than a broker set needs to elect a new master. */
     private static final long RETRY_SECONDS = 30;

@@ -17,9 +17,9 @@ public final class Filter {
     private static final String TOPIC = "java-filter";
 
     public static void main(String[] args) throws Exception {
-        DefaultMQProducer producer = Example.configured(new DefaultMQProducer("java-filter-producer"));
-        DefaultMQPushConsumer byTag = Example.configured(new DefaultMQPushConsumer("java-filter-by-tag"));
-        DefaultMQPushConsumer bySql = Example.configured(new DefaultMQPushConsumer("java-filter-by-sql"));
+        DefaultMQProducer producer = Example.configured(new DefaultMQProducer("java-filter-producer", Example.USER));
+        DefaultMQPushConsumer byTag = Example.configured(new DefaultMQPushConsumer("java-filter-by-tag", Example.USER));
+        DefaultMQPushConsumer bySql = Example.configured(new DefaultMQPushConsumer("java-filter-by-sql", Example.USER));
         try {
             producer.start();
             String apple = send(producer, "apple", 3);

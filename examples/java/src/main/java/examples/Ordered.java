@@ -18,8 +18,9 @@ public final class Ordered {
     private static final int ORDERS = 5;
 
     public static void main(String[] args) throws Exception {
-        DefaultMQProducer producer = Example.configured(new DefaultMQProducer("java-ordered-producer"));
-        DefaultMQPushConsumer consumer = Example.configured(new DefaultMQPushConsumer("java-ordered-consumer"));
+        DefaultMQProducer producer = Example.configured(new DefaultMQProducer("java-ordered-producer", Example.USER));
+        DefaultMQPushConsumer consumer =
+            Example.configured(new DefaultMQPushConsumer("java-ordered-consumer", Example.USER));
         try {
             producer.start();
             List<String> sent = new ArrayList<>();

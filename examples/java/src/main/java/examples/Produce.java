@@ -19,8 +19,9 @@ public final class Produce {
     private static final int EACH = 10;
 
     public static void main(String[] args) throws Exception {
-        DefaultMQProducer producer = Example.configured(new DefaultMQProducer("java-produce-producer"));
-        DefaultMQPushConsumer consumer = Example.configured(new DefaultMQPushConsumer("java-produce-consumer"));
+        DefaultMQProducer producer = Example.configured(new DefaultMQProducer("java-produce-producer", Example.USER));
+        DefaultMQPushConsumer consumer =
+            Example.configured(new DefaultMQPushConsumer("java-produce-consumer", Example.USER));
         try {
             producer.start();
             List<Message> sent = new ArrayList<>();

@@ -17,8 +17,9 @@ public final class Pull {
     private static final int MESSAGES = 20;
 
     public static void main(String[] args) throws Exception {
-        DefaultMQProducer producer = Example.configured(new DefaultMQProducer("java-pull-producer"));
-        DefaultLitePullConsumer consumer = Example.configured(new DefaultLitePullConsumer("java-pull-consumer"));
+        DefaultMQProducer producer = Example.configured(new DefaultMQProducer("java-pull-producer", Example.USER));
+        DefaultLitePullConsumer consumer =
+            Example.configured(new DefaultLitePullConsumer("java-pull-consumer", Example.USER));
         try {
             producer.start();
             List<String> sent = new ArrayList<>();

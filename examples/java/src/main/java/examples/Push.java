@@ -18,8 +18,9 @@ public final class Push {
     private static final int MESSAGES = 20;
 
     public static void main(String[] args) throws Exception {
-        DefaultMQProducer producer = Example.configured(new DefaultMQProducer("java-push-producer"));
-        DefaultMQPushConsumer consumer = Example.configured(new DefaultMQPushConsumer("java-push-consumer"));
+        DefaultMQProducer producer = Example.configured(new DefaultMQProducer("java-push-producer", Example.USER));
+        DefaultMQPushConsumer consumer =
+            Example.configured(new DefaultMQPushConsumer("java-push-consumer", Example.USER));
         try {
             // The first message makes the topic, so the producer comes first.
             producer.start();

@@ -20,9 +20,11 @@ public final class RequestReply {
     private static final long TIMEOUT_MS = 10_000;
 
     public static void main(String[] args) throws Exception {
-        DefaultMQProducer replying = Example.configured(new DefaultMQProducer("java-request-reply-server"));
-        DefaultMQPushConsumer consumer = Example.configured(new DefaultMQPushConsumer("java-request-reply-consumer"));
-        DefaultMQProducer asking = Example.configured(new DefaultMQProducer("java-request-reply-client"));
+        DefaultMQProducer replying =
+            Example.configured(new DefaultMQProducer("java-request-reply-server", Example.USER));
+        DefaultMQPushConsumer consumer =
+            Example.configured(new DefaultMQPushConsumer("java-request-reply-consumer", Example.USER));
+        DefaultMQProducer asking = Example.configured(new DefaultMQProducer("java-request-reply-client", Example.USER));
         try {
             // The first message makes the topic.
             replying.start();

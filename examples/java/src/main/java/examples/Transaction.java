@@ -15,8 +15,10 @@ public final class Transaction {
     private static final String TOPIC = "java-transaction";
 
     public static void main(String[] args) throws Exception {
-        TransactionMQProducer producer = Example.configured(new TransactionMQProducer("java-transaction-producer"));
-        DefaultMQPushConsumer consumer = Example.configured(new DefaultMQPushConsumer("java-transaction-consumer"));
+        TransactionMQProducer producer =
+            Example.configured(new TransactionMQProducer("java-transaction-producer", Example.USER));
+        DefaultMQPushConsumer consumer =
+            Example.configured(new DefaultMQPushConsumer("java-transaction-consumer", Example.USER));
         try {
             producer.setTransactionListener(new Payments());
             producer.start();

@@ -14,6 +14,8 @@ import org.springframework.stereotype.Component;
 @RocketMQMessageListener(
     topic = Sender.TOPIC,
     consumerGroup = "spring-consumer",
+    // A listener does not read rocketmq.consumer.tls-enable.
+    tlsEnable = "${tls.enable:false}",
     consumeFromWhere = ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET)
 public class Listener implements RocketMQListener<String>, RocketMQPushConsumerLifecycleListener {
     /** A message can come twice; a set does not mind. */
