@@ -57,3 +57,17 @@ sets_are_healthy() {
     $2 ~ /^[0-9]+$/ { rows++; leaders += $4 == "leader"; if ($6 != "true" || $7 != "true") bad = 1 }
     END { exit bad || leaders != sets || rows != sets * voters }' <<<"$status"
 }
+
+# rejects_strangers DIR NAMESRV BROKER COMMAND...: the command runs its arguments in a container that has the security directory DIR.
+rejects_strangers() {
+  local change words
+  for change in "updateKvConfig -n $2 -s space -k key -v value" "updateBrokerConfig -b $3 -k fileReservedTime -v 47"; do
+    read -ra words <<<"mqadmin $change"
+    "${@:4}" "${words[@]}"
+    refused 'user' "${@:4}" env -u RAFTMQ_CREDENTIALS "RAFTMQ_TLS=$1/ca.pem" "${words[@]}"
+    refused '' "${@:4}" env RAFTMQ_TLS=false "${words[@]}"
+  done
+}
+
+# presents ADDRESS FILE: the server uses that certificate.
+presents() { same "$(openssl x509 -noout -serial -in "$2")" "$(openssl s_client -connect "$1" </dev/null 2>/dev/null | openssl x509 -noout -serial)"; }

@@ -82,6 +82,17 @@ forward() {
   LOCAL_PORT=$(sed -n 's/.*127.0.0.1:\([0-9]*\) .*/\1/p' "forward-$2")
 }
 
+# init_security [OPTION...]: runs the manual's commands for the Secret RELEASE-security, with the mqadmin of the clients' pod.
+# shellcheck disable=SC2120
+init_security() {
+  mkdir -p "$RELEASE"
+  tar -c "$RELEASE" | with_clients tar -x
+  with_clients mqadmin initSecurity --out "$RELEASE" --hosts "$RELEASE-clients" "$@" \
+    --names={"$RELEASE-clients","$NAMESRV"-{0,1}."$NAMESRV","$BROKERS"-{0..8}."$BROKERS"}{,".$NAMESPACE.svc"}
+  with_clients tar -c "$RELEASE" | tar -x
+  kubectl create secret generic "$RELEASE-security" --from-file="$RELEASE/$RELEASE-clients" --dry-run=client -o yaml | kubectl apply --server-side -f -
+}
+
 # As the clients of earlier releases do
 use_name_servers() { CLIENT_ENV=("NAMESRV_ADDR=$NAMESRV-0.$NAMESRV:9876;$NAMESRV-1.$NAMESRV:9876" "ENDPOINTS=$BROKERS:8081"); }
 

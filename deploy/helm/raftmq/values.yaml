@@ -33,15 +33,28 @@ service:
   # Local keeps the clients' addresses, for policies and quotas. Default: Cluster
   externalTrafficPolicy: ""
 
+# A Secret with the files of one host's directory from `mqadmin initSecurity`; docs/kubernetes.md lists the names for its certificate.
+# It enables users and enforced TLS with verified certificates. peerSecret, users and tls are then not needed.
+# The name servers accept changes only from the user in its tools.yml, which mqadmin uses in the pods.
+#
+# An existing installation keeps its other values, and must stop for the switch:
+# 1. Before initSecurity, save "peer" as security/peer.secret. With users.secret, save "key" as passwords.key, and a pod's
+#    /dev/shm/tools.yml as both tools.yml and admin.yml, with the added line "caFile: ca.pem".
+# 2. Upgrade with securitySecret and broker.replicas=0. When the brokers have stopped, upgrade with their former number.
+securitySecret: ""
+
 users:
   # A Secret with the keys "username" and "password" of the first super user, and "key", which encrypts stored passwords.
-  # With it, clients have to sign as a user.
+  # With it, clients have to sign as a user. That super user also protects the name servers. Changing the Secret changes no stored password.
+  # kubectl create secret generic raftmq-users --from-literal=username=admin --from-literal=password=… \
+  #   --from-literal=key="$(head -c 32 /dev/urandom | base64)"
   secret: ""
 
 tls:
-  # A Secret with the keys "tls.crt" and "tls.key", for brokers, name servers and the console
+  # A Secret with the keys "tls.crt" and "tls.key", for brokers, name servers and the console:
+  # kubectl create secret tls raftmq-tls --cert chain.pem --key key.pem
   secret: ""
-  # true: refuse clients without TLS
+  # true: refuse clients without TLS. The pods verify no certificate, unless securitySecret is set.
   enforce: false
 
 console:

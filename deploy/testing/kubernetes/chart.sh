@@ -11,6 +11,9 @@ refused 'use an odd number' try --set broker.replicas=2
 refused 'needs service.host' try --set service.type=NodePort
 prints 'WARNING: broker.replicas is 2' try --set broker.replicas=2,strict=false
 prints 'ask for no user' try --set service.type=LoadBalancer
+prints 'not verify certificates' try --set tls.enforce=true
+try --set securitySecret=mine,tls.enforce=true,console.ingress.host=console.test >notes
+refused '' grep WARNING notes
 
 # No Prometheus Operator runs here. These definitions make the API server take its two kinds, and check no field.
 for kind in PodMonitor PrometheusRule; do

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Users, enforced TLS and a setting come from Secrets; the hook and helm test work with them
+# Users, enforced TLS and a setting come from Secrets; the hook and helm test work with them; then the switch to securitySecret
 # shellcheck disable=SC2016
 password='p@ss "w\ord" $(x) &=:#1'
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 1 -subj /CN=raftmq-test -keyout tls.key -out tls.crt \
@@ -33,3 +33,16 @@ helm test "$RELEASE" --timeout 120s
 upgrade --set broker.replicas=5
 healthy 5
 finish_load
+
+# The manual's switch to a security directory keeps the users and the messages.
+mkdir "$RELEASE"
+in_broker cat /etc/raftmq/peer >"$RELEASE/peer.secret"
+in_broker cat /etc/raftmq-users/key >"$RELEASE/passwords.key"
+{ in_broker cat /dev/shm/tools.yml && echo 'caFile: ca.pem'; } | tee "$RELEASE/admin.yml" >"$RELEASE/tools.yml"
+init_security
+upgrade --set "broker.replicas=0,securitySecret=$RELEASE-security"
+kubectl wait --for=delete --timeout=120s pod -l "app=$BROKERS"
+upgrade --set broker.replicas=5
+healthy 5
+refused 'TLS fails' in_broker mqadmin brokerStatus -b "$(pod_field "$BROKERS-1" .status.podIP):10911"
+recount orders 'with a security directory'

@@ -17,6 +17,7 @@ service:
   annotations: {}
   loadBalancerSourceRanges: []
   externalTrafficPolicy: ""
+securitySecret: ""
 users:
   secret: ""
 tls:

@@ -21,7 +21,7 @@ imagePullSecrets: {{ toJson . }}
 {{- end }}
 {{- end }}
 
-{{- /* A container that runs `script`, a text for bash. */ -}}
+{{- /* A container that runs `script`, a text for bash. With `isServer`, the script must end with the server's command. */ -}}
 {{- define "raftmq.container" -}}
 image: {{ include "raftmq.image" .root }}
 imagePullPolicy: {{ .root.Values.image.pullPolicy }}
@@ -36,12 +36,18 @@ args:
     {{- .root.Files.Get "files/user.sh" | trim | nindent 4 }}
     {{- end }}
     {{- .script | trim | nindent 4 }}
+    {{- if and .isServer .root.Values.securitySecret }} --security-dir /etc/raftmq-security{{ end }}
 {{- end }}
 
 {{- /* With these mqadmin needs no flags in any pod. */ -}}
 {{- define "raftmq.toolEnv" -}}
 - { name: NAMESRV_ADDR, value: {{ include "raftmq.namesrvAddr" . | quote }} }
-{{- if .Values.tls.enforce }}
+{{- if .Values.securitySecret }}
+- { name: RAFTMQ_TLS, value: /etc/raftmq-security/ca.pem }
+{{- if not .Values.users.secret }}
+- { name: RAFTMQ_CREDENTIALS, value: /etc/raftmq-security/tools.yml }
+{{- end }}
+{{- else if .Values.tls.enforce }}
 - { name: RAFTMQ_TLS, value: "true" }
 {{- end }}
 {{- with .Values.users.secret }}
@@ -73,8 +79,19 @@ args:
 {{- end }}
 {{- end }}
 
+{{- define "raftmq.securityMount" -}}
+{ name: security, mountPath: /etc/raftmq-security, readOnly: true }
+{{- end }}
+
+{{- define "raftmq.securityVolume" -}}
+{ name: security, secret: { secretName: {{ quote . }}, defaultMode: 0440 } }
+{{- end }}
+
 {{- define "raftmq.serverMounts" -}}
 - { name: data, mountPath: /var/lib/raftmq }
+{{- with .root.Values.securitySecret }}
+- {{ include "raftmq.securityMount" . }}
+{{- end }}
 {{- if .root.Values.tls.secret }}
 - { name: tls, mountPath: /etc/raftmq-tls, readOnly: true }
 {{- end }}
@@ -84,6 +101,9 @@ args:
 {{- end }}
 
 {{- define "raftmq.serverVolumes" -}}
+{{- with .root.Values.securitySecret }}
+- {{ include "raftmq.securityVolume" . }}
+{{- end }}
 {{- with .root.Values.tls.secret }}
 - { name: tls, secret: { secretName: {{ quote . }}, defaultMode: 0440 } }
 {{- end }}

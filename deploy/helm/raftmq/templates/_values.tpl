@@ -37,7 +37,7 @@
 {{- else if gt $replicas 9 -}}
   {{- printf "broker.replicas is %d: a set has at most 9 voters\n" $replicas -}}
 {{- end -}}
-{{- if and .Values.console.ingress.host (not .Values.users.secret) -}}
+{{- if and .Values.console.ingress.host (not .Values.users.secret) (not .Values.securitySecret) -}}
   {{- print "console.ingress.host without users.secret: anybody who reaches the Ingress can read all messages\n" -}}
 {{- end -}}
 {{- end }}

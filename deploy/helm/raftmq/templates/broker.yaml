@@ -100,9 +100,13 @@ spec:
             matchLabels: { app: {{ $name }} }
       containers:
         - name: mqbroker
-          {{- include "raftmq.container" (dict "root" $ "script" ($.Files.Get "files/start-broker.sh")) | nindent 10 }}
+          {{- include "raftmq.container" (dict "root" $ "isServer" true "script" ($.Files.Get "files/start-broker.sh")) | nindent 10 }}
           env:
-            {{- if not (hasKey $broker.settings "brokerIP1") }}
+            {{- if $.Values.securitySecret }}
+            {{- $_ := set $settings "brokerIP1" (printf "$(POD).%s.$(NAMESPACE).svc" $name) }}
+            # brokerIP1 is the pod's name, because no certificate can list the addresses of future pods.
+            - { name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+            {{- else if not (hasKey $broker.settings "brokerIP1") }}
             # An address, not a name: it becomes part of message ids.
             - { name: RAFTMQ_brokerIP1, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
             {{- end }}
@@ -144,7 +148,8 @@ spec:
             - { name: users, mountPath: /etc/raftmq-users, readOnly: true }
             {{- end }}
       volumes:
-        - { name: secret, secret: { secretName: {{ quote $.Values.peerSecret }}, defaultMode: 0440 } }
+        {{- /* An installation's earlier secrets stay mounted, so that a broker refuses a security directory with other ones. */}}
+        - { name: secret, secret: { secretName: {{ quote $.Values.peerSecret }}, defaultMode: 0440{{ if $.Values.securitySecret }}, optional: true{{ end }} } }
         {{- with $.Values.users.secret }}
         - { name: users, secret: { secretName: {{ quote . }}, defaultMode: 0440, items: [{ key: key, path: key }] } }
         {{- end }}

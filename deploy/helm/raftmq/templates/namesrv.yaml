@@ -52,7 +52,7 @@ spec:
                   matchLabels: { app: {{ $name }} }
       containers:
         - name: mqnamesrv
-          {{- include "raftmq.container" (dict "root" . "script" "exec raftmq-entrypoint mqnamesrv") | nindent 10 }}
+          {{- include "raftmq.container" (dict "root" . "isServer" true "script" "exec raftmq-entrypoint mqnamesrv") | nindent 10 }}
           env:
             {{- include "raftmq.serverEnv" (dict "root" . "own" $namesrv "settings" (dict)) | nindent 12 }}
           ports:

@@ -50,6 +50,10 @@ spec:
             - { name: CHANGES, value: {{ and $isUpgrade $changes | quote }} }
             - { name: WHILE_DEGRADED, value: {{ and $isUpgrade $broker.upgradeWhileDegraded | quote }} }
           resources: {{ toJson .Values.namesrv.resources }}
+      {{- with .Values.securitySecret }}
+          volumeMounts: [{{ include "raftmq.securityMount" . }}]
+      volumes: [{{ include "raftmq.securityVolume" . }}]
+      {{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

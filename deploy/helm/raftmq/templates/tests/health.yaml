@@ -19,3 +19,7 @@ spec:
         - { name: SETS, value: {{ include "raftmq.sets" . | fromJsonArray | join ";" | replace ";" " " | quote }} }
         - { name: SERVICE, value: "{{ .Release.Name }}-clients:{{ int .Values.service.port }}" }
       resources: {{ toJson .Values.namesrv.resources }}
+  {{- with .Values.securitySecret }}
+      volumeMounts: [{{ include "raftmq.securityMount" . }}]
+  volumes: [{{ include "raftmq.securityVolume" . }}]
+  {{- end }}
