@@ -20,7 +20,7 @@ section == "" && what != "usage" { # what the program is, before anything else
   split_at = match(line, /  +/)
   how = split_at ? substr(line, 1, split_at - 1) : line
   rest = split_at ? substr(line, split_at + RLENGTH) : ""
-  begin(how ~ /^-/ ? "option" : how ~ /^[[<]/ ? "argument" : "command", how, rest)
+  begin(section == "Environment:" ? "variable" : how ~ /^-/ ? "option" : how ~ /^[[<]/ ? "argument" : "command", how, rest)
   next
 }
 what != "" { sub(/^ +/, ""); text = text (text == "" ? "" : " ") $0 }

@@ -64,16 +64,6 @@ pub fn make_resident(bytes: &[u8]) -> io::Result<()> {
     }
 }
 
-/// Whether all pages of a slice of a map are in the page cache.
-pub(crate) fn is_cached(bytes: &[u8]) -> bool {
-    let page = rustix::param::page_size();
-    let (start, len) = from_page_start(bytes.as_ptr() as usize, bytes.len(), page);
-    let mut pages = vec![0_u8; len.div_ceil(page)];
-    // SAFETY: The call does not touch the range, and writes one byte for each of its pages, for which `pages` has room.
-    let status = unsafe { libc::mincore(start as *mut _, len, pages.as_mut_ptr()) };
-    status == 0 && pages.iter().all(|page| page & 1 == 1)
-}
-
 /// Reads the bytes from `offset` on that are in the page cache.
 ///
 /// # Errors

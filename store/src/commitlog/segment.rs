@@ -141,8 +141,9 @@ impl Segment {
         let at = at as usize;
         let slice = self.map()?.slice(at..at + len);
         if !resident {
-            if page_cache::is_required() && !mapped::is_cached(&slice) {
-                return Err(failed(io::ErrorKind::WouldBlock.into()));
+            if page_cache::is_required() {
+                // This read fails unless all pages are cached. The systemd units do not allow mincore(2).
+                self.read_at(position, len)?;
             }
             let _call = crate::vfs::running_calls::RunningCall::begin();
             mapped::make_resident(&slice).map_err(failed)?;
