@@ -45,10 +45,14 @@ impl Door {
             clients::recognize(self, &call);
         }
         call.is_repeatable = row.lost_answer == LostAnswer::Repeat;
+        let leads = || {
+            self.set.replica.is_serving()
+                || self.set.leads() && !forward::has_unknown_successor(self, &call)
+        };
         let runs_here = match row.runs_on {
             RunsOn::Any => true,
-            RunsOn::Leader => self.set.leads(),
-            RunsOn::Acting => self.set.leads() || self.serves_as_lone_slave(&call),
+            RunsOn::Leader => leads(),
+            RunsOn::Acting => leads() || self.serves_as_lone_slave(&call),
         };
         if !runs_here {
             return forward::to_leader(self, call);
@@ -73,7 +77,8 @@ impl Door {
     /// Runs the handler of a request with a large answer on a thread that may block.
     fn run_in_turn(self: &Arc<Self>, mut call: Call, handler: Handler) {
         const BUSY: &str = "[OVERLOAD]too many large answers are asked for, start flow control";
-        if !self.large_answers.may_wait() {
+        let kind = requests::disk_use(&call);
+        if !self.large_answers.may_wait(kind) {
             return call.error(response::SYSTEM_BUSY, BUSY);
         }
         let door = self.clone();
@@ -81,7 +86,7 @@ impl Door {
             if requests::shows_offsets(call.cmd.code) {
                 door.offsets.wait_for_commits().await;
             }
-            call.large = door.large_answers.turn(call.left()).await;
+            call.large = door.large_answers.turn(kind, call.left()).await;
             if call.large.is_none() {
                 return call.error(response::SYSTEM_BUSY, BUSY);
             }

@@ -27,6 +27,7 @@ use raftmq_remoting::handler::Handler;
 use raftmq_remoting::header::extra;
 use raftmq_remoting::message::sysflag::pull::COMMIT_OFFSET;
 use raftmq_remoting::stream::Connector;
+use tokio::sync::Semaphore;
 
 use super::Door;
 use super::call::{Call, Home, OUTCOME_UNKNOWN};
@@ -46,6 +47,11 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
 /// Time in which a former leader that is alive has answered the requests that it had.
 const FORMER_LEADER: Duration = Duration::from_millis(500);
 
+/// The bytes of all requests that are being offered to the other voters.
+const MAX_OFFERED_BYTES: usize = 16 << 20;
+/// A small request counts as this much, for its task.
+const MIN_OFFERED_BYTES: usize = 4 << 10;
+
 /// The leader had the evidence for its response.
 #[derive(Clone, Copy)]
 struct FromLeader;
@@ -60,6 +66,7 @@ pub struct Forwarder {
     current: ArcSwapOption<(String, Channel)>,
     /// The address to which a connection is being made.
     connecting: Mutex<Option<String>>,
+    offered_bytes: Semaphore,
 }
 
 /// A client for the other replicas of a set: with a secret for their peer ports, otherwise for their client ports.
@@ -82,6 +89,7 @@ impl Forwarder {
             client: peer_client(peer_secret, set, None),
             current: ArcSwapOption::empty(),
             connecting: Mutex::default(),
+            offered_bytes: Semaphore::new(MAX_OFFERED_BYTES),
         }
     }
 
@@ -305,7 +313,7 @@ fn forwarded(door: &Door, call: &Call, term: u64, left: Duration) -> RemotingCom
 }
 
 /// A deposed leader whose disk hangs cannot store the next term, so it never learns who leads.
-fn has_unknown_successor(door: &Door, call: &Call) -> bool {
+pub(super) fn has_unknown_successor(door: &Door, call: &Call) -> bool {
     let (replica, role) = (&door.set.replica, door.set.replica.role());
     let may_forward =
         call.hop_term.is_none() && (door.forwarder.has_secret || !door.access.authenticates());
@@ -320,9 +328,16 @@ fn has_unknown_successor(door: &Door, call: &Call) -> bool {
 async fn offer_to_voters(door: Arc<Door>, call: Call) {
     let (role, forwarder) = (door.set.replica.role(), &door.forwarder);
     let until = door.waiting_room.time_limit(Instant::now(), call.deadline);
+    let bytes = call.bytes().clamp(MIN_OFFERED_BYTES, MAX_OFFERED_BYTES);
+    let Ok(_room) = forwarder.offered_bytes.try_acquire_many(bytes as u32) else {
+        return call.refuse(NO_LEADER);
+    };
     let mut voters = role.members.to_vec();
     voters.retain(|one| one.node_id != role.me.node_id && role.voters.contains(&one.node_id));
     while Instant::now() < until {
+        if !has_unknown_successor(&door, &call) {
+            return door.dispatch(call);
+        }
         for voter in &voters {
             let connected = forwarder.client.channel(forwarder.addr_of(voter));
             let Ok(Ok(channel)) = tokio::time::timeout(RECONNECT_PAUSE, connected).await else {

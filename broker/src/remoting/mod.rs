@@ -82,6 +82,7 @@ use raftmq_broker_core::forward::hop;
 use raftmq_broker_core::forward::routes::Routes;
 use raftmq_broker_core::forward::siblings::Siblings;
 use raftmq_broker_core::forward::topic_groups::TopicGroupQueries;
+use raftmq_broker_core::set::read::cold_reads::ColdReads;
 use raftmq_raft::PeerSecret;
 use raftmq_raft::environment::Net;
 use raftmq_remoting::channel::{Channel, corked};
@@ -113,6 +114,8 @@ pub struct Door {
     hops_need_secret: bool,
     routes: Arc<Routes>,
     large_answers: LargeAnswers,
+    /// The runtime figures report a hanging disk, so they must not wait for the threads of hanging lookups.
+    status_reads: ColdReads,
     /// The broker stops: clients on connections up to this id are told to use another one (GO_AWAY). 0: it does not
     /// stop.
     closing: AtomicU64,
@@ -152,6 +155,7 @@ impl Door {
                 peer_secret.clone(),
                 &services.pops,
             ),
+            status_reads: ColdReads::new(services.set.runtime.clone()),
             forwarder: Forwarder::new(peer_secret, services.set.config().group()),
             services,
             siblings,

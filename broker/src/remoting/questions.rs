@@ -33,6 +33,7 @@ use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_remoting::parts::Part;
 
 use super::call::Call;
+use super::large_answers::DiskUse;
 use super::reads::in_passes;
 use super::response::{self, Response};
 use super::{Door, forward, lists};
@@ -47,6 +48,24 @@ enum Reads<'a> {
     GroupAndTopic(&'a str, &'a str),
     /// Known only with the answer, so the code that computes it checks the permission.
     ByAnswer,
+}
+
+pub(super) fn disk_use(call: &Call) -> DiskUse {
+    match call.cmd.ext.get(question::NAME).unwrap_or_default() {
+        AskKeyed::NAME | AskBrowse::NAME | AskMessage::NAME | AskLife::NAME | AskReset::NAME => {
+            DiskUse::Search
+        }
+        AskDetails::NAME
+        | AskGroup::NAME
+        | AskTopic::NAME
+        | AskUnconsumed::NAME
+        | AskBacklog::NAME
+        | AskPending::NAME
+        | AskTimers::NAME
+        | AskHalves::NAME
+        | AskFlying::NAME => DiskUse::Statistics,
+        _ => DiskUse::None,
+    }
 }
 
 /// ADMIN_QUESTION.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use raftmq_broker_core::failure::{Failure, Reason, Refusal};
 use raftmq_broker_core::set::read::lookup::Lookup;
 use raftmq_broker_core::set::write::evidence::{Confirmed, MasterOrSlave};
-use raftmq_store::StoreError;
 
 use super::Door;
 use super::call::Call;
@@ -30,18 +29,6 @@ pub fn with_lease_or_as_slave(
         Ok(evidence) => read(call, evidence),
         Err(failure) => door.failed(call, failure),
     }
-}
-
-/// Runs `work` on a thread that may block, and answers with its result.
-pub fn on_disk(
-    door: &Arc<Door>,
-    call: Call,
-    work: impl FnOnce(&Arc<Door>) -> Result<Response, StoreError> + Send + 'static,
-) {
-    with_disk(door, call, |door, call| match work(door) {
-        Ok(answer) => call.reply(answer),
-        Err(e) => door.failed(call, e.into()),
-    });
 }
 
 /// Runs `work` on a thread that may block. Too many such calls at a time are refused.
@@ -71,12 +58,12 @@ pub(super) fn with_queue(
     }
 }
 
-fn refuse(door: &Arc<Door>, call: Call) {
+pub(super) fn refuse(door: &Arc<Door>, call: Call) {
     let remark = "[OVERLOAD]too many requests read from disk, start flow control";
     door.failed(call, Refusal::new(Reason::Busy, remark).into());
 }
 
-/// As [`on_disk`], for work that reads messages which may be in the bucket. It runs once for each pass of the [`Lookup`].
+/// As [`with_disk`], for work that reads messages which may be in the bucket. It runs once for each pass of the [`Lookup`].
 pub fn look_up(
     door: &Arc<Door>,
     call: Call,

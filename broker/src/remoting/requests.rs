@@ -11,6 +11,7 @@ use raftmq_broker_core::set::write::evidence::{LocalState, ServedLocally};
 use raftmq_remoting::codes::request::*;
 
 use super::call::Call;
+use super::large_answers::DiskUse;
 use super::permission::{Field, Permission};
 use super::{
     Door, assignment, attach, client_calls, clients, consumers, free_bucket, groups, ha_status,
@@ -221,6 +222,19 @@ pub const REQUESTS: &[RequestRow] = &[
     local!(POP_ROLLBACK,                          nothing_to_do,              Any,    Once,   Small, Cluster(&[Update])),
     row(BATCH_ACK_MESSAGE,                        pop::batch_ack,             Leader, Repeat, Small, ByHandler(&[Sub], "each consumer group and topic of the body")),
 ];
+
+/// Classifies a request with a large response.
+pub(super) fn disk_use(call: &Call) -> DiskUse {
+    match call.cmd.code {
+        ADMIN_QUESTION => questions::disk_use(call),
+        INVOKE_BROKER_TO_RESET_OFFSET | QUERY_CONSUME_QUEUE => DiskUse::Search,
+        GET_TOPIC_STATS_INFO
+        | GET_CONSUME_STATS
+        | QUERY_CONSUME_TIME_SPAN
+        | GET_BROKER_CONSUME_STATS => DiskUse::Statistics,
+        _ => DiskUse::None,
+    }
+}
 
 /// Whether the response shows consumer offsets, and so waits for the commits before it. QUERY_CONSUMER_OFFSET and the requests
 /// that change offsets wait by themselves, and fail if they cannot.

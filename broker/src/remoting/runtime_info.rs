@@ -11,16 +11,17 @@ use raftmq_broker_core::set::write::evidence::LocalState;
 use raftmq_remoting::body::{KVTable, TieredStatus};
 use raftmq_remoting::version;
 
-use super::Door;
-use super::call::{Call, found};
-use super::reads::on_disk;
+use super::call::Call;
+use super::{Door, reads};
 
 /// GET_BROKER_RUNTIME_INFO. `mqadmin` and RocketMQ's exporter fail when one of their keys is missing.
 pub fn get(door: &Arc<Door>, call: Call, local: LocalState) {
     if call.cmd.ext.get(TieredStatus::PROBE).is_some() {
         door.set.tiered.start_access_check();
     }
-    on_disk(door, call, move |door| {
+    let shared = door.clone();
+    let respond = move |call: Call| {
+        let door = &shared;
         let levels = (door.set.stats).delay_levels(|| levels::progress(&door.set));
         // The other figures are needed most when the disk has a fault.
         let levels = levels.unwrap_or_else(|error| {
@@ -34,8 +35,11 @@ pub fn get(door: &Arc<Door>, call: Call, local: LocalState) {
         let table = KVTable {
             table: runtime_table(door).into_iter().chain(levels).collect(),
         };
-        Ok(found(local, &table))
-    });
+        call.found(local, &table);
+    };
+    if let Err(call) = door.status_reads.run(call, respond) {
+        reads::refuse(door, call);
+    }
 }
 
 fn runtime_table(door: &Door) -> Vec<(String, String)> {

@@ -138,16 +138,23 @@ pub async fn watch(shared: Arc<Shared>, raft: Raft, call: Call, quiet: Duration)
                     told = None;
                 }
                 Err(error) => {
-                    if told.as_ref() != Some(&error) {
+                    tokio::time::sleep(TRANSFER_AGAIN).await;
+                    // An operator's transfer may have been under way.
+                    if told.as_ref() != Some(&error) && shared.role.borrow().leads() {
                         tracing::warn!(%error, why, "leadership stays here: it cannot be transferred");
                         told = Some(error);
                     }
-                    tokio::time::sleep(TRANSFER_AGAIN).await;
                 }
             }
         }
         tokio::time::sleep(LOOK).await;
     }
+}
+
+fn log_end(end: Option<(u64, u64)>) -> String {
+    end.map_or("empty".to_owned(), |(term, index)| {
+        format!("entry {index} of term {term}")
+    })
 }
 
 /// Asks all voters for their state. When all answer, none knows a leader, and too few may vote, then the replica with
@@ -212,8 +219,8 @@ async fn find_most_complete_log(
     }
     if eligibility.set_least_log(Some(longest)) {
         tracing::error!(
-            floor = ?longest,
-            ?own,
+            longest_log = log_end(longest),
+            own_log = log_end(own),
             "too few replicas have kept the end of their log: all {} answer, so the one with the most complete log can be elected; messages acknowledged just before the power cut may be lost",
             voters.len()
         );
