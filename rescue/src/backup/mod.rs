@@ -15,6 +15,7 @@
 
 pub mod layout;
 pub mod manifest;
+pub mod read;
 mod source;
 
 use std::collections::BTreeSet;

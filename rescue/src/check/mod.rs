@@ -1,5 +1,6 @@
 //! `mqstore check`: reads every set of a store whole, and compares derived files with the log. Changes nothing.
 
+pub mod backup;
 mod keys;
 mod log;
 mod metadata;
@@ -13,6 +14,7 @@ use std::path::{Path, PathBuf};
 use raftmq_store::snapshots;
 use raftmq_store::vfs::ReadOnlyFs;
 
+use crate::backup::layout;
 use crate::directory::Directory;
 use crate::secret::Secret;
 use crate::sets::{self, Choice, Location, Sets, listed};
@@ -22,7 +24,7 @@ use report::Report;
 /// Arguments of `check`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// The data directory (storePathRootDir) of a stopped broker, or host:port of a running broker's peer port
+    /// The data directory (storePathRootDir) of a stopped broker, the directory of a backup, or host:port of a running broker's peer port
     dir: PathBuf,
     /// Prints the report as JSON
     #[arg(long)]
@@ -35,6 +37,9 @@ pub struct Args {
 
 /// Prints the result; returns whether everything is good.
 pub fn run(args: &Args) -> anyhow::Result<bool> {
+    if args.dir.is_dir() && !layout::copies(&args.dir)?.is_empty() {
+        return backup::check(&args.dir, &args.choice, args.json);
+    }
     let sets = Sets::find(&args.dir, &args.secret, &args.choice, &[])?;
     let chosen = sets.chosen(&args.choice)?;
     let mut reports = Vec::new();

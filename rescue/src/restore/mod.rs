@@ -63,11 +63,11 @@ pub struct Args {
 pub fn run(args: &Args) -> anyhow::Result<bool> {
     let bucket = bucket::Source::open(&args.backup, &args.bucket)?;
     let Some(dir) = &args.dir else {
-        // Only `--list` and `--verify` need no directory, and only a bucket allows these options.
+        // Only `--list` and `--verify` need no directory, and only a bucket allows `--list`.
         return match &bucket {
             Some(bucket) if args.bucket.verify => bucket.verify(&args.choice, &args.bucket),
             Some(bucket) => bucket.list(&args.choice).map(|()| true),
-            None => Ok(true),
+            None => crate::check::backup::check(&args.backup, &args.choice, false),
         };
     };
     let mut copies = match &bucket {
@@ -87,7 +87,7 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
         ),
         [only] if copies.is_one_store || is_in_a_root => {
             if let Origin::Directory(backup) = &only.origin {
-                store::restorable(backup)?;
+                crate::backup::read::restorable(backup)?;
             }
             let _lock = begin(dir)?;
             let root = dir.ancestors().nth(if is_in_a_root { 2 } else { 0 });

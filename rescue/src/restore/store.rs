@@ -10,17 +10,16 @@ use anyhow::{Context, bail};
 use indicatif::HumanBytes;
 use raftmq_raft::rescue::{self, Alone, Amend, JOIN_ONLY, start_amended_generation};
 use raftmq_raft::{Member, RaftError, SETTINGS_NAMESPACE};
-use raftmq_store::commitlog::marks::Mark;
 use raftmq_store::vfs::{FileSystem, ReadOnlyFs, RealFs};
-use raftmq_store::{Command, DirectoryLock, StoreError, snapshots};
+use raftmq_store::{Command, DirectoryLock, StoreError};
 
 use super::Args;
 use super::bucket::BucketCopy;
 use super::new_log::{NewLog, oldest_local};
 use crate::alone::before;
 use crate::backup::manifest::Manifest;
+use crate::backup::read::{check_snapshot, read_log, restorable};
 use crate::backup::snapshot_path;
-use crate::log::{Found, LogFiles};
 use crate::progress::Progress;
 use crate::tiered::{after_new_id, state_in, url_in};
 use crate::writer::sync_dir;
@@ -32,19 +31,6 @@ const UNFINISHED: &str = "restore-unfinished";
 const OLD_ADDRESSES: [&str; 3] = ["externalAddress", "namesrvAddr", "raftWitness"];
 /// A directory with nothing else counts as empty.
 pub const NO_CONTENT: [&str; 3] = ["lock", "lost+found", JOIN_ONLY];
-
-/// The manifest of a copy that can be restored, and its last entry.
-pub fn restorable(backup: &Path) -> anyhow::Result<(Manifest, Mark)> {
-    let manifest = Manifest::load(backup)?;
-    let manifest = manifest.with_context(|| format!("{} is not a backup", backup.display()))?;
-    let Some(last) = manifest.last else {
-        bail!(
-            "{} has no entry yet: its first run was interrupted",
-            backup.display()
-        );
-    };
-    Ok((manifest, last))
-}
 
 /// The name of the replica that was copied. The copy of a slave gets its master's: under its own, the slave could not join it.
 fn default_name<'a>(copied: &'a str, old: &'a [Member]) -> &'a str {
@@ -275,35 +261,10 @@ fn copy(backup: &Path, dir: &Path) -> anyhow::Result<Manifest> {
     if let Some(base) = &manifest.base {
         let (from, to) = (snapshot_path(backup, base), snapshot_path(dir, base));
         std::fs::copy(&from, &to).with_context(|| format!("copy {}", from.display()))?;
-        let header = snapshots::check(&ReadOnlyFs, &to)?;
-        if header.mark != *base {
-            bail!(
-                "{} is not the snapshot that the backup names",
-                from.display()
-            );
-        }
+        check_snapshot(dir, base).with_context(|| format!("copy {}", from.display()))?;
     }
     let mut log = NewLog::begin(dir, size, manifest.base)?;
-    let files = LogFiles::open(&backup.join("segments"), size)?;
-    let mut walk = files.walk(manifest.start(), manifest.base);
-    let mut progress = Progress::new("copying", last.position - manifest.start());
-    while log.last().is_none_or(|written| written.index < last.index) {
-        let Some(Found::Entry(entry)) = walk.next()? else {
-            let (at, path) = (walk.position(), files.path(walk.position()));
-            bail!(
-                "{} is damaged at position {at}: this backup cannot be restored",
-                path.display()
-            );
-        };
-        log.push(&entry)?;
-        progress.add(entry.bytes.len() as u64);
-    }
-    if log.last().map(|written| written.crc) != Some(last.crc) {
-        bail!(
-            "the backup in {} does not end with the entry that it names",
-            backup.display()
-        );
-    }
+    read_log(backup, &manifest, last, "copying", |entry| log.push(entry))?;
     log.finish(last)?;
     Ok(manifest)
 }

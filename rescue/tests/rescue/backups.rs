@@ -238,6 +238,33 @@ async fn a_damaged_backup_is_not_restored_and_another_set_is_not_mixed_into_one(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_backup_is_checked_without_a_restore() {
+    let (broker, backup) = (filled(3).await, tempfile::tempdir().unwrap());
+    mqstore(&[&"backup", &broker.store_dir(), &backup.path()]).good();
+    let expect = |code, text| {
+        for ran in [
+            mqstore(&[&"check", &backup.path()]),
+            mqstore(&[&"restore", &backup.path(), &"--verify"]),
+        ] {
+            assert!(
+                ran.code == Some(code) && format!("{ran:?}").contains(text),
+                "{ran:?}"
+            );
+        }
+    };
+    expect(0, "up to entry");
+    let record = r#"{"name":"broker-a","sets":["broker-a","lost"],"may_have_more":false}"#;
+    std::fs::write(backup.path().join("cluster.json"), record).unwrap();
+    expect(1, "not in this backup");
+    std::fs::remove_file(backup.path().join("cluster.json")).unwrap();
+    let segment = file(backup.path(), "segments/00000000000001048576");
+    let _ = flip(&segment, 70_000);
+    expect(1, "is damaged at position");
+    std::fs::remove_file(&segment).unwrap();
+    expect(1, "DAMAGE");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_later_run_finds_damage_in_what_an_earlier_one_copied() {
     let (broker, temp) = (filled(3).await, tempfile::tempdir().unwrap());
     let run = || mqstore(&[&"backup", &broker.store_dir(), &temp.path()]);

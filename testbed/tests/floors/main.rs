@@ -151,7 +151,8 @@ const HOUSES: &[House] = &[
         &[
             "import",
             "restore",
-            "alone backup check dump",
+            "check",
+            "alone backup dump",
             "directory sets survey",
             "log progress s3_options secret tiered time writer",
         ],

@@ -43,7 +43,7 @@ pub struct Options {
     #[arg(long, conflicts_with_all = ["dir", "until"])]
     pub list: bool,
     /// Reads every object of the backups and of the messages that are only in the bucket, and reports missing or damaged ones;
-    /// restores nothing
+    /// restores nothing. It also checks a backup in a directory
     #[arg(long, conflicts_with_all = ["dir", "until", "list", "replace"])]
     pub verify: bool,
     /// Skips the entries that are in no intact object, restores the later ones, and prints what is lost
@@ -76,7 +76,11 @@ impl Source {
     /// Returns `None` if `place` is no URL.
     pub fn open(place: &Path, options: &Options) -> anyhow::Result<Option<Self>> {
         let Some(text) = place.to_str().filter(|text| text.contains("://")) else {
-            if *options != Options::default() {
+            let allowed = Options {
+                verify: options.verify,
+                ..Options::default()
+            };
+            if *options != allowed {
                 bail!(
                     "{} is a directory: --until, --list and the other options for a bucket need s3://… or file:///…",
                     place.display()
@@ -131,7 +135,7 @@ impl Source {
         }
         if with_backup.is_empty() {
             bail!(
-                "{} has no backup: give the brokers' tieredStoreUrl",
+                "{} has no backup: give the brokers' tieredStoreUrl, or the directory of mqstore backup without file://",
                 self.url
             );
         }
