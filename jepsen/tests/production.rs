@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raftmq_client::Admin;
+use raftmq_remoting::{RemotingCommand, request_code, response_code};
 use raftmq_testbed::access::ClientAccess;
 use raftmq_testbed::faults::FaultyCluster;
 use raftmq_testbed::faults::packet::PacketFaults;
@@ -103,6 +104,14 @@ async fn only_permitted_users_with_tls_are_served(cluster: &FaultyCluster) {
     assert_eq!(served(&plain).await, [false; 2], "without TLS");
     assert_eq!(served(&anonymous).await, [false; 2], "without a user");
     assert_eq!(served(&guest).await, [false; 2], "without a policy");
+    let stranger = Admin::with_config(anonymous.config(&cluster.namesrv_addr())).unwrap();
+    let wipe = RemotingCommand::request(request_code::WIPE_WRITE_PERM_OF_BROKER)
+        .with_ext("brokerName", "broker-a");
+    let refusal = stranger
+        .call(&stranger.name_servers()[0], wipe)
+        .await
+        .unwrap_err();
+    assert_eq!(refusal.code(), Some(response_code::NO_PERMISSION));
 }
 
 /// The shortest of several times in which one machine refuses a connection of another.

@@ -1,13 +1,16 @@
 //! Secures a test cluster as `docs/security.md` describes: the replicas' secret, users, and enforced TLS with a private CA.
+//!
+//! [`Security::init`] uses the product's own command. The other methods enable single protections, also for RocketMQ and for 1.0.0.
 
 use std::fs::File;
 use std::io::{Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use raftmq_client::ClientTls;
+use raftmq_client::{ClientTls, Profile};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
 use crate::access::ClientAccess;
@@ -25,7 +28,7 @@ const JAVA_USER_STORES: &str = "\
 
 const PEER_SECRET: &str = "peer.secret";
 const PASSWORD_KEY: &str = "passwords.key";
-const CREDENTIALS: &str = "tools.yml";
+const CREDENTIALS: &str = "admin.yml";
 const CA: &str = "ca.pem";
 const CERTIFICATE: &str = "certificate.pem";
 const KEY: &str = "key.pem";
@@ -35,9 +38,73 @@ const KEY: &str = "key.pem";
 pub struct Security {
     dir: PathBuf,
     access: ClientAccess,
+    /// `mqadmin initSecurity` has made the files.
+    has_host_dirs: bool,
 }
 
 impl Security {
+    /// Runs `mqadmin initSecurity`, with `shared_name` in all certificates. Returns `None` if the binaries lack that command.
+    pub(crate) fn init(
+        bin_dir: &Path,
+        dir: &Path,
+        hosts: &[String],
+        shared_name: &str,
+    ) -> Result<Option<Self>, TestbedError> {
+        let run = |name: &str, args: &[&str]| {
+            let path = bin_dir.join(name);
+            Command::new(&path)
+                .args(args)
+                .output()
+                .map_err(TestbedError::io(path))
+        };
+        if !bin_dir.join("mqadmin").is_file()
+            || !String::from_utf8_lossy(&run("mqbroker", &["--help"])?.stdout)
+                .contains("--security-dir")
+        {
+            return Ok(None);
+        }
+        // An earlier cluster's stores would be used with its secrets.
+        std::fs::create_dir(dir).map_err(TestbedError::io(dir))?;
+        let output = run(
+            "mqadmin",
+            &[
+                "initSecurity",
+                "--hosts",
+                &hosts.join(","),
+                "--names",
+                shared_name,
+                "--out",
+                &dir.to_string_lossy(),
+            ],
+        )?;
+        if !output.status.success() {
+            return Err(TestbedError::Failed(
+                String::from_utf8_lossy(&output.stderr).into_owned(),
+            ));
+        }
+        let access = ClientAccess {
+            user: Profile::read(&dir.join(CREDENTIALS))?.user,
+            tls: Some(ClientTls::new(Some(&dir.join(CA)), None).map_err(TestbedError::Failed)?),
+        };
+        Ok(Some(Self {
+            dir: dir.to_owned(),
+            access,
+            has_host_dirs: true,
+        }))
+    }
+
+    /// Returns the arguments that secure `mqbroker --cluster` on a host.
+    pub(crate) fn broker_args(&self, host: &str) -> Vec<String> {
+        match self.has_host_dirs {
+            true => vec!["--security-dir".to_owned(), self.path(host)],
+            false => [
+                vec!["--secret".to_owned(), self.peer_secret()],
+                self.broker_settings(),
+            ]
+            .concat(),
+        }
+    }
+
     /// Creates the replicas' secret in `dir`.
     ///
     /// # Errors
@@ -46,6 +113,7 @@ impl Security {
         let security = Self {
             dir: dir.to_owned(),
             access: ClientAccess::default(),
+            has_host_dirs: false,
         };
         security.write_secret(PEER_SECRET)?;
         Ok(security)
@@ -166,8 +234,10 @@ impl Security {
             variables.push(("RAFTMQ_CREDENTIALS", self.path(CREDENTIALS)));
         }
         if self.access.tls.is_some() {
+            variables.push(("RAFTMQ_TLS", self.path(CA)));
+        }
+        if self.access.tls.is_some() && !self.has_host_dirs {
             variables.extend([
-                ("RAFTMQ_TLS", self.path(CA)),
                 ("RAFTMQ_TLS_CERTIFICATE", self.path(CERTIFICATE)),
                 ("RAFTMQ_TLS_KEY", self.path(KEY)),
             ]);

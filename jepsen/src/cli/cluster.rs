@@ -155,7 +155,7 @@ async fn start(args: &ClusterArgs, dir: PathBuf) -> Result<FaultyCluster, Testbe
             dir.display()
         )));
     }
-    let bin_dir = programs::directory(args.bin_dir.as_deref(), &["mqbroker"])?;
+    let bin_dir = programs::directory(args.bin_dir.as_deref(), &["mqbroker", "mqadmin"])?;
     let mut options = ProductionOptions::new(bin_dir, dir);
     options.users = !args.no_users;
     options.tls = !args.no_tls;

@@ -25,7 +25,12 @@ const WORKSPACE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 /// A server is missing or cannot be built.
 pub fn ensure(bin_dir: &Path, sabotaged: bool) -> Result<(), TestbedError> {
     if let Some(cargo) = std::env::var_os(CARGO) {
-        build(Path::new(&cargo), bin_dir, &["mqbroker", "mqnamesrv"], None)?;
+        build(
+            Path::new(&cargo),
+            bin_dir,
+            &["mqbroker", "mqnamesrv", "mqadmin"],
+            None,
+        )?;
         if sabotaged {
             let feature = Some("raftmq-broker/sabotage");
             build(Path::new(&cargo), bin_dir, &[SABOTAGED], feature)?;

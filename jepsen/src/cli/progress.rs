@@ -28,6 +28,10 @@ pub(super) struct ProgressArgs {
     #[arg(long, conflicts_with = "controls")]
     rocketmq: bool,
 
+    /// Leaves out RocketMQ's proxies and the gRPC clients, for a slow machine.
+    #[arg(long, requires = "rocketmq")]
+    no_proxy: bool,
+
     /// The time from the beginning of a fault until the rates are measured [default: 60; 170 for flapping and no-outgoing].
     /// It is also the length of a control [default: 60; 600 for full-load].
     #[arg(long)]
@@ -70,7 +74,7 @@ pub(super) async fn run(args: ProgressArgs) -> Result<Valid, TestbedError> {
     run_each("fault", &faults, async |fault, dir| {
         let ((options, disk), patience) = (prepare(dir)?, fault.patience(seconds));
         if args.rocketmq {
-            let cluster = RocketMq::start(options.cluster).await?;
+            let cluster = RocketMq::start(options.cluster, !args.no_proxy).await?;
             let (controller, variables) = (cluster.controller().await?, cluster.variables());
             let mut report = progress::run((&cluster, &disk), &variables, fault, patience).await?;
             report.figures += &format!(" first_controller={controller}");

@@ -34,6 +34,9 @@ impl JavaClients {
     ) -> Result<Self, TestbedError> {
         let (mut clients, mut expected, began) = (Self(Vec::new()), 0, Instant::now());
         for (protocol, producers, groups) in PROTOCOLS {
+            if protocol == "grpc" && !cluster.has_grpc() {
+                continue;
+            }
             cluster.create_topic(protocol).await?;
             let log = cluster.dir().join(format!("logs/{protocol}.log"));
             let output = File::create(&log).map_err(TestbedError::io(&log))?;

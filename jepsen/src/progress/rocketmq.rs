@@ -41,6 +41,7 @@ pub struct RocketMq {
     network: Arc<NetworkNamespaces>,
     client: RemotingClient,
     options: FaultyClusterOptions,
+    with_proxies: bool,
 }
 
 /// A set as the active controller describes it. `master` and `controller` are machines.
@@ -53,7 +54,10 @@ struct SetState {
 
 impl RocketMq {
     /// Uses the directory, settings and environment of `options`. When it returns, machine N leads set N, and all replicas are in sync.
-    pub async fn start(mut options: FaultyClusterOptions) -> Result<Self, TestbedError> {
+    pub async fn start(
+        mut options: FaultyClusterOptions,
+        with_proxies: bool,
+    ) -> Result<Self, TestbedError> {
         options.servers = Servers::JavaMaster(SCRIPT.into());
         let logs = options.dir.join("logs");
         std::fs::create_dir(&logs).map_err(TestbedError::io(logs))?;
@@ -68,6 +72,7 @@ impl RocketMq {
             network,
             client,
             options,
+            with_proxies,
         };
 
         (0..MACHINES).try_for_each(|machine| cluster.start_name_server(machine))?;
@@ -85,6 +90,9 @@ impl RocketMq {
                     .is_some_and(|state| (state.master, state.in_sync) == (set, replicas.end))
             };
             cluster.wait_for("the brokers", is_ready).await?;
+        }
+        if !with_proxies {
+            return Ok(cluster);
         }
         // A proxy exits if it fails to create this topic, which happens when three start together.
         cluster.create_topic("DefaultHeartBeatSyncerTopic").await?;
@@ -264,6 +272,10 @@ impl Target for RocketMq {
 
     fn processes(&self, machine: usize) -> &[ServerProcess] {
         &self.machines[machine]
+    }
+
+    fn has_grpc(&self) -> bool {
+        self.with_proxies
     }
 
     fn as_raftmq(&self) -> Option<&FaultyCluster> {

@@ -22,6 +22,9 @@ pub trait Target {
     fn dir(&self) -> &Path;
     fn links(&self) -> Result<(&NetworkNamespaces, &PacketRelay), TestbedError>;
     fn processes(&self, machine: usize) -> &[ServerProcess];
+    fn has_grpc(&self) -> bool {
+        true
+    }
     /// Only RaftMQ reports a sick machine.
     fn as_raftmq(&self) -> Option<&FaultyCluster>;
     async fn create_topic(&self, topic: &str) -> Result<(), TestbedError>;

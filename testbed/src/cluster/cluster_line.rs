@@ -1,4 +1,4 @@
-//! Starts a [`Cluster`] with README's line, `mqbroker --cluster A,B,C --secret FILE`. Each machine runs a name server.
+//! Starts a [`Cluster`] with README's line, `mqbroker --cluster A,B,C --security-dir DIR`. Each machine runs a name server.
 
 use raftmq_client::Admin;
 
@@ -33,16 +33,10 @@ impl Cluster {
         let hosts = Vec::from_iter((0..options.replicas).map(|machine| options.host(machine)));
         let sets = Vec::from_iter((0..options.sets).map(set_name));
 
-        let mut line = vec![
-            "--cluster".to_owned(),
-            hosts.join(","),
-            "--secret".to_owned(),
-            security.peer_secret(),
-        ];
+        let mut line = vec!["--cluster".to_owned(), hosts.join(",")];
         if sets.len() != hosts.len() {
             line.push(format!("brokerNames={}", sets.join(";")));
         }
-        line.extend(security.broker_settings());
         line.extend(
             options
                 .settings
@@ -51,11 +45,11 @@ impl Cluster {
         );
 
         let mut processes = Vec::new();
-        for machine in 0..hosts.len() {
+        for (machine, host) in hosts.iter().enumerate() {
             let name = process_name(options.layout, 0, machine);
             let mut command = ServerCommand {
                 path: mqbroker.clone(),
-                args: line.clone(),
+                args: [security.broker_args(host), line.clone()].concat(),
                 settings: String::new(),
             };
             let store = options.dir.join(&name).join("store");

@@ -1,5 +1,5 @@
 //! The production cluster: README's three machines with three sets and default settings. Each machine has a network
-//! namespace, and is a round trip of 1 ms away from the others. The replicas have their secret, and clients need a user and TLS.
+//! namespace, and is a round trip of 1 ms away from the others. `mqadmin initSecurity` and `--security-dir` secure it.
 //!
 //! [`ProductionOptions::start`] returns a [`FaultyCluster`], in which "replica N" is machine N:
 //!
@@ -91,6 +91,41 @@ impl ProductionOptions {
         FaultyCluster::launch(cluster, Some(self)).await
     }
 
+    fn security(
+        &self,
+        cluster: &FaultyClusterOptions,
+        network: &NetworkNamespaces,
+    ) -> Result<Security, TestbedError> {
+        let hosts = Vec::from_iter((0..cluster.replicas).map(|machine| network.host(machine)));
+        // The security directory has no CA for clients' certificates.
+        let has_own_tls = cluster
+            .settings
+            .iter()
+            .any(|(key, _)| key.starts_with("tls."));
+        if let Servers::RaftMq(bin_dir) = &cluster.servers
+            && self.users
+            && self.tls
+            && !has_own_tls
+            && cluster.old_bin_dir.is_none()
+            && let Some(security) = Security::init(
+                bin_dir,
+                &cluster.dir.join("security"),
+                &hosts,
+                &network.own_host(),
+            )?
+        {
+            return Ok(security);
+        }
+        let mut security = Security::create(&cluster.dir)?;
+        if self.users {
+            security.add_users()?;
+        }
+        if self.tls {
+            security.add_tls(network.hosts())?;
+        }
+        Ok(security)
+    }
+
     /// Sets up the links, the secrets and the bucket. `cluster` has the absolute directory.
     pub(super) fn prepare(
         &self,
@@ -102,18 +137,11 @@ impl ProductionOptions {
         if let Some(round_trip) = self.round_trip {
             relay.set_delay(&network.links_between_nodes(), round_trip / 2)?;
         }
-        let mut security = Security::create(&cluster.dir)?;
-        if self.users {
-            security.add_users()?;
-        }
-        if self.tls {
-            security.add_tls(network.hosts())?;
-        }
         let bucket = cluster
             .bucket
             .then(|| start_bucket(cluster, &network.own_host()));
         Ok((
-            security,
+            self.security(cluster, network)?,
             bucket
                 .transpose()
                 .map_err(TestbedError::io("the S3 mock"))?,

@@ -10,7 +10,7 @@ use tokio_rustls::client::TlsStream;
 use tonic::codegen::{BoxFuture, Service};
 use tonic::transport::Uri;
 
-pub(super) struct TlsConnector(pub ClientTls);
+pub struct TlsConnector(pub ClientTls);
 
 impl Service<Uri> for TlsConnector {
     type Response = TokioIo<TlsStream<TcpStream>>;

@@ -1,7 +1,7 @@
 //! Clients that send, receive and count messages.
 
 pub mod grpc;
-mod grpc_tls;
+pub mod grpc_tls;
 pub mod prober;
 pub mod tally;
 pub mod traffic;
