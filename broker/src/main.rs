@@ -380,6 +380,11 @@ fn run(args: Args) -> Result<(), Arc<BrokerError>> {
         .warnings
         .extend(raftmq_server::limits::raise_open_files());
     for SetSettings { config, .. } in &settings.sets {
+        for warning in security_dir::unauthenticated_warnings(config) {
+            if !notes.warnings.contains(&warning) {
+                notes.warnings.push(warning);
+            }
+        }
         if args.bootstrap && !config.peers()?.is_empty() {
             return Err(Arc::new(BrokerError::SwitchWithoutEffect {
                 switch: "--bootstrap",
@@ -405,8 +410,8 @@ fn run(args: Args) -> Result<(), Arc<BrokerError>> {
     let witness = witness_addr.map(|addr| witness::options(&settings, &addr));
     let witness = witness.transpose()?;
     if args.check {
-        let doubtful = |doubt: &String| print(&format!("doubtful: {doubt}"));
-        notes.warnings.iter().for_each(doubtful);
+        let warn = |warning: &String| print(&format!("warning: {warning}"));
+        notes.warnings.iter().for_each(warn);
         notes
             .infos
             .iter()
@@ -427,7 +432,7 @@ fn run(args: Args) -> Result<(), Arc<BrokerError>> {
                 ));
             }
             let (would, doubt) = prospect(&config, founding)?;
-            doubt.iter().for_each(doubtful);
+            doubt.iter().for_each(warn);
             print(&format!("OK: {would}"));
         }
         return Ok(());

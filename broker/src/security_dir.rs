@@ -103,6 +103,26 @@ pub fn refuse_other_secrets(
     }
 }
 
+/// Returns a warning for each protection that has a gap because clients are not authenticated.
+pub fn unauthenticated_warnings(config: &Config) -> impl Iterator<Item = String> {
+    let has_weak_quotas =
+        config.peer_secret_file.is_empty() && config.quotas.to_string().contains("Client:");
+    let gaps = [
+        (
+            config.authorization,
+            "authorizationEnabled trusts any user name without authenticationEnabled",
+        ),
+        (
+            has_weak_quotas,
+            "a client can evade the quotas of its address without peerSecretFile or authenticationEnabled",
+        ),
+    ];
+    let open = gaps
+        .into_iter()
+        .filter(|(applies, _)| *applies && !config.authentication);
+    open.map(|(_, gap)| format!("{gap}; --security-dir sets both"))
+}
+
 /// Returns a warning if the other brokers would reject this machine's certificate.
 pub fn certificate_warning(config: &Config) -> Option<String> {
     let (certificate, ca, host) = (&config.tls_certificate, &config.tls_trusted, &config.ip1);

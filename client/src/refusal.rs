@@ -54,6 +54,19 @@ pub async fn tls_refusal(tls: Option<&ClientTls>, addr: &str) -> Option<String> 
     Some(format!("{addr} {why}"))
 }
 
+/// Whether an error's text has this server. The error of a closed connection has its IP address instead of its name.
+pub(crate) async fn is_named_in(error: &str, addr: &str) -> bool {
+    if error.contains(addr) {
+        return true;
+    }
+    let resolved = timeout(TIMEOUT, tokio::net::lookup_host(addr)).await;
+    resolved
+        .into_iter()
+        .flatten()
+        .flatten()
+        .any(|one| error.contains(&one.to_string()))
+}
+
 async fn diagnose(tls: Option<&ClientTls>, addr: &str) -> Option<String> {
     let is_closed = match request(tls, addr).await.err()? {
         RemotingError::Closed { .. } | RemotingError::NotSent { .. } => true,

@@ -106,7 +106,38 @@ tests:
           - exp_labels: {severity: warning, cluster: C, instance: "1"}
             exp_annotations:
               summary: "The TLS certificate of 1 has expired, or will within 14 days"
-              runbook: docs/security.md#the-security-directory
+              runbook: docs/deploy.md#renew-the-certificates
+
+  # The last writable set becomes read-only in the third minute.
+  - interval: 1m
+    input_series:
+      - {series: 'raftmq_route_writable{cluster="C",node_id="a"}', values: "0x5"}
+      - {series: 'raftmq_route_writable{cluster="C",node_id="b"}', values: "1 1 1 0 0 0"}
+      - {series: 'raftmq_consumer_stuck_seconds{cluster="C",node_id="a",consumer_group="G",topic="T",queue_id="1",offset="7"}', values: "120x5"}
+      - {series: 'raftmq_name_server_certificate_expiry_timestamp_seconds{cluster="C",instance="1",name_server="w:9876"}', values: "9x5"}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: RaftMQNoWritableRoute}
+      - eval_time: 5m
+        alertname: RaftMQNoWritableRoute
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: C}
+            exp_annotations:
+              summary: "no set of C has a writable route: sends fail"
+              runbook: docs/monitoring.md#check-the-health
+      - eval_time: 1m
+        alertname: RaftMQQueueStuck
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: C, node_id: a, consumer_group: G, topic: T, queue_id: "1", offset: "7"}
+            exp_annotations:
+              summary: "G is stuck on one message: mqadmin queryMsgByOffset -t 'T' -b a -i 1 -o 7"
+              runbook: docs/monitoring.md#a-consumer-lags
+      - eval_time: 1m
+        alertname: RaftMQCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: C, instance: "w:9876"}
+            exp_annotations:
+              summary: "The TLS certificate of w:9876 has expired, or will within 14 days"
+              runbook: docs/deploy.md#renew-the-certificates
 
   # Two replicas report one sick leader. The deposed leader of another set raises no alert.
   - interval: 1m

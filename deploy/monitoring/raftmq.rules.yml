@@ -66,11 +66,25 @@ groups:
           runbook: docs/troubleshooting.md#a-replica-lags
 
       - alert: RaftMQCertificateExpires
-        expr: min by (cluster, instance) (raftmq_tls_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
+        expr: |
+          min by (cluster, instance) (
+            raftmq_tls_certificate_expiry_timestamp_seconds
+            or label_replace(
+              min by (cluster, name_server) (raftmq_name_server_certificate_expiry_timestamp_seconds), "instance", "$1", "name_server", "(.*)"
+            )
+          ) - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
           summary: "The TLS certificate of {{ $labels.instance }} has expired, or will within 14 days"
-          runbook: docs/security.md#the-security-directory
+          runbook: docs/deploy.md#renew-the-certificates
+
+      - alert: RaftMQNoWritableRoute
+        expr: max by (cluster) (raftmq_route_writable) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "no set of {{ $labels.cluster }} has a writable route: sends fail"
+          runbook: docs/monitoring.md#check-the-health
 
       - alert: RaftMQSickMachine
         expr: max by (cluster, node_id, replica, reason) (raftmq_raft_replica_sick) == 1
@@ -190,6 +204,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.consumer_group }} is {{ $value | humanize }} messages behind, and does not catch up"
+          runbook: docs/monitoring.md#a-consumer-lags
+
+      - alert: RaftMQQueueStuck
+        expr: raftmq_consumer_stuck_seconds > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.consumer_group }} is stuck on one message: mqadmin queryMsgByOffset -t '{{ $labels.topic }}' -b {{ $labels.node_id }} -i {{ $labels.queue_id }} -o {{ $labels.offset }}"
           runbook: docs/monitoring.md#a-consumer-lags
 
       # Every replica of a set counts the same loss, and shows it for a day.

@@ -91,7 +91,7 @@ fn run(args: &Args, is_controller: bool) -> anyhow::Result<()> {
         ));
     }
     if args.check {
-        doubts.iter().for_each(|d| print(&format!("doubtful: {d}")));
+        doubts.iter().for_each(|d| print(&format!("warning: {d}")));
         server_tls(&config)?;
         print(&match witness.filter(|_| is_controller) {
             Some(witness) => format!("OK: a witness at {}", witness.bind),

@@ -67,8 +67,10 @@ impl NameServer {
             let bind = config.listen_addr();
             let idle = Duration::from_secs(config.server_channel_max_idle_time_seconds);
             let (tls, mode) = (server_tls(&config)?, config.tls_mode);
-            let entrance = TlsEntrance::new(tls, mode, idle);
-            let handler = Arc::new(NamesrvHandler::new(config, kv, changes));
+            let entrance = TlsEntrance::new(tls.clone(), mode, idle);
+            let mut handler = NamesrvHandler::new(config, kv, changes);
+            handler.tls = tls;
+            let handler = Arc::new(handler);
             let users = users.map(|users| {
                 AbortOnDropHandle::new(tokio::spawn(handler.clone().serve_users(users)))
             });

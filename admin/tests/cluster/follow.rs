@@ -111,6 +111,10 @@ async fn the_life_of_a_message_is_told() {
     // The other id finds it, too.
     let offset_id = life["offsetMsgId"].as_str().unwrap();
     assert_eq!(cluster.json(&format!("trace {offset_id}"))["msgId"], id);
+    cluster.out("sendMessage -t orders -k traced-key -p body");
+    cluster.until("trace traced-key", |told| {
+        told.out.contains("  Stored in queue ")
+    });
     let why = cluster.failure("trace 7F0000010000000000000000000FFFFF");
     assert!(why.ends_with(" in any topic\n"), "{why}");
     consumer.shutdown().await;

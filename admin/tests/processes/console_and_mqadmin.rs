@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use raftmq_client::{ConsumeFrom, ConsumeStatus, PushConfig, PushConsumer, ReceivedMessage};
 use raftmq_testbed::programs::CONSOLE_PORT;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -208,4 +209,117 @@ async fn both_fronts_judge_a_failing_cluster_alike() {
     assert_eq!(overview["level"], "bad", "{overview}");
     assert_eq!(overview["oneMoreFailure"]["code"], "stopped", "{overview}");
     machines.stop_all();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn both_fronts_report_a_cluster_without_a_writable_route() {
+    let (machines, console) = three_machines().await;
+    for set in SETS {
+        machines
+            .until("check", |said| {
+                said.lines().all(|line| line.starts_with("OK"))
+            })
+            .await;
+        machines.done(&format!("wipeWritePerm -b {set}")).await;
+    }
+    assert_eq!(machines.run("check").await.0, 2);
+    // A new topic makes the brokers register at once.
+    machines.done("updateTopic -c DefaultCluster -t T").await;
+    same_problems(&machines, console, "FAIL  DefaultCluster: sends fail").await;
+    machines.done("addWritePerm -b broker-b").await;
+    let (_, said) = machines.run("check").await;
+    assert!(
+        said.contains("OK    broker-a is read-only") && !said.contains("sends fail"),
+        "{said}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn both_fronts_name_the_message_on_which_a_group_is_stuck() {
+    static RELEASE: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(0);
+    let (machines, console) = three_machines().await;
+    machines
+        .done("updateBrokerConfig -c DefaultCluster -k stuckQueueSeconds -v 2")
+        .await;
+    machines.done("updateTopic -c DefaultCluster -t T").await;
+    for body in ["first", "poison", "last"] {
+        machines
+            .done(&format!(
+                "sendMessage -t T -b broker-b -i 3 -p {body} -c {body}"
+            ))
+            .await;
+    }
+    let mut config = PushConfig::new(machines.names_addr(), "billing")
+        .subscribe("T", "poison")
+        .unwrap();
+    (config.from, config.commit_interval) = (ConsumeFrom::FirstOffset, Duration::from_millis(200));
+    let listener = |messages: Vec<ReceivedMessage>| async move {
+        if messages[0].queue_offset == 1 {
+            let _ = RELEASE.acquire().await;
+        }
+        ConsumeStatus::Success
+    };
+    let consumer = PushConsumer::start(config, listener).await.unwrap();
+    let command = "queryMsgByOffset -t 'T' -b broker-b -i 3 -o 1";
+    machines.until("check", |said| said.contains(command)).await;
+    same_problems(
+        &machines,
+        console,
+        "WARN  the consumer group billing has been stuck",
+    )
+    .await;
+    machines
+        .until(&command.replace('\'', ""), |said| said.contains("poison"))
+        .await;
+    let (_, group) = settled(console, "GET /groups/billing", json!({})).await;
+    let queues = group["queueList"].as_array().unwrap().iter();
+    assert_eq!(
+        Vec::from_iter(queues.filter_map(|queue| queue["stuckAt"].as_str())),
+        ["1"]
+    );
+    assert!(group["inFlight"].as_str() >= Some("2"), "{group}");
+    RELEASE.close();
+    machines
+        .until("check", |said| {
+            said.lines().all(|line| line.starts_with("OK"))
+        })
+        .await;
+    consumer.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_console_of_a_standby_shows_all_members_and_names_the_promotion() {
+    let mut machines = LoopbackMachines::new(4, &["drainTimeout=0"]);
+    let console = machines.ports[3] + CONSOLE_PORT;
+    for machine in 0..4 {
+        let mut line = machines.cluster_line(machine, 2);
+        line.extend([
+            format!("--witness={}", machines.addr(2)),
+            format!("--standby={}", machines.addr(3)),
+        ]);
+        line.extend((machine == 3).then(|| format!("consolePort={console}")));
+        machines.start_as(machine, &line);
+    }
+    second_site::until_copied(&second_site::At(machines.name_server(0)), &SETS[..2]).await;
+    let overview = async || {
+        settled(console, "GET /overview", json!({}))
+            .await
+            .1
+            .to_string()
+    };
+    eventually("the witness and one standby", async || {
+        let (_, set) = settled(console, "GET /sets/broker-a", json!({})).await;
+        let standbys = set["replicas"]
+            .as_array()?
+            .iter()
+            .filter(|one| one["standby"] == true);
+        (set["witness"]["reachable"] == true && standbys.count() == 1).then_some(())
+    })
+    .await;
+    assert!(!overview().await.contains("promoteStandby"));
+    (0..3).for_each(|machine| machines.kill(machine));
+    eventually("the advice", async || {
+        overview().await.contains("promoteStandby").then_some(())
+    })
+    .await;
 }

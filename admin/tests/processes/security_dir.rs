@@ -6,9 +6,11 @@ use std::path::{Path, PathBuf};
 
 use raftmq_client::refusal::unsigned_client;
 use raftmq_client::{ClientTls, Profile};
+use raftmq_proto::rocketmq::HeartbeatResponse;
 use raftmq_remoting::response_code::{NO_PERMISSION, REQUEST_CODE_NOT_SUPPORTED};
 use raftmq_remoting::tls::verify_certificate;
 use raftmq_remoting::{RemotingCommand, request_code};
+use raftmq_testbed::load::grpc_tls::TlsConnector;
 
 use super::replaced_sets::until_logged;
 use super::*;
@@ -250,12 +252,58 @@ fn a_broker_refuses_a_directory_that_would_open_or_split_its_cluster() {
     assert!(refusal().contains("lacks authenticationEnabled"));
 }
 
+async fn every_grpc_call_is_refused(addr: &str) {
+    let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{addr}")).unwrap();
+    let tls = TlsConnector(ClientTls::new(None, None).unwrap());
+    let mut client = tonic::client::Grpc::new(endpoint.connect_with_connector_lazy(tls));
+    let calls = Vec::from_iter(
+        include_str!("../../../proto/proto/rocketmq.proto")
+            .split("  rpc ")
+            .skip(1),
+    );
+    assert!(calls.len() >= 17);
+    for (name, _) in calls.iter().filter_map(|call| call.split_once('(')) {
+        let mut request = tonic::Request::new(());
+        request
+            .metadata_mut()
+            .insert("x-mq-client-id", "stranger".parse().unwrap());
+        let path = format!("/apache.rocketmq.v2.MessagingService/{name}")
+            .parse()
+            .unwrap();
+        // The status is the first field of every response.
+        let codec = tonic_prost::ProstCodec::<(), HeartbeatResponse>::default();
+        client.ready().await.unwrap();
+        let response = format!("{:?}", client.unary(request, path, codec).await);
+        assert!(
+            response.contains("username cannot be null") || response.contains("NotImplemented"),
+            "{name} at {addr}: {response}"
+        );
+    }
+}
+
+async fn every_console_route_is_refused(port: u16) {
+    let body = serde_json::json!({});
+    let (_, api) = console_and_mqadmin::request(port, "GET /openapi.json", &body).await;
+    let mut open = Vec::new();
+    for (path, methods) in api["paths"].as_object().unwrap() {
+        for method in methods.as_object().unwrap().keys() {
+            let route = format!("{} {}", method.to_uppercase(), path.replace(['{', '}'], ""));
+            if console_and_mqadmin::request(port, &route, &body).await.0 != 401 {
+                open.push(route);
+            }
+        }
+    }
+    open.sort();
+    assert_eq!(open, ["GET /me", "POST /login", "POST /logout"]);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn no_port_accepts_a_change_from_a_stranger() {
     let (mut machines, tools) = prepare(3);
-    let [grpc, proxy, external] = [(); 3].map(|()| raftmq_testbed::cluster::loopback::first_port());
+    let [grpc, proxy, external, console] =
+        [(); 4].map(|()| raftmq_testbed::cluster::loopback::first_port());
     for (machine, own) in [
-        format!("grpcServerPort={grpc} remotingListenPort={proxy}"),
+        format!("grpcServerPort={grpc} remotingListenPort={proxy} consolePort={console}"),
         String::new(),
         String::new(),
     ]
@@ -312,6 +360,14 @@ async fn no_port_accepts_a_change_from_a_stranger() {
             }
         }
     }
+    for addr in [
+        format!("127.0.0.1:{grpc}"),
+        machines.addr(0),
+        machines.external_addr(0, 1),
+    ] {
+        every_grpc_call_is_refused(&addr).await;
+    }
+    every_console_route_is_refused(console).await;
     let request = RemotingCommand::request(request_code::GET_BROKER_CLUSTER_INFO);
     assert_eq!(
         stranger
@@ -381,6 +437,17 @@ async fn the_name_server_of_a_witness_follows_the_users_and_their_policies() {
     tools
         .done("createAcl -c DefaultCluster -s User:ops -r Topic:T -a Delete,Get -d Allow")
         .await;
+    let is_audit =
+        |line: &str| line.contains("audit") && line.contains("Topic:T") && line.contains("Delete");
+    eventually("the audit has the policy", async || {
+        [0, 1]
+            .map(|n| read(&machines.store(n).with_extension("log")))
+            .concat()
+            .lines()
+            .any(is_audit)
+            .then_some(())
+    })
+    .await;
     let as_ops = |args: &str, password| {
         tools.execute(
             "mqadmin",
@@ -445,6 +512,9 @@ async fn a_refused_tool_names_the_remedy_and_no_recovery() {
         ] {
             expect(1, remedy, tools.run(args).await);
         }
+        let by_name = tools.edited("127.0.0.1", "localhost");
+        expect(2, remedy, by_name.run("check").await);
+        expect(1, remedy, by_name.run("wipeWritePerm -b broker-a").await);
     }
 }
 
@@ -459,6 +529,31 @@ async fn check_warns_of_a_certificate_until_it_is_renewed() {
         .await;
     expect(0, "", init(machines.dir.path(), "--renew"));
     tools.until_healthy(9).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_warns_of_the_certificate_of_a_name_server_without_replicas() {
+    let (mut machines, tools) = prepare(3);
+    expect(0, "", init(machines.dir.path(), "--renew --days 5"));
+    // Under this name, it seems to run on another machine.
+    let other = machines.name_server(2).replace("127.0.0.1", "localhost");
+    let flags = format!(
+        "--witness {}",
+        machines.addr(2).replace("127.0.0.1", "localhost")
+    );
+    for machine in 0..3 {
+        let mut line = line(&machines, machine, 2, &flags);
+        for arg in &mut line {
+            *arg = arg.replace(
+                &machines.addr(2),
+                &machines.addr(2).replace("127.0.0.1", "localhost"),
+            );
+        }
+        machines.start_as(machine, &line);
+    }
+    let warning =
+        format!("WARN  name server {other} of broker-a, broker-b: its TLS certificate expires");
+    tools.until("check", |said| said.contains(&warning)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

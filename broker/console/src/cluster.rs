@@ -77,6 +77,12 @@ answers! {
         untiered_bytes: Big,
     }
 
+    /// A member that votes and stores no messages.
+    pub struct WitnessView {
+        address: String,
+        reachable: bool,
+    }
+
     /// A broker set.
     pub struct SetView {
         name: String,
@@ -101,6 +107,7 @@ answers! {
         /// null: it has no object storage.
         tiered_store: Maybe<TieredStoreView>,
         replicas: Vec<ReplicaView>,
+        witness: Option<WitnessView>,
     }
 
     /// A replica of a broker set.
@@ -113,6 +120,8 @@ answers! {
         rack: Option<String>,
         role: String,
         voter: bool,
+        /// It is the copy at a second site, and votes only after a promotion.
+        standby: bool,
         in_sync: bool,
         drained: Known<bool>,
         term: Known<Big>,
@@ -184,6 +193,7 @@ fn replica_view(told: &Told, nth: usize) -> ReplicaView {
         peer_address: replica.peer_addr.clone(),
         rack: Some(replica.rack.clone()).filter(|rack| !rack.is_empty()),
         voter: replica.voter,
+        standby: replica.standby,
         in_sync: replica.in_sync,
         drained: Known::or(replica.reachable.then_some(replica.drained), NO_ANSWER),
         term: Known::or(replica.reachable.then(|| replica.term.into()), NO_ANSWER),
@@ -281,6 +291,10 @@ pub fn set_view(told: &Told) -> SetView {
         follows: of_leader.clone().map(|facts| facts.follows),
         tiered_store: of_leader.clone().map(tiered_store_view),
         clients: of_leader.map(|facts| facts.clients),
+        witness: status.witness.as_ref().map(|one| WitnessView {
+            address: one.addr.clone(),
+            reachable: one.reachable,
+        }),
         replicas: (0..status.replicas.len())
             .map(|nth| replica_view(told, nth))
             .collect(),

@@ -190,6 +190,14 @@ pub async fn drain(asked: Asked) -> Result<Reply, Problem> {
     }
     let mut warnings = Vec::new();
     for set in sets.iter().filter(|_| !undo) {
+        if members::is_needed_for_majority(set, &process.name) {
+            let sentence = "Without this replica, {set} loses its majority.";
+            warnings.push(Text::new(
+                "neededForMajority",
+                &[("set", &set.set)],
+                sentence,
+            ));
+        }
         warnings.extend(sick_voter_warning(&asked, set, &process.name).await);
     }
     if asked.is_preview() {

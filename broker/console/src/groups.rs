@@ -210,8 +210,12 @@ pub async fn one(asked: Asked) -> Result<Reply, Problem> {
         retries.entry(topic.clone()).or_default().0 += messages.0;
     }
     let (subscriptions, differing) = subscriptions(&members);
+    let mut base = row(&merged, group.unwrap_or(&empty), merged.whole(waits_since));
+    // The list of groups counts only popped messages, and the queues count pulled ones too.
+    let in_queues: Big = queue_list.iter().map(|queue| queue.in_flight).sum();
+    base.in_flight = base.in_flight.map(|popped| popped.max(in_queues));
     Reply::json(&GroupView {
-        base: row(&merged, group.unwrap_or(&empty), merged.whole(waits_since)),
+        base,
         settings: here.iter().filter_map(|one| one.settings.clone()).collect(),
         member_list: members,
         queue_list,

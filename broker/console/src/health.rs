@@ -116,6 +116,37 @@ fn next_failure(sets: &[Told], missing: &[MissingSet]) -> Trouble {
     }
 }
 
+fn unwritable_clusters(sets: &[Told]) -> Vec<Finding> {
+    let mut clusters = BTreeMap::new();
+    for set in sets.iter().filter(|set| set.status.leader_id != 0) {
+        let is_read_only = sickness(set)
+            .get(&set.status.leader_id)
+            .is_some_and(|view| view.is_read_only);
+        *clusters.entry(set.status.cluster.as_str()).or_insert(true) &= is_read_only;
+    }
+    clusters.retain(|_, is_read_only| *is_read_only);
+    clusters
+        .into_keys()
+        .map(health::no_writable_route)
+        .collect()
+}
+
+/// The console cannot tell a lost site from a cut link, so the advice has a condition.
+fn promotion_advice(sets: &[Told]) -> Option<Finding> {
+    let has_only_standby = |set: &Told| {
+        let replicas = &set.status.replicas;
+        !replicas.is_empty()
+            && replicas
+                .iter()
+                .all(|one| one.reachable == (one.standby && !one.voter))
+    };
+    let text = "Only the standby responds. If the first site is lost, run mqadmin promoteStandby";
+    (!sets.is_empty() && sets.iter().all(has_only_standby)).then(|| Finding {
+        code: "onlyStandby",
+        ..Finding::new(Level::Fail, "next", text.to_owned())
+    })
+}
+
 /// Judges the sets that have responded, and the `missing` ones.
 pub fn verdict(sets: &[Told], missing: &[MissingSet]) -> Verdict {
     let unavailable = missing
@@ -126,6 +157,8 @@ pub fn verdict(sets: &[Told], missing: &[MissingSet]) -> Verdict {
         &Vec::from_iter(sets.iter().map(state)),
         &Vec::from_iter(sets.iter().map(sickness)),
     ));
+    findings.extend(unwritable_clusters(sets));
+    findings.extend(promotion_advice(sets));
     findings.retain(Finding::is_wrong);
     // A machine's problem is the cause of its sets' problems.
     findings.sort_by_key(|one| (one.status != Level::Fail, one.machine.is_none()));

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 
 use metrics::gauge;
-use raftmq_broker_core::consume::lag;
+use raftmq_broker_core::consume::{lag, stuck_queues};
 use raftmq_broker_core::filter::MessageFilter;
 use raftmq_broker_core::names;
 use raftmq_broker_core::set::BrokerSet;
@@ -90,6 +90,15 @@ struct Scrape<'a> {
 /// with the largest lags are kept, because alerts need those, and the others are counted in the recorder of this scrape.
 pub fn render(services: &Services) -> String {
     let set = &services.set;
+    for one in stuck_queues::oldest(set) {
+        let labels = [
+            ("topic", one.topic),
+            ("consumer_group", one.group),
+            ("queue_id", one.queue_id.to_string()),
+            ("offset", one.offset.to_string()),
+        ];
+        gauge!("raftmq_consumer_stuck_seconds", &labels).set(one.seconds as f64);
+    }
     let mut scrape = Scrape {
         services,
         sampled: 0,

@@ -16,7 +16,6 @@ use crate::services::Services;
 /// All metrics in Prometheus' text format. None: the settings switch them off. One scrape runs at a time.
 pub async fn render(services: &Arc<Services>) -> Option<String> {
     let exporter = services.set.stats.exporter.as_ref()?;
-    let _one_at_a_time = exporter.scraping.lock().await;
     let status = services.set.status.get(&services.set).await;
     let (shared, counters, own_status) = (services.clone(), exporter.clone(), status.clone());
     let all_gauges = move || {
@@ -37,6 +36,15 @@ pub async fn render(services: &Arc<Services>) -> Option<String> {
         });
         counters.render() + &gauges.handle().render() + &backlogs
     };
+    let in_turn = async {
+        let turn = exporter.scraping.clone().lock_owned().await;
+        // The thread keeps the lock, because it goes on when the connection is closed.
+        blocking(move || {
+            let _turn = turn;
+            all_gauges()
+        })
+        .await
+    };
     // Most gauges may read the disk. The others must still say that it hangs.
     let gauges = tokio::select! {
         biased;
@@ -45,7 +53,7 @@ pub async fn render(services: &Arc<Services>) -> Option<String> {
             with_local_recorder(&gauges, || raft_gauges::observe(&services.set, &own_status));
             exporter.render() + &gauges.handle().render()
         }
-        gauges = async { blocking(all_gauges).await } => gauges?,
+        gauges = in_turn => gauges?,
     };
     let (config, stats) = (services.set.config(), &services.set.stats);
     let sends = histogram(&config, "raftmq_send_seconds", &stats.put_latency);

@@ -18,7 +18,7 @@ mod storage_gauges;
 mod tiered_gauges;
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,19 +32,20 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use raftmq_broker_core::error::BrokerError;
 use raftmq_broker_core::task::boxed;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::Mutex;
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use overview::Overview;
 
-/// Connections at a time. More wait to be accepted.
-const MAX_CONNECTIONS: usize = 32;
+/// Connections at a time. A further one closes the oldest of the address that has the most, so that no client can block another.
+const MAX_CONNECTIONS: usize = 64;
 
 /// The longest duration of a connection.
 const MAX_LIFE: Duration = Duration::from_secs(10);
 
-/// How long a request may take to arrive. A silent connection would block others.
+/// How long a request may take to arrive.
 const MAX_SILENCE: Duration = Duration::from_secs(1);
 
 /// The largest request, bytes.
@@ -91,15 +92,22 @@ impl HttpDoor {
 }
 
 async fn accept(overview: Arc<Overview>, listener: TcpListener) {
-    let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    while let Ok(slot) = slots.clone().acquire_owned().await {
+    let mut open: Vec<(IpAddr, JoinHandle<()>)> = Vec::new();
+    loop {
         match listener.accept().await {
-            Ok((stream, _)) => {
+            Ok((stream, from)) => {
+                open.retain(|(_, task)| !task.is_finished());
+                if open.len() >= MAX_CONNECTIONS {
+                    let share =
+                        |nth: &usize| open.iter().filter(|(ip, _)| *ip == open[*nth].0).count();
+                    let oldest = (0..open.len()).rev().max_by_key(share).unwrap_or_default();
+                    open.remove(oldest).1.abort();
+                }
                 let overview = overview.clone();
-                tokio::spawn(boxed(async move {
+                let task = tokio::spawn(boxed(async move {
                     let _ = timeout(MAX_LIFE, serve(overview, stream)).await;
-                    drop(slot);
                 }));
+                open.push((from.ip(), task));
             }
             Err(error) => {
                 tracing::warn!(%error, "the HTTP port cannot accept a connection");
@@ -169,4 +177,37 @@ fn answer(status: StatusCode, kind: HeaderValue, text: String) -> Response<Full<
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, kind);
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpSocket;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn silent_connections_of_one_address_block_no_other() {
+        // The clock stands still while a blocking task runs, so no connection times out.
+        let (_end, ended) = std::sync::mpsc::channel::<()>();
+        tokio::task::spawn_blocking(move || ended.recv_timeout(Duration::from_secs(60)));
+        let (port, began) = (HttpDoor::default(), tokio::time::Instant::now());
+        let addr = port
+            .open("127.0.0.1:0".parse().ok())
+            .await
+            .unwrap()
+            .unwrap();
+        let (early, mut silent) = (TcpStream::connect(addr).await.unwrap(), Vec::new());
+        for _ in 0..2 * MAX_CONNECTIONS {
+            let socket = TcpSocket::new_v4().unwrap();
+            socket.bind("127.0.0.2:0".parse().unwrap()).unwrap();
+            silent.push(socket.connect(addr).await.unwrap());
+        }
+        for mut probe in [TcpStream::connect(addr).await.unwrap(), early] {
+            probe.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
+            assert_eq!(probe.read_u8().await.unwrap(), b'H');
+        }
+        assert!(silent[0].read_u8().await.is_err());
+        assert_eq!(began.elapsed(), Duration::ZERO);
+    }
 }

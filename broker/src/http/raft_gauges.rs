@@ -43,6 +43,11 @@ pub fn observe(set: &BrokerSet, status: &SetStatus) {
     if !role.leads() {
         return;
     }
+    gauge!("raftmq_route_writable").set(flag(!set.has_read_only_route()));
+    for (addr, end) in set.name_server_certificates() {
+        gauge!("raftmq_name_server_certificate_expiry_timestamp_seconds", "name_server" => addr)
+            .set(end as f64);
+    }
     let is_single_copy = set
         .replica
         .sync_state_set()

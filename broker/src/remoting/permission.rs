@@ -17,6 +17,9 @@ use super::Door;
 use super::call::Call;
 use Action::{Create, Delete, Pub, Sub, Update};
 
+/// The audit keeps less than this of a request's policies.
+const MAX_AUDITED_BYTES: usize = 1024;
+
 /// A header field that names topics or groups.
 #[derive(Clone, Copy, Debug)]
 pub enum Field {
@@ -244,9 +247,18 @@ impl Door {
         let secret = [extra::ACCESS_KEY, extra::SIGNATURE, extra::SECURITY_TOKEN];
         let own = |name: &str| !secret.contains(&name) && !name.starts_with("__RAFTMQ");
         let fields = call.cmd.ext.iter().filter(|(name, _)| own(name));
-        let fields: Vec<String> = fields
+        let mut fields: Vec<String> = fields
             .map(|(name, text)| format!("{name}={text}"))
             .collect();
+        if matches!(
+            call.cmd.code,
+            request::AUTH_CREATE_ACL | request::AUTH_UPDATE_ACL
+        ) {
+            let body = call.cmd.body.to_bytes();
+            fields.push(
+                String::from_utf8_lossy(&body[..body.len().min(MAX_AUDITED_BYTES)]).into_owned(),
+            );
+        }
         self.note_change(&call.requester, call.cmd.code, &fields.join(" "));
     }
 

@@ -367,6 +367,10 @@ async fn serve(
         spawn(remoting::cut_off_slave::run(door.clone(), client.clone())),
         spawn(remoting::sick_replica::run(door.clone())),
         spawn(grpc::store_fifo_sets(grpc_door)),
+        spawn(raftmq_broker_core::consume::stuck_queues::run(
+            door.offsets.clone(),
+            door.clients.clone(),
+        )),
         spawn(counting::samples(set.clone())),
         spawn(counting::elections(set.clone())),
         spawn(lags::run(

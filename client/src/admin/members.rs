@@ -155,6 +155,14 @@ pub async fn needed_sick_voter(
         .map(|sick| sick.name.clone()))
 }
 
+/// Whether another voter is down, so that the set would lose its majority without the replica `name`.
+pub fn is_needed_for_majority(set: &RaftStatus, name: &str) -> bool {
+    let quorum = Quorum::of(set, None);
+    named(set, name).is_some_and(|own| own.voter && own.reachable)
+        && quorum.reachable < quorum.voters
+        && quorum.spare() <= Some(0)
+}
+
 /// Why the process of this name must not be drained: in one of its sets no other replica could lead.
 pub fn drain_refusal(sets: &[RaftStatus], process: &str) -> Option<String> {
     let no_successor = |set: &RaftStatus| {

@@ -41,7 +41,7 @@ use crate::config::ClientConfig;
 use crate::environment::Profile;
 use crate::error::ClientError;
 use crate::instance::Instance;
-use crate::refusal::{tls_refusal, user_remedy};
+use crate::refusal::{is_named_in, tls_refusal, user_remedy};
 
 /// Limit of an administrative request.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -82,10 +82,13 @@ impl Admin {
         if let Some(remedy) = user_remedy(failure) {
             return Some(remedy.to_owned());
         }
-        let mut addrs = self.instance.remoting.disconnected_addrs();
-        addrs.retain(|addr| failure.contains(addr));
+        let addrs = self.instance.remoting.disconnected_addrs();
         let tls = self.instance.config.tls.as_ref();
-        let refusals = join_all(addrs.iter().map(|addr| tls_refusal(tls, addr))).await;
+        let refusal = async |addr: &String| match is_named_in(failure, addr).await {
+            true => tls_refusal(tls, addr).await,
+            false => None,
+        };
+        let refusals = join_all(addrs.iter().map(refusal)).await;
         refusals.into_iter().flatten().next()
     }
 

@@ -55,9 +55,8 @@ test('what the broker says has a Chinese text', async () => {
 });
 
 test('each health finding has a Chinese text', async () => {
-  const files = ['mod', 'copies', 'settings', 'standby', 'tiered', 'witness'].map(
-    name => new URL(`../../../client/src/admin/health/${name}.rs`, import.meta.url),
-  );
+  const dir = new URL('../../../client/src/admin/health/', import.meta.url);
+  const files = (await readdir(dir)).filter(name => !name.startsWith('tests')).map(name => new URL(name, dir));
   const code = (await Promise.all(files.map(file => readFile(file, 'utf8')))).join('\n');
   const codes = [...code.matchAll(/(?:\.code\(|\(Level::\w+, )"(\w+)"\)/g)].map(found => found[1]);
   assert.ok(codes.length > 10);

@@ -215,6 +215,12 @@ impl NamesrvHandler {
         if !stale && !config.delete_topic_with_broker_registration {
             response = response.with_ext(extra::PARTIAL_TOPICS, "true");
         }
+        if self.routes.is_read_only(&cluster) {
+            response.ext.set(extra::READ_ONLY_CLUSTER, "true");
+        }
+        if let Some(expiry) = self.tls.as_ref().and_then(|tls| tls.expiry()) {
+            response.ext.set_display(extra::CERTIFICATE_EXPIRY, expiry);
+        }
         if config.return_order_topic_config_to_broker
             && let Some(table) = self.kv.namespace(ORDER_TOPIC_CONFIG)
         {

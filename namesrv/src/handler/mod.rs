@@ -34,6 +34,7 @@ use raftmq_remoting::header::{
 };
 use raftmq_remoting::json::Limits;
 use raftmq_remoting::signature::Key;
+use raftmq_remoting::tls::ServerTls;
 use raftmq_remoting::{
     Channel, Handler, RemotingCommand, Request, json, request_code, response_code,
 };
@@ -56,6 +57,7 @@ pub struct NamesrvHandler {
     routes: RouteTable,
     kv: KvConfig,
     started: Instant,
+    pub(crate) tls: Option<ServerTls>,
     freezes: Mutex<Pauses>,
     known_sets: KnownSets,
     warm_up: warm_up::WarmUp,
@@ -150,6 +152,7 @@ impl NamesrvHandler {
             started: Instant::now(),
             freezes: Mutex::default(),
             channels: Mutex::default(),
+            tls: None,
             replaced_brokers: Mutex::default(),
             slow: slow::SlowRequests::default(),
             creators: creators::Creators::default(),

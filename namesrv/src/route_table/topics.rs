@@ -2,6 +2,7 @@
 
 use raftmq_remoting::body::QueueData;
 use raftmq_remoting::message::perm;
+use raftmq_remoting::names::OFFSET_MOVED_TOPIC;
 
 use super::queues::topic_bytes;
 use super::{MAX_BYTES, RouteTable, TopicQueues};
@@ -68,6 +69,23 @@ impl RouteTable {
             set.write_wiped = true;
         }
         state.edit_permissions(broker_name, |p| p & !perm::WRITE)
+    }
+
+    /// Whether no set of a cluster has write permission. It looks at a topic that every broker has and no operator can change.
+    pub(crate) fn is_read_only(&self, cluster: &str) -> bool {
+        let state = self.state.read();
+        let queues = state
+            .topics
+            .get(OFFSET_MOVED_TOPIC)
+            .into_iter()
+            .flat_map(|sets| sets.iter());
+        let of_cluster = queues.filter(|one| {
+            state
+                .sets
+                .get(&*one.broker_name)
+                .is_some_and(|set| set.cluster == cluster)
+        });
+        of_cluster.map(|one| perm::is_writable(one.perm)).max() == Some(false)
     }
 
     /// ADD_WRITE_PERM_OF_BROKER: makes all topics of a set readable and writable. Returns their number.

@@ -2,10 +2,27 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 const SICK: &str = "sickReplica_";
 const UNCOMMITTED: &str = "oldestUncommittedMs";
 const CUT_LINK: &str = "cutLink";
 const CERTIFICATE: &str = "certificateSecondsLeft";
+const NAME_SERVER_CERTIFICATE: &str = "nameServerCertificateSecondsLeft_";
+const READ_ONLY: &str = "routeIsReadOnly";
+const STUCK: &str = "stuckQueues";
+
+/// A queue in which a connected consumer group does not get past one message.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct StuckQueue {
+    pub group: String,
+    pub topic: String,
+    pub queue_id: i32,
+    pub offset: i64,
+    /// The time for which the present leader has observed it.
+    pub seconds: u64,
+}
 
 /// A part of the runtime figures. That of an older broker is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,6 +36,12 @@ pub struct Sickness {
     pub cut_link: Option<[u64; 2]>,
     /// The remaining validity of its certificate file, by its own clock.
     pub certificate_seconds_left: Option<i64>,
+    /// The same for the name servers outside the processes of the set, by address.
+    pub name_server_certificates: BTreeMap<String, i64>,
+    /// One of its name servers has no writable set of its cluster.
+    pub is_read_only: bool,
+    /// Only a leader knows them. It lists a few, and at most one for each group and topic.
+    pub stuck_queues: Vec<StuckQueue>,
 }
 
 impl Sickness {
@@ -27,7 +50,19 @@ impl Sickness {
         let reason = |(key, why): (&String, &String)| {
             Some((key.strip_prefix(SICK)?.parse().ok()?, why.clone()))
         };
+        let certificate = |(key, left): (&String, &String)| {
+            Some((
+                key.strip_prefix(NAME_SERVER_CERTIFICATE)?.to_owned(),
+                left.parse().ok()?,
+            ))
+        };
+        let stuck = table
+            .get(STUCK)
+            .and_then(|list| serde_json::from_str(list).ok());
         Self {
+            name_server_certificates: table.iter().filter_map(certificate).collect(),
+            is_read_only: table.contains_key(READ_ONLY),
+            stuck_queues: stuck.unwrap_or_default(),
             reasons: table.iter().filter_map(reason).collect(),
             uncommitted_ms: table
                 .get(UNCOMMITTED)
@@ -49,7 +84,21 @@ impl Sickness {
             .reasons
             .iter()
             .map(|(id, why)| (format!("{SICK}{id}"), why.clone()));
+        let certificates = self.name_server_certificates.iter();
+        let stuck = serde_json::to_string(&self.stuck_queues)
+            .ok()
+            .filter(|_| !self.stuck_queues.is_empty());
         reasons
+            .chain(
+                certificates.map(|(addr, left)| {
+                    (format!("{NAME_SERVER_CERTIFICATE}{addr}"), left.to_string())
+                }),
+            )
+            .chain(
+                self.is_read_only
+                    .then(|| (READ_ONLY.to_owned(), true.to_string())),
+            )
+            .chain(stuck.map(|list| (STUCK.to_owned(), list)))
             .chain([(UNCOMMITTED.to_owned(), self.uncommitted_ms.to_string())])
             .chain(
                 self.cut_link

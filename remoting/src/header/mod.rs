@@ -68,6 +68,10 @@ pub mod extra {
     pub const REGISTER_PERIOD: &str = "__RAFTMQ_PERIOD_MS";
     /// REGISTER_BROKER has only the topics that changed since the last one on its connection. In the response: the next one may.
     pub const PARTIAL_TOPICS: &str = "__RAFTMQ_PARTIAL_TOPICS";
+    /// The response to REGISTER_BROKER has it while no set of the broker's cluster has write permission.
+    pub const READ_ONLY_CLUSTER: &str = "__RAFTMQ_READ_ONLY_CLUSTER";
+    /// The response to REGISTER_BROKER says when the name server's certificate file expires, in seconds since 1970.
+    pub const CERTIFICATE_EXPIRY: &str = "__RAFTMQ_CERTIFICATE_EXPIRY";
     /// REGISTER_BROKER with [`PARTIAL_TOPICS`]: the topics that were deleted, separated by commas.
     pub const DELETED_TOPICS: &str = "__RAFTMQ_DELETED_TOPICS";
     /// REGISTER_BROKER of a leader: the sets that were last removed from its cluster, separated by commas.

@@ -40,8 +40,11 @@ fn common_name(subject: &[u8]) -> Option<String> {
     }
 }
 
+/// An error about a setting puts "expected" before this.
+pub(super) const EXPECTED: &str = "a PEM file; ";
+
 pub(super) fn failed(path: &Path, why: &dyn std::fmt::Display) -> String {
-    format!("a PEM file; {}: {why}", path.display())
+    format!("{EXPECTED}{}: {why}", path.display())
 }
 
 /// A PEM file, in whatever way its text was saved.
@@ -73,7 +76,13 @@ pub(super) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String>
 }
 
 pub(super) fn load(certificate: &Path, key: &Path) -> Result<CertifiedKey, String> {
-    certified(certificates(certificate)?, private_key(key)?).map_err(|e| failed(key, &e))
+    certified(certificates(certificate)?, private_key(key)?).map_err(|e| match e {
+        rustls::Error::InconsistentKeys(_) => failed(
+            key,
+            &format!("it is not the key of {}", certificate.display()),
+        ),
+        e => failed(key, &e),
+    })
 }
 
 fn certified(

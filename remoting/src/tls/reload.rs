@@ -59,6 +59,7 @@ impl<T> Reloaded<T> {
                 }
                 // Another file may follow.
                 Err(why) => {
+                    let why = why.trim_start_matches(super::certificates::EXPECTED);
                     tracing::warn!(%why, "the TLS files have changed and cannot be used: the old ones stay in use");
                 }
             }

@@ -33,10 +33,8 @@ impl Parts {
             let name = format!("name-servers/{}", file_name(addr));
             let settings = admin.name_server_config_at(addr).await;
             parts.take(&format!("{name}/settings.txt"), settings.map(lines));
-            // A name server has no users, so it gives its log to nobody.
-            parts.missing.push(format!(
-                "{name}/log.txt: take namesrv.log from the machine of {addr}"
-            ));
+            // A name server gives its log to nobody.
+            parts.add(&format!("{name}/log.txt"), format!("A built-in name server logs with its broker. For mqnamesrv or a witness, take the log from the machine of {addr}.\n"));
             let known = admin.cluster_info_at(addr).await;
             parts.take(&format!("{name}/brokers.json"), known.map(json));
         }

@@ -11,6 +11,7 @@ pub mod groups;
 mod names;
 mod next_step;
 mod retentions;
+mod routes;
 mod standby;
 mod unconsumed;
 
@@ -112,7 +113,7 @@ async fn look(
     admin: &Admin,
     args: &Args,
 ) -> (Vec<Finding>, Vec<(String, Stopped)>, Vec<RaftStatus>) {
-    let (mut findings, info) = names::look(admin).await;
+    let (mut findings, info) = names::look(admin, args.cluster.as_deref()).await;
     if info.is_none() && findings.iter().any(is_refusal) {
         return (findings, Vec::new(), Vec::new());
     }
@@ -197,7 +198,6 @@ async fn look(
     let (mut states, mut views) = (Vec::new(), Vec::new());
     for status in &statuses {
         let (state, of_replicas) = with_stores(admin, status, &mut findings).await;
-        findings.extend(stalled_majority(status, &of_replicas));
         states.push(state);
         views.push(of_replicas);
     }
@@ -214,20 +214,6 @@ async fn look(
         findings.extend(groups::look(admin, &leaders, args.lag).await);
     }
     (findings, stopped, statuses)
-}
-
-/// A leader that has lost its lease accepts no entry, so no uncommitted entry shows that the set has stopped.
-fn stalled_majority(set: &RaftStatus, views: &BTreeMap<u64, Sickness>) -> Option<Finding> {
-    let is_sick = |id| views.values().any(|view| view.reasons.contains_key(&id));
-    let stalled = set.replicas.iter().find(|one| {
-        one.voter && one.reachable && one.lag_ms >= health::MAX_LAG_MS && is_sick(one.node_id)
-    })?;
-    let text = format!(
-        "{}: sends fail, because its majority needs {}, which is sick and lags",
-        set.set, stalled.name
-    );
-    (health::spare_voters(set) == Some(0) && set.witness.is_none())
-        .then(|| Finding::new(Level::Fail, "commit", text))
 }
 
 /// Reads the logs and disks of the reachable replicas from their runtime figures. Each failure is a finding.

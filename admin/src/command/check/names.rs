@@ -9,7 +9,7 @@ use raftmq_client::refusal::unsigned_client;
 use raftmq_remoting::body::ClusterInfo;
 use raftmq_remoting::{RemotingCommand, request_code, response_code};
 
-use super::{Finding, Level, is_refusal, refused};
+use super::{Finding, Level, is_refusal, refused, routes};
 use crate::brokers::{no_name_server, nobody};
 use crate::sets::told;
 use crate::words::counted;
@@ -19,7 +19,7 @@ type Answer = Result<ClusterInfo, String>;
 
 /// Also the clusters, from the first name server that knows the most sets, with the replacements that any reports. They are `None` if no
 /// name server responds.
-pub async fn look(admin: &Admin) -> (Vec<Finding>, Option<ClusterInfo>) {
+pub async fn look(admin: &Admin, cluster: Option<&str>) -> (Vec<Finding>, Option<ClusterInfo>) {
     let mut answers = Vec::new();
     for addr in admin.name_servers() {
         let answer = admin.cluster_info_at(addr).await;
@@ -35,6 +35,21 @@ pub async fn look(admin: &Admin) -> (Vec<Finding>, Option<ClusterInfo>) {
         }
     }
     findings.extend(unprotected(admin, &answers).await);
+    // A name server that has just started may lack the writable sets.
+    let masters = |answer: &Answer| {
+        answer
+            .iter()
+            .flat_map(|info| info.broker_addr_table.values())
+            .filter(|set| set.broker_addrs.contains_key(&0))
+            .count()
+    };
+    let most = answers
+        .iter()
+        .map(|(_, answer)| masters(answer))
+        .fold(1, usize::max);
+    let complete = answers.iter().filter(|(_, answer)| masters(answer) == most);
+    let complete = Vec::from_iter(complete.map(|(addr, _)| *addr));
+    findings.extend(routes::look(admin, &complete, cluster).await);
     findings.extend(second_sets(&answers));
     findings.extend(different_ids(admin, &answers).await);
     let infos = Vec::from_iter(answers.into_iter().filter_map(|(_, answer)| answer.ok()));

@@ -51,16 +51,20 @@ pub async fn by_unique_key(
     topic: &str,
     id: &str,
 ) -> anyhow::Result<Vec<Found>> {
-    let query = QueryMessageRequestHeader {
-        topic: topic.to_owned(),
-        key: id.to_owned(),
-        max_num: MOST_COPIES,
-        begin_timestamp: 0,
-        end_timestamp: i64::MAX,
-    };
+    let query = query_at_any_time(topic, id);
     let ask =
         async |addr: &str, name: &str| admin.messages_by_unique_key_at(addr, name, &query).await;
     let mut found = find(sets, ask).await?;
     found.sort_by_key(|found| found.message.store_timestamp);
     Ok(found)
+}
+
+pub fn query_at_any_time(topic: &str, key: &str) -> QueryMessageRequestHeader {
+    QueryMessageRequestHeader {
+        topic: topic.to_owned(),
+        key: key.to_owned(),
+        max_num: MOST_COPIES,
+        begin_timestamp: 0,
+        end_timestamp: i64::MAX,
+    }
 }

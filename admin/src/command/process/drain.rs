@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use raftmq_client::Admin;
 use raftmq_client::admin::members::{
-    Quorum, drain_refusal, named, needed_sick_voter, sets_of_process,
+    Quorum, drain_refusal, is_needed_for_majority, named, needed_sick_voter, sets_of_process,
 };
 use raftmq_remoting::body::{ProcessStatus, ReplicaOfProcess};
 
@@ -92,12 +92,11 @@ async fn check_peers(admin: &Admin, name: &str, replica: &ReplicaOfProcess) -> a
         if let Some(sick) = needed_sick_voter(admin, &status, name).await? {
             bail!("{set} would depend on {sick}, which is sick");
         }
-        let quorum = Quorum::of(&status, None);
-        let counts = named(&status, name).is_some_and(|own| own.voter && own.reachable);
-        if !counts || quorum.reachable == quorum.voters || quorum.spare() > Some(0) {
+        if !is_needed_for_majority(&status, name) {
             return Ok(());
         }
         if Instant::now() >= until {
+            let quorum = Quorum::of(&status, None);
             bail!(
                 "{set} would lose its majority, because only {} of {} voters are reachable",
                 quorum.reachable,

@@ -13,7 +13,7 @@ use life::Life;
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// Message ID or offset message ID
+    /// Message ID, offset message ID or key
     #[arg(value_name = "ID")]
     id: String,
     /// Searches only this topic; by default all topics are searched

@@ -1,14 +1,17 @@
-//! Finds a message by either of its ids, in one topic or in all.
+//! Finds a message by either of its ids or by a key, in one topic or in all.
 
+use anyhow::anyhow;
 use raftmq_client::Admin;
 use raftmq_remoting::message::parse_offset_msg_id;
+use raftmq_remoting::names::is_send_forbidden;
+use raftmq_remoting::response_code::SERVICE_NOT_AVAILABLE;
 
 use crate::brokers;
 use crate::command::message::find::{self, Found};
 use crate::command::topic::list::is_of_users;
-use crate::sets::BrokerSet;
+use crate::sets::{self, BrokerSet};
 
-/// The oldest message with this id.
+/// The oldest message with this id, or else the newest with this key.
 ///
 /// # Errors
 /// No name server answers, or there is no such topic.
@@ -24,20 +27,69 @@ pub async fn message(
     if let Some(found) = by_position(admin, &sets, id).await? {
         return Ok(Some(found));
     }
-    let topics = match topic {
+    let mut topics = match topic {
         Some(topic) => vec![topic.to_owned()],
         None => admin.topic_list().await?,
     };
-    let mut outcome = Ok(None);
-    for topic in topics.iter().filter(|topic| is_of_users(topic)) {
-        match find::by_unique_key(admin, &sets, topic, id).await {
-            Ok(copies) if copies.is_empty() => {}
-            Ok(copies) => return Ok(copies.into_iter().next()),
-            // Another topic may have the message.
-            Err(error) => outcome = Err(error),
+    topics.retain(|name| topic.is_some() || is_of_users(name));
+    // A system topic has only a waiting copy, which says nothing about later events.
+    topics.sort_by_key(|name| is_send_forbidden(name));
+    let (mut outcome, mut with_key, mut unavailable) = (Ok(None), Vec::new(), Vec::new());
+    for topic in &topics {
+        if is_send_forbidden(topic) && !with_key.is_empty() {
+            break;
+        }
+        let (query, mut with_id) = (find::query_at_any_time(topic, id), Vec::new());
+        for set in &sets {
+            if unavailable.contains(&&set.name) {
+                continue;
+            }
+            let search = async |addr: &str| {
+                tokio::try_join!(
+                    admin.messages_by_unique_key_at(addr, &set.name, &query),
+                    admin.messages_by_key_at(addr, &set.name, &query)
+                )
+            };
+            match sets::reach(&set.addrs, search).await {
+                Ok((addr, (by_id, by_key))) => {
+                    let found = |message| Found {
+                        addr: addr.to_owned(),
+                        message,
+                    };
+                    with_id.extend(by_id.into_iter().map(found));
+                    with_key.extend(by_key.into_iter().map(found));
+                }
+                Err(error) => {
+                    // Each further topic would wait for this set again.
+                    if error
+                        .code()
+                        .is_none_or(|code| code == SERVICE_NOT_AVAILABLE)
+                    {
+                        unavailable.push(&set.name);
+                    }
+                    outcome = Err(anyhow!(
+                        "nothing was found, but not all messages could be searched: {}: {}",
+                        set.name,
+                        sets::told(&error)
+                    ));
+                }
+            }
+        }
+        if !with_id.is_empty() {
+            return Ok(with_id
+                .into_iter()
+                .min_by_key(|found| found.message.store_timestamp));
         }
     }
-    outcome
+    if with_key.len() > 1 {
+        eprintln!(
+            "mqadmin: several messages have this key. This is the newest; queryMsgByKey lists all"
+        );
+    }
+    let newest = with_key
+        .into_iter()
+        .max_by_key(|found| found.message.store_timestamp);
+    newest.map_or(outcome, |found| Ok(Some(found)))
 }
 
 /// An offset id names a position in the log of one set, and an address that may not exist any more.

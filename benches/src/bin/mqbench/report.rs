@@ -178,7 +178,10 @@ impl fmt::Display for Report {
                 tell("while the machine was steady, end to end", end_to_end)?;
             }
             let percent = self.machine_slow_share * 100.0;
-            writeln!(f, "the processors were slow {percent:.1} % of the time")?;
+            writeln!(
+                f,
+                "the CPUs ran below their usual speed for {percent:.1} % of the time"
+            )?;
         }
         if let (Some(consumed), Some(pulls)) = (self.consumed_per_second, self.pulls_per_second) {
             writeln!(f, "{consumed:.0} consumed a second, with {pulls:.0} pulls")?;

@@ -16,6 +16,7 @@ import { said, t } from '../core/words.js';
 import { drain, finalizeUpgrade, promote, remove, transfer } from './cluster-changes.js';
 
 /** @typedef {import('../core/view.js').Child} Child */
+/** @typedef {Api.ReplicaView | (Api.WitnessView & { set: string, name: string })} Member */
 
 /** How the values in the broker's sentences are written. */
 const formats = { ms: span, ranges: count, at: when };
@@ -46,15 +47,23 @@ function verdict({ level, sentence, oneMoreFailure, problems }) {
     icon(level),
     h(
       'div',
-      h('h1', said(worst ?? sentence, formats)),
+      h('h1', worst ? described(worst) : said(sentence, formats)),
       h('p', said(oneMoreFailure, formats)),
       others.length > 0 &&
         h(
           'ul',
-          others.map(problem => h('li', { key: problem.text }, state(problem.level, said(problem, formats)))),
+          others.map(problem => h('li', { key: problem.text }, state(problem.level, described(problem)))),
         ),
     ),
   );
+}
+
+/** @param {Api.Trouble} problem @returns {Child} */
+function described(problem) {
+  if (problem.code !== 'stuckQueue') return said(problem, formats);
+  const { group, topic, set, queue, offset, ms } = problem.args;
+  const href = to(['messages'], { topic, by: 'place', set, queue, from: offset });
+  return h('a', { href }, t('cluster.stuck', { group, topic, time: span(ms) }));
 }
 
 /** @param {Api.Overview} overview */
@@ -97,31 +106,44 @@ function traffic() {
 function replicas(sets) {
   /** @param {string} name */
   const named = name => /** @type {Api.SetView} */ (sets.find(set => set.name === name));
+  /** @param {(replica: Api.ReplicaView) => Child} cell @returns {(member: Member) => Child} */
+  const ofReplica = cell => member => 'role' in member && cell(member);
   return table({
     name: t('page.cluster'),
-    rows: sets.flatMap(set => set.replicas),
-    key: replica => replica.name,
-    parts: { of: replica => replica.set, head: name => setHead(named(name)) },
+    rows: sets.flatMap(members),
+    key: member => member.name,
+    parts: { of: member => member.set, head: name => setHead(named(name)) },
     columns: [
-      { title: 'replica.name', kind: 'name', cell: replica => h('b', replica.name) },
-      { title: 'replica.role', cell: role },
-      { title: 'replica.behind', cell: behind },
-      { title: 'replica.disk', kind: 'span', room: 2, cell: disk },
+      { title: 'replica.name', kind: 'name', cell: member => h('b', member.name) },
+      { title: 'replica.role', cell: member => ('role' in member ? role(member) : witnessRole(member)) },
+      { title: 'replica.behind', cell: ofReplica(behind) },
+      { title: 'replica.disk', kind: 'span', room: 2, cell: ofReplica(disk) },
       {
         title: 'replica.address',
         room: 3,
-        cell: replica => [replica.address, replica.rack && h('small', replica.rack)],
+        cell: member => [member.address, 'rack' in member && member.rack && h('small', member.rack)],
       },
-      { title: 'replica.program', room: 4, cell: replica => shown(replica.program, String) },
+      { title: 'replica.program', room: 4, cell: ofReplica(replica => shown(replica.program, String)) },
       {
         title: 'replica.actions',
         untitled: true,
         kind: 'number',
-        cell: replica =>
+        cell: ofReplica(replica =>
           menu(t('replica.more', { replica: `${replica.set}/${replica.name}` }), actions(named(replica.set), replica)),
+        ),
       },
     ],
   });
+}
+
+/** @param {Api.SetView} set @returns {Member[]} */
+function members({ name, replicas, witness }) {
+  return witness ? [...replicas, { ...witness, set: name, name: 'witness' }] : replicas;
+}
+
+/** @param {Api.WitnessView} witness */
+function witnessRole({ reachable }) {
+  return [reachable ? t('role.witness') : state('bad', t('role.unreachable')), h('small', t('replica.onlyVotes'))];
 }
 
 /** @param {Api.SetView} set */
@@ -171,7 +193,7 @@ function setHead(set) {
 
 /** @param {Api.ReplicaView} replica */
 function role(replica) {
-  const name = t(`role.${replica.role}`);
+  const name = t(replica.standby && replica.role === 'learner' ? 'role.standby' : `role.${replica.role}`);
   const remark = replica.restriction ?? (replica.role === 'follower' && !replica.inSync ? t('replica.notInSync') : '');
   const level = replica.role === 'unreachable' ? 'bad' : remark || replica.role === 'candidate' ? 'warning' : undefined;
   return [
@@ -181,6 +203,7 @@ function role(replica) {
         ? state(level, name)
         : name,
     remark && h('small', remark),
+    !replica.voter && h('small', t('replica.noVote')),
     replica.drained === true && h('small', t('replica.drained')),
     isKnown(replica.damagedRanges) &&
       replica.damagedRanges > 0 &&
@@ -189,10 +212,10 @@ function role(replica) {
 }
 
 /** @param {Api.ReplicaView} replica */
-function behind({ role, lagBytes, lagMs }) {
+function behind({ role, standby, lagBytes, lagMs }) {
   if (role === 'leader') return h('span.soft', '–');
   // What is on its way between two machines is no lag.
-  if (isKnown(lagBytes) && numberOr(lagMs, 0) < 1000) return h('span.soft', t('replica.level'));
+  if (!standby && isKnown(lagBytes) && numberOr(lagMs, 0) < 1000) return h('span.soft', t('replica.level'));
   return shown(lagBytes, size => [bytes(size), h('small', shown(lagMs, span))]);
 }
 
@@ -230,7 +253,7 @@ function disk(replica) {
 function actions(set, replica) {
   return [
     replica.role !== 'leader' && replica.voter && { name: t('replica.lead'), act: () => transfer(set, replica.name) },
-    !replica.voter && { name: t('replica.promote'), act: () => promote(replica) },
+    !replica.voter && !replica.standby && { name: t('replica.promote'), act: () => promote(replica) },
     { name: t(replica.drained === true ? 'replica.undrain' : 'replica.drain'), act: () => drain(replica) },
     { name: t('replica.remove'), act: () => remove(replica), danger: true },
   ].filter(item => item !== false);

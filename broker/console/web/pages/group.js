@@ -164,7 +164,7 @@ const queueColumns = consumers => [
   {
     title: 'queue.name',
     kind: 'name',
-    cell: queue => [`${queue.set} / ${queue.queue}`, h('small.consumer', consumers(queue))],
+    cell: queue => [`${queue.set} / ${queue.queue}`, h('small.consumer', consumers(queue)), stuck(queue)],
   },
   { title: 'queue.place', kind: 'span', room: 2, cell: place },
   { title: 'queue.committed', kind: 'number', cell: queue => shown(queue.committed, count) },
@@ -177,6 +177,13 @@ const queueColumns = consumers => [
   },
   { title: 'queue.lastConsumed', kind: 'number', room: 3, cell: queue => shown(queue.lastConsumed, when) },
 ];
+
+/** @param {Api.GroupQueue} queue */
+function stuck({ topic, set, queue, stuckAt }) {
+  if (stuckAt === null) return null;
+  const href = to(['messages'], { topic, by: 'place', set, queue: String(queue), from: stuckAt });
+  return state('warning', h('a', { href }, t('queue.stuck', { offset: count(stuckAt) })));
+}
 
 /** A progress bar: the consumed part of the queue is filled. @param {Api.GroupQueue} queue */
 function place({ first, end, committed, lost }) {

@@ -348,14 +348,22 @@ impl Access {
         if user.is_super {
             return described(true, format!("User:{name} is a super user."));
         }
+        let policies = directory.policies.get(name);
+        let rule = policies.and_then(|all| all.decides(of, &[action], from));
         if !self.authorizes {
+            let later = if rule.as_ref().is_some_and(|entry| entry.allows) {
+                "allow"
+            } else {
+                "deny"
+            };
             return described(
                 true,
-                "authorizationEnabled is false: every user may do everything.".to_owned(),
+                format!(
+                    "authorizationEnabled is false: every user may do everything. The policies would {later} this."
+                ),
             );
         }
-        let policies = directory.policies.get(name);
-        match policies.and_then(|all| all.decides(of, &[action], from)) {
+        match rule {
             Some(entry) => Ok(AccessExplained {
                 allowed: entry.allows,
                 why: format!("{entry} decides about {of} from {from}."),

@@ -69,7 +69,7 @@ pub fn runtime(set: &BrokerSet) -> Runtime {
     }
 }
 
-/// Returns the figures about sick machines.
+/// Returns the figures about sick machines, and about other conditions that stop clients.
 pub fn sickness(set: &BrokerSet) -> raftmq_remoting::body::Sickness {
     let mut sickness = raftmq_remoting::body::Sickness::default();
     let sick = set.replica.sick_members().into_iter();
@@ -81,8 +81,14 @@ pub fn sickness(set: &BrokerSet) -> raftmq_remoting::body::Sickness {
         .tls
         .get()
         .and_then(raftmq_remoting::tls::ServerTls::expiry);
-    sickness.certificate_seconds_left =
-        expiry.map(|end| end - raftmq_remoting::clock::machine_ms() / 1000);
+    let left = |end: i64| end.saturating_sub(raftmq_remoting::clock::machine_ms() / 1000);
+    sickness.certificate_seconds_left = expiry.map(left);
+    let of_name_servers = set.name_server_certificates().into_iter();
+    sickness.name_server_certificates = of_name_servers
+        .map(|(addr, end)| (addr, left(end)))
+        .collect();
+    sickness.is_read_only = set.has_read_only_route();
+    sickness.stuck_queues = crate::consume::stuck_queues::oldest(set);
     sickness.uncommitted_ms = set.replica.uncommitted_age().as_millis() as u64;
     sickness
 }

@@ -357,6 +357,8 @@ raftmq_server::settings! {
     delay_levels: DelayLevels = "messageDelayLevel", DelayLevels::default();
     /// Whether the broker also stores a reply after delivering it to the waiting client. Default true.
     @live store_replies: bool = "storeReplyMessageEnable", true;
+    /// The seconds after which [a queue counts as stuck](monitoring.md#a-consumer-lags). Default 120; 0 disables the report.
+    @live stuck_queue_seconds: u64 = "stuckQueueSeconds", 120, 0..=604_800;
     /// Whether the broker applies offset resets itself. If false, it notifies the consumers, which must be online.
     /// Default true.
     @live server_side_reset: bool = "useServerSideResetOffset", true;

@@ -19,4 +19,5 @@ pub mod replica_choice;
 pub mod resets;
 pub mod skipped_retries;
 pub mod slave_offsets;
+pub mod stuck_queues;
 pub mod waiting;

@@ -67,8 +67,8 @@ pub struct Offsets {
     pending: Mutex<PendingCommits>,
     /// Proposals of commits that are not applied yet.
     on_the_way: Arc<AtomicUsize>,
-    /// The offset after the last message that each group got, while this replica leads.
-    handed_out: Mutex<HashMap<QueueKey, i64, RandomState>>,
+    /// The offsets from each group's first pull to the end of its last one, while this replica leads.
+    handed_out: Mutex<HashMap<QueueKey, Range<i64>, RandomState>>,
 }
 
 /// How far a group is in a queue.
@@ -92,20 +92,29 @@ impl Offsets {
         }
     }
 
-    /// A consumer got the messages before this offset.
-    pub fn hand_out(&self, group: &ByteStr, topic: &ByteStr, queue_id: i32, next: i64) {
+    /// A consumer got the messages at these offsets.
+    pub fn hand_out(&self, group: &ByteStr, topic: &ByteStr, queue_id: i32, offsets: Range<i64>) {
         let mut all = self.handed_out.lock();
         if let Some(known) = all.get_mut(&(group.clone(), topic.clone(), queue_id)) {
-            *known = next;
+            known.end = offsets.end;
         } else if all.len() < MAX_PENDING {
-            all.insert((owned(group), owned(topic), queue_id), next);
+            all.insert((owned(group), owned(topic), queue_id), offsets);
         }
     }
 
     /// The offset after the last pull of a group at this leader.
     fn pulled(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
         let key = (ByteStr::from(group), ByteStr::from(topic), queue_id);
-        self.handed_out.lock().get(&key).copied()
+        self.handed_out.lock().get(&key).map(|offsets| offsets.end)
+    }
+
+    /// Returns the offset of the first pull that a group has made at this leader.
+    pub(super) fn first_pulled(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
+        let key = (ByteStr::from(group), ByteStr::from(topic), queue_id);
+        self.handed_out
+            .lock()
+            .get(&key)
+            .map(|offsets| offsets.start)
     }
 
     /// How far a group is; None: it has committed no offset there.

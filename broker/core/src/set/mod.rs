@@ -119,6 +119,8 @@ pub struct BrokerSet {
     pub external: registration::external::ExternalState,
     /// The TLS of the client ports, once they are open.
     pub tls: std::sync::OnceLock<raftmq_remoting::tls::ServerTls>,
+    /// The leader's last scan found these, each with the group's offset.
+    pub(crate) stuck_queues: Mutex<Vec<(i64, raftmq_remoting::body::StuckQueue)>>,
     pub status: StatusCache,
     pub stats: Stats,
     pub elections: Elections,
@@ -192,6 +194,7 @@ impl BrokerSet {
             replacement: Arc::new(replacement),
             external: registration::external::ExternalState::default(),
             tls: std::sync::OnceLock::new(),
+            stuck_queues: Mutex::default(),
             status: StatusCache::default(),
             stats: Stats::new(&config),
             elections: Elections::default(),

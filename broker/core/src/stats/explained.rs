@@ -234,6 +234,18 @@ pub const METRICS: &[(&str, &str)] = &[
         "When the certificate in tls.server.certPath expires; absent without one",
     ),
     (
+        "raftmq_name_server_certificate_expiry_timestamp_seconds",
+        "When the certificate of a separate name server expires; by name_server",
+    ),
+    (
+        "raftmq_route_writable",
+        "0 at a leader while a name server has no writable set of the cluster",
+    ),
+    (
+        "raftmq_consumer_stuck_seconds",
+        "Time for which a group has not got past one message; by consumer_group, topic, queue_id and offset",
+    ),
+    (
         "raftmq_raft_replica_sick",
         "1 for a sick replica, and absent otherwise; by replica and reason",
     ),

@@ -132,7 +132,7 @@ pub struct Exporter {
     topic_creations: Series,
     group_creations: Series,
     /// One scrape at a time.
-    pub scraping: tokio::sync::Mutex<()>,
+    pub scraping: std::sync::Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Exporter {

@@ -119,12 +119,16 @@ impl Service {
         let hint = match founding::replica_setting(&config) {
             Some("brokerRole=SLAVE" | "brokerId") => "Start its master.".to_owned(),
             Some(key) => format!(
-                "With {key} it founds none: for one broker alone stop it and add --bootstrap."
+                "With {key} it creates no set: for one broker alone stop it and add --bootstrap."
             ),
             None => "For one broker alone stop it and add --bootstrap.".to_owned(),
         };
+        let security = match config.tls_client {
+            true => "",
+            false => " If the name servers require TLS, add --security-dir or tls.enable=true.",
+        };
         format!(
-            "{broker} for the set {} and looks for it at {at}. {hint}",
+            "{broker} for the set {} and looks for it at {at}. {hint}{security}",
             config.group()
         )
     }

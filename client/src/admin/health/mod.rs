@@ -1,5 +1,6 @@
 //! The health of broker sets, as `mqadmin check`, `top`, `raftStatus` and the console show it. No I/O.
 
+mod applications;
 mod certificates;
 mod copies;
 mod settings;
@@ -16,6 +17,7 @@ use serde::Serialize;
 
 use super::members::{Quorum, newer_version};
 
+pub use applications::no_writable_route;
 pub use copies::how_to_accept_one_copy;
 pub use sickness::spare_healthy_voters;
 
@@ -126,6 +128,11 @@ pub fn judge_with_sickness(
         if let Some(views) = views.get(nth) {
             sickness::amend(&mut findings, set.status, views);
             findings.extend(certificates::findings(set.status, views));
+            let stuck = views
+                .get(&set.status.leader_id)
+                .into_iter()
+                .flat_map(|view| &view.stuck_queues);
+            findings.extend(stuck.map(|queue| applications::stuck_queue(&set.status.set, queue)));
         }
         for finding in findings
             .into_iter()

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use raftmq_remoting::body::{RaftStatus, Sickness};
 
-use super::{Finding, IT, Level, spare_voters};
+use super::{Finding, IT, Level, MAX_LAG_MS, spare_voters};
 
 /// A set whose oldest uncommitted entry has this age stores nothing.
 const MAX_UNCOMMITTED_MS: u64 = 5_000;
@@ -20,6 +20,23 @@ pub fn spare_healthy_voters(set: &RaftStatus, views: &[Sickness]) -> Option<usiz
             .any(|view| view.reasons.contains_key(&one.node_id))
     });
     Some(spare_voters(set)?.saturating_sub(sick.count()))
+}
+
+/// A leader that has lost its lease accepts no entry, so no uncommitted entry shows that the set has stopped.
+fn stalled_majority(set: &RaftStatus, views: &BTreeMap<u64, Sickness>) -> Option<Finding> {
+    let is_sick = |id| views.values().any(|view| view.reasons.contains_key(&id));
+    let stalled = set.replicas.iter().find(|one| {
+        one.voter && one.reachable && one.lag_ms >= MAX_LAG_MS && is_sick(one.node_id)
+    })?;
+    let text = format!(
+        "{IT}: sends fail, because its majority needs {}, which is sick and lags",
+        stalled.name
+    );
+    (spare_voters(set) == Some(0) && set.witness.is_none()).then(|| {
+        Finding::new(Level::Fail, "commit", text)
+            .code("majorityNeedsSick")
+            .arg("sick", &stalled.name)
+    })
 }
 
 /// Adds the findings from the `views` of a set's replicas, and removes those with which a sick replica blames its peers.
@@ -59,6 +76,7 @@ pub(super) fn amend(
         };
         findings.push(finding.code("replicaSick").arg("why", why));
     }
+    findings.extend(stalled_majority(set, views));
     let ends = views.get(&set.leader_id).and_then(|view| view.cut_link);
     let at_ends = set
         .replicas

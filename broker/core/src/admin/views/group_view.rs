@@ -11,12 +11,12 @@ use super::board::consumes;
 use super::details::queue_waits_since;
 use super::question::question;
 use super::values::{Big, Known, Maybe, Text, answers};
-use crate::admin::consumption::store_time_at;
+use crate::admin::consumption::{ShownOffset, queue_offsets, store_time_at};
 use crate::clients::Clients;
 use crate::clients::memberships::{Event, Member, Step};
-use crate::consume::lag;
 use crate::consume::locks::QueueLocks;
 use crate::consume::offsets::Offsets;
+use crate::consume::{lag, stuck_queues};
 use crate::failure::Failure;
 use crate::names;
 use crate::set::BrokerSet;
@@ -59,6 +59,8 @@ answers! {
         lost: Big,
         /// The client that holds the queue's lock.
         owner: Maybe<String>,
+        /// The offset of the message on which the group is stuck; null: it is not stuck.
+        stuck_at: Option<Big>,
     }
 
     /// A subscription as a member states it.
@@ -122,6 +124,8 @@ pub fn here(
     let mut topics = lag::topics(set, clients, group);
     topics.extend(subscribed);
     let owners = locks.owners(group, Instant::now());
+    let mut stuck = stuck_queues::all(set);
+    stuck.retain(|one| one.group == group);
     let mut queues = Vec::new();
     let mut retry_topics = BTreeMap::new();
     for topic in topics {
@@ -136,7 +140,11 @@ pub fn here(
             let one = queue(lookup, offsets, group, &topic, queue_id);
             waits += one.lag.value().map_or(0, |lag| lag.0);
             let owner = owners.get(&(topic.clone(), queue_id)).cloned();
+            let stuck = stuck
+                .iter()
+                .find(|one| one.queue_id == queue_id && one.topic == topic);
             queues.push(GroupQueue {
+                stuck_at: stuck.map(|one| Big(one.offset)),
                 owner: match (owner, owners.is_empty()) {
                     (Some(owner), _) => Some(owner).into(),
                     (None, false) => None.into(),
@@ -185,7 +193,11 @@ fn queue(
     let state = set.state();
     let (first, end) = set.queue_range(topic, queue_id);
     let committed = state.offset(group, topic, queue_id);
-    let in_flight = state.popped().in_flight(group, topic, queue_id) as i64;
+    let (shown, _) = queue_offsets(offsets, group, (topic, queue_id), ShownOffset::ForLag);
+    let in_flight = shown
+        .pull_offset
+        .saturating_sub(shown.consumer_offset)
+        .max(0);
     let last = committed.filter(|offset| *offset <= end);
     let last = last.map(|offset| set.last_before(topic, queue_id, offset));
     let last = last.filter(|offset| *offset >= first);
@@ -217,6 +229,7 @@ fn queue(
         },
         lost: Big(committed.map_or(0, |offset| offset_jump::count_at_least(offset..first))),
         owner: None.into(),
+        stuck_at: None,
     }
 }
 

@@ -180,9 +180,13 @@ fn events(
     let mut complete = groups.len() <= MAX_GROUPS;
     let id = record.property(prop::UNIQ_KEY);
     for group in groups.into_iter().take(MAX_GROUPS) {
-        events.push(consumption(offsets, &group, record));
+        let (state, before) = (consumption(offsets, &group, record), events.len());
         if let Some(id) = id {
             complete &= copies(lookup, &group, record, id, &mut events)?;
+        }
+        // The offset also moves past a message that has failed for good.
+        if state.what != "passed" || events[before..].iter().all(|copy| copy.what != "dead") {
+            events.insert(before, state);
         }
     }
     // The birth stays first: its time is from the producer's clock. Events without a time come last.

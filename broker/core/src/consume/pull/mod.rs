@@ -297,7 +297,7 @@ impl Pulls {
                 if set.leads() {
                     let (group, topic) = (&pull.group, &pull.topic);
                     self.offsets
-                        .hand_out(group, topic, pull.queue_id, position.next);
+                        .hand_out(group, topic, pull.queue_id, pull.offset..position.next);
                 }
                 requester.answer(Ok(PullResult {
                     parts,

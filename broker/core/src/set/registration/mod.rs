@@ -5,6 +5,7 @@ pub mod external;
 pub mod find_set;
 pub mod member_name_servers;
 pub mod name_claim;
+mod name_server_reports;
 pub mod name_servers;
 pub mod queries;
 pub mod register;

@@ -34,6 +34,7 @@ use tokio::sync::{Notify, watch};
 
 use super::body::{Body, TableState, WholeTable};
 use super::name_claim::{self, NameConflicts};
+use super::name_server_reports::NameServerReport;
 use super::queries;
 use super::replacement::Verdict;
 use crate::set::{BrokerSet, blocking};
@@ -130,6 +131,7 @@ pub struct Registrations {
     versions: Mutex<HashMap<String, i64>>,
     /// The socket address at which each name server was last reached.
     reached: Mutex<HashMap<String, SocketAddr>>,
+    pub(super) reports: Mutex<HashMap<String, NameServerReport>>,
     changed: Notify,
     table: WholeTable,
     pub conflicts: NameConflicts,
@@ -165,6 +167,7 @@ impl Registrations {
             None => self.conflicts.note_silence(addr),
         }
         self.versions.lock().remove(addr);
+        self.reports.lock().remove(addr);
         self.changed.notify_waiters();
     }
 
@@ -525,6 +528,12 @@ impl NameServer {
         let timeout = Duration::from_millis(self.set.config().register_timeout_ms);
         let answer = self.client.invoke(&self.addr, request, timeout).await;
         let ext = answer.as_ref().ok().map(|answer| &answer.ext);
+        if let Ok(response) = &answer {
+            let reports = &self.set.registrations.reports;
+            reports
+                .lock()
+                .insert(self.addr.clone(), NameServerReport::of(response));
+        }
         let takes_partial = ext.is_some_and(|ext| ext.contains(extra::PARTIAL_TOPICS));
         self.base = takes_partial.then(|| Base {
             connection: channel.id(),
