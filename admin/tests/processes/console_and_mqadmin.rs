@@ -300,7 +300,14 @@ async fn the_console_of_a_standby_shows_all_members_and_names_the_promotion() {
         line.extend((machine == 3).then(|| format!("consolePort={console}")));
         machines.start_as(machine, &line);
     }
-    second_site::until_copied(&second_site::At(machines.name_server(0)), &SETS[..2]).await;
+    let has_joined = |said: &str| {
+        said.matches("is a standby with a lag").count() == 2
+            && said.lines().all(|line| line.starts_with("OK"))
+    };
+    second_site::At(machines.name_server(0))
+        .until("check", has_joined)
+        .await;
+    replaced_sets::until_logged(&machines, 3, "the console is at").await;
     let overview = async || {
         settled(console, "GET /overview", json!({}))
             .await
