@@ -1,6 +1,6 @@
 //! Without faults, leadership goes to the replicas that the numbers of the sets choose, and leaves an emptied process.
 
-use raftmq_raft::{Policy, Replica};
+use raftmq_raft::{HandOver, Policy, Replica};
 
 use super::World;
 use crate::sim::Options;
@@ -20,6 +20,12 @@ fn quiet(sets: usize) -> World {
 
 fn replica(world: &World, set: usize, host: usize) -> Replica {
     world.hosts[host].replica(set).expect("runs").clone()
+}
+
+/// By the real clock, the lease would have expired on a machine that simulates slower than real time.
+fn next_hand_over(world: &World, host: usize) -> HandOver {
+    let _clock = world.hosts[host].enter();
+    replica(world, 0, host).next_hand_over()
 }
 
 /// Simulates until a replica of the set serves for which `wanted` holds, at most until this time, ms. Returns its number.
@@ -54,7 +60,7 @@ fn leadership_goes_where_it_belongs_and_leaves_an_emptied_process() {
         world.tick().expect("no rule is broken");
         assert_eq!(world.sets[0].serving(), Some(first), "at {} ms", world.now);
     }
-    let next = replica(&world, 0, first).next_hand_over();
+    let next = next_hand_over(&world, first);
     assert_eq!(
         next.to.map(|to| to.name),
         Some(format!("n{wanted}")),
@@ -72,7 +78,7 @@ fn leadership_goes_where_it_belongs_and_leaves_an_emptied_process() {
         world.tick().expect("no rule is broken");
         assert_eq!(world.sets[0].serving(), Some(other), "at {} ms", world.now);
     }
-    let next = replica(&world, 0, other).next_hand_over();
+    let next = next_hand_over(&world, other);
     assert!(next.why.contains("is being emptied"), "{}", next.why);
     replica(&world, 0, wanted).give_up_leading(false);
     let until = world.now + 10_000;
