@@ -11,7 +11,7 @@ use crate::output;
 use crate::sets::{self, BrokerSet, told};
 
 /// One broker, or the sets of a cluster. Of both the broker counts, as in RocketMQ.
-#[derive(clap::Args)]
+#[derive(clap::Args, Clone)]
 #[group(required = true, multiple = true)]
 pub struct Brokers {
     /// Address of a broker, or the name of a broker set

@@ -220,6 +220,39 @@ fn a_later_run_adds_hosts_and_names_and_keeps_every_secret() {
 }
 
 #[test]
+fn the_environment_of_the_unit_lists_the_whole_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let out = dir.path();
+    expect(0, "created", init(out, "--hosts b,a:20911 --systemd"));
+    assert_eq!(
+        read(&out.join("a/cluster.env")),
+        "HOSTS=b,a:20911\nOPTIONS=--security-dir /etc/raftmq\n"
+    );
+    expect(1, "has other hosts", init(out, "--hosts c --systemd"));
+    expect(0, "c: created", init(out, "--hosts c"));
+    assert!(!out.join("c/cluster.env").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_command_creates_the_user_of_an_application() {
+    let (_machines, tools) = cluster().await;
+    send_to_all(&tools, "first").await;
+    tools.until_done("updateTopic -c DefaultCluster -t U").await;
+    let create = "createUser -c DefaultCluster -p secret --allow";
+    tools
+        .done(&format!("{create} Topic:T,Group:shop-* -u shop"))
+        .await;
+    let send = |topic| {
+        let args = format!("--login shop sendMessage -t {topic} -p hello");
+        tools.execute("mqadmin", &args, "secret")
+    };
+    expect(0, "SEND_OK", send("T"));
+    expect(1, "lacks a permission", send("U"));
+    let mistyped = tools.run(&format!("{create} Tpoic:T -u other")).await;
+    expect(1, "add its permissions with createAcl", mistyped);
+}
+
+#[test]
 fn certificates_of_another_ca_are_verified_and_never_replaced() {
     let [theirs, ours] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let copy = |file| {

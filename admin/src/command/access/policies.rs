@@ -29,6 +29,20 @@ pub struct PutArgs {
     decision: String,
 }
 
+impl PutArgs {
+    /// Lets a user send to these topics and consume them in these groups.
+    pub(super) fn for_application(brokers: Brokers, user: &str, resources: &str) -> Self {
+        Self {
+            brokers,
+            subject: format!("User:{user}"),
+            resources: resources.to_owned(),
+            actions: "Pub,Sub".to_owned(),
+            sources: None,
+            decision: "Allow".to_owned(),
+        }
+    }
+}
+
 /// Adds policies. A policy replaces an older one for the same resource.
 ///
 /// # Errors

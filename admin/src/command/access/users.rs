@@ -1,10 +1,10 @@
 //! `createUser`, `updateUser`, `deleteUser`, `getUser`, `listUser`, `copyUser`.
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use raftmq_client::Admin;
 use raftmq_remoting::body::UserInfo;
 
-use super::{change, listed, once};
+use super::{change, listed, once, policies};
 use crate::brokers::{self, Brokers};
 use crate::output;
 use crate::password;
@@ -22,6 +22,9 @@ pub struct CreateArgs {
     /// Sets the user type; a super user has all permissions
     #[arg(short = 't', long = "userType", value_name = "Normal|Super")]
     kind: Option<String>,
+    /// Also allows Pub and Sub on these resources, written as in createAcl: 'Topic:orders,Group:shop-*'
+    #[arg(long, value_name = "RESOURCES")]
+    allow: Option<String>,
 }
 
 /// # Errors
@@ -34,7 +37,13 @@ pub async fn create(admin: &Admin, args: &CreateArgs) -> anyhow::Result<()> {
         user_status: None,
     };
     let create = async |addr: &str| admin.create_user_at(addr, &user).await;
-    change(admin, &args.brokers, "create user", create).await
+    change(admin, &args.brokers, "create user", create).await?;
+    let Some(resources) = &args.allow else {
+        return Ok(());
+    };
+    let policy = policies::PutArgs::for_application(args.brokers.clone(), &args.name, resources);
+    let allowed = policies::put(admin, &policy, "create acl").await;
+    allowed.context("the user exists now, so add its permissions with createAcl")
 }
 
 #[derive(clap::Args)]

@@ -28,6 +28,8 @@ use crate::output;
 const ADMIN_PROFILE: &str = "admin.yml";
 /// The values of `--names` from all runs, one per line.
 const NAMES: &str = "names.txt";
+/// The `EnvironmentFile` of the unit `mqcluster`.
+const UNIT_ENVIRONMENT: &str = "cluster.env";
 /// Every host gets a copy of these.
 const SHARED: [(&str, u32); 4] = [
     (PEER_SECRET, SECRET),
@@ -49,6 +51,9 @@ pub struct Args {
     /// Adds these names or addresses to all certificates, such as the host of externalAddress
     #[arg(long, value_name = "NAME,NAME")]
     names: Vec<String>,
+    /// Also writes cluster.env, with which the unit mqcluster starts a cluster of exactly these --hosts
+    #[arg(long, requires = "hosts")]
+    systemd: bool,
     /// Issues all certificates again
     #[arg(long)]
     renew: bool,
@@ -68,7 +73,8 @@ struct HostResult {
 /// A file cannot be used, or a host lacks a valid certificate. The other hosts are done first.
 pub fn run(args: &Args) -> anyhow::Result<()> {
     let (out, listed) = (&args.out, addresses(&args.hosts.join(",")));
-    let mut hosts = host_names(&listed)?;
+    let listed_names = host_names(&listed)?;
+    let mut hosts = listed_names.clone();
     let mut names = host_names(&addresses(&args.names.join(",")))?;
     let name_servers = listed
         .iter()
@@ -84,6 +90,13 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     ensure!(
         !out.join(SETTINGS).exists(),
         "{} is one host's directory: --out needs its parent",
+        out.display()
+    );
+
+    // A cluster line that leaves out members would create a second cluster.
+    ensure!(
+        !args.systemd || listed_names == hosts,
+        "--systemd describes a new cluster, but {} has other hosts, too: add a machine without it",
         out.display()
     );
 
@@ -114,6 +127,10 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         let directory = out.join(&host);
         let names = Vec::from_iter([&host].into_iter().chain(&names).map(String::as_str));
         let is_issued = copy_shared(out, &directory, &settings)
+            .and_then(|()| match args.systemd {
+                true => write_unit_environment(&directory, &listed),
+                false => Ok(()),
+            })
             .and_then(|()| certify(authority.as_ref(), &directory, names, args));
         let result = match is_issued {
             Ok(_) if !existing.contains(&host) => "created",
@@ -250,6 +267,16 @@ fn copy_shared(out: &Path, dir: &Path, settings: &str) -> anyhow::Result<()> {
             "mqadmin: {} is kept, although a new host would get other users or settings",
             path.display()
         );
+    }
+    Ok(())
+}
+
+fn write_unit_environment(dir: &Path, hosts: &[String]) -> anyhow::Result<()> {
+    let path = dir.join(UNIT_ENVIRONMENT);
+    let hosts = hosts.join(",");
+    let text = format!("HOSTS={hosts}\nOPTIONS=--security-dir /etc/raftmq\n");
+    if files::keep_or_create(&path, PUBLIC, &text)? != text.as_bytes() {
+        eprintln!("mqadmin: {} is kept, although it differs", path.display());
     }
     Ok(())
 }
