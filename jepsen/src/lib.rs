@@ -3,7 +3,7 @@
 //! A run starts a cluster of real processes (`raftmq_testbed::faults`). The [`nemesis`] makes faults by a plan that
 //! follows from one seed. The clients of a [`workload`] write every request and its outcome into a [`history`];
 //! [`value`] has its fields. Afterwards the [`checker`] reads the history as operations ([`ops`]) and compares the
-//! replicas' files.
+//! replicas' files. Clients, history and checkers are those of `mqverify`, in `raftmq_verify`.
 //!
 //! [`sim`] does the same with simulated machines, and repeats a run exactly. [`hostile`] sends servers every request
 //! they know, right and wrong. [`week`] runs README's cluster through faults and an operator's tasks.
@@ -12,18 +12,15 @@
 
 pub mod checker;
 pub mod cli;
-pub mod edn;
-pub mod history;
+mod half_messages;
 pub mod hostile;
 pub mod nemesis;
-pub mod ops;
 mod progress;
-pub mod report;
 pub mod run;
-pub mod settings;
+mod settings_file;
 pub mod sim;
 mod soak;
-pub mod value;
 pub mod week;
 mod witness_model;
-pub mod workload;
+
+pub use raftmq_verify::{edn, history, ops, report, settings, value, workload};

@@ -8,11 +8,11 @@ use raftmq_proto::rocketmq::messaging_service_client::MessagingServiceClient;
 use raftmq_proto::rocketmq::telemetry_command::Command;
 use raftmq_proto::rocketmq::{
     AckMessageEntry, AckMessageRequest, ClientType, Code, Encoding, EndTransactionRequest,
-    Endpoints, FilterExpression, FilterType, HeartbeatRequest, Message, MessageQueue, MessageType,
-    NotifyClientTerminationRequest, PullMessageRequest, QueryOffsetPolicy, QueryOffsetRequest,
-    QueryRouteRequest, ReceiveMessageRequest, Resource, SendMessageRequest, SendResultEntry,
-    Settings, Status, SystemProperties, TelemetryCommand, pull_message_response,
-    receive_message_response,
+    Endpoints, FilterExpression, FilterType, GetOffsetRequest, HeartbeatRequest, Message,
+    MessageQueue, MessageType, NotifyClientTerminationRequest, PullMessageRequest,
+    QueryOffsetPolicy, QueryOffsetRequest, QueryRouteRequest, ReceiveMessageRequest, Resource,
+    SendMessageRequest, SendResultEntry, Settings, Status, SystemProperties, TelemetryCommand,
+    UpdateOffsetRequest, pull_message_response, receive_message_response,
 };
 use raftmq_remoting::signature::Key;
 use tokio::sync::mpsc;
@@ -435,6 +435,49 @@ impl GrpcClient {
         match answer.status {
             Some(status) if status.code() == Code::Ok => Ok(answer.offset),
             status => Err(refused(status)),
+        }
+    }
+
+    /// Commits a group's offset in a queue.
+    ///
+    /// # Errors
+    /// The call failed.
+    pub async fn update_offset(
+        &self,
+        group: &str,
+        (topic, id): (&str, i32),
+        offset: i64,
+    ) -> Result<(), GrpcFailure> {
+        let update = UpdateOffsetRequest {
+            group: Some(resource(group)),
+            message_queue: queue(topic, id),
+            offset,
+        };
+        let request = self.ask(update, Duration::ZERO);
+        let response = self.stub.clone().update_offset(request).await;
+        succeeded(response.map_err(lost)?.into_inner().status)
+    }
+
+    /// The offset that a group has committed in a queue.
+    ///
+    /// # Errors
+    /// The call failed.
+    pub async fn offset(
+        &self,
+        group: &str,
+        (topic, id): (&str, i32),
+    ) -> Result<Option<i64>, GrpcFailure> {
+        let get = GetOffsetRequest {
+            group: Some(resource(group)),
+            message_queue: queue(topic, id),
+        };
+        let request = self.ask(get, Duration::ZERO);
+        let response = self.stub.clone().get_offset(request).await;
+        let response = response.map_err(lost)?.into_inner();
+        match response.status.as_ref().map(Status::code) {
+            Some(Code::Ok) => Ok(Some(response.offset)),
+            Some(Code::OffsetNotFound) => Ok(None),
+            _ => Err(refused(response.status)),
         }
     }
 
