@@ -10,18 +10,20 @@ use std::time::{Duration, Instant};
 
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::programs::Servers;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::watch;
 
 use crate::checker::replicas::AllowedDifferences;
-use crate::checker::{self, Evidence, offset_jumps, recovery, register, replicas};
+use crate::checker::{self, Evidence, recovery, register, replicas};
+use crate::edn;
 use crate::history::{EventKind, HistoryRecorder};
 use crate::nemesis::{self, FaultPlan, catalogue};
 use crate::ops::Ops;
+use crate::report::{Report, RunFacts};
 use crate::settings::{AckLevel, FlushMode, ServerKind, Settings};
 use crate::workload::client::ClusterAddrs;
 use crate::workload::{Clients, Workload, timer, transaction};
-use crate::{edn, report};
 use raftmq_testbed::faults::production::ProductionOptions;
 use raftmq_testbed::faults::{FaultyCluster, FaultyClusterOptions, OwnDisks};
 
@@ -70,10 +72,32 @@ pub struct RunOptions {
 /// How a history is judged.
 #[derive(Clone, Debug)]
 pub struct JudgeOptions {
-    /// The Go module of porcupine, which checks registers a second time.
+    /// The Go module of porcupine, which checks registers and queues a second time.
     pub porcupine: PathBuf,
-    /// Without porcupine's answer the run is undecided.
+    /// Porcupine checks the queues, too. Without its answer the run is undecided.
     pub porcupine_required: bool,
+}
+
+/// What the command line adds to a run. `run.json` has it beside the settings, except in older runs.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Invocation {
+    pub production: bool,
+    pub facts: RunFacts,
+    /// Sentences for the report.
+    pub notes: Vec<String>,
+    /// From the user's file. The settings that the run needs take precedence.
+    #[serde(skip)]
+    pub file_settings: Vec<(String, String)>,
+}
+
+/// The content of `run.json`.
+#[derive(Serialize, Deserialize)]
+struct StoredRun {
+    #[serde(flatten)]
+    settings: Settings,
+    #[serde(flatten)]
+    invocation: Invocation,
 }
 
 /// Does a run and judges it. A failed run is in the results, not an error.
@@ -81,15 +105,15 @@ pub struct JudgeOptions {
 /// # Errors
 /// The directory cannot be written.
 pub async fn test(settings: &Settings, options: &RunOptions) -> Result<Value, TestbedError> {
-    test_on(settings, options, false).await
+    Ok(test_on(settings, options, Invocation::default()).await?.0)
 }
 
-/// As [`test`], optionally on the production cluster.
+/// As [`test`], and also returns the report.
 pub(crate) async fn test_on(
     settings: &Settings,
     options: &RunOptions,
-    production: bool,
-) -> Result<Value, TestbedError> {
+    invocation: Invocation,
+) -> Result<(Value, Report), TestbedError> {
     let dir = &options.dir;
     let cluster = dir.join(CLUSTER);
     if cluster.exists() {
@@ -101,34 +125,40 @@ pub(crate) async fn test_on(
         // From an earlier run in this directory.
         let _ = std::fs::remove_file(dir.join(old));
     }
-    if let Err(error) = play(&mut settings, options, production).await {
+    if let Err(error) = play(&mut settings, options, &invocation).await {
         settings.harness_failure.get_or_insert(error.to_string());
     }
-    let mut stored = serde_json::json!(settings);
-    stored["production"] = production.into();
+    let stored = StoredRun {
+        settings,
+        invocation,
+    };
     write_json(&dir.join("run.json"), &stored)?;
     if let Err(error) = copy_logs(&cluster.join("logs"), &dir.join("logs")) {
         eprintln!("the servers' logs are not kept: {error}");
     }
-    let results = judge(dir, &options.judge)?;
+    let (results, report) = judge_and_report(dir, &options.judge)?;
     if !options.keep && results.get("valid?") != Some(&Value::Bool(false)) {
         // Nothing needs it any more, so an error does not matter.
         let _ = std::fs::remove_dir_all(&cluster);
     }
-    Ok(results)
+    Ok((results, report))
 }
 
 async fn play(
     settings: &mut Settings,
     options: &RunOptions,
-    production: bool,
+    invocation: &Invocation,
 ) -> Result<(), TestbedError> {
+    let production = invocation.production;
     let workload = Workload::named(&settings.workload).ok_or_else(|| {
         TestbedError::Failed(format!("there is no workload {}", settings.workload))
     })?;
     let path = options.dir.join("history.jsonl");
     let file = File::create(&path).map_err(TestbedError::io(&path))?;
-    let cluster = cluster_options(settings, options)?;
+    let mut cluster = cluster_options(settings, options)?;
+    let mut of_file = invocation.file_settings.clone();
+    of_file.retain(|(key, _)| cluster.settings.iter().all(|(own, _)| own != key));
+    cluster.settings.extend(of_file);
     let cluster = Arc::new(match production {
         true => ProductionOptions::for_fault_test(cluster).start().await?,
         false => FaultyCluster::start(cluster).await?,
@@ -362,18 +392,26 @@ fn java(options: &RunOptions) -> Result<PathBuf, TestbedError> {
 /// # Errors
 /// A file is missing or cannot be written. An unreadable history is in the results, not an error.
 pub fn judge(dir: &Path, how: &JudgeOptions) -> Result<Value, TestbedError> {
-    let settings: Settings = read_json(&dir.join("run.json"))?;
+    Ok(judge_and_report(dir, how)?.0)
+}
+
+/// As [`judge`], and also returns the report.
+pub(crate) fn judge_and_report(
+    dir: &Path,
+    how: &JudgeOptions,
+) -> Result<(Value, Report), TestbedError> {
+    let StoredRun {
+        settings,
+        invocation,
+    } = read_json(&dir.join("run.json"))?;
     let path = dir.join("history.jsonl");
     let (mut ops, unreadable) = match read_ops(&path) {
         Ok(ops) => (ops, None),
         Err(why) => (Ops::default(), Some(why)),
     };
-    // In other runs a jump is a fault, and shows as a gap.
-    if settings.slaves > 0 || settings.committed_may_be_lost() {
-        offset_jumps::close(&mut ops);
-    }
+    checker::prepare(&mut ops, &settings);
     let program = dir.join("porcupine");
-    let built = match ops.registers.is_empty() {
+    let built = match ops.registers.is_empty() && !how.porcupine_required {
         true => Err("no registers".to_owned()),
         false => register::build_porcupine(&how.porcupine, &program),
     };
@@ -395,10 +433,15 @@ pub fn judge(dir: &Path, how: &JudgeOptions) -> Result<Value, TestbedError> {
         all.insert("valid?".to_owned(), Value::from("unknown"));
         all.insert("why".to_owned(), Value::from(why));
     }
+    // The harness may have caused whatever the checkers report.
+    if settings.harness_failure.is_some() {
+        results["valid?"] = Value::from("unknown");
+    }
     write_json(&dir.join("results.json"), &results)?;
+    let mut report = Report::of_fault_test(&ops, &settings, &results, invocation.facts);
+    report.notes.extend(invocation.notes);
     let page = dir.join("report.html");
-    std::fs::write(&page, report::page(&ops, &settings, &results))
-        .map_err(TestbedError::io(page))?;
+    std::fs::write(&page, report.html()).map_err(TestbedError::io(page))?;
     let out = dir.join("history.edn");
     if let Ok(history) = File::open(&path) {
         let file = File::create(&out).map_err(TestbedError::io(&out))?;
@@ -406,7 +449,7 @@ pub fn judge(dir: &Path, how: &JudgeOptions) -> Result<Value, TestbedError> {
             eprintln!("{}: {error}", out.display());
         }
     }
-    Ok(results)
+    Ok((results, report))
 }
 
 fn read_ops(path: &Path) -> Result<Ops, String> {
@@ -444,4 +487,36 @@ fn write_json(path: &Path, value: &impl serde::Serialize) -> Result<(), TestbedE
     let text = serde_json::to_vec_pretty(value)
         .map_err(|e| TestbedError::Failed(format!("{}: {e}", path.display())))?;
     std::fs::write(path, text).map_err(TestbedError::io(path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_of_the_harness_makes_a_stored_run_undecided() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("history.jsonl"), "").unwrap();
+        let how = JudgeOptions {
+            porcupine: PathBuf::new(),
+            porcupine_required: false,
+        };
+        let judged = |failure: Option<&str>| {
+            // As an older release has stored it, without the facts.
+            let run = serde_json::json!({"workload": "log", "replicas": 3, "problems": ["not whole"], "harness-failure": failure});
+            write_json(&dir.path().join("run.json"), &run).unwrap();
+            judge_and_report(dir.path(), &how).unwrap()
+        };
+        assert_eq!(judged(None).0["valid?"], false);
+        let (results, report) = judged(Some("cannot mount"));
+        assert_eq!(results["valid?"], "unknown");
+        let text = report.sentences().join("\n");
+        for part in [
+            "The harness failed: cannot mount",
+            "Unconfirmed: ",
+            "one set of 3 replicas",
+        ] {
+            assert!(text.contains(part), "{text}");
+        }
+    }
 }

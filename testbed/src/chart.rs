@@ -1,5 +1,6 @@
 //! A line chart as SVG. Lines have colour classes; [`STYLE`] defines them for light and dark pages.
 
+use std::collections::HashSet;
 use std::fmt::Write;
 
 /// Style sheet of a page with charts and tables.
@@ -11,7 +12,7 @@ const HEIGHT: f64 = 316.0;
 const LEFT: f64 = 64.0;
 const RIGHT: f64 = 16.0;
 const TOP: f64 = 50.0;
-/// Rows for the labels of marks.
+/// Rows for the labels of bands and marks.
 const ROWS: usize = 3;
 const BOTTOM: f64 = 30.0;
 /// Most steps of an axis.
@@ -22,6 +23,10 @@ const TELLING: usize = 600;
 const GAP: f64 = 1.9;
 /// Approximate width of a letter of a label.
 const LETTER: f64 = 6.2;
+/// Bands or marks of one colour that are closer than this are drawn as one, so the size of a drawing is bounded.
+const MERGE_WIDTH: f64 = 2.0;
+/// Longer labels are cut, letters.
+const MAX_LABEL: usize = 48;
 
 /// One line.
 pub struct Series {
@@ -64,6 +69,21 @@ pub struct Chart<'a> {
 impl Chart<'_> {
     /// The drawing; empty without any point.
     pub fn svg(&self) -> String {
+        self.draw(1.0, GAP)
+    }
+
+    /// As [`Self::svg`], for times in minutes.
+    pub fn svg_in_minutes(&self) -> String {
+        self.draw(60.0, GAP)
+    }
+
+    /// As [`Self::svg`], for lines with one point every `step` seconds.
+    pub fn svg_with_step(&self, step: f64) -> String {
+        self.draw(1.0, GAP * step)
+    }
+
+    /// Times are multiples of `unit` seconds.
+    fn draw(&self, unit: f64, gap: f64) -> String {
         let points = || self.series.iter().flat_map(|s| &s.points);
         let end = points().map(|p| p.0).fold(1.0, f64::max);
         let most = points().map(|p| p.1).fold(1.0, f64::max);
@@ -93,23 +113,9 @@ impl Chart<'_> {
             "<svg viewBox=\"0 0 {WIDTH} {HEIGHT}\" role=\"img\" aria-label=\"{}\">\n",
             escaped(self.title)
         );
-        for band in self.bands {
-            let (from, to) = (
-                x_of(band.from.clamp(0.0, end)),
-                x_of(band.to.clamp(0.0, end)),
-            );
-            let _ = writeln!(
-                svg,
-                "<rect class=\"band c{}\" x=\"{from:.1}\" y=\"{TOP}\" width=\"{:.1}\" height=\"{}\"><title>{}, \
-                 {:.1} to {:.1} s</title></rect>",
-                band.color,
-                (to - from).max(1.0),
-                HEIGHT - TOP - BOTTOM,
-                escaped(&band.label),
-                band.from,
-                band.to
-            );
-        }
+        let time = |t: f64| time_text(t * unit);
+        let mut labels = Labels::default();
+        self.draw_bands(&mut svg, &mut labels, end, x_of, time);
         // Writing to a String cannot fail.
         for value in &ticks {
             let (y, text) = (y_of(*value), (self.format)(*value));
@@ -122,18 +128,22 @@ impl Chart<'_> {
                 y + 4.0
             );
         }
-        for t in steps(end).into_iter().filter(|t| *t <= end) {
-            let _ = writeln!(
-                svg,
-                "<text class=\"time\" x=\"{:.1}\" y=\"{}\">{t} s</text>",
-                x_of(t),
-                HEIGHT - 8.0
-            );
+        let (axis_unit, axis_name) = time_unit(end * unit);
+        for t in steps(end * unit / axis_unit) {
+            let at = t * axis_unit / unit;
+            if at <= end {
+                let _ = writeln!(
+                    svg,
+                    "<text class=\"time\" x=\"{:.1}\" y=\"{}\">{t} {axis_name}</text>",
+                    x_of(at),
+                    HEIGHT - 8.0
+                );
+            }
         }
-        self.draw_marks(&mut svg, x_of);
+        self.draw_marks(&mut svg, &mut labels, end, x_of, time);
         for series in &self.series {
             let dashed = if series.dashed { " dashed" } else { "" };
-            for part in series.points.chunk_by(|a, b| b.0 - a.0 < GAP) {
+            for part in series.points.chunk_by(|a, b| b.0 - a.0 < gap) {
                 let line: Vec<_> = part
                     .iter()
                     .map(|(t, v)| format!("{:.1},{:.1}", x_of(*t), y_of(*v)))
@@ -151,10 +161,11 @@ impl Chart<'_> {
             for (t, v) in &series.points {
                 let _ = writeln!(
                     svg,
-                    "<circle cx=\"{:.1}\" cy=\"{:.1}\" r=\"5\"><title>{}, {t:.1} s: {}</title></circle>",
+                    "<circle cx=\"{:.1}\" cy=\"{:.1}\" r=\"5\"><title>{}, {}: {}</title></circle>",
                     x_of(*t),
                     y_of(*v),
                     escaped(&series.label),
+                    time(*t),
                     (self.format)(*v)
                 );
             }
@@ -162,35 +173,132 @@ impl Chart<'_> {
         svg + "</svg>\n"
     }
 
-    /// As [`Self::svg`], for times in minutes.
-    pub fn svg_in_minutes(&self) -> String {
-        let svg = self.svg().replace(" s</text>", " min</text>");
-        svg.replace(" s</title>", " min</title>")
-            .replace(" s: ", " min: ")
-    }
-
-    /// Labels that would overlap are drawn in different rows, and left of their line near the right edge.
-    fn draw_marks(&self, svg: &mut String, x_of: impl Fn(f64) -> f64) {
-        let mut rows = [f64::MIN; ROWS];
-        for mark in self.marks {
-            let (x, width) = (x_of(mark.at), mark.label.chars().count() as f64 * LETTER);
-            let left = x + 4.0 + width > WIDTH;
-            let start = if left { x - 4.0 - width } else { x + 4.0 };
-            let free = rows.iter().position(|end| *end <= start);
-            let row = free.unwrap_or(ROWS - 1);
-            rows[row] = start + width + LETTER;
+    fn draw_bands(
+        &self,
+        svg: &mut String,
+        labels: &mut Labels,
+        end: f64,
+        x_of: impl Fn(f64) -> f64,
+        time: impl Fn(f64) -> String,
+    ) {
+        let mut bands = Vec::from_iter(self.bands.iter().filter(|band| band.from <= end));
+        bands.sort_by(|a, b| a.from.total_cmp(&b.from));
+        // The first band of each rectangle, its end, and the number of further bands.
+        let mut merged: Vec<(&Band, f64, usize)> = Vec::new();
+        for band in bands {
+            let same_color = merged.iter_mut().rfind(|m| m.0.color == band.color);
+            match same_color.filter(|m| x_of(band.from) - x_of(m.0.from) < MERGE_WIDTH) {
+                Some((_, to, more)) => (*to, *more) = (to.max(band.to), *more + 1),
+                None => merged.push((band, band.to, 0)),
+            }
+        }
+        for (band, to, more) in merged {
+            let x = x_of(band.from.max(0.0));
+            let width = (x_of(to.clamp(0.0, end)) - x).max(1.0);
+            let more = match more {
+                0 => String::new(),
+                more => format!(" and {more} more"),
+            };
+            // The solid cap shows the colour of a band that is too narrow for its pale area.
             let _ = writeln!(
                 svg,
-                "<line class=\"mark c{}\" x1=\"{x:.1}\" x2=\"{x:.1}\" y1=\"{}\" y2=\"{}\"/>\
-                 <text class=\"label c{}\" x=\"{start:.1}\" y=\"{}\">{}</text>",
-                mark.color,
-                TOP - 12.0,
-                HEIGHT - BOTTOM,
-                mark.color,
-                11 + 13 * row,
-                escaped(&mark.label)
+                "<rect class=\"band c{0}\" x=\"{x:.1}\" y=\"{TOP}\" width=\"{width:.1}\" height=\"{1}\">\
+                 <title>{2}{more}, {3} to {4}</title></rect>\
+                 <rect class=\"label c{0}\" x=\"{x:.1}\" y=\"{5}\" width=\"{width:.1}\" height=\"3\"/>",
+                band.color,
+                HEIGHT - TOP - BOTTOM,
+                escaped(&band.label),
+                time(band.from),
+                time(to),
+                TOP - 3.0,
             );
+            labels.draw(svg, x, &band.label, band.color, TOP);
         }
+    }
+
+    fn draw_marks(
+        &self,
+        svg: &mut String,
+        labels: &mut Labels,
+        end: f64,
+        x_of: impl Fn(f64) -> f64,
+        time: impl Fn(f64) -> String,
+    ) {
+        let mut drawn = HashSet::new();
+        for mark in self.marks {
+            let x = x_of(mark.at.clamp(0.0, end));
+            let is_outside = x_of(mark.at) > WIDTH;
+            if is_outside || labels.draw(svg, x, &mark.label, mark.color, HEIGHT - BOTTOM) {
+                continue;
+            }
+            // Hundreds of full lines would hide the data.
+            if drawn.insert((mark.color, (x / MERGE_WIDTH) as u32)) {
+                let _ = writeln!(
+                    svg,
+                    "<rect class=\"label c{}\" x=\"{x:.1}\" y=\"{}\" width=\"1\" height=\"6\"><title>{}, {}</title></rect>",
+                    mark.color,
+                    HEIGHT - BOTTOM,
+                    escaped(&mark.label),
+                    time(mark.at)
+                );
+            }
+        }
+    }
+}
+
+/// The ranges that labels occupy in each row above the plot.
+#[derive(Default)]
+struct Labels([Vec<(f64, f64)>; ROWS]);
+
+impl Labels {
+    /// Draws a label in the first row with room, and a line from it down to `bottom`. Returns false if no row has room.
+    fn draw(&mut self, svg: &mut String, x: f64, label: &str, color: usize, bottom: f64) -> bool {
+        let label: String = label.chars().take(MAX_LABEL).collect();
+        let width = label.chars().count() as f64 * LETTER;
+        // Near the right edge a label is left of its line.
+        let (start, anchor, side) = match x + 4.0 + width > WIDTH {
+            true => (x - 4.0 - width, x - 4.0, " value"),
+            false => (x, x + 4.0, ""),
+        };
+        let range = (start, start + 4.0 + width + LETTER);
+        let is_free = |row: &Vec<(f64, f64)>| row.iter().all(|r| r.1 <= range.0 || range.1 <= r.0);
+        let Some(row) = self.0.iter().position(is_free) else {
+            return false;
+        };
+        self.0[row].push(range);
+        let y = 11 + 13 * row;
+        let _ = writeln!(
+            svg,
+            "<line class=\"mark c{color}\" x1=\"{x:.1}\" x2=\"{x:.1}\" y1=\"{}\" y2=\"{bottom}\"/>\
+             <text class=\"label{side} c{color}\" x=\"{anchor:.1}\" y=\"{y}\">{}</text>",
+            y - 8,
+            escaped(&label)
+        );
+        true
+    }
+}
+
+/// The unit of a time axis of this many seconds, and its name.
+fn time_unit(seconds: f64) -> (f64, &'static str) {
+    match seconds {
+        ..600.0 => (1.0, "s"),
+        ..18_000.0 => (60.0, "min"),
+        _ => (3_600.0, "h"),
+    }
+}
+
+/// A time since the start of a run, for people.
+pub fn time_text(seconds: f64) -> String {
+    let whole = seconds as u64;
+    match whole {
+        ..600 => format!("{seconds:.1} s"),
+        600..3_600 => format!("{} min {} s", whole / 60, whole % 60),
+        _ => format!(
+            "{} h {} min {} s",
+            whole / 3_600,
+            whole / 60 % 60,
+            whole % 60
+        ),
     }
 }
 
@@ -260,6 +368,39 @@ mod tests {
         assert_eq!(steps(1.0).len(), 6);
         assert_eq!(decades(150.0, 12_000.0), [100.0, 1e3, 1e4, 1e5]);
         assert_eq!(decades(1.0, 1.0), [1.0, 10.0]);
+    }
+
+    #[test]
+    fn thousands_of_events_leave_a_small_drawing_with_visible_labels() {
+        let times = || (0..20_000).map(|n| f64::from(n) * 4.0);
+        let bands = times().map(|from| Band {
+            from,
+            to: from + 1.0,
+            label: "kill".to_owned(),
+            color: 1,
+        });
+        let marks = times().map(|at| Mark {
+            at,
+            label: "election".to_owned(),
+            color: 2,
+        });
+        let chart = Chart {
+            title: "",
+            log: false,
+            series: vec![Series {
+                label: "x".to_owned(),
+                color: 0,
+                dashed: false,
+                points: vec![(40_000.0, 1.0), (80_000.0, 2.0)],
+            }],
+            marks: &Vec::from_iter(marks),
+            bands: &Vec::from_iter(bands),
+            format: |v| v.to_string(),
+        };
+        let svg = chart.svg_with_step(40_000.0);
+        assert!(svg.len() < 200_000, "{}", svg.len());
+        assert!(svg.contains(">kill</text>") && svg.contains(">20 h</text>"));
+        assert_eq!(svg.matches("<polyline").count(), 1);
     }
 
     #[test]

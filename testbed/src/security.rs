@@ -43,12 +43,16 @@ pub struct Security {
 }
 
 impl Security {
-    /// Runs `mqadmin initSecurity`, with `shared_name` in all certificates. Returns `None` if the binaries lack that command.
-    pub(crate) fn init(
+    /// Runs `mqadmin initSecurity`, with `shared_names`, separated by commas, in all certificates. Returns `None` if the binaries lack
+    /// that command.
+    ///
+    /// # Errors
+    /// `dir` exists, or the command fails.
+    pub fn init(
         bin_dir: &Path,
         dir: &Path,
         hosts: &[String],
-        shared_name: &str,
+        shared_names: &str,
     ) -> Result<Option<Self>, TestbedError> {
         let run = |name: &str, args: &[&str]| {
             let path = bin_dir.join(name);
@@ -72,7 +76,7 @@ impl Security {
                 "--hosts",
                 &hosts.join(","),
                 "--names",
-                shared_name,
+                shared_names,
                 "--out",
                 &dir.to_string_lossy(),
             ],
@@ -93,11 +97,16 @@ impl Security {
         }))
     }
 
+    /// The directory for `--security-dir`, if [`Self::init`] has created the files.
+    pub fn host_dir(&self, host: &str) -> Option<String> {
+        self.has_host_dirs.then(|| self.path(host))
+    }
+
     /// Returns the arguments that secure `mqbroker --cluster` on a host.
     pub(crate) fn broker_args(&self, host: &str) -> Vec<String> {
-        match self.has_host_dirs {
-            true => vec!["--security-dir".to_owned(), self.path(host)],
-            false => [
+        match self.host_dir(host) {
+            Some(dir) => vec!["--security-dir".to_owned(), dir],
+            None => [
                 vec!["--secret".to_owned(), self.peer_secret()],
                 self.broker_settings(),
             ]

@@ -23,7 +23,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::checker::verdict::Valid;
 use crate::nemesis::catalogue;
-use crate::report;
+use crate::report::{self, Report};
 use crate::run::{self, JudgeOptions};
 use crate::sim::{SimulateArgs, simulate};
 use crate::workload::Workload;
@@ -81,11 +81,11 @@ enum What {
 /// How a history is judged.
 #[derive(Args, Clone)]
 pub struct JudgeArgs {
-    /// Go module of porcupine, which checks registers a second time.
+    /// Go module of porcupine, which checks registers and queues a second time.
     #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/porcupine"))]
     porcupine: PathBuf,
 
-    /// Without porcupine's answer a run is undecided.
+    /// Checks the queues with porcupine, too. Without its answer a run is undecided.
     #[arg(long)]
     require_porcupine: bool,
 }
@@ -188,16 +188,21 @@ async fn run(what: What) -> Result<Valid, TestbedError> {
         What::Progress(args) => progress::run(args).await,
         What::Soak(args) => soak::run(args).await,
         What::Smoke(args) => {
-            programs::ensure(&own_bin_dir()?, !args.without_controls)?;
+            programs::ensure(&own_bin_dir()?, args.needs_sabotage())?;
             smoke::run(&args).await
         }
     }
 }
 
 fn check(args: &StoredArgs) -> Result<Valid, TestbedError> {
-    let results = run::judge(&args.dir, &args.judge.judge())?;
-    println!("{}", summary(&results));
-    Ok(Valid::of_json(results.get("valid?")))
+    let (results, report) = run::judge_and_report(&args.dir, &args.judge.judge())?;
+    print_run(&results, &report);
+    Ok(report.valid)
+}
+
+/// Prints the sentences for people, and then the lines that programs read.
+fn print_run(results: &Value, report: &Report) {
+    println!("{}\n\n{}", report.sentences().join("\n"), summary(results));
 }
 
 fn faults() {

@@ -58,6 +58,28 @@ pub fn directory(given: Option<&Path>, programs: &[&str]) -> Result<PathBuf, Tes
     }
 }
 
+/// The version of the broker in `bin_dir` as a report names it; empty if the broker does not print one.
+pub fn version(bin_dir: &Path) -> String {
+    let output = Command::new(bin_dir.join("mqbroker"))
+        .arg("--version")
+        .output();
+    let text = output.map(|output| output.stdout).unwrap_or_default();
+    let text = String::from_utf8_lossy(&text);
+    let version = text
+        .lines()
+        .next()
+        .and_then(|line| line.strip_prefix("mqbroker "));
+    version.map_or_else(String::new, |version| format!("RaftMQ {version}"))
+}
+
+/// As [`version`], for brokers that may begin with an older binary.
+pub fn versions(bin_dir: &Path, old_bin_dir: Option<&Path>) -> String {
+    match old_bin_dir {
+        Some(old) => format!("an upgrade from {} to {}", version(old), version(bin_dir)),
+        None => version(bin_dir),
+    }
+}
+
 /// Runs a command of this program in namespaces of its own, and returns its process when that has ended.
 ///
 /// # Errors

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 
 use super::programs;
 use crate::checker::verdict::{Valid, Verdict};
+use crate::report::Report;
 use crate::soak::{self, Options, PAGE, PROGRAMS};
 
 /// How often results and page are written.
@@ -45,7 +46,7 @@ pub(super) async fn run(args: SoakArgs) -> Result<Valid, TestbedError> {
         .unwrap_or_else(|| std::env::temp_dir().join("raftmq-jepsen/soak"));
     let dir = std::path::absolute(&dir).map_err(TestbedError::io(&dir))?;
     if args.judge {
-        return Ok(print(&soak::judge(&dir)?, &dir));
+        return Ok(print(&soak::judge(&dir, None)?, &dir));
     }
     if let (true, Some(bin_dir)) = (args.isolated, &args.bin_dir) {
         return soak::run(bin_dir, &dir).await.map(|()| Valid::True);
@@ -54,30 +55,27 @@ pub(super) async fn run(args: SoakArgs) -> Result<Valid, TestbedError> {
         return Err(TestbedError::Failed("soak needs root".to_owned()));
     }
     let bin_dir = programs::directory(args.bin_dir.as_deref(), &PROGRAMS)?;
-    soak::prepare(&dir, args.options)?;
+    soak::prepare(&dir, args.options, programs::version(&bin_dir))?;
     println!("The verdict so far is always in {}.", dir.display());
     // Not in the process of the run: its memory is judged, and the journal grows.
     let mut run = pin!(programs::run_isolated("soak", &dir, &bin_dir, Vec::new()));
     let process = loop {
         match timeout(JUDGE_INTERVAL, &mut run).await {
             Ok(ended) => break ended?,
-            Err(_) => drop(soak::judge(&dir)?),
+            Err(_) => drop(soak::judge(&dir, None)?),
         }
     };
-    let mut verdict = soak::judge(&dir)?;
-    if let (Some(status), Err(ended)) = (process.ended(), process.check())
-        && !status.success()
-    {
-        eprintln!("raftmq-jepsen: {ended}");
-        verdict = verdict.at_least(Valid::Unknown);
-    }
-    if verdict.valid == Valid::True {
+    let has_failed = process.ended().is_some_and(|status| !status.success());
+    let failure = process.check().err().filter(|_| has_failed);
+    let judged = soak::judge(&dir, failure.map(|ended| ended.to_string()))?;
+    if judged.0.valid == Valid::True {
         soak::delete_data(&dir)?;
     }
-    Ok(print(&verdict, &dir))
+    Ok(print(&judged, &dir))
 }
 
-fn print(verdict: &Verdict, dir: &Path) -> Valid {
+fn print((verdict, report): &(Verdict, Report), dir: &Path) -> Valid {
+    println!("{}\n", report.sentences().join("\n"));
     let results = verdict.json();
     let list = |name: &str| results[name].as_array().cloned().unwrap_or_default();
     for name in ["anomalies", "growing", "undecided"] {

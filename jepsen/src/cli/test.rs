@@ -6,17 +6,21 @@ use std::time::Duration;
 use clap::Args;
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::cluster::own_bin_dir;
+use raftmq_testbed::faults::production::MACHINES;
 use raftmq_testbed::programs::key_value;
 
 use super::JudgeArgs;
 use super::programs::{self, SABOTAGED};
 use crate::checker::verdict::Valid;
-use crate::report;
-use crate::run::{self, RunOptions};
+use crate::report::{self, RunFacts};
+use crate::run::{self, Invocation, RunOptions};
 use crate::settings::{AckLevel, ClientProtocol, FlushMode, ServerKind, Settings};
+use crate::settings_file::SettingsFile;
 
 /// Faults after which the set deletes messages on purpose.
 const TRIMS: [&str; 2] = ["trim-past", "disk-taken"];
+/// The settings that choose the mode.
+const MODE_KEYS: [&str; 3] = ["brokerRole", "ackQuorum", "flushDiskType"];
 
 /// Does one run. When an option is given twice, the last one counts.
 #[derive(Args)]
@@ -53,6 +57,11 @@ pub struct TestArgs {
     /// Whether a replica writes a message to the disk before it counts as stored.
     #[arg(long, value_enum, default_value_t)]
     flush: FlushMode,
+
+    /// A broker.conf for all brokers. Its mode decides the promise. The harness brings its own names, addresses and paths; if the file
+    /// enables users or enforces TLS, the run is on the production cluster, with its user and certificates.
+    #[arg(long = "settings", value_name = "FILE", conflicts_with_all = ["servers", "ack", "flush"])]
+    settings_file: Option<PathBuf>,
 
     /// Runs on the production cluster: three machines, 1 ms apart, with users and TLS. It has three sets unless --sets is given.
     #[arg(long, conflicts_with_all = ["servers", "replicas", "slaves", "witness", "standby"])]
@@ -153,8 +162,35 @@ pub struct TestArgs {
     settings: Vec<(String, String)>,
 }
 
+impl TestArgs {
+    /// Reads the file of `--settings`, and sets the flags that follow from it.
+    fn apply_settings_file(&mut self) -> Result<SettingsFile, TestbedError> {
+        let Some(path) = &self.settings_file else {
+            return Ok(SettingsFile::default());
+        };
+        let file = SettingsFile::read(path)?;
+        (self.ack, self.flush) = (file.ack, file.flush);
+        self.pop_before_commit |= file.pops_before_commit;
+        if file.has_users || file.has_tls {
+            if self.slaves.is_some()
+                || self.witness
+                || self.standby
+                || usize::from(self.replicas) != MACHINES
+            {
+                return Err(TestbedError::Failed(format!(
+                    "{} enables users or enforces TLS, which test supports only with {MACHINES} replicas; for other layouts use week --layout",
+                    path.display()
+                )));
+            }
+            self.production = true;
+        }
+        Ok(file)
+    }
+}
+
 /// Runs the command.
-pub async fn run(args: TestArgs) -> Result<Valid, TestbedError> {
+pub async fn run(mut args: TestArgs) -> Result<Valid, TestbedError> {
+    let file = args.apply_settings_file()?;
     let seed = args.seed.unwrap_or_else(any_seed);
     let settings = Settings {
         workload: args.workload.clone(),
@@ -205,6 +241,30 @@ pub async fn run(args: TestArgs) -> Result<Valid, TestbedError> {
             own
         }
     };
+    let version = match args.servers {
+        ServerKind::Raftmq => programs::versions(&bin_dir, args.old_bin_dir.as_deref()),
+        ServerKind::JavaDledger | ServerKind::JavaMaster => "Apache RocketMQ".to_owned(),
+    };
+    let mut notes = Vec::from_iter(file.note());
+    if args.production {
+        notes.push(
+            "The cluster had users, TLS, and a round trip of 1 ms between its machines.".to_owned(),
+        );
+    }
+    if args
+        .settings
+        .iter()
+        .any(|(key, _)| MODE_KEYS.contains(&key.as_str()))
+    {
+        notes.push("A setting after -- has changed the brokers' mode. The run is still judged by the mode above.".to_owned());
+    }
+    let invocation = Invocation {
+        production: args.production,
+        // The report derives the layout and the mode from the settings.
+        facts: RunFacts::now(version, String::new(), String::new(), seed),
+        notes,
+        file_settings: file.kept,
+    };
     let mut broker_settings = args.settings.clone();
     if args.pop_before_commit {
         broker_settings.push(("popAnswerBeforeCommit".to_owned(), "true".to_owned()));
@@ -230,10 +290,10 @@ pub async fn run(args: TestArgs) -> Result<Valid, TestbedError> {
         args.workload,
         dir.display()
     );
-    let results = run::test_on(&settings, &options, args.production).await?;
-    let valid = Valid::of_json(results.get("valid?"));
-    println!("{}\n{}", super::summary(&results), report::words(valid));
-    Ok(valid)
+    let (results, report) = run::test_on(&settings, &options, invocation).await?;
+    super::print_run(&results, &report);
+    println!("{}", report::words(report.valid));
+    Ok(report.valid)
 }
 
 fn seconds(seconds: f64) -> Result<Duration, TestbedError> {

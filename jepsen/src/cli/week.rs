@@ -8,18 +8,20 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
-use raftmq_remoting::settings_text;
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::system::is_root;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::programs;
 use crate::checker::verdict::Valid;
+use crate::settings::{AckLevel, FlushMode};
+use crate::settings_file::SettingsFile;
 use crate::week::plan::everyday::EverydayStep;
 use crate::week::plan::setup::{Feature, Layout, Setup};
 use crate::week::plan::shrink::shrink;
 use crate::week::plan::sickness::Sickness;
 use crate::week::plan::{ChosenStep, Plan};
+use crate::week::report::{self, FACTS, PAGE, SUMMARY};
 use crate::week::{self, PROGRAMS, RESULTS, SCRIPT};
 
 /// The fields of the results in a result line.
@@ -76,8 +78,8 @@ pub struct WeekArgs {
     #[arg(long)]
     production: bool,
 
-    /// A broker.conf for all brokers, without names, addresses and paths. Name a weaker mode in it with --with, too.
-    /// If it enables users or enforces TLS, the week brings its own user and certificates.
+    /// A broker.conf for all brokers. Its mode decides the promise. The week brings its own names, addresses and paths, and, if the
+    /// file enables users or enforces TLS, its own user and certificates.
     #[arg(long, value_name = "FILE")]
     settings: Option<PathBuf>,
 
@@ -101,7 +103,7 @@ pub struct WeekArgs {
     #[arg(long)]
     old_bin_dir: Option<PathBuf>,
 
-    /// Keeps the directory of a valid run, too.
+    /// Keeps the whole directory of a valid run, and not only its report.
     #[arg(long)]
     keep: bool,
 
@@ -142,11 +144,17 @@ pub async fn run(args: WeekArgs) -> Result<Valid, TestbedError> {
         let results = run_isolated(&plan, &bin_dir, &dir).await;
         let results = results.unwrap_or_else(|error| {
             eprintln!("seed {}: {error}", plan.seed);
+            // The page of the seed's own process has more. Without any page, the line above has the reason.
+            if !dir.join(PAGE).exists() {
+                let _ = report::write_failure(&plan, &dir, &error);
+            }
             Value::Null
         });
+        let is_valid = valid(&results) == Valid::True;
+        print_sentences(&dir, args.seeds > 1 && is_valid);
         print_seed(&plan, &results, began.elapsed());
-        if valid(&results) == Valid::True && !args.keep {
-            std::fs::remove_dir_all(&dir).map_err(TestbedError::io(&dir))?;
+        if is_valid && !args.keep {
+            keep_only_page(&dir).map_err(TestbedError::io(&dir))?;
         } else {
             println!("    kept in {}", dir.display());
         }
@@ -175,7 +183,7 @@ fn plan(args: &WeekArgs, seed: u64) -> Result<Plan, TestbedError> {
         features.extend(Feature::PRODUCTION);
     }
     if let Some(file) = &args.settings {
-        features.extend(protections_in(file)?);
+        features.extend(features_of(&SettingsFile::read(file)?));
     }
     let is_chosen = args.layout.is_some() || !features.is_empty() || args.settings.is_some();
     let setup = is_chosen.then(|| Setup {
@@ -198,22 +206,25 @@ fn plan(args: &WeekArgs, seed: u64) -> Result<Plan, TestbedError> {
     Ok(plan)
 }
 
-/// The features without which brokers with these settings would refuse the week's clients.
-fn protections_in(file: &Path) -> Result<Vec<Feature>, TestbedError> {
-    let bytes = std::fs::read(file).map_err(TestbedError::io(file))?;
-    let pairs = settings_text::pairs(&bytes)
-        .map_err(|why| TestbedError::Failed(format!("{}: {why}", file.display())))?;
-    let protections = [
-        ("authenticationEnabled", "true", Feature::Users),
-        ("authorizationEnabled", "true", Feature::Users),
-        ("tls.server.mode", "enforcing", Feature::Tls),
-        ("tls.server.need.client.auth", "require", Feature::Tls),
+/// The features that the clients and the checker must know about.
+fn features_of(file: &SettingsFile) -> impl Iterator<Item = Feature> + use<> {
+    let features = [
+        (file.has_users, Feature::Users),
+        (file.has_tls, Feature::Tls),
+        (file.ack == AckLevel::Async, Feature::AsyncMaster),
+        (file.flush == FlushMode::Sync, Feature::SyncFlush),
+        (file.pops_before_commit, Feature::EarlyPops),
     ];
-    let enabled = protections.into_iter().filter_map(|(key, value, feature)| {
-        let last = pairs.iter().rfind(|pair| pair.key == key)?;
-        last.value.eq_ignore_ascii_case(value).then_some(feature)
-    });
-    Ok(enabled.collect())
+    features
+        .into_iter()
+        .filter_map(|(is_set, feature)| is_set.then_some(feature))
+}
+
+fn keep_only_page(dir: &Path) -> std::io::Result<()> {
+    let page = std::fs::read(dir.join(PAGE))?;
+    std::fs::remove_dir_all(dir)?;
+    std::fs::create_dir(dir)?;
+    std::fs::write(dir.join(PAGE), page)
 }
 
 /// Shrinks an invalid plan, and prints the flags and the commands that repeat it.
@@ -271,6 +282,9 @@ async fn run_isolated(plan: &Plan, bin_dir: &Path, dir: &Path) -> Result<Value, 
         std::fs::remove_dir_all(dir).map_err(TestbedError::io(dir))?;
     }
     std::fs::create_dir_all(dir).map_err(TestbedError::io(dir))?;
+    let version = programs::versions(bin_dir, plan.old_bin_dir.as_deref());
+    let (path, facts) = (dir.join(FACTS), json!(report::facts(plan, version)?));
+    std::fs::write(&path, facts.to_string()).map_err(TestbedError::io(path))?;
     let process = programs::run_isolated("week", dir, bin_dir, plan.flags()).await?;
     let results = std::fs::read(dir.join(RESULTS)).ok();
     match results.and_then(|bytes| serde_json::from_slice(&bytes).ok()) {
@@ -278,6 +292,19 @@ async fn run_isolated(plan: &Plan, bin_dir: &Path, dir: &Path) -> Result<Value, 
         // The error has the end of the process's output.
         None => process.check().map(|()| Value::Null),
     }
+}
+
+/// Among many seeds, a valid one gets only its verdict.
+fn print_sentences(dir: &Path, is_brief: bool) {
+    let Ok(summary) = std::fs::read_to_string(dir.join(SUMMARY)) else {
+        return;
+    };
+    let shown = summary
+        .lines()
+        .next()
+        .filter(|_| is_brief)
+        .unwrap_or(&summary);
+    println!("{shown}\nReport: {}", dir.join(PAGE).display());
 }
 
 fn print_seed(plan: &Plan, results: &Value, took: Duration) {

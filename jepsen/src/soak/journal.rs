@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::faults::Fault;
 use super::ledger::Totals;
 use super::options::Options;
+use crate::report::RunFacts;
 
 pub(super) const FILE: &str = "journal.jsonl";
 
@@ -36,6 +37,8 @@ pub(super) struct FaultRecord {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Event {
+    /// Journals of older releases lack it.
+    Began(RunFacts),
     Sample(Sample),
     Fault(FaultRecord),
     /// The load has had its full length, and every message is checked.
@@ -46,6 +49,7 @@ pub(super) enum Event {
 
 pub(super) struct Journal {
     pub options: Options,
+    pub facts: RunFacts,
     pub samples: Vec<Sample>,
     pub faults: Vec<FaultRecord>,
     pub is_complete: bool,
@@ -56,6 +60,7 @@ impl Journal {
     fn new(options: Options) -> Self {
         Self {
             options,
+            facts: RunFacts::default(),
             samples: Vec::new(),
             faults: Vec::new(),
             is_complete: false,
@@ -87,6 +92,7 @@ impl Journal {
 
     fn apply(&mut self, event: Event) {
         match event {
+            Event::Began(facts) => self.facts = facts,
             Event::Sample(sample) => self.samples.push(sample),
             Event::Fault(fault) => self.faults.push(fault),
             Event::Completed => self.is_complete = true,

@@ -1,7 +1,7 @@
 //! The soak: README's cluster with a bucket runs for hours under a steady load, retention and faults.
 //!
 //! The `clients` report to the `ledger`, which finds losses while they happen. The `sampler` reads the `gauges`, which must not keep
-//! growing. Both go into the `journal`, from which `verdict` and `page` are made again and again.
+//! growing. Both go into the `journal`, from which `verdict` and `report` are made again and again.
 
 mod clients;
 mod cluster;
@@ -11,8 +11,8 @@ mod journal;
 mod ledger;
 mod message;
 mod options;
-mod page;
 mod ranges;
+mod report;
 mod sampler;
 mod verdict;
 
@@ -27,12 +27,14 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::checker::panics;
 use crate::checker::verdict::{Anomalies, Verdict};
+use crate::report::{Report, RunFacts, mode_name};
+use crate::settings::{AckLevel, FlushMode};
 use clients::Clients;
 use cluster::Cluster;
 use journal::{Event, FaultRecord, Journal};
 use ledger::Ledger;
-use options::MACHINES;
 pub(crate) use options::Options;
+use options::{MACHINES, SETS};
 use sampler::Sampler;
 
 pub(crate) const PROGRAMS: [&str; 2] = ["mqbroker", "mqadmin"];
@@ -40,23 +42,31 @@ pub(crate) const PAGE: &str = "report.html";
 const RESULTS: &str = "results.json";
 
 /// Creates the directory of a run with its journal. It replaces an earlier soak, and refuses a directory with other files.
-pub(crate) fn prepare(dir: &Path, options: Options) -> Result<(), TestbedError> {
+pub(crate) fn prepare(dir: &Path, options: Options, version: String) -> Result<(), TestbedError> {
+    let layout = format!("{SETS} sets of {MACHINES} replicas with a bucket");
+    // The brokers have the default mode.
+    let mode = mode_name(AckLevel::Sync, FlushMode::Async);
+    let began = Event::Began(RunFacts::now(version, layout, mode, options.seed));
     let create = || {
         if Journal::read(dir).is_ok() {
             std::fs::remove_dir_all(dir)?;
         }
         std::fs::create_dir_all(dir)?;
         match std::fs::read_dir(dir)?.next() {
-            None => Journal::create(dir, options),
+            None => Journal::create(dir, options).and_then(|()| Journal::append(dir, &began)),
             Some(_) => Err(std::io::ErrorKind::DirectoryNotEmpty.into()),
         }
     };
     create().map_err(TestbedError::io(dir))
 }
 
-/// Judges the journal in `dir`, and writes results and page.
-pub(crate) fn judge(dir: &Path) -> Result<Verdict, TestbedError> {
-    let journal = Journal::read(dir).map_err(TestbedError::io(dir.join(journal::FILE)))?;
+/// Judges the journal in `dir`, and writes results and page. `failure` is one of the harness that the journal may lack.
+pub(crate) fn judge(
+    dir: &Path,
+    failure: Option<String>,
+) -> Result<(Verdict, Report), TestbedError> {
+    let mut journal = Journal::read(dir).map_err(TestbedError::io(dir.join(journal::FILE)))?;
+    journal.failure = journal.failure.or(failure);
     // A kill leaves the old file or the new one.
     let replace = |name: &str, text: String| {
         let (new, path) = (dir.join(format!("{name}.new")), dir.join(name));
@@ -65,8 +75,9 @@ pub(crate) fn judge(dir: &Path) -> Result<Verdict, TestbedError> {
     };
     let verdict = verdict::judge(&journal);
     replace(RESULTS, format!("{:#}\n", verdict.json()))?;
-    replace(PAGE, page::html(&journal, &verdict))?;
-    Ok(verdict)
+    let report = report::report(&journal, &verdict);
+    replace(PAGE, report.html())?;
+    Ok((verdict, report))
 }
 
 /// Deletes the disks and the bucket of a run that has ended.

@@ -25,7 +25,8 @@ pub(super) fn judge(journal: &Journal) -> Verdict {
     let rate = under_load as f64 / seconds.max(1.0);
     let (growing, unjudged) = trends(journal);
 
-    let mut undecided = Vec::from_iter(journal.failure.clone());
+    let failure = journal.failure.iter();
+    let mut undecided = Vec::from_iter(failure.map(|why| format!("the harness failed: {why}")));
     if !unjudged.is_empty() {
         undecided.push(format!(
             "too short to judge the growth of: {}",
@@ -51,6 +52,8 @@ pub(super) fn judge(journal: &Journal) -> Verdict {
         totals.anomalies.keys().all(is_explained) && growing.is_empty(),
         undecided.is_empty(),
     ) {
+        // The harness may have caused the anomalies.
+        _ if journal.failure.is_some() => Valid::Unknown,
         (false, _) => Valid::False,
         (true, false) => Valid::Unknown,
         (true, true) => Valid::True,
@@ -134,8 +137,12 @@ mod tests {
     use super::super::options::{Options, SURVIVOR};
     use super::*;
 
-    /// Writes a steady run with a sample every 10 s, tears its last line as a kill would, and judges the file.
     fn judged(samples: u64, change: impl Fn(&mut Sample)) -> Verdict {
+        judge(&journal(samples, change))
+    }
+
+    /// Writes a steady run with a sample every 10 s, tears its last line as a kill would, and reads the file.
+    fn journal(samples: u64, change: impl Fn(&mut Sample)) -> Journal {
         let options = Options {
             hours: 2.0,
             rate: 10_000,
@@ -176,7 +183,7 @@ mod tests {
             .append(true)
             .open(dir.path().join(FILE));
         file.unwrap().write_all(b"{\"sample\":{\"sec").unwrap();
-        judge(&Journal::read(dir.path()).unwrap())
+        Journal::read(dir.path()).unwrap()
     }
 
     #[test]
@@ -191,6 +198,13 @@ mod tests {
             (lost.valid, &lost.fields["lost"]),
             (Valid::False, &json!(7))
         );
+    }
+
+    #[test]
+    fn a_failure_of_the_harness_is_undecided_despite_anomalies() {
+        let mut journal = journal(3, lose);
+        journal.failure = Some("cannot mount".to_owned());
+        assert_eq!(judge(&journal).valid, Valid::Unknown);
     }
 
     fn lose(sample: &mut Sample) {

@@ -20,8 +20,9 @@ use tokio::task::JoinSet;
 use super::plan::setup::{Feature, Layout};
 use super::plan::sickness::SickFault;
 use super::plan::{FOUNDERS, Plan, Step};
-use super::settings::Settings;
+use super::settings::{SECURED_HOST, Settings};
 use super::{SCRIPT, balancer};
+use crate::settings_file::SettingsFile;
 
 pub const CLUSTER: &str = "DefaultCluster";
 /// The machines of every week. In layouts other than README's, the fourth one has the name server.
@@ -116,14 +117,14 @@ impl Cluster {
         if plan.setup.has(Feature::RoundTrip) {
             machines.set_round_trip(ROUND_TRIP)?;
         }
-        let mut security = Security::create(dir)?;
-        if plan.setup.has(Feature::Users) {
-            security.add_users()?;
-        }
-        if plan.setup.has(Feature::Tls) {
-            security.add_tls(machines.hosts())?;
-        }
+        let file = plan.read_settings_file()?;
+        let security = secure(plan, file.as_ref(), &machines, bin_dir, dir)?;
         let mut settings = Settings::new(plan, dir.to_owned(), security, machines.own_host());
+        if let Some(file) = file {
+            let path = dir.join("broker.conf");
+            std::fs::write(&path, file.text()).map_err(TestbedError::io(&path))?;
+            settings.file = Some(path);
+        }
         if plan.count(&[Step::BucketFull]) > 0 {
             settings.share = machines.home(FILE_SERVER);
         }
@@ -426,6 +427,39 @@ impl Cluster {
         let ended = processes.find_map(|process| process.check().err());
         ended.map_or(Ok(()), |ended| Err(StepError::Product(ended.to_string())))
     }
+}
+
+/// The production cluster is secured by `mqadmin initSecurity`. Single protections, other layouts and older brokers need single settings.
+fn secure(
+    plan: &Plan,
+    file: Option<&SettingsFile>,
+    machines: &Machines,
+    bin_dir: &Path,
+    dir: &Path,
+) -> Result<Security, TestbedError> {
+    let (has_users, has_tls) = (plan.setup.has(Feature::Users), plan.setup.has(Feature::Tls));
+    if has_users
+        && has_tls
+        && plan.setup.layout == Layout::Three
+        && plan.old_bin_dir.is_none()
+        && !file.is_some_and(SettingsFile::has_client_auth)
+        && let Some(security) = Security::init(
+            bin_dir,
+            &dir.join("security"),
+            &[SECURED_HOST.to_owned()],
+            &machines.hosts().join(","),
+        )?
+    {
+        return Ok(security);
+    }
+    let mut security = Security::create(dir)?;
+    if has_users {
+        security.add_users()?;
+    }
+    if has_tls {
+        security.add_tls(machines.hosts())?;
+    }
+    Ok(security)
 }
 
 /// A command as a person would type it.

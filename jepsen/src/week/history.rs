@@ -153,6 +153,10 @@ pub enum Event {
         queue: i32,
         offset: i64,
     },
+    /// A step or another part of the plan begins. Only the report reads it.
+    Phase {
+        name: String,
+    },
     StepBegan {
         step: Step,
         machine: usize,

@@ -2,7 +2,7 @@
 //!
 //! The [`plan`] follows from a seed. The `operator` does its steps on the `cluster` with the real programs. The `clients`
 //! write a `history`, and the `checker` judges what the consumer groups received. A plan of everyday steps has
-//! clients that come and go, and is judged by a model of one broker.
+//! clients that come and go, and is judged by a model of one broker. The `report` explains the verdict.
 
 mod balancer;
 mod checker;
@@ -12,6 +12,8 @@ mod facts;
 mod history;
 mod operator;
 pub mod plan;
+mod proof;
+pub(crate) mod report;
 mod settings;
 
 use std::path::Path;
@@ -21,7 +23,7 @@ use std::time::Duration;
 use raftmq_testbed::TestbedError;
 
 use crate::checker::panics;
-use crate::checker::verdict::{Anomalies, Valid};
+use crate::checker::verdict::{Anomalies, Valid, Verdict};
 use cluster::{Cluster, MACHINES, StepError};
 use history::{Event, GROUPS, History};
 use operator::Operator;
@@ -42,9 +44,24 @@ const QUIET: Duration = Duration::from_secs(2);
 /// # Errors
 /// The harness failed. There is no verdict then.
 pub async fn run(plan: &Plan, bin_dir: &Path, dir: &Path) -> Result<Valid, TestbedError> {
-    let cluster = Cluster::prepare(plan, bin_dir, dir).await?;
     let history = Arc::new(History::default());
-    let operated = operate(&cluster, plan, &history).await;
+    let verdict = operate_and_judge(plan, bin_dir, dir, &history).await;
+    let results = verdict.as_ref().map_or_else(report::failure, Verdict::json);
+    history.read(|all| report::write(plan, dir, all, &results))?;
+    let valid = verdict?.valid;
+    let path = dir.join(RESULTS);
+    std::fs::write(&path, format!("{results:#}\n")).map_err(TestbedError::io(&path))?;
+    Ok(valid)
+}
+
+async fn operate_and_judge(
+    plan: &Plan,
+    bin_dir: &Path,
+    dir: &Path,
+    history: &Arc<History>,
+) -> Result<Verdict, TestbedError> {
+    let cluster = Cluster::prepare(plan, bin_dir, dir).await?;
+    let operated = operate(&cluster, plan, history).await;
     cluster.kill_each(&Vec::from_iter(0..MACHINES));
     let path = dir.join("history.jsonl");
     history.save(&path).map_err(TestbedError::io(&path))?;
@@ -63,10 +80,7 @@ pub async fn run(plan: &Plan, bin_dir: &Path, dir: &Path) -> Result<Valid, Testb
         true => checker::one_broker::check(all, found),
         false => checker::check(all, &GROUPS, &steps, found),
     });
-    let verdict = verdict.with("compared-replicas", compared);
-    let path = dir.join(RESULTS);
-    std::fs::write(&path, format!("{:#}\n", verdict.json())).map_err(TestbedError::io(&path))?;
-    Ok(verdict.valid)
+    Ok(verdict.with("compared-replicas", compared))
 }
 
 /// Returns the sets and the machines whose stores can be checked: none if the cluster is not healthy in the end.

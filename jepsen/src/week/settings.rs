@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use raftmq_remoting::security_dir::PEER_SECRET;
 use raftmq_testbed::security::Security;
 
 use super::plan::setup::{Feature, Layout, Setup};
@@ -9,6 +10,8 @@ use super::plan::{FOUNDERS, Plan};
 
 /// The port of the first set at the load balancer.
 pub const EXTERNAL_PORT: u16 = 10911;
+/// All machines use this host's directory of `mqadmin initSecurity`. Its certificate has all their names and future addresses.
+pub const SECURED_HOST: &str = "machines";
 const EVERY_HOUR: &str = "00;01;02;03;04;05;06;07;08;09;10;11;12;13;14;15;16;17;18;19;20;21;22;23";
 
 /// Why the machines of `--cluster` have `--join` in their line.
@@ -23,7 +26,8 @@ pub enum Join {
 /// The brokers' settings. A change reaches a broker at its next start.
 pub struct Settings {
     pub setup: Setup,
-    file: Option<PathBuf>,
+    /// The usable part of the user's file.
+    pub file: Option<PathBuf>,
     pub security: Security,
     /// The directory with the bucket.
     pub share: PathBuf,
@@ -46,7 +50,7 @@ impl Settings {
     pub fn new(plan: &Plan, dir: PathBuf, security: Security, balancer: String) -> Self {
         Self {
             setup: plan.setup.clone(),
-            file: plan.settings_file.clone(),
+            file: None,
             share: dir,
             security,
             balancer,
@@ -61,7 +65,10 @@ impl Settings {
     }
 
     pub fn secret(&self) -> String {
-        self.security.peer_secret()
+        match self.security.host_dir(SECURED_HOST) {
+            Some(dir) => format!("{dir}/{PEER_SECRET}"),
+            None => self.security.peer_secret(),
+        }
     }
 
     pub fn bucket_dir(&self) -> PathBuf {
@@ -94,7 +101,10 @@ impl Settings {
         }
         if layout == Layout::Three && machine < FOUNDERS {
             let list = hosts[..FOUNDERS].join(",");
-            line.extend(["--cluster".to_owned(), list, "--secret".to_owned(), secret]);
+            line.extend(["--cluster".to_owned(), list]);
+            if self.security.host_dir(SECURED_HOST).is_none() {
+                line.extend(["--secret".to_owned(), secret]);
+            }
         } else if layout == Layout::Standby {
             let (first_site, standby) = self.sites;
             let list = first_site.map(|one| hosts[one].as_str()).join(",");
@@ -131,7 +141,10 @@ impl Settings {
             });
         }
         line.push(format!("mappedFileSizeCommitLog={}", self.segment_bytes()));
-        line.extend(self.security.broker_settings());
+        line.extend(match self.security.host_dir(SECURED_HOST) {
+            Some(dir) => vec!["--security-dir".to_owned(), dir],
+            None => self.security.broker_settings(),
+        });
         let features = self.setup.features.iter();
         line.extend(features.flat_map(|feature| self.of_feature(*feature, machine)));
         line

@@ -117,6 +117,13 @@ impl ReplicaDisk {
         if self.is_without_power() {
             self.unmount()?;
             self.mount()?;
+            // While another mount namespace holds the old mount, the new one is the same dead file system. A broker must not be blamed.
+            if let Err(error) = File::open(&self.dir).and_then(|dir| dir.sync_all()) {
+                return Err(TestbedError::Failed(format!(
+                    "{} is still without power ({error}); another mount namespace may hold it, so run the test under `unshare -m`",
+                    self.dir.display()
+                )));
+            }
         }
         Ok(())
     }

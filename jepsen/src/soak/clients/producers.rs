@@ -11,8 +11,8 @@ use raftmq_remoting::message::properties;
 use tokio::time::Instant;
 
 use super::{Load, transactions};
+use crate::half_messages;
 use crate::soak::message::{Body, Kind, LANES};
-use crate::workload::half_messages;
 
 const TICK: Duration = Duration::from_millis(100);
 /// A producer that is behind sends the messages of this time at once, at most.

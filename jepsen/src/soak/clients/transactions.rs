@@ -7,8 +7,8 @@ use raftmq_client::{Credentials, SendResult};
 use raftmq_remoting::response_code;
 
 use super::Load;
+use crate::half_messages::{Checks, GROUP, end_request, heartbeat};
 use crate::soak::message::Body;
-use crate::workload::half_messages::{Checks, GROUP, end_request, heartbeat};
 
 pub(super) fn checks(credentials: Option<Credentials>) -> Checks {
     Checks {

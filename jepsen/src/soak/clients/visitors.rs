@@ -8,9 +8,9 @@ use raftmq_remoting::ClientOptions;
 use raftmq_testbed::TestbedError;
 
 use super::{Load, REQUEST_TIMEOUT};
+use crate::half_messages;
 use crate::soak::cluster::CLUSTER;
 use crate::soak::options::{Control, SETS};
-use crate::workload::half_messages;
 
 const VISIT_INTERVAL: Duration = Duration::from_secs(5);
 const CONNECTION_INTERVAL: Duration = Duration::from_millis(200);

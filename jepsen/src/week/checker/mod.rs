@@ -30,7 +30,7 @@ use super::plan::Step;
 use crate::checker::delay::SKEW_MS;
 use crate::checker::verdict::{Anomalies, Valid, Verdict};
 
-const NOT_COVERED: &str = "not-covered";
+pub const NOT_COVERED: &str = "not-covered";
 
 /// See the module's text. `found` has the anomalies in the brokers' logs.
 pub fn check(history: &[Entry], groups: &[Group], steps: &[Step], mut found: Anomalies) -> Verdict {
@@ -112,6 +112,21 @@ impl Messages {
         let mut losses = self.allowed_losses.iter();
         losses.any(|loss| (loss.from_ms..=loss.until_ms).contains(&acknowledged_ms))
             && !self.survived.contains(&message.id)
+    }
+
+    /// The exempt messages that the last consumer has not received, by the reason for their exemption.
+    pub fn exempt_losses(&self) -> BTreeMap<&'static str, Vec<u64>> {
+        let mut by_reason = BTreeMap::<_, Vec<_>>::new();
+        for (message, ms) in self.acknowledged.values() {
+            let mut losses = self.allowed_losses.iter();
+            if let Some(loss) = losses.find(|loss| (loss.from_ms..=loss.until_ms).contains(ms))
+                && !message.rolled_back
+                && !self.received.contains(&(AUDIT, message.id))
+            {
+                by_reason.entry(loss.reason).or_default().push(message.id);
+            }
+        }
+        by_reason
     }
 
     /// The messages that must be delivered, with the time of their acknowledgement.

@@ -14,8 +14,8 @@ use raftmq_testbed::access::ClientAccess;
 
 use super::producer::{BODY_BYTES, Outgoing, Transport};
 use super::{BULK_TOPIC, GROUP_INTERVAL, REQUEST_TIMEOUT, ROUTE_INTERVAL};
+use crate::half_messages::{self, Checks};
 use crate::week::history::{Event, Group, History, Protocol, Topic};
-use crate::workload::half_messages::{self, Checks};
 use crate::workload::transaction::is_committed;
 use crate::workload::value;
 

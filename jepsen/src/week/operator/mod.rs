@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use raftmq_client::MessageQueue;
 use raftmq_remoting::clock::machine_ms;
+use raftmq_testbed::TestbedError;
 use raftmq_testbed::random::Random;
 use tokio::time::sleep;
 
@@ -50,6 +51,8 @@ const REMOTE: usize = super::plan::FOUNDERS;
 const MAX_FAULT_DELAY: Duration = Duration::from_millis(250);
 /// How long groups get to receive everything in the end: three rounds of `transactionCheckInterval`.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(100);
+/// The name of the last phase.
+const CATCH_UP: &str = "the groups catch up";
 
 pub struct Operator<'a, C = Clients> {
     cluster: &'a Cluster,
@@ -78,8 +81,14 @@ async fn start_cluster(cluster: &Cluster, plan: &Plan) -> Result<Vec<&'static st
     cluster.start_name_server()?;
     cluster.start_each(&model.running())?;
     cluster.settings.lock().is_first_start = false;
-    claims::wait_until_healthy(cluster, &model, &sets, RECOVERY_LIMIT).await?;
-    Ok(sets)
+    match claims::wait_until_healthy(cluster, &model, &sets, RECOVERY_LIMIT).await {
+        // A file with which the cluster does not start breaks no promise.
+        Err(StepError::Product(why)) if plan.settings_file.is_some() => Err(TestbedError::Failed(
+            format!("the cluster does not start with the file of --settings: {why}"),
+        )
+        .into()),
+        healthy => healthy.map(|()| sets),
+    }
 }
 
 impl<'a, C> Operator<'a, C> {
@@ -101,6 +110,11 @@ impl<'a, C> Operator<'a, C> {
             bucket_down_ms: 0,
             backup_ms: None,
         }
+    }
+
+    fn begin_phase(&self, name: String) {
+        self.cluster.action(&format!("== {name}"));
+        self.history.add(Event::Phase { name });
     }
 
     async fn wait_until_healthy(&self) -> Result<(), StepError> {
@@ -204,7 +218,7 @@ impl<'a> Operator<'a> {
             return Ok(());
         }
         self.clients.run_groups(Schedule::Always).await?;
-        self.cluster.action(&format!("== {planned}"));
+        self.begin_phase(planned.to_string());
         self.history.add(Event::StepBegan { step, machine });
         let mut done = planned;
         match step.kind() {
@@ -307,7 +321,7 @@ impl<'a> Operator<'a> {
 
     /// Stops the producers, and gives all groups the time to receive what they lack. The checker names the rest.
     pub async fn catch_up(&mut self) -> Result<(), StepError> {
-        self.cluster.action("== the groups catch up");
+        self.begin_phase(CATCH_UP.to_owned());
         self.clients.stop_producers().await;
         self.clients.run_groups(Schedule::AtTheEnd).await?;
         let began = Instant::now();

@@ -185,7 +185,7 @@ impl Operator<'_> {
     /// A rolling upgrade, a rollback, and the upgrade again. The slow groups' backlog has messages of each stage.
     pub async fn upgrade(&mut self, old_bin_dir: &Path) -> Result<(), StepError> {
         self.clients.run_groups(Schedule::Always).await?;
-        self.cluster.action("== upgrade");
+        self.begin_phase("upgrade".to_owned());
         self.model.is_upgrading = true;
         for dir in [None, Some(old_bin_dir.to_owned()), None] {
             self.cluster.settings.lock().old_bin_dir = dir;

@@ -389,7 +389,7 @@ impl Operator<'_> {
         let text = output.required()?;
         self.allow_lost_beginning(&text);
         // All slaves answer, so the best one has every message that a SYNC_MASTER has acknowledged.
-        if cluster.has(Feature::AsyncMaster) {
+        if cluster.has(Feature::AsyncMaster) && !self.model.has_done(Step::IgnoreStatements) {
             let kept_ms =
                 statements::kept_until(&text).unwrap_or(self.healthy_ms - UNREPLICATED_MS);
             let promised_ms = self.healthy_ms - HEALTHY_LAG_MS;

@@ -26,7 +26,7 @@ impl Operator<'_> {
     pub async fn sickness(&mut self, sickness: Sickness) -> Result<(), StepError> {
         let (cluster, Sickness { fault, machine }) = (self.cluster, sickness);
         self.clients.run_groups(Schedule::Always).await?;
-        cluster.action(&format!("== sick: {sickness}"));
+        self.begin_phase(format!("sick: {sickness}"));
         let observed = tokio::select! {
             biased;
             Err(error) = self.make_sick(sickness) => return Err(error.into()),

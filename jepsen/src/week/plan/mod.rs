@@ -15,6 +15,8 @@ use clap::ValueEnum;
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::random::Random;
 
+use crate::settings_file::SettingsFile;
+
 use everyday::EverydayStep;
 use model::Model;
 use setup::Setup;
@@ -185,6 +187,13 @@ impl Plan {
         let old = self.old_bin_dir.iter();
         flags.extend(old.map(|dir| format!("--old-bin-dir={}", dir.display())));
         flags
+    }
+
+    pub(crate) fn read_settings_file(&self) -> Result<Option<SettingsFile>, TestbedError> {
+        self.settings_file
+            .as_deref()
+            .map(SettingsFile::read)
+            .transpose()
     }
 
     fn step_list(&self) -> String {

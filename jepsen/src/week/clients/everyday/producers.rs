@@ -22,13 +22,14 @@ use raftmq_testbed::random::Random;
 
 use super::routes::{Channels, set_of};
 use super::{NameServers, ROUTE_INTERVAL};
+use crate::half_messages;
 use crate::week::clients::producer::BODY_BYTES;
 use crate::week::clients::remoting::acknowledged;
 use crate::week::clients::{BULK_TOPIC, REQUEST_TIMEOUT};
 use crate::week::facts::{Fact, Published};
 use crate::week::history::History;
 use crate::week::plan::everyday::{EVENTS, FIFO, HASHED, ORDERED, TAGS};
-use crate::workload::{half_messages, value};
+use crate::workload::value;
 
 /// A timer is due this long after its send.
 const DELAY: Duration = Duration::from_secs(3);

@@ -107,7 +107,7 @@ impl<'a> Operator<'a, Everyday> {
         let mut operator = Self::new(cluster, plan, sets, everyday, history);
         operator.populate().await?;
         for step in &plan.everyday {
-            cluster.action(&format!("== {step}"));
+            operator.begin_phase(step.to_string());
             operator.clients.inventory.apply(*step);
             operator.sets = operator.clients.inventory.sets.clone();
             operator.act(*step).await?;
@@ -116,7 +116,7 @@ impl<'a> Operator<'a, Everyday> {
                 operator.burst().await?;
             }
         }
-        cluster.action("== the groups catch up");
+        operator.begin_phase(super::CATCH_UP.to_owned());
         operator.clients.inventory.run_all_groups();
         operator.start_groups().await?;
         operator.burst().await?;
