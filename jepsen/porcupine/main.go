@@ -2,6 +2,8 @@
 //
 // In:  {"key":0,"client":3,"write":true,"value":2,"call":12,"return":40}; value -1 stands for none, which is what a register begins
 // with. Out: {"keys":7,"illegal":[3],"unknown":[]}; the exit status is 0 whatever the verdict is.
+//
+// With the argument "queues" the operations are those of queue.go.
 package main
 
 import (
@@ -52,6 +54,9 @@ func main() {
 }
 
 func run() error {
+	if len(os.Args) > 1 && os.Args[1] == "queues" {
+		return checkQueues(os.Stdin, os.Stdout)
+	}
 	keys := map[int][]porcupine.Operation{}
 	lines := bufio.NewScanner(os.Stdin)
 	for lines.Scan() {

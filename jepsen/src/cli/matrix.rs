@@ -212,8 +212,9 @@ fn words(
     seed: u64,
     go: bool,
 ) -> Vec<String> {
-    // Where Go is installed, porcupine has to confirm registers.
-    let opinion = if go { "--require-porcupine" } else { "" };
+    // Where Go is installed, porcupine has to confirm registers. The queues of a long run may exceed its memory limit.
+    let confirms = go && *workload == "register";
+    let opinion = if confirms { "--require-porcupine" } else { "" };
     let (seconds, others) = (args.seconds, &args.more);
     // When an argument is given twice, the last one counts.
     let line = format!(

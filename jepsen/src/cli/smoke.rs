@@ -7,8 +7,10 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use raftmq_testbed::TestbedError;
+use serde_json::Value;
 
 use super::campaign;
+use crate::checker::queue_porcupine;
 use crate::checker::verdict::Valid;
 
 /// One run.
@@ -215,15 +217,29 @@ pub struct SmokeArgs {
 
     /// Leaves out runs with brokers that break a promise. Those brokers need a build of their own.
     #[arg(long)]
-    pub without_controls: bool,
+    without_controls: bool,
 
     /// Makes only the runs with these names, such as `sets,power`. `controls` stands for all controls.
     #[arg(long, value_delimiter = ',', value_parser = run_names())]
     only: Vec<String>,
 
-    /// Without porcupine's answer runs of registers are undecided.
+    /// Without porcupine's answer a run is undecided. This is the default where Go is installed.
     #[arg(long)]
     require_porcupine: bool,
+}
+
+impl SmokeArgs {
+    fn runs(&self) -> impl Iterator<Item = &'static Run> {
+        RUNS.iter()
+            .filter(|run| run.control.is_none() || !self.without_controls)
+            .filter(|run| self.only.is_empty() || self.only.iter().any(|name| run.is_named(name)))
+    }
+
+    /// Whether one of the chosen runs needs `mqbroker-sabotaged`.
+    pub fn needs_sabotage(&self) -> bool {
+        let mut controls = self.runs().filter_map(|run| run.control.as_ref());
+        controls.any(|control| !control.sabotage.contains('='))
+    }
 }
 
 /// Runs the command. Programs read the last line.
@@ -232,11 +248,7 @@ pub async fn run(args: &SmokeArgs) -> Result<Valid, TestbedError> {
     let dir = dir.unwrap_or_else(|| std::env::temp_dir().join("raftmq-jepsen").join("smoke"));
     let (mut worst, mut acked, mut lost, mut caught) = (Valid::True, 0, 0, 0);
     let go = args.require_porcupine || campaign::has_go();
-    let runs: Vec<&Run> = RUNS
-        .iter()
-        .filter(|run| run.control.is_none() || !args.without_controls)
-        .filter(|run| args.only.is_empty() || args.only.iter().any(|name| run.is_named(name)))
-        .collect();
+    let runs: Vec<&Run> = args.runs().collect();
     for run in &runs {
         let name = run.name;
         for attempt in 0..CONTROL_ATTEMPTS {
@@ -260,6 +272,12 @@ pub async fn run(args: &SmokeArgs) -> Result<Valid, TestbedError> {
             };
             let found = done.findings();
             let what = format!("{}: found by {}", control.sabotage, found.join(", "));
+            // Another seed would hide a disagreement.
+            if let Some(why) = porcupine_objection(&done.results) {
+                println!("not caught, {what}; {why}");
+                worst = worst.max(Valid::Unknown);
+                break;
+            }
             let outcome = control.outcome(done.valid, &found);
             if outcome == Valid::True {
                 caught += 1;
@@ -281,6 +299,13 @@ pub async fn run(args: &SmokeArgs) -> Result<Valid, TestbedError> {
         runs.iter().filter(|run| run.control.is_some()).count()
     );
     Ok(worst)
+}
+
+/// Why porcupine does not confirm our verdict on the queues. The run's own verdict does not show that if it is invalid.
+fn porcupine_objection(results: &Value) -> Option<&str> {
+    let verdict = results.get(queue_porcupine::NAME)?;
+    let is_undecided = Valid::of_json(verdict.get("valid?")) == Valid::Unknown;
+    is_undecided.then(|| verdict["why"].as_str().unwrap_or_default())
 }
 
 fn run_names() -> PossibleValuesParser {
@@ -344,5 +369,13 @@ mod tests {
         }
         assert_eq!(outcome(Valid::True, &[]), Valid::False);
         assert_eq!(outcome(Valid::Unknown, &[]), Valid::Unknown);
+    }
+
+    #[test]
+    fn a_control_needs_a_decision_of_porcupine_if_that_ran() {
+        let results = |valid: Valid| serde_json::json!({"valid?": false, "queue-porcupine": {"valid?": valid.json(), "why": "late"}});
+        assert_eq!(porcupine_objection(&results(Valid::Unknown)), Some("late"));
+        assert_eq!(porcupine_objection(&results(Valid::False)), None);
+        assert_eq!(porcupine_objection(&Value::Null), None);
     }
 }
