@@ -79,6 +79,7 @@ mod machine;
 mod mapped;
 mod queue_change;
 pub mod recent_sends;
+pub mod recent_times;
 mod repair;
 mod scrub;
 pub mod snapshots;

@@ -14,6 +14,9 @@ use raftmq_remoting::version;
 use super::call::Call;
 use super::{Door, reads};
 
+/// A request with this field also gets the [`timings`]. They are too long for `brokerStatus`.
+const TIMINGS: &str = "timings";
+
 /// GET_BROKER_RUNTIME_INFO. `mqadmin` and RocketMQ's exporter fail when one of their keys is missing.
 pub fn get(door: &Arc<Door>, call: Call, local: LocalState) {
     if call.cmd.ext.get(TieredStatus::PROBE).is_some() {
@@ -32,14 +35,28 @@ pub fn get(door: &Arc<Door>, call: Call, local: LocalState) {
             let key = format!("scheduleMessageOffset_{level}");
             (key, format!("{delivered},{stored}"))
         });
+        let mut rows = runtime_table(door);
+        if call.cmd.ext.get(TIMINGS).is_some() {
+            rows.extend(timings(door));
+        }
         let table = KVTable {
-            table: runtime_table(door).into_iter().chain(levels).collect(),
+            table: rows.into_iter().chain(levels).collect(),
         };
         call.found(local, &table);
     };
     if let Err(call) = door.status_reads.run(call, respond) {
         reads::refuse(door, call);
     }
+}
+
+/// The latest fsyncs of the log and round trips to each other replica, for `mqbench --mode compare`.
+fn timings(door: &Door) -> Vec<(String, String)> {
+    let replica = &door.set.replica;
+    let mut rows = vec![("fsyncMicros".to_owned(), replica.fsync_times().to_text())];
+    for (addr, times) in replica.round_trips() {
+        rows.push((format!("roundTripMicros_{addr}"), times.to_text()));
+    }
+    rows
 }
 
 fn runtime_table(door: &Door) -> Vec<(String, String)> {
@@ -132,6 +149,7 @@ fn runtime_table(door: &Door) -> Vec<(String, String)> {
     }
     put("brokerVersionDesc", "V5_3_3".to_owned());
     put("brokerVersion", version::CURRENT_VERSION.to_string());
+    put("raftmqVersion", env!("CARGO_PKG_VERSION").to_owned());
     put("brokerActive", told.has_leader.to_string());
     if let Some(error) = door.set.external.listen_error.load_full() {
         put("externalListenError", error.to_string());

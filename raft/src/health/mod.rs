@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use raftmq_proto::raft::{self as pb, HealthReport, HealthVerdict, Symptom};
+use raftmq_store::recent_times::RecentTimes;
 
 use self::failures::Failures;
 use crate::environment::clock;
@@ -38,6 +39,8 @@ pub struct Health {
     pub lost_leader: Mutex<Option<(u64, Instant)>>,
     /// Only a leader knows one.
     pub cut_link: Mutex<Option<judge::CutLink>>,
+    /// The round trips of this replica's heartbeats, by node id. They are only reported, and no verdict uses them.
+    round_trips: Mutex<BTreeMap<u64, RecentTimes>>,
 }
 
 #[derive(Default)]
@@ -87,6 +90,19 @@ impl Health {
             .lock()
             .reports
             .insert(from, (report, clock::now()));
+    }
+
+    pub fn note_round_trip(&self, node_id: u64, time: Duration) {
+        let mut all = self.round_trips.lock();
+        // Removed members would stay for ever.
+        if all.len() > MAX_LISTED {
+            all.clear();
+        }
+        all.entry(node_id).or_default().record(time);
+    }
+
+    pub fn round_trips(&self, node_id: u64) -> Option<RecentTimes> {
+        self.round_trips.lock().get(&node_id).cloned()
     }
 
     pub fn has_reported_within(&self, node_id: u64, time: Duration) -> bool {

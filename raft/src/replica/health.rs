@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use raftmq_proto::raft::Symptom;
+use raftmq_store::recent_times::RecentTimes;
 
 use crate::environment::clock;
 use crate::health::describe;
@@ -55,6 +56,21 @@ impl Replica {
             .cut_link
             .lock()
             .map(|cut| cut.ends)
+    }
+
+    /// Returns how long the latest fsyncs of the log took.
+    pub fn fsync_times(&self) -> RecentTimes {
+        self.shared.store.log.fsync_times()
+    }
+
+    /// Returns the round trips of the latest heartbeats to each member, with its client address. Only a leader sends heartbeats.
+    pub fn round_trips(&self) -> Vec<(String, RecentTimes)> {
+        let (health, role) = (&self.shared.eligibility.health, self.role());
+        let of_member = |member: &Member| {
+            let times = health.round_trips(member.node_id)?;
+            Some((member.client_addr.clone(), times))
+        };
+        role.members.iter().filter_map(of_member).collect()
     }
 
     /// Whether a call of this process to its disk has not returned for seconds.

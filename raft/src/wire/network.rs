@@ -114,6 +114,7 @@ impl MemberClient {
         let responses: AppendStream = Box::pin(responses.inspect(move |response| {
             if let (Some((time, follower)), Ok(response)) = (&beats, response) {
                 time.heard(*follower, response.clock_ms, began);
+                health.note_round_trip(target, clock::since(began));
             }
             if let Ok(pb::AppendResponse {
                 health: Some(report),

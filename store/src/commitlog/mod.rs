@@ -244,6 +244,11 @@ impl CommitLog {
         &self.shared.progress
     }
 
+    /// How long the latest fsyncs of appended entries took.
+    pub fn fsync_times(&self) -> crate::recent_times::RecentTimes {
+        self.shared.segments.fsync_times.lock().clone()
+    }
+
     /// The bytes at the end of the log that stay in memory.
     pub fn tail_limit(&self) -> usize {
         self.shared.state.lock().tail.limit()

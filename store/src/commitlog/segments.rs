@@ -11,6 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Instant;
 
 use parking_lot::{Mutex, RwLock};
 
@@ -20,6 +21,7 @@ pub use super::segment::Segment;
 use super::segment::wanted_space;
 use crate::error::{Result, StoreError};
 use crate::io_error::is_no_space;
+use crate::recent_times::RecentTimes;
 use crate::vfs::FileSystem;
 
 /// One part in so many of a segment is enough disk space for the begin of the second segment, its snapshot and the
@@ -45,6 +47,8 @@ pub struct Segments {
     leaving: Mutex<Vec<Weak<()>>>,
     /// Writes zeros to a new file, so that no later fsync has to convert unwritten extents.
     warm: bool,
+    /// How long the fsyncs of appended entries took.
+    pub(super) fsync_times: Mutex<RecentTimes>,
 }
 
 /// The segments as found on disk.
@@ -85,6 +89,7 @@ impl Segments {
             doomed: Mutex::new(Vec::new()),
             leaving: Mutex::default(),
             warm,
+            fsync_times: Mutex::default(),
         };
         let mut damage = Vec::new();
         let mut list: Vec<Arc<Segment>> = Vec::new();
@@ -300,7 +305,7 @@ impl Segments {
             let Some(segment) = self.containing(position) else {
                 break;
             };
-            segment.sync().inspect_err(|error| {
+            self.sync_timed(&segment).inspect_err(|error| {
                 if is_no_space(error) {
                     self.unsynced.store(true, Ordering::Release);
                 }
@@ -309,6 +314,14 @@ impl Segments {
         }
         // The first segment begins behind `to` when a purge has overtaken the writes.
         Ok(position.min(to))
+    }
+
+    /// Fsyncs one segment, and records how long that took.
+    pub(super) fn sync_timed(&self, segment: &Segment) -> Result<()> {
+        let began = Instant::now();
+        segment.sync()?;
+        self.fsync_times.lock().record(began.elapsed());
+        Ok(())
     }
 
     /// Whether an fsync found no disk space: see [`Segment::written_again`].

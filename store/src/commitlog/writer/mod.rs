@@ -351,7 +351,7 @@ impl SegmentWriter {
             for segment in std::mem::take(&mut self.dirty) {
                 // Everything without an fsync belongs to this group and has just been written.
                 segment.written_again();
-                self.asking(segment.sync())?;
+                self.asking(self.segments.sync_timed(&segment))?;
             }
             self.progress.durable.store(end, Ordering::Release);
         }
