@@ -11,6 +11,21 @@ const T_QUANTILES: [f64; 20] = [
     2.145, 2.131, 2.120, 2.110, 2.101, 2.093, 2.086,
 ];
 
+/// A ratio counts as 1 if its whole interval is within this factor of 1.
+const NEGLIGIBLE: f64 = 1.1;
+/// If the ends of an interval differ by a greater factor, they say nothing useful about the size of the value.
+const MAX_SPREAD: f64 = 10.0;
+
+/// What the interval of a ratio shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Finding {
+    Different,
+    /// It includes 1, and is narrow.
+    Equal,
+    /// It includes 1 and differences that matter.
+    TooNoisy,
+}
+
 /// A geometric mean with its 95 % confidence interval.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Interval {
@@ -38,6 +53,13 @@ impl Interval {
         })
     }
 
+    /// The ratio of two values that were measured in the same rounds. Whatever slows a whole round cancels out in its ratio.
+    pub fn of_pairs(values: &[f64], bases: &[f64]) -> Option<Self> {
+        let is_paired = values.len() == bases.len() && bases.iter().all(|base| *base > 0.0);
+        let ratios = values.iter().zip(bases).map(|(value, base)| value / base);
+        Self::of(&Vec::from_iter(ratios)).filter(|_| is_paired)
+    }
+
     /// The ratio of two means. Its interval includes 1 exactly when theirs overlap, so its confidence is above 95 %.
     pub fn divided_by(self, other: Self) -> Self {
         Self {
@@ -49,6 +71,18 @@ impl Interval {
 
     pub fn includes(self, value: f64) -> bool {
         (self.low..=self.high).contains(&value)
+    }
+
+    pub fn is_too_wide(self) -> bool {
+        self.high > self.low * MAX_SPREAD
+    }
+
+    pub fn finding(self) -> Finding {
+        match self.includes(1.0) {
+            false => Finding::Different,
+            true if self.low * NEGLIGIBLE >= 1.0 && self.high <= NEGLIGIBLE => Finding::Equal,
+            true => Finding::TooNoisy,
+        }
     }
 }
 
@@ -83,5 +117,26 @@ mod tests {
     fn equal_modes_come_out_equal_and_different_ones_do_not() {
         assert!(differences_found(1.0) < 20);
         assert!(differences_found(1.7) > 980);
+    }
+
+    #[test]
+    fn paired_rounds_show_a_difference_that_is_smaller_than_that_between_rounds() {
+        let mut random = Random::new(1);
+        let mut differences = |factor: f64| {
+            let mut compare = || {
+                let speeds = [(); 5].map(|()| (1 + random.below(8)) as f64);
+                let mut measure =
+                    |mean: f64| speeds.map(|speed| mean * speed * (950 + random.below(101)) as f64);
+                Interval::of_pairs(&measure(factor), &measure(1.0)).unwrap()
+            };
+            (0..1000)
+                .filter(|_| compare().finding() == Finding::Different)
+                .count()
+        };
+        // A confidence of 95 % allows 50.
+        assert!((25..80).contains(&differences(1.0)));
+        assert!(differences(1.2) > 980);
+        assert_eq!(Interval::of_pairs(&[1.0, 2.0], &[1.0, 0.0]), None);
+        assert_eq!(Interval::of_pairs(&[1.0, 2.0], &[1.0, 2.0, 3.0]), None);
     }
 }

@@ -146,6 +146,30 @@ async fn all_levels_are_measured_within_the_budget_and_every_change_is_undone() 
     let page = std::fs::read_to_string(cluster.machines.dir.path().join("mqbench.html")).unwrap();
     assert_eq!(page.matches("class=\"curve\"").count(), 2 * 3);
     assert!(page.contains("<th>majority</th><td>a majority has it</td>"));
+    for part in ["<code>mqbench --mode compare -n ", "What SYNC_MASTER saves"] {
+        assert!(page.contains(part), "{part}");
+    }
+}
+
+#[tokio::test]
+async fn fixed_rates_alone_give_a_conclusion_with_the_brokers_own_timings() {
+    let cluster = Cluster::start(&["flushDiskType=SYNC_FLUSH"]).await;
+    let flags = "-y --levels leader,majority --rates-only --rates 50 --rounds 2 --seconds 1";
+    let (out, err) = ends_with(0, cluster.compare(flags));
+    assert!(err.starts_with("4 loads"), "{err}");
+    assert!(cluster.log_bytes().await < 1 << 20);
+    let (tables, conclusion) = out.split_once("\nConclusion\n").unwrap();
+    // Each set has two followers and three logs.
+    assert!(tables.matches(" samples)").count() >= SETS * 5, "{out}");
+    assert_eq!(conclusion.matches("ms at best").count(), 2, "{out}");
+    for part in [
+        "What SYNC_MASTER costs here, against ASYNC_MASTER",
+        "p50 at 50/s: ",
+        "The highest rate was not measured",
+        "also loses nothing when all machines lose power",
+    ] {
+        assert!(conclusion.contains(part), "{part}: {out}");
+    }
 }
 
 #[tokio::test]

@@ -18,17 +18,21 @@ pub struct Series<L> {
 }
 
 impl<L> Series<L> {
-    /// None if the value is missing in a round. Leaving that round out would hide the worst one.
-    fn interval(&self, value: impl Fn(&[&Sample]) -> Option<f64>) -> Option<Interval> {
+    /// The value of each round. None if it is missing in one: leaving that round out would hide the worst one.
+    fn by_round(&self, value: impl Fn(&[&Sample]) -> Option<f64>) -> Option<Vec<f64>> {
         let values = self.rounds.iter().map(|round| {
             let valid = round.iter().filter(|sample| sample.errors.is_empty());
             value(&Vec::from_iter(valid))
         });
-        Interval::of(&values.collect::<Option<Vec<f64>>>()?)
+        values.collect()
+    }
+
+    pub fn rounds_at(&self, load: Load, value: Value) -> Option<Vec<f64>> {
+        self.by_round(|round| round.iter().find(|s| s.load == load).map(|s| value(s)))
     }
 
     pub fn at(&self, load: Load, value: Value) -> Option<Interval> {
-        self.interval(|round| round.iter().find(|s| s.load == load).map(|s| value(s)))
+        Interval::of(&self.rounds_at(load, value)?)
     }
 
     /// The points of its curve: each load's name, rate and latency.
@@ -42,8 +46,8 @@ impl<L> Series<L> {
         loads.filter_map(point).collect()
     }
 
-    fn highest_rate(&self, p99_ms: f64) -> Option<Interval> {
-        self.interval(|round| {
+    fn highest_rate(&self, p99_ms: f64) -> Option<Vec<f64>> {
+        self.by_round(|round| {
             let in_bound = round.iter().filter(|sample| sample.p99_ms <= p99_ms);
             in_bound.map(|s| s.messages_per_second).reduce(f64::max)
         })
@@ -58,21 +62,32 @@ pub struct Figure {
     pub values: Vec<Option<Interval>>,
     /// Each level from the second on, divided by the one before it.
     pub ratios: Vec<Option<Interval>>,
+    /// For each level, the value of each round.
+    #[serde(skip)]
+    rounds: Vec<Option<Vec<f64>>>,
 }
 
 impl Figure {
     pub fn new<L>(
         name: String,
         all: &[Series<L>],
-        value: impl Fn(&Series<L>) -> Option<Interval>,
+        by_round: impl Fn(&Series<L>) -> Option<Vec<f64>>,
     ) -> Self {
-        let values = Vec::from_iter(all.iter().map(value));
-        let ratio = |pair: &[Option<Interval>]| Some(pair[1]?.divided_by(pair[0]?));
-        Self {
+        let rounds = Vec::from_iter(all.iter().map(by_round));
+        let mean = |values: &Option<Vec<f64>>| Interval::of(values.as_ref()?);
+        let mut figure = Self {
             name,
-            ratios: values.windows(2).map(ratio).collect(),
-            values,
-        }
+            values: rounds.iter().map(mean).collect(),
+            ratios: Vec::new(),
+            rounds,
+        };
+        figure.ratios = Vec::from_iter((1..all.len()).map(|level| figure.ratio(level, level - 1)));
+        figure
+    }
+
+    /// One level divided by another, round by round.
+    pub fn ratio(&self, level: usize, base: usize) -> Option<Interval> {
+        Interval::of_pairs(self.rounds[level].as_ref()?, self.rounds[base].as_ref()?)
     }
 }
 
@@ -81,7 +96,7 @@ pub fn latencies<L>(all: &[Series<L>], rates: &[u32]) -> Vec<Figure> {
     let at = |load: Load| {
         LATENCIES.map(|(name, latency)| {
             Figure::new(format!("{name} at {load}, ms"), all, |series| {
-                series.at(load, latency)
+                series.rounds_at(load, latency)
             })
         })
     };

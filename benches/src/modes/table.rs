@@ -1,9 +1,10 @@
 //! A table of a comparison, as text, Markdown and HTML.
 
-use crate::interval::Interval;
+use crate::interval::{Finding, Interval};
 use crate::page::{each, html_table, number};
 
 const EQUAL: &str = "no measurable difference";
+const NOISY: &str = "too noisy";
 
 pub struct Table {
     pub heading: &'static str,
@@ -38,18 +39,31 @@ impl Table {
     }
 }
 
+fn range(interval: Interval) -> String {
+    format!("({} to {})", number(interval.low), number(interval.high))
+}
+
 pub fn value_text(value: Option<Interval>) -> String {
-    value.map_or("-".to_owned(), |Interval { mean, low, high }| {
-        format!("{} ({} to {})", number(mean), number(low), number(high))
-    })
+    match value {
+        None => "-".to_owned(),
+        Some(value) if value.is_too_wide() => format!("{} ({NOISY})", number(value.mean)),
+        Some(value) => format!("{} {}", number(value.mean), range(value)),
+    }
 }
 
 pub fn ratio_text(ratio: Option<Interval>) -> String {
-    match ratio {
-        Some(ratio) if ratio.includes(1.0) => {
-            format!("{EQUAL} ({} to {})", number(ratio.low), number(ratio.high))
+    let Some(ratio) = ratio else {
+        return value_text(None);
+    };
+    match (ratio.finding(), ratio.is_too_wide()) {
+        (Finding::Equal, _) => format!("{EQUAL} {}", range(ratio)),
+        (Finding::TooNoisy, false) => format!("{NOISY} {}", range(ratio)),
+        (Finding::TooNoisy, true) => NOISY.to_owned(),
+        (Finding::Different, false) => value_text(Some(ratio)),
+        (Finding::Different, true) if ratio.low > 1.0 => {
+            format!("at least {} ({NOISY} for more)", number(ratio.low))
         }
-        _ => value_text(ratio),
+        (Finding::Different, true) => format!("at most {} ({NOISY} for more)", number(ratio.high)),
     }
 }
 
@@ -58,16 +72,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_ratio_is_named_only_if_the_intervals_do_not_overlap() {
-        let ratio = |low| Interval {
-            mean: 1.2,
-            low,
-            high: 1.5,
+    fn a_ratio_claims_only_what_its_interval_shows() {
+        let interval = |low: f64, high: f64| {
+            let mean = (low * high).sqrt();
+            Some(Interval { mean, low, high })
         };
-        assert_eq!(ratio_text(Some(ratio(1.01))), "1.20 (1.01 to 1.50)");
-        assert_eq!(
-            ratio_text(Some(ratio(0.99))),
-            "no measurable difference (0.99 to 1.50)"
-        );
+        for (low, high, text) in [
+            (1.01, 1.5, "1.23 (1.01 to 1.50)"),
+            (0.95, 1.08, "no measurable difference (0.95 to 1.08)"),
+            (0.99, 1.5, "too noisy (0.99 to 1.50)"),
+            (0.8, 1.01, "too noisy (0.80 to 1.01)"),
+            (1e-19, 1.3e19, "too noisy"),
+            (1.5, 9000.0, "at least 1.50 (too noisy for more)"),
+            (1e-4, 0.5, "at most 0.50 (too noisy for more)"),
+        ] {
+            assert_eq!(ratio_text(interval(low, high)), text);
+        }
+        assert_eq!(value_text(interval(1e-9, 4e9)), "2.00 (too noisy)");
     }
 }

@@ -23,6 +23,8 @@ pub struct Set {
     pub name: String,
     /// The client addresses of all replicas.
     pub replicas: Vec<String>,
+    /// Those of the standbys among them.
+    pub standbys: Vec<String>,
     pub layout: Layout,
     pub is_sync_flush: bool,
     /// A replica has `brokerRole=SLAVE`. When it leads, it takes its level from the log, where a temporary one would stay.
@@ -113,13 +115,19 @@ impl Set {
             let why = "is led by a former slave, whose level is not known: set its ackQuorum first";
             return Err(failed(format!("{name} {why}")));
         }
+        let standbys = status
+            .replicas
+            .iter()
+            .filter(|one| one.standby && !one.voter);
         Ok(Self {
             name: name.to_owned(),
             has_slaves: status.replicas.iter().any(|replica| replica.slave),
             replicas: Vec::from_iter(status.replicas.iter().map(|r| r.client_addr.clone())),
-            layout: match (status.replicas.len(), status.voters.len()) {
-                (1, _) => Layout::Single,
-                (_, 1) => Layout::Pair,
+            standbys: Vec::from_iter(standbys.map(|replica| replica.client_addr.clone())),
+            layout: match status.voters.len() {
+                1 if status.is_pair() => Layout::Pair,
+                // No send waits for a standby or a learner.
+                0 | 1 => Layout::Single,
                 _ => Layout::Elected,
             },
             is_sync_flush: setting("flushDiskType") == "SYNC_FLUSH",

@@ -1,11 +1,13 @@
 //! `--mode compare`: measures the acknowledgement levels in turn on a running cluster, which may have data and other clients.
 //!
 //! [`cluster`] and [`disks`] read its state, and [`changes`] makes and undoes every change. Each [`load`] of the [`plan`] gives a
-//! sample, from which the [`report`] follows.
+//! sample, from which the [`report`] and its [`conclusion`] follow. The brokers measure the [`floor`].
 
 mod changes;
 mod cluster;
+mod conclusion;
 mod disks;
+mod floor;
 mod level;
 mod load;
 mod plan;
@@ -15,6 +17,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use clap::value_parser;
+use raftmq_benches::modes::Load;
 use raftmq_client::{Admin, ClientConfig};
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::stop::StopSignal;
@@ -23,6 +26,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::{Args, INTERRUPTED};
 use changes::Changes;
 use cluster::{Cluster, failed};
+use floor::Timings;
 use level::Level;
 use plan::Plan;
 use report::Report;
@@ -43,6 +47,10 @@ pub struct Options {
     /// Measures latency at these rates, in messages per second.
     #[arg(long, value_delimiter = ',', default_value = "1000,10000", value_parser = value_parser!(u32).range(1..=2_000_000))]
     rates: Vec<u32>,
+
+    /// Sends only at --rates. It leaves out the loads at full speed, and so does not measure the highest rate.
+    #[arg(long)]
+    rates_only: bool,
 
     /// Reports as the highest rate the fastest load whose p99 latency is at most this many milliseconds.
     #[arg(long, default_value_t = 10.0, value_parser = milliseconds)]
@@ -99,8 +107,9 @@ pub async fn run(args: &Args) -> Result<ExitCode, TestbedError> {
         rounds: Vec::new(),
     };
     let mut all = Vec::from_iter(args.compare.levels.iter().map(series));
+    let mut timings = Timings::default();
     let ended = tokio::select! {
-        ended = measure(args, &cluster, &plan, &mut changes, &mut all) => ended.map(|()| ExitCode::SUCCESS),
+        ended = measure(args, &cluster, &plan, &mut changes, &mut all, &mut timings) => ended.map(|()| ExitCode::SUCCESS),
         () = stop.received() => Ok(ExitCode::from(INTERRUPTED)),
         _ = hang_up.recv() => Ok(ExitCode::from(INTERRUPTED)),
     };
@@ -113,7 +122,7 @@ pub async fn run(args: &Args) -> Result<ExitCode, TestbedError> {
     // Two complete rounds give intervals, also when the run has ended early.
     let written = match all[0].rounds.len() {
         0 | 1 => Ok(()),
-        _ => write(args, &Report::new(args, &cluster, all)),
+        _ => write(args, &Report::new(args, &cluster, all, &timings)),
     };
     undone.and(written).and(ended)
 }
@@ -148,9 +157,12 @@ async fn measure(
     plan: &Plan,
     changes: &mut Changes<'_>,
     all: &mut [Series],
+    timings: &mut Timings,
 ) -> Result<(), TestbedError> {
     changes.create_topic().await?;
     let (rounds, mut sent) = (usize::from(args.compare.rounds), 0);
+    // Under a heavier load, the brokers would measure their queues instead of the floor.
+    let lightest = args.compare.rates.iter().copied().min().map(Load::Rate);
     for round in 0..rounds {
         inform(&format!("round {} of {rounds}", round + 1));
         let mut samples = vec![Vec::new(); all.len()];
@@ -158,10 +170,17 @@ async fn measure(
             // Another level begins each round, so that none always follows the same load.
             for turn in (0..all.len()).map(|turn| (turn + round) % all.len()) {
                 let share = plan.share_for_next_load(sent, &cluster.disks_when_healthy().await?)?;
+                let before = match lightest == Some(*load) {
+                    true => Some(floor::snapshot(cluster).await),
+                    false => None,
+                };
                 changes.prepare(all[turn].level).await?;
                 let sample = load::run(args, all[turn].level, *load, share).await?;
                 // A replica may have failed, and other clients must not wait for it during the next check.
                 changes.pause().await?;
+                if let Some(before) = before {
+                    timings.add(&before, &floor::snapshot(cluster).await);
+                }
                 if sent == 0 && sample.p99_ms == 0.0 && !sample.errors.is_empty() {
                     let errors = Vec::from_iter(sample.errors.into_keys()).join(", ");
                     return Err(failed(format!("the first sends failed: {errors}")));

@@ -34,7 +34,15 @@ impl Plan {
     pub fn new(args: &Args, disks: &[Disk]) -> Result<(Self, String), TestbedError> {
         let options = &args.compare;
         let rates = options.rates.iter().copied().map(Load::Rate);
-        let loads = Vec::from_iter(rates.chain(IN_FLIGHT.map(Load::InFlight)));
+        let mut loads = Vec::from_iter(rates);
+        let effect = if options.rates_only {
+            let highest = options.rates.iter().max().unwrap_or(&0);
+            format!("send up to {highest} messages per second")
+        } else {
+            loads.extend(IN_FLIGHT.map(Load::InFlight));
+            "load the cluster fully: other clients will be slower (--rates-only avoids that)"
+                .to_owned()
+        };
         let count = (loads.len() * options.levels.len()) as u64 * u64::from(options.rounds);
         let message_bytes = u64::from(args.size) + args.topic.len() as u64 + MESSAGE_OVERHEAD;
         let (disk, room) = least_room(disks).ok_or_else(|| failed("the cluster has no set"))?;
@@ -56,7 +64,7 @@ impl Plan {
         }
         let minutes = count as f64 * (args.seconds as f64 + args.warm_up) / 60.0;
         let announcement = format!(
-            "{count} loads take about {} min, and load the cluster fully: other clients will be slower.\n\
+            "{count} loads take about {} min, and {effect}.\n\
              Their messages take up to {} MiB on each replica, and stay there until they expire.\n{space}",
             minutes.ceil(),
             bytes / MIB,

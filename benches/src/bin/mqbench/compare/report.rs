@@ -2,22 +2,34 @@
 
 use std::collections::BTreeSet;
 
-use raftmq_benches::modes::figures::{Figure, LATENCIES, Value, figures};
+use chrono::{SecondsFormat, Utc};
+use raftmq_benches::modes::figures::{Figure, LATENCIES, Value, figures, latencies};
 use raftmq_benches::modes::table::{Table, ratio_text, value_text};
 use raftmq_benches::page::curves::{self, CIRCLE, Curve, SQUARE, UP};
 use raftmq_benches::page::{self, each};
 use serde::Serialize;
 
 use super::Series;
-use super::cluster::Cluster;
+use super::cluster::{Cluster, Set};
+use super::conclusion::{self, Paragraph};
+use super::floor::{self, Replica, Timings};
 use super::level::{Layout, Level, SURVIVAL_TITLES};
 use crate::Args;
+
+const CONCLUSION: &str = "Conclusion";
+const NAMES: &str = "The level leader is RocketMQ's ASYNC_MASTER, majority is SYNC_MASTER, and all is ackQuorum=all.";
 
 #[derive(Serialize)]
 pub struct Report {
     conditions: String,
+    /// The end of the run, in UTC.
+    date: String,
+    version: &'static str,
+    command: String,
     figures: Vec<Figure>,
     notes: Vec<String>,
+    floor: Vec<Replica>,
+    conclusion: Vec<Paragraph>,
     levels: Vec<Series>,
     #[serde(skip)]
     survival: Vec<[&'static str; 5]>,
@@ -25,7 +37,7 @@ pub struct Report {
 
 impl Report {
     /// `levels` has the same number of complete rounds for each level.
-    pub fn new(args: &Args, cluster: &Cluster, levels: Vec<Series>) -> Self {
+    pub fn new(args: &Args, cluster: &Cluster, levels: Vec<Series>, timings: &Timings) -> Self {
         // Sets may differ. The page must not promise more than the weakest one keeps.
         let layout = cluster.sets.iter().map(|set| set.layout).min();
         let layout = layout.unwrap_or(Layout::Single);
@@ -43,10 +55,34 @@ impl Report {
             levels.first().map_or(0, |series| series.rounds.len()),
         );
         let options = &args.compare;
-        let figures = figures(&levels, &options.rates, options.p99_ms);
+        let figures = match options.rates_only {
+            true => latencies(&levels, &options.rates),
+            false => figures(&levels, &options.rates, options.p99_ms),
+        };
+        let floor = timings.of_replicas(cluster);
+        let mut conclusion = conclusion::costs(&options.levels, &figures);
+        if options.rates_only {
+            conclusion.push(
+                "The highest rate was not measured (--rates-only)."
+                    .to_owned()
+                    .into(),
+            );
+        }
+        let differs = |set: &Set| (set.layout, set.is_sync_flush) != (layout, is_sync_flush);
+        if cluster.sets.iter().any(differs) {
+            let text = "The sets differ. The rest describes their weakest layout and flush mode.";
+            conclusion.push(text.to_owned().into());
+        }
+        conclusion.push(conclusion::floor(&floor, layout, is_sync_flush).into());
+        conclusion.push(conclusion::savings(layout, is_sync_flush).into());
         let survival = |series: &Series| series.level.survival(layout, is_sync_flush);
         Self {
             conditions,
+            date: Utc::now().to_rfc3339_opts(SecondsFormat::Secs, true),
+            version: env!("CARGO_PKG_VERSION"),
+            command: command(),
+            floor,
+            conclusion,
             notes: notes(args, &levels, &figures),
             figures,
             survival: levels.iter().map(survival).collect(),
@@ -54,7 +90,7 @@ impl Report {
         }
     }
 
-    fn tables(&self) -> [Table; 3] {
+    fn tables(&self) -> [Table; 4] {
         let names = Vec::from_iter(self.levels.iter().map(|series| series.level.name()));
         let steps = names
             .windows(2)
@@ -77,11 +113,12 @@ impl Report {
                 }),
             },
             Table {
-                heading: "The cost of each step, as a ratio",
+                heading: "The cost of each step, as a ratio of paired rounds",
                 rows: of_figures(steps.collect(), |f| {
                     f.ratios.iter().copied().map(ratio_text).collect()
                 }),
             },
+            floor::table(&self.floor),
         ]
     }
 
@@ -91,12 +128,23 @@ impl Report {
         if !self.notes.is_empty() {
             text += &format!("\n{}\n", self.notes.join("\n"));
         }
+        text += &format!("\n{CONCLUSION}\n");
+        for paragraph in &self.conclusion {
+            text += &format!("  {}\n", paragraph.text);
+            text.extend(paragraph.items.iter().map(|item| format!("    {item}\n")));
+        }
         text
     }
 
     pub fn html(&self) -> String {
         let mut html = page::begin("RaftMQ: what do sync and async replication cost?");
-        html += &each("p", &[&self.conditions]);
+        let origin = format!(
+            "Measured with mqbench {}, until {}:",
+            self.version, self.date
+        );
+        html += &each("p", &[&self.conditions, &origin]);
+        html += &format!("<p>{}</p>", each("code", &[&self.command]));
+        html += &each("p", &[NAMES]);
         html.extend(self.tables().iter().map(Table::html));
         html += &each("p", &self.notes);
         for (name, latency) in LATENCIES {
@@ -106,8 +154,29 @@ impl Report {
                 html += &format!("<h2>Throughput against {name}</h2>\n{svg}");
             }
         }
+        html += &each("h2", &[CONCLUSION]);
+        for paragraph in &self.conclusion {
+            html += &each("p", &[&paragraph.text]);
+            if !paragraph.items.is_empty() {
+                html += &format!("<ul>{}</ul>\n", each("li", &paragraph.items));
+            }
+        }
         html + "</body></html>\n"
     }
+}
+
+/// This program's arguments, quoted for a shell. They contain no secret, because credentials come from the profile.
+fn command() -> String {
+    let is_plain = |c: char| c.is_alphanumeric() || "-_.,:=/".contains(c);
+    let mut command = "mqbench".to_owned();
+    for word in std::env::args_os().skip(1) {
+        let word = word.to_string_lossy();
+        command += &match !word.is_empty() && word.chars().all(is_plain) {
+            true => format!(" {word}"),
+            false => format!(" '{}'", word.replace('\'', "'\\''")),
+        };
+    }
+    command
 }
 
 fn curve(series: &Series, latency: Value) -> Curve {

@@ -46,7 +46,8 @@ impl Report {
             let series = Vec::from_iter(cases.iter().map(series));
             let mut figures = latencies(&series, &options.rates);
             for load in options.in_flight.iter().copied().map(Load::InFlight) {
-                let rate = |series: &Series<Case>| series.at(load, |s| s.messages_per_second);
+                let rate =
+                    |series: &Series<Case>| series.rounds_at(load, |s| s.messages_per_second);
                 figures.push(Figure::new(format!("sends/s, {load}"), &series, rate));
             }
             Part {
