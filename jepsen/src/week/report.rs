@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::checker::{Messages, NOT_COVERED};
 use super::history::{Entry, Event};
-use super::plan::Plan;
 use super::plan::setup::{Feature, Layout};
+use super::plan::{Plan, Step};
 use super::proof::{self, Operation};
 use crate::checker::verdict::Valid;
 use crate::ops::{NEVER, OpOutcome, OpSpan};
@@ -163,6 +163,11 @@ fn report(plan: &Plan, run: RunFacts, history: &[Entry], results: &Value) -> Rep
             .flatten()
             .and_then(|file| file.note()),
     );
+    if plan.count(&[Step::IgnoreStatements]) > 0 {
+        notes.push(
+            "This is a control: the checker ignores that a recovery may lose messages.".to_owned(),
+        );
+    }
     Report {
         title: format!("The operator's week, seed {}", plan.seed),
         valid,

@@ -135,6 +135,9 @@ fn promise(settings: &Settings) -> String {
         }
     };
     let consumed = match settings.committed_may_be_lost() {
+        true if !settings.acked_may_be_lost() => {
+            "A consumed message may be lost with the master if its send was not acknowledged."
+        }
         true => "Even consumed messages may be lost under these faults.",
         false => "No consumed message is lost.",
     };

@@ -160,18 +160,16 @@ impl<'a> Prover<'a> {
         })
     }
 
-    /// The first fault after the first operation and before the last one: the likely cause.
+    /// The first fault between the first operation and the last one: the likely cause.
     fn fault_among(&self, steps: &[Step]) -> Option<Step> {
-        let during = steps.first()?.0..steps.last()?.0;
+        let (first, last) = (steps.first()?.0, steps.last()?.0);
         let faults = &self.ops.faults;
-        let is_start = |name: &str| {
-            faults
-                .iter()
-                .any(|other| other.f.strip_prefix("heal-") == Some(name))
-        };
-        let fault = faults
-            .iter()
-            .find(|fault| during.contains(&fault.time) && is_start(&fault.f))?;
+        let (_, fault) = faults.iter().enumerate().find(|(index, fault)| {
+            let mut later = faults[*index..].iter();
+            let healed =
+                later.find(|other| other.f.strip_prefix("heal-") == Some(fault.f.as_str()));
+            fault.time < last && healed.is_some_and(|healed| first < healed.time)
+        })?;
         Some((
             fault.time,
             format!("the fault {} begins", fault_label(fault)),

@@ -16,8 +16,8 @@ use crate::week::plan::everyday::{FIFO, ORDERED, UNUSED, USED_TOPICS};
 /// A difference may last for one `registerNameServerPeriod` of these runs, and a little longer.
 const LIMIT: Duration = Duration::from_secs(15);
 const READ_WRITE: i32 = 6;
-/// The brokers create this user from `innerClientAuthenticationCredentials`.
-const INNER_USER: &str = "inner";
+/// The brokers create one of them from `innerClientAuthenticationCredentials`. The second is that of `mqadmin initSecurity`.
+const INNER_USERS: [&str; 2] = ["inner", "raftmq-broker"];
 
 /// It keeps the first difference of each anomaly.
 #[derive(Default)]
@@ -159,7 +159,7 @@ impl Operator<'_, Everyday> {
         let found = users
             .iter()
             .filter_map(|one| one.username.as_deref().zip(one.user_status.as_deref()));
-        let found = BTreeMap::from_iter(found.filter(|(name, _)| *name != INNER_USER));
+        let found = BTreeMap::from_iter(found.filter(|(name, _)| !INNER_USERS.contains(name)));
         let expected = inventory
             .users
             .iter()
