@@ -22,6 +22,8 @@ use super::topics::{PAUSE, Routes};
 pub trait RequestSource: Send + 'static {
     /// Whether the requests are pulls.
     const PULLS: bool;
+    /// Whether [`Self::fill`] signs the requests. Otherwise the connection does.
+    const SIGNS: bool = false;
 
     /// Handles an answer that came at `now`.
     fn answer(&mut self, answer: &Answer<'_>, now: u64, stats: &mut Stats);
@@ -89,7 +91,8 @@ impl Connection {
         self.shared.connected.fetch_add(1, Ordering::Relaxed);
         talk.connected(true, &mut self.shared.stats.lock());
         let reader = Reader::new(T::PULLS);
-        let mut link = FramedSocket::new(stream, self.tail.clone(), self.access.credentials());
+        let user = self.access.credentials().filter(|_| !T::SIGNS);
+        let mut link = FramedSocket::new(stream, self.tail.clone(), user);
         let sweep = (self.patience / 8).clamp(PAUSE, Duration::from_millis(500));
         let mut tick = pin!(sleep(sweep));
         let mut soon = false;

@@ -95,6 +95,7 @@ pub fn start(
         keys: args.keys,
         no_wait: args.no_wait,
         run_id: shared.run_id,
+        user: args.access.user.clone(),
     };
     let sets = requests(args, plan, &shape)?;
     let count = args.connections as usize * sets.len();

@@ -69,6 +69,8 @@ pub struct Sender {
     /// Requests so far. It starts with another value in each connection, so that they begin with different queues.
     turn: usize,
     number: u64,
+    /// Room for the text that a signature covers.
+    signed_text: Vec<u8>,
 }
 
 impl Sender {
@@ -90,6 +92,7 @@ impl Sender {
             turn: lane * (requests.templates.len() + 1),
             number: (lane as u64) << COUNT_BITS,
             requests,
+            signed_text: Vec::new(),
         }
     }
 
@@ -112,6 +115,7 @@ impl Sender {
         self.turn = self.turn.wrapping_add(1);
         requests.templates[topic * tags + round % tags].write(
             out,
+            &mut self.signed_text,
             &Values {
                 opaque,
                 queue: queue as u32,
@@ -139,6 +143,7 @@ impl Sender {
 
 impl RequestSource for Sender {
     const PULLS: bool = false;
+    const SIGNS: bool = true;
 
     fn answer(&mut self, answer: &Answer<'_>, now: u64, stats: &mut Stats) {
         let Some(began) = self.slots.finish(answer.opaque) else {

@@ -166,7 +166,7 @@ impl RequestBuffer {
         self.written == self.heads.len() && self.ends.is_empty()
     }
 
-    /// Signs all requests and moves them to `signed`. A signature covers decoded values, so a template cannot be patched.
+    /// Signs all requests and moves them to `signed`.
     fn sign_into(&mut self, signed: &mut Self, user: &Credentials) -> io::Result<()> {
         let mut frames = Vec::new();
         while !self.is_empty() {

@@ -1,12 +1,19 @@
 //! Send requests that are encoded once. Values that differ have a fixed place and length and are overwritten.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use memchr::memmem;
 use raftmq_remoting::frame::encode_head;
 use raftmq_remoting::header::SendMessageRequestHeader;
+use raftmq_remoting::header::extra::SIGNATURE;
 use raftmq_remoting::message::batch::{BatchItem, encode as encode_batch};
 use raftmq_remoting::message::{properties, unique_id};
 use raftmq_remoting::names::AUTO_CREATE_TOPIC;
+use raftmq_remoting::signature::{Credentials, Key};
 use raftmq_remoting::{ByteStr, RemotingCommand, SerializeType, request_code};
 use raftmq_testbed::TestbedError;
 
@@ -25,6 +32,12 @@ const HEADER: usize = 8;
 /// Position of the opaque number in a binary header.
 const BINARY_OPAQUE: usize = HEADER + 5;
 
+/// The names of `queueId` and `bornTimestamp` in the short form of the header.
+const QUEUE_FIELD: &str = "e";
+const BORN_FIELD: &str = "g";
+/// Length of a signature in Base64.
+const SIGNATURE_LENGTH: usize = 28;
+
 /// What all messages of a run have in common.
 pub struct Shape {
     pub body: Bytes,
@@ -35,6 +48,8 @@ pub struct Shape {
     pub keys: bool,
     pub no_wait: bool,
     pub run_id: u64,
+    /// The name and the password that sign the requests.
+    pub user: Option<(String, String)>,
 }
 
 impl Shape {
@@ -61,11 +76,25 @@ pub struct Values<'a> {
 
 /// A request to the queues of one topic.
 pub struct Template {
-    head: Vec<u8>,
+    head: Image,
     binary: bool,
     opaque: usize,
-    queue: usize,
-    queue_digits: usize,
+    signing: Option<Signing>,
+}
+
+/// A signature covers the values of the fields without their escapes, so that text has its own image.
+struct Signing {
+    key: Key,
+    text: Image,
+    tail: Bytes,
+    /// The place of the signature in the head.
+    signature: usize,
+}
+
+/// The header and the body before its tail, with the places of the values that differ.
+struct Image {
+    bytes: Vec<u8>,
+    queue: Range<usize>,
     born: usize,
     messages: Vec<Message>,
     run_id: u64,
@@ -140,77 +169,77 @@ impl Template {
             command.mark_oneway();
         }
         header.encode_v2(&mut command.ext);
+        if let Some((name, password)) = &shape.user {
+            Credentials::new(name, password).sign(&mut command);
+        }
         let mut head = Vec::new();
         encode_head(&command, &mut head).map_err(|e| too_long(&e))?;
-        let body_at = head.len();
-        head.extend_from_slice(&body[..body.len() - shape.tail().len()]);
 
         let binary = shape.serialize == SerializeType::RocketMq;
         let not_found = || too_long(&"a field is missing");
         let behind = |needle: &[u8]| {
-            let at = memmem::find(&head[..body_at], needle).ok_or_else(not_found)?;
+            let at = memmem::find(&head, needle).ok_or_else(not_found)?;
             Ok::<_, TestbedError>(at + needle.len())
         };
-        let field = |letter: u8, digits: usize| match binary {
-            true => behind(&[0, 1, letter, 0, 0, 0, digits as u8]),
-            false => behind(&[b'"', letter, b'"', b':', b'"']),
+        let field = |name: &str, length: usize| match binary {
+            true => {
+                let (name_length, length) = (name.len() as u16, length as u32);
+                let parts = [
+                    &name_length.to_be_bytes(),
+                    name.as_bytes(),
+                    &length.to_be_bytes(),
+                ];
+                behind(&parts.concat())
+            }
+            false => behind(format!("\"{name}\":\"").as_bytes()),
         };
-        // The header's own UNIQ_KEY belongs to the first message. Those of the messages in a batch follow.
-        let stamped = shape.body.len() >= STAMP;
-        let ends = |from: usize, text: &str| {
-            memmem::find_iter(&head[from..], text.as_bytes())
-                .map(move |at| from + at + text.len() - NUMBER_DIGITS)
-                .collect::<Vec<_>>()
+        let image = |header: Vec<u8>, queue: usize, born: usize| {
+            let body_at = header.len();
+            let bytes = [&header, &body[..body.len() - shape.tail().len()]].concat();
+            Image {
+                messages: Message::find_all(shape, &bytes, body_at, [&unique, &key]),
+                bytes,
+                queue: queue..queue + queue_digits,
+                born,
+                run_id: shape.run_id,
+            }
         };
-        let mut messages = vec![Message {
-            number: 0,
-            numbers: [ends(0, &unique), ends(0, &key)]
-                .concat()
-                .into_iter()
-                .filter(|at| *at < body_at)
-                .collect(),
-            stamp: (stamped && shape.batch == 1).then_some(body_at),
-        }];
-        if shape.batch > 1 {
-            let each = body.len() / shape.batch as usize;
-            messages.extend((0..u64::from(shape.batch)).map(|number| {
-                let start = body_at + number as usize * each;
-                let own = |at: &usize| (start..start + each).contains(at);
-                Message {
-                    number,
-                    numbers: [ends(start, &unique), ends(start, &key)]
-                        .concat()
-                        .into_iter()
-                        .filter(own)
-                        .collect(),
-                    stamp: stamped.then_some(start + BATCH_BODY),
-                }
-            }));
-        }
+        let signing = match &shape.user {
+            None => None,
+            Some((_, password)) => {
+                let mut fields = BTreeMap::from_iter(command.ext.iter());
+                fields.remove(SIGNATURE);
+                let place = |name| fields.range(..name).map(|(_, value)| value.len()).sum();
+                let values = String::from_iter(fields.values().copied()).into_bytes();
+                Some(Signing {
+                    key: Key::new(password),
+                    text: image(values, place(QUEUE_FIELD), place(BORN_FIELD)),
+                    tail: shape.tail(),
+                    signature: field(SIGNATURE, SIGNATURE_LENGTH)?,
+                })
+            }
+        };
+        let queue = field(QUEUE_FIELD, queue_digits)?;
         Ok(Self {
             opaque: if binary {
                 BINARY_OPAQUE
             } else {
                 behind(b"\"opaque\":")?
             },
-            queue: field(b'e', queue_digits)?,
-            queue_digits,
-            born: field(b'g', MILLIS_DIGITS)?,
+            head: image(head.clone(), queue, field(BORN_FIELD, MILLIS_DIGITS)?),
             binary,
-            messages,
-            run_id: shape.run_id,
-            head: head.to_vec(),
+            signing,
         })
     }
 
     /// Length of the request, bytes.
     pub fn len(&self) -> usize {
-        self.head.len()
+        self.head.bytes.len()
     }
 
-    /// Adds the request to the bytes to write.
-    pub fn write(&self, out: &mut RequestBuffer, values: &Values<'_>) {
-        let head = out.push(&self.head);
+    /// Adds the request to the bytes to write. `text` is only a buffer.
+    pub fn write(&self, out: &mut RequestBuffer, text: &mut Vec<u8>, values: &Values<'_>) {
+        let head = out.push(&self.head.bytes);
         match self.binary {
             true => {
                 head[self.opaque..self.opaque + 4].copy_from_slice(&values.opaque.to_be_bytes())
@@ -220,20 +249,67 @@ impl Template {
                 values.opaque as u64,
             ),
         }
-        let queue = &mut head[self.queue..self.queue + self.queue_digits];
-        decimal(queue, values.queue.into());
-        head[self.born..self.born + MILLIS_DIGITS].copy_from_slice(values.born_ms);
+        self.head.fill(head, values);
+        if let Some(signing) = &self.signing {
+            text.clear();
+            text.extend_from_slice(&signing.text.bytes);
+            text.extend_from_slice(&signing.tail);
+            signing.text.fill(text, values);
+            let place = &mut head[signing.signature..][..SIGNATURE_LENGTH];
+            // The place has the length of every signature, so this cannot fail.
+            let _ = STANDARD.encode_slice(signing.key.sign(text), place);
+        }
+    }
+}
+
+impl Image {
+    /// Writes the values into a copy of the image.
+    fn fill(&self, copy: &mut [u8], values: &Values<'_>) {
+        decimal(&mut copy[self.queue.clone()], values.queue.into());
+        copy[self.born..self.born + MILLIS_DIGITS].copy_from_slice(values.born_ms);
         for message in &self.messages {
             for at in &message.numbers {
                 hexadecimal(
-                    &mut head[*at..*at + NUMBER_DIGITS],
+                    &mut copy[*at..*at + NUMBER_DIGITS],
                     values.number + message.number,
                 );
             }
             if let Some(at) = message.stamp {
-                due_time::write(&mut head[at..at + STAMP], self.run_id, values.due_us);
+                due_time::write(&mut copy[at..at + STAMP], self.run_id, values.due_us);
             }
         }
+    }
+}
+
+impl Message {
+    /// `ids` are the texts that end with a message's number.
+    fn find_all(shape: &Shape, bytes: &[u8], body_at: usize, ids: [&str; 2]) -> Vec<Self> {
+        let numbers = |part: Range<usize>| {
+            let ends = |id: &str| {
+                let found = memmem::find_iter(&bytes[part.clone()], id.as_bytes());
+                Vec::from_iter(found.map(|at| part.start + at + id.len() - NUMBER_DIGITS))
+            };
+            ids.map(ends).concat()
+        };
+        // The header's own UNIQ_KEY belongs to the first message. Those of the messages in a batch follow.
+        let stamped = shape.body.len() >= STAMP;
+        let mut messages = vec![Self {
+            number: 0,
+            numbers: numbers(0..body_at),
+            stamp: (stamped && shape.batch == 1).then_some(body_at),
+        }];
+        if shape.batch > 1 {
+            let each = (bytes.len() - body_at) / shape.batch as usize;
+            messages.extend((0..u64::from(shape.batch)).map(|number| {
+                let start = body_at + number as usize * each;
+                Self {
+                    number,
+                    numbers: numbers(start..start + each),
+                    stamp: stamped.then_some(start + BATCH_BODY),
+                }
+            }));
+        }
+        messages
     }
 }
 
@@ -269,6 +345,7 @@ mod tests {
         let mut out = RequestBuffer::new(Default::default());
         template.write(
             &mut out,
+            &mut Vec::new(),
             &Values {
                 opaque: 2_000_000_123,
                 queue,
@@ -295,6 +372,7 @@ mod tests {
             oneway: batch == 1,
             keys: true,
             run_id: 5,
+            user: None,
         }
     }
 
@@ -327,6 +405,21 @@ mod tests {
                     assert_eq!(body.len(), size);
                     assert_eq!(due_time::read(&body, 5), (size >= STAMP).then_some(77));
                 }
+            }
+        }
+    }
+
+    #[test]
+    fn the_signature_covers_the_values_of_each_request() {
+        for serialize in [SerializeType::Json, SerializeType::RocketMq] {
+            for (size, batch) in [(1, 1), (100, 1), (50, 5)] {
+                let shape = Shape {
+                    user: Some(("alice".to_owned(), "secret".to_owned())),
+                    ..shape(serialize, size, batch)
+                };
+                let command = request(&shape, 0xABCD, 100, 42);
+                assert_eq!(command.ext.get(QUEUE_FIELD), Some("42"));
+                assert!(Key::new("secret").has_signed(&command), "{size}, {batch}");
             }
         }
     }
