@@ -20,7 +20,7 @@ export VERSION SOURCE_DATE_EPOCH BIN
 umask 022
 
 [ -x "$BIN/mqbroker" ] || fail "there are no programs in $BIN: make build"
-[ ! -e "$BIN/mqbench" ] || PROGRAMS+=(mqbench)
+for name in mqbench mqverify; do [ ! -e "$BIN/$name" ] || PROGRAMS+=("$name"); done
 
 # An empty folder that is gone when the script ends.
 scratch=$(mktemp -d "${TMPDIR:-/tmp}/raftmq-package.XXXXXX")

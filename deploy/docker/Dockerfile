@@ -15,7 +15,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,targe
  && scripts/build-shipped \
  && mkdir /out \
  && cp target/shipped/mqbroker target/shipped/mqnamesrv target/shipped/mqadmin \
-    target/shipped/mqstore target/shipped/mqbench /out/ \
+    target/shipped/mqstore target/shipped/mqbench target/shipped/mqverify /out/ \
  && strip --strip-debug /out/* \
  && cp /etc/ssl/certs/ca-certificates.crt /out/
 

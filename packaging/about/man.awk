@@ -20,7 +20,7 @@ $1 == "" && !options++ { print ".SH OPTIONS" }
 { entry($3, $4) }
 END {
   print ".SH SEE ALSO"
-  count = split("mqadmin mqbench mqbroker mqcontroller mqnamesrv mqproxy mqrestart mqshutdown mqstore", all, " ")
+  count = split("mqadmin mqbench mqbroker mqcontroller mqnamesrv mqproxy mqrestart mqshutdown mqstore mqverify", all, " ")
   for (i = 1; i <= count; i++) if (all[i] != name) printf "%s.BR %s (1)", (others++ ? ",\n" : ""), all[i]
   print ""
 }
