@@ -79,7 +79,7 @@ pub struct ExternalRun {
     pub settle_ms: u64,
     /// After the clients have stopped, the set may fail requests for this long, ms.
     pub wait_ms: u64,
-    /// The most that a broker's clock may differ from the client's, ms.
+    /// The most that the replicas' clocks may differ, ms.
     pub clock_error_ms: u64,
     /// RocketMQ delivers a timer up to this much early, ms.
     pub timer_precision_ms: u64,

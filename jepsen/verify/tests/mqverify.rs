@@ -182,7 +182,7 @@ async fn a_healthy_cluster_is_valid_in_every_workload_and_left_as_it_was() {
 #[tokio::test]
 async fn a_loss_is_a_violation_whose_topics_stay_until_they_are_cleaned_up() {
     let cluster = Cluster::start().await;
-    let running = cluster.spawn("--seconds 300 -y");
+    let running = cluster.spawn("--seconds 300 --wait 30 -y");
     let topic = cluster.sending().await;
     cluster.admin.delete_topic(CLUSTER, &topic).await.unwrap();
     press_ctrl_c(&running);

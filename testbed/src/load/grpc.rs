@@ -68,6 +68,12 @@ pub fn resource(name: &str) -> Resource {
     }
 }
 
+fn endpoint(addr: &str) -> Result<Endpoint, TestbedError> {
+    let endpoint = Endpoint::from_shared(format!("http://{addr}"));
+    let endpoint = endpoint.map_err(|error| TestbedError::Failed(format!("{addr}: {error}")))?;
+    Ok(endpoint.connect_timeout(CONNECT))
+}
+
 fn queue(topic: &str, id: i32) -> Option<MessageQueue> {
     Some(MessageQueue {
         topic: Some(resource(topic)),
@@ -111,12 +117,31 @@ impl GrpcClient {
         timeout: Duration,
         access: &ClientAccess,
     ) -> Result<Self, TestbedError> {
-        let usage = |what: &dyn std::fmt::Display| TestbedError::Failed(format!("{addr}: {what}"));
-        let endpoint = Endpoint::from_shared(format!("http://{addr}")).map_err(|e| usage(&e))?;
-        let endpoint = endpoint
-            .connect_timeout(CONNECT)
+        let endpoint = endpoint(addr)?
             .http2_keep_alive_interval(PING)
             .keep_alive_timeout(PING);
+        Self::connect(&endpoint, id, timeout, access)
+    }
+
+    /// As [`Self::with_access`], for RocketMQ's proxy, which closes a connection with frequent pings.
+    ///
+    /// # Errors
+    /// As [`Self::with_access`].
+    pub fn without_pings(
+        addr: &str,
+        id: &str,
+        timeout: Duration,
+        access: &ClientAccess,
+    ) -> Result<Self, TestbedError> {
+        Self::connect(&endpoint(addr)?, id, timeout, access)
+    }
+
+    fn connect(
+        endpoint: &Endpoint,
+        id: &str,
+        timeout: Duration,
+        access: &ClientAccess,
+    ) -> Result<Self, TestbedError> {
         let channel = match access.tls.clone() {
             Some(tls) => endpoint.connect_with_connector_lazy(TlsConnector(tls)),
             None => endpoint.connect_lazy(),

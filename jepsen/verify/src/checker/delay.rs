@@ -28,7 +28,9 @@ pub fn check(ops: &Ops, log: &FinalLog, settings: &Settings) -> Verdict {
     let is_complete = log.is_complete(&ops.queues());
     let external = settings.external.as_ref();
     let precision_ms = external.map_or(0, |run| run.timer_precision_ms);
-    let skew_ms = SKEW_MS + precision_ms + external.map_or(0, |run| run.clock_error_ms);
+    // The due time of a timer is one of the set's clock, which may differ from a client's on another machine.
+    let has_own_clock = external.is_none() || settings.workload != "timer";
+    let skew_ms = SKEW_MS + external.map_or(0, |run| run.clock_error_ms);
     let (mut delivered, mut latest_ms, mut late) = (0_u64, 0_u64, Vec::new());
     for send in ops.sends.iter().filter(|s| s.delay_ms > 0) {
         let Some((arrived, at_last)) = arrived.get(&send.value) else {
@@ -42,7 +44,7 @@ pub fn check(ops: &Ops, log: &FinalLog, settings: &Settings) -> Verdict {
         };
         delivered += 1;
         let waited = arrived.saturating_sub(send.span.invoked) / 1_000_000;
-        if waited + skew_ms < u64::from(send.delay_ms) {
+        if has_own_clock && waited + skew_ms < u64::from(send.delay_ms) {
             found.add(
                 "early",
                 || json!({"v": send.value, "delay-ms": send.delay_ms, "waited-ms": waited}),

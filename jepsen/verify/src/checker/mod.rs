@@ -60,6 +60,12 @@ pub fn prepare(ops: &mut Ops, settings: &Settings) {
             poll.last &= Some(poll.process) == process;
         }
     }
+    if settings.may_repeat() {
+        // RocketMQ 4 returns 0 for a queue without an offset.
+        for op in ops.registers.iter_mut().filter(|op| op.value == 0) {
+            op.value = -1;
+        }
+    }
     // In other runs a jump is a fault, and shows as a gap.
     if settings.slaves > 0 || settings.committed_may_be_lost() || settings.external.is_some() {
         offset_jumps::close(ops);

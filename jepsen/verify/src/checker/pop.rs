@@ -104,6 +104,8 @@ struct Known {
 pub fn check(ops: &Ops, log: &FinalLog, settings: &Settings) -> Verdict {
     let mut found = Anomalies::default();
     let invisible = u64::from(settings.invisible_ms()) * 1_000_000;
+    let external = settings.external.as_ref();
+    let skew = SKEW + external.map_or(0, |run| run.clock_error_ms) * 1_000_000;
     let late_after = match settings.door {
         ClientProtocol::Remoting => LATE,
         ClientProtocol::Grpc => LATE + LONGEST_POLL,
@@ -139,7 +141,7 @@ pub fn check(ops: &Ops, log: &FinalLog, settings: &Settings) -> Verdict {
                 continue;
             };
             again += 1;
-            if pop.span.completed + SKEW < before.invoked + invisible {
+            if pop.span.completed + skew < before.invoked + invisible {
                 let is_lost = |one| lost.has(one, pop.span.completed);
                 // The answer of a paused leader may arrive after that of its successor.
                 let is_overtaken = pop.span.invoked < before.completed && is_lost(pop.span);
@@ -164,15 +166,14 @@ pub fn check(ops: &Ops, log: &FinalLog, settings: &Settings) -> Verdict {
     }
     let mut allowed = Vec::new();
     if settings.acked_may_be_lost() {
-        allowed.extend([
-            "never-came",
-            "never-came-back",
-            "came-back-after-its-end",
-            "overtook",
-        ]);
+        allowed.push("came-back-after-its-end");
+        // In an external run these concern stored messages. Only a slave whose offsets are ahead of its log may skip such.
+        if settings.external.is_none() || settings.committed_may_be_lost() {
+            allowed.extend(["never-came", "never-came-back", "overtook"]);
+        }
     }
     let may_forget_pops = settings.committed_may_be_lost() || settings.pop_before_commit;
-    if settings.external.is_some() && may_forget_pops {
+    if settings.may_repeat() || settings.external.is_some() && may_forget_pops {
         allowed.extend(["came-back-after-its-end", "with-two-consumers"]);
     }
     if settings.clocks_lie() {
@@ -227,7 +228,8 @@ fn in_order(
     for (q, queue) in &log.queues {
         let values = queue.log.values.iter().enumerate();
         let values = values.filter(|(_, value)| **value != NOTHING);
-        places.extend(values.map(|(at, value)| (*value, (*q, at))));
+        // Of a repeated message the first copy counts.
+        places.extend(values.rev().map(|(at, value)| (*value, (*q, at))));
     }
     // For each queue the index up to which all messages are acknowledged.
     let mut fronts: HashMap<u32, usize> = HashMap::new();

@@ -77,7 +77,7 @@ pub struct Args {
     #[arg(long)]
     pub seed: Option<u64>,
 
-    /// Waits this many seconds for a set that fails its requests at the end. Then the run is undecided.
+    /// Waits this many seconds at the end for a set that fails its requests, and as long, but at least 30, for a missing message.
     #[arg(long, default_value_t = 120)]
     pub wait: u16,
 

@@ -5,6 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
+use raftmq_client::admin::{BrokerSet, changes};
 use raftmq_client::{Admin, ClientError};
 use tokio::time::sleep;
 
@@ -33,42 +34,64 @@ impl RunId {
         rest.is_some_and(|rest| rest.starts_with('-'))
     }
 
-    /// Deletes the run's topics and groups.
+    /// Deletes the run's topics and groups in all sets of the cluster that have a master.
     ///
     /// # Errors
-    /// Some may remain.
-    pub async fn clean_up(&self, admin: &Admin, cluster: &str) -> Result<(), ClientError> {
+    /// Some may remain, also because one of the `used` sets has no master.
+    pub async fn clean_up(
+        &self,
+        admin: &Admin,
+        cluster: &str,
+        used: &[&str],
+    ) -> Result<(), ClientError> {
         let began = Instant::now();
         loop {
-            match self.delete_all(admin, cluster).await {
+            match self.delete_all(admin, cluster, used).await {
                 Err(_) if began.elapsed() < RETRY_LIMIT => sleep(RETRY_PAUSE).await,
                 deleted => return deleted,
             }
         }
     }
 
-    async fn delete_all(&self, admin: &Admin, cluster: &str) -> Result<(), ClientError> {
-        let brokers = admin.brokers(cluster).await?;
+    async fn delete_all(
+        &self,
+        admin: &Admin,
+        cluster: &str,
+        used: &[&str],
+    ) -> Result<(), ClientError> {
+        let masters = admin.masters(cluster).await?;
         let mut topics = BTreeSet::from_iter(admin.topic_list().await?);
-        for set in brokers.chunk_by(|a, b| a.0 == b.0) {
-            let Some((.., master)) = set.iter().find(|(_, id, _)| *id == 0) else {
-                let why = format!("{} has no master", set[0].0);
-                return Err(ClientError::NotSent { why });
-            };
-            for group in admin
-                .groups_at(master)
-                .await?
-                .keys()
-                .filter(|group| self.owns(group))
-            {
+        let mut sets = Vec::new();
+        for (name, master) in &masters {
+            topics.extend(admin.topics_at(master).await?.into_keys());
+            let (name, addrs) = (name.clone(), vec![master.clone()]);
+            sets.push(BrokerSet { name, addrs });
+        }
+        // While a topic exists, RocketMQ creates the group of a popped message again.
+        for topic in topics.iter().filter(|topic| self.owns(topic)) {
+            let outcome = changes::delete_topic(admin, cluster, &sets, topic, false).await;
+            // A name server that is down has forgotten its routes.
+            let refused = outcome.name_servers.into_iter();
+            let refused = refused.filter(|(_, error)| error.code().is_some());
+            if let Some((_, error)) = outcome.sets.failed.into_iter().chain(refused).next() {
+                return Err(error);
+            }
+        }
+        for (_, master) in &masters {
+            let groups = admin.groups_at(master).await?;
+            for group in groups.keys().filter(|group| self.owns(group)) {
                 admin.delete_group_at(master, group, true).await?;
             }
-            topics.extend(admin.topics_at(master).await?.into_keys());
         }
-        for topic in topics.iter().filter(|topic| self.owns(topic)) {
-            admin.delete_topic(cluster, topic).await?;
+        match used
+            .iter()
+            .find(|set| masters.iter().all(|(name, _)| name != *set))
+        {
+            Some(set) => Err(ClientError::NotSent {
+                why: format!("{set} has no master"),
+            }),
+            None => Ok(()),
         }
-        Ok(())
     }
 }
 

@@ -37,6 +37,8 @@ pub struct BrokerSet {
 pub struct Cluster {
     pub name: String,
     pub sets: Vec<BrokerSet>,
+    /// The number of brokers in each set, also in those that are not checked. A fault of a machine hits them all.
+    pub sizes: BTreeMap<String, usize>,
 }
 
 /// The cluster of `--cluster`, or the only one.
@@ -67,6 +69,10 @@ impl Cluster {
         let name = cluster_name(admin, args).await?;
         let mut known = admin.cluster_info().await?.broker_addr_table;
         known.retain(|_, set| set.cluster == name);
+        let sizes = known
+            .iter()
+            .map(|(name, set)| (name.clone(), set.broker_addrs.len()));
+        let mut sizes = BTreeMap::from_iter(sizes);
         if let Some(set) = args.sets.iter().find(|set| !known.contains_key(*set)) {
             return Err(failed(format!("{name} has no set {set}")));
         }
@@ -92,9 +98,16 @@ impl Cluster {
                 (None, Some(_)) => grpc_failure(&set.addrs[0], access).await,
                 (None, None) => Some("--grpc names no proxy".to_owned()),
             };
+            if set.raft.is_none() && set.is_enabled("enableDLegerCommitLog") {
+                let peers = set.setting("dLegerPeers").unwrap_or_default();
+                sizes.insert(
+                    set.name.clone(),
+                    peers.split(';').filter(|peer| !peer.is_empty()).count(),
+                );
+            }
             sets.push(set);
         }
-        Ok(Self { name, sets })
+        Ok(Self { name, sets, sizes })
     }
 
     /// Describes the sets, and names them only if they differ.

@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use futures_util::FutureExt;
-use raftmq_client::{Admin, ClientConfig};
+use raftmq_client::{Admin, ClientConfig, ClientError};
 use raftmq_remoting::printable;
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::access::ClientAccess;
@@ -108,9 +108,13 @@ async fn with_remedy(admin: &Admin, error: &TestbedError) -> String {
 
 async fn run(args: Args, admin: Arc<Admin>) -> Result<Valid, TestbedError> {
     if let Some(id) = &args.clean_up {
-        id.clean_up(&admin, &cluster::cluster_name(&admin, &args).await?)
-            .await?;
-        say(&format!("No topic or group of {id} is left."));
+        let cluster = cluster::cluster_name(&admin, &args).await?;
+        let brokers = admin.brokers(&cluster).await?;
+        let sets = Vec::from_iter(brokers.iter().map(|(set, ..)| set.as_str()));
+        id.clean_up(&admin, &cluster, &sets).await?;
+        say(&format!(
+            "No registered set has a topic or group of {id} now."
+        ));
         return Ok(Valid::True);
     }
     let file = args.faults.as_deref().map(FaultFile::read).transpose()?;
@@ -288,7 +292,8 @@ impl Check {
                 return Ok(());
             }
             if number < rounds {
-                self.id.clean_up(&self.admin, &self.cluster.name).await?;
+                // The next clean-up also deletes what this one leaves.
+                let _ = self.clean_up().await;
                 std::fs::remove_dir_all(round.dir()).map_err(TestbedError::io(round.dir()))?;
             }
         }
@@ -299,6 +304,13 @@ impl Check {
             );
         }
         Ok(())
+    }
+
+    async fn clean_up(&self) -> Result<(), ClientError> {
+        let sets = Vec::from_iter(self.cluster.sets.iter().map(|set| set.name.as_str()));
+        self.id
+            .clean_up(&self.admin, &self.cluster.name, &sets)
+            .await
     }
 
     /// Deletes the topics unless they are evidence, and writes the report.
@@ -321,7 +333,7 @@ impl Check {
         }
         tally.notes.push(match is_broken {
             true => format!("The topics are kept as evidence. Delete them with `{command}`."),
-            false => match self.id.clean_up(&self.admin, &self.cluster.name).await {
+            false => match self.clean_up().await {
                 Ok(()) => "Its topics and groups are deleted.".to_owned(),
                 Err(error) => format!(
                     "Its topics could not be deleted ({error}). Do that later with `{command}`."

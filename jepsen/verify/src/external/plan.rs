@@ -19,8 +19,8 @@ const MAX_WRITES_OF_ROUND: u32 = 120_000;
 const MAX_REGISTER_RATE: u32 = 10;
 /// The longest delay of a message and the invisible time are 10 s, and RocketMQ needs some seconds more after a restart.
 const SETTLE_MS: u64 = 30_000;
-/// The most that a run waits for the checks of its transactions.
-const MAX_SETTLE_MS: u64 = 600_000;
+/// With slower checks, transactions are left out, because a run could not wait for them.
+const MAX_CHECK_MS: u64 = 600_000;
 /// With clocks further apart, a due time means something else to the broker, and timers are left out.
 const MAX_CLOCK_DIFFERENCE_MS: u64 = 2_000;
 /// Replicas count a delay by their own clocks, which differ a little.
@@ -147,11 +147,6 @@ impl Plan {
                 "Not checked: timers in {name}, because its clock differs from this machine's by up to {difference_ms} ms."
             ));
         }
-        for part in self.parts.iter_mut().filter(|part| is_affected(part)) {
-            if let Some(run) = &mut part.settings.external {
-                run.clock_error_ms += difference_ms;
-            }
-        }
     }
 
     /// The load, for the user who confirms it.
@@ -192,6 +187,9 @@ fn not_offered(
         Workload::Transaction if set.is_enabled("rejectTransactionMessage") => {
             "the broker has rejectTransactionMessage"
         }
+        Workload::Transaction if transaction_check_ms(set) > MAX_CHECK_MS => {
+            "the broker checks them too rarely"
+        }
         Workload::Register if is_rocketmq && protocol == GRPC => {
             return Some(
                 "consumer offsets and reads by offset over gRPC, which RocketMQ's proxy lacks"
@@ -204,6 +202,15 @@ fn not_offered(
         _ => return None,
     };
     Some(format!("{title}, because {why}"))
+}
+
+/// A transaction whose end was lost waits this long for the broker's check.
+fn transaction_check_ms(set: &BrokerSet) -> u64 {
+    let interval = set
+        .milliseconds("transactionCheckInterval")
+        .unwrap_or(60_000);
+    let timeout = set.milliseconds("transactionTimeOut").unwrap_or(6_000);
+    interval.saturating_mul(2).saturating_add(timeout)
 }
 
 fn settings(
@@ -221,18 +228,11 @@ fn settings(
         Workload::Duplicates => (rate * 2 / 3).max(1),
         _ => rate,
     };
-    let settle_ms = match workload {
-        // A transaction whose end was lost waits for the broker's check.
-        Workload::Transaction => {
-            let interval = set
-                .milliseconds("transactionCheckInterval")
-                .unwrap_or(60_000);
-            let timeout = set.milliseconds("transactionTimeOut").unwrap_or(6_000);
-            let check = interval.saturating_mul(2).saturating_add(timeout);
-            check.saturating_add(SETTLE_MS).min(MAX_SETTLE_MS)
-        }
-        _ => SETTLE_MS,
-    };
+    let settle_ms = SETTLE_MS.max(u64::from(args.wait) * 1_000)
+        + match workload {
+            Workload::Transaction => transaction_check_ms(set),
+            _ => 0,
+        };
     Settings {
         workload: workload.name().to_owned(),
         servers: if is_raftmq {
@@ -288,7 +288,7 @@ pub fn promise(set: &BrokerSet, args: &Args) -> String {
     let mut text = match args.promise.unwrap_or(set.promise()) {
         Promise::Sync => "No message that got SEND_OK is lost".to_owned(),
         Promise::Async => {
-            "The last messages that got SEND_OK may be lost when a master fails".to_owned()
+            "Messages that got SEND_OK may be lost, but only when something fails".to_owned()
         }
     };
     if args.promise.is_some_and(|chosen| chosen != set.promise()) {
@@ -330,7 +330,15 @@ mod tests {
                 .chain(flags.split_whitespace()),
         );
         let name = String::new();
-        Plan::new(&Cluster { name, sets }, &args, 1)
+        Plan::new(
+            &Cluster {
+                name,
+                sets,
+                sizes: Default::default(),
+            },
+            &args,
+            1,
+        )
     }
 
     #[test]

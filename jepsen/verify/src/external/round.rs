@@ -26,6 +26,7 @@ use crate::workload::client::ClientContext;
 const HISTORY: &str = "history.jsonl";
 /// The load goes on for this time after the last fault, so that its pause is measured whole.
 const AFTER_FAULT: Duration = Duration::from_secs(3);
+const COPY_TOPICS: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// A part in one round.
@@ -72,6 +73,7 @@ impl Round<'_> {
             all.iter()
                 .map(|one| (one.part.set, one.clients.context().clone())),
         );
+        let earlier_faults = tally.fault_count;
         let load = tokio::select! {
             load = self.load(&mut all, schedule, tally) => load?,
             () = self.pass_masters(&contexts) => unreachable!("it never returns"),
@@ -79,7 +81,15 @@ impl Round<'_> {
         let mut acknowledgements = vec![Vec::new(); check.cluster.sets.len()];
         // Their tasks must not write to the histories any more.
         let ended = Vec::from_iter(all.into_iter().map(|one| (one.part, one.settings, one.dir)));
-        for ((part, settings, dir), (_, context)) in ended.into_iter().zip(&contexts) {
+        for ((part, mut settings, dir), (_, context)) in ended.into_iter().zip(&contexts) {
+            // Even the weakest mode loses nothing while nothing fails.
+            let mut of_set = contexts.iter().filter(|(set, _)| *set == part.set);
+            let has_failed = tally.fault_count > earlier_faults
+                || of_set.any(|(_, context)| context.has_seen_failure());
+            if let Some(run) = &mut settings.external {
+                run.acked_may_be_lost &= has_failed;
+                run.committed_may_be_lost &= has_failed;
+            }
             context
                 .recorder
                 .flush()
@@ -104,7 +114,41 @@ impl Round<'_> {
         for (set, times) in check.cluster.sets.iter().zip(acknowledgements) {
             tally.add_pauses(&set.name, load.clone(), times);
         }
+        if tally.fault_count > earlier_faults && !tally.has_problem() {
+            self.wait_for_replicas(tally).await;
+        }
         Ok(())
+    }
+
+    /// A heal command may succeed although its broker does not start.
+    async fn wait_for_replicas(&self, tally: &mut Tally) {
+        let check = self.check;
+        let deadline = Instant::now() + Duration::from_secs(check.args.wait.into());
+        while let Some(set) = check.routes.degraded_set(&check.cluster).await {
+            if Instant::now() > deadline || *check.signal_count.borrow() > 1 {
+                return tally.set_undecided(format!(
+                    "A replica of {set} has not come back after the last fault"
+                ));
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// RocketMQ's slaves copy their master's topics only from time to time. One that takes over before has no queues to read.
+    async fn wait_for_copies(&self, set: usize, topic: &str) {
+        let (check, deadline) = (self.check, Instant::now() + COPY_TOPICS);
+        for addr in check.routes.addrs(set).iter().skip(1) {
+            let has_topic = async || {
+                check
+                    .admin
+                    .topics_at(addr)
+                    .await
+                    .is_ok_and(|all| all.contains_key(topic))
+            };
+            while Instant::now() < deadline && !has_topic().await {
+                sleep(2 * RETRY_PAUSE).await;
+            }
+        }
     }
 
     /// Creates all topics and groups, and returns each part's settings with their name.
@@ -113,7 +157,7 @@ impl Round<'_> {
         let deadline = Instant::now() + Duration::from_secs(check.args.wait.into());
         // The parts of one set take turns, because a broker registers all its topics after each change.
         let of_set = async |parts: &[Part]| {
-            let mut all = Vec::new();
+            let mut all: Vec<Settings> = Vec::new();
             for part in parts {
                 let protocol = if part.settings.door == ClientProtocol::Grpc {
                     "grpc-"
@@ -140,6 +184,11 @@ impl Round<'_> {
                     sleep(RETRY_PAUSE).await;
                 }
                 all.push(settings);
+            }
+            if let Some((part, settings)) = parts.last().zip(all.last())
+                && check.cluster.sets[part.set].raft.is_none()
+            {
+                self.wait_for_copies(part.set, settings.name()).await;
             }
             Ok(all)
         };
@@ -240,21 +289,20 @@ impl Round<'_> {
         let check = self.check;
         let is_stopped = || stop.load(Ordering::Acquire);
         while !tally.has_failed_fault {
-            // A step that does not fit is the first one of the next round.
-            let step = schedule.clone().draw();
-            let mut healthy_since = None;
+            let step = schedule.draw();
             // A second fault beside the remains of the first could break a promise that covers one.
-            while !is_stopped()
-                && healthy_since.is_none_or(|since: Instant| since.elapsed() < step.interval)
-            {
+            let mut due = None;
+            while !is_stopped() {
+                if check.routes.degraded_set(&check.cluster).await.is_none()
+                    && Instant::now() >= *due.get_or_insert(Instant::now() + step.interval)
+                {
+                    break;
+                }
                 sleep(RETRY_PAUSE / 2).await;
-                let is_healthy = check.routes.all_replicas_are_back(&check.cluster).await;
-                healthy_since = is_healthy.then(|| healthy_since.unwrap_or_else(Instant::now));
             }
             if is_stopped() || Instant::now() + step.hold + AFTER_FAULT > end {
                 return;
             }
-            schedule.draw();
             let (label, from) = (step.label(), check.began.elapsed());
             let (log, began, stop) = (check.fault_log.clone(), check.began, stop.clone());
             let result = tokio::task::spawn_blocking(move || step.run(&log, began, &stop)).await;

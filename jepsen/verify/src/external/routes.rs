@@ -1,9 +1,13 @@
 //! Follows the masters of the sets at the name servers.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use raftmq_client::{Admin, ClientConfig};
+use raftmq_remoting::body::RaftReplica;
+use raftmq_remoting::response_code::REQUEST_CODE_NOT_SUPPORTED;
 use raftmq_testbed::TestbedError;
 use tokio::time::sleep;
 
@@ -14,6 +18,8 @@ use super::say;
 pub const INTERVAL: Duration = Duration::from_millis(100);
 /// Then the next name server is tried.
 const TIMEOUT: Duration = Duration::from_secs(1);
+/// A slave of RocketMQ has caught up if it has what its master had this long ago.
+const SLAVE_LAG: Duration = Duration::from_millis(300);
 /// The first so many changes are kept for the report. All are counted.
 const MAX_CHANGES: usize = 1_000;
 
@@ -104,45 +110,47 @@ impl Routes {
         seen.addrs[index] = addrs;
     }
 
-    /// Whether every set has a master and as many responding replicas as at the start, and RaftMQ's voters are in sync.
-    pub async fn all_replicas_are_back(&self, cluster: &Cluster) -> bool {
-        let known = self
+    /// A set of the cluster that lacks its master, or a replica that responds and has caught up.
+    pub async fn degraded_set<'a>(&self, cluster: &'a Cluster) -> Option<&'a str> {
+        let mut known = self
             .admin
             .cluster_info()
             .await
             .unwrap_or_default()
             .broker_addr_table;
-        for set in &cluster.sets {
-            let Some(brokers) = known.get(&set.name).map(|now| &now.broker_addrs) else {
-                return false;
-            };
-            let Some(master) = brokers.get(&0).filter(|_| brokers.len() >= set.addrs.len()) else {
-                return false;
-            };
-            if set.raft.is_some() {
-                let Ok(status) = self.admin.raft_status(master).await else {
-                    return false;
-                };
-                let mut replicas = status.replicas.iter().filter(|replica| !replica.standby);
-                let voters = set.raft.as_ref().map_or(0, |first| first.voters.len());
-                if status.voters.len() < voters
-                    || status
-                        .witness
-                        .as_ref()
-                        .is_some_and(|witness| !witness.reachable)
-                    || replicas.any(|replica| {
-                        !replica.reachable || (replica.voter || replica.slave) && !replica.in_sync
-                    })
-                {
-                    return false;
-                }
-            }
-            for addr in brokers.values().filter(|_| set.raft.is_none()) {
-                if self.admin.runtime_info(addr).await.is_err() {
-                    return false;
-                }
+        for (set, size) in &cluster.sizes {
+            let brokers = known.remove(set).unwrap_or_default().broker_addrs;
+            if brokers.len() < *size || self.is_in_sync(&brokers).await != Some(true) {
+                return Some(set);
             }
         }
-        true
+        None
+    }
+
+    async fn is_in_sync(&self, brokers: &BTreeMap<i64, String>) -> Option<bool> {
+        let master = brokers.get(&0)?;
+        let status = match self.admin.raft_status(master).await {
+            Err(error) if error.code() == Some(REQUEST_CODE_NOT_SUPPORTED) => {
+                let end = self.end_of_log(master).await?;
+                sleep(SLAVE_LAG).await;
+                let ends = join_all(brokers.values().map(|addr| self.end_of_log(addr))).await;
+                return Some(ends.into_iter().all(|own| own >= Some(end)));
+            }
+            status => status.ok()?,
+        };
+        let is_back = |replica: &RaftReplica| {
+            replica.standby
+                || replica.reachable && (replica.in_sync || !replica.voter && !replica.slave)
+        };
+        Some(
+            status.replicas.iter().all(is_back)
+                && status.voters.len() >= status.wanted_voters as usize
+                && status.witness.iter().all(|witness| witness.reachable),
+        )
+    }
+
+    async fn end_of_log(&self, addr: &str) -> Option<u64> {
+        let runtime = self.admin.runtime_info(addr).await.ok()?;
+        runtime.get("commitLogMaxOffset")?.parse().ok()
     }
 }

@@ -17,6 +17,8 @@ use crate::report::{self, Anomaly, BAND_COLORS, Report, RunFacts, WriteRates};
 /// A set has paused if it acknowledged no send for this long, and for [`PAUSE_IN_SENDS`] of its usual gaps.
 const MIN_PAUSE: Duration = Duration::from_millis(300);
 const PAUSE_IN_SENDS: u32 = 20;
+/// At first the clients open their connections, which is no pause of the set.
+const CONNECTING: Duration = Duration::from_secs(3);
 /// The first so many faults and pauses are kept for the report. All are counted.
 const MAX_EVENTS: usize = 1_000;
 const MARK_COLOR: usize = 2;
@@ -187,7 +189,11 @@ impl Tally {
         mut acknowledgements: Vec<Duration>,
     ) {
         acknowledgements.retain(|time| sending.contains(time));
-        acknowledgements.extend([sending.start, sending.end]);
+        let first = acknowledgements.iter().min();
+        if first.is_none_or(|first| *first > sending.start + CONNECTING) {
+            acknowledgements.push(sending.start);
+        }
+        acknowledgements.push(sending.end);
         acknowledgements.sort_unstable();
         let gaps = Vec::from_iter(acknowledgements.windows(2).map(|pair| pair[0]..pair[1]));
         let mut lengths = Vec::from_iter(gaps.iter().map(|gap| gap.end - gap.start));
@@ -354,6 +360,7 @@ mod tests {
         assert_eq!(pauses(10, 5_000..5_600), ["pause (a, 610 ms)"]);
         assert_eq!(pauses(10, 30_000..60_000), ["pause (a, 30010 ms)"]);
         assert_eq!(pauses(10, 0..60_000), ["pause (a, 60000 ms)"]);
+        assert!(pauses(10, 0..2_000).is_empty());
         assert!(pauses(500, 0..0).is_empty());
     }
 

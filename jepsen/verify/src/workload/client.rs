@@ -2,7 +2,7 @@
 //! records the outcome: the request took effect, it certainly did not, or nobody knows.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -90,6 +90,7 @@ pub struct ClientContext {
     /// By set.
     masters: Vec<AtomicUsize>,
     next_process: AtomicU32,
+    has_seen_failure: AtomicBool,
     stopped: OnceLock<Instant>,
 }
 
@@ -159,6 +160,7 @@ impl ClientContext {
             open_transactions: Mutex::default(),
             access,
             next_process: AtomicU32::new(threads),
+            has_seen_failure: AtomicBool::new(false),
             stopped: OnceLock::new(),
         }))
     }
@@ -178,6 +180,11 @@ impl ClientContext {
         let wait = self.settings.external.as_ref().map_or(0, |run| run.wait_ms);
         let stopped = self.stopped.get();
         stopped.is_some_and(|at| at.elapsed() > Duration::from_millis(wait))
+    }
+
+    /// Whether a request has failed, or the master has changed.
+    pub fn has_seen_failure(&self) -> bool {
+        self.has_seen_failure.load(Ordering::Acquire)
     }
 
     pub(super) fn expect_delivery(&self, message: u64) {
@@ -204,8 +211,9 @@ impl ClientContext {
             addrs.push(addr.to_owned());
             addrs.len() - 1
         });
-        if let Some(master) = self.masters.first() {
-            master.store(number, Ordering::Release);
+        let master = self.masters.first();
+        if master.is_some_and(|master| master.swap(number, Ordering::AcqRel) != number) {
+            self.has_seen_failure.store(true, Ordering::Release);
         }
     }
 
@@ -225,7 +233,10 @@ impl ClientContext {
             return Ok(client.clone());
         }
         let id = format!("{}-{}", self.settings.name(), key.1);
-        let client = GrpcClient::with_access(&key.0, &id, TIMEOUT, &self.access);
+        let client = match self.settings.servers {
+            ServerKind::Raftmq => GrpcClient::with_access(&key.0, &id, TIMEOUT, &self.access),
+            _ => GrpcClient::without_pings(&key.0, &id, TIMEOUT, &self.access),
+        };
         let client = client.map_err(|error| RequestFailure {
             maybe: false,
             code: None,
@@ -380,6 +391,7 @@ impl ClientThread {
 
     /// Records that it failed, and pauses. A failed read certainly took no effect.
     pub async fn failed(&mut self, f: &str, failure: &RequestFailure, is_read: bool) {
+        self.shared.has_seen_failure.store(true, Ordering::Release);
         let maybe = failure.maybe && !is_read;
         let value = Value {
             code: failure.code,

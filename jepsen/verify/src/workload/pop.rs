@@ -56,12 +56,14 @@ impl PopConsumers {
     fn took(&self, message: u64, forgotten: u64) -> bool {
         let mut known = self.0.lock();
         known.busy = Some(Instant::now());
-        let is_forgotten =
-            value::number(message) % forgotten == 7 && known.forgotten.insert(message);
-        if !is_forgotten && known.consumed.insert(message) {
-            known.progress = known.busy;
+        value::number(message) % forgotten == 7 && known.forgotten.insert(message)
+    }
+
+    fn consumed(&self, message: u64) {
+        let mut known = self.0.lock();
+        if known.consumed.insert(message) {
+            known.progress = Some(Instant::now());
         }
-        is_forgotten
     }
 
     /// Whether an external run's consumers have all messages, or have had no new one for the time in which each must come.
@@ -143,8 +145,9 @@ pub async fn run(mut thread: ClientThread, consumers: Arc<PopConsumers>) {
             }
         }
         for taken in popped.unwrap_or_default() {
-            if !consumers.took(taken.message, forgotten) {
-                thread.acknowledge(&taken, asked).await;
+            if !consumers.took(taken.message, forgotten) && thread.acknowledge(&taken, asked).await
+            {
+                consumers.consumed(taken.message);
             }
         }
     }
@@ -210,12 +213,13 @@ impl ClientThread {
             .with_ext(extra::BROKER_NAME, self.shared.place.set());
         let accepted = [response_code::SUCCESS, response_code::POLLING_TIMEOUT];
         let answer = self.ask(via, cmd, &accepted).await?;
-        taken(&answer, self.group()).map_err(unreadable)
+        taken(&answer, self.shared.place.set(), self.group()).map_err(unreadable)
     }
 
     /// Tries until the acknowledgement succeeds or the message is visible again. `asked` is when the messages were
-    /// requested.
-    async fn acknowledge(&mut self, taken: &PoppedMessage, asked: Instant) {
+    /// requested. Returns whether there was time for an attempt.
+    async fn acknowledge(&mut self, taken: &PoppedMessage, asked: Instant) -> bool {
+        let mut has_tried = false;
         while asked.elapsed().as_millis() < u128::from(self.shared.settings.invisible_ms()) {
             let via = self.via();
             let about = Value {
@@ -224,6 +228,7 @@ impl ClientThread {
                 ..Value::default()
             };
             self.begin("ack", &about);
+            has_tried = true;
             let acknowledged = match &taken.how {
                 AckHandle::Grpc(message) => self.ack_by_grpc(via, &taken.topic, message).await,
                 AckHandle::Remoting {
@@ -251,16 +256,18 @@ impl ClientThread {
                         delay: Some(took),
                         ..Value::default()
                     };
-                    return self.ok("ack", &done);
+                    self.ok("ack", &done);
+                    break;
                 }
                 Err(failure) => self.failed("ack", &failure, false).await,
             }
         }
+        has_tried
     }
 }
 
 /// The messages of an answer, with handles in the form that Java's client makes. `name` is that of the topic and of the group.
-fn taken(answer: &RemotingCommand, name: &str) -> Result<Vec<PoppedMessage>, String> {
+fn taken(answer: &RemotingCommand, set: &str, name: &str) -> Result<Vec<PoppedMessage>, String> {
     if answer.code != response_code::SUCCESS {
         return Ok(Vec::new());
     }
@@ -279,7 +286,7 @@ fn taken(answer: &RemotingCommand, name: &str) -> Result<Vec<PoppedMessage>, Str
         let handle = match message.property("POP_CK") {
             Some(handle) => handle.to_owned(),
             None => format!(
-                "{} {} {} {} 0 set {queue_id} {}",
+                "{} {} {} {} 0 {set} {queue_id} {}",
                 start(queue_id)?,
                 header.pop_time,
                 header.invisible_time,
