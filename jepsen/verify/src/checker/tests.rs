@@ -2,6 +2,7 @@
 
 mod beginnings;
 mod duplicates;
+mod external;
 mod other_sets;
 mod others;
 mod pairs;
