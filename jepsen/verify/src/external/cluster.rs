@@ -17,6 +17,8 @@ use super::failed;
 
 /// Each set gets a dozen topics and their clients.
 const MAX_SETS: usize = 16;
+/// A set that was just created raises its version within this time. Until then it lacks POP.
+const NEW_SET: Duration = Duration::from_secs(2);
 const GRPC_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A broker set at the start of the run.
@@ -138,10 +140,14 @@ impl BrokerSet {
         let master = &addrs[0];
         let (config, runtime) =
             tokio::try_join!(admin.broker_config(master), admin.runtime_info(master))?;
-        let raft = match admin.raft_status(master).await {
+        let mut raft = match admin.raft_status(master).await {
             Err(error) if error.code() == Some(REQUEST_CODE_NOT_SUPPORTED) => None,
             status => Some(status?),
         };
+        if raft.as_ref().is_some_and(|status| status.set_version == 0) {
+            tokio::time::sleep(NEW_SET).await;
+            raft = Some(admin.raft_status(master).await?);
+        }
         let version = match (&raft, runtime.get("raftmqVersion")) {
             (Some(_), Some(version)) => format!("RaftMQ {version}"),
             (Some(status), None) => format!("RaftMQ with set version {}", status.set_version),
