@@ -128,23 +128,18 @@ impl Tally {
         for anomaly in report::anomalies(judged.ops, results) {
             self.add_anomaly(anomaly, judged);
         }
-        let reasons = match (
-            Valid::of_json(results.get("valid?")),
-            results["final-reads"]["why"].as_str(),
-        ) {
-            (Valid::True, _) => Vec::new(),
-            (Valid::False, _) => {
-                self.is_broken = true;
-                Vec::new()
+        let valid = Valid::of_json(results.get("valid?"));
+        self.is_broken |= valid == Valid::False;
+        // Beside a violation, too, the count of lost messages may be incomplete.
+        let reason = match (valid, results["final-reads"]["why"].as_str()) {
+            (_, Some(why)) => Some(format!("A set gave no verdict, because {why}")),
+            (Valid::Unknown, None) => {
+                let reasons = report::undecided(results).join(" ");
+                Some(format!("{}: {reasons}", judged.title))
             }
-            (Valid::Unknown, Some(why)) => vec![format!("A set gave no verdict, because {why}")],
-            (Valid::Unknown, None) => vec![format!(
-                "{}: {}",
-                judged.title,
-                report::undecided(results).join(" ")
-            )],
+            _ => None,
         };
-        for why in reasons {
+        if let Some(why) = reason {
             self.undecided
                 .entry(why)
                 .or_default()

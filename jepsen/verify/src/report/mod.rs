@@ -110,9 +110,9 @@ impl Report {
             counted(self.lost, "acknowledged message"),
             counted(self.repeated, "message").to_lowercase(),
         );
-        let lost = match self.valid {
-            Valid::Unknown => format!("In the part that could be checked, {}", lost.to_lowercase()),
-            Valid::True | Valid::False => lost,
+        let lost = match self.valid == Valid::Unknown || !self.undecided.is_empty() {
+            true => format!("In the part that could be checked, {}", lost.to_lowercase()),
+            false => lost,
         };
         format!("{acknowledged} acknowledged. {lost} lost, and {repeated} repeated.")
     }

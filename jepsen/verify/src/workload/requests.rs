@@ -146,8 +146,12 @@ impl ClientThread {
         let set = self.set_of(&queue).into();
         let header = SendMessageRequestHeader {
             producer_group: self.group().into(),
+            default_topic: match self.shared.settings.external {
+                // No send may create the topic again in somebody else's cluster.
+                Some(_) => queue.topic.as_str().into(),
+                None => ByteStr::from_static(AUTO_CREATE_TOPIC),
+            },
             topic: queue.topic.into(),
-            default_topic: ByteStr::from_static(AUTO_CREATE_TOPIC),
             default_topic_queue_nums: 1,
             queue_id: queue.id,
             sys_flag,
