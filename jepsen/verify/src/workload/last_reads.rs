@@ -18,6 +18,8 @@ const LIMIT: Duration = Duration::from_secs(120);
 /// A queue is at its end when this many polls in a row return nothing. A follower asks the master, which may have just
 /// changed.
 const ENDS: usize = 2;
+/// An external run begins its final read again at most this often.
+const MAX_INTERRUPTIONS: usize = 5;
 /// Pause of an external run before it looks for missing messages again.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
@@ -81,22 +83,33 @@ async fn whole(thread: &mut ClientThread, queue: u32, replica: u8, deadline: Ins
 /// passed. After a failure or a change of the master it begins again, because the log may be another one.
 pub async fn from_master(shared: &Arc<ClientContext>, run: &ExternalRun) -> Result<(), String> {
     let mut thread = shared.thread(shared.settings.concurrency.max(super::MIN_THREADS));
+    let (limit, wait) = (
+        Duration::from_millis(run.settle_ms),
+        Duration::from_millis(run.wait_ms),
+    );
+    let (mut served, mut interruptions) = (None, 0);
     loop {
         thread.change_process();
-        if settle(&mut thread, Duration::from_millis(run.settle_ms))
-            .await
-            .is_some()
-        {
+        let before = served;
+        if settle(&mut thread, limit, &mut served).await.is_some() {
             return Ok(());
         }
-        if shared.has_waited_enough() {
+        // A set that merely changes its master during a long wait for missing messages is not down.
+        interruptions += usize::from(served != before);
+        let is_down = served.is_none_or(|at| at.elapsed() > wait);
+        if shared.has_waited_enough() && (is_down || interruptions > MAX_INTERRUPTIONS) {
             return Err("its queues could not be read at the end".to_owned());
         }
         tokio::time::sleep(LOOK_AGAIN).await;
     }
 }
 
-async fn settle(thread: &mut ClientThread, limit: Duration) -> Option<()> {
+/// Sets `served` to the time at which all queues were last read to their ends.
+async fn settle(
+    thread: &mut ClientThread,
+    limit: Duration,
+    served: &mut Option<Instant>,
+) -> Option<()> {
     let shared = thread.shared.clone();
     let (master, began) = (shared.master(), Instant::now());
     let mut missing: HashSet<u64> = shared.expected_deliveries();
@@ -121,6 +134,7 @@ async fn settle(thread: &mut ClientThread, limit: Duration) -> Option<()> {
                 }
             }
         }
+        *served = Some(Instant::now());
         if shared.master() != master {
             return None;
         }
