@@ -42,7 +42,7 @@ const HOUSES: &[House] = &[
             "testing/sabotage",
             "queue_change vfs",
             "invariant io_error storable",
-            "command crc error key_hash mapped stored",
+            "command crc error key_hash mapped recent_times stored",
             "version",
         ],
     ),
@@ -184,7 +184,7 @@ const HOUSES: &[House] = &[
             "progress run soak week",
             "nemesis",
             "hostile",
-            "checker half_messages sim witness_model",
+            "checker half_messages settings_file sim witness_model",
         ],
     ),
     (

@@ -16,7 +16,7 @@ use raftmq_testbed::access::ClientAccess;
 use raftmq_testbed::load::grpc::GrpcClient;
 
 use super::cold::ColdCounter;
-use super::transaction::OpenTransaction;
+use super::open_transaction::OpenTransaction;
 use crate::history::{EventKind, HistoryRecorder, Process};
 use crate::settings::{ServerKind, Settings};
 use crate::value::Value;

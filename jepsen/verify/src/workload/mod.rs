@@ -9,6 +9,7 @@ mod duplicates;
 mod grpc;
 mod last_reads;
 mod log;
+mod open_transaction;
 pub mod pop;
 mod probe;
 pub(crate) mod register;

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raftmq_client::ReceivedMessage;
-use raftmq_proto::rocketmq::SendResultEntry;
 use raftmq_remoting::body::{HeartbeatData, ProducerData};
 use raftmq_remoting::header::{
     CheckTransactionStateRequestHeader, EndTransactionRequestHeader, SendMessageResponseHeader,
@@ -20,6 +19,8 @@ use tokio::sync::{Mutex, mpsc};
 
 use super::client::{ClientContext, ClientThread, RequestFailure};
 use super::log::Reader;
+pub use super::open_transaction::HalfMessage;
+use super::open_transaction::OpenTransaction;
 use super::requests::{Delivery, unreadable};
 use super::{MessageSource, value};
 use crate::settings::ClientProtocol;
@@ -52,20 +53,6 @@ pub fn is_committed(message: u64) -> bool {
 /// Whether its sender leaves it open until the broker asks.
 fn is_open(message: u64) -> bool {
     value::number(message) % 4 >= 2
-}
-
-/// The position of a half message.
-#[derive(Clone, Copy, Debug)]
-pub struct HalfMessage {
-    pub position: i64,
-    pub queue_offset: i64,
-}
-
-/// What the end of a transaction needs.
-#[derive(Clone)]
-pub(super) enum OpenTransaction {
-    Remoting(HalfMessage),
-    Grpc(SendResultEntry),
 }
 
 /// Half of the threads send, the others read.
