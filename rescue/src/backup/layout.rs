@@ -64,6 +64,30 @@ pub struct SetCopy {
     pub record: Option<ClusterRecord>,
 }
 
+impl SetCopy {
+    /// # Errors
+    /// The directory has the name of one set, and holds the copy of another.
+    pub fn check_name(&self) -> anyhow::Result<()> {
+        match &self.record {
+            Some(record) if record.name != self.name => bail!(
+                "{} is a copy of the set {}, not of {}",
+                self.dir.display(),
+                record.name,
+                self.name
+            ),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Whether a directory has the segments of a backup. A store has its own below `commitlog`.
+pub fn has_segments(backup: &Path) -> bool {
+    let folder = backup.join(FOLDER);
+    let names = ReadOnlyFs.list(&folder).unwrap_or_default();
+    let mut dirs = (names.iter().map(|name| folder.join(name))).chain([backup.to_owned()]);
+    dirs.any(|dir| dir.join("segments").is_dir())
+}
+
 /// The copies in a backup. Empty: it is none.
 pub fn copies(backup: &Path) -> anyhow::Result<Vec<SetCopy>> {
     let mut copies = Vec::new();

@@ -26,7 +26,8 @@ pub fn check(backup: &Path, choice: &Choice, as_json: bool) -> anyhow::Result<bo
     let mut reports = Vec::new();
     for copy in choice.among(&copies, |copy| &copy.name, backup)? {
         let mut report = Report::default();
-        if let Err(error) = check_copy(&copy.dir, &mut report) {
+        let checked = (copy.check_name()).and_then(|()| check_copy(&copy.dir, &mut report));
+        if let Err(error) = checked {
             report.damage("backup", format!("{error:#}"));
         }
         if !as_json {

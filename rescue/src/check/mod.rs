@@ -40,6 +40,11 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
     if args.dir.is_dir() && !layout::copies(&args.dir)?.is_empty() {
         return backup::check(&args.dir, &args.choice, args.json);
     }
+    anyhow::ensure!(
+        !layout::has_segments(&args.dir) || args.dir.join("commitlog").is_dir(),
+        "{} is a backup that has lost its manifest.json, so it cannot be restored: make a new one",
+        args.dir.display()
+    );
     let sets = Sets::find(&args.dir, &args.secret, &args.choice, &[])?;
     let chosen = sets.chosen(&args.choice)?;
     let mut reports = Vec::new();

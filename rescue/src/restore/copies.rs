@@ -57,6 +57,7 @@ impl Copies {
             );
         }
         let chosen = choice.among(&copies, |copy| &copy.name, backup)?;
+        chosen.iter().try_for_each(|copy| copy.check_name())?;
         let chosen = chosen.into_iter().map(|copy| SetCopy {
             name: copy.name.clone(),
             number: copy.record.as_ref().and_then(|record| record.number),

@@ -228,3 +228,29 @@ async fn a_broker_that_cannot_list_its_sets_is_asked_by_name_and_the_doubt_is_re
         replica.shutdown().await.expect("closes");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_that_has_replaced_that_of_another_set_is_no_backup_of_it() {
+    let (temp, port) = (tempfile::tempdir().unwrap(), first_port());
+    let [store, backup, new] = ["store", "backup", "new"].map(|name| temp.path().join(name));
+    two_sets(&store, port).await;
+    mqstore(&[&"backup", &store, &backup]).good();
+    let (orders, logs) = (backup.join("sets/orders"), backup.join("sets/logs"));
+    std::fs::remove_dir_all(&logs).unwrap();
+    mqstore(&[&"backup", &store.join("sets/orders"), &logs]).good();
+    for ran in [
+        mqstore(&[&"check", &backup]),
+        mqstore(&[&"restore", &backup, &"--verify"]),
+        mqstore(&[&"restore", &backup, &new]),
+    ] {
+        let is_named = format!("{ran:?}").contains("is a copy of the set orders");
+        assert!(ran.code == Some(1) && is_named, "{ran:#?}");
+    }
+    mqstore(&[&"restore", &backup, &new, &"--set=orders"]).good();
+
+    for copy in [orders, logs] {
+        std::fs::remove_file(copy.join("manifest.json")).unwrap();
+    }
+    let why = mqstore(&[&"check", &backup]).refused();
+    assert!(why.contains("has lost its manifest.json"), "{why}");
+}
