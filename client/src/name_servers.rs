@@ -11,6 +11,10 @@ use raftmq_remoting::{RemotingClient, RemotingCommand, json, request_code, respo
 
 use crate::error::ClientError;
 
+/// The wait for another name server after a stale route. It is short, because the set may really be down, and the other name
+/// servers with it.
+const WAIT_AFTER_STALE: Duration = Duration::from_millis(500);
+
 /// A list of name servers; one is used until it fails.
 pub(crate) struct NameServers {
     addrs: Vec<String>,
@@ -39,8 +43,8 @@ impl NameServers {
         &self.addrs
     }
 
-    /// Asks one name server after the other until an answer is `good`. Without such an answer it returns the last one, and
-    /// "not ready" only if there is no other.
+    /// Asks one name server after the other until an answer is `good` and not stale. Without such an answer it returns a stale one or
+    /// the last one, and "not ready" only if there is no other.
     async fn ask(
         &self,
         remoting: &RemotingClient,
@@ -49,24 +53,34 @@ impl NameServers {
         good: impl Fn(&RemotingCommand) -> bool,
     ) -> Result<(String, RemotingCommand), ClientError> {
         let first = self.current.load(Ordering::Relaxed);
-        let mut answered = None;
+        let (mut answered, mut stale) = (None, None);
         let mut why = String::new();
         for i in 0..self.addrs.len() {
             let at = (first + i) % self.addrs.len();
             let addr = &self.addrs[at];
+            let timeout = match stale {
+                Some(_) => timeout.min(WAIT_AFTER_STALE),
+                None => timeout,
+            };
             match remoting.invoke(addr, cmd.clone(), timeout).await {
                 Ok(answer) if is_not_ready(&answer) => {
                     answered.get_or_insert((addr.clone(), answer));
                 }
+                Ok(answer) if good(&answer) && answer.ext.contains(extra::STALE_SET) => {
+                    stale.get_or_insert((at, answer));
+                }
                 Ok(answer) if good(&answer) => {
-                    // Only the next request goes elsewhere: the set may really be down, and the other name servers with it.
-                    let is_stale = answer.ext.contains(extra::STALE_SET);
-                    (self.current).store(at + usize::from(is_stale), Ordering::Relaxed);
+                    self.current.store(at, Ordering::Relaxed);
                     return Ok((addr.clone(), answer));
                 }
                 Ok(answer) => answered = Some((addr.clone(), answer)),
                 Err(e) => why = e.to_string(),
             }
+        }
+        if let Some((at, answer)) = stale {
+            // The next request gives the following name server the whole timeout.
+            self.current.store(at + 1, Ordering::Relaxed);
+            return Ok((self.addrs[at].clone(), answer));
         }
         answered.ok_or(ClientError::NoNameServer { why })
     }

@@ -1,4 +1,4 @@
-//! A name server that is not ready is passed over.
+//! A name server that is not ready, or whose route is stale, is passed over.
 
 mod support;
 
@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use raftmq_client::{Admin, ClientError};
 use raftmq_remoting::codes::NAME_SERVER_NOT_READY;
+use raftmq_remoting::header::extra;
 use raftmq_remoting::{Handler, RemotingCommand, Request, response_code};
 use support::{Cluster, serve};
 
@@ -39,4 +40,28 @@ async fn the_next_name_server_is_asked() {
     let alone = Admin::new(starting.to_string()).unwrap();
     let refused = alone.topic_route("T").await.unwrap_err().to_string();
     assert!(refused.contains(NAME_SERVER_NOT_READY), "{refused}");
+}
+
+/// Responds with an empty route, which it calls stale.
+struct Stale;
+
+impl Handler for Stale {
+    fn handle(&self, request: Request) {
+        let response = RemotingCommand::response(response_code::SUCCESS)
+            .with_ext(extra::STALE_SET, "broker-a")
+            .with_body(r#"{"brokerDatas":[],"queueDatas":[]}"#);
+        request.reply(response);
+    }
+}
+
+#[tokio::test]
+async fn a_stale_route_is_used_only_if_no_name_server_has_a_better_one() {
+    let cluster = Cluster::start(2).await;
+    cluster.topic("T", 4);
+    let stale = serve(Arc::new(Stale)).await;
+    for (other, sets) in [(cluster.names_addr(), 2), ("127.0.0.1:1".to_owned(), 0)] {
+        let admin = Admin::new(format!("{};{other}", stale.addr)).unwrap();
+        let route = admin.topic_route("T").await.unwrap();
+        assert_eq!(route.broker_datas.len(), sets);
+    }
 }
