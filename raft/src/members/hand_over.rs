@@ -129,7 +129,9 @@ impl Preferred {
         };
         let tried = self.tried.map(|at| at + BETWEEN_ATTEMPTS);
         let put_off = self.put_off.as_ref().map(|(at, _)| *at + ASK_AGAIN);
-        let probation = self.probations.get(&to.node_id).copied();
+        // Across a cut link no other voter can serve all clients.
+        let probation = (self.probations.get(&to.node_id).copied())
+            .filter(|_| preference != Preference::ReachesAll);
         let due_at = [Some(since + patience), probation, tried, put_off];
         let due_at = due_at.into_iter().flatten().max().unwrap_or(now);
         let why = match &self.put_off {
@@ -243,6 +245,21 @@ mod tests {
         assert!(!due(true, 22), "tried a moment ago");
         assert!(!due(true, 80));
         assert!(due(true, 81));
+    }
+
+    #[test]
+    fn a_probation_does_not_keep_the_third_voter_from_leading_across_a_cut_link() {
+        let now = Instant::now();
+        let mut preferred = Preferred {
+            cut_link: Some(CutLink {
+                ends: [1, 2],
+                third: 3,
+            }),
+            probations: [(3, now + Duration::from_secs(120))].into(),
+            ..Preferred::default()
+        };
+        let (_, due) = preferred.next(&policy("", Some(0)), &role(true), &keeps_up(0), now);
+        assert!(due.is_some_and(|due| due.to.node_id == 3));
     }
 
     #[test]

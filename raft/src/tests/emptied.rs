@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::support::{
-    PATIENCE, message, open_all, open_all_with, open_with, options, peers, send, serving,
+    PATIENCE, message, open_all, open_all_with, open_with, options, peers, send, serving, until,
     with_short_elections,
 };
 use crate::replica::Replica;
@@ -74,4 +74,30 @@ async fn a_set_of_one_keeps_its_leader() {
     let sent = send(only, vec![message(0, "x")], None).await;
     sent.expect("acknowledged");
     only.shutdown().await.expect("closes");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drained_replica_does_not_get_the_leadership_because_it_is_preferred() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let replicas = open_all_with(dir.path(), &peers(3), |mut options| {
+        options.policy.preferred_leader = Some("n0".to_owned());
+        options
+    })
+    .await;
+    let preferred = replicas[0].as_ref().expect("runs");
+    preferred.give_up_leading(true);
+    led_by(&replicas, false).await;
+    let next = || replicas.iter().flatten().map(Replica::next_hand_over);
+    until("the leader keeps the leadership", || {
+        next().any(|next| next.to.is_none() && next.why.ends_with("is being drained"))
+    })
+    .await;
+    preferred.give_up_leading(false);
+    until("it is planned again, or done", || {
+        preferred.is_serving() || next().any(|next| next.to.is_some())
+    })
+    .await;
+    for replica in replicas.into_iter().flatten() {
+        replica.shutdown().await.expect("closes");
+    }
 }

@@ -253,7 +253,8 @@ pub async fn confirm(shared: &Shared) -> Result<bool, ChangeError> {
     let _one_at_a_time = shared.changing.lock().await;
     let (_, call, term) = shared.leading_in_term()?;
     if is_unrecorded(shared) || shared.book.found().values().any(|found| found.has_moved) {
-        let why = "the set is still storing its new addresses: try again";
+        let why =
+            "the set is still storing its new addresses: try again when all moved replicas run";
         return Err(ChangeError::Refused(why.to_owned()));
     }
     let Some(record) = Record::of(shared) else {
