@@ -1,8 +1,13 @@
 //! Three voters and a standby.
 
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
 use raftmq_remoting::offset_jump;
 use raftmq_remoting::survey::Step;
 use raftmq_store::{AppliedState, Command};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 
 use super::membership::newcomer;
 use super::support::{bodies, founded, open_all, open_with, peers, send_somewhere, until};
@@ -152,4 +157,63 @@ async fn miss_trims(rounds: &[bool]) {
     let stopped = tokio::time::timeout(super::support::PATIENCE, standby.stopped()).await;
     assert!(format!("{stopped:?}").contains("may have lost messages"));
     assert!(marker.exists() && standby.log().end() < leader.log().start());
+}
+
+/// Relays connections, and delays what comes back.
+async fn relay_from_afar(listener: TcpListener, to: SocketAddr, delay: Duration) {
+    while let Ok((near, _)) = listener.accept().await {
+        let Ok(far) = TcpStream::connect(to).await else {
+            continue;
+        };
+        let ((mut near_in, mut near_out), (far_in, mut far_out)) =
+            (near.into_split(), far.into_split());
+        tokio::spawn(async move { tokio::io::copy(&mut near_in, &mut far_out).await });
+        let (sender, mut receiver) = tokio::sync::mpsc::channel(1_024);
+        tokio::spawn(async move {
+            let (mut far_in, mut bytes) = (far_in, Vec::new());
+            while far_in.read_buf(&mut bytes).await.is_ok_and(|n| n > 0) {
+                let due = tokio::time::Instant::now() + delay;
+                drop(sender.send((due, std::mem::take(&mut bytes))).await);
+            }
+        });
+        tokio::spawn(async move {
+            while let Some((due, bytes)) = receiver.recv().await {
+                tokio::time::sleep_until(due).await;
+                drop(near_out.write_all(&bytes).await);
+            }
+        });
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_distant_standby_of_an_idle_set_is_not_silent() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let peers = peers(3);
+    let voters = open_all(dir.path(), &peers).await;
+    founded(&voters).await;
+    let mut options = newcomer(dir.path(), 3);
+    options.policy.standby = true;
+    let relay = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    options.peer_advertise = relay.local_addr().expect("an address").to_string();
+    let round_trip = options.heartbeat + Duration::from_millis(20);
+    tokio::spawn(relay_from_afar(relay, options.peer_bind, round_trip));
+    let standby = open_with(options).await;
+    standby.suggest_peers(peers.iter().map(|peer| peer.addr.clone()).collect());
+    send_somewhere(&voters, "copied").await;
+    until("it has a copy", || !bodies(&standby, 0).is_empty()).await;
+
+    let (began, id) = (Instant::now(), standby.role().me.node_id);
+    until("it responds while there is no entry for it", || {
+        let leaders = voters.iter().flatten().filter(|one| one.is_serving());
+        let progress = leaders.filter_map(|one| {
+            let (raft, call) = one.shared().core.get()?;
+            one.shared().lag.progress(raft, call.from).remove(&id)
+        });
+        let silence = progress.map(|one| one.silent_for()).min();
+        silence.is_some_and(|time| time.as_secs() == 0) && began.elapsed().as_secs() >= 4
+    })
+    .await;
+    for replica in voters.into_iter().flatten().chain([standby]) {
+        replica.shutdown().await.expect("closes");
+    }
 }

@@ -82,6 +82,7 @@ pub struct MemberClient {
     client: Option<(String, PeerClient)>,
     /// This client sends heartbeats: each has a stream of its own, over one gRPC connection.
     pub(super) heartbeats: bool,
+    pub(super) is_standby: bool,
     /// Present if the target is a witness. It then handles all of openraft's calls.
     pub(super) witness: Option<WitnessClient>,
 }
@@ -106,6 +107,7 @@ impl MemberClient {
             refused: None,
             client: None,
             heartbeats: false,
+            is_standby: node.standby,
             witness: WitnessNode::of(target, node).map(|node| WitnessClient {
                 link: network.witness.clone(),
                 call: network.call.clone(),

@@ -41,6 +41,9 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
+/// The wait for a standby's response to a heartbeat. A round trip to another site may be longer than the heartbeat interval.
+const STANDBY_HEARTBEAT: Duration = Duration::from_millis(500);
+
 type Responses<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, Error>>;
 
 /// Limits the time of a call, which openraft leaves to the network.
@@ -165,7 +168,11 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
                 return self.open_stream(input, option).await;
             }
             // openraft sends no further heartbeat until this one has ended.
-            let responses = within(option.hard_ttl(), async {
+            let limit = match self.is_standby {
+                true => option.hard_ttl().max(STANDBY_HEARTBEAT),
+                false => option.hard_ttl(),
+            };
+            let responses = within(limit, async {
                 let responses = self.open_stream(input, option).await?;
                 Ok(responses.collect::<Vec<_>>().await)
             });
