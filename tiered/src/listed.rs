@@ -4,21 +4,29 @@
 //! gives up the copies on the disks, and before a new replica does without them. A listing does not show wrong bytes, so a trim also
 //! waits until the leader has read the objects that are not fresh (`upload/check.rs`).
 
+use std::ops::Range;
 use std::time::Duration;
 
 use raftmq_bucket::{Bucket, BucketError, Object};
+use raftmq_raft::environment::clock;
 use raftmq_store::manifest::ColdRange;
 use raftmq_store::version::REPLACED_RANGES;
 
 use crate::attachment::Attachment;
 use crate::rounds::note_error;
 use crate::set::TieredSet;
+use crate::upload_status::CheckError;
 
 /// The longest time for which a check delays a round of retention.
 pub(crate) const LONGEST_CHECK: Duration = Duration::from_secs(20);
 /// A range is fresh for so many upload intervals after its last message, which is an hour by default. Its upload has read a part
 /// back, and reading all of it would double the traffic of a set with a short local log.
 const FRESH_INTERVALS: u32 = 360;
+
+/// The longest time for which a check delays a replica that deletes alone.
+const LONGEST_OWN_CHECK: Duration = Duration::from_secs(5);
+/// A listing that misses an object counts for so long. Rounds of retention repeat it while they wait for the repair.
+const LOSS_REMEMBERED: Duration = Duration::from_secs(60);
 
 /// How thoroughly the objects are checked.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -29,12 +37,22 @@ pub(crate) enum Depth {
 
 /// The proof that the bucket has just listed all objects of the untrimmed log before a position. Only this module constructs it.
 #[derive(Debug, Clone, Copy)]
-pub struct VerifiedUploads(u64);
+pub struct VerifiedUploads {
+    position: u64,
+    /// The check has ended early because the bucket fails.
+    is_outage: bool,
+}
 
 impl VerifiedUploads {
     /// Returns that position.
     pub fn position(self) -> u64 {
-        self.0
+        self.position
+    }
+
+    /// Returns the position from which a disk that is short of space keeps the log, if that is before `wanted`. It waits for a
+    /// repair or for the rest of the check, but not for the end of an outage, in which it would delete unsaved messages instead.
+    pub fn kept_from(self, wanted: u64) -> Option<u64> {
+        (self.position < wanted && !self.is_outage).then_some(self.position)
     }
 }
 
@@ -93,6 +111,19 @@ impl TieredSet {
         self.verify_and_report(wanted, Depth::Read).await
     }
 
+    /// Lists the objects of this replica's own log before `wanted`.
+    pub async fn verify_own_log(&self, wanted: u64) -> VerifiedUploads {
+        let positions = self.replica.local_start()..wanted;
+        let checked = self.verify_range(positions, Depth::Listed, LONGEST_OWN_CHECK);
+        checked.await.0
+    }
+
+    /// Whether the bucket has recently lacked an object. Then it does not replace the log, and a voter that has the segment
+    /// should lead, so that it can upload the object again.
+    pub(crate) fn has_seen_loss(&self) -> bool {
+        (self.loss_seen_at.lock()).is_some_and(|at| clock::since(at) < LOSS_REMEMBERED)
+    }
+
     /// Whether the objects of a range have to be read before its segment leaves the disks.
     pub(crate) fn needs_reading(&self, range: &ColdRange) -> bool {
         let fresh = self
@@ -119,41 +150,64 @@ impl TieredSet {
         time: Duration,
     ) -> (VerifiedUploads, Option<String>) {
         let from = self.replica.state().trim_to();
+        self.verify_range(from..wanted, depth, time).await
+    }
+
+    async fn verify_range(
+        &self,
+        positions: Range<u64>,
+        depth: Depth,
+        time: Duration,
+    ) -> (VerifiedUploads, Option<String>) {
+        let (from, wanted) = (positions.start, positions.end);
         let mut verified = from.min(wanted);
         let check = self.verify(wanted, depth, &mut verified);
         let error = match tokio::time::timeout(time, check).await {
             Ok(checked) => checked.err(),
             // A slow bucket is no error while the checks advance.
             Err(_) if verified > from => None,
-            Err(_) => Some("the bucket does not respond".to_owned()),
+            Err(_) => Some(CheckError::Outage("the bucket does not respond".to_owned())),
         };
-        (VerifiedUploads(verified), error)
+        let verified = VerifiedUploads {
+            position: verified,
+            is_outage: matches!(error, Some(CheckError::Outage(_))),
+        };
+        let text = |(CheckError::Loss(text) | CheckError::Outage(text))| text;
+        (verified, error.map(text))
     }
 
     /// Raises `verified` range by range.
-    async fn verify(&self, wanted: u64, depth: Depth, verified: &mut u64) -> Result<(), String> {
+    async fn verify(
+        &self,
+        wanted: u64,
+        depth: Depth,
+        verified: &mut u64,
+    ) -> Result<(), CheckError> {
         let state = self.replica.state();
         let ranges = state.cold_ranges();
         let first = ranges.partition_point(|range| range.end <= *verified);
         let count = ranges[first..].partition_point(|range| range.start < wanted);
         if count > 0 && *verified < wanted {
-            let failed = |error: BucketError| format!("the bucket cannot be listed: {error}");
+            let failed = |error: BucketError| {
+                CheckError::Outage(format!("the bucket cannot be listed: {error}"))
+            };
             let bucket = self.bucket().map_err(failed)?;
             let mut listing = Listing::new(bucket.as_ref());
             for range in &ranges[first..first + count] {
                 *verified = range.start.max(*verified);
                 if let Some(name) = listing.missing(range).await.map_err(failed)?.first() {
                     *self.lost_range.lock() = Some(range.start);
+                    *self.loss_seen_at.lock() = Some(clock::now());
                     let id = Attachment::of(state).map(|a| a.id).unwrap_or_default();
                     let upgrade = match state.set_version() < REPLACED_RANGES {
                         true => "upgrade the set (mqadmin finalizeUpgrade), ",
                         false => "",
                     };
-                    return Err(format!(
+                    return Err(CheckError::Loss(format!(
                         "the object {name} is missing or has a wrong size. The leader tries to upload it again. If that fails, \
                          {upgrade}put it back, or set tieredStoreAbandon={id}, which gives up all messages that exist only in the \
                          bucket and uploads the local log again"
-                    ));
+                    )));
                 }
                 if depth == Depth::Read && self.needs_reading(range) {
                     let mut reading = self.reading.lock();

@@ -94,7 +94,7 @@ impl TieredSet {
         let uses_bucket = report.probe_missing.as_ref() != probe
             && (report.probe_read.as_ref() == probe || attachment.confirmed.contains(&me));
         self.replica.set_uploads(Uploads {
-            uses_bucket: uses_bucket && !self.misses_cold_messages(),
+            uses_bucket: uses_bucket && !self.misses_cold_messages() && !self.has_seen_loss(),
             backed_up_before: self.backup.backed_up_to(),
         });
         uses_bucket || report.error.is_some()

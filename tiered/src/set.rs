@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, RwLock};
 use raftmq_bucket::{Bucket, BucketError};
@@ -49,6 +49,8 @@ pub struct TieredSet {
     pub(crate) backlog: Mutex<Option<Backlog>>,
     /// The start of the range whose objects a check has missed. The leader uploads them again.
     pub(crate) lost_range: Mutex<Option<u64>>,
+    /// When a listing of this replica has last missed an object.
+    pub(crate) loss_seen_at: Mutex<Option<Instant>>,
     report: Mutex<Report>,
     /// The problem that the last round of `attach/leader.rs` has found.
     pub(crate) leader_problem: Mutex<Option<String>>,
@@ -94,6 +96,7 @@ impl TieredSet {
             reading: Mutex::default(),
             backlog: Mutex::default(),
             lost_range: Mutex::default(),
+            loss_seen_at: Mutex::default(),
             report: Mutex::default(),
             leader_problem: Mutex::default(),
             access_check: Mutex::default(),

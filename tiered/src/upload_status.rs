@@ -31,7 +31,15 @@ pub(crate) struct Reading {
     /// The index names of the untrimmed ranges that were read and are intact.
     pub(crate) intact: BTreeSet<String>,
     /// The reason why the next range is not among them.
-    pub(crate) error: Option<String>,
+    pub(crate) error: Option<CheckError>,
+}
+
+/// Why a check of objects has failed.
+#[derive(Clone)]
+pub(crate) enum CheckError {
+    /// An object is lost or damaged.
+    Loss(String),
+    Outage(String),
 }
 
 /// The queue of uploads counts as growing when it has got longer by so many segments.

@@ -11,6 +11,7 @@ use crate::cold_check::damaged_objects;
 use crate::listed::{Depth, LONGEST_CHECK};
 use crate::set::{TieredSet, Writer};
 use crate::store::TieredStore;
+use crate::upload_status::CheckError;
 
 /// The upload intervals between two listings of all ranges that are still local: an hour by default.
 const LISTING_PAUSE: u32 = 360;
@@ -73,18 +74,26 @@ impl Checker {
 }
 
 /// Reads the objects of a range, and uploads the damaged ones again.
-async fn make_intact(set: &TieredSet, writer: &Writer, range: &ColdRange) -> Result<(), String> {
+async fn make_intact(
+    set: &TieredSet,
+    writer: &Writer,
+    range: &ColdRange,
+) -> Result<(), CheckError> {
     let read = async || {
         let found = damaged_objects(writer.bucket.as_ref(), range).await;
-        found.map_err(|error| format!("the objects of its oldest segment cannot be read: {error}"))
+        found.map_err(|error| {
+            CheckError::Outage(format!(
+                "the objects of its oldest segment cannot be read: {error}"
+            ))
+        })
     };
     let unrepaired = |name: &str, why: &dyn std::fmt::Display| {
         let id = Attachment::of(set.replica.state()).map(|one| one.id);
-        format!(
+        CheckError::Loss(format!(
             "the object {name} is damaged, and was not replaced: {why}. Put it back, or set tieredStoreAbandon={}, which gives up \
              all messages that exist only in the bucket and uploads the local log again",
             id.unwrap_or_default()
-        )
+        ))
     };
     let mut damaged = read().await?;
     // The first repair may only restore the index, which shows the damage of the others.

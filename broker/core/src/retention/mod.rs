@@ -283,7 +283,10 @@ impl Retention {
         let mut at_least = at_least.filter(|proof| proof.position() > now.log_start);
         let due = match now.uploaded {
             None => Dispensable::expired(set, term, policy, &now, others),
-            Some(_) => self.due_in_bucket(policy, &now, &mut at_least).await,
+            Some(_) => {
+                self.due_in_bucket(policy, &now, others, &mut at_least)
+                    .await
+            }
         };
         let proof = due.max(at_least);
         let Some(proof) = proof.filter(|proof| proof.position() > now.log_start) else {
@@ -333,6 +336,7 @@ impl Retention {
         &self,
         policy: RetentionPolicy,
         now: &LogSituation<'_>,
+        others: &[MemberLog],
         at_least: &mut Option<Dispensable>,
     ) -> Option<Dispensable> {
         let set = &self.set;
@@ -341,7 +345,8 @@ impl Retention {
         let wanted = policy.for_the_set(now).max(early);
         let limit = self.copies.lock().limit(wanted.unwrap_or(0), end);
         if let Some(forced) = at_least {
-            *forced = forced.at_most(uploaded::checked_start(set, forced.position()).await);
+            let gone = Dispensable::gone_everywhere(set, others).map_or(0, Dispensable::position);
+            *forced = forced.at_most(uploaded::checked_start(set, forced.position(), gone).await);
             return None;
         }
         Dispensable::in_bucket(set.tiered.verify_uploads(limit).await, now)

@@ -6,7 +6,9 @@
 //! The same holds while a set that has moved pauses its uploads, because one command ends that, and until the segments of that time
 //! are uploaded.
 
-use raftmq_raft::TrimPoint;
+use std::ops::Range;
+
+use raftmq_raft::{MemberLog, TrimPoint};
 
 use super::policy::LogSituation;
 use crate::config::Config;
@@ -58,48 +60,67 @@ fn can_wait(set: &BrokerSet, uploaded: u64) -> bool {
 }
 
 /// Returns how far a trim to `start` may go now. A disk that still accepts messages waits until the leader has checked the objects,
-/// and has uploaded the lost ones again.
-pub(super) async fn checked_start(set: &BrokerSet, start: u64) -> u64 {
-    let uploaded = start.min(set.state().tiered_up_to());
-    if set.replica.is_full() || !set.tiered.uploads_advance() {
-        report_missing_objects(set, start).await;
+/// and has uploaded the lost ones again. That is impossible before `gone`, where no member has the log.
+pub(super) async fn checked_start(set: &BrokerSet, start: u64, gone: u64) -> u64 {
+    if set.replica.is_full() {
         return start;
     }
-    match set.tiered.verify_uploads(uploaded).await.position() {
-        verified if verified < uploaded => verified,
-        _ => start,
-    }
-}
-
-/// Reports the objects that are missing before a trim that is carried out in any case. A full disk does not wait for that.
-pub async fn report_missing_objects(set: &BrokerSet, start: u64) {
     let uploaded = start.min(set.state().tiered_up_to());
-    if set.replica.is_full() {
-        return;
-    }
-    let verified = set.tiered.verified_up_to(uploaded).await;
-    if verified < uploaded {
+    let (verified, start) = if start > gone && set.tiered.uploads_advance() {
+        let verified = set.tiered.verify_uploads(uploaded).await;
+        match verified.kept_from(uploaded) {
+            Some(kept) if kept >= gone => return kept,
+            Some(_) => (set.tiered.verified_up_to(uploaded.min(gone)).await, gone),
+            None => (verified.position(), start),
+        }
+    } else {
+        (set.tiered.verified_up_to(uploaded).await, start)
+    };
+    if verified < uploaded.min(start) {
         tracing::error!(
             from = verified,
-            to = uploaded,
+            to = uploaded.min(start),
             "the disks are short of space: messages are deleted whose objects the tiered store does not list"
         );
     }
+    start
 }
 
 /// Returns where the log of a replica begins that wants to delete the part before `wanted` alone. While its disk still accepts
-/// messages it waits for the running upload, as the leader does. Otherwise only the leader's copy might be left.
+/// messages it waits for the running upload and for the repair of lost objects, as the leader does. Otherwise only the leader's
+/// copy might be left, or none.
 pub async fn start_alone(set: &BrokerSet, wanted: u64) -> Option<u64> {
     let tiered_up_to = set.state().tiered_up_to();
     let waits = async || {
         set.tiered.is_paused_for(tiered_up_to)
             || can_wait(set, tiered_up_to) && set.tiered.leader_uploads().await
     };
-    if wanted <= tiered_up_to || !waits().await {
-        return Some(wanted);
-    }
-    let free = boundary_before(&set.replica.boundaries(), tiered_up_to);
+    let limit = match kept_for_repair(set, wanted.min(tiered_up_to)).await {
+        Some(position) => position,
+        None if wanted <= tiered_up_to || !waits().await => return Some(wanted),
+        None => tiered_up_to,
+    };
+    let free = boundary_before(&set.replica.boundaries(), limit);
     free.filter(|position| *position > set.replica.local_start())
+}
+
+/// Returns the position before `uploaded` from which this replica's log may be the last copy of messages.
+async fn kept_for_repair(set: &BrokerSet, uploaded: u64) -> Option<u64> {
+    let start = set.replica.local_start();
+    if set.replica.is_full() || !set.tiered.is_attached() || uploaded <= start {
+        return None;
+    }
+    let keeps_it = |other: &MemberLog| {
+        let has_it = |log: &Range<u64>| log.start <= start && uploaded <= log.end;
+        other.may_lead && !other.short_of_space && other.log.as_ref().is_some_and(has_it)
+    };
+    if set.replica.member_logs().await.iter().any(keeps_it) {
+        return None;
+    }
+    set.tiered
+        .verify_own_log(uploaded)
+        .await
+        .kept_from(uploaded)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use raftmq_broker::Config;
 use raftmq_broker::config::hours::Hours;
+use raftmq_broker_core::set::BrokerSet;
 use raftmq_store::commitlog::format::segment_name;
 use raftmq_tiered::attachment::Attachment;
 use raftmq_tiered::backup::restore::Backup;
@@ -74,6 +75,72 @@ async fn a_short_disk_waits_for_the_repair_of_a_lost_object() {
     machines.disks[0].set_used(SHORT);
     machines.trimmed().await;
     assert!(std::fs::read(&path).is_ok_and(|again| again == bytes));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_set_on_a_short_disk_deletes_its_uploaded_segments_during_an_outage() {
+    let often = |config: &mut Config| {
+        unexpired(config);
+        config.upload_interval_ms = 10;
+    };
+    let machines = GatedSet::start(1, often, Some(Gate::Open)).await;
+    machines.send(0, "T", 0..30).await;
+    machines.upload_all(0).await;
+    let set = machines.set(0);
+    // Objects of this age are read before a trim.
+    let newest_ms = set.state().cold_ranges().last().unwrap().newest_ms;
+    eventually("the objects are old", async || {
+        set.now_ms() > newest_ms + 3_600
+    })
+    .await;
+    machines.set_gates(Gate::Fails);
+    machines.disks[0].set_used(SHORT);
+    machines.trimmed().await;
+}
+
+/// Has a replica delete its log before `end` alone.
+async fn shorten(set: &BrokerSet, end: u64) {
+    eventually("the log is shortened", async || {
+        let boundaries = set.replica.boundaries();
+        if let Some(start) = boundaries.iter().find(|one| one.position >= end) {
+            set.replica.trim_alone(start.position);
+        }
+        set.replica.local_start() >= end
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn short_followers_keep_and_upload_the_segment_of_a_lost_object_that_the_leader_lacks() {
+    let machines = GatedSet::start(3, unexpired, Some(Gate::Open)).await;
+    machines.send(0, "T", 0..30).await;
+    machines.upload_all(0).await;
+    let range = machines.set(0).state().cold_ranges()[0].clone();
+    // The leader has no room to fetch the segment again.
+    machines.disks[0].set_used(83);
+    shorten(machines.set(0), range.end).await;
+    let path = machines.shared_dir.path().join(&range.data[0].name);
+    let bytes = std::fs::read(&path).unwrap();
+    std::fs::remove_file(&path).unwrap();
+    (machines.disks.iter()).for_each(|disk| disk.set_used(SHORT));
+    machines.trimmed().await;
+    assert!(std::fs::read(&path).is_ok_and(|again| again == bytes));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_object_whose_segment_is_on_no_disk_does_not_stop_later_trims() {
+    let machines = GatedSet::start(1, unexpired, Some(Gate::Open)).await;
+    machines.send(0, "T", 0..30).await;
+    machines.upload_all(0).await;
+    let (set, ranges) = (machines.set(0), machines.set(0).state().cold_ranges());
+    // The leader cannot upload the object again before its segment is gone.
+    machines.set_gates(Gate::Fails);
+    std::fs::remove_file(machines.shared_dir.path().join(&ranges[0].data[0].name)).unwrap();
+    shorten(set, ranges[0].end).await;
+    machines.set_gates(Gate::Open);
+    (machines.change_setting("fileReservedTime=0".to_owned())).await;
+    let has_trimmed = || async { set.state().trim_to() >= ranges[2].end };
+    eventually("the later segments leave the disk", has_trimmed).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
