@@ -137,18 +137,26 @@ fn search_timer(
     let search = move |mut call: Call| {
         let all = door.set.homes.candidates(&door.set);
         let candidates = all.of(&recalled.topic).unwrap_or_default();
-        let has_timer = |set: &&Candidate| {
+        let mut unsearched = behind;
+        let found = candidates.iter().find(|set| {
             let sibling = door.siblings.get(&set.name);
             let sibling = sibling.filter(|one| one.set.is_in_cluster_of(&door.set));
-            sibling.is_some_and(|one| is_current(&one.set) && recalled.is_pending_in(&one.set))
-        };
+            let sibling = sibling.filter(|one| is_current(&one.set));
+            let is_pending = sibling.map_or(Some(false), |one| recalled.is_pending_in(&one.set));
+            if let (None, Some(names)) = (is_pending, &mut unsearched)
+                && !names.contains(&set.name)
+            {
+                names.push(set.name.clone());
+            }
+            is_pending == Some(true)
+        });
         // A set that is not listed may lack the topic, and one without a replica here was not searched.
         let is_only_choice = |name: &str| {
             let mut listed = candidates.iter().filter(|set| set.is_listed);
             listed.clone().any(|set| *set.name == *name)
                 && listed.all(|set| door.siblings.has(&set.name))
         };
-        call.timer_set = match (candidates.iter().find(has_timer), behind.as_deref()) {
+        call.timer_set = match (found, unsearched.as_deref()) {
             (Some(set), _) => TimerSet::Found(set.name.clone()),
             (None, Some([])) => TimerSet::NotFound,
             (None, Some([name])) if is_only_choice(name) => TimerSet::Found(name.clone()),

@@ -70,11 +70,13 @@ impl RecalledMessage {
         })
     }
 
-    /// Whether this replica of a set has a pending timer of the message. Reads the disk.
-    pub fn is_pending_in(&self, set: &BrokerSet) -> bool {
+    /// Whether this replica of a set has a pending timer of the message. None: its timers cannot be read. Reads the disk.
+    pub fn is_pending_in(&self, set: &BrokerSet) -> Option<bool> {
         let latest_ms = set.now_ms() + set.config().timer_max_delay_s * 1000;
-        (1..=latest_ms).contains(&self.at_ms)
-            && find(set, self).is_some_and(|keys| !keys.is_empty())
+        match (1..=latest_ms).contains(&self.at_ms) {
+            true => find(set, self).map(|keys| !keys.is_empty()),
+            false => Some(false),
+        }
     }
 
     /// The due times of its timers.

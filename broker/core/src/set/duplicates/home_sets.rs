@@ -30,6 +30,8 @@ pub struct ById;
 
 impl Spread for ById {
     const NAMESPACE: &'static str = "homeSets";
+    /// A recall searches the partners for its timer.
+    const STAYS_PARTNER: bool = true;
 
     fn applies(topic: &TopicConfig) -> bool {
         topic.has_home_sets()

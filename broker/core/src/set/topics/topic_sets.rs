@@ -30,6 +30,9 @@ pub trait Spread: Clone + PartialEq + 'static {
     /// Whether a set that becomes read-only keeps its share, and refuses those messages, until it has no write queues.
     const KEEPS_SHARE: bool = false;
 
+    /// Whether a read-only set stays a partner until it is removed, because requests may concern the messages that it has.
+    const STAYS_PARTNER: bool = false;
+
     /// Whether a topic is spread for this reason.
     fn applies(topic: &TopicConfig) -> bool;
 
@@ -158,8 +161,11 @@ impl<S: Spread> TopicSets<S> {
     pub fn updated(mut self, set: &BrokerSet, siblings: &[Arc<BrokerSet>], topic: &str) -> Self {
         let own = name(set);
         let is_here = |other: &String| siblings.iter().any(|set| set.config().name == *other);
-        self.sets
-            .retain(|other| is_here(other) || set.removed_set(other).is_none());
+        let exists = |other: &String| is_here(other) || set.removed_set(other).is_none();
+        self.sets.retain(exists);
+        if S::STAYS_PARTNER {
+            self.partners.retain(exists);
+        }
         for other in siblings {
             let name = name(other);
             if !other.is_in_cluster_of(set) {
@@ -177,7 +183,7 @@ impl<S: Spread> TopicSets<S> {
             } else if is_current(other) {
                 self.sets.remove(&name);
                 // A set is read-only before it is retired. If it stays after all, its own record makes it a partner again.
-                if !other.writable() && set.writable() {
+                if !S::STAYS_PARTNER && !other.writable() && set.writable() {
                     self.partners.remove(&name);
                 }
             }

@@ -1,5 +1,6 @@
 //! Sends that must not go to the set which their id chooses, or must reach it after an election.
 
+use futures_util::future::join_all;
 use raftmq_broker::set::fifo_sets::FifoSets;
 use raftmq_remoting::codes::response;
 
@@ -215,4 +216,30 @@ async fn a_recall_does_not_trust_a_replica_that_cannot_catch_up() {
         cluster[n].open("b", Founding::FromPeers).await;
     }
     client.until_code(&recall, response::SUCCESS).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_search_that_fails_does_not_prove_that_a_set_lacks_the_timer() {
+    let process = with_topic(|_| {}).await;
+    let (delayed, recall) = delayed_and_recall();
+    // A search gives up at so many timers of one id, as it does at a read that hangs.
+    let client = process.admin("c");
+    join_all((0..1_025).map(|n| client.invoke_ok(delayed.clone().body(format!("{n}"))))).await;
+    let response = process.admin("a").invoke(&recall).await;
+    assert_ne!(response.code, response::SUCCESS);
+    process.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recall_finds_its_timer_in_a_set_that_has_become_read_only() {
+    let process = with_topic(|_| {}).await;
+    let (delayed, recall) = delayed_and_recall();
+    assert_eq!(set_of(&process, "c", &delayed).await, "c");
+    process.admin("c").configure("brokerPermission=4").await;
+    until_listed(&process, &["a", "b"]).await;
+    let response = process.admin("a").invoke(&recall).await;
+    let timers = process.services["c"].set().state().timers();
+    let pending = timers.like("T", &id_of("a"), 0, i64::MAX).unwrap().len();
+    assert_eq!(response.code == response::SUCCESS, pending == 0);
+    process.stop().await;
 }
