@@ -134,6 +134,7 @@ async fn hand_out(
             .consume_message_orderly
             .then(|| asked.attempt_id().to_owned()),
         purpose: PopPurpose::Take,
+        follows_delivery_mode: true,
         consumer: caller.addr,
     };
     let poll = Poll {

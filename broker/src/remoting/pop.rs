@@ -88,6 +88,7 @@ pub fn pop(door: &Arc<Door>, call: Call) {
         expression: expression.map(|text| (kind.to_string(), text.to_string())),
         in_order: in_order.then(|| attempt.to_string()),
         purpose: PopPurpose::Take,
+        follows_delivery_mode: false,
         consumer: call.client,
     };
     if request.from_end {
@@ -150,6 +151,7 @@ fn asked(
         expression: None,
         in_order: None,
         purpose: PopPurpose::Peek,
+        follows_delivery_mode: false,
         consumer: call.client,
     }
 }

@@ -149,7 +149,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     brokers::complete(&[known.failures, responses.failed].concat())
 }
 
-/// Warns if a group with a lag begins to broadcast, because its members start at the end.
+/// Warns if a group with a lag begins to broadcast, because later members start at the end.
 async fn warn_of_backlog(admin: &Admin, changes: &[Change<SubscriptionGroupConfig>]) {
     let (key, mut backlog) = (format!("+{}", BROADCAST.0), 0i64);
     for Change { set, before, after } in changes {
@@ -167,8 +167,7 @@ async fn warn_of_backlog(admin: &Admin, changes: &[Change<SubscriptionGroupConfi
     }
     if let Some(change) = changes.first().filter(|_| backlog > 0) {
         eprintln!(
-            "mqadmin: no broadcasting member gets the {} that {} has not consumed. To deliver them, reset the running members with \
-             resetOffsetByTime",
+            "mqadmin: only its running consumers get the {} that {} has not consumed, and none gets its pending retries",
             counted(backlog, "message"),
             change.after.group_name
         );

@@ -515,3 +515,55 @@ async fn a_running_consumer_misses_nothing_when_its_group_begins_to_broadcast() 
     assert_eq!(bodies(&first.unwrap()), ["2", "3"]);
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_poll_that_waits_while_its_group_begins_to_broadcast_takes_nothing_from_the_others() {
+    let mut broker = TestBroker::start().await;
+    topic(&broker, "T", "NORMAL").await.assert_ok();
+    let mut waiting = Member::push(&broker.addr(), "waiting").await;
+    let mut other = Member::push(&broker.addr(), "other").await;
+    let change = async {
+        let account = &broker.service().door().pops.waiting.account;
+        eventually("the poll waits", async || !account.is_empty()).await;
+        create_group(&broker, json!({})).await;
+        send(&broker, &["1"]).await;
+    };
+    tokio::join!(waiting.consume_until("1"), change);
+    send(&broker, &["2"]).await;
+    let first = other.client.receive_some("T").await;
+    assert_eq!(bodies(&first), ["1", "2"]);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_that_reconnects_after_the_change_gets_what_it_has_not_acknowledged() {
+    let mut broker = TestBroker::start().await;
+    topic(&broker, "T", "NORMAL").await.assert_ok();
+    let mut running = Member::simple(&broker.addr(), "c").await;
+    send(&broker, &["1"]).await;
+    running.client.receive_some("T").await;
+    create_group(&broker, json!({})).await;
+    send(&broker, &["2"]).await;
+    drop(running);
+    broker.restart().await;
+    let mut running = Member::simple(&broker.addr(), "c").await;
+    send(&broker, &["3"]).await;
+    assert_eq!(running.consume_until("3").await, ["1", "2", "3"]);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_stops_broadcasting_continues_from_its_slowest_member() {
+    let mut broker = TestBroker::start().await;
+    broker.service().door().pops.replicas.set_memory_bytes(-1);
+    prepare(&broker, json!({})).await;
+    let mut member = Member::simple(&broker.addr(), "c").await;
+    send(&broker, &["1"]).await;
+    member.consume_until("1").await;
+    send(&broker, &["2", "3", "4"]).await;
+    let group = json!({"groupName": "G", "attributes": {"+delivery.mode": "clustering"}});
+    let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
+    broker.ask_with_ok(code, &[], group.to_string()).await;
+    assert_eq!(member.consume_until("4").await, ["2", "3", "4"]);
+    broker.stop().await;
+}

@@ -33,6 +33,8 @@ pub struct PopRequest {
     /// text gets the same messages again.
     pub in_order: Option<String>,
     pub purpose: PopPurpose,
+    /// It comes from a gRPC consumer, whose `group` depends on whether the group broadcasts.
+    pub follows_delivery_mode: bool,
     /// Named in remarks.
     pub consumer: SocketAddr,
 }

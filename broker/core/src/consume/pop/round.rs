@@ -66,7 +66,7 @@ impl Pops {
     pub(super) fn round(
         self: &Arc<Self>,
         group: Arc<PopGroup>,
-        waiting: Vec<WaitingPop>,
+        mut waiting: Vec<WaitingPop>,
         disk: bool,
     ) {
         // Read before the lease: a term that has begun since may not have applied the earlier ones yet.
@@ -81,6 +81,11 @@ impl Pops {
             // The queues or the permission have changed while they waited. Their next pop starts the member there, or is refused.
             self.end_round(&group, Vec::new(), None);
             return waiting.into_iter().for_each(|pop| self.time_out(pop));
+        }
+        if !is_member(&group.name) && self.set.broadcasts(&group.name) {
+            // These began before the change. They would take messages from the other members, which start at the shared offsets.
+            let outdated = waiting.extract_if(.., |pop| pop.request.follows_delivery_mode);
+            outdated.for_each(|pop| self.time_out(pop));
         }
         let round = match self.share(&group, term, waiting, disk) {
             Ok(round) => round,

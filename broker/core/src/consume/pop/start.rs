@@ -21,6 +21,9 @@ use crate::set::{BrokerSet, broadcast, group_starts};
 /// A start that another replica reports is made earlier by so much. A message gets its store time before its acknowledgement.
 const COMMIT_MARGIN_MS: i64 = 20;
 
+/// For so long after a change to broadcasting, a new member may be an earlier consumer that has reconnected.
+const RECONNECT_MS: i64 = 60_000;
+
 /// Queries the other replicas of the cluster for the age of a group in a topic, in ms.
 pub(crate) type AgeQuery =
     Box<dyn Fn(String, String) -> BoxFuture<'static, Option<i64>> + Send + Sync>;
@@ -68,19 +71,32 @@ impl Pops {
         let queues = set
             .state()
             .queues_without_offset(group, topic, set.read_queues(topic).end);
+        if queues.is_empty() {
+            return None;
+        }
+        // A group that has stopped broadcasting continues from its slowest member.
+        let mut members = set.members_in(topic);
+        members.retain(|name| group_of(name) == group);
         let first = |id| match (set.queue_range(topic, id), is_member(group)) {
             // RocketMQ's start at the last message, or at a young queue's first, would surprise a member at each deployment.
             ((_, max), true) => {
-                let shared = set.state().offset(group_of(group), topic, id);
+                let shared = self.first_unacknowledged(group_of(group), topic, id);
                 let earlier = [
                     self.after_recovery(group, topic, id),
                     shared.filter(|_| self.precedes_broadcasting(group)),
                 ];
                 (id, earlier.into_iter().flatten().min().unwrap_or(max))
             }
-            (range, false) => (id, self.offset_at_end(topic, id, range)),
+            (range, false) => {
+                let of_member = |name: &String| self.first_unacknowledged(name, topic, id);
+                let at_end = self.offset_at_end(topic, id, range);
+                (
+                    id,
+                    members.iter().filter_map(of_member).fold(at_end, i64::min),
+                )
+            }
         };
-        (!queues.is_empty()).then(|| OwnStart {
+        Some(OwnStart {
             group: group.to_owned(),
             topic: topic.to_owned(),
             at_ms: set.now_ms() - set.group_age_ms(group, topic).unwrap_or(0),
@@ -88,20 +104,24 @@ impl Pops {
         })
     }
 
-    /// Whether a member's client has consumed with its group since before the change to broadcasting. It continues from the group's
+    fn first_unacknowledged(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
+        let state = self.set.state();
+        let next = state.offset(group, topic, queue_id)?;
+        let in_flight = state.popped().first(group, topic, queue_id);
+        Some(in_flight.map_or(next, |first| first.min(next)))
+    }
+
+    /// Whether a member's client may have consumed with its group since before the change to broadcasting. It continues from the group's
     /// shared offsets, because its next request may come after further messages.
     fn precedes_broadcasting(&self, member: &str) -> bool {
         let (set, group) = (&self.set, group_of(member));
         let Some(changed_ms) = group_starts::change_to_broadcast_ms(set, group) else {
             return false;
         };
-        let ids = self
-            .clients
-            .client_ids_older_than(group, set.now_ms() - changed_ms);
-        group_starts::expiry_ms(set, member).is_none()
-            && ids
-                .iter()
-                .any(|id| broadcast::member_name(group, id) == member)
+        let age_ms = set.now_ms() - changed_ms;
+        let ids = self.clients.client_ids_older_than(group, age_ms);
+        let is_older = (ids.iter()).any(|id| broadcast::member_name(group, id) == member);
+        group_starts::expiry_ms(set, member).is_none() && (is_older || age_ms < RECONNECT_MS)
     }
 
     /// Where a queue has continued after a recovery, if that is more recent than the expiry of a member's position. The set may
