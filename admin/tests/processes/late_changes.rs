@@ -1,7 +1,7 @@
 //! A change whose caller has given up does not run later.
 
 use raftmq_remoting::client::{ClientOptions, RemotingClient};
-use raftmq_remoting::{RemotingCommand, request_code};
+use raftmq_remoting::{RemotingCommand, request_code, response_code};
 
 use super::partial_changes::three_lone_sets;
 use super::*;
@@ -51,6 +51,52 @@ async fn a_frozen_leader_refuses_the_changes_in_its_sockets() {
         .await;
     assert_eq!(admin.users_at(&other, "ann").await.unwrap(), []);
     assert!(admin.topics_at(&other).await.unwrap().contains_key("logs"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_offset_commit_in_a_frozen_broker_does_not_replace_a_later_one() {
+    let machines = two_sets().await;
+    machines.done("updateTopic -b a -t logs").await;
+    machines.done("updateSubGroup -b a -g billing").await;
+    let status = machines.status("a").await;
+    let leader: usize = status.leader_name[1..].parse().unwrap();
+    let follower = (leader + 1) % 3;
+    let (leader, frozen) = (machines.addr(leader), machines.addr(follower));
+    let request = |code, offset: &str| {
+        RemotingCommand::request(code)
+            .with_ext("consumerGroup", "billing")
+            .with_ext("topic", "logs")
+            .with_ext("queueId", "0")
+            .with_ext("commitOffset", offset)
+    };
+    let commit = |offset| request(request_code::UPDATE_CONSUMER_OFFSET, offset);
+    let pull = request(request_code::PULL_MESSAGE, "8")
+        .with_ext("queueOffset", "0")
+        .with_ext("maxMsgNums", "1")
+        // It has an offset to commit, and a subscription.
+        .with_ext("sysFlag", "5")
+        .with_ext("subscription", "*")
+        .with_ext("suspendTimeoutMillis", "0")
+        .with_ext("subVersion", "0");
+    let client = RemotingClient::new(ClientOptions::default(), None);
+    machines.hold(follower, true);
+    let meanwhile = async {
+        // This takes as long as a tool waits, which makes the pause a freeze.
+        let command = format!("createUser -b {frozen} -u ann -p p");
+        machines.refused(&command).await;
+        machines.admin().call(&leader, commit("1")).await.unwrap();
+        machines.hold(follower, false);
+    };
+    let (committed, pulled, ()) = tokio::join!(
+        client.invoke(&frozen, commit("7"), 2 * PATIENCE),
+        client.invoke(&frozen, pull, 2 * PATIENCE),
+        meanwhile
+    );
+    assert_eq!(pulled.unwrap().code, response_code::PULL_NOT_FOUND);
+    let query = request(request_code::QUERY_CONSUMER_OFFSET, "");
+    let stored = machines.admin().call(&leader, query).await.unwrap();
+    assert_eq!(stored.ext.get("offset"), Some("1"));
+    assert_ne!(committed.unwrap().code, response_code::SUCCESS);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

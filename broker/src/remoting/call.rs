@@ -22,6 +22,7 @@ use raftmq_remoting::frame::{Answer, Value};
 use raftmq_remoting::handler::{Replier, Request};
 use raftmq_remoting::header::{Header, HeaderError};
 use raftmq_remoting::json::{self, Limits};
+use raftmq_remoting::message::sysflag::pull::COMMIT_OFFSET;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -254,6 +255,14 @@ impl Call {
         let code = code.into();
         self.count(code);
         self.replier.reply_with(&Answer { code, fields });
+    }
+
+    /// Takes the consumer's offset out of a pull.
+    pub fn drop_offset_commit(&mut self) {
+        let flag = self.cmd.ext.get("sysFlag");
+        if let Some(flag) = flag.and_then(|flag| flag.parse::<i32>().ok()) {
+            self.cmd.ext.set_integer("sysFlag", flag & !COMMIT_OFFSET);
+        }
     }
 
     /// Answers success without header and body.

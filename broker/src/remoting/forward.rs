@@ -25,7 +25,6 @@ use raftmq_remoting::client::{ClientOptions, RemotingClient};
 use raftmq_remoting::command::{RemotingCommand, SerializeType};
 use raftmq_remoting::handler::Handler;
 use raftmq_remoting::header::extra;
-use raftmq_remoting::message::sysflag::pull::COMMIT_OFFSET;
 use raftmq_remoting::stream::Connector;
 use tokio::sync::Semaphore;
 
@@ -366,11 +365,7 @@ fn answered(door: &Arc<Door>, mut call: Call, result: Result<RemotingCommand, Re
             tracing::debug!(code = call.cmd.code, error = %e, "the leader's answer to a forwarded request is lost");
             if call.is_repeatable {
                 // A pull may carry a consumer offset. The leader may have committed it, and a newer one since.
-                let flag = call.cmd.ext.get("sysFlag");
-                if let Some(flag) = flag.and_then(|flag| flag.parse::<i32>().ok()) {
-                    let flag = flag & !COMMIT_OFFSET;
-                    call.cmd.ext.set_integer("sysFlag", flag);
-                }
+                call.drop_offset_commit();
                 wait_for_leader(door, call);
             } else if super::send::may_repeat(door, &call) {
                 call.may_be_stored = true;

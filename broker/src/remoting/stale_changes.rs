@@ -8,7 +8,8 @@
 //! | in the network, or here for a leader | its caller has closed the connection |
 //! | between a follower and the leader | the follower's deadline has passed, in the set's agreed time |
 //!
-//! The first rule also refuses new changes. `mqadmin` and followers send these again, which proves that they still wait.
+//! The first rule also refuses new changes. `mqadmin` and followers send these again, which proves that they still wait. It also
+//! applies to offset commits, which could undo a reset. Consumers repeat them.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -59,7 +60,17 @@ pub(super) fn is_change(row: &RequestRow) -> bool {
 
 /// Starts a request that was just read. After a partition a change first waits a moment, because the end of its connection is read
 /// only after it.
-pub(super) fn admit(door: &Arc<Door>, call: Call) {
+pub(super) fn admit(door: &Arc<Door>, mut call: Call) {
+    // If this replica still serves as the leader, no other one has stored a reset.
+    let was_frozen =
+        || !door.set.replica.is_serving() && door.interruptions.lock().freeze.is_recent();
+    match call.cmd.code {
+        request::UPDATE_CONSUMER_OFFSET if was_frozen() => return refuse(call),
+        request::PULL_MESSAGE | request::LITE_PULL_MESSAGE if was_frozen() => {
+            call.drop_offset_commit();
+        }
+        _ => {}
+    }
     let is_change = requests::find(call.cmd.code).is_some_and(is_change);
     if !(is_change && door.interruptions.lock().partition.is_recent()) {
         return door.dispatch(call);
