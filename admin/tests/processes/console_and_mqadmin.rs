@@ -278,6 +278,8 @@ async fn both_fronts_name_the_message_on_which_a_group_is_stuck() {
         ["1"]
     );
     assert!(group["inFlight"].as_str() >= Some("2"), "{group}");
+    let (_, list) = settled(console, "GET /groups?sort=inFlight&desc=true", json!({})).await;
+    assert_eq!(list["items"][0]["inFlight"], group["inFlight"], "{list}");
     RELEASE.close();
     machines
         .until("check", |said| {

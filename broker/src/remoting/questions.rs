@@ -120,7 +120,7 @@ fn pass(door: &Arc<Door>, call: Call, local: LocalState, lookup: &Lookup) -> Opt
             |_| Reads::ByAnswer,
             |door, _| {
                 door.lags.note_viewer();
-                let whole = door.boards.answer(&door.set, &door.clients, part);
+                let whole = door.boards.answer(&door.offsets, part);
                 let visible = Visible::to(&door.set, rights).map(|visible| visible.board(&whole));
                 Ok(visible.unwrap_or(whole))
             },

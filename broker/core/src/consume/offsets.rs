@@ -108,6 +108,24 @@ impl Offsets {
         self.handed_out.lock().get(&key).map(|offsets| offsets.end)
     }
 
+    /// The number of messages that each of the `wanted` groups has pulled from this leader, and not committed.
+    pub(crate) fn uncommitted_pulls(&self, wanted: impl Fn(&str) -> bool) -> HashMap<ByteStr, i64> {
+        // A copy, because pulls wait for this lock.
+        let pulls = Vec::from_iter(
+            (self.handed_out.lock().iter())
+                .filter(|((group, ..), _)| wanted(group))
+                .map(|(queue, offsets)| (queue.clone(), offsets.end)),
+        );
+        let mut counts = HashMap::new();
+        for ((group, topic, queue_id), end) in pulls {
+            if let Some(committed) = self.set.state().offset(&group, &topic, queue_id) {
+                *counts.entry(group).or_default() +=
+                    self.set.count_messages(&topic, queue_id, committed..end);
+            }
+        }
+        counts
+    }
+
     /// Forgets the pulls of groups that are deleted with their offsets.
     pub fn forget_pulls(&self, groups: &[String]) {
         let groups: HashSet<&str> = groups.iter().map(String::as_str).collect();

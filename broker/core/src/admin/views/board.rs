@@ -3,7 +3,6 @@
 //! Names of fields are short, because a set can have tens of thousands of rows.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ahash::{HashMap, HashMapExt};
@@ -18,6 +17,7 @@ use super::question::question;
 use crate::clients::Clients;
 use crate::clients::overview::GroupOnline;
 use crate::consume::lag;
+use crate::consume::offsets::Offsets;
 use crate::names;
 use crate::set::BrokerSet;
 
@@ -115,7 +115,7 @@ pub struct GroupNumbers {
     /// Its topics, each with the number of messages that it has not consumed. None: it has committed no offset there.
     #[serde(rename = "t")]
     pub topics: Vec<(String, Option<i64>)>,
-    /// Messages taken by POP and not acknowledged.
+    /// Messages that were popped and not acknowledged, or pulled and not committed.
     #[serde(rename = "f")]
     pub in_flight: i64,
     #[serde(rename = "d")]
@@ -225,7 +225,7 @@ pub struct Boards(Mutex<HashMap<Part, LastBoard>>);
 
 impl Boards {
     /// The answer as JSON. It takes milliseconds for thousands of groups: not for async threads.
-    pub fn answer(&self, set: &Arc<BrokerSet>, clients: &Clients, part: Part) -> Bytes {
+    pub fn answer(&self, offsets: &Offsets, part: Part) -> Bytes {
         // Others wait for the same answer.
         let mut parts = self.0.lock();
         // During an upgrade older consoles request the whole board, and newer ones its parts.
@@ -237,7 +237,7 @@ impl Boards {
         {
             return answer.clone();
         }
-        let board = kept.board(set, clients, part);
+        let board = kept.board(offsets, part);
         // Names and numbers can always be written.
         let answer = Bytes::from(serde_json::to_vec(&board).unwrap_or_default());
         kept.answer = Some((Instant::now(), answer.clone()));
@@ -246,10 +246,15 @@ impl Boards {
 }
 
 impl LastBoard {
-    fn board(&mut self, set: &Arc<BrokerSet>, clients: &Clients, part: Part) -> Board {
+    fn board(&mut self, offsets: &Offsets, part: Part) -> Board {
+        let set = offsets.set();
         let leads = set.leads();
         let now = Instant::now();
-        let (mut groups, marks) = groups(set, clients, part);
+        let (mut groups, marks) = groups(set, offsets.clients(), part);
+        let pulled = offsets.uncommitted_pulls(|group| part.has(group));
+        for group in &mut groups {
+            group.in_flight += pulled.get(group.name.as_str()).unwrap_or(&0);
+        }
         if let Some(before) = self.speeds.before(now).filter(|_| leads) {
             let seconds = now.duration_since(before.at).as_secs_f64();
             let speed = |after: i64, before: i64| Some((after - before) as f64 / seconds);
