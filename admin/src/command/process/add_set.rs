@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use futures_util::future::join_all;
 use raftmq_client::Admin;
 use raftmq_client::admin::{members, removal};
-use raftmq_remoting::body::{ClusterInfo, ProcessStatus};
+use raftmq_remoting::body::{ClusterInfo, ProcessStatus, RaftStatus};
 
 use super::fill_set;
 use crate::output;
@@ -31,7 +32,7 @@ pub struct Args {
         required = true
     )]
     on: Vec<String>,
-    /// Does not ask for confirmation if two replicas share a rack, or if the number of replicas is even
+    /// Does not ask for confirmation if two replicas share a rack, if the number of replicas is even, or if an upgrade is not finalized
     #[arg(short = 'y', long = "yes")]
     yes: bool,
     /// Creates the set without its messages, although the name servers remember a set of this name whose members are down
@@ -66,6 +67,17 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     }
     if let Some(question) = question(name, &processes) {
         output::confirm(&question, args.yes)?;
+    }
+    let statuses = (others.iter().filter(|set| set.name != *name))
+        .map(|set| sets::status(&set.addrs, async |addr| admin.raft_status(addr).await));
+    let statuses = Vec::from_iter(join_all(statuses).await.into_iter().flatten());
+    match rollback_warning(name, &statuses) {
+        Some(warning) if output::can_ask() && !args.yes => {
+            output::confirm(&format!("{warning} Create it?"), false)?;
+        }
+        // Scripts that are older than this warning must go on.
+        Some(warning) => eprintln!("mqadmin: {warning}"),
+        None => {}
     }
     for (addr, process) in args.on.iter().zip(&processes) {
         let settings = settings(name, process, &processes);
@@ -182,6 +194,17 @@ fn question(name: &str, processes: &[ProcessStatus]) -> Option<String> {
     }
 }
 
+/// Warns if the other sets can still return to an older release, because the new one cannot.
+fn rollback_warning(name: &str, others: &[RaftStatus]) -> Option<String> {
+    // A set that has just been created has version 0 for a moment.
+    let mut others = others.iter().filter(|set| set.set_version > 0);
+    let (set, version) = others.find_map(|set| Some((&set.set, members::newer_version(set)?)))?;
+    Some(format!(
+        "the upgrade of {set} is not finalized, and {name} begins with version {version}: you can then roll back only after \
+         removeSet {name}."
+    ))
+}
+
 /// The settings in which the new set differs from the others of one process.
 fn settings(name: &str, process: &ProcessStatus, processes: &[ProcessStatus]) -> String {
     let peers: Vec<_> = processes
@@ -222,7 +245,7 @@ async fn leader(admin: &Admin, args: &Args) -> anyhow::Result<Found<(String, Str
 
 #[cfg(test)]
 mod tests {
-    use raftmq_remoting::body::{BrokerData, ReplicaOfProcess};
+    use raftmq_remoting::body::{BrokerData, RaftReplica, ReplicaOfProcess};
 
     use super::*;
 
@@ -280,6 +303,30 @@ mod tests {
             refused(&[n0, n1], &none),
             "n0 belongs to the cluster C, and n1 to D"
         );
+    }
+
+    #[test]
+    fn a_set_that_would_prevent_a_rollback_is_announced() {
+        let warning = |set_version, known: [u32; 2]| {
+            let replica = |version: u32| RaftReplica {
+                newest_version: version.into(),
+                reachable: true,
+                ..Default::default()
+            };
+            let set = RaftStatus {
+                set: "a".into(),
+                set_version,
+                replicas: known.map(replica).into(),
+                ..Default::default()
+            };
+            rollback_warning("d", &[set])
+        };
+        assert!(
+            warning(9, [12, 12])
+                .unwrap()
+                .contains("d begins with version 12")
+        );
+        assert_eq!([warning(9, [9, 12]), warning(12, [12, 12])], [None, None]);
     }
 
     #[test]

@@ -44,7 +44,7 @@ async fn partners(
     }
 }
 
-/// Names two of these sets of which one does not list the other.
+/// Names two of these sets of which neither lists the other. An older set takes a new one into its list a little later.
 async fn unlinked_sets(
     admin: &Admin,
     topic: &str,
@@ -57,7 +57,8 @@ async fn unlinked_sets(
     }
     Ok(lists.iter().find_map(|(one, list)| {
         let mut others = lists.iter().filter(|(other, _)| other != one);
-        let (other, _) = others.find(|(other, _)| !list.contains(*other))?;
+        let (other, _) =
+            others.find(|(other, theirs)| !list.contains(*other) && !theirs.contains(*one))?;
         Some(format!("{one} and {other}"))
     }))
 }
