@@ -21,6 +21,10 @@ async fn producers_leave_a_set_and_come_back() {
         });
     };
     perm(4);
+    for command in ["sendMessage -t orders -p x", "checkMsgSendRT -t orders"] {
+        let why = cluster.failure(command);
+        assert!(why.contains("read-only"), "{why}");
+    }
     let out = cluster.out("addWritePerm -b broker-a");
     assert!(
         out.starts_with("add write perm of broker[broker-a]"),

@@ -80,12 +80,20 @@ async fn send(admin: &Admin, message: Message, args: &Args) -> anyhow::Result<Se
     let turn = usize::try_from(machine_ms()).unwrap_or_default();
     let queue = queues.get(turn % queues.len().max(1));
     let queue = *queue.ok_or_else(|| match route.publish.is_empty() {
-        true => anyhow!("no master is available for {}", args.topic),
+        true => no_writable_queue(&args.topic),
         false => anyhow!("there is no such queue of {}", args.topic),
     })?;
     let sent = producer.send_to(message, queue.clone()).await;
     leave(&producer).await;
     Ok(sent?)
+}
+
+/// A route does not say why a producer can use none of its queues.
+pub fn no_writable_queue(topic: &str) -> anyhow::Error {
+    anyhow!(
+        "no master is available for {topic}, or it is read-only (perm, brokerPermission or wipeWritePerm): see mqadmin \
+         topicRoute -t {topic}"
+    )
 }
 
 /// # Errors

@@ -77,11 +77,7 @@ pub async fn of_topic(admin: &Admin, args: &TopicArgs) -> anyhow::Result<()> {
     brokers::route(admin, &args.topic).await?;
     let producer = send::producer(admin)?;
     let queues = producer.prepare(&args.topic).await?.publish.clone();
-    anyhow::ensure!(
-        !queues.is_empty(),
-        "no master is available for {}",
-        args.topic
-    );
+    anyhow::ensure!(!queues.is_empty(), send::no_writable_queue(&args.topic));
     let mut all = Vec::new();
     let mut times = Vec::new();
     for queue in queues.iter().cycle().take(args.amount) {
