@@ -225,7 +225,7 @@ async fn run(args: Args) -> Result<ExitCode, TestbedError> {
         done = run.all() => done?,
         () = stop.received() => return Ok(ExitCode::from(INTERRUPTED)),
     }
-    let facts = facts(&results);
+    let facts = facts(&args, &results);
     let table = table::markdown(&results, &facts, table::notes(&results));
     println!("{table}");
     let page = args.results.with_extension("html");
@@ -265,7 +265,7 @@ fn list(plan: &Plan) {
 }
 
 /// What the figures belong to.
-fn facts(results: &Results) -> Vec<String> {
+fn facts(args: &Args, results: &Results) -> Vec<String> {
     let file = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let field = |text: &str, name: &str| {
         let line = text.lines().find(|l| l.starts_with(name));
@@ -277,12 +277,16 @@ fn facts(results: &Results) -> Vec<String> {
     let mut of: Vec<_> = results.all.iter().map(|l| l.commit.as_str()).collect();
     of.sort();
     of.dedup();
+    // A page of the manual describes the code that it comes with.
+    let commits = match args.write {
+        Some(_) => String::new(),
+        None => format!(" Commit {}.", of.join(", ")),
+    };
     vec![format!(
-        "{} processors ({}), {memory:.0} GiB, Linux {}; load average {} at the end. Commit {}.",
+        "{} processors ({}), {memory:.0} GiB, Linux {}; load average {} at the end.{commits}",
         std::thread::available_parallelism().map_or(0, usize::from),
         field(&file("/proc/cpuinfo"), "model name"),
         file("/proc/sys/kernel/osrelease").trim(),
         file("/proc/loadavg").split(' ').next().unwrap_or_default(),
-        of.join(", "),
     )]
 }

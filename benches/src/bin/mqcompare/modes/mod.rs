@@ -146,7 +146,7 @@ pub async fn run(args: &Args, paths: &Paths) -> Result<(), TestbedError> {
     if !args.table_only {
         measure(args, paths, &cases, &mut results).await?;
     }
-    let report = Report::new(&args.modes, &cases, &results, facts(&results));
+    let report = Report::new(&args.modes, &cases, &results, facts(args, &results));
     print!("{}", report.text());
     let page = args.results.with_extension("html");
     if page != args.results {
