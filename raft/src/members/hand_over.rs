@@ -61,7 +61,7 @@ pub struct Preferred {
 pub struct Due {
     /// To this replica.
     pub to: Member,
-    /// An operator has named it, or clients need it: it is not asked whether this is a good moment.
+    /// An operator has named it, or clients need it: only a drain delays the transfer.
     pub is_named: bool,
 }
 

@@ -177,8 +177,6 @@ pub fn objection(leader: &Leader, preferred: &MemberLog) -> Option<&'static str>
     };
     if leader.sick == Some(preferred.member.node_id) {
         Some("is sick")
-    } else if preferred.is_drained {
-        Some("is being drained")
     } else if preferred.start() > Some(leader.log_start.max(needed_from)) {
         Some(LACKS_MESSAGES)
     } else if preferred.cannot_upload && !leader.cannot_upload {

@@ -188,22 +188,22 @@ async fn hand_over(
         return;
     };
     let (to, net) = (&due.to, &shared.environment.net);
-    if !due.is_named {
-        let request = StandingRequest {
-            wants_to_hand_over: true,
-            after_restart: preferred.is_after_restart,
-            ..Default::default()
-        };
-        let connected = dial(net, &to.peer_addr, ANSWER).await;
-        let asked = ask_standing(connected, to.node_id, call, request).await;
-        let put_off = match asked {
-            Ok(answer) => answer.not_now,
-            Err(_) => "does not answer".to_owned(),
-        };
-        if !put_off.is_empty() {
-            preferred.put_off(put_off, clock::now());
-            return;
-        }
+    let request = StandingRequest {
+        wants_to_hand_over: !due.is_named,
+        after_restart: preferred.is_after_restart,
+        ..Default::default()
+    };
+    let connected = dial(net, &to.peer_addr, ANSWER).await;
+    let put_off = match ask_standing(connected, to.node_id, call, request).await {
+        Ok(answer) if !due.is_named => answer.not_now,
+        // It would give the leadership back at once.
+        Ok(answer) if answer.gives_up_leading => "is being emptied".to_owned(),
+        Ok(_) => String::new(),
+        Err(_) => "does not answer".to_owned(),
+    };
+    if !put_off.is_empty() {
+        preferred.put_off(put_off, clock::now());
+        return;
     }
     preferred.try_now(clock::now());
     tracing::info!(

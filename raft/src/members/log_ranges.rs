@@ -64,7 +64,6 @@ pub async fn of_member(shared: &Shared, call: &Call, member: &Member, voter: boo
     let applied = answer.applied_position;
     MemberLog {
         may_lead: voter && answer.restriction.is_empty() && !answer.gives_up_leading,
-        is_drained: answer.gives_up_leading,
         log: answer.log_start.map(|start| start..applied.max(start)),
         tiered_store_report: answer.tiered_store_report,
         cannot_upload: answer.cannot_upload,

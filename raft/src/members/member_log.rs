@@ -20,8 +20,6 @@ pub struct MemberLog {
     pub cannot_upload: bool,
     /// It is a healthy voter, and would keep the leadership.
     pub may_lead: bool,
-    /// An operator drains its process.
-    pub is_drained: bool,
     /// Byte positions of its applied log. `None`: it does not answer, or its program is too old to tell.
     pub log: Option<Range<u64>>,
     /// It says that its disk is so full that it deletes messages before they expire.

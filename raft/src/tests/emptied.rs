@@ -89,14 +89,11 @@ async fn a_drained_replica_does_not_get_the_leadership_because_it_is_preferred()
     led_by(&replicas, false).await;
     let next = || replicas.iter().flatten().map(Replica::next_hand_over);
     until("the leader keeps the leadership", || {
-        next().any(|next| next.to.is_none() && next.why.ends_with("is being drained"))
+        next().any(|next| next.why.contains("is being emptied"))
     })
     .await;
     preferred.give_up_leading(false);
-    until("it is planned again, or done", || {
-        preferred.is_serving() || next().any(|next| next.to.is_some())
-    })
-    .await;
+    until("it leads after the drain", || preferred.is_serving()).await;
     for replica in replicas.into_iter().flatten() {
         replica.shutdown().await.expect("closes");
     }
