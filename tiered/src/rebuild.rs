@@ -70,13 +70,13 @@ async fn latest_start(set: Arc<TieredSet>, uploaded: u64) -> VerifiedUploads {
 }
 
 impl TieredSet {
-    /// Whether this replica lacks a part of the log that the set has not trimmed, and one of its cold reads has recently
-    /// failed. Another member then serves those messages better.
+    /// Whether this replica lacks a part of the log that the set has not trimmed, and a cold read has recently
+    /// failed, or a check has missed an object. Another member then serves those messages better.
     pub fn misses_cold_messages(&self) -> bool {
         let recent = (self.settings().upload_interval).saturating_mul(FAILED_READ_INTERVALS);
         let is_recent = |(age, _)| age < recent.max(FAILED_READ_LEAST);
         self.replica.local_start() > self.replica.state().trim_to()
-            && self.read_status().last_failure.is_some_and(is_recent)
+            && (self.read_status().last_failure.is_some_and(is_recent) || self.has_seen_loss())
     }
 
     /// Passes the state of the uploads to the replica. Returns false while the replica's first read of the probe is

@@ -49,7 +49,7 @@ pub struct TieredSet {
     pub(crate) backlog: Mutex<Option<Backlog>>,
     /// The start of the range whose objects a check has missed. The leader uploads them again.
     pub(crate) lost_range: Mutex<Option<u64>>,
-    /// When a listing of this replica has last missed an object.
+    /// When a check by this replica has last found a lost or damaged object.
     pub(crate) loss_seen_at: Mutex<Option<Instant>>,
     report: Mutex<Report>,
     /// The problem that the last round of `attach/leader.rs` has found.

@@ -40,8 +40,9 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
     if args.dir.is_dir() && !layout::copies(&args.dir)?.is_empty() {
         return backup::check(&args.dir, &args.choice, args.json);
     }
+    let is_of_store = args.dir.ends_with("commitlog") || args.dir.join("commitlog").is_dir();
     anyhow::ensure!(
-        !layout::has_segments(&args.dir) || args.dir.join("commitlog").is_dir(),
+        !layout::has_segments(&args.dir) || is_of_store,
         "{} is a backup that has lost its manifest.json, so it cannot be restored: make a new one",
         args.dir.display()
     );

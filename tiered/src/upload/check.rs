@@ -16,6 +16,9 @@ use crate::upload_status::CheckError;
 /// The upload intervals between two listings of all ranges that are still local: an hour by default.
 const LISTING_PAUSE: u32 = 360;
 
+/// The upload intervals for which a failed read counts as an outage.
+const OUTAGE_PAUSE: u32 = 6;
+
 pub(super) struct Checker {
     /// It is `None` if the next listing is due at once.
     listed_at: Option<Instant>,
@@ -50,6 +53,17 @@ impl Checker {
             self.listed_at = Some(clock::now());
         }
         let (from, wanted) = (state.trim_to(), set.reading.lock().wanted);
+        let has_lasted = |count| {
+            self.failed_at
+                .is_some_and(|at| clock::since(at) >= intervals(count))
+        };
+        // Short disks do not wait for a read during an outage, so no later read would show that it has ended.
+        let is_over = |error: &mut CheckError| {
+            matches!(error, CheckError::Outage(_)) && has_lasted(OUTAGE_PAUSE)
+        };
+        if set.reading.lock().error.take_if(is_over).is_some() {
+            self.failed_at = None;
+        }
         let is_paused = |at: Instant| clock::since(at) < intervals(REPAIR_PAUSE);
         if wanted <= from || self.failed_at.is_some_and(is_paused) {
             return;
@@ -65,6 +79,9 @@ impl Checker {
         let _one_set_at_a_time = store.uploading.lock().await;
         let error = make_intact(set, &writer, range).await.err();
         self.failed_at = error.is_some().then(clock::now);
+        if matches!(error, Some(CheckError::Loss(_))) {
+            *set.loss_seen_at.lock() = self.failed_at;
+        }
         let mut reading = set.reading.lock();
         if error.is_none() {
             reading.intact.insert(range.index.name.clone());
