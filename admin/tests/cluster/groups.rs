@@ -233,7 +233,7 @@ async fn a_message_of_a_batch_that_is_not_consumed_comes_again_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_to_broadcasting_names_the_backlog_that_no_member_gets() {
+async fn a_change_to_broadcasting_names_the_backlog_that_later_members_miss() {
     let cluster = Cluster::start().await;
     cluster.topic("orders", 6).await;
     let update = "updateSubGroup -c DefaultCluster -g caches";

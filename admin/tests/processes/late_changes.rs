@@ -80,10 +80,10 @@ async fn an_offset_commit_in_a_frozen_broker_does_not_replace_a_later_one() {
         .with_ext("subVersion", "0");
     let client = RemotingClient::new(ClientOptions::default(), None);
     machines.hold(follower, true);
+    // This takes as long as a tool waits, which makes the pause a freeze.
+    let command = format!("createUser -b {frozen} -u ann -p p");
+    machines.refused(&command).await;
     let meanwhile = async {
-        // This takes as long as a tool waits, which makes the pause a freeze.
-        let command = format!("createUser -b {frozen} -u ann -p p");
-        machines.refused(&command).await;
         machines.admin().call(&leader, commit("1")).await.unwrap();
         machines.hold(follower, false);
     };

@@ -257,7 +257,7 @@ impl Call {
         self.replier.reply_with(&Answer { code, fields });
     }
 
-    /// Takes the consumer's offset out of a pull.
+    /// Takes the consumer's offset out of a pull. The signature covers it, so the call must be authenticated already.
     pub fn drop_offset_commit(&mut self) {
         let flag = self.cmd.ext.get("sysFlag");
         if let Some(flag) = flag.and_then(|flag| flag.parse::<i32>().ok()) {

@@ -26,7 +26,7 @@ use raftmq_store::OffsetCommit;
 use super::call::Call;
 use super::codes::code;
 use super::response::{self, Response};
-use super::{Door, forward};
+use super::{Door, forward, stale_changes};
 
 /// A forwarded pull may be held by the master for its suspend time; this much more for both ways.
 const FORWARD_GRACE: Duration = Duration::from_secs(5);
@@ -38,7 +38,10 @@ const MAX_SUSPEND: Duration = Duration::from_secs(60);
 const HELD_AS_IT_IS: usize = 4 << 10;
 
 /// PULL_MESSAGE, LITE_PULL_MESSAGE.
-pub fn pull(door: &Arc<Door>, call: Call, local: LocalState) {
+pub fn pull(door: &Arc<Door>, mut call: Call, local: LocalState) {
+    if stale_changes::commits_may_be_stale(door) {
+        call.drop_offset_commit();
+    }
     let header: PullMessageRequestHeader = header!(call);
     let suspend = Duration::from_millis(header.suspend_timeout_millis.max(0) as u64);
     let waiting = WaitingCall {

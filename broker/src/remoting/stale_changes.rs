@@ -60,16 +60,9 @@ pub(super) fn is_change(row: &RequestRow) -> bool {
 
 /// Starts a request that was just read. After a partition a change first waits a moment, because the end of its connection is read
 /// only after it.
-pub(super) fn admit(door: &Arc<Door>, mut call: Call) {
-    // If this replica still serves as the leader, no other one has stored a reset.
-    let was_frozen =
-        || !door.set.replica.is_serving() && door.interruptions.lock().freeze.is_recent();
-    match call.cmd.code {
-        request::UPDATE_CONSUMER_OFFSET if was_frozen() => return refuse(call),
-        request::PULL_MESSAGE | request::LITE_PULL_MESSAGE if was_frozen() => {
-            call.drop_offset_commit();
-        }
-        _ => {}
+pub(super) fn admit(door: &Arc<Door>, call: Call) {
+    if call.cmd.code == request::UPDATE_CONSUMER_OFFSET && commits_may_be_stale(door) {
+        return refuse(call);
     }
     let is_change = requests::find(call.cmd.code).is_some_and(is_change);
     if !(is_change && door.interruptions.lock().partition.is_recent()) {
@@ -80,6 +73,11 @@ pub(super) fn admit(door: &Arc<Door>, mut call: Call) {
         tokio::time::sleep(CLOSE_FOLLOWS).await;
         door.dispatch(call);
     }));
+}
+
+/// If this replica still serves as the leader, no other one has stored a reset.
+pub(super) fn commits_may_be_stale(door: &Door) -> bool {
+    !door.set.replica.is_serving() && door.interruptions.lock().freeze.is_recent()
 }
 
 pub(super) fn may_be_stale(door: &Door, call: &Call) -> bool {

@@ -224,7 +224,10 @@ async fn a_search_that_fails_does_not_prove_that_a_set_lacks_the_timer() {
     let (delayed, recall) = delayed_and_recall();
     // A search gives up at so many timers of one id, as it does at a read that hangs.
     let client = process.admin("c");
-    join_all((0..1_025).map(|n| client.invoke_ok(delayed.clone().body(format!("{n}"))))).await;
+    for round in 0..17 {
+        let send = |n| client.invoke_ok(delayed.clone().body(format!("{round} {n}")));
+        join_all((0..64).map(send)).await;
+    }
     let response = process.admin("a").invoke(&recall).await;
     assert_ne!(response.code, response::SUCCESS);
     process.stop().await;
