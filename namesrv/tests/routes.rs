@@ -300,5 +300,7 @@ async fn clients_leave_the_name_server_of_a_sick_machine_before_their_next_reque
         f.server.note_sickness(is_sick);
         let response = f.ask(105, &[("topic", "T1")]).await;
         assert_eq!((response.code, response.ext.get(STALE_SET)), (0, stale));
+        let cluster_info = f.ask(106, &[]).await;
+        assert_eq!(cluster_info.ext.contains(STALE_SET), is_sick);
     }
 }

@@ -31,10 +31,12 @@ pub fn parse_order_conf(conf: &str) -> Option<BTreeMap<String, i32>> {
     sets.filter(|sets| !sets.is_empty())
 }
 
-/// The body of the first name server that has one.
+/// The body of the first name server that has one, and of a stale response only if there is no other.
 async fn lookup<T: DeserializeOwned>(transport: &dyn Transport, cmd: RemotingCommand) -> Option<T> {
     let responses = gather(transport.to_name_servers(&cmd)).await;
-    responses.accepted.first()?.body().ok()
+    let accepted = responses.accepted.iter();
+    let best = accepted.min_by_key(|one| one.cmd.ext.contains(extra::STALE_SET))?;
+    best.body().ok()
 }
 
 /// Requests the route as it is registered, without the queues that name servers keep for producers.

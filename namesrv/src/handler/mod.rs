@@ -229,7 +229,9 @@ impl NamesrvHandler {
             code::BROKER_HEARTBEAT => self.heartbeat(cmd),
             code::QUERY_DATA_VERSION => self.data_version(cmd),
             code::GET_BROKER_MEMBER_GROUP => self.creators.decide(cmd, self.member_group(cmd)?),
-            code::GET_BROKER_CLUSTER_INFO => json_body(&self.cluster_info()),
+            code::GET_BROKER_CLUSTER_INFO => {
+                json_body(&self.cluster_info()).map(|info| self.marked_if_sick(info))
+            }
 
             code::GET_ALL_TOPIC_LIST_FROM_NAMESERVER => {
                 listed(config.enable_all_topic_list)?;

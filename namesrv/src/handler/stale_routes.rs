@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 
 use ahash::AHashMap;
 use parking_lot::Mutex;
+use raftmq_remoting::RemotingCommand;
 use raftmq_remoting::body::TopicRouteData;
+use raftmq_remoting::header::extra;
 
 use super::NamesrvHandler;
 
@@ -37,6 +39,14 @@ impl NamesrvHandler {
             connections.insert(connection, now);
         }
         stale
+    }
+
+    /// Tells RaftMQ's tools that another name server may know the masters better.
+    pub(super) fn marked_if_sick(&self, response: RemotingCommand) -> RemotingCommand {
+        match self.is_sick.load(Ordering::Relaxed) {
+            true => response.with_ext(extra::STALE_SET, "*"),
+            false => response,
+        }
     }
 
     pub(crate) fn note_sickness(&self, is_sick: bool) {

@@ -106,6 +106,7 @@ pub mod extra {
     /// The response to GET_BROKER_MEMBER_GROUP: how long ago the name server last heard from the master, ms.
     pub const MASTER_SILENT_MS: &str = "__RAFTMQ_MASTER_SILENT_MS";
     /// The response with a route: the name server does not hear the master of this set, so another one may have a better route.
+    /// With GET_BROKER_CLUSTER_INFO it is `*`, and means that the name server's machine is sick.
     pub const STALE_SET: &str = "__RAFTMQ_STALE_SET";
     /// RAFT_TRANSFER_LEADER to the slave of a pair without its master: it becomes the successor of the set with this id.
     pub const SUCCESSOR_OF: &str = "__RAFTMQ_SUCCESSOR_OF";
