@@ -1,5 +1,5 @@
 # syntax=docker/dockerfile:1
-# From the root of the repository: docker build -f deploy/docker/Dockerfile -t raftmq:1.0.0 .
+# From the root of the repository: docker build -f deploy/docker/Dockerfile -t raftmq:1.1.0 .
 FROM rust:1.95-bookworm AS build
 # RocksDB is compiled here; its bindings are made with libclang. Debian's version of the day will do.
 # hadolint ignore=DL3008

@@ -1,7 +1,7 @@
 # A name server, and three brokers that hold a replica of each of three sets. Once: head -c 32 /dev/urandom | base64 > deploy/docker/raftmq.secret
 # Then: docker compose -f deploy/docker/compose.yml up -d --build --wait
 x-broker: &broker
-  image: raftmq:1.0.0
+  image: raftmq:1.1.0
   command: [mqbroker]
   working_dir: /var/lib/raftmq
   depends_on: [namesrv]
@@ -20,7 +20,7 @@ x-set: &set
 
 services:
   namesrv:
-    image: raftmq:1.0.0
+    image: raftmq:1.1.0
     build:
       context: ../..
       dockerfile: deploy/docker/Dockerfile

@@ -13,7 +13,7 @@ x-tools: &tools
 services:
   # It takes the options of mqadmin initSecurity, such as --renew. It runs as root to give the hosts' directories to the servers' user.
   init-security:
-    image: raftmq:1.0.0
+    image: raftmq:1.1.0
     profiles: [tools]
     user: "0"
     network_mode: none

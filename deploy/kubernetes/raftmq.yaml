@@ -125,7 +125,7 @@ spec:
             matchLabels: { app: mqbroker }
       containers:
         - name: mqbroker
-          image: raftmq:1.0.0
+          image: raftmq:1.1.0
           imagePullPolicy: IfNotPresent
           workingDir: /var/lib/raftmq
           securityContext:
@@ -271,7 +271,7 @@ spec:
                   matchLabels: { app: mqnamesrv }
       containers:
         - name: mqnamesrv
-          image: raftmq:1.0.0
+          image: raftmq:1.1.0
           imagePullPolicy: IfNotPresent
           workingDir: /var/lib/raftmq
           securityContext:

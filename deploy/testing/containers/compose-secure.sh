@@ -33,7 +33,7 @@ in_broker mqstore backup localhost:10912 backup
 # A directory that cannot be used must not leave a server open.
 cp -a security/namesrv damaged
 with_damaged() { docker run --rm --network none -v "$PWD/damaged:/security:ro" "$@" --security-dir /security --check; }
-for program in mqnamesrv mqbroker; do refused 'Permission denied' with_damaged --user 3000 raftmq:1.0.0 $program; done
-refused 'unexpected argument' with_damaged raftmq:1.0.0 mqnamesrv -c /dev/null
+for program in mqnamesrv mqbroker; do refused 'Permission denied' with_damaged --user 3000 raftmq:1.1.0 $program; done
+refused 'unexpected argument' with_damaged raftmq:1.1.0 mqnamesrv -c /dev/null
 sed -i /^innerClient/d damaged/security.conf
-refused 'found no innerClient' with_damaged raftmq:1.0.0 mqnamesrv
+refused 'found no innerClient' with_damaged raftmq:1.1.0 mqnamesrv

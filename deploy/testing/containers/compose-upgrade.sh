@@ -15,5 +15,5 @@ for name in namesrv n0 n1 n2; do
   compose up -d --no-build --no-deps --wait $name
   healthy
 done
-same 4 "$(docker ps --format '{{.Image}}' | grep -c raftmq:1.0.0)"
+same 4 "$(docker ps --format '{{.Image}}' | grep -c raftmq:1.1.0)"
 finish_load

@@ -20,7 +20,7 @@ docker stop -t 60 raftmq
 same 0 "$(docker inspect -f '{{.State.ExitCode}}' raftmq)"
 
 # Testcontainers learns the port after the start.
-docker run -d --name random -e "RAFTMQ_$SMALL_SEGMENTS" -p 10915 raftmq:1.0.0
+docker run -d --name random -e "RAFTMQ_$SMALL_SEGMENTS" -p 10915 raftmq:1.1.0
 eventually 120 "the health check" is_healthy random
 address=localhost:$(docker port random 10915 | sed -n '1s/.*://p')
 docker exec random mqadmin updateBrokerConfig -b localhost:10911 -k externalAddress -v "$address"

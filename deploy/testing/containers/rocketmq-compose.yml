@@ -1,13 +1,13 @@
 # A compose file in the form that RocketMQ's guides give for its official image. Only the image's name is ours.
 services:
   namesrv:
-    image: raftmq:1.0.0
+    image: raftmq:1.1.0
     container_name: rmqnamesrv
     ports: ["9876:9876"]
     environment: ["JAVA_OPT_EXT=-server -Xms256m -Xmx256m"]
     command: sh mqnamesrv
   broker:
-    image: raftmq:1.0.0
+    image: raftmq:1.1.0
     container_name: rmqbroker
     ports: ["10909:10909", "10911:10911", "10912:10912"]
     environment: ["NAMESRV_ADDR=rmqnamesrv:9876"]
@@ -18,7 +18,7 @@ services:
     depends_on: [namesrv]
     command: sh mqbroker -c /home/rocketmq/rocketmq-5.5.1/conf/broker.conf
   proxy:
-    image: raftmq:1.0.0
+    image: raftmq:1.1.0
     container_name: rmqproxy
     ports: ["8080:8080", "8081:8081"]
     restart: on-failure
