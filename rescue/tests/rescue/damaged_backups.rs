@@ -354,6 +354,8 @@ async fn verify_passes_damaged_objects_that_the_leader_has_uploaded_again() {
     })
     .await;
     one.fill_and_tier(&mut sent).await;
+    // After a loss the leader reads each upload back, and would delete a start that is damaged before that.
+    send_apart(&one, &mut sent, 1).await;
     let start = bucket.objects(&id, ".snap").pop().unwrap();
     drop(damage(&start));
     let replaces = |other: &PathBuf| *other != start && position_of(other) == position_of(&start);
