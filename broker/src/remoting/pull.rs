@@ -26,7 +26,7 @@ use raftmq_store::OffsetCommit;
 use super::call::Call;
 use super::codes::code;
 use super::response::{self, Response};
-use super::{Door, forward, stale_changes};
+use super::{Door, forward};
 
 /// A forwarded pull may be held by the master for its suspend time; this much more for both ways.
 const FORWARD_GRACE: Duration = Duration::from_secs(5);
@@ -39,7 +39,7 @@ const HELD_AS_IT_IS: usize = 4 << 10;
 
 /// PULL_MESSAGE, LITE_PULL_MESSAGE.
 pub fn pull(door: &Arc<Door>, mut call: Call, local: LocalState) {
-    if stale_changes::commits_may_be_stale(door) {
+    if door.commits_may_be_stale() {
         call.drop_offset_commit();
     }
     let header: PullMessageRequestHeader = header!(call);

@@ -61,7 +61,7 @@ pub(super) fn is_change(row: &RequestRow) -> bool {
 /// Starts a request that was just read. After a partition a change first waits a moment, because the end of its connection is read
 /// only after it.
 pub(super) fn admit(door: &Arc<Door>, call: Call) {
-    if call.cmd.code == request::UPDATE_CONSUMER_OFFSET && commits_may_be_stale(door) {
+    if call.cmd.code == request::UPDATE_CONSUMER_OFFSET && door.commits_may_be_stale() {
         return refuse(call);
     }
     let is_change = requests::find(call.cmd.code).is_some_and(is_change);
@@ -75,9 +75,11 @@ pub(super) fn admit(door: &Arc<Door>, call: Call) {
     }));
 }
 
-/// If this replica still serves as the leader, no other one has stored a reset.
-pub(super) fn commits_may_be_stale(door: &Door) -> bool {
-    !door.set.replica.is_serving() && door.interruptions.lock().freeze.is_recent()
+impl Door {
+    /// If this replica still serves as the leader, no other one has stored a reset.
+    pub(super) fn commits_may_be_stale(&self) -> bool {
+        !self.set.replica.is_serving() && self.interruptions.lock().freeze.is_recent()
+    }
 }
 
 pub(super) fn may_be_stale(door: &Door, call: &Call) -> bool {
