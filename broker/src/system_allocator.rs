@@ -4,20 +4,14 @@
 //! later allocations touch ever more of their pages. The process then grows for hours, although RocksDB needs no more memory.
 #![allow(unsafe_code)]
 
-use std::ffi::c_int;
+use libc::{M_ARENA_MAX, M_MMAP_THRESHOLD, c_int, mallopt};
 
-const M_MMAP_THRESHOLD: c_int = -3;
-const M_ARENA_MAX: c_int = -8;
 /// Larger blocks return to the kernel when they are freed. This is glibc's default, which it raises unless it is set.
 const MAPPED_FROM_BYTES: c_int = 128 << 10;
 
-unsafe extern "C" {
-    fn mallopt(parameter: c_int, value: c_int) -> c_int;
-}
-
 /// Keeps the memory that RocksDB has freed from adding up. Call it before the first thread starts.
 pub fn limit() {
-    // SAFETY: the declaration and the constants are those of malloc.h. The calls take no pointers, and no other thread runs yet.
+    // SAFETY: the calls take no pointers, and no other thread runs yet.
     unsafe {
         mallopt(M_ARENA_MAX, 1);
         mallopt(M_MMAP_THRESHOLD, MAPPED_FROM_BYTES);
