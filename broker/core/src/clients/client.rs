@@ -41,6 +41,8 @@ pub(super) struct Client {
     pub since_ms: i64,
     /// What it consumes in the group.
     pub wants: Arc<[Wanted]>,
+    /// It has had subscriptions on this connection before its last heartbeat.
+    pub had_subscriptions: bool,
     /// The same in full, for other replicas. Empty while clients are not shared.
     pub subscribed: Arc<[SubscriptionData]>,
     pub unit_mode: bool,
@@ -135,6 +137,7 @@ impl SeenClient {
             seen: self.now,
             since_ms: machine_ms(),
             wants: Arc::default(),
+            had_subscriptions: false,
             subscribed: Arc::default(),
             unit_mode: false,
             presence: self.presence,

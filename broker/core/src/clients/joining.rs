@@ -33,6 +33,7 @@ impl Clients {
         let before = known.and_then(|group| group.clients.get(&seen.line()));
         if let Some(before) = before.filter(|b| b.client_id == seen.client_id) {
             client.since_ms = before.since_ms;
+            client.had_subscriptions = before.had_subscriptions || !before.wants.is_empty();
         }
         client.unit_mode = data.unit_mode;
         let stated = data.subscription_data_set.as_slice();

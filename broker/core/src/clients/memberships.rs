@@ -118,12 +118,13 @@ pub struct Member {
     pub since_ms: i64,
     pub seen_ms: i64,
     pub wants: Arc<[Wanted]>,
+    had_subscriptions: bool,
 }
 
 impl Member {
-    /// Whether it may consume a topic. The Rust gRPC client's simple consumer states no subscriptions.
+    /// Whether it may consume a topic. The Rust gRPC client's simple consumer states no subscriptions, and others state them late.
     pub(crate) fn may_consume(&self, topic: &str) -> bool {
-        self.wants.is_empty() && self.protocol == "grpc"
+        self.wants.is_empty() && !self.had_subscriptions && self.protocol == "grpc"
             || self.wants.iter().any(|want| want.topic == topic)
     }
 }
@@ -185,6 +186,7 @@ impl Clients {
             since_ms: client.since_ms,
             seen_ms: now_ms - now.saturating_duration_since(client.seen).as_millis() as i64,
             wants: client.wants.clone(),
+            had_subscriptions: client.had_subscriptions,
         };
         newest.into_values().map(member).collect()
     }

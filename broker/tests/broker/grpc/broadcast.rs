@@ -34,7 +34,7 @@ async fn send(admin: &harness::Client, bodies: &[&str]) {
 pub struct Member {
     pub client: Client,
     settings: Settings,
-    _stream: Presented,
+    stream: Presented,
 }
 
 impl Member {
@@ -51,7 +51,7 @@ impl Member {
         Self {
             client,
             settings,
-            _stream: stream,
+            stream,
         }
     }
 

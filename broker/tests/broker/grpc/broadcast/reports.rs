@@ -62,15 +62,38 @@ async fn the_lag_of_a_group_is_that_of_its_slowest_connected_member() {
     broker.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_states_no_subscriptions_has_a_lag() {
-    let mut broker = TestBroker::start_with(with_all_views).await;
-    prepare(&broker, json!({})).await;
+fn without_subscriptions() -> Settings {
     let mut settings = consumer("T");
     if let Some(settings::PubSub::Subscription(subscription)) = &mut settings.pub_sub {
         subscription.subscriptions.clear();
     }
-    let mut member = Member::with_settings(&broker.addr(), "c", settings).await;
+    settings
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_has_left_its_last_topic_has_no_lag() {
+    let mut broker = TestBroker::start_with(with_all_views).await;
+    prepare(&broker, json!({})).await;
+    let mut member = Member::simple(&broker.addr(), "c").await;
+    send(&broker, &["1"]).await;
+    member.consume_until("1").await;
+    send(&broker, &["2", "3"]).await;
+    assert_eq!(lag_in_topic(&broker).await, 2);
+    for _ in 0..2 {
+        member
+            .stream
+            .say(Command::Settings(without_subscriptions()));
+        member.stream.hear().await;
+        assert_eq!(lag_in_topic(&broker).await, 0);
+    }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_states_no_subscriptions_has_a_lag() {
+    let mut broker = TestBroker::start_with(with_all_views).await;
+    prepare(&broker, json!({})).await;
+    let mut member = Member::with_settings(&broker.addr(), "c", without_subscriptions()).await;
     // Its first receive starts it, and the messages before that are not its own.
     let start = async {
         let state = broker.service().set().state();
