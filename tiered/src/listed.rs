@@ -128,7 +128,12 @@ impl TieredSet {
     /// trim, and that member's disk may be full before.
     pub fn check_reported_objects(&self, others: &[MemberLog]) {
         let trim_to = self.replica.state().trim_to();
-        let kept = (others.iter()).filter_map(|other| Report::of(other)?.kept_for_repair);
+        // A member that has room again no longer updates its report, which would then hide those of the others.
+        let short = others.iter().filter(|other| other.short_of_space);
+        let kept = short.filter_map(|other| {
+            let position = Report::of(other)?.kept_for_repair?;
+            other.log.as_ref()?.contains(&position).then_some(position)
+        });
         let first = kept.filter(|position| *position >= trim_to).min();
         let mut reading = self.reading.lock();
         if std::mem::replace(&mut reading.reported, first) != first && first.is_some() {
@@ -142,15 +147,19 @@ impl TieredSet {
         (self.loss_seen_at.lock()).is_some_and(|at| clock::since(at) < LOSS_REMEMBERED)
     }
 
-    /// Whether the objects of a range have to be read before its segment leaves the disks.
+    /// Whether the objects of a range have to be read before its segment leaves the disks. Those that a member has reported are read
+    /// even if they are fresh.
     pub(crate) fn needs_reading(&self, range: &ColdRange) -> bool {
         let fresh = self
             .settings()
             .upload_interval
             .saturating_mul(FRESH_INTERVALS);
         let age_ms = self.replica.now_ms().saturating_sub(range.newest_ms);
-        Duration::from_millis(age_ms.max(0) as u64) >= fresh
-            && !self.reading.lock().intact.contains(&range.index.name)
+        let reading = self.reading.lock();
+        let is_reported =
+            (reading.reported).is_some_and(|at| (range.start..range.end).contains(&at));
+        (is_reported || Duration::from_millis(age_ms.max(0) as u64) >= fresh)
+            && !reading.intact.contains(&range.index.name)
     }
 
     async fn verify_and_report(&self, wanted: u64, depth: Depth) -> VerifiedUploads {

@@ -183,6 +183,30 @@ async fn the_only_short_follower_gets_the_damaged_object_of_its_last_copy_repair
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_only_short_follower_gets_the_lost_fresh_object_of_its_last_copy_repaired() {
+    // The object stays fresh, and the leader lists nothing by itself, for longer than the test waits.
+    fn rarely(config: &mut Config) {
+        unexpired(config);
+        config.upload_interval_ms = 1_000;
+    }
+    let machines = GatedSet::start(3, rarely, Some(Gate::Open)).await;
+    machines.send(0, "T", 0..30).await;
+    machines.upload_all(0).await;
+    let range = machines.set(0).state().cold_ranges()[0].clone();
+    for n in [0, 1] {
+        machines.disks[n].set_used(83);
+        shorten(machines.set(n), range.end).await;
+    }
+    let path = machines.shared_dir.path().join(&range.data[0].name);
+    let bytes = std::fs::read(&path).unwrap();
+    std::fs::remove_file(&path).unwrap();
+    machines.disks[2].set_used(SHORT);
+    let has_trimmed = async || machines.set(2).replica.local_start() >= range.end;
+    eventually("the segment leaves the disk", has_trimmed).await;
+    assert!(std::fs::read(&path).is_ok_and(|again| again == bytes));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_lost_object_whose_segment_is_on_no_disk_does_not_stop_later_trims() {
     let machines = GatedSet::start(1, unexpired, Some(Gate::Open)).await;
     machines.send(0, "T", 0..30).await;
