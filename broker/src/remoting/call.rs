@@ -257,11 +257,25 @@ impl Call {
         self.replier.reply_with(&Answer { code, fields });
     }
 
+    /// Whether the request stores a consumer's offset.
+    pub(super) fn has_offset_commit(&self) -> bool {
+        match self.cmd.code {
+            request::UPDATE_CONSUMER_OFFSET => true,
+            request::PULL_MESSAGE | request::LITE_PULL_MESSAGE => self
+                .pull_flags()
+                .is_some_and(|flags| flags & COMMIT_OFFSET != 0),
+            _ => false,
+        }
+    }
+
+    fn pull_flags(&self) -> Option<i32> {
+        self.cmd.ext.get("sysFlag")?.parse().ok()
+    }
+
     /// Takes the consumer's offset out of a pull. The signature covers it, so the call must be authenticated already.
     pub fn drop_offset_commit(&mut self) {
-        let flag = self.cmd.ext.get("sysFlag");
-        if let Some(flag) = flag.and_then(|flag| flag.parse::<i32>().ok()) {
-            self.cmd.ext.set_integer("sysFlag", flag & !COMMIT_OFFSET);
+        if let Some(flags) = self.pull_flags() {
+            self.cmd.ext.set_integer("sysFlag", flags & !COMMIT_OFFSET);
         }
     }
 

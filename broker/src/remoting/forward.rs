@@ -282,6 +282,13 @@ fn pass_on(door: &Arc<Door>, call: Call, leader: &Member, term: u64) {
     });
 }
 
+/// The time after which the leader drops an offset commit that is forwarded now. A set with one voter has no agreed time, so a
+/// slave with a slow clock would lose every commit.
+fn commit_deadline_ms(door: &Door) -> Option<i64> {
+    let has_agreed_time = door.set.replica.role().voters_with_witness().len() > 1;
+    has_agreed_time.then(|| door.set.now_ms() + door.set.config().ack_timeout().as_millis() as i64)
+}
+
 /// Returns the request with the fields of a hop.
 fn forwarded(door: &Door, call: &Call, term: u64, left: Duration) -> RemotingCommand {
     let mut cmd = call.cmd.clone();
@@ -298,9 +305,15 @@ fn forwarded(door: &Door, call: &Call, term: u64, left: Duration) -> RemotingCom
         hop::USER,
         call.requester.user.as_deref().unwrap_or_default(),
     );
+    let until = match call.is_change {
+        true => Some(door.set.now_ms() + left.as_millis() as i64),
+        false if call.has_offset_commit() => commit_deadline_ms(door),
+        false => None,
+    };
     // An older leader that verifies the signature itself would include this field in it.
-    if call.is_change && (call.requester.user.is_some() || !cmd.ext.contains(extra::SIGNATURE)) {
-        let until = door.set.now_ms() + left.as_millis() as i64;
+    if let Some(until) = until
+        && (call.requester.user.is_some() || !cmd.ext.contains(extra::SIGNATURE))
+    {
         cmd.ext.set_display(hop::UNTIL_MS, until);
     }
     match &call.home {
@@ -377,7 +390,7 @@ fn answered(door: &Arc<Door>, mut call: Call, result: Result<RemotingCommand, Re
     }
 }
 
-/// Forwards a oneway request. It is lost when the leader cannot be reached.
+/// Forwards an offset commit without a response. It is lost when the leader cannot be reached.
 pub fn oneway_to_leader(door: &Arc<Door>, mut cmd: RemotingCommand, requester: &Requester) {
     let role = door.set.replica.role();
     let Some(leader) = role
@@ -390,6 +403,9 @@ pub fn oneway_to_leader(door: &Arc<Door>, mut cmd: RemotingCommand, requester: &
     if let Some(channel) = door.forwarder.channel(door, leader) {
         cmd.ext.set(hop::COUNT, "1");
         cmd.ext.set_display(hop::TERM, role.term);
+        if let Some(until) = commit_deadline_ms(door) {
+            cmd.ext.set_display(hop::UNTIL_MS, until);
+        }
         cmd.ext
             .set(hop::USER, requester.user.as_deref().unwrap_or_default());
         channel.oneway(cmd);

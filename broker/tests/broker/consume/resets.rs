@@ -1,5 +1,7 @@
 //! Resets of consumer offsets.
 
+use std::time::Duration;
+
 use raftmq_remoting::body::{MessageQueue, ResetOffsetBody};
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::{LanguageCode, RemotingCommand};
@@ -7,8 +9,8 @@ use raftmq_remoting::header::PullMessageResponseHeader;
 
 use crate::clients::answering::{Answering, NEW, silent};
 use crate::harness::{
-    Client, Cluster, LONG_HOLD_MS, Pull, ResponseExt, Send, TIMEOUT, TestBroker, command, header,
-    held_pulls, offset_commit, remark, text,
+    Client, Cluster, LONG_HOLD_MS, Pull, ResponseExt, Send, TIMEOUT, TestBroker, command,
+    eventually, header, held_pulls, offset_commit, remark, text,
 };
 
 fn reset<'a>(time: &'a str, more: &[(&'a str, &'a str)]) -> RemotingCommand {
@@ -332,6 +334,76 @@ async fn a_failover_does_not_let_old_commits_undo_a_reset() {
     let state = cluster.set(next).state().clone();
     assert_eq!(state.reset_count(), 0);
     cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commits_that_a_partition_has_delayed_do_not_replace_later_ones() {
+    let mut cluster = Cluster::start().await;
+    let cut = cluster.wait_for_leader().await;
+    let [committing, pulling, go] = [cut; 3].map(|n| cluster.client(n));
+    committing.create_group("G").await;
+    go.create_group("G").await;
+    pulling.invoke_ok(Send::to("T").body("a").command()).await;
+    let others = [(cut + 1) % 3, (cut + 2) % 3];
+    for n in others {
+        cluster.stop_one(n).await;
+    }
+    let is_alone = async || !cluster.set(cut).replica.hears_leader();
+    eventually("the replica has no leader", is_alone).await;
+    // A shorter time is an election, not a partition.
+    tokio::time::sleep(Duration::from_millis(3_500)).await;
+    for n in others {
+        cluster.start_one(n).await;
+    }
+    cluster.lead(cut).await;
+
+    let new = cluster.client(cut);
+    new.oneway(offset_commit("G", "T", "1")).await;
+    assert_eq!(stored(&new).await, Some("1".into()));
+    committing.oneway(offset_commit("G", "T", "0")).await;
+    assert_eq!(stored(&committing).await, Some("1".into()));
+    let pull = Pull::of("T").group("G").with("sysFlag", "5");
+    pulling.invoke_ok(pull.with("commitOffset", "0")).await;
+    assert_eq!(stored(&pulling).await, Some("1".into()));
+    let mut of_go = offset_commit("G", "T", "0");
+    of_go.language = LanguageCode::Go;
+    let refusal = go.channel().await.invoke(of_go, TIMEOUT).await.unwrap();
+    assert_ne!(refusal.code, response::SUCCESS);
+    assert_eq!(stored(&go).await, Some("1".into()));
+
+    eventually("a running consumer's commits count again", async || {
+        committing.oneway(offset_commit("G", "T", "0")).await;
+        stored(&committing).await == Some("0".into())
+    })
+    .await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forwarded_commit_counts_only_before_its_deadline() {
+    let broker = TestBroker::start().await;
+    filled(&broker.client, &broker).await;
+    for (left_ms, offset) in [(-60_000, None), (600_000, Some("2"))] {
+        let until = broker.service().set().now_ms() + left_ms;
+        let pull = Pull::of("T").group("G").with("sysFlag", "5");
+        let pull = pull.with("commitOffset", "2").command();
+        for request in [offset_commit("G", "T", "1"), pull] {
+            let forwarded = request
+                .with_ext("__RAFTMQ_HOP", "1")
+                .with_ext("__RAFTMQ_UNTIL_MS", until.to_string());
+            let is_late_commit = left_ms < 0 && forwarded.code != request::PULL_MESSAGE;
+            let code = broker.invoke(forwarded).await.code;
+            assert_eq!(code != response::SUCCESS, is_late_commit);
+        }
+        let key = [
+            ("consumerGroup", "G"),
+            ("topic", "T"),
+            ("queueId", "0"),
+            ("setZeroIfNotFound", "false"),
+        ];
+        let stored = broker.ask(request::QUERY_CONSUMER_OFFSET, &key).await;
+        assert_eq!(stored.ext.get("offset"), offset);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
