@@ -4,7 +4,7 @@
 //! A trim is carried out in these steps, after the set has decided and applied it:
 //! 1. The log and the metadata are fsynced. The newest snapshot at or before the new start becomes the base.
 //! 2. Raft may purge the log up to the base. `log_start` is replaced first, then segments are deleted.
-//! 3. Consume queues, key index and older snapshots follow within about a second.
+//! 3. Consume queues, key index and older snapshots follow within about a second after `log_start`.
 //!
 //! The way back is in [`earlier_log`].
 //!
@@ -244,6 +244,8 @@ impl Housekeeper {
             Err(error) if is_no_space(&error) => {}
             flushed => flushed?,
         }
+        // On a full disk the writer needs the space of the earlier segments before it can reach a later start.
+        let position = position.min(self.log.purge_limit());
         // This replica may not have a snapshot yet for a trim that it has just applied.
         let moved = self.snapshots.move_base(position);
         if let Some(base) = &moved {
@@ -258,9 +260,10 @@ impl Housekeeper {
         Ok(moved.is_some())
     }
 
-    /// Trims everything derived from the log after a purge.
+    /// Trims everything derived from the log after a purge. Until that is durable, a crash brings the old log back, which
+    /// needs its queues and snapshots.
     fn trim(&mut self) -> Result<()> {
-        let start = self.log.start();
+        let start = self.log.durable_start();
         if start <= self.trimmed {
             return Ok(());
         }

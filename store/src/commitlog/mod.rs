@@ -217,6 +217,18 @@ impl CommitLog {
         purged.max(self.shared.segments.first_base().unwrap_or(0))
     }
 
+    /// As [`CommitLog::start`], after a crash. A purge reaches the files later, and may wait for disk space.
+    pub(crate) fn durable_start(&self) -> u64 {
+        let noted = *self.shared.progress.noted_start.lock();
+        let first = self.shared.segments.first_base().unwrap_or(0);
+        noted.max(first).min(self.start())
+    }
+
+    /// The highest start for which a purge does not wait for the writer.
+    pub(crate) fn purge_limit(&self) -> u64 {
+        self.shared.purge_limit()
+    }
+
     /// Calls `told` once, with the reason, when the log stops writing for good.
     pub fn on_write_failure(&self, told: impl Fn(&str) + Send + Sync + 'static) {
         let _ = self.shared.progress.on_write_failure.set(Box::new(told));

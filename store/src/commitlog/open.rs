@@ -50,6 +50,7 @@ impl CommitLog {
         let progress = Arc::new(WriteProgress::default());
         let end = recovered.state.end();
         let first = segments.first_base().unwrap_or(0);
+        *progress.noted_start.lock() = recovered.state.purged.map_or(0, |mark| mark.position);
         progress.written.store(end, Ordering::Release);
         progress.durable.store(first, Ordering::Release);
 

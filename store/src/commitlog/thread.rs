@@ -206,15 +206,21 @@ impl LogShared {
         }
     }
 
+    /// The highest start for which a purge does not wait for the writer.
+    pub(super) fn purge_limit(&self) -> u64 {
+        if !self.purges_may_wait {
+            return u64::MAX;
+        }
+        let written = self.progress.written.load(Ordering::Acquire);
+        // A write may wait for the segment at the start. The segments before it give it the disk space.
+        written.max(self.progress.waits_at.load(Ordering::Acquire))
+    }
+
     /// Writes the new start of the log, and removes the segments before it from the list. Returns false while the files
     /// do not reach that start: applied entries may not be written on this replica yet.
     fn try_purge(&self, purge: &Purge) -> Result<bool> {
-        let progress = &self.progress;
-        let written = progress.written.load(Ordering::Acquire);
-        // A write may wait for the segment at the start. The segments before it give it the disk space.
-        let waits_at = progress.waits_at.load(Ordering::Acquire);
-        let start = purge.start;
-        if self.purges_may_wait && written.max(waits_at) < start {
+        let (progress, start) = (&self.progress, purge.start);
+        if self.purge_limit() < start {
             return Ok(false);
         }
         let fs = self.fs.as_ref();

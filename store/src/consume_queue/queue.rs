@@ -409,8 +409,8 @@ impl ConsumeQueue {
             if self.is_gone() {
                 return Ok(Vec::new());
             }
-            // The queue was trimmed or restarted meanwhile: the files of the first entries may be deleted.
-            if self.uid() != uid || (read.is_err() && self.min() > start) {
+            // The queue was trimmed or restarted meanwhile: the first entries may be deleted, or partly zeroed.
+            if self.uid() != uid || self.min() > start {
                 continue;
             }
             if read.as_ref().is_err_and(is_damage) {
@@ -423,8 +423,10 @@ impl ConsumeQueue {
     /// As [`ConsumeQueue::read`], but it never waits for the disk. It returns `None` instead, and for any error.
     pub fn read_cached(&self, from: i64, max: usize) -> Option<Vec<QueueEntry>> {
         let (uid, limit) = (self.uid(), i64::try_from(max).unwrap_or(i64::MAX));
-        let read = page_cache::only(|| self.read_behind_gaps(uid, from.max(self.min()), limit));
-        read.ok().filter(|_| !self.is_gone() && self.uid() == uid)
+        let start = from.max(self.min());
+        let read = page_cache::only(|| self.read_behind_gaps(uid, start, limit));
+        read.ok()
+            .filter(|_| !self.is_gone() && self.uid() == uid && self.min() <= start)
     }
 
     /// Up to `limit` entries from `from` on.

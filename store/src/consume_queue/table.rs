@@ -201,6 +201,7 @@ impl QueueTable {
         let mut saved = self.saved.lock();
         saved.first_valid_cut = self.cuts.load(Ordering::Acquire);
         saved.row_budget = 0;
+        self.log_start.store(0, Ordering::Release);
         let removed = std::mem::take(&mut *self.topics.write());
         removed.values().for_each(|queues| self.retire(queues));
         self.shared.damaged.lock().clear();

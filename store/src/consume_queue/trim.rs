@@ -1,7 +1,7 @@
 //! Trimming the front of a queue: entries whose messages the log no longer has, and files without other entries.
 //!
-//! A file is deleted only after the table on disk no longer refers to its entries. Otherwise a start after a killed
-//! process would find a queue without its first files, and could not tell whether it was trimmed or damaged.
+//! A file is deleted, or its front freed, only after the table on disk no longer refers to those entries. Otherwise a start
+//! after a killed process would find a queue without its first entries, and could not tell whether it was trimmed or damaged.
 
 use std::io;
 use std::sync::Arc;
@@ -11,16 +11,19 @@ use super::entry::QueueEntry;
 use super::gaps;
 use super::queue::ConsumeQueue;
 use super::table::QueueTable;
-use super::{ENTRY_LEN, file_end, file_of, position_of};
+use super::{ENTRIES_PER_FILE, ENTRY_LEN, file_end, file_of, position_of};
 use crate::error::{Result, StoreError};
 use crate::io_error::is_damage;
 
 /// Slots read at once.
 const CHUNK: i64 = 4096;
+/// Entries whose disk space is freed at once. A slow queue would take weeks to leave a whole file behind.
+const FREED_AT_ONCE: i64 = 10_000;
+const _: () = assert!(ENTRIES_PER_FILE.is_multiple_of(FREED_AT_ONCE as u64));
 
 impl QueueTable {
     /// Raises the first offset of every queue to its first message at or after `log_start`, or to the end when there is
-    /// none. Deletes files that lie wholly before it. For any thread, beside readers and apply. A queue with an
+    /// none. Frees the disk space before it. For any thread, beside readers and apply. A queue with an
     /// unreadable slot does not change and counts as damaged.
     ///
     /// # Errors
@@ -43,6 +46,9 @@ impl QueueTable {
             self.save_mins(&shortened)?;
             for queue in shortened {
                 queue.delete_trimmed()?;
+                if let Err(error) = queue.free_front() {
+                    tracing::debug!(%error, "expired entries keep their disk space for now");
+                }
             }
         }
         outcome
@@ -52,6 +58,8 @@ impl QueueTable {
     /// on. Earlier entries belong to purged messages. `min` moves past them, because a power cut can keep some of those
     /// slots and lose others.
     pub fn mark_repaired(&self, topic: &str, queue_id: i32, log_start: u64) {
+        // If a crash undoes the purge, the next start has to notice that this queue begins too late.
+        self.log_start.fetch_max(log_start, Ordering::AcqRel);
         let mut moved = Ok(());
         if let Some(queue) = self.get(topic, queue_id) {
             moved = queue.skip_lost_front(log_start);
@@ -85,7 +93,7 @@ impl ConsumeQueue {
         Ok(read.first().map(|e| e.physical_offset as u64))
     }
 
-    /// Raises `min`. Returns true when files may have become superfluous.
+    /// Raises `min`. Returns true when there may be disk space to free.
     fn trim(&self, log_start: u64) -> Result<bool> {
         let untrimmed = || {
             let (min, max) = (self.min(), self.max());
@@ -124,7 +132,8 @@ impl ConsumeQueue {
         self.keep_places(low..self.written());
         // The directory may also be left from an interrupted trim.
         let dir = self.shared.queue_dir(&self.topic, self.id);
-        Ok(file_of(low) > file_of(min) || (self.needs_no_files() && self.shared.fs.exists(&dir)))
+        Ok(low / FREED_AT_ONCE > min / FREED_AT_ONCE
+            || (self.needs_no_files() && self.shared.fs.exists(&dir)))
     }
 
     fn needs_no_files(&self) -> bool {
@@ -159,6 +168,22 @@ impl ConsumeQueue {
         let doomed = |(uid, number)| uid == own && number < file_of(kept);
         let closed = self.shared.descriptors.lock().remove(doomed);
         drop(closed);
+        Ok(())
+    }
+
+    /// Punches a hole before `min` into the file that contains it. It always begins at 0, which makes up for an earlier failure.
+    fn free_front(&self) -> Result<()> {
+        let Some(_files) = self.own_files() else {
+            return Ok(());
+        };
+        let end = self.min() / FREED_AT_ONCE * FREED_AT_ONCE;
+        let len = position_of(end);
+        if len > 0
+            && let Some(file) = self.shared.existing(self.place(self.uid(), file_of(end)))?
+        {
+            let failed = |e| StoreError::io(format!("punch a hole into {}", self.name()), e);
+            file.punch_hole(0, len).map_err(failed)?;
+        }
         Ok(())
     }
 

@@ -66,9 +66,12 @@ impl Housekeeper {
     /// snapshot. The caller keeps the snapshot's file until the end.
     ///
     /// # Errors
-    /// As [`crate::commitlog::CommitLog::begin_earlier`].
+    /// As [`crate::commitlog::CommitLog::begin_earlier`]; [`StoreError::Refused`] while a purge is not durable.
     pub fn begin_fetch(&mut self, snapshot: Option<Snapshot>) -> Result<()> {
         self.discard_fetch();
+        if self.log.durable_start() != self.log.start() {
+            return Err(start_has_moved());
+        }
         let start = snapshot.as_ref().map(|snapshot| snapshot.header.mark);
         let segments = self.log.begin_earlier(start)?;
         self.trim()?;

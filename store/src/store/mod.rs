@@ -253,8 +253,17 @@ impl Store {
         let purged = log.bounds().0.map_or(0, |p| p.index);
         // An older program that was started here once has miscounted the offsets of batches.
         let miscounted = opened.one_offset_each && state.set_version() >= version::INNER_BATCHES;
+        // A repair, or an older program, has followed a purge that never became durable. Consumers would skip the messages in
+        // between.
+        let mut begins_late = queues.trimmed_to() > start;
+        if begins_late && !log.damage().is_empty() {
+            tracing::error!(
+                "the consume queues lack the log's first messages: restart this replica when its log is repaired, to rebuild them"
+            );
+            begins_late = false;
+        }
         let told = |(index, position): &(u64, u64)| {
-            (purged..).contains(index) && *position <= end && !miscounted
+            (purged..).contains(index) && *position <= end && !miscounted && !begins_late
         };
         let as_of = opened.as_of.filter(told);
         let mut queued = match installed {

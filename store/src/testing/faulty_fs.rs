@@ -198,6 +198,10 @@ impl File for FaultyFile {
         check(&self.armed, Op::Write)?;
         self.inner.zero_range(offset, len)
     }
+    fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.by_path.lock().check(FaultOp::Write, &self.path)?;
+        self.inner.punch_hole(offset, len)
+    }
     fn len(&self) -> io::Result<u64> {
         self.inner.len()
     }

@@ -168,6 +168,55 @@ fn segments_are_deleted_only_after_the_new_start_of_the_log_is_written() {
 }
 
 #[test]
+fn a_kill_before_the_new_start_of_the_log_is_written_keeps_queues_and_snapshots() {
+    let (mut world, disk) = filled();
+    purge_first_segment(&mut world);
+    disk.fail_on(FaultOp::Write, "log_start", StorageFull);
+    world.trim_to(3 * SEGMENT).expect("appends");
+    fill_to(&mut world, 5 * SEGMENT);
+    housekeeping(&mut world);
+    let store = world.store();
+    assert_eq!(store.log.start(), 3 * SEGMENT);
+    assert_eq!(store.queues.trimmed_to(), SEGMENT);
+    assert_eq!(store.snapshots.marks()[0].position, SEGMENT);
+    heal(&disk);
+    world.crash(Crash::Kill).expect("recovers");
+    assert_eq!(world.store().log.start(), SEGMENT);
+}
+
+#[test]
+fn a_repair_before_the_new_start_of_the_log_is_written_hides_no_message() {
+    let (mut world, disk) = filled();
+    disk.fail_on(FaultOp::Write, "log_start", StorageFull);
+    world.trim_to(3 * SEGMENT).expect("appends");
+    fill_to(&mut world, 5 * SEGMENT);
+    housekeeping(&mut world);
+    for (topic, id, _) in world.store().queues.queues() {
+        world.store().queues.mark_damaged(&topic, id);
+    }
+    housekeeping(&mut world);
+    let store = world.store();
+    let cut = store.machine.lock().cut().expect("cuts");
+    store.queues.checkpoint(cut.expect("a cut")).expect("saves");
+    heal(&disk);
+    world.crash(Crash::Kill).expect("recovers");
+    assert_eq!(world.store().log.start(), 0);
+}
+
+#[test]
+fn queues_that_begin_later_than_the_log_are_rebuilt_once() {
+    let (mut world, _disk) = filled();
+    purge_first_segment(&mut world);
+    world.store().queues.trim(3 * SEGMENT).expect("trims");
+    let snapshots = &world.store().snapshots;
+    snapshots.remove_before(3 * SEGMENT).expect("deletes");
+    close(&mut world);
+    world.crash(Crash::Kill).expect("recovers");
+    assert_eq!(world.store().log.start(), SEGMENT);
+    assert!(world.store().queues.trimmed_to() <= SEGMENT);
+}
+
+#[test]
 fn a_stop_without_room_to_sync_the_log_is_not_clean() {
     for drive in [Drive::Caller, Drive::Threads] {
         let world = World::new(1, FlushPolicy::Async);

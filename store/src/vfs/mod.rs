@@ -42,6 +42,10 @@ pub trait File: Send + Sync {
     fn zero_range(&self, _offset: u64, _len: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
+    /// Frees the disk space of a range, which then reads as zeros. `Unsupported` when the file system cannot do that.
+    fn punch_hole(&self, _offset: u64, _len: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Present length, bytes.
     fn len(&self) -> io::Result<u64>;
     /// Sets the length.

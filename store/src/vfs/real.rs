@@ -179,6 +179,13 @@ impl File for RealFile {
         Ok(rustix::fs::fallocate(&self.file, flags, offset, len)?)
     }
 
+    fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        let _call = RunningCall::begin_bulk();
+        use rustix::fs::FallocateFlags;
+        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        Ok(rustix::fs::fallocate(&self.file, flags, offset, len)?)
+    }
+
     fn len(&self) -> io::Result<u64> {
         let _call = RunningCall::begin();
         Ok(self.file.metadata()?.len())

@@ -181,6 +181,10 @@ impl File for TestFile {
     fn allocate(&self, len: u64) -> io::Result<()> {
         self.inner.allocate(len)
     }
+    fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.fs.note("punch", &self.path);
+        self.inner.punch_hole(offset, len)
+    }
     fn len(&self) -> io::Result<u64> {
         self.inner.len()
     }

@@ -1,5 +1,6 @@
 //! Trimming: what is deleted, in which order, and what readers see meanwhile.
 
+use std::os::unix::fs::MetadataExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{QueueFile, entries, is_corrupt};
@@ -45,6 +46,36 @@ fn the_front_goes_with_its_files_and_stays_gone() {
     assert_eq!(opened.table.trimmed_to(), FILE as u64 * 100);
     let queue = opened.table.get("t", 0).expect("is there");
     assert_eq!((queue.min(), queue.max()), (FILE, 2 * FILE + 10));
+}
+
+#[test]
+fn expired_entries_free_their_space_before_their_file_is_deleted() {
+    let place = QueueFile::new();
+    let table = place.open().table;
+    let queue = table.get_or_create("t", 0).expect("makes");
+    queue.write(&entries(0..100_000)).expect("writes");
+    table.checkpoint(table.cut(1, 1)).expect("checkpoint");
+
+    place.fs.take_ops();
+    table.trim(95_000 * 100).expect("trims");
+    let file = std::fs::metadata(place.path("t/0/00000000000000000000")).expect("is there");
+    assert!(file.blocks() * 512 < 300_000, "{} blocks", file.blocks());
+    let ops = place.fs.take_ops();
+    let at = |op: &str| ops.iter().position(|o| o == op).expect(op);
+    assert!(
+        at("rename table") < at("punch t/0/00000000000000000000"),
+        "{ops:?}"
+    );
+
+    // This trim frees nothing and is not saved, so its entries are back after a kill.
+    table.trim(99_000 * 100).expect("trims");
+    let opened = place.open();
+    let queue = opened.table.get("t", 0).expect("is there");
+    assert_eq!(
+        queue.read(0, 9_999).expect("reads"),
+        entries(95_000..100_000)
+    );
+    assert_eq!(opened.table.damaged(), vec![]);
 }
 
 #[test]
