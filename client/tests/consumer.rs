@@ -196,6 +196,24 @@ async fn a_listener_gets_every_message_once_and_offsets_are_committed() {
 }
 
 #[tokio::test]
+async fn a_lost_commit_is_repeated_without_a_new_message() {
+    let cluster = Cluster::start(1).await;
+    cluster.topic("T", 1);
+    (0..10).for_each(|i| cluster.broker(0).put("T", 0, &format!("m{i}"), None));
+    let consumer = consume(push(&cluster), &Seen::default(), |_| ConsumeStatus::Success).await;
+    // The first commit may come with a pull, and the second one from the timer.
+    for _ in 0..4 {
+        eventually("committed", || {
+            cluster.broker(0).offset("g", "T", 0) == Some(10)
+        })
+        .await;
+        cluster.broker(0).forget_offsets();
+    }
+    consumer.shutdown().await;
+    assert_eq!(cluster.broker(0).offset("g", "T", 0), Some(10));
+}
+
+#[tokio::test]
 async fn a_shutdown_commits_what_is_done() {
     let cluster = Cluster::start(1).await;
     cluster.topic("T", 1);

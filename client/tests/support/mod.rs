@@ -218,6 +218,10 @@ impl FakeBroker {
             .copied()
     }
 
+    pub fn forget_offsets(&self) {
+        self.state.lock().unwrap().offsets.clear();
+    }
+
     pub fn members(&self, group: &str) -> Vec<String> {
         self.state
             .lock()

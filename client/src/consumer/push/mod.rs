@@ -248,9 +248,7 @@ impl PushConsumer {
             .iter()
             .map(|(q, p)| (q.clone(), p.clone()))
             .collect();
-        for (queue, process) in queues {
-            ctx.commit(&queue, &process, Commit::Confirmed).await;
-        }
+        ctx.commit_finally(&queues).await;
         ctx.instance.edit_heartbeat(|h| h.consumer_data_set.clear());
         for addr in ctx.instance.broker_addrs(false) {
             if let Err(e) = ctx
@@ -277,7 +275,15 @@ impl Ctx {
         self.config.model == MessageModel::Clustering
     }
 
-    /// Commits a queue's offset if it moved.
+    /// Commits queues that the consumer gives up. A broker that does not respond costs one timeout, not one for each queue.
+    async fn commit_finally(&self, queues: &[(MessageQueue, Arc<ProcessQueue>)]) {
+        let commits = queues
+            .iter()
+            .map(|(queue, process)| self.commit(queue, process, Commit::Confirmed));
+        futures_util::future::join_all(commits).await;
+    }
+
+    /// Commits a queue's offset, unless the broker has confirmed it.
     async fn commit(&self, queue: &MessageQueue, process: &ProcessQueue, how: Commit) {
         let Some(offset) = process.offset_to_commit() else {
             return;
@@ -302,6 +308,8 @@ impl Ctx {
             }
         };
         match committed.await {
+            // A oneway commit may be lost, or dropped after a partition, so it is repeated.
+            Ok(()) if how == Commit::Oneway => {}
             Ok(()) => process.committed(offset),
             Err(e) => tracing::warn!(?queue, offset, error = %e, "offset not committed"),
         }

@@ -27,6 +27,8 @@ struct QueueProgress {
     next: i64,
     /// The offset that the broker has.
     committed: Option<i64>,
+    /// The broker has sent the consumer to another offset.
+    is_superseded: bool,
 }
 
 impl ProcessQueue {
@@ -41,6 +43,7 @@ impl ProcessQueue {
             bytes: 0,
             next: begin,
             committed: None,
+            is_superseded: false,
         };
         Self {
             state: Mutex::new(state),
@@ -98,7 +101,12 @@ impl ProcessQueue {
             .waiting
             .first_key_value()
             .map_or(state.next, |(offset, _)| *offset);
-        (state.committed != Some(offset)).then_some(offset)
+        (!state.is_superseded && state.committed != Some(offset)).then_some(offset)
+    }
+
+    /// Ends the commits of this progress, because they would undo a reset.
+    pub(super) fn supersede(&self) {
+        self.state.lock().is_superseded = true;
     }
 
     pub(super) fn committed(&self, offset: i64) {
@@ -154,6 +162,8 @@ mod tests {
         assert_eq!(q.offset_to_commit(), None);
         q.done(10);
         assert_eq!((q.offset_to_commit(), q.next()), (Some(15), 15));
+        q.supersede();
+        assert_eq!(q.offset_to_commit(), None);
     }
 
     #[tokio::test]

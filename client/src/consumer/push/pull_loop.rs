@@ -104,6 +104,7 @@ async fn begin_anew(ctx: &Ctx, queue: &MessageQueue, process: &ProcessQueue, off
         corrected = offset,
         "offset outside the queue"
     );
+    process.supersede();
     if ctx.is_clustering() {
         let committed = async {
             let addr = ctx.instance.queue_addr(queue).await?;

@@ -7,7 +7,7 @@ use raftmq_remoting::body::MessageQueue;
 use raftmq_remoting::names::is_retry_topic;
 
 use super::process_queue::ProcessQueue;
-use super::{Commit, Ctx, pull_loop};
+use super::{Ctx, pull_loop};
 use crate::consumer::ConsumeFrom;
 use crate::error::ClientError;
 
@@ -98,11 +98,11 @@ async fn rebalance_topic(ctx: &Arc<Ctx>, topic: &str) -> Result<(), ClientError>
             .filter_map(|q| assigned.remove_entry(&q))
             .collect()
     };
-    for (queue, process) in given_up {
+    for (queue, process) in &given_up {
         process.stop.cancel();
         tracing::info!(?queue, "queue given up");
-        ctx.commit(&queue, &process, Commit::Confirmed).await;
     }
+    ctx.commit_finally(&given_up).await;
     for queue in mine {
         if ctx.assigned.lock().contains_key(&queue) {
             continue;
