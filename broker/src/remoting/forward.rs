@@ -282,11 +282,11 @@ fn pass_on(door: &Arc<Door>, call: Call, leader: &Member, term: u64) {
     });
 }
 
-/// The time after which the leader drops an offset commit that is forwarded now. A set with one voter has no agreed time, so a
-/// slave with a slow clock would lose every commit.
+/// The time after which the leader drops an offset commit that is forwarded now. Without an agreed time, as in a set with one
+/// voter, a follower with a slow clock would lose every commit.
 fn commit_deadline_ms(door: &Door) -> Option<i64> {
-    let has_agreed_time = door.set.replica.role().voters_with_witness().len() > 1;
-    has_agreed_time.then(|| door.set.now_ms() + door.set.config().ack_timeout().as_millis() as i64)
+    let now_ms = door.set.replica.agreed_now_ms()?;
+    Some(now_ms + door.set.config().ack_timeout().as_millis() as i64)
 }
 
 /// Returns the request with the fields of a hop.

@@ -39,7 +39,7 @@ const HELD_AS_IT_IS: usize = 4 << 10;
 
 /// PULL_MESSAGE, LITE_PULL_MESSAGE.
 pub fn pull(door: &Arc<Door>, mut call: Call, local: LocalState) {
-    if door.commit_may_be_stale(&call) {
+    if call.has_offset_commit() && door.commit_may_be_stale(&call) {
         call.drop_offset_commit();
     }
     let header: PullMessageRequestHeader = header!(call);

@@ -276,6 +276,11 @@ impl Replica {
         self.shared.time.now_ms()
     }
 
+    /// As [`Self::now_ms`]. `None` while that comes from this machine's clock alone.
+    pub fn agreed_now_ms(&self) -> Option<i64> {
+        self.shared.time.to_tell_ms()
+    }
+
     /// The time by which messages expire, ms since 1970. Usually [`Self::now_ms`]; earlier while only one clock
     /// supports that time.
     pub fn expiry_ms(&self) -> i64 {

@@ -9,8 +9,8 @@ pub const COUNT: &str = "__RAFTMQ_HOP";
 pub const TERM: &str = "__RAFTMQ_TERM";
 /// Time left until the request's deadline, ms.
 pub const LEFT_MS: &str = "__RAFTMQ_LEFT_MS";
-/// The deadline of an administrative change in the set's agreed time, ms since 1970. Unlike [`LEFT_MS`] it also counts the time on
-/// the way.
+/// The deadline of an administrative change or an offset commit in the set's agreed time, ms since 1970. Unlike [`LEFT_MS`] it also
+/// counts the time on the way.
 pub const UNTIL_MS: &str = "__RAFTMQ_UNTIL_MS";
 /// The client's address, which is stored with a message as its born host. Without [`COUNT`] the request comes from the
 /// console, and is served like a client's.
