@@ -55,7 +55,7 @@ clean:
 
 .PHONY: programs dist deb symbols install uninstall test-deb
 PREFIX ?= /usr/local
-programs:         ## what a release holds, optimised as a whole: a tenth to a third less processor time a message
+programs:         ## what a release holds, optimised as a whole: less CPU time a message
 	$(NAMED) scripts/build-shipped
 dist: programs    ## a release as an archive, and its SHA-256
 	PROFILE=shipped ./packaging/dist
