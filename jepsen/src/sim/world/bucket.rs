@@ -20,8 +20,9 @@ const TRIM_EVERY: u64 = 250;
 const READ_EVERY: u64 = 40;
 /// A replica's manifest is checked so often, ms.
 const CHECK_EVERY: u64 = 50;
-/// The longest time from the healing until everything is uploaded, ms. A request that hangs takes 30 s.
-const UPLOADED_WITHIN: u64 = 45_000;
+/// The longest time from the healing until everything is uploaded, ms. A request that hangs takes 30 s, and a leader that is not
+/// admitted to the bucket then waits up to 15 s for a response to its challenge.
+const UPLOADED_WITHIN: u64 = 60_000;
 
 /// See the module's text.
 pub struct WorldBucket {
