@@ -108,7 +108,7 @@ complain() {
 # median NUMBER...
 median() { printf '%s\n' "$@" | sort -g | awk '{v[NR] = $1} END {print NR % 2 ? v[(NR + 1) / 2] : (v[NR / 2] + v[NR / 2 + 1]) / 2}'; }
 # values ROW LOAD KEY: of key=value in the lines of $WORK/results that begin so
-values() { sed -nE "s/^$1 $2 .*\b$3=([0-9.eE+-]+).*/\1/p" "$WORK/results"; }
+values() { awk -v start="$1 $2 " 'index($0, start) == 1' "$WORK/results" | sed -nE "s/.*\b$3=([0-9.eE+-]+).*/\1/p"; }
 # column ROW LOAD KEY: their median
 column() {
   local all
