@@ -184,19 +184,23 @@ impl<'a> RunningCases<'a> {
             rocketmq,
             kafka,
         } = self.first_loads;
-        let mut left = match case {
-            Case::Kafka => kafka,
-            Case::Raftmq3JavaClient => kafka.div_ceil(3),
+        match case {
+            Case::Kafka => self.rehearse_driver(case, kafka).await?,
+            Case::Raftmq3JavaClient => self.rehearse_driver(case, kafka.div_ceil(3)).await?,
             _ => {
                 let seconds = if case.is_java() { rocketmq } else { own };
                 self.load(case, &Load::sends(REHEARSAL_BODY, 64, seconds))
                     .await?;
-                return match case.is_java() {
-                    true => self.load_until_steady(case).await,
-                    false => Ok(()),
-                };
             }
-        };
+        }
+        match case.is_java() {
+            true => self.load_until_steady(case).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Runs each kind of load in turn, for `left` seconds in all.
+    async fn rehearse_driver(&mut self, case: Case, mut left: u64) -> Result<(), TestbedError> {
         for (in_flight, batch, seconds) in DRIVER_REHEARSALS.into_iter().cycle() {
             if left == 0 {
                 break;
@@ -234,9 +238,13 @@ impl<'a> RunningCases<'a> {
                 compiler_share * 100.0
             );
         }
+        let flag = match case {
+            Case::Kafka => "--kafka-first-load",
+            _ => "--first-load",
+        };
         match is_rising(&rates) {
             true => Err(TestbedError::Failed(format!(
-                "the rate of {} is still rising: raise --first-load",
+                "the rate of {} is still rising: raise {flag}",
                 case.name()
             ))),
             false => Ok(()),
