@@ -3,9 +3,13 @@ package interop;
 import java.nio.ByteBuffer;
 import java.time.Instant;
 import java.time.temporal.ChronoUnit;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.LockSupport;
+import org.apache.rocketmq.client.hook.SendMessageContext;
+import org.apache.rocketmq.client.hook.SendMessageHook;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.client.producer.SendStatus;
@@ -17,18 +21,33 @@ import org.apache.rocketmq.common.message.Message;
  *
  * <pre>
  * A START END BROKER NUMBER    acknowledged with SEND_OK; times in microseconds since 1970
- * F START END NUMBER WHY       anything else
+ * F START END NUMBER WHY       anything else; WHY ends with the addresses that the client has tried, as [A, B]
  * </pre>
  */
 final class Steady {
     private final DefaultMQProducer producer = new DefaultMQProducer("steady-producer", Env.user());
     private final AtomicLong next = new AtomicLong();
+    private final ThreadLocal<List<String>> triedAddresses = ThreadLocal.withInitial(ArrayList::new);
     private final String topic;
     private final long run;
 
     private Steady(String topic, long run) {
         this.topic = topic;
         this.run = run;
+        producer.getDefaultMQProducerImpl().registerSendMessageHook(new SendMessageHook() {
+            @Override
+            public String hookName() {
+                return "tried-addresses";
+            }
+
+            @Override
+            public void sendMessageBefore(SendMessageContext context) {
+                triedAddresses.get().add(context.getBrokerAddr());
+            }
+
+            @Override
+            public void sendMessageAfter(SendMessageContext context) {}
+        });
     }
 
     /** NAMESRV THREADS RATE POLL_MS TOPIC RUN; the rate is that of all threads together, per second; RUN is the first word of every body. */
@@ -64,6 +83,7 @@ final class Steady {
 
     private boolean attempt(long number) {
         byte[] body = ByteBuffer.allocate(16).putLong(run).putLong(number).array();
+        triedAddresses.get().clear();
         long start = micros();
         String why;
         try {
@@ -76,7 +96,7 @@ final class Steady {
         } catch (Exception e) {
             why = e.getClass().getSimpleName() + ": " + String.valueOf(e.getMessage()).lines().findFirst().orElse("");
         }
-        System.out.println("F " + start + " " + micros() + " " + number + " " + why);
+        System.out.println("F " + start + " " + micros() + " " + number + " " + why + " " + triedAddresses.get());
         return false;
     }
 
