@@ -137,6 +137,15 @@ pub(crate) fn change_to_broadcast_ms(set: &BrokerSet, group: &str) -> Option<i64
     set.state().kv(CHANGED_GROUPS, group)?.parse().ok()
 }
 
+/// The broadcasting groups whose [`change_to_broadcast_ms`] is later than `since_ms`.
+pub(crate) fn changed_to_broadcast_since(set: &BrokerSet, since_ms: i64) -> Vec<String> {
+    let mut all = set.state().kvs(CHANGED_GROUPS);
+    all.retain(|(group, ms)| {
+        ms.parse().is_ok_and(|ms: i64| ms > since_ms) && set.broadcasts(group)
+    });
+    all.into_iter().map(|(group, _)| group).collect()
+}
+
 /// The commands that remove the oldest stored times, except the starts of members.
 pub(crate) fn expired(set: &BrokerSet) -> impl Iterator<Item = Command> + use<> {
     let oldest =

@@ -20,6 +20,12 @@ pub async fn create_group(admin: &harness::Client, mut group: Value) {
     admin.ask_with_ok(code, &[], group.to_string()).await;
 }
 
+async fn stop_broadcasting(admin: &harness::Client) {
+    let group = json!({"groupName": "G", "attributes": {"+delivery.mode": "clustering"}});
+    let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
+    admin.ask_with_ok(code, &[], group.to_string()).await;
+}
+
 async fn prepare(admin: &harness::Client, group: Value) {
     create_group(admin, group).await;
     topic(admin, "T", "NORMAL").await.assert_ok();
@@ -582,9 +588,27 @@ async fn a_group_that_stops_broadcasting_continues_from_its_slowest_member() {
     send(&broker, &["1"]).await;
     member.consume_until("1").await;
     send(&broker, &["2", "3", "4"]).await;
-    let group = json!({"groupName": "G", "attributes": {"+delivery.mode": "clustering"}});
-    let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
-    broker.ask_with_ok(code, &[], group.to_string()).await;
+    stop_broadcasting(&broker).await;
     assert_eq!(member.consume_until("4").await, ["2", "3", "4"]);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_consumer_misses_nothing_when_its_group_broadcasts_again() {
+    let mut broker = TestBroker::start().await;
+    prepare(&broker, json!({"attributes": {"+broadcast.expiry": "5"}})).await;
+    let mut running = Member::simple(&broker.addr(), "c").await;
+    stop_broadcasting(&broker).await;
+    send(&broker, &["1"]).await;
+    running.consume_until("1").await;
+    let state = broker.service().set().state();
+    eventually("the member has expired", async || {
+        state.members_with_offsets().is_empty()
+    })
+    .await;
+    send(&broker, &["2"]).await;
+    create_group(&broker, json!({})).await;
+    let first = running.client.receive("T", 3_000).await.1;
+    assert_eq!(bodies(&first), ["2"]);
     broker.stop().await;
 }

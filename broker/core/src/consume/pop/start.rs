@@ -3,9 +3,10 @@
 //!
 //! All queues start in one entry. A pop stops reading when it is full, so some queues would otherwise start later.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use raftmq_raft::Boundary;
 use raftmq_remoting::offset_jump;
 use raftmq_store::group_member::{group_of, is_member};
@@ -15,6 +16,7 @@ use raftmq_store::{Command, version};
 use super::{Pops, pop_id};
 use crate::consume::check::{ConsumerCheck, ReadKind};
 use crate::failure::Failure;
+use crate::names::RETRY_PREFIX;
 use crate::set::read::expiring;
 use crate::set::{BrokerSet, broadcast, group_starts};
 
@@ -23,6 +25,9 @@ const COMMIT_MARGIN_MS: i64 = 20;
 
 /// For so long after a change to broadcasting, a new member may be an earlier consumer that has reconnected.
 const RECONNECT_MS: i64 = 60_000;
+
+/// The starts of running consumers in one round of upkeep.
+const MAX_STARTS: usize = 256;
 
 /// Queries the other replicas of the cluster for the age of a group in a topic, in ms.
 pub(crate) type AgeQuery =
@@ -63,6 +68,29 @@ impl Pops {
         {
             tracing::debug!(group, topic, ?failure, "a group has not started yet");
         }
+    }
+
+    /// Starts the connected consumers of groups that have just begun to broadcast. A slow one may poll this set only after a
+    /// reconnection, when it can no longer be told from a new one.
+    pub(super) async fn start_running_members(&self) {
+        let (set, state) = (&self.set, self.set.state());
+        let mut starts = Vec::new();
+        for group in group_starts::changed_to_broadcast_since(set, set.now_ms() - RECONNECT_MS) {
+            let offsets = state.offsets_of(&group).into_iter();
+            let mut topics = BTreeSet::from_iter(offsets.map(|one| one.topic));
+            topics.retain(|topic| !topic.starts_with(RETRY_PREFIX));
+            let clients = self.clients.members(&group);
+            for client in clients.iter().filter(|client| client.protocol == "grpc") {
+                let name = broadcast::member_name(&group, &client.client_id);
+                let new = (topics.iter())
+                    .filter(|topic| client.may_consume(topic))
+                    .filter(|topic| state.offset(&name, topic, 0).is_none())
+                    .map(|topic| (name.clone(), topic.clone(), client.remote));
+                starts.extend(new.take(MAX_STARTS - starts.len()));
+            }
+        }
+        let starts = starts.iter();
+        join_all(starts.map(|(name, topic, addr)| self.start_subscriber(name, topic, *addr))).await;
     }
 
     /// None: the group has an offset in every queue.
@@ -121,7 +149,7 @@ impl Pops {
         let age_ms = set.now_ms() - changed_ms;
         let ids = self.clients.client_ids_older_than(group, age_ms);
         let is_older = (ids.iter()).any(|id| broadcast::member_name(group, id) == member);
-        group_starts::expiry_ms(set, member).is_none() && (is_older || age_ms < RECONNECT_MS)
+        is_older || age_ms < RECONNECT_MS
     }
 
     /// Where a queue has continued after a recovery, if that is more recent than the expiry of a member's position. The set may

@@ -28,6 +28,7 @@ pub async fn run(pops: Arc<Pops>) {
             (groups, last_removal) = (0, Instant::now());
             continue;
         }
+        pops.start_running_members().await;
         groups = pops.move_retries(role.term, popping).await;
         groups += pops.remove_expired_members().await;
         if last_removal.elapsed() > 2 * RESERVATION {

@@ -108,6 +108,24 @@ async fn a_member_that_states_no_subscriptions_has_a_lag() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_running_consumer_has_its_position_and_lag_before_its_first_poll_as_a_member() {
+    for settings in [consumer("T"), without_subscriptions()] {
+        let mut broker = TestBroker::start_with(with_all_views).await;
+        send(&broker, &["1"]).await;
+        let mut running = Member::with_settings(&broker.addr(), "c", settings).await;
+        running.consume_until("1").await;
+        send(&broker, &["2", "3"]).await;
+        create_group(&broker, json!({})).await;
+        let state = broker.service().set().state();
+        let has_started = async || !state.members_with_offsets().is_empty();
+        eventually("the member has started", has_started).await;
+        assert_lag_everywhere(&broker, 2).await;
+        assert_eq!(running.consume_until("3").await, ["2", "3"]);
+        broker.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_preview_of_a_reset_counts_for_the_slowest_member() {
     let mut broker = TestBroker::start_with(with_console).await;
     prepare(&broker, json!({})).await;
