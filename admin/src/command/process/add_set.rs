@@ -10,13 +10,14 @@ use futures_util::future::join_all;
 use raftmq_client::Admin;
 use raftmq_client::admin::{members, removal};
 use raftmq_remoting::body::{ClusterInfo, ProcessStatus, RaftStatus};
+use raftmq_remoting::response_code;
 
 use super::fill_set;
 use crate::output;
 use crate::progress::{self, Found};
 use crate::sets::{self, listed, told};
 
-/// Longest time without progress until the new set has a leader.
+/// Longest time without progress until a process responds, or the new set has a leader.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(clap::Args)]
@@ -109,8 +110,15 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
 /// # Errors
 /// It does not answer, or its program is older than such processes.
 pub async fn process_at(admin: &Admin, addr: &str) -> anyhow::Result<ProcessStatus> {
-    let process = admin.process_status(addr).await;
-    process.map_err(|e| anyhow::anyhow!("{addr}: {}", told(&e)))
+    let look = async || match admin.process_status(addr).await {
+        Ok(process) => Ok(Found::Done(process)),
+        // A new machine cannot check a password until it has copied the log.
+        Err(e) if e.code() == Some(response_code::SERVICE_NOT_AVAILABLE) => {
+            Ok(Found::Missing(format!("{addr}: {}", told(&e))))
+        }
+        Err(e) => bail!("{addr}: {}", told(&e)),
+    };
+    progress::until(PATIENCE, look).await
 }
 
 /// # Errors

@@ -45,6 +45,8 @@ pub struct Directory {
     texts: HashMap<String, String>,
     /// The value of `Access::changes` when it was read.
     pub read_at: u64,
+    /// A new replica was still replaying the history of the users, with their earlier passwords.
+    pub is_before_admission: bool,
 }
 
 impl Directory {

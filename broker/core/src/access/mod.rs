@@ -162,6 +162,11 @@ pub fn check(config: &Config) -> Result<(), BrokerError> {
     keys(config).map(drop)
 }
 
+fn users_not_received() -> Refusal {
+    let remark = "this replica has not received the users yet, try again";
+    Refusal::new(Reason::Unavailable, remark)
+}
+
 fn refuse(remark: String) -> Refusal {
     Refusal::new(Reason::NoPermission, remark)
 }
@@ -285,7 +290,10 @@ impl Access {
         if known.read_at >= changes {
             return known;
         }
-        let new = Directory::read(self.set.state(), &self.keys, &known, changes);
+        // First, because the replica may apply further entries meanwhile.
+        let is_before_admission = self.set.replica.is_before_admission();
+        let mut new = Directory::read(self.set.state(), &self.keys, &known, changes);
+        new.is_before_admission = is_before_admission;
         let new = Arc::new(new);
         self.directory.store(new.clone());
         new
@@ -315,8 +323,7 @@ impl Access {
         }
         let directory = self.directory();
         if signer.is_some() && directory.users.is_empty() && !self.set.replica.has_caught_up() {
-            let remark = "this replica has not received the users yet, try again";
-            return Err(Refusal::new(Reason::Unavailable, remark));
+            return Err(users_not_received());
         }
         let Some(name) = signer else {
             let Some(name) = certificate else {
@@ -324,16 +331,20 @@ impl Access {
             };
             return Ok(Some(directory.enabled(name)?.name.clone()));
         };
-        let user = directory.enabled(name)?;
+        let unless_new = |refusal| match directory.is_before_admission {
+            true => users_not_received(),
+            false => refusal,
+        };
+        let user = directory.enabled(name).map_err(unless_new)?;
         let Some(key) = &user.key else {
             let remark = format!(
                 "the password of User:{name} cannot be read on this replica (authenticationKeyFile)."
             );
-            return Err(refuse(remark));
+            return Err(unless_new(refuse(remark)));
         };
         match has_signed(key) {
             true => Ok(Some(user.name.clone())),
-            false => Err(refuse("check signature failed.".to_owned())),
+            false => Err(unless_new(refuse("check signature failed.".to_owned()))),
         }
     }
 

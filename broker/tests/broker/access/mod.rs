@@ -577,3 +577,46 @@ async fn a_replica_that_asks_nobody_yet_lets_nobody_past_one_that_does() {
     }
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_replica_does_not_reject_a_password_that_it_has_not_copied_yet() {
+    let mut cluster = Cluster::start_with(|config: &mut raftmq_broker::Config| {
+        with_users(config);
+        with_secret(config);
+    })
+    .await;
+    let leader = cluster.wait_for_leader().await;
+    let root = root(&cluster.addr(leader)).await;
+    user(&root, "alice").await;
+    // The old password is the latest one for as long as these take to copy.
+    let body = "x".repeat(100_000);
+    for _ in 0..300 {
+        root.send("T", &body).await;
+    }
+    let (alice, new) = ([("username", "alice")], r#"{"password":"new"}"#);
+    root.ask_with_ok(request::AUTH_UPDATE_USER, &alice, new)
+        .await;
+
+    let n = (leader + 1) % 3;
+    cluster.services[n].wipe().await;
+    cluster.start_one(n).await;
+    let client = Client::as_user(&cluster.addr(n), "alice", "new");
+    let is_accepted = async {
+        loop {
+            let response = client.ask(request::UNREGISTER_CLIENT, &[]).await;
+            if response.code != response::SERVICE_NOT_AVAILABLE {
+                break response;
+            }
+        }
+    };
+    let response = tokio::time::timeout(Duration::from_secs(90), is_accepted).await;
+    let response = response.unwrap();
+    assert_ne!(response.code, response::NO_PERMISSION, "{response:?}");
+
+    let old = Client::as_user(&cluster.addr(n), "alice", "alicepass");
+    eventually("the old password is rejected", async || {
+        old.ask(request::UNREGISTER_CLIENT, &[]).await.code == response::NO_PERMISSION
+    })
+    .await;
+    cluster.stop().await;
+}
