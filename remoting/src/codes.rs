@@ -204,6 +204,8 @@ pub mod request {
         SHARE_CLIENTS = 7040;
         /// Between the replicas of a cluster.
         QUERY_TOPIC_GROUPS = 7045;
+        /// From a follower to its leader.
+        QUERY_STORED_USERS = 7046;
         POP_MESSAGE = 200050;
         ACK_MESSAGE = 200051;
         PEEK_MESSAGE = 200052;

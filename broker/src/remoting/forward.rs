@@ -13,6 +13,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use raftmq_broker_core::access::Requester;
 use raftmq_broker_core::forward::hop;
@@ -429,4 +430,19 @@ pub async fn ask_leader(
     cmd.ext.set(hop::USER, user.unwrap_or_default());
     let time = door.set.config().ack_timeout() + WAY_BACK;
     channel.invoke(cmd, time).await.ok()
+}
+
+/// Sends a request of this replica to all other voters, and returns the responses that arrive in time.
+pub(super) async fn query_other_voters(
+    door: &Door,
+    mut cmd: RemotingCommand,
+    timeout: Duration,
+) -> Vec<RemotingCommand> {
+    let (role, forwarder) = (door.set.replica.role(), &door.forwarder);
+    cmd.ext.set(hop::COUNT, "1");
+    let voters = (role.members.iter())
+        .filter(|one| one.node_id != role.me.node_id && role.voters.contains(&one.node_id));
+    let query = |voter| (forwarder.client).invoke(forwarder.addr_of(voter), cmd.clone(), timeout);
+    let responses = join_all(voters.map(query)).await;
+    responses.into_iter().flatten().collect()
 }

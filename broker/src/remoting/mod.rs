@@ -39,6 +39,7 @@ mod groups;
 mod ha_status;
 mod home_set;
 mod large_answers;
+pub(crate) mod leader_users;
 mod lines;
 mod lists;
 mod locks;
@@ -280,7 +281,7 @@ impl Handler for ClientPort {
             // The few places are for connections that carry messages.
             if !matches!(
                 call.cmd.code,
-                request::SHARE_CLIENTS | request::QUERY_TOPIC_GROUPS
+                request::SHARE_CLIENTS | request::QUERY_TOPIC_GROUPS | request::QUERY_STORED_USERS
             ) {
                 call.channel().mark_peer();
             }

@@ -15,9 +15,9 @@ use super::large_answers::DiskUse;
 use super::permission::{Field, Permission};
 use super::{
     Door, assignment, attach, client_calls, clients, consumers, free_bucket, groups, ha_status,
-    lists, locks, members, messages, name_server_changes, offsets, pop, process, pull, questions,
-    queues, removed_sets, reply, resend, route, runtime_info, send, settings, sharing, stats,
-    topics, transactions, users,
+    leader_users, lists, locks, members, messages, name_server_changes, offsets, pop, process,
+    pull, questions, queues, removed_sets, reply, resend, route, runtime_info, send, settings,
+    sharing, stats, topics, transactions, users,
 };
 
 /// Reads the request, asks a service and answers.
@@ -213,6 +213,7 @@ pub const REQUESTS: &[RequestRow] = &[
     row(RESEND_DEAD_LETTERS,                      resend::serve,              Leader, Once,   Small, Named(&[GROUP], &[Sub, Get])),
     local!(SHARE_CLIENTS,                         sharing::take,              Any,    Once,   Small, Replica),
     local!(QUERY_TOPIC_GROUPS,                    topics::groups,             Any,    Once,   Small, Replica),
+    local!(QUERY_STORED_USERS,                    leader_users::serve,        Any,    Once,   Small, Replica),
     row(POP_MESSAGE,                              pop::pop,                   Any,    Repeat, Poll,  Named(&[GROUP, TOPIC], &[Sub])),
     row(ACK_MESSAGE,                              pop::ack,                   Leader, Repeat, Small, Named(&[GROUP, TOPIC], &[Sub])),
     row(PEEK_MESSAGE,                             pop::peek,                  Any,    Repeat, Poll,  Named(&[GROUP, TOPIC], &[Sub])),

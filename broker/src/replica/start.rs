@@ -337,6 +337,7 @@ async fn serve(
         spawn(remoting::share_clients(door.clone())),
         spawn(access::run_among(door.access.clone(), access_of_sets)),
         spawn(access::audit::run(door.access.clone())),
+        spawn(remoting::leader_users::copy_while_lagging(door.clone())),
         spawn(schedule::run(door.timers.clone())),
         spawn(transaction::run(door.transactions.clone())),
         spawn(retention::run(

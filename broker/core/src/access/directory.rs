@@ -50,13 +50,10 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Reads the applied state. Unchanged rows are taken from `before`.
-    pub fn read(state: &AppliedState, keys: &PasswordKeys, before: &Self, read_at: u64) -> Self {
-        let mut new = Self {
-            read_at,
-            ..Self::default()
-        };
-        for (name, text) in state.kvs(USERS) {
+    /// Decodes stored users. Unchanged rows are taken from `before`.
+    pub fn of_users(rows: Vec<(String, String)>, keys: &PasswordKeys, before: &Self) -> Self {
+        let mut new = Self::default();
+        for (name, text) in rows {
             let known = before
                 .users
                 .get(name.as_str())
@@ -64,6 +61,13 @@ impl Directory {
             let user = known.cloned().or_else(|| User::read(&name, text, keys));
             new.users.extend(user.map(|user| (user.name.clone(), user)));
         }
+        new
+    }
+
+    /// Reads the applied state. Unchanged rows are taken from `before`.
+    pub fn read(state: &AppliedState, keys: &PasswordKeys, before: &Self, read_at: u64) -> Self {
+        let mut new = Self::of_users(state.kvs(USERS), keys, before);
+        new.read_at = read_at;
         for (name, text) in state.kvs(POLICIES) {
             let known = before.texts.get(&name) == Some(&text);
             let policies = match before.policies.get(&name).filter(|_| known) {

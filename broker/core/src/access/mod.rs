@@ -15,6 +15,7 @@
 pub mod audit;
 mod configured;
 mod directory;
+pub mod leader_users;
 mod passwords;
 pub mod policy;
 pub mod records;
@@ -27,7 +28,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
 use raftmq_remoting::signature::Key;
 
@@ -37,6 +38,7 @@ use crate::failure::{Reason, Refusal};
 use crate::set::BrokerSet;
 use audit::Audit;
 use directory::Directory;
+use leader_users::LeaderUsers;
 use passwords::{KeyFile, PasswordKeys, StoredPassword};
 use policy::{Action, Resource};
 
@@ -128,6 +130,7 @@ pub struct Access {
     /// See [`Self::sealing_comment`].
     comment_first: Option<PasswordKeys>,
     directory: ArcSwap<Directory>,
+    leader_users: ArcSwapOption<LeaderUsers>,
     reading: Mutex<()>,
     /// Counts changes of users and policies.
     changes: AtomicU64,
@@ -190,6 +193,7 @@ impl Access {
             keys: file.keys,
             comment_first: file.comment_first,
             directory: ArcSwap::default(),
+            leader_users: ArcSwapOption::empty(),
             reading: Mutex::default(),
             changes: AtomicU64::new(1),
             changing: tokio::sync::Mutex::default(),
@@ -321,7 +325,7 @@ impl Access {
         if self.open.has(request) {
             return Ok(None);
         }
-        let directory = self.directory();
+        let directory = self.latest_users();
         if signer.is_some() && directory.users.is_empty() && !self.set.replica.has_caught_up() {
             return Err(users_not_received());
         }
@@ -385,13 +389,17 @@ impl Access {
         let Some(name) = requester.user.as_deref() else {
             return Err(refuse("username cannot be null.".to_owned()));
         };
-        let directory = self.directory();
-        if directory.enabled(name)?.is_super {
+        if self.latest_users().enabled(name)?.is_super {
             return Ok(());
         }
+        let directory = self.directory();
         let policies = directory.policies.get(name);
         match policies.and_then(|all| all.decides(resource, actions, requester.from)) {
             Some(entry) if entry.allows => Ok(()),
+            // The user is known from the leader's copy, and the policies have yet to arrive.
+            _ if directory.is_before_admission || !directory.users.contains_key(name) => {
+                Err(users_not_received())
+            }
             Some(_) => denied(name, "the decision is deny"),
             None => denied(name, "no matched policies"),
         }
@@ -403,7 +411,7 @@ impl Access {
     /// In RocketMQ's words.
     pub fn is_still_known(&self, requester: &Requester) -> Result<(), Refusal> {
         match &requester.user {
-            Some(name) if self.authenticates => self.directory().enabled(name).map(drop),
+            Some(name) if self.authenticates => self.latest_users().enabled(name).map(drop),
             _ => Ok(()),
         }
     }
@@ -421,7 +429,7 @@ impl Access {
     /// # Errors
     /// In RocketMQ's words.
     pub fn check_proof(&self, name: &str, proof: &PasswordProof) -> Result<(), Refusal> {
-        let directory = self.directory();
+        let directory = self.latest_users();
         let key = directory.enabled(name)?.key.as_ref();
         // The comparison of signatures tells nothing by its time.
         match key.is_some_and(|key| key.is_of(&proof.0, PasswordProof::TEXT)) {
@@ -437,17 +445,14 @@ impl Access {
 
     /// Whether there is an enabled super user of this name.
     pub fn is_super_user(&self, name: &str) -> bool {
-        let directory = self.directory();
+        let directory = self.latest_users();
         directory.enabled(name).is_ok_and(|user| user.is_super)
     }
 
     /// Whether the user is a super user. Without authentication everybody is one.
     fn is_super(&self, requester: &Requester) -> bool {
         match &requester.user {
-            Some(name) => {
-                let directory = self.directory();
-                directory.enabled(name).is_ok_and(|user| user.is_super)
-            }
+            Some(name) => self.is_super_user(name),
             None => !self.authenticates,
         }
     }

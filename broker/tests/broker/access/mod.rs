@@ -2,6 +2,7 @@
 
 mod configured_users;
 mod fail_closed;
+mod lagging_follower;
 pub mod peer_secret;
 mod permission_matrix;
 mod secret_comments;

@@ -304,7 +304,7 @@ impl Rows<'_> {
             STOP_REMOVED_SET,
         ];
         self.refused(&others, "shop", "orders", NotRefused);
-        for code in [SHARE_CLIENTS, QUERY_TOPIC_GROUPS] {
+        for code in [SHARE_CLIENTS, QUERY_TOPIC_GROUPS, QUERY_STORED_USERS] {
             let as_replica = command(code, &[("__RAFTMQ_HOP", "1")]);
             self.add(as_replica, Refusal, Control::Refused);
         }

@@ -1,0 +1,65 @@
+//! A follower that lags has outdated users, and a new one replays all their earlier passwords. The leader trusts its
+//! authentication, so such a follower uses a copy of the leader's users until its own are as recent.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::Access;
+use super::directory::{Directory, USERS};
+
+/// The users of a replica, as they are stored.
+#[derive(Serialize, Deserialize)]
+pub struct StoredUsers {
+    /// The end of the applied entries, byte position.
+    pub position: u64,
+    rows: Vec<(String, String)>,
+}
+
+pub(super) struct LeaderUsers {
+    position: u64,
+    /// It has no policies. The replica that serves a request applies those that are as old as its messages.
+    directory: Arc<Directory>,
+}
+
+impl Access {
+    /// For a follower that lags.
+    #[must_use]
+    pub fn stored_users(&self) -> StoredUsers {
+        StoredUsers {
+            position: self.set.replica.applied_position(),
+            rows: self.set.state().kvs(USERS),
+        }
+    }
+
+    /// Replaces the copy with the leader's [`Self::stored_users`].
+    pub fn copy_leader_users(&self, users: StoredUsers) {
+        let directory = Directory::of_users(users.rows, &self.keys, &self.latest_users());
+        self.leader_users.store(Some(Arc::new(LeaderUsers {
+            position: users.position,
+            directory: Arc::new(directory),
+        })));
+    }
+
+    /// Drops the copy when it is no longer needed, and returns whether one remains. After a loss, the next leader may
+    /// never reach its position.
+    pub fn drop_outdated_leader_users(&self) -> bool {
+        let is_needed = self.newer_leader_users().is_some() && !self.set.replica.is_serving();
+        if !is_needed {
+            self.leader_users.store(None);
+        }
+        is_needed
+    }
+
+    fn newer_leader_users(&self) -> Option<Arc<Directory>> {
+        let copy = self.leader_users.load();
+        let copy = copy.as_ref()?;
+        (copy.position > self.set.replica.applied_position()).then(|| copy.directory.clone())
+    }
+
+    /// The users by which requests are authenticated.
+    pub(super) fn latest_users(&self) -> Arc<Directory> {
+        self.newer_leader_users()
+            .unwrap_or_else(|| self.directory())
+    }
+}
