@@ -20,7 +20,7 @@ use raftmq_broker_core::forward::hop;
 use raftmq_broker_core::forward::peer_connector::peer_connector;
 use raftmq_broker_core::set::write::evidence::Evidence;
 use raftmq_broker_core::task::boxed;
-use raftmq_raft::{Member, PeerSecret};
+use raftmq_raft::{Member, PeerSecret, Role};
 use raftmq_remoting::channel::{Channel, RemotingError};
 use raftmq_remoting::client::{ClientOptions, RemotingClient};
 use raftmq_remoting::command::{RemotingCommand, SerializeType};
@@ -337,6 +337,11 @@ pub(super) fn has_unknown_successor(door: &Door, call: &Call) -> bool {
         && replica.has_hanging_disk()
 }
 
+fn other_voters(role: &Role) -> impl Iterator<Item = &Member> {
+    (role.members.iter())
+        .filter(|one| one.node_id != role.me.node_id && role.voters.contains(&one.node_id))
+}
+
 /// Offers a request to the other voters in turn. All but the leader refuse it without an effect.
 async fn offer_to_voters(door: Arc<Door>, call: Call) {
     let (role, forwarder) = (door.set.replica.role(), &door.forwarder);
@@ -345,13 +350,11 @@ async fn offer_to_voters(door: Arc<Door>, call: Call) {
     let Ok(_room) = forwarder.offered_bytes.try_acquire_many(bytes as u32) else {
         return call.refuse(NO_LEADER);
     };
-    let mut voters = role.members.to_vec();
-    voters.retain(|one| one.node_id != role.me.node_id && role.voters.contains(&one.node_id));
     while Instant::now() < until {
         if !has_unknown_successor(&door, &call) {
             return door.dispatch(call);
         }
-        for voter in &voters {
+        for voter in other_voters(&role) {
             let connected = forwarder.client.channel(forwarder.addr_of(voter));
             let Ok(Ok(channel)) = tokio::time::timeout(RECONNECT_PAUSE, connected).await else {
                 continue;
@@ -440,9 +443,7 @@ pub(super) async fn query_other_voters(
 ) -> Vec<RemotingCommand> {
     let (role, forwarder) = (door.set.replica.role(), &door.forwarder);
     cmd.ext.set(hop::COUNT, "1");
-    let voters = (role.members.iter())
-        .filter(|one| one.node_id != role.me.node_id && role.voters.contains(&one.node_id));
     let query = |voter| (forwarder.client).invoke(forwarder.addr_of(voter), cmd.clone(), timeout);
-    let responses = join_all(voters.map(query)).await;
+    let responses = join_all(other_voters(&role).map(query)).await;
     responses.into_iter().flatten().collect()
 }

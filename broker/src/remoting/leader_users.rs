@@ -42,7 +42,7 @@ pub async fn copy_while_lagging(door: Arc<Door>) {
             None => false,
         };
         let lags = replica.own_lag().is_none_or(|lag| lag >= INTERVAL) || !replica.has_caught_up();
-        // Such a replica measures no lag, but still forwards requests.
+        // A replica whose disk hangs measures no lag, but still forwards requests.
         let hangs = !replica.hears_leader() || may_be_deposed(&door);
         if (has_copy || applies_slowly || lags || hangs) && !copy(&door).await {
             sleep(RETRY_PAUSE).await;
