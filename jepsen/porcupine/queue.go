@@ -34,6 +34,8 @@ const (
 	kindAppend = "append"
 	// It starts at Offset and returns Messages.
 	kindRead = "read"
+	// It finds no message at Offset, and returns a next offset after it.
+	kindSkip = "skip"
 	// It returns the queue's length as Offset.
 	kindEnd = "end"
 	// It returns the queue's first offset.
@@ -68,6 +70,8 @@ func (q *queue) step(op *queueOperation) (bool, *queue) {
 		return true, &queue{length: q.length + 1, last: op.Value, before: q}
 	case kindRead:
 		return q.has(op.Offset, op.Messages), q
+	case kindSkip:
+		return op.Offset >= q.length, q
 	case kindEnd:
 		return op.Offset == q.length, q
 	default:
@@ -245,7 +249,7 @@ func checkQueues(in io.Reader, out io.Writer) error {
 		} else if err != nil {
 			return err
 		}
-		if !slices.Contains([]string{kindAppend, kindRead, kindEnd, kindStart}, op.Kind) {
+		if !slices.Contains([]string{kindAppend, kindRead, kindSkip, kindEnd, kindStart}, op.Kind) {
 			return fmt.Errorf("%q is no kind of operation", op.Kind)
 		}
 		queues[op.Key] = append(queues[op.Key], op)

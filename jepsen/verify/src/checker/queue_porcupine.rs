@@ -24,7 +24,7 @@ const OURS: [&str; 4] = [
     "consumed-then-lost",
     "stale-max-offset",
 ];
-/// These anomalies may be about the next offset in a response, which the model does not have.
+/// These anomalies may be about the next offset in a consumer's response, which the model does not have.
 const NOT_MODELLED: [&str; 2] = ["nonmonotonic-poll", "poll-skip"];
 
 /// An operation in porcupine's input.
@@ -124,11 +124,14 @@ fn lines<'a>(ops: &'a Ops, settings: &Settings) -> Vec<Line<'a>> {
     // A pair's master serves messages that its slave lacks, and may lose them.
     let is_promised = |poll: &&PollOp| poll.last || !settings.committed_may_be_lost();
     for poll in ops.polls.iter().filter(is_promised) {
-        let messages = ops.found(poll);
+        let (messages, start) = (ops.found(poll), poll.from.max(poll.min));
         // A follower may lag, so an empty poll says nothing about the end.
         if !messages.is_empty() {
-            let read = Line::new(poll.queue, "read", poll.from.max(poll.min), poll.span);
+            let read = Line::new(poll.queue, "read", start, poll.span);
             lines.push(Line { messages, ..read });
+        } else if poll.last && poll.next > start {
+            // After a loss in the middle of a queue, all other operations are still legal.
+            lines.push(Line::new(poll.queue, "skip", start, poll.span));
         }
         if poll.last {
             last_polls.insert((poll.queue, poll.via), poll);

@@ -37,7 +37,7 @@ fn porcupine_finds_the_same_damage_to_a_queue() {
     assert_eq!(verdict.fields["queue-count"], QUEUES);
 
     type Damage = fn(&mut Ops);
-    let damages: [(&str, Damage); 8] = [
+    let damages: [(&str, Damage); 9] = [
         ("a lost end", |ops| {
             cut_end(ops, 0);
         }),
@@ -62,6 +62,12 @@ fn porcupine_finds_the_same_damage_to_a_queue() {
             for poll in polls.filter(|poll| poll.last && poll.queue == 0) {
                 poll.min = 1;
                 poll.messages.start += usize::from(poll.from == 0);
+            }
+        }),
+        ("a lost middle", |ops| {
+            let polls = ops.polls.iter_mut();
+            for poll in polls.filter(|poll| poll.last && poll.queue == 0 && poll.from == 60) {
+                poll.messages.end = poll.messages.start;
             }
         }),
     ];
