@@ -36,6 +36,8 @@ has_libclang() {
   return 1
 }
 
+has_libfaketime() { compgen -G '/usr/lib/*/faketime/libfaketime.so.1' >/dev/null; }
+
 # ensure_build_tools: Rust, what RocksDB and jemalloc are compiled with, and RocksDB itself, which cargo would take longer for
 ensure_build_tools() {
   install_compilers
