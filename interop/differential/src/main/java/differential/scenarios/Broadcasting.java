@@ -84,6 +84,8 @@ final class Broadcasting extends Scenario {
         DefaultLitePullConsumer consumer = clients.litePullConsumer(lite, MessageModel.BROADCASTING);
         consumer.subscribe(name, "*");
         recordEach("lite-pull", consumer.poll(Wait.LIMIT_MS));
+        // The library needs the route of the retry topic, which RaftMQ registers after it has answered the first heartbeat.
+        Wait.until("the route of the retry topic", () -> admin.examineTopicRouteInfo("%RETRY%" + lite) != null);
         scope.call("lite-pull/connections", () -> admin.examineConsumerConnectionInfo(lite));
     }
 
