@@ -267,6 +267,13 @@ impl ClientThread {
                 min: 0,
                 late_ms: Vec::new(),
             }),
+            Ok(answer) if shape == PollKind::Final && postpones_read(&answer, from) => {
+                Err(RequestFailure {
+                    maybe: false,
+                    code: Some(answer.code),
+                    why: format!("the broker cannot read offset {from} now"),
+                })
+            }
             Ok(answer) => read(&answer, &set),
             Err(failure) => Err(failure),
         };
@@ -438,6 +445,14 @@ impl ClientThread {
     }
 }
 
+/// Whether the broker has messages at `from` but asks for the same pull again, as it does while it waits for its bucket. A final
+/// read must not take that for the end of the queue.
+fn postpones_read(response: &RemotingCommand, from: i64) -> bool {
+    let header = response.header::<PullMessageResponseHeader>();
+    response.code == response_code::PULL_RETRY_IMMEDIATELY
+        && header.is_ok_and(|header| header.next_begin_offset == from && from < header.max_offset)
+}
+
 /// The messages of a pull from `set`.
 fn read(answer: &RemotingCommand, set: &str) -> Result<PullResult, RequestFailure> {
     let header: PullMessageResponseHeader = answer.header().map_err(unreadable)?;
@@ -467,4 +482,29 @@ pub enum PollKind {
     Continue,
     /// It is one of the final reads.
     Final,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use response_code::{PULL_NOT_FOUND, PULL_RETRY_IMMEDIATELY};
+
+    #[test]
+    fn only_a_retry_at_the_same_offset_before_the_end_postpones_a_read() {
+        for (code, next_begin_offset, max_offset, expected) in [
+            (PULL_RETRY_IMMEDIATELY, 468, 2132, true),
+            // The checkers have to see a gap, and a queue that ends too early.
+            (PULL_RETRY_IMMEDIATELY, 500, 2132, false),
+            (PULL_RETRY_IMMEDIATELY, 468, 468, false),
+            (PULL_NOT_FOUND, 468, 2132, false),
+        ] {
+            let header = PullMessageResponseHeader {
+                next_begin_offset,
+                max_offset,
+                ..PullMessageResponseHeader::default()
+            };
+            let response = RemotingCommand::response(code).with_header(&header);
+            assert_eq!(postpones_read(&response, 468), expected, "{response:?}");
+        }
+    }
 }
