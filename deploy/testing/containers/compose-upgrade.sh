@@ -4,6 +4,16 @@
 use_compose_file "$SANDBOX/release/deploy/docker/compose.yml"
 # Its ulimits are refused where the hard limit is lower.
 sed -i '/ulimits:/d; /nofile:/d; s/raftmq:[0-9][0-9.]*/raftmq:released/' compose.yml
+# A gRPC client asks only its configured endpoints for routes, so the new containers keep the addresses of the old ones.
+cat >addresses.yml <<END
+services:
+  n0: { networks: { default: { ipv4_address: 10.90.0.100 } } }
+  n1: { networks: { default: { ipv4_address: 10.90.0.101 } } }
+  n2: { networks: { default: { ipv4_address: 10.90.0.102 } } }
+networks:
+  default: { ipam: { config: [{ subnet: 10.90.0.0/24 }] } }
+END
+export COMPOSE_FILE=compose.yml:compose.override.yml:addresses.yml
 compose up -d --no-build
 healthy
 mqadmin updateTopic -c DefaultCluster -t orders -r 2 -w 2
@@ -16,4 +26,5 @@ for name in namesrv n0 n1 n2; do
   healthy
 done
 same 4 "$(docker ps --format '{{.Image}}' | grep -c raftmq:1.1.0)"
+same 10.90.0.102 "$(address_of "$SCENARIO-n2-1")"
 finish_load
