@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::iter;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::Ipv4Addr;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use raftmq_client::{Admin, ClientConfig, Credentials};
 use serde::Deserialize;
+use tokio::net::TcpSocket;
 
 use crate::error::TestbedError;
 use crate::netns::{IP, NetworkNamespaces};
@@ -368,7 +369,16 @@ pub(crate) fn process_name(layout: Layout, set: usize, replica: usize) -> String
 }
 
 fn is_free(port: u16) -> bool {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
+    probe_port(port).is_ok()
+}
+
+/// Fails if a server has the port. The socket does not listen: a process that another thread is starting holds a copy of it for a
+/// moment, and that must not take the port.
+fn probe_port(port: u16) -> std::io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv4Addr::LOCALHOST, port).into())?;
+    Ok(socket)
 }
 
 /// One replica.
@@ -574,6 +584,8 @@ impl Cluster {
 
 #[cfg(test)]
 mod tests {
+    use std::net::TcpListener;
+
     use super::*;
 
     fn options() -> ClusterOptions {
@@ -676,5 +688,14 @@ mod tests {
         assert!(
             matches!(taken_options.check_ports(), Err(TestbedError::PortTaken(p)) if p == taken)
         );
+    }
+
+    #[test]
+    fn a_probe_that_is_still_open_does_not_take_its_port() {
+        let probe = probe_port(0).unwrap();
+        let addr = probe.local_addr().unwrap();
+        assert!(is_free(addr.port()));
+        let _server = TcpListener::bind(addr).unwrap();
+        assert!(!is_free(addr.port()));
     }
 }
