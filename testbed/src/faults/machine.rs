@@ -8,7 +8,11 @@ use std::path::{Path, PathBuf};
 use crate::TestbedError;
 
 /// The path of Debian's package `libfaketime`.
-pub const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1";
+pub const FAKETIME: &str = if cfg!(target_arch = "aarch64") {
+    "/usr/lib/aarch64-linux-gnu/faketime/libfaketime.so.1"
+} else {
+    "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1"
+};
 /// The file that is replaced.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// The kernel's source of new ids.
