@@ -112,6 +112,41 @@ async fn empty_machines_with_their_old_line_create_no_set_while_the_standby_is_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restart_beside_a_standby_does_not_keep_a_new_set_from_being_created() {
+    let mut machines = LoopbackMachines::new(4, &["drainTimeout=0"]);
+    let first = At(machines.name_server(0));
+    (0..=STANDBY).for_each(|machine| start(&mut machines, machine, &[]));
+    until_copied(&first, &["broker-a", "broker-b", "broker-c"]).await;
+
+    // `addSet` is interrupted after its first request.
+    let peers = (0..STANDBY).map(|n| format!("n{n}-{}", machines.peer_addr(n)));
+    let peers = Vec::from_iter(peers).join(";");
+    let settings = format!("brokerName=added\nraftSelfId=n0\nraftPeers={peers}\n");
+    let admin = first.admin();
+    admin
+        .add_broker_at(&machines.addr(0), settings)
+        .await
+        .unwrap();
+    start(&mut machines, 0, &["--join"]);
+    let add = format!(
+        "addSet added --on {}",
+        machines.addrs()[..STANDBY].join(",")
+    );
+    first
+        .until(&add, |said| said.contains(" leads added"))
+        .await;
+    until_copied(&first, &["added"]).await;
+
+    // An empty directory only joins a set that the standby has. A new name in the settings is created.
+    machines.kill(0);
+    std::fs::remove_dir_all(machines.store(0).join("sets/added")).unwrap();
+    let names = "brokerNames=broker-a;broker-b;broker-c;listed";
+    (0..STANDBY).for_each(|machine| start(&mut machines, machine, &[names]));
+    until_copied(&first, &["listed", "added"]).await;
+    assert!(machines.store(0).join("sets/added/join-only").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_shorter_bucket_retention_of_a_standby_is_reported_and_does_not_apply() {
     let bucket = tempfile::tempdir().unwrap();
     let url = format!("tieredStoreUrl=file://{}", bucket.path().display());

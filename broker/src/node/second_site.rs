@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Weak;
 use std::time::{Duration, Instant};
 
+use raftmq_broker_core::config::Config;
 use raftmq_broker_core::error::BrokerError;
 use raftmq_proto::raft::SetMembership;
 use raftmq_raft::RaftError;
@@ -15,7 +16,7 @@ use raftmq_raft::rescue::{Identity, JOIN_ONLY, list_sets};
 use raftmq_store::vfs::{FileSystem, ReadOnlyFs, RealFs};
 
 use super::cluster::{Copied, STANDBY};
-use super::rejoin::Own;
+use super::rejoin::{self, Own};
 use super::survey::Survey;
 use super::{Node, NodeSettings, Wish, directories};
 
@@ -41,7 +42,8 @@ impl Copied {
 }
 
 /// Refuses to start a machine of the first site that would serve beside the promoted standby at this peer address. A standby
-/// that does not respond is no reason to wait: the first site must not depend on it. If it has a copy, this machine creates no set.
+/// that does not respond is no reason to wait: the first site must not depend on it. This machine creates no set of which the
+/// standby has a copy.
 ///
 /// # Errors
 /// A directory belongs to a replaced set, or is empty without `joins`.
@@ -57,13 +59,18 @@ pub async fn refuse_beside_promoted(
     let Ok(Ok(Some(list))) = response.await else {
         return Ok(());
     };
-    if list.held.iter().any(|set| set.cluster_id.is_some()) {
+    // The standby may still be opening its other sets. A machine that is a member already has passed this check, so its sets
+    // without the marker are ones that the operator is creating.
+    if list.held.iter().any(|set| set.cluster_id.is_some()) && rejoin::is_new(settings) {
         forbid_creation(settings, true)?;
     }
     for config in settings.sets.iter().map(|set| &set.config) {
         // Only a voter reports a membership.
         let is_promoted = |set: &SetMembership| set.broker_name == config.name && set.is_successor;
         let held = list.held.iter().find(|set| set.name == config.name);
+        if held.is_some_and(|set| set.cluster_id.is_some()) {
+            mark_join_only(config)?;
+        }
         let Some(held) = held.filter(|_| list.memberships.iter().any(is_promoted)) else {
             continue;
         };
@@ -99,21 +106,35 @@ fn is_known(settings: &NodeSettings, name: &str) -> bool {
 /// Keeps the process from creating those of its sets that it is no member of yet. Without `all`, only the sets with
 /// `raftStandby=true` are meant.
 ///
+/// A set that was added at run time with its own `raftPeers` is exempt. Either `addSet` is still creating it, or that list names
+/// its existing members, and no set is created while one of them is silent or has data.
+///
 /// # Errors
 /// I/O.
 pub fn forbid_creation(settings: &NodeSettings, all: bool) -> Result<(), BrokerError> {
-    let configs = settings.sets.iter().map(|set| &set.config);
-    for config in configs.filter(|c| (all || c.standby) && directories::membership(c).is_none()) {
-        let dir = Path::new(&config.store_dir);
-        let marker = dir.join(JOIN_ONLY);
-        let written = RealFs.make_dir(dir);
-        let written = written.and_then(|()| RealFs.replace(&marker, JOIN_ONLY_TEXT.as_bytes()));
-        written.map_err(|source| BrokerError::Io {
-            what: format!("write {}", marker.display()),
-            source,
-        })?;
+    let was_added = |config: &Config| {
+        let lists = settings.roots.iter().flat_map(|root| &root.held);
+        let mut held = lists.filter_map(|list| list.find(&config.name));
+        held.any(|set| set.settings.contains_key("raftPeers"))
+    };
+    (settings.sets.iter().map(|set| &set.config))
+        .filter(|config| (all || config.standby) && !was_added(config))
+        .try_for_each(mark_join_only)
+}
+
+/// Writes [`JOIN_ONLY`], unless the directory belongs to a set already.
+fn mark_join_only(config: &Config) -> Result<(), BrokerError> {
+    if directories::membership(config).is_some() {
+        return Ok(());
     }
-    Ok(())
+    let dir = Path::new(&config.store_dir);
+    let marker = dir.join(JOIN_ONLY);
+    let written = RealFs.make_dir(dir);
+    let written = written.and_then(|()| RealFs.replace(&marker, JOIN_ONLY_TEXT.as_bytes()));
+    written.map_err(|source| BrokerError::Io {
+        what: format!("write {}", marker.display()),
+        source,
+    })
 }
 
 /// Adds the cluster's further sets to the process, for as long as it serves.
