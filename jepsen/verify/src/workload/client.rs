@@ -391,7 +391,10 @@ impl ClientThread {
 
     /// Records that it failed, and pauses. A failed read certainly took no effect.
     pub async fn failed(&mut self, f: &str, failure: &RequestFailure, is_read: bool) {
-        self.shared.has_seen_failure.store(true, Ordering::Release);
+        // A postponed pull shows no failure of a broker, so it must not excuse a loss.
+        if failure.code != Some(response_code::PULL_RETRY_IMMEDIATELY) {
+            self.shared.has_seen_failure.store(true, Ordering::Release);
+        }
         let maybe = failure.maybe && !is_read;
         let value = Value {
             code: failure.code,
