@@ -143,7 +143,59 @@ async fn a_restart_beside_a_standby_does_not_keep_a_new_set_from_being_created()
     let names = "brokerNames=broker-a;broker-b;broker-c;listed";
     (0..STANDBY).for_each(|machine| start(&mut machines, machine, &[names]));
     until_copied(&first, &["listed", "added"]).await;
-    assert!(machines.store(0).join("sets/added/join-only").exists());
+    let marker = machines.store(0).join("sets/added/join-only");
+    assert!(marker.exists());
+
+    // With `--join` that holds while the standby is down, too.
+    machines.kill_all();
+    std::fs::remove_dir_all(machines.store(0).join("sets")).unwrap();
+    start(&mut machines, 0, &["--join"]);
+    eventually("the set is marked", async || marker.exists().then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_machine_creates_the_sets_of_which_the_standby_has_no_copy() {
+    let mut machines = LoopbackMachines::new(5, &["drainTimeout=0"]);
+    let first = At(machines.name_server(0));
+    let (late, standby) = (3, 4);
+    let start = |machines: &mut LoopbackMachines, machine| {
+        let mut line = machines.cluster_line(machine, standby);
+        line.extend(["--standby".to_owned(), machines.addr(standby)]);
+        machines.start_as(machine, &line);
+    };
+    for machine in [standby, 0, 1, 2] {
+        start(&mut machines, machine);
+    }
+    until_copied(&first, &["broker-a"]).await;
+    start(&mut machines, late);
+    for set in ["broker-b", "broker-c", "broker-d"] {
+        let create = format!("updateTopic -b {set} -t T");
+        first.until(&create, |said| said.contains("success")).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_set_that_is_stopped_at_the_standby_is_only_joined() {
+    let mut machines = LoopbackMachines::new(4, &["drainTimeout=0"]);
+    (0..=STANDBY).for_each(|machine| start(&mut machines, machine, &[]));
+    until_copied(&At(machines.name_server(0)), &["broker-a", "broker-c"]).await;
+    machines.kill_all();
+    let lock = std::fs::File::open(machines.store(STANDBY).join("sets/broker-c/lock")).unwrap();
+    lock.lock().unwrap();
+    start(&mut machines, STANDBY, &[]);
+    let admin = At(machines.name_server(STANDBY)).admin();
+    eventually("the standby runs another set", async || {
+        admin.raft_status(&machines.addr(STANDBY)).await.ok()
+    })
+    .await;
+
+    let dir = machines.store(0).join("sets/broker-c");
+    std::fs::remove_dir_all(&dir).unwrap();
+    start(&mut machines, 0, &[]);
+    eventually("the set is marked", async || {
+        dir.join("join-only").exists().then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -16,7 +16,7 @@ use raftmq_raft::rescue::{Identity, JOIN_ONLY, list_sets};
 use raftmq_store::vfs::{FileSystem, ReadOnlyFs, RealFs};
 
 use super::cluster::{Copied, STANDBY};
-use super::rejoin::{self, Own};
+use super::rejoin::Own;
 use super::survey::Survey;
 use super::{Node, NodeSettings, Wish, directories};
 
@@ -59,16 +59,13 @@ pub async fn refuse_beside_promoted(
     let Ok(Ok(Some(list))) = response.await else {
         return Ok(());
     };
-    // The standby may still be opening its other sets. A machine that is a member already has passed this check, so its sets
-    // without the marker are ones that the operator is creating.
-    if list.held.iter().any(|set| set.cluster_id.is_some()) && rejoin::is_new(settings) {
-        forbid_creation(settings, true)?;
-    }
+    let has_any_copy = list.held.iter().any(|set| set.cluster_id.is_some());
     for config in settings.sets.iter().map(|set| &set.config) {
         // Only a voter reports a membership.
         let is_promoted = |set: &SetMembership| set.broker_name == config.name && set.is_successor;
         let held = list.held.iter().find(|set| set.name == config.name);
-        if held.is_some_and(|set| set.cluster_id.is_some()) {
+        // A set without a group is stopped or still opening there, so it may be a copy, too.
+        if has_any_copy && held.is_some_and(|set| set.cluster_id.is_some() || set.group.is_none()) {
             mark_join_only(config)?;
         }
         let Some(held) = held.filter(|_| list.memberships.iter().any(is_promoted)) else {
@@ -106,8 +103,8 @@ fn is_known(settings: &NodeSettings, name: &str) -> bool {
 /// Keeps the process from creating those of its sets that it is no member of yet. Without `all`, only the sets with
 /// `raftStandby=true` are meant.
 ///
-/// A set that was added at run time with its own `raftPeers` is exempt. Either `addSet` is still creating it, or that list names
-/// its existing members, and no set is created while one of them is silent or has data.
+/// A set that was added at run time with its own `raftPeers` is exempt, unless its directory was moved away. Either `addSet` is
+/// still creating it, or that list names its members, and no set is created while one of them is silent or has data.
 ///
 /// # Errors
 /// I/O.
@@ -116,6 +113,7 @@ pub fn forbid_creation(settings: &NodeSettings, all: bool) -> Result<(), BrokerE
         let lists = settings.roots.iter().flat_map(|root| &root.held);
         let mut held = lists.filter_map(|list| list.find(&config.name));
         held.any(|set| set.settings.contains_key("raftPeers"))
+            && RealFs.exists(Path::new(&config.store_dir))
     };
     (settings.sets.iter().map(|set| &set.config))
         .filter(|config| (all || config.standby) && !was_added(config))
