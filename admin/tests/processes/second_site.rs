@@ -149,6 +149,7 @@ async fn a_restart_beside_a_standby_does_not_keep_a_new_set_from_being_created()
     // With `--join` that holds while the standby is down, too.
     machines.kill_all();
     std::fs::remove_dir_all(machines.store(0).join("sets")).unwrap();
+    std::fs::create_dir_all(machines.store(0).join("sets/added")).unwrap();
     start(&mut machines, 0, &["--join"]);
     eventually("the set is marked", async || marker.exists().then_some(())).await;
 }
@@ -351,6 +352,8 @@ async fn a_standby_copies_every_set_takes_over_and_gives_the_sets_back() {
     (0..STANDBY).for_each(|machine| machines.delete_store(machine));
     let refusal = machines.broker(0, &line(&machines, 0, &[])).refusal();
     assert!(refusal.contains("add --join"), "{refusal}");
+    // The next attempt may not reach the standby.
+    assert!(machines.store(0).join("sets/broker-c/join-only").exists());
     for machine in 0..STANDBY {
         start(&mut machines, machine, &["--join"]);
     }

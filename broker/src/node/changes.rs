@@ -1,7 +1,6 @@
 //! A set is added to the running process, or taken out of it.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +8,6 @@ use futures_util::future::BoxFuture;
 use raftmq_broker_core::container::Container;
 use raftmq_broker_core::failure::{Reason, Refusal};
 use raftmq_broker_core::set::blocking;
-use raftmq_store::vfs::{FileSystem, RealFs};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -56,10 +54,7 @@ impl Node {
         possible
             .ok_or_else(|| refused("the process ends"))?
             .map_err(refused)?;
-        // After a restart, a listed set without a directory counts as one whose data was moved away.
-        let dir = Path::new(&added.config.store_dir);
-        let created = RealFs.make_dir(dir);
-        created.map_err(|e| refused(format!("create {}: {e}", dir.display())))?;
+        super::second_site::create_directory(&added.config).map_err(refused)?;
         new.write().map_err(refused)?;
         *self.settings.lock() = new;
         self.states.add(&name);

@@ -26,6 +26,8 @@ const SEARCH_EVERY: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_secs(30);
 /// The longest wait for the standby at a start.
 const RESPONSE: Duration = Duration::from_secs(1);
+/// The first file of a store. Older binaries, too, accept it in a new directory.
+const LOCK_FILE: &str = "lock";
 const JOIN_ONLY_TEXT: &str =
     "This set exists at another site. The broker joins it, and does not create it.\n";
 
@@ -59,15 +61,21 @@ pub async fn refuse_beside_promoted(
     let Ok(Ok(Some(list))) = response.await else {
         return Ok(());
     };
-    let has_any_copy = list.held.iter().any(|set| set.cluster_id.is_some());
-    for config in settings.sets.iter().map(|set| &set.config) {
+    let configs = || settings.sets.iter().map(|set| &set.config);
+    let at_standby = |config: &Config| list.held.iter().find(|set| set.name == config.name);
+    if list.held.iter().any(|set| set.cluster_id.is_some()) {
+        // A set without a group is stopped or still opening there, so it may be a copy, too.
+        let may_be_copied = |config: &&Config| {
+            at_standby(config).is_some_and(|set| set.cluster_id.is_some() || set.group.is_none())
+        };
+        configs()
+            .filter(may_be_copied)
+            .try_for_each(mark_join_only)?;
+    }
+    for config in configs() {
         // Only a voter reports a membership.
         let is_promoted = |set: &SetMembership| set.broker_name == config.name && set.is_successor;
-        let held = list.held.iter().find(|set| set.name == config.name);
-        // A set without a group is stopped or still opening there, so it may be a copy, too.
-        if has_any_copy && held.is_some_and(|set| set.cluster_id.is_some() || set.group.is_none()) {
-            mark_join_only(config)?;
-        }
+        let held = at_standby(config);
         let Some(held) = held.filter(|_| list.memberships.iter().any(is_promoted)) else {
             continue;
         };
@@ -103,7 +111,7 @@ fn is_known(settings: &NodeSettings, name: &str) -> bool {
 /// Keeps the process from creating those of its sets that it is no member of yet. Without `all`, only the sets with
 /// `raftStandby=true` are meant.
 ///
-/// A set that was added at run time with its own `raftPeers` is exempt, unless its directory was moved away. Either `addSet` is
+/// A set that was added at run time with its own `raftPeers` is exempt, unless its directory was emptied since. Either `addSet` is
 /// still creating it, or that list names its members, and no set is created while one of them is silent or has data.
 ///
 /// # Errors
@@ -113,11 +121,23 @@ pub fn forbid_creation(settings: &NodeSettings, all: bool) -> Result<(), BrokerE
         let lists = settings.roots.iter().flat_map(|root| &root.held);
         let mut held = lists.filter_map(|list| list.find(&config.name));
         held.any(|set| set.settings.contains_key("raftPeers"))
-            && RealFs.exists(Path::new(&config.store_dir))
+            && RealFs.exists(&Path::new(&config.store_dir).join(LOCK_FILE))
     };
     (settings.sets.iter().map(|set| &set.config))
         .filter(|config| (all || config.standby) && !was_added(config))
         .try_for_each(mark_join_only)
+}
+
+/// Creates the directory of a set that is being added, so that [`forbid_creation`] can tell it from an emptied one.
+pub(super) fn create_directory(config: &Config) -> Result<(), BrokerError> {
+    let dir = Path::new(&config.store_dir);
+    (RealFs.make_dir(dir))
+        .and_then(|()| RealFs.open(&dir.join(LOCK_FILE), true))
+        .and_then(|_| RealFs.sync_dir(dir))
+        .map_err(|source| BrokerError::Io {
+            what: format!("create {}", dir.display()),
+            source,
+        })
 }
 
 /// Writes [`JOIN_ONLY`], unless the directory belongs to a set already.
