@@ -21,13 +21,14 @@ import org.apache.rocketmq.common.message.Message;
  *
  * <pre>
  * A START END BROKER NUMBER    acknowledged with SEND_OK; times in microseconds since 1970
- * F START END NUMBER WHY       anything else; WHY ends with the addresses that the client has tried, as [A, B]
+ * F START END NUMBER WHY       anything else; WHY ends with the addresses that the client has tried, as [A, B after 12 ms]
  * </pre>
  */
 final class Steady {
     private final DefaultMQProducer producer = new DefaultMQProducer("steady-producer", Env.user());
     private final AtomicLong next = new AtomicLong();
     private final ThreadLocal<List<String>> triedAddresses = ThreadLocal.withInitial(ArrayList::new);
+    private final ThreadLocal<Long> startMicros = new ThreadLocal<>();
     private final String topic;
     private final long run;
 
@@ -42,7 +43,8 @@ final class Steady {
 
             @Override
             public void sendMessageBefore(SendMessageContext context) {
-                triedAddresses.get().add(context.getBrokerAddr());
+                List<String> tried = triedAddresses.get();
+                tried.add(context.getBrokerAddr() + (tried.isEmpty() ? "" : " after " + (micros() - startMicros.get()) / 1000 + " ms"));
             }
 
             @Override
@@ -85,6 +87,7 @@ final class Steady {
         byte[] body = ByteBuffer.allocate(16).putLong(run).putLong(number).array();
         triedAddresses.get().clear();
         long start = micros();
+        startMicros.set(start);
         String why;
         try {
             SendResult r = producer.send(new Message(topic, body));
