@@ -60,6 +60,20 @@ java_server() { # VERSION NAME CLASS ARGS...
   pids+=($!)
 }
 
+# RocketMQ's proxy exits if it cannot create its system topic at the first attempt, as when a busy broker responds late.
+start_proxy() { # VERSION
+  local log=$TMP/servers/proxy.log _
+  for _ in 1 2 3; do
+    rm -f "$log"
+    java_server "$1" proxy proxy.ProxyStartup -pc "$TMP/servers/proxy.json"
+    wait_for "the proxy" grep -qsE 'startup successfully|create system broadcast topic' "$log"
+    if grep -q 'startup successfully' "$log"; then return; fi
+    wait "${pids[-1]}" || true
+    unset 'pids[-1]'
+  done
+  die "the proxy cannot create its system topic: $(cat "$log")"
+}
+
 start_rocketmq() { # VERSION open | secured
   local dir=$TMP/servers settings=("${settings[@]}") auth=org.apache.rocketmq.auth proxy=org.apache.rocketmq.proxy.auth proxy_access=
   if [ "$2" = secured ]; then
@@ -83,6 +97,5 @@ start_rocketmq() { # VERSION open | secured
   wait_for "the name server" port_open "$namesrv"
   java_server "$1" broker broker.BrokerStartup -c "$dir/broker.conf"
   wait_for "the broker" grep -qs 'boot success' "$dir/broker.log"
-  java_server "$1" proxy proxy.ProxyStartup -pc "$dir/proxy.json"
-  wait_for "the proxy" grep -qs 'startup successfully' "$dir/proxy.log"
+  start_proxy "$1"
 }
