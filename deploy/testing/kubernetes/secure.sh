@@ -3,6 +3,8 @@
 init_security
 install --set "securitySecret=$RELEASE-security,peerSecret=missing"
 in_broker() { kubectl exec "$BROKERS-0" -- "$@"; }
+# The brokers have looked this name up before its pod existed, and DNS caches that for some seconds.
+eventually 60 "the second name server" in_broker mqadmin clusterList -n "$NAMESRV-1.$NAMESRV:9876"
 rejects_strangers /etc/raftmq-security "$NAMESRV-1.$NAMESRV:9876" "$SERVICE" in_broker
 refused 'TLS fails' in_broker mqadmin brokerStatus -b "$(pod_field "$BROKERS-1" .status.podIP):10911"
 prints /etc/raftmq-security/ca.pem mqadmin getBrokerConfig -b broker-a
