@@ -41,6 +41,8 @@ final class DeadLetters extends Scenario {
 
         DefaultMQProducer producer = producer(letters);
         scope.call("parked-batch/send", () -> label("send", producer.send(List.of(message(letters, 0), message(letters, 1)), queue(letters, 0))));
+        // RocketMQ responds to a send before it has added the messages to their queue.
+        remoting.stored(letters, 0, 3);
         recordEach("parked-batch/pull", remoting.pull(letters, "queueOffset=1").messages());
     }
 }
