@@ -174,6 +174,10 @@ class Scenario:
         stopping = [cell.first for cell in self.with_event("stop", "filter")]
         for member in stopping:
             member.begin("stop")
+        # If a member joins during a shutdown, Java's client gives queues up without unlocking them, for 60 s.
+        for cell in self.with_event("stop"):
+            if cell.kind == "orderly":
+                cell.first.wait("stop")
         for cell in self.with_event("stop", "kill", "freeze"):
             cell.second.begin("start", cell.kind, cell.topic, cell.group, "*")
         time.sleep(1)
