@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use raftmq_broker_core::config::{Config, PeerAuth};
 use raftmq_broker_core::error::BrokerError;
-use raftmq_raft::rescue::{Identity, JOIN_ONLY};
+use raftmq_raft::rescue::Identity;
 use raftmq_store::vfs::ReadOnlyFs;
 
-use super::bootstrap::founding::{Founding, founds_by_itself, is_empty_except, no_set};
+use super::bootstrap::founding::{Founding, founds_by_itself, is_empty, no_set};
 use raftmq_remoting::settings_text::host_and_port;
 
 /// Longest wait for the connection that holds a free port.
@@ -51,11 +51,7 @@ pub fn ip(
                 members.map_or_else(may_found, |members| members <= 1),
             )
         }
-        // A standby, and a machine with `--join`, has this marker before its first start.
-        _ => (
-            is_empty_except(dir, &[JOIN_ONLY]),
-            founding != Founding::FromPeers,
-        ),
+        _ => (is_empty(dir), founding != Founding::FromPeers),
     };
     if config.peer_auth == PeerAuth::Off {
         tracing::warn!(%ip, port, "peerAuth=off: whoever reaches the peer port can change the log");

@@ -121,16 +121,11 @@ pub fn check(config: &Config, founding: Founding) -> Result<Option<String>, Brok
 
 /// Whether a directory has no files, or does not exist. RocketMQ's guides create empty folders in it before the first start.
 pub fn is_empty(dir: &Path) -> bool {
-    is_empty_except(dir, &[])
-}
-
-/// Like [`is_empty`], but files with these names do not count.
-pub fn is_empty_except(dir: &Path, names: &[&str]) -> bool {
     let is_empty_folder = |path: &Path| path.read_dir().is_ok_and(|mut all| all.next().is_none());
-    let is_ignored =
-        |path: &Path| names.iter().any(|name| path.ends_with(name)) || is_empty_folder(path);
     match std::fs::read_dir(dir) {
-        Ok(mut entries) => entries.all(|entry| entry.is_ok_and(|entry| is_ignored(&entry.path()))),
+        Ok(mut entries) => {
+            entries.all(|entry| entry.is_ok_and(|entry| is_empty_folder(&entry.path())))
+        }
         Err(error) => error.kind() == std::io::ErrorKind::NotFound,
     }
 }

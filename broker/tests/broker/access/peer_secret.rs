@@ -1,10 +1,8 @@
 //! Replicas that know each other by a secret.
 
 use std::net::SocketAddr;
-use std::path::Path;
 
 use raftmq_broker::{BrokerError, Config, Founding, Service};
-use raftmq_raft::rescue::JOIN_ONLY;
 use raftmq_remoting::message::StoredRecord;
 
 use crate::harness::{Cluster, Send, config, with_secret};
@@ -66,9 +64,7 @@ async fn a_new_replica_does_not_open_its_peer_port_to_strangers() {
         raft_peers: "n0-10.1.2.3:40911;n1-10.1.2.4:40911;n2-10.1.2.5:40911".to_owned(),
         ..config(&dir)
     };
-    let refused = Service::start(open.clone(), Founding::FromPeers)
-        .await
-        .err();
+    let refused = Service::start(open, Founding::FromPeers).await.err();
     let said = refused.as_ref().map(ToString::to_string);
     assert!(
         matches!(refused, Some(BrokerError::OpenPeerPort { .. })),
@@ -77,13 +73,4 @@ async fn a_new_replica_does_not_open_its_peer_port_to_strangers() {
     let said = said.unwrap_or_default();
     assert!(said.contains("peerSecretFile=") && said.contains("peerAuth=off"));
     assert!(!dir.path().join("store").exists(), "nothing was made");
-
-    // A standby, or a machine with `--join`, is new, too.
-    std::fs::create_dir(&open.store_dir).expect("a directory");
-    std::fs::write(Path::new(&open.store_dir).join(JOIN_ONLY), "").expect("a marker");
-    let refused = Service::start(open, Founding::FromPeers).await.err();
-    assert!(
-        matches!(refused, Some(BrokerError::OpenPeerPort { .. })),
-        "{refused:?}"
-    );
 }
