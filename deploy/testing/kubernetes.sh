@@ -93,8 +93,17 @@ init_security() {
   kubectl create secret generic "$RELEASE-security" --from-file="$RELEASE/$RELEASE-clients" --dry-run=client -o yaml | kubectl apply --server-side -f -
 }
 
-# As the clients of earlier releases do
-use_name_servers() { CLIENT_ENV=("NAMESRV_ADDR=$NAMESRV-0.$NAMESRV:9876;$NAMESRV-1.$NAMESRV:9876" "ENDPOINTS=$BROKERS:8081"); }
+# As the clients of earlier releases do. The chart of 0.1.0 has no Service for gRPC clients, so they get their own: with the pods'
+# addresses in its routes, a client can lose all of them between two refreshes.
+use_name_servers() {
+  kubectl create -f - <<END
+apiVersion: v1
+kind: Service
+metadata: { name: $RELEASE-grpc }
+spec: { selector: { app: $BROKERS }, ports: [{ port: 8081 }] }
+END
+  CLIENT_ENV=("NAMESRV_ADDR=$NAMESRV-0.$NAMESRV:9876;$NAMESRV-1.$NAMESRV:9876" "ENDPOINTS=$RELEASE-grpc:8081")
+}
 
 end_scenario() {
   local status=$? pod job mine="app in ($BROKERS, $NAMESRV, $RELEASE-broker-c)" volumes path
