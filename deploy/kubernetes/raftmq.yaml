@@ -202,6 +202,10 @@ spec:
             - { name: raft, containerPort: 10912 }
             - { name: http, containerPort: 5557 }
             - { name: console, containerPort: 8088 }
+          # A follower stops at once. Its clients would reconnect before it has left the Service, and gRPC sends would fail.
+          lifecycle:
+            preStop:
+              exec: { command: [sleep, "5"] }
           # A start reads the end of the log.
           startupProbe:
             httpGet: { path: /healthz, port: http }

@@ -117,7 +117,7 @@ broker:
   nodeOfItsOwn: true
   # Pods are spread evenly over the zones where that is possible. true: a pod waits until it is.
   requireZones: false
-  # above drainTimeout (35 s): a leader that is stopped hands over and forwards for so long
+  # above 5 s plus drainTimeout (35 s): a pod first leaves the Service, and then a leader hands over and forwards
   terminationGracePeriodSeconds: 60
   # Longest time for a start
   startupSeconds: 600

@@ -2,9 +2,12 @@
 # A rolling upgrade from the released chart and programs, with the default pauses and clients of the name servers
 # needs: nodes release
 use_name_servers
-# The chart of 0.1.0 has no seccompProfile, so its pods are refused here. That they get one is all that is changed.
+# The chart of 0.1.0 has no seccompProfile, so its pods are refused here.
 cp -r "$SANDBOX/release/deploy/helm/raftmq" old-chart
 grep -rq seccompProfile old-chart || sed -i 's/runAsNonRoot: true,/& seccompProfile: { type: RuntimeDefault },/' old-chart/templates/*.yaml
+# The old pods may stop before they have left the Service, as docs/upgrade.md says. With today's pause, a failed send is the programs' fault.
+grep -q preStop old-chart/templates/broker.yaml ||
+  sed -i 's/^\( *\)startupProbe:/\1lifecycle: { preStop: { exec: { command: [sleep, "5"] } } }\n&/' old-chart/templates/broker.yaml
 CHART=old-chart VALUES=("${SMALL[@]}" --set image.tag=released)
 install
 start_load
