@@ -25,3 +25,6 @@ pub mod samples;
 pub mod scale;
 
 pub use error::BenchError;
+
+// Only the micro-benchmarks use it, so cargo would warn of an unused dependency. Cargo.toml says why it is no dev-dependency.
+use criterion as _;

@@ -1,6 +1,6 @@
 # syntax=docker/dockerfile:1
 # From the root of the repository: docker build -f deploy/docker/Dockerfile -t raftmq:1.1.0 .
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 # RocksDB is compiled here; its bindings are made with libclang. Debian's version of the day will do.
 # hadolint ignore=DL3008
 RUN apt-get update \

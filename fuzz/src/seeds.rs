@@ -31,7 +31,9 @@ fn hex(text: &str) -> Vec<u8> {
     let digits = text.chars().filter_map(|c| c.to_digit(16));
     let digits: Vec<u8> = digits.map(|d| d as u8).collect();
     digits
-        .chunks_exact(2)
+        .as_chunks::<2>()
+        .0
+        .iter()
         .map(|pair| pair[0] << 4 | pair[1])
         .collect()
 }

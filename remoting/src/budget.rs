@@ -110,7 +110,7 @@ impl Budget {
         let charge = |used: isize| (used < self.limit).then(|| used.saturating_add(more));
         let taken = self
             .used
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, charge);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, charge);
         taken.is_ok()
     }
 
@@ -161,7 +161,7 @@ impl Budget {
         let more = |n| (n < MAX_PEERS).then_some(n + 1);
         let taken = self
             .peers
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, more);
         taken.is_ok()
     }
 

@@ -30,11 +30,11 @@ pub struct Text {
 /// Reads the bytes of a file as text, in whatever encoding it was saved.
 pub fn decode(bytes: &[u8]) -> Text {
     let wide = |big_endian: bool| {
-        let unit = |pair: &[u8]| match big_endian {
-            true => u16::from_be_bytes([pair[0], pair[1]]),
-            false => u16::from_le_bytes([pair[0], pair[1]]),
+        let unit = |pair: &[u8; 2]| match big_endian {
+            true => u16::from_be_bytes(*pair),
+            false => u16::from_le_bytes(*pair),
         };
-        let units: Vec<u16> = bytes.chunks_exact(2).map(unit).collect();
+        let units: Vec<u16> = bytes.as_chunks::<2>().0.iter().map(unit).collect();
         String::from_utf16_lossy(&units).into_bytes()
     };
     // Text has no NUL: half of UTF-16 without a mark is NUL where the text is ASCII.

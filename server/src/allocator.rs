@@ -1,17 +1,22 @@
 //! The allocator of the servers: jemalloc. Their threads allocate and free each other's buffers all the time.
 
-use tikv_jemalloc_ctl::{Access, AsName};
+use tikv_jemalloc_ctl::{Access, Name};
 pub use tikv_jemallocator::Jemalloc;
 
 /// The setting that names the arena of the calling thread.
-const THREAD_ARENA: &[u8] = b"thread.arena\0";
+// SAFETY: jemalloc documents it as an `unsigned` that can be read and written, and it refuses an arena that does not exist.
+#[allow(unsafe_code)]
+const THREAD_ARENA: Name<'static, u32> = match unsafe { Name::from_c_str(c"thread.arena") } {
+    Ok(name) => name,
+    Err(_) => unreachable!(),
+};
 
 /// Lets the calling thread allocate in the first arena.
 ///
 /// An arena reuses only memory that was allocated in it. The entries of the log stay in memory for a while, and their tasks change their
 /// thread. With an arena for each thread, each change would ask the kernel for 64 MiB of fresh pages, and leave as many unused.
 pub fn use_common_arena() {
-    if let Err(error) = THREAD_ARENA.name().write(0_u32) {
+    if let Err(error) = THREAD_ARENA.write(0) {
         tracing::debug!(%error, "a thread keeps its own arena");
     }
 }
@@ -48,7 +53,7 @@ mod tests {
         let arena = || -> u32 {
             use_common_arena();
             all_live.wait();
-            THREAD_ARENA.name().read().expect("a setting")
+            THREAD_ARENA.read().expect("a setting")
         };
         std::thread::scope(|threads| {
             let all = [(); 4].map(|()| threads.spawn(arena));

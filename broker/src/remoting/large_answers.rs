@@ -90,7 +90,7 @@ impl LargeAnswers {
         let more = |waiting| (waiting < WAITING).then_some(waiting + 1);
         self.by_disk_use[kind as usize]
             .waiting
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, more)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, more)
             .is_ok()
     }
 

@@ -123,7 +123,7 @@ fn confirm_move(door: &Arc<Door>, call: Call) {
             stored.map_err(|error| ChangeError::Unknown(error.to_string()))?;
             let had_moved = door.set.replica.confirm_move().await?;
             if !may_delete {
-                return Ok(Some(had_moved).filter(|_| !door.set.tiered.has_rival()));
+                return Ok((!door.set.tiered.has_rival()).then_some(had_moved));
             }
             let confirmed = door.set.tiered.confirm_move(had_moved).await;
             confirmed.map(Some).map_err(|error| ChangeError::Unknown(error.to_string()))

@@ -92,7 +92,7 @@ impl Registrations {
         if set.enable_acting_master && id == MASTER_ID && !set.has_external_address() {
             self.edit_permissions(broker_name, |p| p & !perm::WRITE);
         }
-        change.ha_addr = Some(ha_addr).filter(|_| id == MASTER_ID);
+        change.ha_addr = (id == MASTER_ID).then_some(ha_addr);
         (min_before == Some(id)).then_some(change)
     }
 

@@ -87,9 +87,9 @@ impl Replica {
             .as_ref()
             .filter(|_| !role.leads() || self.is_serving());
         ids.retain(|id| leader.is_none_or(|leader| leader.node_id != *id));
-        ids.extend(Some(role.me.node_id).filter(|_| {
-            role.leads() && leader.is_none() && role.voters.len() > 1 && self.has_hanging_disk()
-        }));
+        if role.leads() && leader.is_none() && role.voters.len() > 1 && self.has_hanging_disk() {
+            ids.extend([role.me.node_id]);
+        }
         // A replica with a new directory has the address of its former self.
         let is_avoided = |addr: &&String| {
             role.members

@@ -112,8 +112,8 @@ async fn a_dead_process_is_replaced_in_every_set_and_comes_back() {
         cluster.send(set, "before").await;
     }
     let dead = serving(&cluster.replicas[0]).await;
-    for set in 0..3 {
-        cluster.replicas[set][dead] = None;
+    for replicas in &mut cluster.replicas {
+        replicas[dead] = None;
     }
     cluster.processes[dead] = None;
     for set in 0..3 {
@@ -154,8 +154,8 @@ async fn a_set_leaves_a_process_and_comes_back_while_the_others_serve() {
     // When all have left, nothing runs in the process, and its port is free.
     let process = cluster.processes[0].take().expect("runs");
     let runtime = process.process.runtime().expect("runs").metrics();
-    for set in 0..3 {
-        let gone = cluster.replicas[set][0].take().expect("runs");
+    for replicas in &mut cluster.replicas {
+        let gone = replicas[0].take().expect("runs");
         gone.shutdown().await.expect("closes");
     }
     let port = std::net::TcpListener::bind(&cluster.peers[0].addr);

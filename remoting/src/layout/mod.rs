@@ -82,7 +82,7 @@ impl<'a> Member<'a> {
 /// The members of one set.
 #[derive(Clone, Debug)]
 pub struct Layout<'a> {
-    members: SmallVec<[Member<'a>; USUAL_MEMBERS]>,
+    members: SmallVec<Member<'a>, USUAL_MEMBERS>,
     /// The old and the new voters of a joint membership.
     joint: Option<&'a [BTreeSet<u64>; 2]>,
 }

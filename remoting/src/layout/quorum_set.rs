@@ -12,7 +12,7 @@ pub fn majority_of(members: usize) -> usize {
 /// The node ids of members that decide by majority. A joint membership needs a majority in each of its halves.
 #[derive(Clone, Debug)]
 pub struct QuorumSet<'a> {
-    ids: SmallVec<[u64; super::USUAL_MEMBERS]>,
+    ids: SmallVec<u64, { super::USUAL_MEMBERS }>,
     joint: Option<&'a [BTreeSet<u64>; 2]>,
 }
 

@@ -47,7 +47,7 @@ pub fn parse_offset_msg_id(id: &str) -> Result<(SocketAddr, i64), IdError> {
         return Err(bad());
     }
     let mut bytes = [0u8; 28];
-    for (i, pair) in id.as_bytes().chunks_exact(2).enumerate() {
+    for (i, pair) in id.as_bytes().as_chunks::<2>().0.iter().enumerate() {
         let digit = |d: u8| char::from(d).to_digit(16).unwrap_or(0) as u8;
         bytes[i] = digit(pair[0]) << 4 | digit(pair[1]);
     }

@@ -12,7 +12,9 @@ pub fn golden(name: &str) -> Bytes {
         .map(|d| d as u8)
         .collect();
     digits
-        .chunks_exact(2)
+        .as_chunks::<2>()
+        .0
+        .iter()
         .map(|pair| pair[0] << 4 | pair[1])
         .collect()
 }

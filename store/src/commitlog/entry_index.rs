@@ -118,7 +118,7 @@ impl EntryIndex {
             return Err(bad("wrong magic number, checksum or base"));
         }
         let mut points = Vec::with_capacity((bytes.len() - IDX_HEADER_LEN) / POINT_LEN);
-        for chunk in bytes[IDX_HEADER_LEN..].chunks_exact(POINT_LEN) {
+        for chunk in bytes[IDX_HEADER_LEN..].as_chunks::<POINT_LEN>().0 {
             let mut index = [0; 8];
             index.copy_from_slice(&chunk[..8]);
             let relative = super::format::read_u32(chunk, 8).unwrap_or(0);

@@ -202,11 +202,11 @@ impl PackedFile {
                 read(&mut bytes).map_err(|e| self.failed("read", e))?;
             }
         }
-        let valid = |(offset, slot): (i64, &[u8])| {
+        let valid = |(offset, slot): (i64, &[u8; SLOT_LEN])| {
             let (entry, crc) = slot.split_at(ENTRY_LEN);
             QueueEntry::decode(offset, entry).filter(|_| owner.crc(offset, entry) == crc)
         };
-        let slots = offsets.zip(bytes.chunks_exact(SLOT_LEN));
+        let slots = offsets.zip(bytes.as_chunks::<SLOT_LEN>().0);
         Ok(slots.filter_map(valid).collect())
     }
 }

@@ -489,7 +489,7 @@ impl ConsumeQueue {
                 }
                 return Err(StoreError::io(format!("read {}", self.name()), error));
             }
-            for (offset, slot) in (at..stop).zip(bytes.chunks_exact(ENTRY_LEN)) {
+            for (offset, slot) in (at..stop).zip(bytes.as_chunks::<ENTRY_LEN>().0) {
                 let entry = QueueEntry::decode(offset, slot);
                 out.push(entry.ok_or_else(|| missing("a slot was never written"))?);
             }

@@ -222,9 +222,9 @@ impl ConsumeQueue {
             let mut bytes = vec![0; count as usize * ENTRY_LEN];
             let read = file.read_exact_at(&mut bytes, position_of(at));
             read.map_err(failed)?;
-            let mut offsets = (at..).zip(bytes.chunks_exact(ENTRY_LEN));
+            let mut offsets = (at..).zip(bytes.as_chunks::<ENTRY_LEN>().0);
             let kept = offsets.find(|(offset, slot)| {
-                let entry = QueueEntry::decode(*offset, slot);
+                let entry = QueueEntry::decode(*offset, *slot);
                 entry.is_some_and(|e| e.physical_offset as u64 >= log_start)
             });
             if let Some((offset, _)) = kept {

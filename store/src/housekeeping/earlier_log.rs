@@ -139,7 +139,7 @@ impl Housekeeper {
         let put_back = (|| {
             let forget = |position| (position <= range.end).then_some(0);
             let own_trim = &self.own_trim;
-            let forgotten = own_trim.fetch_update(Ordering::AcqRel, Ordering::Acquire, forget);
+            let forgotten = own_trim.try_update(Ordering::AcqRel, Ordering::Acquire, forget);
             forgotten.map_err(|_| start_has_moved())?;
             queues.publish(range.start, true)?;
             self.log.flush()?;

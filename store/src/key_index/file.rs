@@ -261,7 +261,7 @@ impl FileScan {
         self.chunk.resize(blocks as usize * BLOCK, 0);
         let at = (self.blocks_read + 1) * BLOCK as u64;
         read(self.file.open(fs)?.as_ref(), &mut self.chunk, at, &what)?;
-        for block in self.chunk.chunks_exact(BLOCK) {
+        for block in self.chunk.as_chunks::<BLOCK>().0 {
             self.blocks_read += 1;
             check_block(block, self.blocks_read, &what)?;
         }

@@ -130,10 +130,8 @@ pub fn reset_of(packet: &[u8]) -> Option<Vec<u8>> {
 
 /// The internet checksum over parts of even length.
 fn checksum(parts: &[&[u8]]) -> u16 {
-    let words = parts.iter().flat_map(|part| part.chunks_exact(2));
-    let mut sum: u32 = words
-        .map(|w| u32::from(u16::from_be_bytes([w[0], w[1]])))
-        .sum();
+    let words = parts.iter().flat_map(|part| part.as_chunks::<2>().0);
+    let mut sum: u32 = words.map(|w| u32::from(u16::from_be_bytes(*w))).sum();
     while sum > 0xffff {
         sum = (sum & 0xffff) + (sum >> 16);
     }

@@ -82,7 +82,7 @@ async fn a_restore_begins_at_the_newest_start_that_the_set_had_at_that_time() {
     assert_eq!(folder.plan(None).await, Ok((30, 50)));
     assert_eq!(folder.plan(Some(35)).await, Ok((30, 35)));
     assert_eq!(folder.plan(Some(14)).await, Err(Unreachable::TooEarly));
-    assert_eq!(folder.backup().await.ranges(), [15..=50]);
+    assert_eq!(folder.backup().await.ranges(), [15..=50; 1]);
 }
 
 #[tokio::test]

@@ -3,7 +3,6 @@
 //! Clients read their routes every 30 s, and go on at the old address until then. Old clients send to a second port.
 //! Nothing is taken before the set has taken over, so the old broker can restart until then.
 
-use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -96,15 +95,15 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let forwarder = Forwarder::new(set);
     let forwards = async {
         forwarder.wait_for_cut(admin).await;
-        tokio::try_join!(
-            forwarder.take_and_serve(listen),
-            forwarder.take_and_serve(second),
-            async { Ok(forwarder.report().await) },
-        )
+        tokio::select! {
+            failed = forwarder.take_and_serve(listen) => failed,
+            failed = forwarder.take_and_serve(second) => failed,
+            never = forwarder.report() => never,
+        }
     };
     tokio::select! {
-        never = find_leader(admin, &tell) => match never {},
-        ended = forwards => ended.map(|(never, ..)| match never {}),
+        never = find_leader(admin, &tell) => never,
+        failed = forwards => failed.map(|never| never),
     }
 }
 
@@ -122,7 +121,7 @@ fn addresses(status: &RaftStatus) -> Vec<String> {
 }
 
 /// Keeps the addresses of the set up to date.
-async fn find_leader(admin: &Admin, tell: &watch::Sender<Vec<String>>) -> Infallible {
+async fn find_leader(admin: &Admin, tell: &watch::Sender<Vec<String>>) -> ! {
     loop {
         tokio::time::sleep(LOOK_FOR_LEADER).await;
         let known = tell.borrow().clone();
@@ -172,14 +171,14 @@ impl Forwarder {
         }
     }
 
-    async fn take_and_serve(&self, addr: SocketAddr) -> anyhow::Result<Infallible> {
+    async fn take_and_serve(&self, addr: SocketAddr) -> anyhow::Result<!> {
         let listener = take_port(addr).await?;
         let leader = self.set.borrow().first().cloned().unwrap_or_default();
         tell_user(&format!("{addr} is forwarded to {leader}."));
-        Ok(self.serve(listener).await)
+        self.serve(listener).await
     }
 
-    async fn serve(&self, listener: TcpListener) -> Infallible {
+    async fn serve(&self, listener: TcpListener) -> ! {
         loop {
             let Ok((client, _)) = listener.accept().await else {
                 tokio::time::sleep(NOT_ACCEPTED).await;
@@ -224,7 +223,7 @@ impl Forwarder {
     }
 
     /// Tells how many connections there are, so that an operator sees when this command can be ended.
-    async fn report(&self) -> Infallible {
+    async fn report(&self) -> ! {
         let mut told = 0;
         loop {
             tokio::time::sleep(REPORT).await;

@@ -197,7 +197,7 @@ impl RequestBuffer {
         }
         let (mut start, mut tail_start) = (self.written, self.tail_written);
         let mut count = 0;
-        for (pair, end) in pieces.chunks_exact_mut(2).zip(&self.ends) {
+        for (pair, end) in pieces.as_chunks_mut::<2>().0.iter_mut().zip(&self.ends) {
             pair[0] = IoSlice::new(&self.heads[start..*end]);
             pair[1] = IoSlice::new(&self.tail[tail_start..]);
             (start, tail_start) = (*end, 0);

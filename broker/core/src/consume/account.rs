@@ -39,7 +39,7 @@ impl Account {
         let more = |count| (count < self.max_count).then_some(count + 1);
         let counted = self
             .count
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, more);
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, more);
         counted.ok()?;
         let mut seat = Seat {
             account: self.clone(),
@@ -69,7 +69,7 @@ impl Seat {
         let most = self.account.max_bytes;
         let sum = |bytes: usize| bytes.checked_add(more).filter(|sum| *sum <= most);
         let account = &self.account.bytes;
-        let charged = account.fetch_update(Ordering::Relaxed, Ordering::Relaxed, sum);
+        let charged = account.try_update(Ordering::Relaxed, Ordering::Relaxed, sum);
         if charged.is_ok() {
             self.bytes += more;
         }

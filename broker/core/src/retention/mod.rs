@@ -258,7 +258,7 @@ impl Retention {
         let take = |rounds: u32| rounds.checked_sub(1);
         let manual = self
             .manual
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, take);
+            .try_update(Ordering::AcqRel, Ordering::Acquire, take);
         // Expired messages do not wait for a member that is away then. Each short replica would delete them alone, and its
         // consumers would wait for that member.
         let is_short =

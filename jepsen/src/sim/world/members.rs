@@ -139,10 +139,10 @@ impl World {
     /// Runs after the turns of all hosts: notes node ids, and takes the response to the request.
     pub(super) fn watch_members(&mut self) -> Check {
         self.with_operator(|world, operator| {
-            for host in 0..world.hosts.len() {
+            for (host, known) in operator.ids.iter_mut().enumerate() {
                 let id = world.look(host).and_then(|look| look.node_id);
-                if let Some(id) = id.filter(|id| operator.ids[host] != Some(*id)) {
-                    operator.ids[host] = Some(id);
+                if let Some(id) = id.filter(|id| *known != Some(*id)) {
+                    *known = Some(id);
                     world.sets[SET].oracle.log.members.runs_as(id);
                 }
             }

@@ -289,7 +289,7 @@ fn newest_object(set: &Path, folder: &str) -> Option<PathBuf> {
         let has_messages = ["log", "data"]
             .iter()
             .any(|end| path.extension() == Some(end.as_ref()));
-        Some((object.metadata().ok()?.modified().ok()?, path)).filter(|_| has_messages)
+        has_messages.then_some((object.metadata().ok()?.modified().ok()?, path))
     });
     objects.max().map(|(_, path)| path)
 }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, RecursiveRwLock};
 use raftmq_raft::ProposeError;
 
 use super::{BrokerSet, blocking};
@@ -86,7 +86,7 @@ pub struct DuplicateCheck {
     /// All waiting sends. It changes under the queue's lock. One task works through them while there are any.
     count: AtomicUsize,
     /// Shared from the claim of a hash until its message is proposed, so that the empty entry cannot get in between.
-    proposing: RwLock<()>,
+    proposing: RecursiveRwLock<()>,
 }
 
 impl DuplicateCheck {
@@ -132,7 +132,7 @@ impl BrokerSet {
             candidate.is_suspected |= candidate.hash.is_some_and(|hash| recent.may_have(hash));
         } else {
             // A refused proposal may start its request again on this thread.
-            let _proposing = check.proposing.read_recursive();
+            let _proposing = check.proposing.read();
             candidate.is_suspected |= candidate.hash.is_some_and(|hash| recent.claim(hash));
             if !candidate.is_suspected {
                 request.go_on(Verdict::New);

@@ -140,7 +140,7 @@ impl Lookup {
     fn charge(&self, bytes: usize) -> bool {
         let more = |used: usize| (used < MAX_BYTES || bytes == 0).then_some(used + bytes);
         let is_charged = USED_BYTES
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, more)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, more)
             .is_ok();
         if is_charged {
             self.charged.set(self.charged.get() + bytes);
