@@ -56,6 +56,7 @@ clean:
 .PHONY: programs dist deb symbols install uninstall test-deb
 PREFIX ?= /usr/local
 programs:         ## what a release holds, optimised as a whole: less CPU time a message
+	scripts/rocksdb
 	$(NAMED) scripts/build-shipped
 dist: programs    ## a release as an archive, and its SHA-256
 	PROFILE=shipped ./packaging/dist

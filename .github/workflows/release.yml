@@ -31,7 +31,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     # The binaries need the C library of the system that builds them, or a newer one.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     env:
       CARGO_TARGET_DIR: /tmp/target
     steps:
@@ -39,7 +39,6 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup
-      - run: scripts/rocksdb
       - run: make dist deb symbols
       - uses: actions/upload-artifact@v7
         with:
