@@ -2,7 +2,7 @@
 # Sourced by run and full: the environment of a check.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-# A container has no locale, and Java 17 then takes all text for ASCII.
+# A container has no locale, and Java then takes arguments and output for ASCII.
 export LC_ALL=C.UTF-8
 # shellcheck source=../scripts/env.sh
 . scripts/env.sh

@@ -8,11 +8,11 @@ export NAMESRV_ADDR="${NAMESRV_ADDR:-127.0.0.1:9876}"
 # LINE chooses the Java client: 5 (5.3.3, the default), 4 (4.9.8) or 55 (5.5.0).
 LINE="${LINE:-5}"
 JAVA="${JAVA_HOME:+$JAVA_HOME/bin/}java"
-# RocketMQ reaches into JDK internals that JDK 17 keeps closed.
+# RocketMQ reaches into JDK internals that are closed by default. The last two flags keep warnings about Netty out of the output.
 JAVA_OPENS=(--add-opens=java.base/java.lang=ALL-UNNAMED --add-opens=java.base/java.nio=ALL-UNNAMED
   --add-opens=java.base/sun.nio.ch=ALL-UNNAMED --add-opens=java.base/java.util=ALL-UNNAMED
   --add-opens=java.base/jdk.internal.misc=ALL-UNNAMED --add-opens=java.base/jdk.internal.ref=ALL-UNNAMED
-  --add-exports=java.base/jdk.internal.ref=ALL-UNNAMED)
+  --add-exports=java.base/jdk.internal.ref=ALL-UNNAMED --enable-native-access=ALL-UNNAMED --sun-misc-unsafe-memory-access=allow)
 # A client that still compiles itself on a busy machine lets its first request time out. These flags make its start cheaper.
 JAVA_QUICK_START=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC)
 read -r -a JAVA_HEAP <<<"${INTEROP_JAVA_OPTS:--Xms128m -Xmx512m -XX:MaxDirectMemorySize=256m}"

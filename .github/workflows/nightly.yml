@@ -34,7 +34,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The fault tests create network namespaces and mounts, and keep their stores in /dev/shm.
       options: --privileged --init --shm-size=8g
       # The setup deletes these, for disk space.

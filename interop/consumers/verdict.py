@@ -19,12 +19,12 @@ class Outcome:
         return f"missing={self.missing} out_of_order={self.out_of_order} wait_s={self.wait_s:.0f}"
 
     @staticmethod
-    def parse(fields: Iterable[str]) -> "Outcome":
+    def parse(fields: Iterable[str]) -> Outcome:
         values = dict(field.split("=") for field in fields)
         return Outcome(int(values["missing"]), int(values["out_of_order"]), float(values["wait_s"]))
 
     @staticmethod
-    def worst(outcomes: list["Outcome"]) -> "Outcome":
+    def worst(outcomes: list[Outcome]) -> Outcome:
         return Outcome(sum(one.missing for one in outcomes), sum(one.out_of_order for one in outcomes),
                        max(one.wait_s for one in outcomes))
 
