@@ -101,13 +101,15 @@ pub struct ClusterOptions {
 pub fn own_bin_dir() -> Result<PathBuf, TestbedError> {
     let own = std::env::current_exe().map_err(TestbedError::io("this program"))?;
     let dir = own.parent().unwrap_or(Path::new("."));
-    // Tests and benchmarks are one directory deeper.
-    if !dir.ends_with("deps") {
+    // Cargo puts tests and benchmarks into `build/PACKAGE/HASH/out`, below the directory of the binaries.
+    let build = dir.ancestors().nth(3);
+    let build = build.filter(|build| build.ends_with("build") && dir.ends_with("out"));
+    let Some(binaries) = build.and_then(Path::parent) else {
         return Ok(dir.to_owned());
-    }
+    };
     // `./test --fast` keeps its binaries in another directory.
     let chosen = std::env::var_os("RAFTMQ_TEST_BIN_DIR");
-    Ok(chosen.map_or_else(|| dir.parent().unwrap_or(dir).to_owned(), PathBuf::from))
+    Ok(chosen.map_or_else(|| binaries.to_owned(), PathBuf::from))
 }
 
 impl ClusterOptions {
