@@ -67,7 +67,9 @@ final class Steps {
                 t.interrupt();
             }
             capture.flush();
-            return new Ran(end[0], asked.codes(), printed.toString(StandardCharsets.UTF_8));
+            // The JDK prints these once, in the step that first makes a library of the tool load all time zones.
+            String text = printed.toString(StandardCharsets.UTF_8).replaceAll("WARNING: Use of the three-letter time zone ID .*\\R", "");
+            return new Ran(end[0], asked.codes(), text);
         } finally {
             System.setOut(out);
             System.setErr(err);
