@@ -14,7 +14,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use raftmq_proto::raft as pb;
 use raftmq_store::Command;
 
 use crate::error::{ChangeError, ProposeError};
@@ -34,24 +33,21 @@ const COMMIT: Duration = Duration::from_secs(10);
 /// The answer of a member.
 struct Asked<'a> {
     member: &'a Member,
-    /// The newest version that it knows. `None`: it does not answer.
-    newest: Option<u32>,
+    /// The newest version that it knows, or why there is no response.
+    newest: Result<u32, String>,
 }
 
 /// Why the set cannot be raised to `version`. `None`: every member knows that version.
 fn hindrance(asked: &[Asked<'_>], version: u32) -> Option<String> {
-    let silent = asked.iter().filter(|a| a.newest.is_none());
-    let silent: Vec<&str> = silent.map(|a| a.member.name.as_str()).collect();
-    let old = asked.iter().filter_map(|a| {
-        let newest = a.newest.filter(|newest| *newest < version)?;
-        Some(format!("{} knows versions up to {newest}", a.member.name))
+    let reasons = asked.iter().filter_map(|Asked { member, newest }| {
+        let name = &member.name;
+        match newest {
+            Ok(newest) if *newest >= version => None,
+            Ok(newest) => Some(format!("{name} knows versions up to {newest}")),
+            Err(error) => Some(format!("{name} does not answer ({error})")),
+        }
     });
-    let old: Vec<String> = old.collect();
-    let mut reasons = Vec::new();
-    if !silent.is_empty() {
-        reasons.push(format!("{} does not answer", silent.join(", ")));
-    }
-    reasons.extend(old);
+    let reasons: Vec<String> = reasons.collect();
     (!reasons.is_empty()).then(|| {
         format!(
             "the set cannot be raised to version {version}: {}",
@@ -63,14 +59,14 @@ fn hindrance(asked: &[Asked<'_>], version: u32) -> Option<String> {
 async fn ask_all<'a>(shared: &Shared, call: &Call, members: &'a [Member]) -> Vec<Asked<'a>> {
     let ask = members.iter().map(|member| async move {
         if member.node_id == call.from {
-            let newest = Some(shared.compatibility.newest);
+            let newest = Ok(shared.compatibility.newest);
             return Asked { member, newest };
         }
         let (net, addr) = (&shared.environment.net, &member.peer_addr);
-        let answer = ask_status(net, addr, member.node_id, call, ANSWER)
-            .await
-            .ok();
-        let newest = answer.map(|a: pb::StandingResponse| Compatibility::told(a.about).newest);
+        let newest = match ask_status(net, addr, member.node_id, call, ANSWER).await {
+            Ok(status) => Ok(Compatibility::told(status.about).newest),
+            Err(error) => Err(error.message().to_owned()),
+        };
         Asked { member, newest }
     });
     join_all(ask).await
@@ -131,7 +127,7 @@ async fn raise(shared: &Arc<Shared>, version: u32) -> Result<(), ChangeError> {
         return Err(ChangeError::Busy);
     }
     let mut asked = ask_all(shared, &call, &role.members).await;
-    asked.retain(|a| a.newest.is_some() || !knew_when_founded(shared, a.member.node_id, version));
+    asked.retain(|a| a.newest.is_ok() || !knew_when_founded(shared, a.member.node_id, version));
     if let Some(why) = hindrance(&asked, version) {
         return Err(ChangeError::Refused(why));
     }
@@ -215,18 +211,18 @@ mod tests {
             ..Member::default()
         };
         let (a, b, c) = (member("n0"), member("n1"), member("n2"));
-        let asked = |newest: [Option<u32>; 3]| {
+        let asked = |newest: [Result<u32, String>; 3]| {
             let members = [&a, &b, &c].into_iter().zip(newest);
             let asked: Vec<_> = members
                 .map(|(member, newest)| Asked { member, newest })
                 .collect();
             hindrance(&asked, 2)
         };
-        assert_eq!(asked([Some(2), Some(3), Some(2)]), None);
+        assert_eq!(asked([Ok(2), Ok(3), Ok(2)]), None);
         assert_eq!(
-            asked([Some(2), Some(0), None]).as_deref(),
+            asked([Ok(2), Ok(0), Err("timed out".into())]).as_deref(),
             Some(
-                "the set cannot be raised to version 2: n2 does not answer; n1 knows versions up to 0"
+                "the set cannot be raised to version 2: n1 knows versions up to 0; n2 does not answer (timed out)"
             )
         );
     }
