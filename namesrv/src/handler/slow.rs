@@ -7,7 +7,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use parking_lot::FairMutex;
 use raftmq_remoting::unread::Unread;
 use raftmq_remoting::{RemotingCommand, request_code as code};
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -50,7 +50,8 @@ pub fn slow_part(cmd: &RemotingCommand) -> Option<SlowPart> {
 /// The queue of these requests.
 #[derive(Default)]
 pub struct SlowRequests {
-    running: Mutex<()>,
+    /// Fair, so that no request is overtaken.
+    running: FairMutex<()>,
     bodies: AtomicUsize,
     answers: AtomicUsize,
     unread: Unread,
@@ -104,6 +105,8 @@ fn blocking<T>(work: impl FnOnce() -> T) -> T {
 #[cfg(test)]
 mod tests {
     use std::sync::{Arc, mpsc};
+
+    use parking_lot::Mutex;
 
     use super::*;
 

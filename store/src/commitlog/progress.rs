@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use parking_lot::{FairMutex, Mutex};
 
 use crate::error::Result;
 use crate::invariant;
@@ -33,8 +33,8 @@ pub struct WriteProgress {
     pub durable: AtomicU64,
     /// The writer fsyncs each group before it answers. This changes only under [`Self::group`].
     pub(super) syncs: AtomicBool,
-    /// Locked while a group of appends is written.
-    pub(super) group: Mutex<()>,
+    /// Locked while a group of appends is written. It is fair, so that a busy writer does not delay a change of the flush mode.
+    pub(super) group: FairMutex<()>,
     /// Locked while the flush policy and the file `abort` are changed.
     pub(crate) policy_change: Mutex<()>,
     /// Counts truncations. A position that was read before a truncation may mean other bytes after it.

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{FairMutex, Mutex, RwLock};
 
 use super::damage::Damage;
 use super::format::{parse_segment_name, segment_name};
@@ -37,8 +37,8 @@ pub struct Segments {
     region: u64,
     list: RwLock<Vec<Arc<Segment>>>,
     /// Locked while a file is created, by the storage thread or by the segments thread. Files that end at or before this
-    /// position were purged and are not created again.
-    making: Mutex<u64>,
+    /// position were purged and are not created again. The lock is fair, so the writer waits for one deletion, not for all.
+    making: FairMutex<u64>,
     /// An fsync found no disk space.
     unsynced: AtomicBool,
     /// Segments that left the list and whose files are still to be deleted, in order.
@@ -84,7 +84,7 @@ impl Segments {
             size,
             region,
             list: RwLock::new(Vec::new()),
-            making: Mutex::new(0),
+            making: FairMutex::new(0),
             unsynced: AtomicBool::new(false),
             doomed: Mutex::new(Vec::new()),
             leaving: Mutex::default(),

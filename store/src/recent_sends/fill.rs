@@ -1,6 +1,7 @@
 //! Reading the recent messages from the log after a start. It goes backwards from the last applied entry, because the
 //! newest messages are the ones that clients send again.
 
+use parking_lot::MutexGuard;
 use raftmq_remoting::message::StoredRecord;
 
 use super::{Content, RecentSends};
@@ -84,7 +85,6 @@ impl RecentSends {
             tracing::warn!(%error, position, "earlier messages cannot be read: their repeats are stored");
             Vec::new()
         });
-        // The lock is released after each entry, so that apply does not wait for long.
         let current = || Some(self.content.lock()).filter(|content| content.fill.epoch == epoch);
         if entries
             .last()
@@ -103,6 +103,8 @@ impl RecentSends {
             next = entry.header.index;
             content.read_entry(entry, now_ms);
             content.fill.reached = Some((next, entry.header.position));
+            // After an ordinary unlock this loop would get the lock again, and apply would wait for the whole step.
+            MutexGuard::unlock_fair(content);
         }
     }
 }
