@@ -9,6 +9,7 @@ mod groups;
 mod harness;
 mod messages;
 mod names;
+mod password_prompt;
 mod pseudo_terminal;
 mod reports;
 mod terminal;
