@@ -19,6 +19,7 @@ use super::cluster::{Copied, STANDBY};
 use super::rejoin::Own;
 use super::survey::Survey;
 use super::{Node, NodeSettings, Wish, directories};
+use crate::replica::bootstrap::founding::cannot_find_set;
 
 /// The pause between two searches for new sets.
 const SEARCH_EVERY: Duration = Duration::from_secs(2);
@@ -117,6 +118,10 @@ fn is_known(settings: &NodeSettings, name: &str) -> bool {
 /// # Errors
 /// I/O.
 pub fn forbid_creation(settings: &NodeSettings, all: bool) -> Result<(), BrokerError> {
+    // Such a process could never serve. Its start is refused, but only while its directories are empty.
+    if (settings.sets.iter()).all(|set| set.config.standby && cannot_find_set(&set.config)) {
+        return Ok(());
+    }
     let was_added = |config: &Config| {
         let lists = settings.roots.iter().flat_map(|root| &root.held);
         let mut held = lists.filter_map(|list| list.find(&config.name));

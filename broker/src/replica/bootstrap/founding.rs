@@ -85,6 +85,13 @@ pub fn no_set(config: &Config) -> BrokerError {
     }
 }
 
+/// Whether the directory is empty, and the settings name neither another replica nor a name server. May block.
+pub fn cannot_find_set(config: &Config) -> bool {
+    config.peers().is_ok_and(|peers| peers.is_empty())
+        && !config.has_name_servers()
+        && is_empty(Path::new(&config.store_dir))
+}
+
 /// What is doubtful about a start with these settings. May block.
 ///
 /// # Errors
@@ -92,7 +99,7 @@ pub fn no_set(config: &Config) -> BrokerError {
 pub fn check(config: &Config, founding: Founding) -> Result<Option<String>, BrokerError> {
     let dir = Path::new(&config.store_dir);
     let looks_for_set = founding == Founding::FromPeers && config.peers()?.is_empty();
-    if looks_for_set && !config.has_name_servers() && is_empty(dir) {
+    if looks_for_set && cannot_find_set(config) {
         return Err(no_set(config));
     }
     if !is_loopback_host(&config.told(0)) {

@@ -68,6 +68,18 @@ fn boot_success_is_said_when_it_serves() {
 }
 
 #[test]
+fn an_empty_standby_that_cannot_find_its_set_is_refused_as_by_check() {
+    let dir = TempDir::new().expect("a directory");
+    for check in [&["--check"][..], &[]] {
+        let mut command = mqbroker(&dir);
+        let mut broker = Process::reading_log(command.arg("raftStandby=true").args(check));
+        broker.until("give namesrvAddr");
+        assert_eq!(broker.wait(), Some(78), "{check:?}");
+    }
+    assert!(!dir.path().join("store/join-only").exists());
+}
+
+#[test]
 fn replicas_can_be_started_one_after_the_other() {
     let (own, silent) = (free_port(), free_port());
     let peers = format!("raftPeers=n0-127.0.0.1:{own};n1-127.0.0.1:{silent}");
