@@ -276,9 +276,12 @@ async fn a_machine_is_emptied_and_its_replica_moves() {
         "{said}"
     );
     for set in ["a", "b"] {
-        let status = machines.status(set).await;
-        assert_ne!(status.leader_name, "n0");
-        assert!(status.replicas[0].drained, "{set}");
+        assert_ne!(machines.status(set).await.leader_name, "n0");
+        // A set that has kept its leader may show a cached status.
+        eventually("n0 is shown as drained", async || {
+            machines.status(set).await.replicas[0].drained.then_some(())
+        })
+        .await;
     }
     machines
         .done(&format!("drainMachine -b {}", addrs[1]))

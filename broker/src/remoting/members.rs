@@ -37,7 +37,7 @@ pub fn status(door: &Arc<Door>, call: Call, local: LocalState) {
     }
     let shared = door.clone();
     door.set.runtime.spawn(boxed(async move {
-        // This asks the other replicas twice a second at most, however many requests come.
+        // The cache limits the calls to the other replicas, however many requests come.
         let set = shared.set.status.get(&shared.set).await;
         call.found(local, &shape_of(&shared.set, &set));
     }));

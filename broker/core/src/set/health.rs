@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use raftmq_raft::SetStatus;
+use raftmq_raft::{Role, SetStatus};
 
 use super::BrokerSet;
 
@@ -18,19 +18,32 @@ const MAX_UNAPPLIED: u64 = 10_000;
 /// How long an answer of the members is used again.
 const FRESH: Duration = Duration::from_millis(500);
 
-/// The status of the set. The members are asked for it at most twice a second, however many requests need it.
+/// The status of the set. However many requests need it, the members are asked at most twice a second, and after this replica
+/// has learned of a new leader or new members.
 #[derive(Default)]
-pub struct StatusCache(tokio::sync::Mutex<Option<(Instant, Arc<SetStatus>)>>);
+pub struct StatusCache(tokio::sync::Mutex<Option<CachedStatus>>);
+
+struct CachedStatus {
+    at: Instant,
+    /// This replica's view before it asked the members.
+    role: Arc<Role>,
+    status: Arc<SetStatus>,
+}
 
 impl StatusCache {
     pub async fn get(&self, set: &BrokerSet) -> Arc<SetStatus> {
         let mut last = self.0.lock().await;
+        let role = set.replica.role();
         match &*last {
-            Some((at, set)) if at.elapsed() < FRESH => set.clone(),
+            Some(last) if last.at.elapsed() < FRESH && last.role == role => last.status.clone(),
             _ => {
-                let set = Arc::new(set.replica.set_status().await);
-                *last = Some((Instant::now(), set.clone()));
-                set
+                let status = Arc::new(set.replica.set_status().await);
+                *last = Some(CachedStatus {
+                    at: Instant::now(),
+                    role,
+                    status: status.clone(),
+                });
+                status
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use raftmq_remoting::body::RaftStatus;
 use raftmq_remoting::codes::{request, response};
 
 use crate::harness::{
@@ -160,5 +161,21 @@ async fn a_follower_refuses_no_pull_by_itself() {
         answer.code == response::SERVICE_NOT_AVAILABLE
     })
     .await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_shows_a_new_leader_at_once() {
+    let cluster = Cluster::start().await;
+    let leader = cluster.wait_for_leader().await;
+    let next = (leader + 1) % 3;
+    let client = cluster.client(next);
+    let term = async || {
+        let status: RaftStatus = client.ask(request::RAFT_STATUS, &[]).await.json();
+        status.term
+    };
+    let before = term().await;
+    cluster.lead(next).await;
+    assert!(term().await > before);
     cluster.stop().await;
 }
