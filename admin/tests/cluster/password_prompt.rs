@@ -7,7 +7,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command};
 
 use rustix::process::Signal;
-use rustix::termios::tcgetattr;
+use rustix::termios::{LocalModes, tcgetattr};
 
 use crate::pseudo_terminal::open_terminal;
 
@@ -44,6 +44,8 @@ fn ctrl_c_at_a_password_prompt_restores_the_terminal() {
     let before = modes(&screen);
     let mut mqadmin = create_user(terminal);
     read_through(&mut screen, "New password of shop: ");
+    let at_prompt = tcgetattr(&screen).unwrap().local_modes;
+    assert!(!at_prompt.contains(LocalModes::ECHO), "{at_prompt:?}");
     screen.write_all(b"sec\x03").unwrap();
     let status = mqadmin.wait().unwrap();
     assert_eq!(status.signal(), Some(Signal::INT.as_raw()), "{status}");
