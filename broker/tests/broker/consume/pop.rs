@@ -264,6 +264,38 @@ async fn a_queue_in_order_waits_for_what_was_taken() {
     assert_eq!(bodies(&got(&held.await.unwrap())), ["c"]);
 }
 
+/// The request that a consumer has given up may be served after its repeat.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_handles_of_an_attempt_stay_valid_when_it_is_served_again() {
+    let broker = TestBroker::start().await;
+    let client = &broker.client;
+    for body in ["a", "b", "c"] {
+        broker.send("T", body).await;
+    }
+    let take = async |attempt: &str| {
+        let own = [("order", "true"), ("attemptId", attempt)];
+        got(&client.invoke(pop(&own)).await)
+    };
+    let popped = broker.service().set().state().popped();
+    let (first, second) = (take("1").await, take("1").await);
+    let third = take("1").await;
+    assert_eq!(bodies(&third), ["a", "b", "c"]);
+    first[0].ack(client).await;
+    second[1].ack(client).await;
+    assert_eq!(popped.messages(), 1);
+
+    let sooner = [("invisibleTime", "1")];
+    let sooner = first[2].request(request::CHANGE_MESSAGE_INVISIBLETIME, &sooner);
+    client.invoke_ok(sooner).await;
+    eventually("it comes again", async || !take("2").await.is_empty()).await;
+    // Another attempt has the message now, so the old handles no longer count.
+    assert_eq!(bodies(&take("2").await), ["c"]);
+    for old in [&first, &second, &third] {
+        old[2].ack(client).await;
+    }
+    assert_eq!(popped.messages(), 1);
+}
+
 /// As from RocketMQ: first the messages that come again, then the next ones.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pop_in_order_goes_on_behind_what_comes_again() {

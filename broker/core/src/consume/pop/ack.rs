@@ -96,7 +96,11 @@ impl Pops {
             }
             // They are being stored again. The outcome decides whether this comes in time.
             let pops = self.clone();
-            let again = move || pops.end(acks, changes, deadline, done);
+            let again = move || match changes.is_empty() {
+                // A repeat may have replaced their pop by then.
+                true => pops.ack(acks, deadline, done),
+                false => pops.end(acks, changes, deadline, done),
+            };
             return claims.wait(Box::new(again));
         }
         let asked: u32 = acks.iter().map(|ack| ack.bits.count_ones()).sum();
@@ -165,7 +169,7 @@ fn named(pops: &Pops, ack: PopAck) -> Vec<PopAck> {
     let offsets = (0..64).filter(|place| ack.bits >> place & 1 == 1);
     let offsets = offsets.map(|place| ack.id.start.saturating_add(place));
     let own = |offset| {
-        let id = pops.find(&ack.id, offset)?;
+        let id = pops.find_or_repeat(&ack.id, offset)?;
         let bits = bit(id.start, offset)?;
         Some(PopAck { id, bits })
     };

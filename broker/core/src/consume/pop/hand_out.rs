@@ -281,7 +281,14 @@ impl Pops {
                 ..handing.id.clone()
             };
             let bits = claims.take(term, Side::Revival, &id, was.bits);
+            let attempts = was.order.as_ref().zip(handing.taken.order.as_ref());
+            let is_repeat = attempts.is_some_and(|(before, now)| {
+                !now.attempt.is_empty() && before.attempt == now.attempt
+            });
             let is_free = bits == was.bits && popped.get(&id) == Some(was);
+            if is_free && is_repeat {
+                self.record_repeat(&id, handing.id.pop_time);
+            }
             let ack = PopAck { id, bits };
             match is_free {
                 true => claimed.push(ack),

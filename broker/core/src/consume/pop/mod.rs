@@ -28,6 +28,7 @@ mod member_filters;
 mod members;
 mod pause;
 mod proposed;
+mod repeats;
 mod request;
 mod retry_moves;
 pub mod revive;
@@ -54,6 +55,7 @@ use cold::ColdPops;
 use member_filters::MemberFilters;
 pub(crate) use pause::PausedPops;
 use proposed::{Progress, ProposedPops};
+use repeats::Repeats;
 pub use request::{PopOutcome, PopPurpose, PopRequest, PoppedMessages, PoppedPart};
 pub use waiting::WaitingPop;
 
@@ -80,6 +82,8 @@ pub struct Pops {
     claims: Mutex<Claims>,
     /// Locked after `claims`, and before applied state.
     proposed: Mutex<ProposedPops>,
+    /// Locked after `claims`, and before `proposed`.
+    repeats: Mutex<Repeats>,
     auto_renewals: AutoRenewals,
     cold: ColdPops,
     filters: MemberFilters,
@@ -98,6 +102,7 @@ impl Pops {
             waiting: waiting::waiting_pops(),
             claims: Mutex::default(),
             proposed: Mutex::default(),
+            repeats: Mutex::default(),
             auto_renewals: AutoRenewals::new(clients.clone()),
             cold: ColdPops::default(),
             filters: MemberFilters::default(),
