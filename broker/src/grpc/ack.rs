@@ -111,7 +111,7 @@ impl Unary for AckMessageRequest {
                 None => Some(unreadable(&entry.receipt_handle)),
                 Some(handle) => {
                     let id = handle.pop(&group, &topic);
-                    let lives = door.pops.find_or_repeat(&id, handle.offset).is_some();
+                    let lives = door.pops.find(&id, handle.offset).is_some();
                     let bits = bit(id.start, handle.offset).unwrap_or(0);
                     acks.push(PopAck { id, bits });
                     let expired =
@@ -163,7 +163,7 @@ impl Unary for ChangeInvisibleDurationRequest {
             return Err(Refused::With(unreadable(&self.receipt_handle)));
         };
         let id = handle.pop(&group, &topic);
-        let Some(id) = door.pops.find_or_repeat(&id, handle.offset) else {
+        let Some(id) = door.pops.find(&id, handle.offset) else {
             let why = "the message is not in flight any more";
             return Err(Refused::new(Code::InvalidReceiptHandle, why));
         };

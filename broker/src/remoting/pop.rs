@@ -486,7 +486,7 @@ pub fn change(door: &Arc<Door>, call: Call) {
     };
     let in_order = header.extra_info.split(' ').nth(3) == Some("999");
     let change = InvisibleTimeChange {
-        id: door.pops.find_or_repeat(&id, header.offset).unwrap_or(id),
+        id,
         offset: header.offset,
         invisible_ms: remoting_invisible_ms(header.invisible_time),
         suspended: header.suspend.unwrap_or(false),

@@ -391,7 +391,10 @@ impl AppliedState {
             if self.popped.get(&before).is_none() {
                 return;
             }
-            self.popped.set(&before, None, batch);
+            // A repeat keeps its id, and a reader must not miss it in between.
+            if before != *id || pop.taken.bits == 0 {
+                self.popped.set(&before, None, batch);
+            }
         } else {
             let offset = self.offset(&id.group, &id.topic, id.queue_id);
             if offset.unwrap_or(-1) != pop.from {

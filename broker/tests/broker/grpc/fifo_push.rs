@@ -5,6 +5,7 @@ use raftmq_proto::rocketmq::{
 };
 use raftmq_remoting::codes::request;
 
+use crate::grpc::fifo_repeats::unsent_response;
 use crate::grpc::grpc_client::{Client, Presented, consumer, named, own, seconds};
 use crate::harness::{Cluster, Machine, PATIENCE, Send, eventually};
 
@@ -79,6 +80,25 @@ impl Set {
             }
         }
         panic!("the queue is blocked");
+    }
+
+    async fn keeps_its_queue_from(&mut self, other: &mut PushConsumer) {
+        for _ in 0..3 {
+            self.pass_invisible_time().await;
+            other.gets_nothing().await;
+        }
+    }
+
+    /// A consumer whose first response has arrived, and whose repeat of that attempt was cancelled.
+    async fn cancel_a_repeat(&mut self) -> (PushConsumer, Vec<Message>) {
+        let mut first = self.connect("a").await;
+        first.client.attempt = Some("a");
+        self.pass_invisible_time().await;
+        let messages = first.receive().await;
+        let leader = self.cluster.service(self.cluster.wait_for_leader().await);
+        let pops = &leader.door().pops;
+        pops.give_back_all("G", "T", &unsent_response(pops, true).await);
+        (first, messages)
     }
 
     async fn fail_over(&mut self) {
@@ -232,6 +252,47 @@ async fn a_consumer_keeps_its_queue_after_a_fail_over_while_it_acknowledges() {
     other.gets_nothing().await;
     // The other acknowledgements may have been lost with the leader.
     set.redelivers_from(1, &mut other).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_keeps_what_it_gets_by_a_repeat_after_a_fail_over() {
+    let mut set = Set::start().await;
+    let mut first = set.connect("a").await;
+    first.client.attempt = Some("a");
+    first.receive().await;
+    set.fail_over().await;
+    let (mut same, mut other) = (set.connect("a").await, set.connect("b").await);
+    same.client.attempt = Some("a");
+    set.pass_invisible_time().await;
+    same.receive().await;
+    set.keeps_its_queue_from(&mut other).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_cancelled_repeat_the_messages_of_a_silent_consumer_come_again() {
+    let mut set = Set::start().await;
+    let mut other = set.connect("b").await;
+    let _first = set.cancel_a_repeat().await;
+    other.gets_nothing().await;
+    set.redelivers_from(0, &mut other).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_cancelled_repeat_a_consumer_that_acknowledges_keeps_its_queue() {
+    let mut set = Set::start().await;
+    let mut other = set.connect("b").await;
+    let (mut first, messages) = set.cancel_a_repeat().await;
+    first.ack(&messages[..1]).await;
+    set.keeps_its_queue_from(&mut other).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_cancelled_repeat_a_consumer_that_repeats_again_keeps_its_queue() {
+    let mut set = Set::start().await;
+    let mut other = set.connect("b").await;
+    let (mut first, _) = set.cancel_a_repeat().await;
+    first.receive().await;
+    set.keeps_its_queue_from(&mut other).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -62,6 +62,7 @@ pub struct Client {
     pub auto_renew: bool,
     pub tags: &'static str,
     pub poll_seconds: i64,
+    pub attempt: Option<&'static str>,
 }
 
 impl Client {
@@ -74,6 +75,7 @@ impl Client {
             auto_renew: false,
             tags: "*",
             poll_seconds: 5,
+            attempt: None,
         }
     }
 
@@ -89,6 +91,7 @@ impl Client {
             auto_renew: false,
             tags: "*",
             poll_seconds: 5,
+            attempt: None,
         }
     }
 
@@ -157,7 +160,7 @@ impl Client {
             invisible_duration: Some(seconds(invisible_s)),
             auto_renew: self.auto_renew,
             long_polling_timeout: Some(seconds(self.poll_seconds)),
-            ..Default::default()
+            attempt_id: self.attempt.map(str::to_owned),
         };
         let answer = call!(self.receive_message(request));
         let mut answers: Streaming<ReceiveMessageResponse> = answer.into_inner();

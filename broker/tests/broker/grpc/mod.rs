@@ -2,6 +2,7 @@
 
 pub mod broadcast;
 mod fifo_push;
+mod fifo_repeats;
 pub mod grpc_client;
 mod grpc_deliveries;
 

@@ -38,12 +38,23 @@ impl Pops {
         done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
         let acks = acks.into_iter().flat_map(|ack| named(self, ack));
-        self.end(acks.collect(), Vec::new(), deadline, done);
+        self.end(acks.collect(), Vec::new(), None, deadline, done);
     }
 
     /// Changes the invisible time of a message. `done` gets the time of its pop, and how long after that it stays invisible, ms.
     pub fn change(
         self: &Arc<Self>,
+        change: InvisibleTimeChange,
+        deadline: Instant,
+        done: impl FnOnce(Result<(Confirmed, i64, i64), Failure>) + Send + 'static,
+    ) {
+        self.change_if(None, change, deadline, done);
+    }
+
+    /// As [`Self::change`]. With `only_visible_at`, nothing happens if a repeat has given the pop another time.
+    pub(super) fn change_if(
+        self: &Arc<Self>,
+        only_visible_at: Option<i64>,
         change: InvisibleTimeChange,
         deadline: Instant,
         done: impl FnOnce(Result<(Confirmed, i64, i64), Failure>) + Send + 'static,
@@ -63,9 +74,15 @@ impl Pops {
             suspended: change.suspended,
         };
         let invisible_ms = visible_at.saturating_sub(pop_time);
-        self.end(vec![ack], vec![changed], deadline, move |result| {
-            done(result.map(|confirmed| (confirmed, pop_time, invisible_ms)));
-        });
+        self.end(
+            vec![ack],
+            vec![changed],
+            only_visible_at,
+            deadline,
+            move |result| {
+                done(result.map(|confirmed| (confirmed, pop_time, invisible_ms)));
+            },
+        );
     }
 
     /// Proposes `changes` for messages in flight, or the end of those in `acks` when there are none. With changes `acks` name the
@@ -74,6 +91,7 @@ impl Pops {
         self: &Arc<Self>,
         mut acks: Vec<PopAck>,
         changes: Vec<PopChange>,
+        only_visible_at: Option<i64>,
         deadline: Instant,
         done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
@@ -82,6 +100,10 @@ impl Pops {
         if !role.serving {
             return done(Err(Failure::NotMaster));
         }
+        let side = match changes.is_empty() {
+            true => Side::Consumer,
+            false => Side::Change,
+        };
         let mut ordered: Vec<PopId> = Vec::new();
         let mut claims = self.claims.lock();
         // Without any claim, the acknowledgement would count as late and be answered with success.
@@ -96,16 +118,13 @@ impl Pops {
             }
             // They are being stored again. The outcome decides whether this comes in time.
             let pops = self.clone();
-            let again = move || match changes.is_empty() {
-                // A repeat may have replaced their pop by then.
-                true => pops.ack(acks, deadline, done),
-                false => pops.end(acks, changes, deadline, done),
-            };
+            let again = move || pops.end(acks, changes, only_visible_at, deadline, done);
             return claims.wait(Box::new(again));
         }
         let asked: u32 = acks.iter().map(|ack| ack.bits.count_ones()).sum();
         acks.retain_mut(|ack| {
-            let Some(one) = self.in_flight(&ack.id) else {
+            let is_meant = |one: &InFlight| only_visible_at.is_none_or(|at| at == one.visible_at);
+            let Some(one) = self.in_flight(&ack.id).filter(is_meant) else {
                 return false;
             };
             if one.order.is_some() {
@@ -114,7 +133,7 @@ impl Pops {
                     self.note_progress(&ack.id);
                 }
             }
-            ack.bits = claims.take(role.term, Side::Consumer, &ack.id, one.bits & ack.bits);
+            ack.bits = claims.take(role.term, side, &ack.id, one.bits & ack.bits);
             ack.bits != 0
         });
         drop(claims);
@@ -123,7 +142,6 @@ impl Pops {
         if acks.is_empty() {
             return done(set.nothing_to_change());
         }
-        let changes_only = !changes.is_empty();
         let command = match changes.is_empty() {
             true => Command::PopAcked { acks: acks.clone() },
             false => Command::PopChanged { changes },
@@ -138,8 +156,8 @@ impl Pops {
             // after all. With a new invisible time it stays in flight, and later proposals come after this one in the log.
             let waiters = {
                 let mut claims = pops.claims.lock();
-                if changes_only || !matches!(result, Err(ProposeError::Unknown)) {
-                    claims.release(role.term, Side::Consumer, &acks);
+                if side == Side::Change || !matches!(result, Err(ProposeError::Unknown)) {
+                    claims.release(role.term, side, &acks);
                 }
                 claims.waiters()
             };
@@ -169,7 +187,7 @@ fn named(pops: &Pops, ack: PopAck) -> Vec<PopAck> {
     let offsets = (0..64).filter(|place| ack.bits >> place & 1 == 1);
     let offsets = offsets.map(|place| ack.id.start.saturating_add(place));
     let own = |offset| {
-        let id = pops.find_or_repeat(&ack.id, offset)?;
+        let id = pops.find(&ack.id, offset)?;
         let bits = bit(id.start, offset)?;
         Some(PopAck { id, bits })
     };

@@ -58,7 +58,7 @@ struct ClientConnections {
     missed: HashMap<RenewingClient, Instant>,
     /// Connected clients, and since when, ms since 1970.
     opened: HashMap<RenewingClient, i64>,
-    /// Pops that were answered with an error, and may be in the log nevertheless.
+    /// Pops that were answered with an error or after their call had ended, and may be in the log nevertheless.
     lost: VecDeque<PopId>,
     /// Doubtful ordered pops: the term, and the disconnection or the last acknowledgement in it, ms since 1970.
     progress: HashMap<PopId, (u64, i64)>,
@@ -162,15 +162,19 @@ impl Pops {
         };
         let (mut state, now_ms) = (self.auto_renewals.state.lock(), self.set.now_ms());
         let is_over = now_ms >= id.pop_time.saturating_add(MAX_KEPT_MS);
-        if is_over || state.lost.contains(id) || state.is_gone(&client) {
+        if is_over || state.is_gone(&client) {
             return false;
         }
+        let is_lost = state.lost.contains(id);
         // A broadcasting member's pops are always stored as ordered ones.
         if one.order.is_none() || is_member(&id.group) && !is_ordered {
-            return !state.is_doubtful(&client, id.pop_time, one.visible_at);
+            return !is_lost && !state.is_doubtful(&client, id.pop_time, one.visible_at);
         }
         let until = one.visible_at.saturating_add(RENEWED_MS);
-        let is_doubtful = state.is_doubtful(&client, id.pop_time, until);
+        // A repeat keeps the pop time, and starts the invisible time again.
+        let last_response = id.pop_time.max(one.visible_at.saturating_sub(RENEWED_MS));
+        // Another request of the same attempt may have brought the client the messages of a lost response.
+        let is_doubtful = is_lost || state.is_doubtful(&client, last_response, until);
         if !is_doubtful && !state.missed.contains_key(&client) {
             return true;
         }
@@ -228,14 +232,16 @@ impl Pops {
         }
     }
 
-    /// Notes that a client works on an ordered pop.
+    /// Notes that a client has an ordered pop: it works on it, or gets it once more.
     pub(super) fn note_progress(&self, id: &PopId) {
-        if let Some((_, at)) = self.auto_renewals.state.lock().progress.get_mut(id) {
+        let mut state = self.auto_renewals.state.lock();
+        state.lost.retain(|lost| lost != id);
+        if let Some((_, at)) = state.progress.get_mut(id) {
             *at = self.set.now_ms();
         }
     }
 
-    /// Notes pops that no consumer got. The log may have them.
+    /// Notes pops whose response no consumer got. The log may have them.
     pub(super) fn lose(&self, pops: impl Iterator<Item = PopId>) {
         let lost = &mut self.auto_renewals.state.lock().lost;
         lost.extend(pops);

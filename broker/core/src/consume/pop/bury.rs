@@ -36,7 +36,7 @@ impl Pops {
     /// the message. `done` may run on another thread.
     pub fn bury(
         self: &Arc<Self>,
-        mut dead: DeadLetter,
+        dead: DeadLetter,
         deadline: Instant,
         done: impl FnOnce(Result<Confirmed, Failure>) + Send + 'static,
     ) {
@@ -46,9 +46,6 @@ impl Pops {
         }
         let set = &self.set;
         let mut claims = self.claims.lock();
-        dead.id = self
-            .find_or_repeat(&dead.id, dead.offset)
-            .unwrap_or(dead.id);
         if self.proposed.lock().find(&dead.id, dead.offset).is_some() {
             if Instant::now() >= deadline {
                 drop(claims);

@@ -14,6 +14,7 @@ use crate::set::per_term::PerTerm;
 #[derive(Default)]
 struct ClaimedBits {
     acknowledged: u64,
+    changed: u64,
     revived: u64,
 }
 
@@ -31,6 +32,8 @@ pub struct Claims {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Side {
     Consumer,
+    /// A new invisible time. Its outcome must not end the claim of an acknowledgement that follows it.
+    Change,
     Revival,
 }
 
@@ -38,8 +41,13 @@ impl ClaimedBits {
     fn of(&mut self, side: Side) -> &mut u64 {
         match side {
             Side::Consumer => &mut self.acknowledged,
+            Side::Change => &mut self.changed,
             Side::Revival => &mut self.revived,
         }
+    }
+
+    fn all(&self) -> u64 {
+        self.acknowledged | self.changed | self.revived
     }
 }
 
@@ -66,11 +74,11 @@ impl Claims {
         let claim = pops.entry(id.clone()).or_default();
         let free = match side {
             // A second acknowledgement is answered, too.
-            Side::Consumer => bits & !claim.revived,
-            Side::Revival => bits & !claim.revived & !claim.acknowledged,
+            Side::Consumer | Side::Change => bits & !claim.revived,
+            Side::Revival => bits & !claim.all(),
         };
         *claim.of(side) |= free;
-        if claim.acknowledged | claim.revived == 0 {
+        if claim.all() == 0 {
             pops.remove(id);
         }
         free
@@ -84,7 +92,7 @@ impl Claims {
         for ack in acks {
             if let Some(claim) = pops.get_mut(&ack.id) {
                 *claim.of(side) &= !ack.bits;
-                if claim.acknowledged | claim.revived == 0 {
+                if claim.all() == 0 {
                     pops.remove(&ack.id);
                 }
             }
@@ -131,6 +139,21 @@ mod tests {
         assert!(claims.pops.latest().is_empty());
         claims.take(3, Side::Consumer, &id, 1);
         assert_eq!(claims.take(4, Side::Revival, &id, 1), 1, "a new term");
+    }
+
+    #[test]
+    fn the_outcome_of_a_change_leaves_an_acknowledgement_claimed() {
+        let id = super::super::pop_id("G", "T", 0, 7, 1);
+        let mut claims = Claims::default();
+        assert_eq!(claims.take(3, Side::Change, &id, 0b11), 0b11);
+        assert_eq!(claims.take(3, Side::Revival, &id, 0b11), 0);
+        assert_eq!(claims.take(3, Side::Consumer, &id, 0b01), 0b01);
+        let changed = PopAck {
+            id: id.clone(),
+            bits: 0b11,
+        };
+        claims.release(3, Side::Change, &[changed]);
+        assert_eq!(claims.take(3, Side::Revival, &id, 0b11), 0b10);
     }
 
     #[test]

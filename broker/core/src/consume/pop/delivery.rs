@@ -70,26 +70,39 @@ fn within(ms: i64, min: i64) -> Result<i64, BadInvisibleTime> {
     }
 }
 
+/// Makes a message visible at once. Its next delivery does not count as a try.
+fn given_back(id: PopId, offset: i64) -> InvisibleTimeChange {
+    InvisibleTimeChange {
+        id,
+        offset,
+        invisible_ms: 1,
+        suspended: true,
+    }
+}
+
 impl Pops {
     /// Makes messages visible again whose consumer has gone before it got them. `topic` is the one that it asked for.
     pub fn give_back_all(self: &Arc<Self>, group: &str, topic: &str, messages: &PoppedMessages) {
         for part in &messages.parts {
             let topic = part.retries.topic(group, topic);
             let id = pop_id(group, &topic, part.queue_id, part.start, messages.pop_time);
-            let offsets = part.offsets.iter();
-            offsets.for_each(|offset| self.give_back(id.clone(), *offset));
+            if messages.is_repeat {
+                // The consumer may have got the earlier response.
+                self.lose(std::iter::once(id));
+                continue;
+            }
+            // If a repeat comes first, the consumer may have got that one.
+            let visible_at = messages.pop_time.saturating_add(messages.invisible_ms);
+            for offset in &part.offsets {
+                let change = given_back(id.clone(), *offset);
+                self.change_if(Some(visible_at), change, Instant::now() + GIVE_BACK, |_| {});
+            }
         }
     }
 
-    /// Makes a message visible again that its consumer did not get. That does not count as a try.
+    /// Makes a message visible again that its consumer did not get.
     pub fn give_back(self: &Arc<Self>, id: PopId, offset: i64) {
-        let change = InvisibleTimeChange {
-            id,
-            offset,
-            invisible_ms: 1,
-            suspended: true,
-        };
-        self.change(change, Instant::now() + GIVE_BACK, |_| {});
+        self.change(given_back(id, offset), Instant::now() + GIVE_BACK, |_| {});
     }
 
     /// Buries a message that its group has tried too often; `attempt` is the one that would begin. False: it may be consumed.

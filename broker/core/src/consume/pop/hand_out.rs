@@ -31,8 +31,15 @@ const CLAIMED_LOOK_MS: i64 = 100;
 /// Pause between two tries to learn an unknown outcome.
 const UNKNOWN_PAUSE: Duration = Duration::from_millis(100);
 
-/// Consumers that get messages, each with the time of its pop.
-type Takers = Vec<(Share, i64)>;
+/// The times of the messages in one response, ms since 1970.
+#[derive(Clone, Copy)]
+struct PopTimes {
+    pop_time: i64,
+    visible_at: i64,
+}
+
+/// Consumers that get messages.
+type Takers = Vec<(Share, PopTimes)>;
 
 impl Pops {
     /// Proposes what all consumers get, and ends the round.
@@ -48,7 +55,7 @@ impl Pops {
         } = round;
         let (mut takers, mut claimed) = (Vec::new(), Vec::new());
         for mut share in shares {
-            let pop_time = self.stamp(&mut share);
+            let times = self.stamp(&mut share);
             match share.pop.request.purpose {
                 PopPurpose::Take => {
                     self.claim(term, &mut share, &mut claimed);
@@ -58,11 +65,11 @@ impl Pops {
                         continue;
                     }
                     moves.extend(share.parts.iter().map(|(_, handing)| handing.clone()));
-                    takers.push((share, pop_time));
+                    takers.push((share, times));
                 }
                 PopPurpose::Notice => share.pop.requester.answer(Ok(PopOutcome::Available)),
                 PopPurpose::Peek => {
-                    let (pop, messages) = share.messages(lease, pop_time);
+                    let (pop, messages) = share.messages(lease, times);
                     pop.requester.answer(Ok(PopOutcome::Messages(messages)));
                 }
             }
@@ -149,8 +156,8 @@ impl Pops {
             && self.set.replica.role().term == term
         {
             let takers = std::mem::take(&mut *takers.lock());
-            for (share, pop_time) in takers {
-                self.deliver(share, lease, pop_time);
+            for (share, times) in takers {
+                self.deliver(share, lease, times);
             }
         }
     }
@@ -178,24 +185,30 @@ impl Pops {
             parts.retain(|(_, handing)| popped.get(&handing.id).is_some());
             is_void |= parts.len() < before;
         }
-        match unknown {
-            true => drop(self.set.runtime.spawn(boxed(self.clone().outwait(round)))),
-            false => self.remove_round(&round, is_void),
+        if unknown {
+            let outwait = self.clone().outwait(round, claimed.to_vec());
+            self.set.runtime.spawn(boxed(outwait));
+            self.release_claims(term, &[]);
+        } else {
+            self.remove_round(&round, is_void);
+            self.release_claims(term, claimed);
         }
-        let mut claims = self.claims.lock();
-        if !unknown {
-            claims.release(term, Side::Revival, claimed);
-        }
-        let waiters = claims.waiters();
-        drop(claims);
-        waiters.into_iter().for_each(|waiter| waiter());
-        for (share, pop_time) in takers {
+        for (share, times) in takers {
             match result {
                 Ok(_) if share.parts.is_empty() => self.wait_again(share.pop),
-                Ok(written) => self.deliver(share, written.confirmed, pop_time),
+                Ok(written) => self.deliver(share, written.confirmed, times),
                 Err(error) => share.pop.requester.answer(Err(error.clone().into())),
             }
         }
+    }
+
+    /// Ends the claims of a round, and runs the requests that wait for an outcome.
+    fn release_claims(&self, term: u64, claimed: &[PopAck]) {
+        let mut claims = self.claims.lock();
+        claims.release(term, Side::Revival, claimed);
+        let waiters = claims.waiters();
+        drop(claims);
+        waiters.into_iter().for_each(|waiter| waiter());
     }
 
     /// Removes a round from the proposed ones. If it `is_void`, consumers that found nothing behind it may find its messages now.
@@ -209,9 +222,9 @@ impl Pops {
         }
     }
 
-    /// Keeps a round with an unknown outcome among the proposed ones, because it may still be applied. That is decided when a
-    /// later entry is applied, or the term is over.
-    async fn outwait(self: Arc<Self>, round: ProposedRound) {
+    /// Keeps a round with an unknown outcome among the proposed ones, and its messages claimed, because it may still be applied.
+    /// That is decided when a later entry is applied, or the term is over.
+    async fn outwait(self: Arc<Self>, round: ProposedRound, claimed: Vec<PopAck>) {
         loop {
             let role = self.set.replica.role();
             if role.term != round.term || !role.serving {
@@ -225,6 +238,7 @@ impl Pops {
             }
         }
         self.remove_round(&round, true);
+        self.release_claims(round.term, &claimed);
     }
 
     /// Lets a consumer whose pop had no effect wait for the next round.
@@ -238,8 +252,12 @@ impl Pops {
         }
     }
 
-    fn deliver(&self, share: Share, confirmed: Confirmed, pop_time: i64) {
-        let (pop, messages) = share.messages(confirmed, pop_time);
+    fn deliver(&self, share: Share, confirmed: Confirmed, times: PopTimes) {
+        if share.repeats.is_some() {
+            let ids = share.parts.iter().map(|(_, handing)| &handing.id);
+            ids.for_each(|id| self.note_progress(id));
+        }
+        let (pop, messages) = share.messages(confirmed, times);
         self.count(&pop.request, &messages);
         pop.requester.answer(Ok(PopOutcome::Messages(messages)));
     }
@@ -281,14 +299,7 @@ impl Pops {
                 ..handing.id.clone()
             };
             let bits = claims.take(term, Side::Revival, &id, was.bits);
-            let attempts = was.order.as_ref().zip(handing.taken.order.as_ref());
-            let is_repeat = attempts.is_some_and(|(before, now)| {
-                !now.attempt.is_empty() && before.attempt == now.attempt
-            });
             let is_free = bits == was.bits && popped.get(&id) == Some(was);
-            if is_free && is_repeat {
-                self.record_repeat(&id, handing.id.pop_time);
-            }
             let ack = PopAck { id, bits };
             match is_free {
                 true => claimed.push(ack),
@@ -301,8 +312,8 @@ impl Pops {
         });
     }
 
-    /// Gives a consumer's messages their time: one for all of them, which names no other pop.
-    fn stamp(&self, share: &mut Share) -> i64 {
+    /// The time for a consumer's new pops: one for all of them, which names no other pop.
+    fn new_pop_time(&self, share: &Share) -> i64 {
         let mut pop_time = self.set.now_ms();
         let is_taken = |(part, handing): &(PoppedPart, Handing), pop_time| {
             let id = PopId {
@@ -316,7 +327,24 @@ impl Pops {
         while share.parts.iter().any(|part| is_taken(part, pop_time)) {
             pop_time += 1;
         }
-        let visible_at = pop_time.saturating_add(share.pop.request.invisible_ms);
+        pop_time
+    }
+
+    /// Gives a consumer's messages their pop time and their invisible time.
+    fn stamp(&self, share: &mut Share) -> PopTimes {
+        let invisible_ms = share.pop.request.invisible_ms;
+        let pop_time = share.repeats.unwrap_or_else(|| self.new_pop_time(share));
+        let mut visible_at = pop_time.saturating_add(invisible_ms);
+        if share.repeats.is_some() {
+            visible_at = self.set.now_ms().saturating_add(invisible_ms);
+            for (part, handing) in &mut share.parts {
+                let Some(was) = &part.was else { continue };
+                // `give_back_all` tells the responses of one pop apart by this time.
+                visible_at = visible_at.max(was.visible_at.saturating_add(1));
+                // The consumer may have got the earlier response, and have changed the time of a message.
+                handing.taken.later = was.later.clone();
+            }
+        }
         let renewed_for = share
             .pop
             .request
@@ -328,16 +356,20 @@ impl Pops {
             handing.taken.visible_at = visible_at;
             handing.taken.renewed_for = renewed_for.clone();
         }
-        pop_time
+        PopTimes {
+            pop_time,
+            visible_at,
+        }
     }
 }
 
 impl Share {
-    fn messages(self, confirmed: Confirmed, pop_time: i64) -> (WaitingPop, PoppedMessages) {
+    fn messages(self, confirmed: Confirmed, times: PopTimes) -> (WaitingPop, PoppedMessages) {
         let messages = PoppedMessages {
             confirmed,
-            pop_time,
-            invisible_ms: self.pop.request.invisible_ms,
+            pop_time: times.pop_time,
+            invisible_ms: times.visible_at - times.pop_time,
+            is_repeat: self.repeats.is_some(),
             parts: self.parts.into_iter().map(|(part, _)| part).collect(),
             rest: self.rest,
         };

@@ -90,6 +90,12 @@ fn is_given_back(one: &InFlight) -> bool {
     (one.offsets(0)).all(|place| one.later(place).is_some_and(|own| own.suspended))
 }
 
+/// Whether the consumer that made this attempt may hold the messages of a pop.
+pub fn may_be_held(one: &InFlight, attempt: &str) -> bool {
+    let order = one.order.as_ref().filter(|_| !attempt.is_empty());
+    order.is_some_and(|order| order.attempt == attempt) && !is_given_back(one)
+}
+
 pub fn look_again(look_at: &mut Option<i64>, at: i64) {
     *look_at = Some(look_at.map_or(at, |known| known.min(at)));
 }
@@ -276,12 +282,13 @@ impl QueueReader<'_> {
         Ok(all)
     }
 
-    /// Messages of a queue in order. Messages that were taken and not acknowledged come first, when their time is over or the answer
-    /// was lost. The messages behind them follow.
+    /// Messages of a queue in order. Messages that were taken and not acknowledged come first, when their time is over. The messages
+    /// behind them follow. A request that repeats the response with the pop time `repeats` gets only the messages of that one.
     pub fn in_order(
         &self,
         cursor: &QueueCursor,
         attempt: &str,
+        repeats: Option<i64>,
         kept: impl Fn(&PopId, &InFlight) -> bool,
         look_at: &mut Option<i64>,
     ) -> Result<Vec<(FoundMessages, Handing)>, OnDisk> {
@@ -308,20 +315,25 @@ impl QueueReader<'_> {
                 .map(|pop| (FoundMessages::default(), end(pop)))
                 .collect());
         }
-        let attempt_of = |one: &InFlight| one.order.clone().unwrap_or_default().attempt;
-        let is_same = |one: &InFlight| !attempt.is_empty() && attempt_of(one) == attempt;
+        let is_repeated =
+            |id: &PopId, one: &InFlight| repeats == Some(id.pop_time) && may_be_held(one, attempt);
         for (id, one) in &waits_for {
-            if !is_same(one) && !is_free(id, one, self.set.now_ms(), &kept, look_at) {
+            if repeats.is_none() && may_be_held(one, attempt) {
+                // The earlier request has just been committed, so the next round repeats its response.
+                look_again(look_at, self.set.now_ms());
+                return Ok(Vec::new());
+            }
+            if !is_repeated(id, one) && !is_free(id, one, self.set.now_ms(), &kept, look_at) {
                 return Ok(Vec::new());
             }
         }
         let (mut all, mut first) = (Vec::new(), None);
         let (mut count, mut room) = (self.count, self.room);
         for (id, one) in waits_for {
-            if count == 0 || room == 0 {
+            let same = is_repeated(&id, &one);
+            if count == 0 || room == 0 || repeats.is_some() && !same {
                 return Ok(all);
             }
-            let same = is_same(&one);
             let tries = one.order.as_ref().map_or(0, |before| before.tries);
             let order = InOrder {
                 attempt: attempt.to_owned(),
@@ -343,7 +355,7 @@ impl QueueReader<'_> {
                 Again::Gone => {}
             }
         }
-        if count == 0 || room == 0 {
+        if count == 0 || room == 0 || repeats.is_some() {
             return Ok(all);
         }
         let rest = QueueReader {

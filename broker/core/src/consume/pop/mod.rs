@@ -28,7 +28,6 @@ mod member_filters;
 mod members;
 mod pause;
 mod proposed;
-mod repeats;
 mod request;
 mod retry_moves;
 pub mod revive;
@@ -55,7 +54,6 @@ use cold::ColdPops;
 use member_filters::MemberFilters;
 pub(crate) use pause::PausedPops;
 use proposed::{Progress, ProposedPops};
-use repeats::Repeats;
 pub use request::{PopOutcome, PopPurpose, PopRequest, PoppedMessages, PoppedPart};
 pub use waiting::WaitingPop;
 
@@ -82,8 +80,6 @@ pub struct Pops {
     claims: Mutex<Claims>,
     /// Locked after `claims`, and before applied state.
     proposed: Mutex<ProposedPops>,
-    /// Locked after `claims`, and before `proposed`.
-    repeats: Mutex<Repeats>,
     auto_renewals: AutoRenewals,
     cold: ColdPops,
     filters: MemberFilters,
@@ -102,7 +98,6 @@ impl Pops {
             waiting: waiting::waiting_pops(),
             claims: Mutex::default(),
             proposed: Mutex::default(),
-            repeats: Mutex::default(),
             auto_renewals: AutoRenewals::new(clients.clone()),
             cold: ColdPops::default(),
             filters: MemberFilters::default(),

@@ -18,7 +18,7 @@ const MAX_ROUNDS: usize = 32;
 /// A group and the topic that its consumers ask for.
 pub type GroupTopic = (ByteStr, ByteStr);
 /// Group, topic and id of a queue. The topic may be a retry topic.
-pub type QueueName = (String, String, i32);
+type QueueName = (String, String, i32);
 
 /// How far a group is in a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ pub struct ProposedPops {
     paused: Vec<String>,
 }
 
-pub fn queue_of(id: &PopId) -> QueueName {
+fn queue_of(id: &PopId) -> QueueName {
     (id.group.clone(), id.topic.clone(), id.queue_id)
 }
 

@@ -30,7 +30,7 @@ pub struct PopRequest {
     /// Type and text of the filter; None: all messages.
     pub expression: Option<(String, String)>,
     /// Consume each queue in order: it waits until its messages are acknowledged. A consumer that asks again with the same
-    /// text gets the same messages again.
+    /// text gets the same messages again, with the same handles.
     pub in_order: Option<String>,
     pub purpose: PopPurpose,
     /// It comes from a gRPC consumer, whose `group` depends on whether the group broadcasts.
@@ -67,7 +67,10 @@ pub struct PoppedMessages {
     pub confirmed: Confirmed,
     /// ms since 1970.
     pub pop_time: i64,
+    /// From the pop time on.
     pub invisible_ms: i64,
+    /// An earlier request of the same attempt got them, too.
+    pub(super) is_repeat: bool,
     pub parts: Vec<PoppedPart>,
     /// How many messages are left, about.
     pub rest: i64,

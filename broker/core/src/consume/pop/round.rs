@@ -11,7 +11,7 @@ use raftmq_store::group_member::{group_of, is_member};
 use raftmq_store::pops::{InFlight, Pop as Handing, PopId};
 
 use super::Pops;
-use super::look::{OnDisk, QueueCursor, QueueReader, look_again};
+use super::look::{OnDisk, QueueCursor, QueueReader, look_again, may_be_held};
 use super::request::{PopPurpose, PopRequest, PoppedPart};
 use super::waiting::{PopGroup, WaitingPop};
 use crate::consume::waiting::LongPolling;
@@ -33,6 +33,8 @@ pub struct Share {
     pub pop: WaitingPop,
     pub parts: Vec<(PoppedPart, Handing)>,
     pub rest: i64,
+    /// The pop time of the response that it gets again ([`Pops::earlier_response`]).
+    pub repeats: Option<i64>,
 }
 
 /// A round so far.
@@ -130,16 +132,22 @@ impl Pops {
             }
             let request = &pop.request;
             let any = pop.filter.wants_all() && request.queue_id < 0 && request.in_order.is_none();
+            let repeats = self.earlier_response(group, request);
             let taken = match any && round.empty {
                 true => Ok((Vec::new(), 0)),
-                false => self.take(group, &pop, &mut round, disk),
+                false => self.take(group, &pop, repeats, &mut round, disk),
             };
             if taken.is_ok() {
                 pop.first_read_until = None;
             }
             match taken {
                 Ok((parts, rest)) if !parts.is_empty() => {
-                    round.shares.push(Share { pop, parts, rest });
+                    round.shares.push(Share {
+                        pop,
+                        parts,
+                        rest,
+                        repeats,
+                    });
                 }
                 Ok(_) => {
                     round.empty |= any;
@@ -178,18 +186,41 @@ impl Pops {
         Ok(round)
     }
 
+    /// The pop time of messages in flight that an earlier request of this attempt got.
+    ///
+    /// A consumer repeats an attempt when the response is late. The request that it gave up may be served last, for example by a
+    /// replica that was frozen. So a repeat gets the same messages with the same pop time, and the handles of either response count.
+    fn earlier_response(&self, group: &PopGroup, request: &PopRequest) -> Option<i64> {
+        let attempt = request.in_order.as_deref().filter(|id| !id.is_empty())?;
+        let popped = self.set.state().popped();
+        let of_queue = |(retries, queue_id): Queue| {
+            let topic = retries.topic(&group.name, &group.topic);
+            popped.all_in_order(&group.name, &topic, queue_id)
+        };
+        let mut pops = self.queues(group, request).into_iter().flat_map(of_queue);
+        let (id, _) = pops.find(|(_, one)| may_be_held(one, attempt))?;
+        Some(id.pop_time)
+    }
+
     /// The messages that one consumer gets, and how many are left.
     fn take(
         self: &Arc<Self>,
         group: &PopGroup,
         pop: &WaitingPop,
+        repeats: Option<i64>,
         round: &mut Round,
         disk: bool,
     ) -> Result<(Vec<(PoppedPart, Handing)>, i64), OnDisk> {
         let request = &pop.request;
         let (mut parts, mut rest) = (Vec::new(), 0);
-        let mut count = request.count.max(1) as usize;
-        let mut room = self.set.config().max_bytes_memory;
+        let (mut count, mut room) = match repeats {
+            // The earlier response was within the limits. In another order of the queues, they could cut a part of it off.
+            Some(_) => (usize::MAX, usize::MAX),
+            None => (
+                request.count.max(1) as usize,
+                self.set.config().max_bytes_memory,
+            ),
+        };
         for (retries, queue_id) in self.queues(group, request) {
             let topic = retries.topic(&group.name, &group.topic);
             let for_topic = |filter: &MessageFilter| match retries {
@@ -230,7 +261,9 @@ impl Pops {
             let is_ordered = request.in_order.is_some();
             let kept = |id: &PopId, one: &InFlight| self.is_kept(id, one, is_ordered);
             let got = match &request.in_order {
-                Some(attempt) => look.in_order(cursor, attempt, kept, &mut round.look_at)?,
+                Some(attempt) => {
+                    look.in_order(cursor, attempt, repeats, kept, &mut round.look_at)?
+                }
                 None if is_member(look.group) => {
                     look.for_member(cursor, kept, &mut round.look_at)?
                 }
