@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use raftmq_broker::Config;
 use raftmq_broker_core::consume::pop::delivery::grpc_invisible_ms;
-use raftmq_broker_core::consume::pop::{PopOutcome, PopPurpose, PopRequest, PoppedMessages, Pops};
+use raftmq_broker_core::consume::pop::{
+    PopOutcome, PopPurpose, PopRequest, PoppedMessages, Pops, pop_id,
+};
 use raftmq_broker_core::consume::waiting::ConsumerRequest;
 use raftmq_broker_core::failure::Failure;
 use raftmq_proto::rocketmq::{
@@ -44,16 +46,23 @@ fn in_flight(set: &HeldSet) -> Option<InFlight> {
     popped.in_order("G", "T", 0).map(|(_, one)| one)
 }
 
+async fn assert_is_blocked(set: &HeldSet) {
+    let (code, _) = connect(set, "b").await.receive("T", 600).await;
+    assert_eq!(code, Code::MessageNotFound);
+}
+
 /// Cancels a receive between its proposal and its commit.
 async fn cancel_receive(set: &mut HeldSet, attempt: &'static str) {
     let before = in_flight(set).map(|one| one.visible_at);
     let mut client = connect(set, attempt).await;
     set.hold_commits().await;
     let replica = set.cluster.set(set.leader).replica.clone();
+    let account = &set.cluster.service(set.leader).door().pops.waiting.account;
     let log_end = replica.log_end();
+    let is_proposed = async || !account.is_empty() && replica.log_end() != log_end;
     tokio::select! {
         _ = client.receive("T", 600) => panic!("nothing can be committed"),
-        () = eventually("it is proposed", async || replica.log_end() != log_end) => {}
+        () = eventually("it is proposed", is_proposed) => {}
     }
     // This call follows the cancellation on the connection, and is refused at once.
     assert_eq!(client.receive("T", 1).await.0, Code::IllegalInvisibleTime);
@@ -68,8 +77,7 @@ async fn a_cancelled_repeat_leaves_the_messages_with_their_consumer() {
     let mut holder = connect(&set, "a").await;
     let held = holder.receive_some("T").await;
     cancel_receive(&mut set, "a").await;
-    let (_, taken) = connect(&set, "b").await.receive("T", 600).await;
-    assert_eq!(bodies(&taken), [""; 0]);
+    assert_is_blocked(&set).await;
     for message in &held {
         assert_eq!(holder.ack("T", message).await, Code::Ok);
     }
@@ -138,8 +146,7 @@ async fn a_cancellation_that_a_repeat_has_overtaken_gives_nothing_back() {
     let cancelled = unsent_response(&pops, false).await;
     connect(&set, "a").await.receive_some("T").await;
     pops.give_back_all("G", "T", &cancelled);
-    let (_, taken) = connect(&set, "b").await.receive("T", 600).await;
-    assert_eq!(bodies(&taken), [""; 0]);
+    assert_is_blocked(&set).await;
     set.cluster.stop().await;
 }
 
@@ -201,7 +208,13 @@ async fn a_repeat_has_all_queues_of_a_response_that_reached_the_size_limit() {
     let set = start(|config| config.max_bytes_memory = 2_000).await;
     let large = Send::to("T").queue(1).body("x".repeat(3_000));
     set.client.invoke_ok(large).await;
-    let ordered = |attempt: &str| pop(&[("order", "true"), ("attemptId", attempt)]);
+    let ordered = |attempt: &str| {
+        pop(&[
+            ("order", "true"),
+            ("attemptId", attempt),
+            ("pollTime", "60000"),
+        ])
+    };
     // The queues are read in a random order, and the large message ends a response.
     for attempt in (0..1_000).map(|nth| format!("attempt-{nth}")) {
         let first = got(&set.client.invoke(ordered(&attempt)).await);
@@ -239,5 +252,25 @@ async fn acknowledgements_count_after_a_repeat_with_an_unknown_outcome() {
         assert_eq!(holder.ack("T", message).await, Code::Ok);
     }
     assert_eq!(in_flight(&set), None);
+    set.cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeat_delivers_a_message_that_the_earlier_response_gave_back() {
+    let set = start(|_| {}).await;
+    let pops = set.cluster.service(set.leader).door().pops.clone();
+    let first = unsent_response(&pops, false).await;
+    // As when a response is too large for its last message.
+    pops.give_back(pop_id("G", "T", 0, 1, first.pop_time), 2);
+    let is_given_back = async || in_flight(&set).unwrap().later.len() == 1;
+    eventually("it is given back", is_given_back).await;
+    let cancelled = unsent_response(&pops, false).await;
+    pops.give_back_all("G", "T", &cancelled);
+    eventually("it is given back again", is_given_back).await;
+    let mut holder = connect(&set, "a").await;
+    let held = holder.receive_some("T").await;
+    assert_eq!(bodies(&held), ["1", "2"]);
+    assert_eq!(holder.ack("T", &held[0]).await, Code::Ok);
+    assert_is_blocked(&set).await;
     set.cluster.stop().await;
 }

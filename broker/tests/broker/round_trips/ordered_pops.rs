@@ -1,5 +1,8 @@
 //! Ordered pops that arrive while an earlier pop of their queue is not committed.
 
+use std::time::Duration;
+
+use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
 use super::network::ROUND_TRIP;
@@ -47,4 +50,24 @@ async fn a_repeated_attempt_gets_the_same_message() {
     let (first, repeat) = tokio::join!(pop_one(&client, "same"), repeat);
     assert_eq!(first.message.queue_offset, 0);
     assert_eq!(repeat.expect("woken by the commit").message.queue_offset, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_of_one_attempt_share_one_response() {
+    let (_set, client) = start().await;
+    let take = async |delay| {
+        sleep(delay).await;
+        let request = pop(&[
+            ("order", "true"),
+            ("maxMsgNums", "1"),
+            ("pollTime", "600000"),
+            ("attemptId", "same"),
+        ]);
+        let all = got(&client.invoke_ok(request).await);
+        Vec::from_iter(all.iter().map(|one| one.message.queue_id))
+    };
+    let delays = [Duration::ZERO, Duration::ZERO, ROUND_TRIP / 2];
+    let queues = timeout(10 * ROUND_TRIP, join_all(delays.map(take))).await;
+    let queues = queues.expect("each outcome wakes the next request");
+    assert_eq!(queues, vec![vec![queues[0][0]]; 3]);
 }

@@ -129,7 +129,8 @@ impl Pops {
             };
             if one.order.is_some() {
                 ordered.push(ack.id.clone());
-                if one.renewed_for.is_some() {
+                // A cancelled response is no sign of the client.
+                if one.renewed_for.is_some() && only_visible_at.is_none() {
                     self.note_progress(&ack.id);
                 }
             }

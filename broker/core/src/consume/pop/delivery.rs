@@ -29,7 +29,7 @@ pub(super) const RENEWED_MS: i64 = 60_000;
 const MIN_BROADCAST_RETRIES: i32 = 3;
 
 /// Time to make messages visible again that a consumer did not get.
-const GIVE_BACK: Duration = Duration::from_secs(1);
+const GIVE_BACK: Duration = Duration::from_secs(5);
 
 /// An invisible time that gRPC refuses, with the limit, ms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,16 +86,25 @@ impl Pops {
         for part in &messages.parts {
             let topic = part.retries.topic(group, topic);
             let id = pop_id(group, &topic, part.queue_id, part.start, messages.pop_time);
+            let is_renewed = self
+                .in_flight(&id)
+                .is_some_and(|one| one.renewed_for.is_some());
+            let mut offsets = &part.offsets;
             if messages.is_repeat {
                 // The consumer may have got the earlier response.
-                self.lose(std::iter::once(id));
-                continue;
+                self.lose(is_renewed.then(|| id.clone()).into_iter());
+                offsets = &part.given_back;
             }
             // If a repeat comes first, the consumer may have got that one.
             let visible_at = messages.pop_time.saturating_add(messages.invisible_ms);
-            for offset in &part.offsets {
+            for offset in offsets {
+                let (pops, renewed) = (self.clone(), is_renewed.then(|| id.clone()));
+                // Otherwise a client that stays connected would keep the message for hours.
+                let done = move |result: Result<_, _>| {
+                    pops.lose(renewed.filter(|_| result.is_err()).into_iter());
+                };
                 let change = given_back(id.clone(), *offset);
-                self.change_if(Some(visible_at), change, Instant::now() + GIVE_BACK, |_| {});
+                self.change_if(Some(visible_at), change, Instant::now() + GIVE_BACK, done);
             }
         }
     }

@@ -18,6 +18,7 @@ use super::Pops;
 use super::claims::Side;
 use super::look::look_again;
 use super::proposed::ProposedRound;
+use super::repeats::keep_changed_times;
 use super::request::{PopOutcome, PopPurpose, PopRequest, PoppedMessages, PoppedPart};
 use super::round::{Round, Share};
 use super::waiting::{PopGroup, WaitingPop};
@@ -336,13 +337,13 @@ impl Pops {
         let pop_time = share.repeats.unwrap_or_else(|| self.new_pop_time(share));
         let mut visible_at = pop_time.saturating_add(invisible_ms);
         if share.repeats.is_some() {
-            visible_at = self.set.now_ms().saturating_add(invisible_ms);
+            let now_ms = self.set.now_ms();
+            visible_at = now_ms.saturating_add(invisible_ms);
             for (part, handing) in &mut share.parts {
-                let Some(was) = &part.was else { continue };
                 // `give_back_all` tells the responses of one pop apart by this time.
-                visible_at = visible_at.max(was.visible_at.saturating_add(1));
-                // The consumer may have got the earlier response, and have changed the time of a message.
-                handing.taken.later = was.later.clone();
+                let before = part.was.as_ref().map_or(0, |was| was.visible_at);
+                visible_at = visible_at.max(before.saturating_add(1));
+                keep_changed_times(part, handing, now_ms);
             }
         }
         let renewed_for = share

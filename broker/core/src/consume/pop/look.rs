@@ -12,6 +12,7 @@ use raftmq_tiered::read::ColdMessages;
 
 use super::Pops;
 use super::proposed::Progress;
+use super::repeats::may_be_held;
 use crate::filter::MessageFilter;
 use crate::set::BrokerSet;
 use crate::set::read::expiring::{self, Location};
@@ -86,14 +87,8 @@ fn is_free(
 }
 
 /// Whether the next delivery of a pop's messages does not count as a try.
-fn is_given_back(one: &InFlight) -> bool {
+pub fn is_given_back(one: &InFlight) -> bool {
     (one.offsets(0)).all(|place| one.later(place).is_some_and(|own| own.suspended))
-}
-
-/// Whether the consumer that made this attempt may hold the messages of a pop.
-pub fn may_be_held(one: &InFlight, attempt: &str) -> bool {
-    let order = one.order.as_ref().filter(|_| !attempt.is_empty());
-    order.is_some_and(|order| order.attempt == attempt) && !is_given_back(one)
 }
 
 pub fn look_again(look_at: &mut Option<i64>, at: i64) {
@@ -318,11 +313,6 @@ impl QueueReader<'_> {
         let is_repeated =
             |id: &PopId, one: &InFlight| repeats == Some(id.pop_time) && may_be_held(one, attempt);
         for (id, one) in &waits_for {
-            if repeats.is_none() && may_be_held(one, attempt) {
-                // The earlier request has just been committed, so the next round repeats its response.
-                look_again(look_at, self.set.now_ms());
-                return Ok(Vec::new());
-            }
             if !is_repeated(id, one) && !is_free(id, one, self.set.now_ms(), &kept, look_at) {
                 return Ok(Vec::new());
             }

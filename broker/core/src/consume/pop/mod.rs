@@ -28,6 +28,7 @@ mod member_filters;
 mod members;
 mod pause;
 mod proposed;
+mod repeats;
 mod request;
 mod retry_moves;
 pub mod revive;

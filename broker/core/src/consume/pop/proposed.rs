@@ -108,6 +108,13 @@ impl ProposedPops {
         all.iter().any(|one| one.pop.taken.order.is_some())
     }
 
+    /// Whether a pop of this attempt is proposed for a queue.
+    pub fn has_attempt(&self, (group, topic, queue_id): (&str, &str, i32), attempt: &str) -> bool {
+        let all = self.of_queue(|| (group.to_owned(), topic.to_owned(), queue_id));
+        let mut orders = all.iter().filter_map(|one| one.pop.taken.order.as_ref());
+        orders.any(|order| order.attempt == attempt)
+    }
+
     fn of_queue(&self, name: impl FnOnce() -> QueueName) -> &[ProposedPop] {
         match self.queues.is_empty() {
             true => &[],

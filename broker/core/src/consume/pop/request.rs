@@ -89,4 +89,6 @@ pub struct PoppedPart {
     pub tries: u32,
     /// Their state before, when they are handed out once more.
     pub(super) was: Option<InFlight>,
+    /// In a repeat: the offsets that the earlier response did not deliver.
+    pub(super) given_back: Vec<i64>,
 }

@@ -11,7 +11,8 @@ use raftmq_store::group_member::{group_of, is_member};
 use raftmq_store::pops::{InFlight, Pop as Handing, PopId};
 
 use super::Pops;
-use super::look::{OnDisk, QueueCursor, QueueReader, look_again, may_be_held};
+use super::look::{OnDisk, QueueCursor, QueueReader, look_again};
+use super::repeats::EarlierResponse;
 use super::request::{PopPurpose, PopRequest, PoppedPart};
 use super::waiting::{PopGroup, WaitingPop};
 use crate::consume::waiting::LongPolling;
@@ -26,14 +27,14 @@ use crate::set::topics::retry_topics::own_messages;
 const COLD_LOOK_MS: i64 = 500;
 
 /// A queue that the group reads.
-type Queue = (PopTopic, i32);
+pub type Queue = (PopTopic, i32);
 
 /// A consumer with the messages that it gets.
 pub struct Share {
     pub pop: WaitingPop,
     pub parts: Vec<(PoppedPart, Handing)>,
     pub rest: i64,
-    /// The pop time of the response that it gets again ([`Pops::earlier_response`]).
+    /// The pop time of the response that it gets again ([`super::repeats`]).
     pub repeats: Option<i64>,
 }
 
@@ -132,7 +133,18 @@ impl Pops {
             }
             let request = &pop.request;
             let any = pop.filter.wants_all() && request.queue_id < 0 && request.in_order.is_none();
-            let repeats = self.earlier_response(group, request);
+            let repeats = match self.earlier_response(group, request, &round.shares) {
+                EarlierResponse::None => None,
+                EarlierResponse::InFlight { pop_time } => Some(pop_time),
+                pending @ (EarlierResponse::InThisRound | EarlierResponse::Proposed) => {
+                    // The outcome of a proposal starts the next round.
+                    if pending == EarlierResponse::InThisRound {
+                        look_again(&mut round.look_at, self.set.now_ms());
+                    }
+                    round.rest.push(pop);
+                    continue;
+                }
+            };
             let taken = match any && round.empty {
                 true => Ok((Vec::new(), 0)),
                 false => self.take(group, &pop, repeats, &mut round, disk),
@@ -184,22 +196,6 @@ impl Pops {
             look_again(&mut round.look_at, self.set.now_ms() + COLD_LOOK_MS);
         }
         Ok(round)
-    }
-
-    /// The pop time of messages in flight that an earlier request of this attempt got.
-    ///
-    /// A consumer repeats an attempt when the response is late. The request that it gave up may be served last, for example by a
-    /// replica that was frozen. So a repeat gets the same messages with the same pop time, and the handles of either response count.
-    fn earlier_response(&self, group: &PopGroup, request: &PopRequest) -> Option<i64> {
-        let attempt = request.in_order.as_deref().filter(|id| !id.is_empty())?;
-        let popped = self.set.state().popped();
-        let of_queue = |(retries, queue_id): Queue| {
-            let topic = retries.topic(&group.name, &group.topic);
-            popped.all_in_order(&group.name, &topic, queue_id)
-        };
-        let mut pops = self.queues(group, request).into_iter().flat_map(of_queue);
-        let (id, _) = pops.find(|(_, one)| may_be_held(one, attempt))?;
-        Some(id.pop_time)
     }
 
     /// The messages that one consumer gets, and how many are left.
@@ -308,6 +304,7 @@ impl Pops {
                     offsets: found.offsets,
                     records: found.records,
                     was: found.was,
+                    given_back: Vec::new(),
                 };
                 parts.push((part, handing));
             }
@@ -322,7 +319,7 @@ impl Pops {
     }
 
     /// The queues in the order in which this consumer looks at them.
-    fn queues(&self, group: &PopGroup, request: &PopRequest) -> Vec<Queue> {
+    pub(super) fn queues(&self, group: &PopGroup, request: &PopRequest) -> Vec<Queue> {
         let queues = |retries: PopTopic| {
             let topic = retries.topic(&group.name, &group.topic);
             let topic = self.set.state().topic(&topic);
