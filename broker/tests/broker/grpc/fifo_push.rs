@@ -296,6 +296,26 @@ async fn after_a_cancelled_repeat_a_consumer_that_repeats_again_keeps_its_queue(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_only_an_unread_repeat_has_delivered_is_not_renewed() {
+    let mut set = Set::start().await;
+    let mut only = set.connect("a").await;
+    set.pass_invisible_time().await;
+    only.client.attempt = Some("a");
+    let messages = only.receive().await;
+    let leader = set.cluster.service(set.cluster.wait_for_leader().await);
+    let (pops, popped) = (&leader.door().pops, leader.set().state().popped());
+    let (id, _) = popped.in_order("G", "T", 0).unwrap();
+    // As when a response is too large for its last message.
+    pops.give_back(id.clone(), 31);
+    let is_given_back = async || popped.get(&id).unwrap().later(31).is_some();
+    eventually("it is given back", is_given_back).await;
+    unsent_response(pops, true).await;
+    only.ack(&messages[..31]).await;
+    only.client.attempt = None;
+    set.redelivers_from(31, &mut only).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn messages_that_a_live_consumer_gives_back_come_again() {
     let set = Set::start().await;
     let mut only = set.connect("a").await;

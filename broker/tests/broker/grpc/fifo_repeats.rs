@@ -262,7 +262,12 @@ async fn a_repeat_delivers_a_message_that_the_earlier_response_gave_back() {
     let first = unsent_response(&pops, false).await;
     // As when a response is too large for its last message.
     pops.give_back(pop_id("G", "T", 0, 1, first.pop_time), 2);
-    let is_given_back = async || in_flight(&set).unwrap().later.len() == 1;
+    let is_given_back = async || {
+        in_flight(&set)
+            .unwrap()
+            .later(1)
+            .is_some_and(|own| own.suspended)
+    };
     eventually("it is given back", is_given_back).await;
     let cancelled = unsent_response(&pops, false).await;
     pops.give_back_all("G", "T", &cancelled);

@@ -337,14 +337,10 @@ impl Pops {
         let pop_time = share.repeats.unwrap_or_else(|| self.new_pop_time(share));
         let mut visible_at = pop_time.saturating_add(invisible_ms);
         if share.repeats.is_some() {
-            let now_ms = self.set.now_ms();
-            visible_at = now_ms.saturating_add(invisible_ms);
-            for (part, handing) in &mut share.parts {
-                // `give_back_all` tells the responses of one pop apart by this time.
-                let before = part.was.as_ref().map_or(0, |was| was.visible_at);
-                visible_at = visible_at.max(before.saturating_add(1));
-                keep_changed_times(part, handing, now_ms);
-            }
+            // `give_back_all` tells the responses of one pop apart by this time.
+            let before = share.parts.iter().filter_map(|(part, _)| part.was.as_ref());
+            let after = before.map(|was| was.visible_at.saturating_add(1));
+            visible_at = after.fold(self.set.now_ms().saturating_add(invisible_ms), i64::max);
         }
         let renewed_for = share
             .pop
@@ -352,10 +348,13 @@ impl Pops {
             .renewed_for
             .as_ref()
             .map(ToString::to_string);
-        for (_, handing) in &mut share.parts {
+        for (part, handing) in &mut share.parts {
             handing.id.pop_time = pop_time;
             handing.taken.visible_at = visible_at;
             handing.taken.renewed_for = renewed_for.clone();
+            if share.repeats.is_some() {
+                keep_changed_times(part, handing, self.set.now_ms());
+            }
         }
         PopTimes {
             pop_time,

@@ -4,7 +4,7 @@
 //! replica that was frozen. So an attempt has one response at a time: a repeat gets the same messages with the same pop time, and
 //! the handles of either response count, also at the next leader.
 
-use raftmq_store::pops::{InFlight, Later, Pop as Handing};
+use raftmq_store::pops::{InFlight, Pop as Handing};
 
 use super::Pops;
 use super::look::is_given_back;
@@ -27,15 +27,20 @@ pub fn may_be_held(one: &InFlight, attempt: &str) -> bool {
     order.is_some_and(|order| order.attempt == attempt) && !is_given_back(one)
 }
 
-/// Keeps the invisible times that the consumer has changed since an earlier response. Messages that were given back are
-/// delivered now.
+/// Keeps the invisible times that the consumer has changed since an earlier response.
+///
+/// Messages that were given back are delivered now. They keep a time of their own, which is not renewed, because the consumer may
+/// have the earlier response and never read this one.
 pub fn keep_changed_times(part: &mut PoppedPart, handing: &mut Handing, now_ms: i64) {
     let Some(was) = &part.was else { return };
-    let is_given_back = |own: &Later| own.suspended && own.visible_at <= now_ms + 1;
-    let (given_back, changed): (Vec<Later>, _) = was.later.iter().copied().partition(is_given_back);
-    let offset = |own: &Later| part.start.saturating_add(own.place.into());
-    part.given_back = given_back.iter().map(offset).collect();
-    handing.taken.later = changed;
+    handing.taken.later = was.later.clone();
+    for own in &mut handing.taken.later {
+        if own.suspended && own.visible_at <= now_ms + 1 {
+            (own.visible_at, own.suspended) = (handing.taken.visible_at, false);
+            part.given_back
+                .push(part.start.saturating_add(own.place.into()));
+        }
+    }
 }
 
 impl Pops {
