@@ -210,6 +210,7 @@ async fn relay(
     request: Request<impl Stream<Item = TelemetryCommand> + Send + 'static>,
     answers: ToClient,
 ) {
+    let freeze_ended = door.set.freeze_ended.notified();
     let channel = door.elsewhere(&set, |channel| ready(Some(channel))).await;
     let Some(channel) = channel else {
         return;
@@ -222,8 +223,9 @@ async fn relay(
     let Ok(answer) = stub.streaming(passed_on(request), path, codec).await else {
         return;
     };
-    let mut commands = answer.into_inner();
-    while let Ok(Some(command)) = commands.message().await {
+    // After a freeze the set needs a new stream ([`super::telemetry`]).
+    let mut commands = std::pin::pin!(answer.into_inner().take_until(freeze_ended));
+    while let Some(Ok(command)) = commands.next().await {
         if answers.send(Ok(command)).await.is_err() {
             return;
         }

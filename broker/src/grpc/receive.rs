@@ -6,6 +6,7 @@ use std::time::Duration;
 use raftmq_broker_core::consume::account::Account;
 use raftmq_broker_core::consume::pop::delivery::{BadInvisibleTime, grpc_invisible_ms};
 use raftmq_broker_core::consume::pop::handle::Handle;
+use raftmq_broker_core::consume::pop::last_responses::{Attempt, TimeoutSign};
 use raftmq_broker_core::consume::pop::{
     DeadLetter, MAX_MESSAGES, PopOutcome, PopPurpose, PopRequest, PoppedMessages, Pops,
 };
@@ -20,6 +21,7 @@ use raftmq_proto::rocketmq::{
 use raftmq_remoting::ByteStr;
 use raftmq_remoting::body::SubscriptionGroupConfig;
 use raftmq_remoting::clock::machine_ms;
+use raftmq_remoting::command::LanguageCode;
 use raftmq_store::group_member;
 use tokio::sync::oneshot;
 
@@ -137,8 +139,12 @@ async fn hand_out(
         follows_delivery_mode: true,
         consumer: caller.addr,
     };
+    let assigned_queue = queue.map_or(-1, |queue| queue.id);
+    let attempt = timeout_sign(caller, asked)
+        .map(|sign| door.pops.begin_attempt(&request, assigned_queue, sign));
     let poll = Poll {
         told,
+        attempt,
         pops: door.pops.clone(),
         group: group.clone(),
         topic: topic.clone(),
@@ -171,6 +177,20 @@ async fn hand_out(
     }
 }
 
+/// None: the messages are not renewed, or the client shows no timeout, like Java 5.0.3.
+fn timeout_sign<'a>(
+    caller: &Caller,
+    asked: &'a ReceiveMessageRequest,
+) -> Option<TimeoutSign<&'a str>> {
+    match (caller.language, asked.attempt_id()) {
+        _ if !asked.auto_renew => None,
+        // Each of its receives has a new attempt id.
+        (LanguageCode::Go, _) => Some(TimeoutSign::Silence(caller.deadline)),
+        (_, "") => None,
+        (_, id) => Some(TimeoutSign::SameAttempt(id)),
+    }
+}
+
 /// The refusal of an invisible time, in the words of RocketMQ's proxy.
 pub fn bad_invisible_time(bad: BadInvisibleTime) -> Refused {
     let why = match bad {
@@ -199,6 +219,7 @@ pub fn wait_of(caller: &Caller, wanted: Option<&Length>) -> Result<Duration, Ref
 /// A consumer that waits.
 struct Poll {
     told: oneshot::Sender<Result<PopOutcome, Failure>>,
+    attempt: Option<Attempt>,
     pops: Arc<Pops>,
     group: String,
     topic: String,
@@ -220,11 +241,17 @@ impl ConsumerRequest<PopOutcome> for Poll {
     fn answer(self: Box<Self>, outcome: Result<PopOutcome, Failure>) {
         let Self {
             told,
+            attempt,
             pops,
             group,
             topic,
             bytes: _,
         } = *self;
+        if let (Some(attempt), Ok(PopOutcome::Messages(messages))) = (attempt, &outcome)
+            && !told.is_closed()
+        {
+            pops.last_responses.note(attempt, messages);
+        }
         if let Err(Ok(PopOutcome::Messages(messages))) = told.send(outcome) {
             pops.give_back_all(&group, &topic, &messages);
         }

@@ -3,6 +3,9 @@
 //! Each stream has a task. On a follower the task opens a stream to the leader, sends the client's last settings, and
 //! forwards everything both ways. When the leader changes it does the same with the next one, and the client's stream
 //! stays open. If the client knows one address for several sets, there is such a task for each set ([`super::fan_out`]).
+//!
+//! After a freeze the task starts over in the same way. Responses may have missed their deadlines meanwhile, and a new stream makes
+//! the leader end the renewal of their messages.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -102,7 +105,7 @@ struct Stream {
 enum End {
     /// The client is gone, or its stream was closed.
     Over,
-    /// Another replica leads.
+    /// Another replica leads, or this one was frozen.
     Elsewhere,
     /// The broker stops, or the client should use another replica.
     Closing,
@@ -174,7 +177,8 @@ impl Stream {
         let next_change = || Some(door.set.changes.client_settings.notified());
         // The previous leader may not have responded to the client's settings.
         let changed = gathered(next_change().filter(|_| self.settings.is_none()));
-        tokio::pin!(changed);
+        let freeze_ended = door.set.freeze_ended.notified();
+        tokio::pin!(changed, freeze_ended);
         loop {
             let command = tokio::select! {
                 command = self.from_client.next() => command,
@@ -197,6 +201,10 @@ impl Stream {
                 }
                 () = line.closes() => break,
                 () = async { drop(role.wait_for(|role| !role.serving).await) } => {
+                    end = End::Elsewhere;
+                    break;
+                }
+                () = &mut freeze_ended => {
                     end = End::Elsewhere;
                     break;
                 }
@@ -284,6 +292,7 @@ impl Stream {
     /// Forwards between the client and the leader.
     async fn relay(&mut self, leader: OtherLeader) -> End {
         let door = self.door.clone();
+        let freeze_ended = door.set.freeze_ended.notified();
         let (to_master, mut commands) = mpsc::channel(MAX_WAITING);
         if let Some(settings) = self.settings.clone() {
             let _ = to_master.try_send(TelemetryCommand {
@@ -306,10 +315,11 @@ impl Stream {
         };
         let mut from_master = answer.into_inner();
         let replaced = door.replaced(&leader);
-        tokio::pin!(replaced);
+        tokio::pin!(replaced, freeze_ended);
         loop {
             tokio::select! {
                 () = &mut replaced => return End::Elsewhere,
+                () = &mut freeze_ended => return End::Elsewhere,
                 () = closes(&door, &self.reconnect) => return End::Closing,
                 command = self.from_client.next() => {
                     let Some(Ok(command)) = command else {

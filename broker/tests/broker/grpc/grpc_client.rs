@@ -1,6 +1,7 @@
 //! A client of RocketMQ 5 that speaks gRPC.
 
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use raftmq_proto::Duration as Length;
@@ -63,6 +64,8 @@ pub struct Client {
     pub tags: &'static str,
     pub poll_seconds: i64,
     pub attempt: Option<&'static str>,
+    pub language: &'static str,
+    pub timeout: Duration,
 }
 
 impl Client {
@@ -76,6 +79,8 @@ impl Client {
             tags: "*",
             poll_seconds: 5,
             attempt: None,
+            language: "JAVA",
+            timeout: TIMEOUT,
         }
     }
 
@@ -92,6 +97,8 @@ impl Client {
             tags: "*",
             poll_seconds: 5,
             attempt: None,
+            language: "JAVA",
+            timeout: TIMEOUT,
         }
     }
 
@@ -99,9 +106,9 @@ impl Client {
         let mut request = Request::new(message);
         let metadata = request.metadata_mut();
         metadata.insert("x-mq-client-id", self.id.parse().unwrap());
-        metadata.insert("x-mq-language", "JAVA".parse().unwrap());
+        metadata.insert("x-mq-language", self.language.parse().unwrap());
         metadata.insert("x-mq-client-version", "5.2.0".parse().unwrap());
-        request.set_timeout(TIMEOUT);
+        request.set_timeout(self.timeout);
         request
     }
 

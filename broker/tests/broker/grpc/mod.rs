@@ -5,6 +5,7 @@ mod fifo_push;
 mod fifo_repeats;
 pub mod grpc_client;
 mod grpc_deliveries;
+mod late_responses;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -11,6 +11,9 @@
 //! for pops that were answered with an error before the log had them. For an ordered pop that time starts again with a disconnection,
 //! with each leader and with each acknowledgement, because a second delivery beside a consumer that still works would break the order.
 //!
+//! A response can also be too late while the connection stays open. So a replica that was frozen opens its clients' streams to the
+//! leader again, and the leader looks for signs of a timeout ([`super::last_responses`]).
+//!
 //! After this replica's start or a long time without a leader, all earlier pops are doubtful. The connection came long after the
 //! lost response, and a restored set has also lost acknowledgements.
 

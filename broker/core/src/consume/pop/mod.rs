@@ -23,6 +23,7 @@ mod cold;
 pub mod delivery;
 mod hand_out;
 pub mod handle;
+pub mod last_responses;
 mod look;
 mod member_filters;
 mod members;
@@ -52,6 +53,7 @@ use auto_renewal::AutoRenewals;
 pub use bury::DeadLetter;
 use claims::Claims;
 use cold::ColdPops;
+use last_responses::LastResponses;
 use member_filters::MemberFilters;
 pub(crate) use pause::PausedPops;
 use proposed::{Progress, ProposedPops};
@@ -82,6 +84,7 @@ pub struct Pops {
     /// Locked after `claims`, and before applied state.
     proposed: Mutex<ProposedPops>,
     auto_renewals: AutoRenewals,
+    pub last_responses: LastResponses,
     cold: ColdPops,
     filters: MemberFilters,
     members: Mutex<PerTerm<members::Members>>,
@@ -100,6 +103,7 @@ impl Pops {
             claims: Mutex::default(),
             proposed: Mutex::default(),
             auto_renewals: AutoRenewals::new(clients.clone()),
+            last_responses: LastResponses::default(),
             cold: ColdPops::default(),
             filters: MemberFilters::default(),
             members: Mutex::default(),

@@ -21,6 +21,7 @@ pub async fn run(pops: Arc<Pops>) {
         tokio::time::sleep(PAUSE.max(PAUSE_PER_GROUP * groups as u32)).await;
         set.expire_group_requests();
         pops.watch_for_outage();
+        pops.last_responses.expire();
         pops.give_back_for_terminated();
         let (popping, role) = (pops.sweep_filters(), set.replica.role());
         if !role.serving || set.follows() || set.replacement.is_replaced() {
