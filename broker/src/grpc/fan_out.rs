@@ -11,7 +11,7 @@ use futures_util::{Stream, StreamExt};
 use raftmq_broker_core::task::boxed;
 use raftmq_proto::rocketmq::TelemetryCommand;
 use raftmq_proto::rocketmq::telemetry_command::Command;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Response, Status, Streaming};
@@ -211,6 +211,9 @@ async fn relay(
     answers: ToClient,
 ) {
     let freeze_ended = door.set.freeze_ended.notified();
+    // The connection would go on sending the request after this function has returned, so the stream would seem to be open.
+    let (_running, returned) = oneshot::channel::<()>();
+    let request = request.map(|commands| commands.take_until(returned));
     let channel = door.elsewhere(&set, |channel| ready(Some(channel))).await;
     let Some(channel) = channel else {
         return;

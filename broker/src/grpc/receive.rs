@@ -139,9 +139,10 @@ async fn hand_out(
         follows_delivery_mode: true,
         consumer: caller.addr,
     };
-    let assigned_queue = queue.map_or(-1, |queue| queue.id);
-    let attempt = timeout_sign(caller, asked)
-        .map(|sign| door.pops.begin_attempt(&request, assigned_queue, sign));
+    let attempt = timeout_sign(caller, asked).map(|sign| {
+        let assigned_queue = queue.map(prost::Message::encode_to_vec).unwrap_or_default();
+        door.pops.begin_attempt(&request, &assigned_queue, sign)
+    });
     let poll = Poll {
         told,
         attempt,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use raftmq_proto::rocketmq::Code;
 
+use crate::consume::pop_overlap::long_lease;
 use crate::grpc::grpc_client::{Client, Presented, consumer};
 use crate::harness::{Cluster, Machine, Send, TestBroker, eventually};
 
@@ -15,36 +16,34 @@ struct Set {
     cluster: Cluster,
     machines: [Machine; 3],
     ahead_ms: i64,
+    follower: usize,
 }
 
 impl Set {
     async fn start() -> Self {
         let machines = [(); 3].map(|()| Machine::default());
         let environments = machines.iter().map(Machine::environment).collect();
-        let cluster = Cluster::start_on(environments, |_| {}).await;
-        let client = cluster.client(cluster.wait_for_leader().await);
+        let cluster = Cluster::start_on(environments, long_lease).await;
+        let leader = cluster.wait_for_leader().await;
+        let client = cluster.client(leader);
         client.create_group("G").await;
         client.invoke_ok(Send::to("T").body("held")).await;
         Self {
             cluster,
             machines,
             ahead_ms: 0,
+            follower: (leader + 1) % 3,
         }
     }
 
     /// A push consumer at a follower. It has the attempt id "first", and connected long ago.
     async fn connect(&mut self) -> (Client, Presented) {
-        let replica = self.follower().await;
-        let mut client = Client::new(&self.cluster.addr(replica), "a").await;
+        let mut client = Client::new(&self.cluster.addr(self.follower), "a").await;
         (client.auto_renew, client.attempt) = (true, Some("first"));
         let mut stream = client.present(consumer("T")).await;
         stream.hear().await;
         self.pass_invisible_time().await;
         (client, stream)
-    }
-
-    async fn follower(&self) -> usize {
-        (self.cluster.wait_for_leader().await + 1) % 3
     }
 
     async fn pass_invisible_time(&mut self) {
@@ -102,7 +101,7 @@ async fn a_freeze_of_the_forwarding_follower_ends_the_renewal() {
     let mut set = Set::start().await;
     let (mut client, mut stream) = set.connect().await;
     client.receive_some("T").await;
-    let follower = set.cluster.set(set.follower().await);
+    let follower = set.cluster.set(set.follower);
     follower.freeze_ended.notify_waiters();
     stream.hear().await;
     set.comes_again(&mut client).await;

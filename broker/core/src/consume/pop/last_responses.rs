@@ -92,10 +92,11 @@ impl LastResponses {
 
 impl Pops {
     /// Ends the renewal of a poll loop's last response, if it was too late. A client has a loop for each queue that it was assigned.
+    /// `assigned_queue` includes its addresses, because Go starts another loop when they change.
     pub fn begin_attempt(
         &self,
         request: &PopRequest,
-        assigned_queue: i32,
+        assigned_queue: &[u8],
         sign: TimeoutSign<&str>,
     ) -> Attempt {
         let table = &self.last_responses;

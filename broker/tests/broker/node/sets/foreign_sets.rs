@@ -153,3 +153,31 @@ async fn a_consumer_gets_no_settings_while_the_route_of_its_topic_is_unknown() {
     holder.stop().await;
     entry.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_process_that_was_frozen_opens_its_streams_to_other_processes_again() {
+    let server = Names::start().await;
+    let name_servers = server.addr();
+    let settings = move |config: &mut Config| {
+        config.namesrv_addr = name_servers.clone();
+        with_secret(config);
+    };
+    let entry = Host::start(&["a"], settings.clone()).await;
+    let holder = Host::start(&["b"], settings).await;
+    create_ordered(&holder, "b").await;
+    server.until_routed("T").await;
+    let mut client = Client::new(&entry.addr("a"), "c").await;
+    queues(&mut client, "T").await;
+    let _stream = client.present(consumer("T")).await;
+    let (frozen, other) = (&entry.services["a"], &holder.services["b"]);
+    let opened_ms = || {
+        let connected = other.door().clients.consumer("G", "c");
+        connected.map(|connected| connected.line.opened_ms())
+    };
+    eventually("the set has a stream", async || opened_ms().is_some()).await;
+    let before = opened_ms();
+    frozen.set().freeze_ended.notify_waiters();
+    eventually("the stream is new", async || opened_ms() > before).await;
+    holder.stop().await;
+    entry.stop().await;
+}
