@@ -12,7 +12,6 @@ use raftmq_tiered::read::ColdMessages;
 
 use super::Pops;
 use super::proposed::Progress;
-use super::repeats::may_be_held;
 use crate::filter::MessageFilter;
 use crate::set::BrokerSet;
 use crate::set::read::expiring::{self, Location};
@@ -87,8 +86,14 @@ fn is_free(
 }
 
 /// Whether the next delivery of a pop's messages does not count as a try.
-pub fn is_given_back(one: &InFlight) -> bool {
+fn is_given_back(one: &InFlight) -> bool {
     (one.offsets(0)).all(|place| one.later(place).is_some_and(|own| own.suspended))
+}
+
+/// Whether the consumer that made this attempt may hold the messages of a pop.
+pub fn may_be_held(one: &InFlight, attempt: &str) -> bool {
+    let order = one.order.as_ref().filter(|_| !attempt.is_empty());
+    order.is_some_and(|order| order.attempt == attempt) && !is_given_back(one)
 }
 
 pub fn look_again(look_at: &mut Option<i64>, at: i64) {

@@ -4,12 +4,11 @@
 //! replica that was frozen. So an attempt has one response at a time: a repeat gets the same messages with the same pop time, and
 //! the handles of either response count, also at the next leader.
 
-use raftmq_store::pops::{InFlight, Pop as Handing};
+use raftmq_store::pops::Pop as Handing;
 
 use super::Pops;
-use super::look::is_given_back;
+use super::look::may_be_held;
 use super::request::{PopRequest, PoppedPart};
-use super::round::Share;
 use super::waiting::PopGroup;
 
 /// What other requests of an attempt have got.
@@ -19,12 +18,6 @@ pub enum EarlierResponse {
     InThisRound,
     Proposed,
     InFlight { pop_time: i64 },
-}
-
-/// Whether the consumer that made this attempt may hold the messages of a pop.
-pub fn may_be_held(one: &InFlight, attempt: &str) -> bool {
-    let order = one.order.as_ref().filter(|_| !attempt.is_empty());
-    order.is_some_and(|order| order.attempt == attempt) && !is_given_back(one)
 }
 
 /// Keeps the invisible times that the consumer has changed since an earlier response.
@@ -44,18 +37,17 @@ pub fn keep_changed_times(part: &mut PoppedPart, handing: &mut Handing, now_ms: 
 }
 
 impl Pops {
-    /// `shares` are those of the round so far.
-    pub(super) fn earlier_response(
+    /// `served` are the requests that get messages in this round so far.
+    pub(super) fn earlier_response<'a>(
         &self,
         group: &PopGroup,
         request: &PopRequest,
-        shares: &[Share],
+        mut served: impl Iterator<Item = &'a PopRequest>,
     ) -> EarlierResponse {
         let Some(attempt) = request.in_order.as_deref().filter(|id| !id.is_empty()) else {
             return EarlierResponse::None;
         };
-        let is_same = |share: &Share| share.pop.request.in_order == request.in_order;
-        if shares.iter().any(is_same) {
+        if served.any(|other| other.in_order == request.in_order) {
             return EarlierResponse::InThisRound;
         }
         let popped = self.set.state().popped();

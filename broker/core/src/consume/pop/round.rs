@@ -133,7 +133,8 @@ impl Pops {
             }
             let request = &pop.request;
             let any = pop.filter.wants_all() && request.queue_id < 0 && request.in_order.is_none();
-            let repeats = match self.earlier_response(group, request, &round.shares) {
+            let served = round.shares.iter().map(|share| &share.pop.request);
+            let repeats = match self.earlier_response(group, request, served) {
                 EarlierResponse::None => None,
                 EarlierResponse::InFlight { pop_time } => Some(pop_time),
                 pending @ (EarlierResponse::InThisRound | EarlierResponse::Proposed) => {
