@@ -129,7 +129,7 @@ impl Pops {
             };
             if one.order.is_some() {
                 ordered.push(ack.id.clone());
-                // A cancelled response is no sign of the client.
+                // Giving back a cancelled response does not show that the client has the messages.
                 if one.renewed_for.is_some() && only_visible_at.is_none() {
                     self.note_progress(&ack.id);
                 }

@@ -13,7 +13,7 @@ use super::request::{PopRequest, PoppedMessages};
 use super::{Pops, pop_id};
 use crate::names::PopTopic;
 
-/// Poll loops. The lost responses of further ones are noticed only at a reconnection.
+/// The table holds at most this many poll loops. For further ones, only a reconnection reveals a lost response.
 const MAX_RESPONSES: usize = 100_000;
 /// A loop goes on within its deadline and a second, unless the client's cache is full.
 const REMEMBERED: Duration = Duration::from_secs(300);
@@ -27,11 +27,11 @@ const TRAVEL: Duration = Duration::from_millis(500);
 pub enum TimeoutSign<Id> {
     /// The next receive has the same attempt id.
     SameAttempt(Id),
-    /// The next receive comes only at this deadline. That is no sign of clients that pause while their cache is full.
+    /// The next receive comes only at this deadline. Clients that pause while their cache is full must not use this sign.
     Silence(Instant),
 }
 
-/// A receive. It has hashes, because a collision only ends a renewal early.
+/// Identifies a receive and its poll loop. Hashes suffice, because a collision only ends a renewal early.
 #[derive(Clone, Copy)]
 pub struct Attempt {
     poll_loop: u64,

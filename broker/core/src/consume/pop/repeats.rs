@@ -11,7 +11,7 @@ use super::look::may_be_held;
 use super::request::{PopRequest, PoppedPart};
 use super::waiting::PopGroup;
 
-/// What other requests of an attempt have got.
+/// The state of the response that an earlier request with the same attempt id has received.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum EarlierResponse {
     None,

@@ -34,7 +34,7 @@ pub struct Share {
     pub pop: WaitingPop,
     pub parts: Vec<(PoppedPart, Handing)>,
     pub rest: i64,
-    /// The pop time of the response that it gets again ([`super::repeats`]).
+    /// The pop time of the earlier response that this consumer gets again ([`super::repeats`]).
     pub repeats: Option<i64>,
 }
 
