@@ -234,6 +234,10 @@ pub fn has_hopped(metadata: &MetadataMap) -> bool {
     metadata.contains_key(HOP)
 }
 
+pub fn is_go_client(metadata: &MetadataMap) -> bool {
+    Said::of(metadata).language.map(language) == Some(LanguageCode::Go)
+}
+
 /// Memory that a call's metadata takes, bytes.
 pub fn metadata_bytes(metadata: &MetadataMap) -> usize {
     let bytes = metadata.iter().map(|field| match field {

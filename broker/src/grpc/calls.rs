@@ -17,7 +17,7 @@ use hyper::{Request, Response};
 use prost::Message;
 use raftmq_proto::ROCKETMQ_DESCRIPTION;
 use raftmq_proto::rocketmq::messaging_service_server::MessagingServiceServer;
-use raftmq_proto::rocketmq::{AckMessageRequest, SendMessageRequest};
+use raftmq_proto::rocketmq::{AckMessageRequest, ReceiveMessageRequest, SendMessageRequest};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
@@ -25,7 +25,8 @@ use tonic::codegen::Service as _;
 use tonic::metadata::MetadataMap;
 use tonic::service::Routes;
 
-use super::call::Unary;
+use super::call::{Listed, Unary};
+use super::cancellations::Cancellations;
 use super::meter::{Meter, Metered};
 use super::service::Service;
 use super::{GrpcDoor, MAX_REQUEST, ack, telemetry};
@@ -46,6 +47,7 @@ pub struct Calls {
     from: Option<ConnectionOrigin>,
     /// Ends the telemetry streams of the connection, which never end by themselves.
     pub reconnect: CancellationToken,
+    pub cancellations: Arc<Cancellations>,
 }
 
 impl Calls {
@@ -67,6 +69,7 @@ impl Calls {
             others: others.prepare(),
             meter: Meter::default(),
             from: None,
+            cancellations: Arc::default(),
             reconnect: CancellationToken::new(),
         }
     }
@@ -75,6 +78,7 @@ impl Calls {
     pub fn of(&self, from: ConnectionOrigin) -> Self {
         Self {
             from: Some(from),
+            cancellations: Arc::default(),
             reconnect: CancellationToken::new(),
             ..self.clone()
         }
@@ -83,6 +87,9 @@ impl Calls {
     fn other(&self, mut request: Request<Metered<Incoming>>) -> BoxFuture<'static, Answer> {
         if request.uri().path() == telemetry::PATH {
             request.extensions_mut().insert(self.reconnect.clone());
+        }
+        if [telemetry::PATH, ReceiveMessageRequest::PATH].contains(&request.uri().path()) {
+            request.extensions_mut().insert(self.cancellations.clone());
         }
         let mut others = self.others.clone();
         let answer = AbortOnDropHandle::new(tokio::spawn(others.call(request)));

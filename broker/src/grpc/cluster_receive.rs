@@ -25,7 +25,8 @@ use tonic::{Request, Response};
 
 use super::GrpcDoor;
 use super::call::{Listed, copy, list};
-use super::caller::{Answers, Caller, has_hopped, metadata_bytes};
+use super::caller::{Answers, Caller, has_hopped, is_go_client, metadata_bytes};
+use super::cancellations::Cancellations;
 use super::codes::{self, Code};
 use super::permission::RequiresPermission;
 use super::receive::{FILTERS_DIFFER, NO_WAIT, RENEW_FILTER, wait_of};
@@ -122,6 +123,13 @@ pub async fn serve(
     entry: &Arc<GrpcDoor>,
     request: Request<ReceiveMessageRequest>,
 ) -> Result<Response<Answers<ReceiveMessageResponse>>, tonic::Status> {
+    if request.get_ref().auto_renew
+        && (request.get_ref().attempt_id().is_empty() || is_go_client(request.metadata()))
+        && !has_hopped(request.metadata())
+        && let Some(cancellations) = request.extensions().get::<Arc<Cancellations>>()
+    {
+        cancellations.watch();
+    }
     match from_any_set(entry, &request).await {
         Some(responses) => Ok(list(responses)),
         None => Box::pin(entry.dispatch_listed(request)).await,

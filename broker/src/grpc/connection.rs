@@ -19,6 +19,7 @@ use tokio::task::JoinSet;
 use super::GrpcDoor;
 use super::batching::BatchedWrites;
 use super::calls::Calls;
+use super::cancellations::ResetReader;
 use crate::listener::entrance::{ConnectionOrigin, GrpcConnection};
 
 /// Calls at a time on one connection. A client with many queues waits for messages with one call for each.
@@ -158,7 +159,8 @@ async fn serve(
         .max_header_list_size(MAX_METADATA)
         .keep_alive_interval(PING)
         .keep_alive_timeout(PONG);
-    let io = TokioIo::new(BatchedWrites::new(connection));
+    let io = ResetReader::new(connection, calls.cancellations.clone());
+    let io = TokioIo::new(BatchedWrites::new(io));
     let mut connection = pin!(http.serve_connection(io, calls));
     let mut closes = pin!(async {
         tokio::select! {

@@ -20,6 +20,7 @@ use tonic_prost::ProstCodec;
 use super::GrpcDoor;
 use super::call::stub;
 use super::caller::{Answers, has_hopped, passed_on};
+use super::cancellations::Cancellations;
 use super::telemetry::{MAX_READ_WAIT, MAX_WAITING, PATH, ToClient, serve};
 use crate::listener::entrance::ConnectionOrigin;
 
@@ -210,7 +211,8 @@ async fn relay(
     request: Request<impl Stream<Item = TelemetryCommand> + Send + 'static>,
     answers: ToClient,
 ) {
-    let freeze_ended = door.set.freeze_ended.notified();
+    let cancellations: Arc<Cancellations> = request.extensions().get().cloned().unwrap_or_default();
+    let cancelled = cancellations.next();
     // The connection would go on sending the request after this function has returned, so the stream would seem to be open.
     let (_running, returned) = oneshot::channel::<()>();
     let request = request.map(|commands| commands.take_until(returned));
@@ -226,8 +228,8 @@ async fn relay(
     let Ok(answer) = stub.streaming(passed_on(request), path, codec).await else {
         return;
     };
-    // After a freeze the set needs a new stream ([`super::telemetry`]).
-    let mut commands = std::pin::pin!(answer.into_inner().take_until(freeze_ended));
+    // After a cancelled call the set needs a new stream ([`super::telemetry`]).
+    let mut commands = std::pin::pin!(answer.into_inner().take_until(cancelled));
     while let Some(Ok(command)) = commands.next().await {
         if answers.send(Ok(command)).await.is_err() {
             return;

@@ -13,6 +13,7 @@ mod batching;
 mod call;
 mod caller;
 mod calls;
+mod cancellations;
 mod clients;
 mod cluster_receive;
 mod codes;

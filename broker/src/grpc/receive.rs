@@ -178,7 +178,7 @@ async fn hand_out(
     }
 }
 
-/// None: the messages are not renewed, or the client shows no timeout, like Java 5.0.3.
+/// None: the messages are not renewed, or the client shows its timeouts only by [`super::cancellations`].
 fn timeout_sign<'a>(
     caller: &Caller,
     asked: &'a ReceiveMessageRequest,

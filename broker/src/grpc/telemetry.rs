@@ -4,8 +4,8 @@
 //! forwards everything both ways. When the leader changes it does the same with the next one, and the client's stream
 //! stays open. If the client knows one address for several sets, there is such a task for each set ([`super::fan_out`]).
 //!
-//! After a freeze the task starts over in the same way. Responses may have missed their deadlines meanwhile, and a new stream makes
-//! the leader end the renewal of their messages.
+//! After a cancelled call ([`super::cancellations`]) the task starts over in the same way. A response may have missed its deadline,
+//! and a new stream makes the leader end the renewal of its messages.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,6 +29,7 @@ use tonic_prost::ProstCodec;
 use super::GrpcDoor;
 use super::call::{OtherLeader, ServedBy, stub};
 use super::caller::{Answers, Caller};
+use super::cancellations::Cancellations;
 use super::codes::{self, Refused};
 use super::line::GrpcLine;
 use super::permission::RequiresPermission;
@@ -74,6 +75,7 @@ pub fn serve(
                 to_client,
                 settings: None,
                 reconnect: extensions.remove().unwrap_or_default(),
+                cancellations: extensions.remove().unwrap_or_default(),
             };
             tokio::spawn(boxed(stream.run()));
         }
@@ -99,13 +101,14 @@ struct Stream {
     settings: Option<Settings>,
     /// It is cancelled when the connection gets a GOAWAY.
     reconnect: CancellationToken,
+    cancellations: Arc<Cancellations>,
 }
 
 /// Why serving or forwarding a stream has ended.
 enum End {
     /// The client is gone, or its stream was closed.
     Over,
-    /// Another replica leads, or this one was frozen.
+    /// Another replica leads, or the client has cancelled a call.
     Elsewhere,
     /// The broker stops, or the client should use another replica.
     Closing,
@@ -177,8 +180,9 @@ impl Stream {
         let next_change = || Some(door.set.changes.client_settings.notified());
         // The previous leader may not have responded to the client's settings.
         let changed = gathered(next_change().filter(|_| self.settings.is_none()));
-        let freeze_ended = door.set.freeze_ended.notified();
-        tokio::pin!(changed, freeze_ended);
+        let cancellations = self.cancellations.clone();
+        let cancelled = cancellations.next();
+        tokio::pin!(changed, cancelled);
         loop {
             let command = tokio::select! {
                 command = self.from_client.next() => command,
@@ -204,7 +208,7 @@ impl Stream {
                     end = End::Elsewhere;
                     break;
                 }
-                () = &mut freeze_ended => {
+                () = &mut cancelled => {
                     end = End::Elsewhere;
                     break;
                 }
@@ -291,8 +295,8 @@ impl Stream {
 
     /// Forwards between the client and the leader.
     async fn relay(&mut self, leader: OtherLeader) -> End {
-        let door = self.door.clone();
-        let freeze_ended = door.set.freeze_ended.notified();
+        let (door, cancellations) = (self.door.clone(), self.cancellations.clone());
+        let cancelled = cancellations.next();
         let (to_master, mut commands) = mpsc::channel(MAX_WAITING);
         if let Some(settings) = self.settings.clone() {
             let _ = to_master.try_send(TelemetryCommand {
@@ -315,11 +319,11 @@ impl Stream {
         };
         let mut from_master = answer.into_inner();
         let replaced = door.replaced(&leader);
-        tokio::pin!(replaced, freeze_ended);
+        tokio::pin!(replaced, cancelled);
         loop {
             tokio::select! {
                 () = &mut replaced => return End::Elsewhere,
-                () = &mut freeze_ended => return End::Elsewhere,
+                () = &mut cancelled => return End::Elsewhere,
                 () = closes(&door, &self.reconnect) => return End::Closing,
                 command = self.from_client.next() => {
                     let Some(Ok(command)) = command else {

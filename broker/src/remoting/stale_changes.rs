@@ -69,11 +69,7 @@ pub(crate) async fn watch(door: Arc<Door>) {
         let hears_leader = door.set.replica.hears_leader();
         {
             let (mut gaps, now) = (door.interruptions.lock(), Instant::now());
-            let was_frozen = gaps.freeze.is_recent();
             gaps.freeze.tick(now, TICKS_AFTER_FREEZE);
-            if was_frozen && !gaps.freeze.is_recent() {
-                door.set.freeze_ended.notify_waiters();
-            }
             if hears_leader {
                 gaps.partition.tick(now, TICKS_AFTER_PARTITION);
             } else if heard_leader {

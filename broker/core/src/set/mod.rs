@@ -101,8 +101,6 @@ pub struct BrokerSet {
     /// The replica's part of the tiered store. It exists without `tieredStoreUrl`, too.
     pub tiered: Arc<TieredSet>,
     pub changes: Arc<StateChanges>,
-    /// This process was frozen, and has now read the requests that waited in its sockets.
-    pub freeze_ended: Notify,
     pub creations: Creations,
     pub(crate) deletion_lock: topics::deletions::DeletionLock,
     first_requests: group_starts::FirstRequests,
@@ -181,7 +179,6 @@ impl BrokerSet {
             replica: tiered.replica.clone(),
             tiered,
             changes,
-            freeze_ended: Notify::new(),
             creations: Creations::default(),
             deletion_lock: Default::default(),
             first_requests: Default::default(),

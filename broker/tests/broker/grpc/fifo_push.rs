@@ -7,16 +7,13 @@ use raftmq_remoting::codes::request;
 
 use crate::grpc::fifo_repeats::unsent_response;
 use crate::grpc::grpc_client::{Client, Presented, consumer, named, own, seconds};
-use crate::harness::{Cluster, Machine, PATIENCE, Send, eventually};
+use crate::harness::{Clocks, Cluster, PATIENCE, Send, eventually};
 
 const MESSAGES: usize = 40;
-/// Longer than the invisible time of a push consumer.
-const EXPIRED_MS: i64 = 65_000;
 
 struct Set {
     cluster: Cluster,
-    machines: [Machine; 3],
-    ahead_ms: i64,
+    clocks: Clocks,
 }
 
 struct PushConsumer {
@@ -27,9 +24,8 @@ struct PushConsumer {
 impl Set {
     /// One queue with more messages than fit into one response.
     async fn start() -> Self {
-        let machines = [(); 3].map(|()| Machine::default());
-        let environments = machines.iter().map(Machine::environment).collect();
-        let cluster = Cluster::start_on(environments, |_| {}).await;
+        let clocks = Clocks::default();
+        let cluster = Cluster::start_on(clocks.environments(), |_| {}).await;
         let client = cluster.client(cluster.wait_for_leader().await);
         let group = r#"{"groupName":"G","consumeMessageOrderly":true}"#;
         let code = request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
@@ -39,11 +35,7 @@ impl Set {
                 .invoke_ok(Send::to("T").body(number.to_string()))
                 .await;
         }
-        Self {
-            cluster,
-            machines,
-            ahead_ms: 0,
-        }
+        Self { cluster, clocks }
     }
 
     async fn connect(&self, id: &'static str) -> PushConsumer {
@@ -59,13 +51,7 @@ impl Set {
     }
 
     async fn pass_invisible_time(&mut self) {
-        let set = self.cluster.set(self.cluster.wait_for_leader().await);
-        let end = set.now_ms() + EXPIRED_MS;
-        self.ahead_ms += EXPIRED_MS;
-        for machine in &self.machines {
-            machine.set_clock(self.ahead_ms);
-        }
-        eventually("the time has passed", async || set.now_ms() >= end).await;
+        self.clocks.pass_invisible_time(&self.cluster).await;
     }
 
     /// The time counts from a request at which the leader knows of the new connection, and it checks those once a second.

@@ -132,6 +132,12 @@ impl Client {
         panic!("no message of {topic} arrives");
     }
 
+    /// Gives up a receive that waits for messages.
+    pub async fn cancel_a_receive(&mut self, topic: &str) {
+        let receive = tokio::time::timeout(Duration::from_millis(500), self.receive(topic, 0));
+        receive.await.expect_err("the receive waits");
+    }
+
     fn filter(&self) -> Option<FilterExpression> {
         Some(FilterExpression {
             r#type: FilterType::Tag.into(),

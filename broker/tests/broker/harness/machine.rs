@@ -9,6 +9,8 @@ use std::time::Duration;
 use raftmq_raft::environment::Environment;
 use raftmq_store::vfs::{File, FileSystem, RealFs, Space};
 
+use super::{Cluster, eventually};
+
 pub const ROOM: u64 = 50;
 
 /// Not short of space, and without room for a fetch.
@@ -100,5 +102,26 @@ impl Machine {
 
     pub fn sleep(&self, ms: i64) {
         self.slept_ms.fetch_add(ms, Ordering::SeqCst);
+    }
+}
+
+/// The clocks of a set's three machines.
+#[derive(Default)]
+pub struct Clocks([Machine; 3]);
+
+impl Clocks {
+    pub fn environments(&self) -> Vec<Environment> {
+        self.0.iter().map(Machine::environment).collect()
+    }
+
+    /// Moves all clocks past the invisible time of a push consumer, and waits until the set's time has followed.
+    pub async fn pass_invisible_time(&self, cluster: &Cluster) {
+        const EXPIRED_MS: i64 = 65_000;
+        let set = cluster.set(cluster.wait_for_leader().await);
+        let end = set.now_ms() + EXPIRED_MS;
+        for machine in &self.0 {
+            machine.wrong_ms.fetch_add(EXPIRED_MS, Ordering::SeqCst);
+        }
+        eventually("the time has passed", async || set.now_ms() >= end).await;
     }
 }

@@ -11,8 +11,8 @@
 //! for pops that were answered with an error before the log had them. For an ordered pop that time starts again with a disconnection,
 //! with each leader and with each acknowledgement, because a second delivery beside a consumer that still works would break the order.
 //!
-//! A response can also be too late while the connection stays open. So a replica that was frozen opens its clients' streams to the
-//! leader again, and the leader looks for signs of a timeout ([`super::last_responses`]).
+//! A response can also be too late while the connection stays open. So the leader looks for signs of a timeout
+//! ([`super::last_responses`]). For a client that may show none, a cancelled call counts as a new connection.
 //!
 //! After this replica's start or a long time without a leader, all earlier pops are doubtful. The connection came long after the
 //! lost response, and a restored set has also lost acknowledgements.
@@ -33,8 +33,9 @@ use crate::clients::Clients;
 const GRACE: Duration = Duration::from_secs(20);
 /// How often connections are checked.
 const PERIOD: Duration = Duration::from_secs(1);
-/// How long before a connection an answer may have been lost, ms. A client that is away for longer than [`GRACE`] keeps nothing.
-const DOUBT_MS: i64 = 30_000;
+/// How long before a connection an answer may have been lost, ms, beyond the invisible time. Together they exceed the 80 s after
+/// which a silent connection is closed, and [`GRACE`], after which its client keeps nothing.
+const DOUBT_MS: i64 = 45_000;
 /// How long after a connection messages of lost answers are searched, ms. Their invisible time ends long before.
 const DOUBTED_MS: i64 = 300_000;
 
@@ -268,8 +269,8 @@ mod tests {
             ..ClientConnections::default()
         };
         let doubtful = |pop_time| state.is_doubtful(&client, pop_time, pop_time);
-        assert!(doubtful(99_000) && doubtful(70_000));
-        assert!(!doubtful(69_999) && !doubtful(100_001));
+        assert!(doubtful(99_000) && doubtful(55_000));
+        assert!(!doubtful(54_999) && !doubtful(100_001));
         // The response was lost at 50 s, and the client has connected twice since.
         assert!(state.is_doubtful(&client, 50_000, 110_000));
         assert!(!state.is_gone(&client));

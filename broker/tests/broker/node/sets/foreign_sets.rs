@@ -155,7 +155,7 @@ async fn a_consumer_gets_no_settings_while_the_route_of_its_topic_is_unknown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_process_that_was_frozen_opens_its_streams_to_other_processes_again() {
+async fn a_cancelled_call_opens_the_streams_to_other_processes_again() {
     let server = Names::start().await;
     let name_servers = server.addr();
     let settings = move |config: &mut Config| {
@@ -169,14 +169,16 @@ async fn a_process_that_was_frozen_opens_its_streams_to_other_processes_again() 
     let mut client = Client::new(&entry.addr("a"), "c").await;
     queues(&mut client, "T").await;
     let _stream = client.present(consumer("T")).await;
-    let (frozen, other) = (&entry.services["a"], &holder.services["b"]);
+    let other = &holder.services["b"];
     let opened_ms = || {
         let connected = other.door().clients.consumer("G", "c");
         connected.map(|connected| connected.line.opened_ms())
     };
     eventually("the set has a stream", async || opened_ms().is_some()).await;
     let before = opened_ms();
-    frozen.set().freeze_ended.notify_waiters();
+    client.auto_renew = true;
+    topic(&entry.admin("a"), "U", "NORMAL").await.assert_ok();
+    client.cancel_a_receive("U").await;
     eventually("the stream is new", async || opened_ms() > before).await;
     holder.stop().await;
     entry.stop().await;
