@@ -24,6 +24,8 @@ PROGRAMS = {
              "consumers.Worker"],
     "python": ["python3", "-B", str(Path(__file__).parent / "python/consumers.py")],
 }
+# Not every build of Python has os.pidfd_open.
+SYS_PIDFD_OPEN = 434
 SYS_PIDFD_GETFD = 438
 START_LIMIT_S = 180
 
@@ -86,7 +88,9 @@ class Worker:
     def lose_responses(self) -> int:
         """Discards what the frozen process has not read, and ends its connections. Returns the number of bytes."""
         libc, lost = ctypes.CDLL(None, use_errno=True), 0
-        pidfd = os.pidfd_open(self.process.pid)
+        pidfd = libc.syscall(SYS_PIDFD_OPEN, self.process.pid, 0)
+        if pidfd < 0:
+            raise OSError(ctypes.get_errno(), "pidfd_open")
         for link in Path(f"/proc/{self.process.pid}/fd").iterdir():
             if not os.readlink(link).startswith("socket:"):
                 continue
