@@ -118,6 +118,27 @@ async fn a_second_set_does_not_end_the_order_of_queue_selectors() {
     assert_has(&machines.done(&add("c")).await, &["c has 2 topics of"]);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_set_is_filled_only_when_it_has_its_version() {
+    let mut machines = idle_machines(1);
+    let peers = format!("raftPeers=n0-{}", machines.peer_addr(0));
+    // On a busy machine, the default time can be too short for the version, too.
+    let no_wait = "waitingRoomMs=0";
+    machines.start_as(0, &["brokerName=a", "raftSelfId=n0", &peers, no_wait]);
+    until_masters(&machines, 1).await;
+    let broadcast = "updateSubGroup -c DefaultCluster -g all --attributes +delivery.mode=broadcast";
+    machines
+        .until(broadcast, |output| output.contains("success"))
+        .await;
+    for set in ["b", "c", "d"] {
+        let add = format!("addSet {set} --on {}", machines.addr(0));
+        machines.done(&add).await;
+        let addr = machines.status(set).await.replicas.remove(0).client_addr;
+        let groups = machines.admin().groups_at(&addr).await.unwrap();
+        assert_eq!(groups["all"].attributes["delivery.mode"], "broadcast");
+    }
+}
+
 fn mqstore(args: &[&dyn AsRef<OsStr>]) -> std::process::Output {
     let mut command = Command::new(own_bin_dir().unwrap().join("mqstore"));
     command.args(args).output().unwrap()

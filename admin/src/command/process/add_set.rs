@@ -59,7 +59,8 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         bail!("{name} was removed from the cluster: choose another name");
     }
     // A set that is registered and has passed the check is only continued.
-    let may_create = args.accepts_loss || known.broker_addr_table.contains_key(name);
+    let is_new = !known.broker_addr_table.contains_key(name);
+    let may_create = args.accepts_loss || !is_new;
     if !may_create && admin.remembered_sets().await?.contains(name) {
         bail!(
             "the name servers remember a set {name}, and none of its members is registered: start one of them, or choose another \
@@ -102,6 +103,10 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     };
     let (leader, addr) = leader.with_context(|| format!("{name} has no leader yet{hint}"))?;
     output::print(&format!("{leader} leads {name}\n"))?;
+    if is_new {
+        let version = progress::until(PATIENCE, async || version(admin, name, &addr).await);
+        version.await?;
+    }
     fill_set::run(admin, &processes[0].cluster, name, &addr).await
 }
 
@@ -244,6 +249,15 @@ async fn leader(admin: &Admin, args: &Args) -> anyhow::Result<Found<(String, Str
         }
     }
     Ok(Found::Missing(missing.join("; ")))
+}
+
+/// A new set gets its version shortly after its first election. Until then it cannot store every group and topic.
+async fn version(admin: &Admin, name: &str, leader: &str) -> anyhow::Result<Found<()>> {
+    Ok(match admin.raft_status(leader).await {
+        Ok(status) if status.set_version > 0 => Found::Done(()),
+        Ok(_) => Found::Missing(format!("{name} has no version yet")),
+        Err(e) => Found::Missing(format!("{leader}: {}", told(&e))),
+    })
 }
 
 #[cfg(test)]
