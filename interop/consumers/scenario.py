@@ -11,8 +11,10 @@ from worker import Record, Timeout, Worker, wait_until
 QUEUES = 6
 ORDERED = {"orderly", "ordered-pop", "grpc-fifo"}
 BROADCAST = "grpc-broadcast"
+# Members start one at a time in this order, and that time counts as a wait. So the kinds with the tightest limits
+# come first.
 KINDS = {
-    "java": ["push", "orderly", "lite-pull", "pop", "ordered-pop", "grpc-push", "grpc-simple", "grpc-fifo", BROADCAST],
+    "java": ["ordered-pop", "grpc-push", "grpc-simple", "grpc-fifo", BROADCAST, "push", "orderly", "lite-pull", "pop"],
     "python": ["grpc-push", "grpc-simple", "grpc-fifo", BROADCAST],
 }
 # The process of each event's first member. All second members are in `staying`.

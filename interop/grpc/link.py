@@ -14,10 +14,6 @@ class Link:
         self.passes_responses.set()
         threading.Thread(target=self.accept, daemon=True).start()
 
-    def stall(self, seconds: float) -> None:
-        self.passes_responses.clear()
-        threading.Timer(seconds, self.passes_responses.set).start()
-
     def accept(self) -> None:
         while True:
             client, server = self.listener.accept()[0], socket.create_connection(self.server)
