@@ -19,6 +19,13 @@ read -r -a JAVA_HEAP <<<"${INTEROP_JAVA_OPTS:--Xms128m -Xmx512m -XX:MaxDirectMem
 
 die() { echo "interop: $*" >&2; exit 1; }
 
+# kill_jobs PID...: kills background jobs of this shell and waits for them. The id of one that has ended may be another process's by now.
+kill_jobs() {
+  local pid
+  for pid in $(jobs -pr); do [[ " $* " != *" $pid "* ]] || kill -9 "$pid" || true; done
+  [ $# = 0 ] || wait "$@" || true
+} 2>/dev/null
+
 # Logs, local offsets and other leavings of the clients go to a folder that is removed at exit.
 temp_dir() {
   TMP="$(mktemp -d "${TMPDIR:-/tmp}/raftmq-interop.XXXXXX")"

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Sourced by compare and failover: the Java name server and broker of RocketMQ 5.3.3 on loopback, a process each. Needs
-# interop/lib.sh (INTEROP_HOME, die) and, to start some, $WORK, a folder that is removed at the end.
+# interop/lib.sh (INTEROP_HOME, die, kill_jobs) and, to start some, $WORK, a folder that is removed at the end.
 
 # Other jars may be named, such as those of 4.9.8.
 export JAVA_SERVER_LIB="${JAVA_SERVER_LIB:-$INTEROP_HOME/server5/lib}"
@@ -41,10 +41,7 @@ java_broker() { # NAME PORT NAMESRV_PORT SETTINGS...
 }
 
 stop_java_servers() {
-  local pid
-  [ ${#JAVA_PIDS[@]} -gt 0 ] || return 0
   # The stores are thrown away: nothing has to be written for a clean end.
-  for pid in "${JAVA_PIDS[@]}"; do kill -9 "$pid" 2>/dev/null || true; done
-  wait "${JAVA_PIDS[@]}" 2>/dev/null || true
+  kill_jobs "${JAVA_PIDS[@]}"
   JAVA_PIDS=()
 }

@@ -15,7 +15,7 @@ secured=(authenticationEnabled=true authorizationEnabled=true "innerClientAuthen
   'initAuthenticationUser={"username":"root","password":"password-of-root"}')
 
 stop_servers() {
-  [ ${#pids[@]} = 0 ] || { kill -9 "${pids[@]}" || true; wait "${pids[@]}" || true; } 2>/dev/null
+  kill_jobs "${pids[@]}"
   pids=()
   rm -rf "$TMP/servers"
 }

@@ -17,6 +17,7 @@ pub mod hostile;
 pub mod nemesis;
 mod progress;
 pub mod run;
+mod run_dir;
 mod settings_file;
 pub mod sim;
 mod soak;

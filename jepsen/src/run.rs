@@ -21,6 +21,7 @@ use crate::history::{EventKind, HistoryRecorder};
 use crate::nemesis::{self, FaultPlan, catalogue};
 use crate::ops::Ops;
 use crate::report::{Report, RunFacts};
+use crate::run_dir::{self, RunDirLock};
 use crate::settings::{AckLevel, FlushMode, ServerKind, Settings};
 use crate::workload::client::ClusterAddrs;
 use crate::workload::{Clients, Workload, timer, transaction};
@@ -116,10 +117,8 @@ pub(crate) async fn test_on(
 ) -> Result<(Value, Report), TestbedError> {
     let dir = &options.dir;
     let cluster = dir.join(CLUSTER);
-    if cluster.exists() {
-        std::fs::remove_dir_all(&cluster).map_err(TestbedError::io(&cluster))?;
-    }
-    std::fs::create_dir_all(dir).map_err(TestbedError::io(dir))?;
+    let _lock = RunDirLock::acquire(dir)?;
+    run_dir::clear(&cluster, dir.join("history.jsonl").exists())?;
     let mut settings = settings.clone();
     for old in ["replicas.json", "results.json"] {
         // From an earlier run in this directory.

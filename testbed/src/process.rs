@@ -157,8 +157,11 @@ impl ServerProcess {
     }
 
     fn signal(&self, signal: Signal) {
-        // Nobody else waits for the process while this is locked, so the id still belongs to it.
-        let child = self.child.lock();
+        // Once an ended process has been waited for, its id may be another's. The lock keeps others from waiting for it meanwhile.
+        let mut child = self.child.lock();
+        if child.ended().is_some() {
+            return;
+        }
         let pid = child.0.as_ref().and_then(|c| i32::try_from(c.id()).ok());
         if let Some(pid) = pid.and_then(Pid::from_raw) {
             // This fails when the process has ended already.

@@ -9,7 +9,10 @@ prints DefaultCluster curl -fsSk https://localhost:8088/api/v1/overview
 find_brokers
 start_load
 leader=$SCENARIO-$(mqadmin raftStatus -b broker-a --wide | awk '$4 == "leader" { print $3 }')-1
-kill -KILL "$(docker inspect -f '{{.State.Pid}}' "$leader")"
+pid=$(docker inspect -f '{{.State.Pid}}' "$leader")
+# A stopped container has the pid 0, which would mean our own process group.
+[ "$pid" != 0 ] || die "$leader does not run"
+kill -KILL "$pid"
 eventually 120 "the restart" prints 1 docker inspect -f '{{.RestartCount}}' "$leader"
 healthy
 finish_load 'a leader killed'

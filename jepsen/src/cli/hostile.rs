@@ -14,6 +14,7 @@ use crate::checker::verdict::Valid;
 use crate::hostile::replay::replay;
 use crate::hostile::run::{self, HostilePlan};
 use crate::hostile::unauthorized;
+use crate::run_dir::{self, RunDirLock};
 use raftmq_testbed::faults::FaultyClusterOptions;
 
 #[derive(Args)]
@@ -83,14 +84,13 @@ pub async fn run(args: HostileArgs) -> Result<Valid, TestbedError> {
         Some(_) => sabotaged(&bin_dir, &dir.join("bin"))?,
         None => bin_dir,
     };
-    // From an earlier run.
-    let _ = std::fs::remove_dir_all(dir.join("set"));
+    let _lock = RunDirLock::acquire(&dir)?;
+    run_dir::clear(&dir.join("set"), dir.join("set/logs").exists())?;
     let mut options = FaultyClusterOptions::new(Servers::RaftMq(bin_dir), dir.join("set"));
     options.replicas = args.replicas.into();
     options.seed = args.seed;
     if args.outsider {
         let secret = dir.join("peer.secret");
-        std::fs::create_dir_all(&dir).map_err(TestbedError::io(&dir))?;
         let text = "replicas that hostile requests are sent to\n";
         std::fs::write(&secret, text).map_err(TestbedError::io(&secret))?;
         let settings = unauthorized::settings(&secret.to_string_lossy());

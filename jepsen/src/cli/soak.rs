@@ -12,6 +12,7 @@ use tokio::time::timeout;
 use super::programs;
 use crate::checker::verdict::{Valid, Verdict};
 use crate::report::Report;
+use crate::run_dir::RunDirLock;
 use crate::soak::{self, Options, PAGE, PROGRAMS};
 
 /// How often results and page are written.
@@ -55,6 +56,7 @@ pub(super) async fn run(args: SoakArgs) -> Result<Valid, TestbedError> {
         return Err(TestbedError::Failed("soak needs root".to_owned()));
     }
     let bin_dir = programs::directory(args.bin_dir.as_deref(), &PROGRAMS)?;
+    let _lock = RunDirLock::acquire(&dir)?;
     soak::prepare(&dir, args.options, programs::version(&bin_dir))?;
     println!("The verdict so far is always in {}.", dir.display());
     // Not in the process of the run: its memory is judged, and the journal grows.

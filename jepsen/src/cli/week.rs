@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 use super::programs;
 use crate::checker::verdict::Valid;
+use crate::run_dir::{self, RunDirLock};
 use crate::settings::{AckLevel, FlushMode};
 use crate::settings_file::SettingsFile;
 use crate::week::plan::everyday::EverydayStep;
@@ -141,6 +142,14 @@ pub async fn run(args: WeekArgs) -> Result<Valid, TestbedError> {
     let runs = stream::iter(0..args.seeds).map(async |n| {
         let plan = plan(n)?;
         let (dir, began) = (dir.join(format!("seed-{}", plan.seed)), Instant::now());
+        let _lock = match prepare_dir(&dir) {
+            Ok(lock) => lock,
+            // No page is written, because the directory is somebody else's.
+            Err(error) => {
+                eprintln!("seed {}: {error}", plan.seed);
+                return Ok((plan, Value::Null));
+            }
+        };
         let results = run_isolated(&plan, &bin_dir, &dir).await;
         let results = results.unwrap_or_else(|error| {
             eprintln!("seed {}: {error}", plan.seed);
@@ -243,6 +252,9 @@ async fn print_shortest(args: &WeekArgs, plan: &Plan, results: &Value, bin_dir: 
     let runs = AtomicUsize::new(0);
     let fails = async |shorter: &Plan| {
         let dir = seed_dir.with_extension(runs.fetch_add(1, Ordering::Relaxed).to_string());
+        let Ok(_lock) = prepare_dir(&dir).inspect_err(|error| eprintln!("{error}")) else {
+            return false;
+        };
         let results = run_isolated(shorter, bin_dir, &dir)
             .await
             .unwrap_or_default();
@@ -276,12 +288,14 @@ fn anomalies(results: &Value) -> impl Iterator<Item = &str> {
     names.filter_map(Value::as_str)
 }
 
-/// Runs one seed and returns its results.
+fn prepare_dir(dir: &Path) -> Result<RunDirLock, TestbedError> {
+    let lock = RunDirLock::acquire(dir)?;
+    run_dir::clear(dir, dir.join(FACTS).exists() || dir.join(PAGE).exists())?;
+    Ok(lock)
+}
+
+/// Runs one seed in an empty directory, and returns its results.
 async fn run_isolated(plan: &Plan, bin_dir: &Path, dir: &Path) -> Result<Value, TestbedError> {
-    if dir.exists() {
-        std::fs::remove_dir_all(dir).map_err(TestbedError::io(dir))?;
-    }
-    std::fs::create_dir_all(dir).map_err(TestbedError::io(dir))?;
     let version = programs::versions(bin_dir, plan.old_bin_dir.as_deref());
     let (path, facts) = (dir.join(FACTS), json!(report::facts(plan, version)?));
     std::fs::write(&path, facts.to_string()).map_err(TestbedError::io(path))?;

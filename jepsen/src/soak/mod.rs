@@ -28,6 +28,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::checker::panics;
 use crate::checker::verdict::{Anomalies, Verdict};
 use crate::report::{Report, RunFacts, mode_name};
+use crate::run_dir;
 use crate::settings::{AckLevel, FlushMode};
 use clients::Clients;
 use cluster::Cluster;
@@ -41,23 +42,16 @@ pub(crate) const PROGRAMS: [&str; 2] = ["mqbroker", "mqadmin"];
 pub(crate) const PAGE: &str = "report.html";
 const RESULTS: &str = "results.json";
 
-/// Creates the directory of a run with its journal. It replaces an earlier soak, and refuses a directory with other files.
+/// Creates the journal of a run. It replaces an earlier soak, and refuses a directory with other files.
 pub(crate) fn prepare(dir: &Path, options: Options, version: String) -> Result<(), TestbedError> {
     let layout = format!("{SETS} sets of {MACHINES} replicas with a bucket");
     // The brokers have the default mode.
     let mode = mode_name(AckLevel::Sync, FlushMode::Async);
     let began = Event::Began(RunFacts::now(version, layout, mode, options.seed));
-    let create = || {
-        if Journal::read(dir).is_ok() {
-            std::fs::remove_dir_all(dir)?;
-        }
-        std::fs::create_dir_all(dir)?;
-        match std::fs::read_dir(dir)?.next() {
-            None => Journal::create(dir, options).and_then(|()| Journal::append(dir, &began)),
-            Some(_) => Err(std::io::ErrorKind::DirectoryNotEmpty.into()),
-        }
-    };
-    create().map_err(TestbedError::io(dir))
+    run_dir::clear(dir, Journal::read(dir).is_ok())?;
+    Journal::create(dir, options)
+        .and_then(|()| Journal::append(dir, &began))
+        .map_err(TestbedError::io(dir))
 }
 
 /// Judges the journal in `dir`, and writes results and page. `failure` is one of the harness that the journal may lack.

@@ -6,6 +6,7 @@
 //! that it saves nothing by itself.
 
 use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::TestbedError;
@@ -25,7 +26,8 @@ const FILLER: &str = "filler";
 
 #[derive(Debug, Default)]
 struct DiskState {
-    mounted: bool,
+    /// The device of the mounted image.
+    device: Option<u64>,
     /// The power failed and the disk was not mounted again.
     shut: bool,
     frozen: bool,
@@ -64,11 +66,25 @@ impl ReplicaDisk {
     fn mount(&self) -> Result<(), TestbedError> {
         let (image, dir) = (self.image.to_string_lossy(), self.dir.to_string_lossy());
         run_program("mount", ["-o", "loop,commit=300", &image, &dir])?;
+        let root = fs::metadata(&self.dir).map_err(TestbedError::io(&self.dir))?;
         *self.state.lock() = DiskState {
-            mounted: true,
+            device: Some(root.dev()),
             ..DiskState::default()
         };
         Ok(())
+    }
+
+    /// Without the image the directory belongs to the host's file system, which a fault would shut down, freeze or fill.
+    fn require_mounted(&self) -> Result<(), TestbedError> {
+        let device = self.state.lock().device;
+        match fs::metadata(&self.dir) {
+            Ok(root) if device == Some(root.dev()) => Ok(()),
+            _ => Err(TestbedError::Failed(format!(
+                "{} is not mounted at {}",
+                self.image.display(),
+                self.dir.display()
+            ))),
+        }
     }
 
     fn unmount(&self) -> Result<(), TestbedError> {
@@ -81,16 +97,17 @@ impl ReplicaDisk {
             }
             std::thread::sleep(std::time::Duration::from_millis(10));
         }
-        self.state.lock().mounted = false;
+        self.state.lock().device = None;
         Ok(())
     }
 
     /// Cuts the power of these disks at nearly the same moment. Processes that use them get errors.
     ///
     /// # Errors
-    /// Perl or the kernel cannot do it. Some of the disks may be without power.
+    /// A disk is not mounted, or Perl or the kernel cannot do it. Some of the disks may be without power.
     pub fn cut_power(disks: &[&Self]) -> Result<(), TestbedError> {
         for disk in disks {
+            disk.require_mounted()?;
             disk.thaw()?;
         }
         let dirs = disks.iter().map(|disk| disk.dir.as_os_str());
@@ -131,8 +148,9 @@ impl ReplicaDisk {
     /// Blocks every write until [`Self::thaw`].
     ///
     /// # Errors
-    /// `fsfreeze` fails.
+    /// The disk is not mounted, or `fsfreeze` fails.
     pub fn freeze(&self) -> Result<(), TestbedError> {
+        self.require_mounted()?;
         let mut state = self.state.lock();
         if !state.frozen {
             run_program("fsfreeze", ["-f".as_ref(), self.dir.as_os_str()])?;
@@ -157,8 +175,9 @@ impl ReplicaDisk {
     /// Fills the disk. Returns how many bytes it took.
     ///
     /// # Errors
-    /// I/O.
+    /// The disk is not mounted, or I/O.
     pub fn fill(&self) -> Result<u64, TestbedError> {
+        self.require_mounted()?;
         let path = self.dir.join(FILLER);
         let failed = |e: rustix::io::Errno| TestbedError::io(&path)(e.into());
         let file = File::options().create(true).append(true).open(&path);
@@ -181,8 +200,9 @@ impl ReplicaDisk {
     /// Takes room until `percent` of the disk are used. Does nothing when they are.
     ///
     /// # Errors
-    /// I/O.
+    /// The disk is not mounted, or I/O.
     pub fn fill_to(&self, percent: u64) -> Result<(), TestbedError> {
+        self.require_mounted()?;
         let path = self.dir.join(FILLER);
         let failed = |e: rustix::io::Errno| TestbedError::io(&path)(e.into());
         let disk = statvfs(&self.dir).map_err(failed)?;
@@ -231,7 +251,7 @@ impl ReplicaDisk {
 impl Drop for ReplicaDisk {
     fn drop(&mut self) {
         let _ = self.thaw();
-        if self.state.lock().mounted {
+        if self.require_mounted().is_ok() {
             let _ = self.unmount();
         }
     }
@@ -302,6 +322,37 @@ mod tests {
         assert!(!disk.is_without_power());
         assert_eq!(fs::read(&path).unwrap(), b"synced");
         assert!(!dir.path().join("disk/unsynced").exists());
+    }
+
+    /// The outer disk stands for the host's file system.
+    #[test]
+    fn no_fault_strikes_the_file_system_below_a_disk_that_is_not_mounted() {
+        let dir = tempfile::tempdir().unwrap();
+        let Some((_shared, outer)) = disk(dir.path()) else {
+            return;
+        };
+        let make = |name: &str| {
+            let image = dir.path().join(name);
+            ReplicaDisk::make(image, outer.dir.join(name), 16).unwrap()
+        };
+        let (damaged, unmounted) = (make("damaged"), make("unmounted"));
+        ReplicaDisk::cut_power(&[&damaged]).unwrap();
+        fs::remove_file(&damaged.image).unwrap();
+        damaged.restore_power().unwrap_err();
+        run_program("umount", [&unmounted.dir]).unwrap();
+        for disk in [damaged, unmounted] {
+            let outcomes = [
+                disk.fill_to(90),
+                disk.fill().map(drop),
+                disk.freeze(),
+                ReplicaDisk::cut_power(&[&disk]),
+            ];
+            for outcome in outcomes {
+                let error = outcome.unwrap_err().to_string();
+                assert!(error.contains("is not mounted"), "{error}");
+            }
+        }
+        fs::write(outer.dir.join("file"), [1; 100_000]).unwrap();
     }
 
     #[test]

@@ -59,8 +59,12 @@ impl FaultyCluster {
                 };
                 if let Some(disk) = disks.get(replica).filter(|disk| disk.is_without_power()) {
                     broker.process.kill();
-                    let again = disk.restore_power();
-                    outcome = outcome.and(again).and(machines[replica].boot_anew());
+                    if let Err(error) = disk.restore_power() {
+                        // The broker would create an empty store on the host's file system.
+                        outcome = outcome.and(Err(error));
+                        continue;
+                    }
+                    outcome = outcome.and(machines[replica].boot_anew());
                 }
                 outcome = outcome.and(broker.process.restart());
             }

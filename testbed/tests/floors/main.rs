@@ -184,7 +184,7 @@ const HOUSES: &[House] = &[
             "progress run soak week",
             "nemesis",
             "hostile",
-            "checker half_messages settings_file sim witness_model",
+            "checker half_messages run_dir settings_file sim witness_model",
         ],
     ),
     (

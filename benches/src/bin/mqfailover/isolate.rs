@@ -2,7 +2,8 @@
 //! some seconds, or its disk hangs. Measures what it still acknowledges, when the others take over, and whether
 //! consumers see any offset decrease.
 
-use std::process::Command;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,6 +12,8 @@ use raftmq_benches::samples::{Figure, Samples, ms};
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::load::prober::Regressions;
 use raftmq_testbed::netns::NetworkNamespaces;
+use raftmq_testbed::process::ServerProcess;
+use raftmq_testbed::system::run_program;
 use serde::Serialize;
 use serde_json::json;
 
@@ -126,7 +129,7 @@ pub async fn pause(args: PauseArgs) -> Result<Outcome, TestbedError> {
         experiment.settle(PAUSE).await?;
         let victim = experiment.master().await?;
         let before = Instant::now();
-        hold(&args, &experiment, victim, true)?;
+        let pause = Pause::begin(&args, &experiment, victim)?;
         experiment.prober.look_after(Instant::now(), victim);
         let others = experiment.first_ack(LIMIT).await?.acked - before;
         tokio::time::sleep(Duration::from_secs(args.seconds).saturating_sub(before.elapsed()))
@@ -134,7 +137,7 @@ pub async fn pause(args: PauseArgs) -> Result<Outcome, TestbedError> {
         // Old answers have left the sockets by now.
         let held = experiment.prober.last_by(victim);
         let awake = Instant::now();
-        hold(&args, &experiment, victim, false)?;
+        drop(pause);
         let routed_back = watch_route(&experiment, victim).await?;
         let late = experiment.prober.last_by(victim).filter(|at| *at > awake);
         times.push(Time {
@@ -151,28 +154,51 @@ pub async fn pause(args: PauseArgs) -> Result<Outcome, TestbedError> {
     finish(experiment, args.experiment, what, times).await
 }
 
-/// Stops or continues the process or its disk.
-fn hold(
-    args: &PauseArgs,
-    experiment: &Experiment,
-    victim: usize,
-    held: bool,
-) -> Result<(), TestbedError> {
-    let Some(dir) = args.experiment.dir.as_ref().filter(|_| args.freeze) else {
-        experiment.cluster.brokers[victim].process.hold(held);
-        return Ok(());
-    };
-    let (name, _) = experiment.name(victim);
-    let done = Command::new("fsfreeze")
-        .arg(if held { "-f" } else { "-u" })
-        .arg(dir.join(&name))
-        .status()
-        .map_err(TestbedError::io("fsfreeze"))?;
-    match done.success() {
-        true => Ok(()),
-        false => Err(TestbedError::Failed(format!(
-            "the file system of {name} cannot be frozen"
-        ))),
+/// A process or a disk that is stopped until this is dropped.
+enum Pause {
+    Process(ServerProcess),
+    Disk(PathBuf),
+}
+
+impl Pause {
+    fn begin(
+        args: &PauseArgs,
+        experiment: &Experiment,
+        victim: usize,
+    ) -> Result<Self, TestbedError> {
+        let Some(dir) = args.experiment.dir.as_ref().filter(|_| args.freeze) else {
+            let process = experiment.cluster.brokers[victim].process.clone();
+            process.hold(true);
+            return Ok(Self::Process(process));
+        };
+        let disk = dir.join(experiment.name(victim).0);
+        let device = |path: &Path| {
+            path.metadata()
+                .map(|m| m.dev())
+                .map_err(TestbedError::io(path))
+        };
+        // fsfreeze takes any directory, and would freeze the host's file system.
+        if device(&disk)? == device(dir)? {
+            return Err(TestbedError::Failed(format!(
+                "--freeze needs a separate file system at {}",
+                disk.display()
+            )));
+        }
+        run_program("fsfreeze", ["-f".as_ref(), disk.as_os_str()])?;
+        Ok(Self::Disk(disk))
+    }
+}
+
+impl Drop for Pause {
+    fn drop(&mut self) {
+        match self {
+            Self::Process(process) => process.hold(false),
+            Self::Disk(disk) => {
+                if let Err(error) = run_program("fsfreeze", ["-u".as_ref(), disk.as_os_str()]) {
+                    eprintln!("{} is still frozen: {error}", disk.display());
+                }
+            }
+        }
     }
 }
 
