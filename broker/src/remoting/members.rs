@@ -121,7 +121,12 @@ fn confirm_move(door: &Arc<Door>, call: Call) {
         let confirmed = async {
             let stored = door.set.tiered.store_paused_end().await;
             stored.map_err(|error| ChangeError::Unknown(error.to_string()))?;
+            let had_rival = door.set.tiered.has_rival();
             let had_moved = door.set.replica.confirm_move().await?;
+            // The backup starts now and may find a rival at once. Nobody has reported that one yet.
+            if had_moved && !had_rival {
+                return Ok(Some(true));
+            }
             if !may_delete {
                 return Ok((!door.set.tiered.has_rival()).then_some(had_moved));
             }
