@@ -305,6 +305,8 @@ async fn master_and_slave_swap_their_roles_for_good() {
         serves(pair, n).await;
         let other = &pair.service(1 - n).set().replica;
         eventually("the other is the slave", async || other.role().is_slave()).await;
+        // A new master serves before its slave has responded, and does not wait for it meanwhile.
+        send_until(&pair.client(n), response::SUCCESS).await;
     };
     send(&pair.client(MASTER), "T", &["a"]).await;
     swap_to(&pair, SLAVE).await;
