@@ -17,7 +17,6 @@ use raftmq_remoting::header::{
 use tokio::sync::Semaphore;
 
 use super::call::Call;
-use super::reads::with_lease;
 use super::response;
 use super::{Door, forward};
 use crate::services::waiting_room::NO_LEADER;
@@ -114,6 +113,11 @@ fn confirm_move(door: &Arc<Door>, call: Call) {
     if !door.set.leads() {
         return forward::to_leader_within(door, call, CHANGE_TIME);
     }
+    // A call without a lease starts again. After the change, that would count as the operator's second command.
+    let lease = match door.set.lease() {
+        Ok(lease) => lease,
+        Err(failure) => return door.failed(call, failure),
+    };
     // A repeated command must not delete messages that the operator has not heard of.
     let may_delete = call.cmd.ext.get(extra::CONFIRM_MOVE) == Some("acceptDataLoss");
     let door = door.clone();
@@ -124,11 +128,11 @@ fn confirm_move(door: &Arc<Door>, call: Call) {
             let had_rival = door.set.tiered.has_rival();
             let had_moved = door.set.replica.confirm_move().await?;
             // The backup starts now and may find a rival at once. Nobody has reported that one yet.
-            if had_moved && !had_rival {
-                return Ok(Some(true));
+            if !had_rival {
+                return Ok(Some(had_moved));
             }
             if !may_delete {
-                return Ok((!door.set.tiered.has_rival()).then_some(had_moved));
+                return Ok(None);
             }
             let confirmed = door.set.tiered.confirm_move(had_moved).await;
             confirmed.map(Some).map_err(|error| ChangeError::Unknown(error.to_string()))
@@ -142,7 +146,7 @@ fn confirm_move(door: &Arc<Door>, call: Call) {
             ),
             Ok(Some(had_moved)) => {
                 tracing::info!(client = %call.client, had_moved, "an administrator confirms the set's addresses");
-                with_lease(&door, call, |call, lease| call.found(lease, &had_moved));
+                call.found(lease, &had_moved);
             }
             Err(ChangeError::NotLeader(_) | ChangeError::NoLeader) => call.refuse(NO_LEADER),
             Err(error) => call.error(response::SYSTEM_ERROR, error.to_string()),
