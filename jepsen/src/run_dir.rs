@@ -1,9 +1,12 @@
 //! Keeps a run from deleting a user's files, or those of a run that has not ended.
 
 use std::fs::{self, File, TryLockError};
+use std::io::Read;
 use std::path::Path;
 
 use raftmq_testbed::TestbedError;
+
+const MAX_SEARCHED_BYTES: u64 = 16 << 20;
 
 /// While it exists, no other run can use the directory.
 pub(crate) struct RunDirLock(File);
@@ -29,6 +32,14 @@ impl Drop for RunDirLock {
         // A process that another thread is starting shares the file, so closing it is not enough.
         let _ = self.0.unlock();
     }
+}
+
+/// Whether the start of the file has this text. A user's file may have the name of a run's file.
+pub(crate) fn file_has(path: &Path, text: &str) -> bool {
+    let mut start = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(MAX_SEARCHED_BYTES).read_to_end(&mut start))
+        .is_ok_and(|_| String::from_utf8_lossy(&start).contains(text))
 }
 
 /// Deletes what an earlier run left in `dir`, and refuses other files. The directory stays, because it may be locked.

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Output};
 
 use raftmq_testbed::system::is_root;
 
@@ -21,19 +21,29 @@ fn commands() -> Vec<(&'static str, &'static str, &'static str)> {
     all
 }
 
-fn assert_refused(command: &str, dir: &Path, emptied: &str, reason: &str) {
-    let file = dir.join(emptied).join("notes.txt");
-    fs::create_dir_all(dir.join(emptied)).unwrap();
-    fs::write(&file, "precious").unwrap();
-    let output = Command::new(JEPSEN)
+fn run(command: &str, bin_dir: &Path, dir: &Path) -> Output {
+    Command::new(JEPSEN)
         .args(command.split(' '))
         .arg("--bin-dir")
-        .arg(Path::new(JEPSEN).parent().unwrap())
+        .arg(bin_dir)
         .arg("--dir")
         .arg(dir)
         .output()
-        .unwrap();
-    assert!(file.exists(), "{command} has deleted the file");
+        .unwrap()
+}
+
+fn assert_refused(command: &str, dir: &Path, emptied: &str, reason: &str) {
+    let files = ["report.html", "run.json", "results.json", "logs/app.log"]
+        .map(|name| dir.join(emptied).join(name));
+    for file in &files {
+        fs::create_dir_all(file.parent().unwrap()).unwrap();
+        fs::write(file, "precious").unwrap();
+    }
+    let output = run(command, Path::new(JEPSEN).parent().unwrap(), dir);
+    for file in &files {
+        let text = fs::read_to_string(file).unwrap_or_default();
+        assert_eq!(text, "precious", "{command}: {}", file.display());
+    }
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(error.contains(reason), "{command}: {error}");
     assert!(!output.status.success(), "{command}");
@@ -47,6 +57,31 @@ fn files_that_no_run_has_left_are_not_deleted() {
         for _ in 0..2 {
             assert_refused(command, dir.path(), emptied, "not from an earlier run");
         }
+    }
+}
+
+#[test]
+fn a_week_recognises_an_earlier_run_by_each_of_its_files() {
+    if !is_root() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let seed_dir = dir.path().join("seed-1");
+    // With programs that fail, a run ends at once and keeps its files.
+    for program in ["mqbroker", "mqadmin", "mqstore"] {
+        std::os::unix::fs::symlink("/bin/false", dir.path().join(program)).unwrap();
+    }
+    let command = "week --seed 1 --steps kill@0 --shrink-runs 0";
+    let week = || run(command, dir.path(), dir.path());
+    week();
+    let left = ["report.html", "run.json", "results.json"]
+        .map(|name| (name, fs::read(seed_dir.join(name)).unwrap()));
+    for (name, content) in left {
+        fs::remove_dir_all(&seed_dir).unwrap();
+        fs::create_dir(&seed_dir).unwrap();
+        fs::write(seed_dir.join(name), content).unwrap();
+        let output = week();
+        assert!(seed_dir.join("script.txt").exists(), "{name}: {output:?}");
     }
 }
 

@@ -85,7 +85,7 @@ pub async fn run(args: HostileArgs) -> Result<Valid, TestbedError> {
         None => bin_dir,
     };
     let _lock = RunDirLock::acquire(&dir)?;
-    run_dir::clear(&dir.join("set"), dir.join("set/logs").exists())?;
+    run_dir::clear(&dir.join("set"), dir.join("set/logs/namesrv.log").exists())?;
     let mut options = FaultyClusterOptions::new(Servers::RaftMq(bin_dir), dir.join("set"));
     options.replicas = args.replicas.into();
     options.seed = args.seed;

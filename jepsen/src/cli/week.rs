@@ -290,7 +290,11 @@ fn anomalies(results: &Value) -> impl Iterator<Item = &str> {
 
 fn prepare_dir(dir: &Path) -> Result<RunDirLock, TestbedError> {
     let lock = RunDirLock::acquire(dir)?;
-    run_dir::clear(dir, dir.join(FACTS).exists() || dir.join(PAGE).exists())?;
+    // A run that was interrupted has only its facts, a valid one only its page, and one of 1.0.0 neither.
+    let is_earlier_run = run_dir::file_has(&dir.join(FACTS), "SYNC_FLUSH\"")
+        || run_dir::file_has(&dir.join(PAGE), "s week, seed ")
+        || run_dir::file_has(&dir.join(RESULTS), "\"valid?\":");
+    run_dir::clear(dir, is_earlier_run)?;
     Ok(lock)
 }
 
