@@ -129,7 +129,7 @@ pub async fn pause(args: PauseArgs) -> Result<Outcome, TestbedError> {
         experiment.settle(PAUSE).await?;
         let victim = experiment.master().await?;
         let before = Instant::now();
-        let pause = Pause::begin(&args, &experiment, victim)?;
+        let mut pause = Pause::begin(&args, &experiment, victim)?;
         experiment.prober.look_after(Instant::now(), victim);
         let others = experiment.first_ack(LIMIT).await?.acked - before;
         tokio::time::sleep(Duration::from_secs(args.seconds).saturating_sub(before.elapsed()))
@@ -137,7 +137,7 @@ pub async fn pause(args: PauseArgs) -> Result<Outcome, TestbedError> {
         // Old answers have left the sockets by now.
         let held = experiment.prober.last_by(victim);
         let awake = Instant::now();
-        drop(pause);
+        pause.end()?;
         let routed_back = watch_route(&experiment, victim).await?;
         let late = experiment.prober.last_by(victim).filter(|at| *at > awake);
         times.push(Time {
@@ -154,10 +154,11 @@ pub async fn pause(args: PauseArgs) -> Result<Outcome, TestbedError> {
     finish(experiment, args.experiment, what, times).await
 }
 
-/// A process or a disk that is stopped until this is dropped.
+/// A process or a disk that is stopped until this is ended or dropped.
 enum Pause {
     Process(ServerProcess),
-    Disk(PathBuf),
+    /// `None` after the thaw.
+    Disk(Option<PathBuf>),
 }
 
 impl Pause {
@@ -185,19 +186,27 @@ impl Pause {
             )));
         }
         run_program("fsfreeze", ["-f".as_ref(), disk.as_os_str()])?;
-        Ok(Self::Disk(disk))
+        Ok(Self::Disk(Some(disk)))
+    }
+
+    fn end(&mut self) -> Result<(), TestbedError> {
+        match self {
+            Self::Process(process) => process.hold(false),
+            Self::Disk(frozen) => {
+                if let Some(disk) = frozen {
+                    run_program("fsfreeze", ["-u".as_ref(), disk.as_os_str()])?;
+                }
+                *frozen = None;
+            }
+        }
+        Ok(())
     }
 }
 
 impl Drop for Pause {
     fn drop(&mut self) {
-        match self {
-            Self::Process(process) => process.hold(false),
-            Self::Disk(disk) => {
-                if let Err(error) = run_program("fsfreeze", ["-u".as_ref(), disk.as_os_str()]) {
-                    eprintln!("{} is still frozen: {error}", disk.display());
-                }
-            }
+        if let Err(error) = self.end() {
+            eprintln!("the disk is still frozen: {error}");
         }
     }
 }
