@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use raftmq_raft::rescue::REPLACED_BY;
 use raftmq_remoting::clock::machine_ms;
 use raftmq_testbed::TestbedError;
 use raftmq_testbed::faults::packet::PacketFaults;
@@ -9,7 +10,7 @@ use tokio::time::sleep;
 
 use super::recoveries::{ACCEPT, HEALTHY_LAG_MS};
 use super::{Operator, REMOTE, TRAFFIC};
-use crate::week::cluster::{RECOVERY_LIMIT, StepError};
+use crate::week::cluster::{POLL, RECOVERY_LIMIT, StepError};
 use crate::week::history::Schedule;
 use crate::week::plan::{FOUNDERS, Step};
 use crate::week::settings::Join;
@@ -145,6 +146,7 @@ impl Operator<'_> {
         cluster.settings.lock().join = None;
         cluster.start_each(&first_site)?;
         sleep(2 * TRAFFIC).await;
+        self.wait_for_replaced_marks(&first_site).await;
         cluster.kill(standby);
         cluster.kill_each(&first_site);
         // Name servers that have never seen the successor leave the fence to the replicas.
@@ -155,6 +157,19 @@ impl Operator<'_> {
         sleep(3 * TRAFFIC).await;
         cluster.kill_each(&first_site);
         Ok(cluster.start(standby)?)
+    }
+
+    /// A replica that has not yet met a name server cannot know of its successor, and a busy machine starts its sets late. A
+    /// missing mark is no error here, because the checker judges what the old site acknowledges.
+    async fn wait_for_replaced_marks(&self, machines: &[usize]) {
+        let has_marks = |machine: &usize| {
+            let mut dirs = (self.sets.iter()).map(|set| self.cluster.set_dir(*machine, set));
+            dirs.all(|dir| dir.join(REPLACED_BY).exists())
+        };
+        let began = Instant::now();
+        while !machines.iter().all(has_marks) && began.elapsed() < RECOVERY_LIMIT {
+            sleep(POLL).await;
+        }
     }
 
     /// Empties the lost machines, and starts all with the lines for these sites.
