@@ -33,7 +33,7 @@ fn run(command: &str, bin_dir: &Path, dir: &Path) -> Output {
 }
 
 fn assert_refused(command: &str, dir: &Path, emptied: &str, reason: &str) {
-    let files = ["report.html", "run.json", "results.json", "logs/app.log"]
+    let files = ["report.html", "run.json", "commands.log", "logs/app.log"]
         .map(|name| dir.join(emptied).join(name));
     for file in &files {
         fs::create_dir_all(file.parent().unwrap()).unwrap();
@@ -74,7 +74,7 @@ fn a_week_recognises_an_earlier_run_by_each_of_its_files() {
     let command = "week --seed 1 --steps kill@0 --shrink-runs 0";
     let week = || run(command, dir.path(), dir.path());
     week();
-    let left = ["report.html", "run.json", "results.json"]
+    let left = ["report.html", "run.json", "commands.log"]
         .map(|name| (name, fs::read(seed_dir.join(name)).unwrap()));
     for (name, content) in left {
         fs::remove_dir_all(&seed_dir).unwrap();

@@ -293,7 +293,7 @@ fn prepare_dir(dir: &Path) -> Result<RunDirLock, TestbedError> {
     // A run that was interrupted has only its facts, a valid one only its page, and one of 1.0.0 neither.
     let is_earlier_run = run_dir::file_has(&dir.join(FACTS), "SYNC_FLUSH\"")
         || run_dir::file_has(&dir.join(PAGE), "s week, seed ")
-        || run_dir::file_has(&dir.join(RESULTS), "\"valid?\":");
+        || run_dir::file_has(&dir.join("commands.log"), " machine 0$ mqbroker ");
     run_dir::clear(dir, is_earlier_run)?;
     Ok(lock)
 }
