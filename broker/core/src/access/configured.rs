@@ -13,7 +13,9 @@ use raftmq_store::Command;
 use super::directory::{Directory, USERS, UserRow};
 use super::users::{MAX_USERS, put, sealed};
 use super::{Access, Siblings};
+use crate::config::Config;
 use crate::failure::Refusal;
+use crate::set::BrokerSet;
 
 /// The namespace of the KV configs whose keys are the recorded names. Older binaries store it and ignore it.
 const USED_NAMES: &str = "usedUserNames";
@@ -28,11 +30,20 @@ fn super_users(directory: &Directory) -> impl Iterator<Item = String> {
     supers.map(|user| user.name.to_string())
 }
 
+fn accounts(config: &Config) -> impl Iterator<Item = &Account> {
+    let both = [&config.inner_client, &config.init_user].into_iter();
+    both.filter(|one| !one.name.is_empty())
+}
+
+/// Whether the settings name users, and the set has never had any.
+pub(crate) fn needs_first_users(set: &BrokerSet) -> bool {
+    let is_empty = |namespace| set.state().kvs(namespace).is_empty();
+    accounts(&set.config()).next().is_some() && is_empty(USED_NAMES) && is_empty(USERS)
+}
+
 impl Access {
     fn accounts(&self) -> Vec<Account> {
-        let config = self.set.config();
-        let both = [&config.inner_client, &config.init_user].into_iter();
-        both.filter(|one| !one.name.is_empty()).cloned().collect()
+        accounts(&self.set.config()).cloned().collect()
     }
 
     fn recorded_names(&self) -> BTreeSet<String> {
@@ -82,10 +93,6 @@ impl Access {
         self.recorded_names().is_empty() && super_users(&self.directory()).next().is_some()
     }
 
-    fn needs_first_users(&self) -> bool {
-        !self.accounts().is_empty() && !self.has_users() && self.recorded_names().is_empty()
-    }
-
     /// A set that knows what has become of the users of these settings.
     fn older_sibling(&self, siblings: &Siblings) -> Option<Arc<Self>> {
         siblings().into_iter().flatten().find(|other| {
@@ -98,14 +105,20 @@ impl Access {
 
     /// An empty set opens faster than the older ones beside it.
     pub(super) async fn wait_for_siblings(&self, siblings: &Siblings) {
-        let began = Instant::now();
-        while self.needs_first_users()
+        let (began, mut is_logged) = (Instant::now(), false);
+        while needs_first_users(&self.set)
             && siblings()
                 .iter()
                 .any(|other| other.as_ref().is_none_or(|other| other.lacks_records()))
             && self.older_sibling(siblings).is_none()
             && began.elapsed() < MAX_SIBLING_WAIT
         {
+            if !std::mem::replace(&mut is_logged, true) {
+                tracing::info!(
+                    max_wait = ?MAX_SIBLING_WAIT,
+                    "waiting for the other sets of this process before creating the first users"
+                );
+            }
             tokio::time::sleep(SIBLING_POLL).await;
         }
     }
@@ -129,7 +142,7 @@ impl Access {
             commands.push(put(USERS, name, &row));
             Ok::<_, Refusal>(name.to_owned())
         };
-        if self.needs_first_users()
+        if needs_first_users(&self.set)
             && let Some(older) = self.older_sibling(siblings)
         {
             // Its cached directory may be older than its recorded names.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::passwords::{PasswordKeys, StoredPassword};
 use super::policy::Policies;
-use super::refuse;
+use super::{refuse, users_not_received};
 use crate::failure::Refusal;
 
 /// The namespaces of the KV configs. The keys are user names.
@@ -45,8 +45,8 @@ pub struct Directory {
     texts: HashMap<String, String>,
     /// The value of `Access::changes` when it was read.
     pub read_at: u64,
-    /// A new replica was still replaying the history of the users, with their earlier passwords.
-    pub is_before_admission: bool,
+    /// The first users were not created yet, or a new replica was still replaying their history, with earlier passwords.
+    pub is_incomplete: bool,
 }
 
 impl Directory {
@@ -78,6 +78,14 @@ impl Directory {
             new.texts.insert(name, text);
         }
         new
+    }
+
+    /// Asks for a retry instead of a refusal that complete users might not cause.
+    pub fn unless_incomplete(&self, refusal: Refusal) -> Refusal {
+        match self.is_incomplete {
+            true => users_not_received(),
+            false => refusal,
+        }
     }
 
     /// A user who exists and is not disabled.

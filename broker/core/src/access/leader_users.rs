@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Access;
 use super::directory::{Directory, USERS};
+use super::{Access, needs_first_users};
 
 /// The users of a replica, as they are stored.
 #[derive(Serialize, Deserialize)]
@@ -34,7 +34,8 @@ impl Access {
 
     /// Replaces the copy with the leader's [`Self::stored_users`].
     pub fn copy_leader_users(&self, users: StoredUsers) {
-        let directory = Directory::of_users(users.rows, &self.keys, &self.latest_users());
+        let mut directory = Directory::of_users(users.rows, &self.keys, &self.latest_users());
+        directory.is_incomplete = directory.users.is_empty() && needs_first_users(&self.set);
         self.leader_users.store(Some(Arc::new(LeaderUsers {
             position: users.position,
             directory: Arc::new(directory),

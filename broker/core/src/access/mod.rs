@@ -37,6 +37,7 @@ use crate::error::BrokerError;
 use crate::failure::{Reason, Refusal};
 use crate::set::BrokerSet;
 use audit::Audit;
+pub(crate) use configured::needs_first_users;
 use directory::Directory;
 use leader_users::LeaderUsers;
 use passwords::{KeyFile, PasswordKeys, StoredPassword};
@@ -295,9 +296,9 @@ impl Access {
             return known;
         }
         // First, because the replica may apply further entries meanwhile.
-        let is_before_admission = self.set.replica.is_before_admission();
+        let is_incomplete = self.set.replica.is_before_admission() || needs_first_users(&self.set);
         let mut new = Directory::read(self.set.state(), &self.keys, &known, changes);
-        new.is_before_admission = is_before_admission;
+        new.is_incomplete = is_incomplete;
         let new = Arc::new(new);
         self.directory.store(new.clone());
         new
@@ -329,15 +330,13 @@ impl Access {
         if signer.is_some() && directory.users.is_empty() && !self.set.replica.has_caught_up() {
             return Err(users_not_received());
         }
+        let unless_new = |refusal| directory.unless_incomplete(refusal);
         let Some(name) = signer else {
             let Some(name) = certificate else {
                 return Err(refuse("username cannot be null.".to_owned()));
             };
-            return Ok(Some(directory.enabled(name)?.name.clone()));
-        };
-        let unless_new = |refusal| match directory.is_before_admission {
-            true => users_not_received(),
-            false => refusal,
+            let user = directory.enabled(name).map_err(unless_new)?;
+            return Ok(Some(user.name.clone()));
         };
         let user = directory.enabled(name).map_err(unless_new)?;
         let Some(key) = &user.key else {
@@ -389,7 +388,11 @@ impl Access {
         let Some(name) = requester.user.as_deref() else {
             return Err(refuse("username cannot be null.".to_owned()));
         };
-        if self.latest_users().enabled(name)?.is_super {
+        let users = self.latest_users();
+        let user = users
+            .enabled(name)
+            .map_err(|refusal| users.unless_incomplete(refusal))?;
+        if user.is_super {
             return Ok(());
         }
         let directory = self.directory();
@@ -397,7 +400,7 @@ impl Access {
         match policies.and_then(|all| all.decides(resource, actions, requester.from)) {
             Some(entry) if entry.allows => Ok(()),
             // The user is known from the leader's copy, and the policies have yet to arrive.
-            _ if directory.is_before_admission || !directory.users.contains_key(name) => {
+            _ if directory.is_incomplete || !directory.users.contains_key(name) => {
                 Err(users_not_received())
             }
             Some(_) => denied(name, "the decision is deny"),

@@ -1,6 +1,7 @@
 //! The settings create each super user once.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use raftmq_broker::replica::Shared;
 use raftmq_broker::{Config, Founding};
@@ -10,7 +11,9 @@ use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::json;
 use raftmq_store::Command;
 
-use crate::harness::{Client, Cluster, Replica, TestBroker, eventually, with_secret, with_users};
+use crate::harness::{
+    Client, Cluster, Names, Replica, TestBroker, eventually, with_secret, with_users,
+};
 
 fn accounts(first: &'static str, inner: &'static str) -> impl Fn(&mut Config) + Send + Sync {
     let account = |name| format!(r#"{{"username":"{name}","password":"{name}pass"}}"#);
@@ -124,4 +127,42 @@ async fn an_added_set_inherits_the_super_users_of_its_own_cluster() {
     let (added, foreign) = (start("b", "Shop").await, start("c", "Other").await);
     assert_eq!(users(&added.addr().to_string(), "ops").await, ["ops"]);
     assert_eq!(users(&foreign.addr().to_string(), "root").await, ["root"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_set_without_its_first_users_has_no_route_and_rejects_no_user() {
+    start_with_delayed_users(true).await;
+    start_with_delayed_users(false).await;
+}
+
+async fn start_with_delayed_users(checks_passwords: bool) {
+    let (names, process) = (Names::start().await, Shared::new(Environment::real()));
+    // The users are created only after this set has started or is gone.
+    process.remoting.expect("late");
+    let namesrv_addr = names.addr();
+    let replica = Replica::new(Founding::Bootstrap, move |config: &mut Config| {
+        with_users(config);
+        config.authentication = checks_passwords;
+        config.namesrv_addr.clone_from(&namesrv_addr);
+    });
+    let replica = replica.in_process(&process).started().await;
+    let set = replica.set();
+    eventually("the set has its system topics", async || {
+        set.replica.is_serving() && set.state().topic_count() > 1
+    })
+    .await;
+    // Time for a registration.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let (addr, topic) = (replica.addr().to_string(), &set.config().name.clone());
+    let root = Client::as_user(&addr, "root", "rootpass");
+    let code = root.ask(request::AUTH_LIST_USER, &[]).await.code;
+    let has_route = names.client().route(topic).await.is_some();
+    assert_eq!((code, has_route), (response::SERVICE_NOT_AVAILABLE, false));
+
+    process.remoting.forget("late");
+    names.until_routed(topic).await;
+    root.ask_ok(request::AUTH_LIST_USER, &[]).await;
+    let unknown = Client::as_user(&addr, "eve", "evepass");
+    let response = unknown.ask(request::AUTH_LIST_USER, &[]).await;
+    assert_eq!(response.code, response::NO_PERMISSION);
 }

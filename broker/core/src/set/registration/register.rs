@@ -38,6 +38,7 @@ use super::name_claim::{self, NameConflicts};
 use super::name_server_reports::NameServerReport;
 use super::queries;
 use super::replacement::Verdict;
+use crate::access::needs_first_users;
 use crate::set::{BrokerSet, blocking};
 
 /// Topic changes that come within this time make one registration.
@@ -413,8 +414,11 @@ impl NameServer {
         }
         if role.serving {
             self.deposed = None;
-            // The system topics are being created.
-            if set.state().topic_count() < MIN_TOPICS {
+            // The system topics or the first users are being created. Without these users, every client would be refused.
+            let lacks_users = self.registered != Some(MASTER_ID)
+                && (set.config().authentication || set.config().authorization)
+                && needs_first_users(&set);
+            if set.state().topic_count() < MIN_TOPICS || lacks_users {
                 return Step::Wait;
             }
             // Without its lease another replica may lead already.
