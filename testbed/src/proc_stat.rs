@@ -1,4 +1,4 @@
-//! Processor time, memory and disk use of a process, from `/proc`. Linux only.
+//! State, processor time, memory and disk use of a process, from `/proc`. Linux only.
 
 use std::time::Duration;
 
@@ -47,6 +47,13 @@ pub fn cpu_of_threads(pid: u32, part: &str) -> Duration {
         .filter(|stat| stat.contains(part))
         .filter_map(|stat| cpu_of(&stat))
         .sum()
+}
+
+/// Whether a process exists, and is neither stopped nor a zombie.
+pub(crate) fn is_active(pid: u32) -> bool {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+    let state = stat.rsplit_once(") ");
+    state.is_some_and(|(_, rest)| rest.starts_with(['R', 'S', 'D']))
 }
 
 /// Fields 14 and 15. Field 2, the name, may hold blanks and brackets, so counting begins after its last bracket.

@@ -17,13 +17,24 @@ use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::error::TestbedError;
+use crate::proc_stat::is_active;
 
 /// How often the end of a process is checked.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// A process whose main thread waits for a hanging disk does not stop.
+const MAX_STOP_WAIT: Duration = Duration::from_secs(2);
 /// Bytes of the log in the error of a process that ended by itself.
 const LOG_END: i64 = 1500;
 /// Makes a broker panic when an invariant is violated (`store/src/invariant.rs`).
 pub(crate) const FATAL_INVARIANTS: &str = "RAFTMQ_FATAL_INVARIANTS";
+
+/// Waits until SIGSTOP has taken effect. The other threads serve requests until the main thread gets a CPU.
+pub fn wait_until_stopped(pid: u32) {
+    let deadline = Instant::now() + MAX_STOP_WAIT;
+    while is_active(pid) && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
 
 /// The program to run.
 #[derive(Clone, Debug)]
@@ -151,9 +162,12 @@ impl ServerProcess {
         self.signal(Signal::TERM);
     }
 
-    /// Stops the process (SIGSTOP) or continues it (SIGCONT).
+    /// Stops the process (SIGSTOP) and waits for that, or continues it (SIGCONT).
     pub fn hold(&self, hold: bool) {
         self.signal(if hold { Signal::STOP } else { Signal::CONT });
+        if hold && let Some(pid) = self.pid() {
+            wait_until_stopped(pid);
+        }
     }
 
     fn signal(&self, signal: Signal) {
@@ -278,6 +292,19 @@ mod tests {
         assert!(lives(pid));
         drop(other);
         assert!(!lives(pid));
+    }
+
+    #[test]
+    fn a_process_has_stopped_when_hold_returns() {
+        let dir = tempfile::tempdir().unwrap();
+        let process = sleeper(dir.path(), "60");
+        let pid = process.pid().unwrap();
+        for _ in 0..200 {
+            process.hold(true);
+            assert!(!is_active(pid));
+            process.hold(false);
+            assert!(is_active(pid));
+        }
     }
 
     #[test]

@@ -67,6 +67,7 @@ impl Process {
     /// Freezes it, with its connections open.
     pub fn pause(&self) {
         kill_process(Pid::from_child(&self.child), Signal::STOP).expect("paused");
+        raftmq_testbed::process::wait_until_stopped(self.child.id());
     }
 
     /// Returns the exit status.
