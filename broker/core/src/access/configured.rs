@@ -13,12 +13,9 @@ use raftmq_store::Command;
 use super::directory::{Directory, USERS, UserRow};
 use super::users::{MAX_USERS, put, sealed};
 use super::{Access, Siblings};
-use crate::config::Config;
 use crate::failure::Refusal;
-use crate::set::BrokerSet;
+use crate::set::first_users::{USED_NAMES, configured_accounts, needs_first_users};
 
-/// The namespace of the KV configs whose keys are the recorded names. Older binaries store it and ignore it.
-const USED_NAMES: &str = "usedUserNames";
 /// Beyond this number, only names from the settings are recorded.
 const MAX_USED_NAMES: usize = MAX_USERS;
 /// How long a new set waits for the other sets of its process to start. One of them may have failed.
@@ -30,20 +27,9 @@ fn super_users(directory: &Directory) -> impl Iterator<Item = String> {
     supers.map(|user| user.name.to_string())
 }
 
-fn accounts(config: &Config) -> impl Iterator<Item = &Account> {
-    let both = [&config.inner_client, &config.init_user].into_iter();
-    both.filter(|one| !one.name.is_empty())
-}
-
-/// Whether the settings name users, and the set has never had any.
-pub(crate) fn needs_first_users(set: &BrokerSet) -> bool {
-    let is_empty = |namespace| set.state().kvs(namespace).is_empty();
-    accounts(&set.config()).next().is_some() && is_empty(USED_NAMES) && is_empty(USERS)
-}
-
 impl Access {
     fn accounts(&self) -> Vec<Account> {
-        accounts(&self.set.config()).cloned().collect()
+        configured_accounts(&self.set.config()).cloned().collect()
     }
 
     fn recorded_names(&self) -> BTreeSet<String> {

@@ -13,9 +13,9 @@ use super::passwords::{PasswordKeys, StoredPassword};
 use super::policy::Policies;
 use super::{refuse, users_not_received};
 use crate::failure::Refusal;
+pub use crate::set::first_users::USERS;
 
-/// The namespaces of the KV configs. The keys are user names.
-pub const USERS: &str = "users";
+/// The namespace of the KV configs that are policies. The keys are user names.
 pub const POLICIES: &str = "policies";
 
 /// A user as stored.

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::Access;
 use super::directory::{Directory, USERS};
-use super::{Access, needs_first_users};
+use crate::set::first_users::needs_first_users;
 
 /// The users of a replica, as they are stored.
 #[derive(Serialize, Deserialize)]

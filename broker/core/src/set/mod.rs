@@ -10,6 +10,7 @@ pub mod broadcast;
 pub mod clock_steps;
 pub mod counting;
 pub mod duplicates;
+pub(crate) mod first_users;
 pub mod following;
 pub(crate) mod group_starts;
 pub mod health;

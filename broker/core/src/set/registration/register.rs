@@ -38,7 +38,7 @@ use super::name_claim::{self, NameConflicts};
 use super::name_server_reports::NameServerReport;
 use super::queries;
 use super::replacement::Verdict;
-use crate::access::needs_first_users;
+use crate::set::first_users::needs_first_users;
 use crate::set::{BrokerSet, blocking};
 
 /// Topic changes that come within this time make one registration.
