@@ -17,7 +17,6 @@ pub mod grpc;
 pub mod http;
 pub mod listener;
 pub mod node;
-mod released;
 pub mod remoting;
 pub mod replica;
 pub mod services;
@@ -25,8 +24,6 @@ pub mod services;
 pub use raftmq_broker_core::config::{self, Config};
 pub use raftmq_broker_core::container;
 pub use raftmq_broker_core::error::BrokerError;
-#[doc(hidden)]
-pub use released::*;
 pub use replica::{Founding, LostLogEnd, Service, exit};
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use counted_heap::live_bytes;
 use harness::{Replica, ResponseExt, Send, TestBroker, command};
-use raftmq_broker::door::remoting::requests::REQUESTS;
+use raftmq_broker::remoting::requests::REQUESTS;
 use raftmq_broker::replica::Shared;
 use raftmq_broker::{Config, Founding};
 use raftmq_raft::environment::Environment;

@@ -23,5 +23,3 @@ pub mod sim;
 mod soak;
 pub mod week;
 mod witness_model;
-
-pub use raftmq_verify::{edn, history, ops, report, settings, value, workload};

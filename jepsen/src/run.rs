@@ -16,15 +16,15 @@ use tokio::sync::watch;
 
 use crate::checker::replicas::AllowedDifferences;
 use crate::checker::{self, Evidence, recovery, register, replicas};
-use crate::edn;
-use crate::history::{EventKind, HistoryRecorder};
+use raftmq_verify::edn;
+use raftmq_verify::history::{EventKind, HistoryRecorder};
 use crate::nemesis::{self, FaultPlan, catalogue};
-use crate::ops::Ops;
-use crate::report::{Report, RunFacts};
+use raftmq_verify::ops::Ops;
+use raftmq_verify::report::{Report, RunFacts};
 use crate::run_dir::{self, RunDirLock};
-use crate::settings::{AckLevel, FlushMode, ServerKind, Settings};
-use crate::workload::client::ClusterAddrs;
-use crate::workload::{Clients, Workload, timer, transaction};
+use raftmq_verify::settings::{AckLevel, FlushMode, ServerKind, Settings};
+use raftmq_verify::workload::client::ClusterAddrs;
+use raftmq_verify::workload::{Clients, Workload, timer, transaction};
 use raftmq_testbed::faults::production::ProductionOptions;
 use raftmq_testbed::faults::{FaultyCluster, FaultyClusterOptions, OwnDisks};
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use raftmq_remoting::settings_text;
 use raftmq_testbed::TestbedError;
 
-use crate::settings::{AckLevel, FlushMode};
+use raftmq_verify::settings::{AckLevel, FlushMode};
 
 /// Keys that begin with one of these are left out. With them the brokers of a test would use the user's name servers, directories,
 /// bucket or secrets, or have another layout, segment size or delay levels than the harness assumes.

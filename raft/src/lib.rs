@@ -70,6 +70,6 @@ pub use raftmq_store::vfs::Space;
 pub use raftmq_store::{AppliedState, Arrived, Command, OffsetCommit, StoreError, TimerKey};
 pub use repair::earlier_log::{FetchLimits, Fetched};
 pub use replica::backup::AppliedLog;
-pub use replica::{Leadership, QueuePart, Replica, SealedLog, TrimPoint, Uploads};
+pub use replica::{QueuePart, Replica, SealedLog, TrimPoint, Uploads};
 #[doc(hidden)]
 pub use wire::decoders;

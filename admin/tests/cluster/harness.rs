@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use raftmq_broker::set::BrokerSet;
+use raftmq_broker_core::set::BrokerSet;
 use raftmq_broker::{Config, Founding, Service};
 use raftmq_client::{Message, Producer, ProducerConfig};
 use raftmq_namesrv::{NameServer, NamesrvConfig};

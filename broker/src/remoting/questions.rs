@@ -273,7 +273,6 @@ fn pass(door: &Arc<Door>, call: Call, local: LocalState, lookup: &Lookup) -> Opt
                 Ok(written(&removal::backlog(
                     &door.set,
                     &door.clients,
-                    &door.offsets,
                     question,
                 )?))
             },

@@ -65,19 +65,6 @@ impl Service {
         Self::start_in(shared, config, founding, lost_log_end, Place::default())
     }
 
-    /// As [`Service::start`], in another environment than this machine's: with its own clock, for example.
-    ///
-    /// # Errors
-    /// As [`Service::start`].
-    pub fn start_on(
-        environment: Environment,
-        config: Config,
-        founding: Founding,
-    ) -> BoxFuture<'static, Result<Service, BrokerError>> {
-        let shared = Shared::new(environment);
-        Self::start_in(shared, config, founding, LostLogEnd::Wait, Place::default())
-    }
-
     /// As [`Service::start_with`], as one of the sets of a process.
     ///
     /// # Errors

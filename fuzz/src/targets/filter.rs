@@ -1,7 +1,7 @@
 //! Subscriptions: a SQL92 expression or tags, a zero byte, and the properties of a message.
 
 use bytes::Bytes;
-use raftmq_broker::filter::MessageFilter;
+use raftmq_broker_core::filter::MessageFilter;
 use raftmq_remoting::message::{MAX_PROPERTIES_LENGTH, NewMessage};
 
 use crate::seeds::text;

@@ -1,6 +1,6 @@
 //! Permissions in the form that an administrator sends. They are checked, written and read again.
 
-use raftmq_broker::access::policy::{Action, Policies, Resource};
+use raftmq_broker_core::access::policy::{Action, Policies, Resource};
 use raftmq_remoting::body::AclInfo;
 use raftmq_remoting::json::{self, Limits};
 

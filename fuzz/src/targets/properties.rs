@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use raftmq_broker::Config;
-use raftmq_broker::message::properties::{SendOptions, Stamps, build, rebuild};
+use raftmq_broker_core::message::properties::{SendOptions, Stamps, build, rebuild};
 use raftmq_remoting::message::properties::{self, KEYS, TAGS, UNIQ_KEY};
 
 static STAMPS: LazyLock<Stamps> = LazyLock::new(|| Stamps::new(&Config::default()));

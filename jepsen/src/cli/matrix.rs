@@ -275,7 +275,7 @@ mod tests {
 
     use super::*;
     use crate::nemesis::catalogue;
-    use crate::workload::Workload;
+    use raftmq_verify::workload::Workload;
 
     #[test]
     fn every_fault_and_workload_is_in_the_matrix() {

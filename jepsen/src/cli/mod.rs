@@ -23,10 +23,10 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::checker::verdict::Valid;
 use crate::nemesis::catalogue;
-use crate::report::{self, Report};
+use raftmq_verify::report::{self, Report};
 use crate::run::{self, JudgeOptions};
 use crate::sim::{SimulateArgs, simulate};
-use crate::workload::Workload;
+use raftmq_verify::workload::Workload;
 
 /// Exit status of an undecided run.
 const UNDECIDED: u8 = 2;

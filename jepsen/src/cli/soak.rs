@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::programs;
 use crate::checker::verdict::{Valid, Verdict};
-use crate::report::Report;
+use raftmq_verify::report::Report;
 use crate::run_dir::RunDirLock;
 use crate::soak::{self, Options, PAGE, PROGRAMS};
 

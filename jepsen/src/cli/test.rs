@@ -12,9 +12,9 @@ use raftmq_testbed::programs::key_value;
 use super::JudgeArgs;
 use super::programs::{self, SABOTAGED};
 use crate::checker::verdict::Valid;
-use crate::report::{self, RunFacts};
+use raftmq_verify::report::{self, RunFacts};
 use crate::run::{self, Invocation, RunOptions};
-use crate::settings::{AckLevel, ClientProtocol, FlushMode, ServerKind, Settings};
+use raftmq_verify::settings::{AckLevel, ClientProtocol, FlushMode, ServerKind, Settings};
 use crate::settings_file::SettingsFile;
 
 /// Faults after which the set deletes messages on purpose.

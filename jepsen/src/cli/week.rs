@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::programs;
 use crate::checker::verdict::Valid;
 use crate::run_dir::{self, RunDirLock};
-use crate::settings::{AckLevel, FlushMode};
+use raftmq_verify::settings::{AckLevel, FlushMode};
 use crate::settings_file::SettingsFile;
 use crate::week::plan::everyday::EverydayStep;
 use crate::week::plan::setup::{Feature, Layout, Setup};

@@ -22,7 +22,7 @@ use super::{grpc, peer_port, unauthorized};
 use crate::checker::replicas::AllowedDifferences;
 use crate::checker::verdict::Valid;
 use crate::checker::{panics, replicas};
-use crate::settings::Settings;
+use raftmq_verify::settings::Settings;
 use raftmq_testbed::faults::{FaultyCluster, FaultyClusterOptions};
 use raftmq_testbed::system::blocking;
 

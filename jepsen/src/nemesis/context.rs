@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::history::{EventKind, HistoryRecorder};
+use raftmq_verify::history::{EventKind, HistoryRecorder};
 use raftmq_testbed::faults::FaultyCluster;
 use raftmq_testbed::random::Random;
 

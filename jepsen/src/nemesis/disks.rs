@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use raftmq_testbed::TestbedError;
 
 use super::context::{FaultContext, FaultOutcome, FaultRun};
-use crate::history::EventKind;
+use raftmq_verify::history::EventKind;
 use raftmq_testbed::faults::disk::ReplicaDisk;
 
 /// Longest hang.

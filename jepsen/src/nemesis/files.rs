@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use raftmq_testbed::TestbedError;
 
 use super::context::{FaultContext, FaultOutcome, FaultRun};
-use crate::history::EventKind;
+use raftmq_verify::history::EventKind;
 use raftmq_testbed::faults::file_damage::{DamagedByte, FileKind, flip_bits, truncate_file};
 use raftmq_testbed::faults::replica::copy;
 use raftmq_testbed::random::Random;

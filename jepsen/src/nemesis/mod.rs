@@ -30,7 +30,7 @@ use raftmq_testbed::TestbedError;
 use serde::Serialize;
 use tokio::sync::watch;
 
-use crate::history::{EventKind, HistoryRecorder};
+use raftmq_verify::history::{EventKind, HistoryRecorder};
 use catalogue::PlannedFault;
 pub use catalogue::{Fault, FaultClass, FaultNeeds, catalogue};
 use context::FaultContext;

@@ -6,7 +6,7 @@ use raftmq_testbed::TestbedError;
 
 use super::context::{FaultContext, FaultOutcome, FaultRun};
 use super::network;
-use crate::history::EventKind;
+use raftmq_verify::history::EventKind;
 use raftmq_testbed::random::Random;
 
 /// Until requests in progress are done, flushes included.

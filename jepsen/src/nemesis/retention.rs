@@ -6,7 +6,7 @@ use raftmq_testbed::TestbedError;
 
 use super::context::{FaultContext, FaultOutcome, FaultRun};
 use super::files::recover;
-use crate::history::EventKind;
+use raftmq_verify::history::EventKind;
 
 /// Longest time until the log begins after the end of the stopped replica's log.
 const LIMIT: Duration = Duration::from_secs(60);

@@ -14,7 +14,7 @@ use raftmq_testbed::TestbedError;
 use raftmq_testbed::faults::release::Release;
 
 use super::context::{FaultContext, FaultOutcome, FaultRun};
-use crate::history::EventKind;
+use raftmq_verify::history::EventKind;
 
 /// Longest time until the set is whole, or has another leader, after a step.
 const STEP_LIMIT: Duration = Duration::from_secs(90);

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::faults::Fault;
 use super::ledger::Totals;
 use super::options::Options;
-use crate::report::RunFacts;
+use raftmq_verify::report::RunFacts;
 
 pub(super) const FILE: &str = "journal.jsonl";
 

@@ -27,9 +27,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::checker::panics;
 use crate::checker::verdict::{Anomalies, Verdict};
-use crate::report::{Report, RunFacts, mode_name};
+use raftmq_verify::report::{Report, RunFacts, mode_name};
 use crate::run_dir;
-use crate::settings::{AckLevel, FlushMode};
+use raftmq_verify::settings::{AckLevel, FlushMode};
 use clients::Clients;
 use cluster::Cluster;
 use journal::{Event, FaultRecord, Journal};

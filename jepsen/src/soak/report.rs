@@ -9,7 +9,7 @@ use super::journal::Journal;
 use super::ledger::LOST;
 use super::options::SURVIVOR;
 use crate::checker::verdict::Verdict;
-use crate::report::{self, Anomaly, BAND_COLORS, Report, event_legend, event_table};
+use raftmq_verify::report::{self, Anomaly, BAND_COLORS, Report, event_legend, event_table};
 
 const WARM_UP_COLOR: usize = 2;
 /// A chart connects no points that are further apart than about two minutes.

@@ -13,9 +13,9 @@ use super::plan::setup::{Feature, Layout};
 use super::plan::{Plan, Step};
 use super::proof::{self, Operation};
 use crate::checker::verdict::Valid;
-use crate::ops::{NEVER, OpOutcome, OpSpan};
-use crate::report::{self, Anomaly, BAND_COLORS, Report, RunFacts, WriteRates};
-use crate::settings::{AckLevel, FlushMode};
+use raftmq_verify::ops::{NEVER, OpOutcome, OpSpan};
+use raftmq_verify::report::{self, Anomaly, BAND_COLORS, Report, RunFacts, WriteRates};
+use raftmq_verify::settings::{AckLevel, FlushMode};
 use crate::settings_file::SettingsFile;
 
 pub(crate) const PAGE: &str = "report.html";

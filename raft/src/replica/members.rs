@@ -33,33 +33,6 @@ impl Replica {
             || self.last_led().is_some_and(|ago| ago < time)
     }
 
-    /// The client addresses of the members that have not responded to this leader for `time`.
-    pub fn silent_members(&self, time: Duration) -> Vec<String> {
-        let (role, lag) = (self.role(), &self.shared.lag);
-        let Some((raft, call)) = self
-            .shared
-            .core
-            .get()
-            .filter(|_| role.leads() && lag.led_for() >= time)
-        else {
-            return Vec::new();
-        };
-        let progress = lag.progress(raft, call.from);
-        let is_silent = |id| {
-            id != call.from
-                && progress
-                    .get(&id)
-                    .is_some_and(|one| one.silent_for() >= time)
-        };
-        // A replica with a new directory has the address of its former self.
-        let (silent, heard): (Vec<_>, Vec<_>) =
-            role.members.iter().partition(|one| is_silent(one.node_id));
-        let addrs = silent.into_iter().map(|one| one.client_addr.clone());
-        addrs
-            .filter(|addr| heard.iter().all(|one| one.client_addr != *addr))
-            .collect()
-    }
-
     /// For how long this replica has been missing an entry that the leader has committed. `None`: it has not caught up
     /// since its start. Asks nobody.
     pub fn own_lag(&self) -> Option<Duration> {

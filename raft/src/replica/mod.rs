@@ -49,18 +49,6 @@ pub use reads::TrimPoint;
 pub use sealed_log::SealedLog;
 pub use uploads::Uploads;
 
-/// The leader, for [`Replica::wait_leader`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Leadership {
-    /// This replica leads and serves.
-    Me {
-        /// Its term.
-        term: u64,
-    },
-    /// Another replica leads.
-    Other(Member),
-}
-
 /// Handle of a replica; cheap to clone.
 #[derive(Clone)]
 pub struct Replica {
@@ -239,35 +227,6 @@ impl Replica {
             released.map_err(|status| status.to_string())?;
         }
         Ok(())
-    }
-
-    /// Waits until this replica serves or knows another leader; `None` at the deadline.
-    pub async fn wait_leader(&self, deadline: Instant) -> Option<Leadership> {
-        let mut role = self.watch_role();
-        loop {
-            {
-                let present = role.borrow_and_update();
-                if present.serving && self.shared.lease.is_valid() {
-                    return Some(Leadership::Me { term: present.term });
-                }
-                let other = present
-                    .leader
-                    .as_ref()
-                    .filter(|l| l.node_id != present.me.node_id);
-                if let Some(leader) = other {
-                    return Some(Leadership::Other(leader.clone()));
-                }
-            }
-            let now = clock::now();
-            if now >= deadline {
-                return None;
-            }
-            // The lease may begin without a change of role: check again soon.
-            let look_again = (now + self.shared.options.heartbeat).min(deadline);
-            if let Ok(Err(_)) = tokio::time::timeout_at(look_again.into(), role.changed()).await {
-                return None;
-            }
-        }
     }
 
     /// The agreed time of the set, ms since 1970. Messages are stamped with it, and delayed messages are due by it.

@@ -56,15 +56,6 @@ impl Replica {
         self.submit(proposal, Box::new(done), Proposer::propose_deferred);
     }
 
-    /// The same as [`Replica::propose`].
-    pub fn propose_unhurried(
-        &self,
-        proposal: Proposal,
-        done: impl FnOnce(Result<Stored, ProposeError>) + Send + 'static,
-    ) {
-        self.propose(proposal, done);
-    }
-
     /// Refuses a proposal that this replica cannot take now, and passes any other to `enqueue`.
     fn submit(
         &self,

@@ -1,17 +1,15 @@
-//! Calls of tools to a peer port: they check whether a replica runs, list the sets there, and copy a running replica.
+//! Calls of tools to a peer port: they list the sets there, and copy a running replica.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use raftmq_proto::raft as pb;
-use raftmq_remoting::survey::CopyState;
 use raftmq_store::commitlog::format::check_entry;
 use raftmq_store::commitlog::tail::RawEntry;
 use raftmq_store::version::NEWEST;
 use tonic::{Code, Request, Status, Streaming};
 
-use super::survey::greet;
 use crate::environment::peer_secret::PeerSecret;
 use crate::environment::{Net, PeerClient};
 use crate::wire::compatibility::Compatibility;
@@ -22,25 +20,6 @@ use crate::wire::{Call, SET, in_ascii};
 const ANSWER: Duration = Duration::from_secs(30);
 /// Bytes of log asked for at once.
 const PIECE: u32 = 4 * 1024 * 1024;
-
-/// The name of the replica that answers at a peer address, if it has this cluster id; `None`: none answers.
-///
-/// # Errors
-/// A sentence for the operator: a program listens there, and does not answer the question.
-pub async fn who_answers(
-    addr: &str,
-    peer_secret: Option<&PeerSecret>,
-    set: &str,
-    cluster_id: &str,
-) -> Result<Option<String>, String> {
-    match greet(&Net::Tcp(peer_secret.cloned()), addr, set).await {
-        Ok((_, hello)) => Ok((hello.cluster_id == cluster_id).then_some(hello.name)),
-        Err((CopyState::Unreadable, why)) => Err(format!(
-            "somebody listens at {addr} and cannot be asked who it is ({why}): if the set has a secret, give --peer-secret-file"
-        )),
-        Err(_) => Ok(None),
-    }
-}
 
 /// Why a call has failed, for the operator.
 fn explain(addr: &str, peer_secret: Option<&PeerSecret>, status: &Status) -> String {

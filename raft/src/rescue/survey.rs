@@ -144,7 +144,7 @@ fn end_of(last: Option<pb::LogId>) -> LogEnd {
 ///
 /// # Errors
 /// The copy is silent or unreadable, for this reason.
-pub(super) async fn greet(
+async fn greet(
     net: &Net,
     addr: &str,
     group: &str,

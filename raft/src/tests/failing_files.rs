@@ -22,7 +22,7 @@ use crate::identity::Identity;
 use crate::log::snapshot::{Snapshot, SnapshotFile, meta_of};
 use crate::members::promises::SETTINGS_NAMESPACE;
 use crate::members::transfer::abandon;
-use crate::rescue::OFFSET_GAP;
+use raftmq_remoting::offset_jump::MIN_JUMP;
 use crate::wire::later_snapshot::LaterSnapshots;
 use crate::{Command, FlushMode, RaftError, Replica, ReplicaOptions};
 
@@ -200,7 +200,7 @@ async fn offsets_jump_even_if_the_pending_jump_cannot_be_written_or_deleted() {
         host.cut_power();
         host.disk.fail_on(op, "jump-pending", kind);
         let leader = host.lead().await;
-        assert!(end(&leader) >= OFFSET_GAP, "{op:?}");
+        assert!(end(&leader) >= MIN_JUMP, "{op:?}");
         host.heal().await;
         close([leader]).await;
     }
@@ -216,7 +216,7 @@ async fn a_jump_that_the_log_could_not_store_is_made_after_the_restart() {
     host.disk.fail_on(FaultOp::Write, "segments/", Other);
     leader.shared().eligibility.jump.raise();
     let leader = host.restart_after_failure(leader).await;
-    assert!(end(&leader) >= OFFSET_GAP);
+    assert!(end(&leader) >= MIN_JUMP);
     close([leader]).await;
 }
 

@@ -9,7 +9,8 @@ use super::support::{
     PATIENCE, bodies, founded, open_all_with, open_with, options, peers, send_somewhere, serving,
     until, with_short_elections,
 };
-use crate::rescue::{OFFSET_GAP, go_alone};
+use crate::rescue::go_alone;
+use raftmq_remoting::offset_jump::MIN_JUMP;
 use crate::{Peer, Replica, ReplicaOptions};
 
 /// Makes a stopped directory look as if its machine had lost power.
@@ -62,7 +63,7 @@ async fn offsets_jump_once_after_all_replicas_lost_power() {
         peers.iter().for_each(|peer| cut_power(dir, peer));
         let mut replicas = start(dir, &peers).await;
         let jumped = leaders_end(&replicas).await;
-        assert!((OFFSET_GAP..1 << 53).contains(&jumped), "{count}: {jumped}");
+        assert!((MIN_JUMP..1 << 53).contains(&jumped), "{count}: {jumped}");
 
         settled(dir, &peers).await;
         let jumped = leaders_end(&replicas).await;
@@ -85,7 +86,7 @@ async fn a_power_cut_of_one_replica_and_a_fail_over_cause_no_jump() {
         let options = with_short_elections(options(dir, &peers, leader));
         replicas[leader] = Some(open_with(options).await);
         settled(dir, &peers).await;
-        assert!(leaders_end(&replicas).await < OFFSET_GAP);
+        assert!(leaders_end(&replicas).await < MIN_JUMP);
     }
     stop(&mut replicas).await;
 }
@@ -109,7 +110,7 @@ async fn a_leader_that_needed_the_vote_of_a_forgetful_replica_jumps() {
     open_with(accepting).await.shutdown().await.expect("closes");
 
     let mut replicas = vec![Some(open_with(of(0)).await), Some(open_with(of(1)).await)];
-    assert!(leaders_end(&replicas).await >= OFFSET_GAP);
+    assert!(leaders_end(&replicas).await >= MIN_JUMP);
     stop(&mut replicas).await;
 }
 
@@ -188,7 +189,7 @@ async fn a_replica_fetches_the_messages_before_a_jump_back() {
     let (sent, start) = (bodies(leader, 0), leader.boundaries()[1].position);
     leader.trim_alone(start);
     let first = || leader.local_queue_range("T", 0).map_or(0, |(min, _)| min);
-    until("it begins behind the jump", || first() >= OFFSET_GAP).await;
+    until("it begins behind the jump", || first() >= MIN_JUMP).await;
     fetch_all(leader, other).await;
     assert!(bodies(leader, 0) == sent);
     stop(&mut replicas).await;

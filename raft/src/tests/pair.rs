@@ -16,7 +16,7 @@ use super::support::{
 };
 use crate::environment::Environment;
 use crate::members::membership::{MembershipChange, NAMESPACE};
-use crate::rescue::OFFSET_GAP;
+use raftmq_remoting::offset_jump::MIN_JUMP;
 use crate::{AckLevel, FlushEvery, Policy, Proposal, RaftError, Replica, ReplicaOptions, Short};
 
 /// The master's machine.
@@ -442,7 +442,7 @@ async fn a_master_that_lost_power_uses_no_queue_offset_again() {
             send(&pair.master, "read and lost").await;
         }
         let consumed = end(&pair.master);
-        assert!(consumed < OFFSET_GAP, "a killed master leaves no gap");
+        assert!(consumed < MIN_JUMP, "a killed master leaves no gap");
         pair.crash(Crash::Power, 0).await;
         pair.machine.fs = earlier;
         pair.start_master(accept_data_loss).await;
@@ -454,7 +454,7 @@ async fn a_master_that_lost_power_uses_no_queue_offset_again() {
         }
         until("it serves", || pair.master.is_serving()).await;
         let first = end(&pair.master);
-        assert!(first >= OFFSET_GAP);
+        assert!(first >= MIN_JUMP);
         send(&pair.master, "new").await;
         let next = pair.master.read_queue("T", 0, consumed, 1).expect("reads");
         assert_eq!(next[0].queue_offset, first);

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use raftmq_broker::replica::Shared;
-use raftmq_broker::set::Place;
+use raftmq_broker_core::set::Place;
 use raftmq_broker::{Config, Founding, LostLogEnd, Service};
 use raftmq_remoting::codes::request;
 use raftmq_store::kv::{Family, Kv, ReadOnlyKv};

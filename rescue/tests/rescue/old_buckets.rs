@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use raftmq_broker::config::hours::Hours;
 use raftmq_broker::replica::Shared;
-use raftmq_broker::set::Place;
+use raftmq_broker_core::set::Place;
 use raftmq_broker::{Config, Founding, LostLogEnd, Service};
 use raftmq_bucket::{BucketUrl, S3Options};
 use raftmq_raft::environment::Environment;

@@ -39,7 +39,7 @@ pub struct QueueOffsets {
 pub(super) struct TopicOffsets<'a>(&'a mut Vec<i64>);
 
 impl<'a> TopicOffsets<'a> {
-    /// As [`QueueOffsets::take_next`].
+    /// Returns the offset for the next message of this queue, and increases it by `count`, the offsets that it takes.
     pub fn take(&mut self, queue_id: i32, count: i64) -> i64 {
         let slot = TopicOffsets(self.0).slot(queue_id);
         std::mem::replace(slot, slot.saturating_add(count))
@@ -55,11 +55,6 @@ impl<'a> TopicOffsets<'a> {
 }
 
 impl QueueOffsets {
-    /// Returns the offset for the next message of this queue, and increases it by `count`, the offsets that it takes.
-    pub fn take_next(&mut self, topic: &str, queue_id: i32, count: i64) -> i64 {
-        self.of_topic(topic).take(queue_id, count)
-    }
-
     /// Sets the next offset of a queue.
     pub fn set(&mut self, topic: &str, queue_id: i32, next: i64) {
         *self.slot(topic, queue_id) = next;

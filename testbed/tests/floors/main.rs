@@ -85,7 +85,7 @@ const HOUSES: &[House] = &[
     (
         "broker",
         &[
-            "proxy released security_dir system_allocator witness",
+            "proxy security_dir system_allocator witness",
             "standalone",
             "node",
             "replica",

@@ -54,15 +54,7 @@ impl Rights {
         }
     }
 
-    /// Checks that the user may read a message of the local log. May read the disk.
-    ///
-    /// # Errors
-    /// As [`Self::permit`].
-    pub fn permit_reading(&self, record: &StoredRecord<'_>) -> Result<(), Refusal> {
-        self.permit_record(record, Resource::topic(owning_topic(record)), READ)
-    }
-
-    /// As [`Self::permit_reading`], for a message that `lookup` may have got from the bucket.
+    /// Checks that the user may read a message, which `lookup` may have got from the bucket. May read the disk.
     ///
     /// # Errors
     /// As [`Self::permit`].

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use raftmq_broker::door::remoting::requests::REQUESTS;
+use raftmq_broker::remoting::requests::REQUESTS;
 use raftmq_remoting::RemotingCommand;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::tls::ClientCertificates;

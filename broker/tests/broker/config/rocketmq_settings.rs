@@ -97,7 +97,7 @@ async fn a_send_to_a_light_queue_is_refused_with_enable_lmq() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_published_address_is_taken_whole_and_lasts_until_the_next_start() {
-    use raftmq_broker::set::settings::registered_addr;
+    use raftmq_broker_core::set::settings::registered_addr;
     let mut broker = TestBroker::start().await;
     let own = broker.addr();
     for (body, code, registered) in [

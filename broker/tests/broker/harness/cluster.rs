@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raftmq_broker::set::BrokerSet;
+use raftmq_broker_core::set::BrokerSet;
 use raftmq_broker::{Config, Founding, Service};
 use raftmq_raft::ChangeError;
 use raftmq_raft::environment::Environment;

@@ -1,7 +1,7 @@
 //! Readiness is judged from what the replica knows itself.
 
 use futures_util::FutureExt;
-use raftmq_broker::set::health::hindrances;
+use raftmq_broker_core::set::health::hindrances;
 
 use crate::harness::{Cluster, eventually};
 

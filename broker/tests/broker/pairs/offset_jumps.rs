@@ -1,7 +1,7 @@
 //! Clients and tools see as little of a jump of queue offsets as the protocol allows.
 
 use raftmq_raft::Command;
-use raftmq_raft::rescue::OFFSET_GAP;
+use raftmq_remoting::offset_jump::MIN_JUMP;
 use raftmq_remoting::body::{ConsumeStats, OffsetWrapper, TopicStatsTable};
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::{json, offset_jump};
@@ -16,7 +16,7 @@ pub async fn cut_power(broker: &mut TestBroker) {
     let abort = broker.store_dir().join("abort");
     std::fs::write(abort, "an earlier boot\nflushDiskType=ASYNC_FLUSH\n").unwrap();
     broker.start_again().await;
-    assert!(broker.service().set().queue_range("T", 0).1 >= OFFSET_GAP);
+    assert!(broker.service().set().queue_range("T", 0).1 >= MIN_JUMP);
 }
 
 /// The group's progress in each queue of `T`.

@@ -2,7 +2,7 @@
 
 use raftmq_broker::{Config, Founding, Service};
 use raftmq_raft::RaftError;
-use raftmq_raft::rescue::OFFSET_GAP;
+use raftmq_remoting::offset_jump::MIN_JUMP;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{SetClaimHeader, extra, set_memory};
@@ -116,7 +116,7 @@ async fn a_consumer_that_has_read_lost_messages_skips_no_message_of_the_successo
     promote(&mut pair).await;
 
     let (successor, first) = (pair.client(SLAVE), end(&pair, SLAVE));
-    assert!(first >= OFFSET_GAP);
+    assert!(first >= MIN_JUMP);
     handed_over(&pair).await;
     for (group, expected) in [("CG", 1), ("idle", 2), ("at-slave", first)] {
         assert_eq!(

@@ -1,6 +1,6 @@
 //! Brokers register at the name servers beside their members, and at no others.
 
-use raftmq_broker::set::member_name_servers::BELOW_PEER_PORT;
+use raftmq_broker_core::set::registration::member_name_servers::BELOW_PEER_PORT;
 
 use crate::free_port::free_ports_at;
 use crate::harness::{Names, Replica, eventually};

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use raftmq_broker::Config;
-use raftmq_broker::set::find_set::BrokerClients;
+use raftmq_broker_core::set::registration::find_set::BrokerClients;
 use raftmq_remoting::body::{RegisterBrokerBody, TopicConfigSerializeWrapper};
 use raftmq_remoting::client::{ClientOptions, RemotingClient};
 use raftmq_remoting::codes::{request, response};

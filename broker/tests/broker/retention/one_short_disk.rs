@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raftmq_broker::replica::Shared;
-use raftmq_broker::set::BrokerSet;
+use raftmq_broker_core::set::BrokerSet;
 use raftmq_broker::{Config, Founding};
 use raftmq_proto::rocketmq::{Code, MessageQueue};
 use raftmq_remoting::codes::{request, response};

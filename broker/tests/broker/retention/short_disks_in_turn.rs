@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use raftmq_broker::Founding;
-use raftmq_broker::set::BrokerSet;
+use raftmq_broker_core::set::BrokerSet;
 use raftmq_raft::{FetchLimits, Fetched};
 use raftmq_remoting::codes::response;
 

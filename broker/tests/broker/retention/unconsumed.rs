@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use raftmq_broker::config::MetricsExporter;
-use raftmq_broker::set::BrokerSet;
+use raftmq_broker_core::set::BrokerSet;
 use raftmq_remoting::body::UnconsumedReport;
 use raftmq_remoting::codes::request;
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use raftmq_bucket::Faults;
 use raftmq_proto::Timestamp;
 use raftmq_proto::rocketmq::{Code, MessageQueue, QueryOffsetPolicy, QueryOffsetRequest};
-use raftmq_raft::rescue::OFFSET_GAP;
+use raftmq_remoting::offset_jump::MIN_JUMP;
 use raftmq_raft::{Command, StoreError};
 use raftmq_remoting::RemotingCommand;
 use raftmq_remoting::codes::{request, response};
@@ -509,9 +509,9 @@ async fn a_gap_in_the_bucket_is_passed_and_counts_as_no_lag() {
         set.count_messages("T", 0, first..end)
     };
     send(&client, "T", 0..3).await;
-    commit(&cold, skip_to(OFFSET_GAP)).await;
+    commit(&cold, skip_to(MIN_JUMP)).await;
     send(&client, "T", 3..5).await;
-    commit(&cold, skip_to(2 * OFFSET_GAP)).await;
+    commit(&cold, skip_to(2 * MIN_JUMP)).await;
     // The second gap lies behind the last cold message, and then between two ranges.
     for sent in [5, 6] {
         assert_eq!(count(), sent);

@@ -20,8 +20,8 @@ use tokio::task::JoinSet;
 use super::producer::{BODY_BYTES, Outgoing, Transport};
 use super::{REQUEST_TIMEOUT, ROUTE_INTERVAL};
 use crate::week::history::{Event, Group, History, Protocol, Topic};
-use crate::workload::transaction::is_committed;
-use crate::workload::value;
+use raftmq_verify::workload::transaction::is_committed;
+use raftmq_verify::workload::value;
 
 /// `grpcServerPort`.
 const PORT: i32 = 8081;

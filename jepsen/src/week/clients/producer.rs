@@ -7,8 +7,8 @@ use raftmq_remoting::clock::machine_ms;
 use tokio::sync::RwLock;
 
 use crate::week::history::{Event, History, Protocol, SentMessage, Topic};
-use crate::workload::transaction::is_committed;
-use crate::workload::value;
+use raftmq_verify::workload::transaction::is_committed;
+use raftmq_verify::workload::value;
 
 /// Message groups of a FIFO producer.
 const KEYS: usize = 8;

@@ -16,8 +16,8 @@ use super::producer::{BODY_BYTES, Outgoing, Transport};
 use super::{BULK_TOPIC, GROUP_INTERVAL, REQUEST_TIMEOUT, ROUTE_INTERVAL};
 use crate::half_messages::{self, Checks};
 use crate::week::history::{Event, Group, History, Protocol, Topic};
-use crate::workload::transaction::is_committed;
-use crate::workload::value;
+use raftmq_verify::workload::transaction::is_committed;
+use raftmq_verify::workload::value;
 
 pub const MASTER_ID: i64 = 0;
 

@@ -58,8 +58,6 @@ pub fn state(set: &BrokerSet) -> RemovalState {
 pub fn backlog(
     set: &BrokerSet,
     clients: &Clients,
-    // It stays for callers of the released signature.
-    _: &Offsets,
     question: AskBacklog,
 ) -> Result<Vec<Backlog>, Failure> {
     let mut rows: Vec<Backlog> = Vec::new();

@@ -191,15 +191,6 @@ impl BrokerSet {
         self.replica.propose_deferred(proposal, done);
     }
 
-    /// The same as [`Self::write`].
-    pub fn write_unhurried(
-        &self,
-        proposal: Proposal,
-        done: impl FnOnce(Result<Written, ProposeError>) + Send + 'static,
-    ) {
-        self.write(proposal, done);
-    }
-
     /// As [`Self::write`], and waits for the outcome; `None`: the replica has ended.
     pub async fn written(&self, proposal: Proposal) -> Option<Result<Written, ProposeError>> {
         if self.replacement.is_replaced() {

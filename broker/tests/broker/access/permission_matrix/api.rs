@@ -1,6 +1,6 @@
 //! The rows of the console's JSON API.
 
-use raftmq_broker::door::console::routes::{ROUTES, find};
+use raftmq_broker_console::routes::{ROUTES, find};
 use serde_json::{Value, json};
 
 use super::Control::{self, NotRefused, Shows, Succeeds};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use raftmq_broker::door::remoting::requests::REQUESTS;
+use raftmq_broker::remoting::requests::REQUESTS;
 use raftmq_remoting::codes::request::*;
 use raftmq_remoting::codes::response;
 use raftmq_remoting::command::RemotingCommand;

@@ -1,6 +1,6 @@
 //! A key keeps its set and queue when a set becomes read-only or stops, and sends without a key go on.
 
-use raftmq_broker::set::fifo_sets::FifoSets;
+use raftmq_broker_core::set::topics::fifo_sets::FifoSets;
 use raftmq_remoting::body::RemovedSet;
 
 use super::*;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use raftmq_broker::Config;
 use raftmq_broker::config::hours::Hours;
-use raftmq_broker::set::BrokerSet;
+use raftmq_broker_core::set::BrokerSet;
 use raftmq_remoting::codes::response;
 use raftmq_tiered::names::{Area, SetFolder};
 use tempfile::TempDir;

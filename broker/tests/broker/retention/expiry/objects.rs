@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use raftmq_broker::set::BrokerSet;
+use raftmq_broker_core::set::BrokerSet;
 use raftmq_tiered::attachment::Attachment;
 use raftmq_tiered::names::{Area, SetFolder};
 

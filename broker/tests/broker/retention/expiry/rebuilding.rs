@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use raftmq_broker::Config;
-use raftmq_broker::set::BrokerSet;
+use raftmq_broker_core::set::BrokerSet;
 
 use super::{Fixture, new_bucket, pull_all, with_store};
 use crate::harness::{ROOM, SMALL, Send, TIGHT, eventually, transfer};

@@ -29,7 +29,7 @@ use crate::week::clients::{BULK_TOPIC, REQUEST_TIMEOUT};
 use crate::week::facts::{Fact, Published};
 use crate::week::history::History;
 use crate::week::plan::everyday::{EVENTS, FIFO, HASHED, ORDERED, TAGS};
-use crate::workload::value;
+use raftmq_verify::workload::value;
 
 /// A timer is due this long after its send.
 const DELAY: Duration = Duration::from_secs(3);

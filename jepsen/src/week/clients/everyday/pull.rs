@@ -30,7 +30,7 @@ use super::{BATCH, LONG_POLL, Member, NameServers, ROUTE_INTERVAL};
 use crate::week::clients::REQUEST_TIMEOUT;
 use crate::week::facts::{Delivery, Fact};
 use crate::week::plan::everyday::ConsumerKind::{Broadcasting, LitePull, Push};
-use crate::workload::value;
+use raftmq_verify::workload::value;
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// A message that is sent back returns after 5 s.

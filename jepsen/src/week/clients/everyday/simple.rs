@@ -19,7 +19,7 @@ use super::{BATCH, LONG_POLL, Member};
 use crate::week::clients::grpc::INVISIBLE;
 use crate::week::facts::{Delivery, Fact};
 use crate::week::plan::everyday::Subscriber;
-use crate::workload::value;
+use raftmq_verify::workload::value;
 
 /// These are the intervals of the Java client.
 const ROUTE_LIFETIME: Duration = Duration::from_secs(30);

@@ -1,6 +1,6 @@
 //! Sets of different clusters in one process keep their messages apart.
 
-use raftmq_broker::set::fifo_sets::FifoSets;
+use raftmq_broker_core::set::topics::fifo_sets::FifoSets;
 use raftmq_store::Command;
 
 use super::*;

@@ -1,7 +1,7 @@
 //! Sends that must not go to the set which their id chooses, or must reach it after an election.
 
 use futures_util::future::join_all;
-use raftmq_broker::set::fifo_sets::FifoSets;
+use raftmq_broker_core::set::topics::fifo_sets::FifoSets;
 use raftmq_remoting::codes::response;
 
 use super::*;
