@@ -2,8 +2,8 @@
 # Sourced by quickstart and test: where builds go, what they need, how they are made. Prints to stderr only.
 
 RAFTMQ_ROOT="$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)"
-# Release 1.0.0. The checks of the libraries and of upgrades compare with it.
-BASELINE_COMMIT=e3af2ed9
+# The previous release, 1.1.0. The checks of the libraries and of upgrades compare with it.
+BASELINE_COMMIT=d87243f3
 
 # In CI the build goes to a folder that outlives the checkout, so that the libraries are compiled once.
 if [ -z "${CARGO_TARGET_DIR:-}" ]; then

@@ -8,8 +8,6 @@ REPO="$(cd "$TESTING/../.." && pwd)"
 SANDBOX=/run/raftmq-test
 TOOLS="${XDG_CACHE_HOME:-${HOME:-}/.cache}/raftmq/deploy"
 [ "$REPO" != $SANDBOX/repo ] || TOOLS=$SANDBOX/tools
-# The release that the upgrades begin with
-RELEASE_COMMIT=${RELEASE_COMMIT:-2261872}
 
 say() { printf '%s %s\n' "$(date +%T)" "$*" >&2; }
 die() { say "FAILED: $*"; exit 1; }

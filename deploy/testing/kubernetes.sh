@@ -93,7 +93,7 @@ init_security() {
   kubectl create secret generic "$RELEASE-security" --from-file="$RELEASE/$RELEASE-clients" --dry-run=client -o yaml | kubectl apply --server-side -f -
 }
 
-# As the clients of earlier releases do. The chart of 0.1.0 has no Service for gRPC clients, so they get their own: with the pods'
+# For clients that do not use the cluster's one address. Those of gRPC get a Service of their own: with the pods'
 # addresses in its routes, a client can lose all of them between two refreshes.
 use_name_servers() {
   kubectl create -f - <<END

@@ -16,17 +16,17 @@ use tokio::sync::watch;
 
 use crate::checker::replicas::AllowedDifferences;
 use crate::checker::{self, Evidence, recovery, register, replicas};
+use crate::nemesis::{self, FaultPlan, catalogue};
+use crate::run_dir::{self, RunDirLock};
+use raftmq_testbed::faults::production::ProductionOptions;
+use raftmq_testbed::faults::{FaultyCluster, FaultyClusterOptions, OwnDisks};
 use raftmq_verify::edn;
 use raftmq_verify::history::{EventKind, HistoryRecorder};
-use crate::nemesis::{self, FaultPlan, catalogue};
 use raftmq_verify::ops::Ops;
 use raftmq_verify::report::{Report, RunFacts};
-use crate::run_dir::{self, RunDirLock};
 use raftmq_verify::settings::{AckLevel, FlushMode, ServerKind, Settings};
 use raftmq_verify::workload::client::ClusterAddrs;
 use raftmq_verify::workload::{Clients, Workload, timer, transaction};
-use raftmq_testbed::faults::production::ProductionOptions;
-use raftmq_testbed::faults::{FaultyCluster, FaultyClusterOptions, OwnDisks};
 
 /// The variable that tells a sabotaged broker which promise to break.
 const SABOTAGE: &str = "RAFTMQ_SABOTAGE";

@@ -27,7 +27,7 @@ use crate::log::role::{HandOver, Role};
 use crate::options::{AckLevel, Policy, ReplicaOptions};
 use crate::wire::Call;
 use crate::wire::address_book::AddressBook;
-use crate::wire::compatibility::Compatibility;
+use crate::wire::compatibility::{Compatibility, UnsupportedPeers};
 use crate::wire::witness::WitnessLink;
 
 /// Newcomers that the leader examines at once.
@@ -120,6 +120,8 @@ pub struct Shared {
     pub called_by_set: Mutex<Option<Instant>>,
     /// The peer address that the other members are told. After a change of the port it is the former one for a while.
     pub told_peer_addr: Mutex<String>,
+    /// Shared with the clients of the members.
+    pub unsupported_peers: Arc<UnsupportedPeers>,
     /// The present addresses of the other members.
     pub book: Arc<AddressBook>,
     /// New addresses that the membership lacks.

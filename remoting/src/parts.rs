@@ -66,7 +66,7 @@ impl Part {
         Self::new(self.index + 1, response.ext.get(COUNT)?.parse().ok()?)
     }
 
-    /// Whether a response has everything, and so replaces the earlier parts. An older broker may have become the leader.
+    /// Whether a response has everything, and so replaces the earlier parts.
     pub fn is_whole(response: &RemotingCommand) -> bool {
         !response.ext.contains(COUNT)
     }

@@ -42,10 +42,10 @@ pub async fn run(
     let Some(addr) = find(admin, addrs, set, slave).await else {
         bail!("nothing was changed: {} does not answer", slave.name);
     };
-    let survey = admin.survey(addr, addrs).await;
+    let survey = admin.survey(addr, &[]).await;
     let survey = survey.map_err(|e| anyhow!("nothing was changed: {}", sets::told(&e)))?;
     eprint!("{}", printable::lines(&survey.report()));
-    // The slave checks its survey again, unless it has an older program.
+    // The slave checks its survey again.
     if let Some(why) = refusal(admin, addr, &survey, consent.accepts_loss).await {
         bail!("nothing was changed: {why}");
     }

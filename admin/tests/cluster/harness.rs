@@ -3,8 +3,8 @@
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use raftmq_broker_core::set::BrokerSet;
 use raftmq_broker::{Config, Founding, Service};
+use raftmq_broker_core::set::BrokerSet;
 use raftmq_client::{Message, Producer, ProducerConfig};
 use raftmq_namesrv::{NameServer, NamesrvConfig};
 use serde_json::Value;

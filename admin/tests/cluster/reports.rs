@@ -19,7 +19,7 @@ const GROUPS: usize = 32;
 
 #[derive(Default)]
 struct Switches {
-    is_old: AtomicBool,
+    is_rocketmq: AtomicBool,
     is_slow: AtomicBool,
     is_busy: AtomicBool,
     requests: AtomicUsize,
@@ -58,7 +58,7 @@ impl Relay {
         if cmd.code == request_code::ADMIN_QUESTION && self.switches.is_busy.load(Relaxed) {
             return RemotingCommand::response(response_code::SYSTEM_BUSY).with_remark("too busy");
         }
-        if self.switches.is_old.load(Relaxed) {
+        if self.switches.is_rocketmq.load(Relaxed) {
             if cmd.code == request_code::ADMIN_QUESTION {
                 return RemotingCommand::response(response_code::REQUEST_CODE_NOT_SUPPORTED);
             }
@@ -116,16 +116,12 @@ async fn fill(cluster: &Cluster) -> Admin {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_few_requests_give_what_an_older_broker_gives_group_by_group() {
+async fn a_few_requests_give_what_rocketmq_gives_group_by_group() {
     let cluster = Cluster::start().await;
     let _online = fill(&cluster).await;
     let (relay, switches) = Relay::start(&cluster).await;
     for (args, expected) in [
         ("consumerProgress", "g31 0 OFFLINE 0 -21"),
-        (
-            "check -l 1",
-            "g0 has a lag of 10 messages, and 1 consumer is connected",
-        ),
         ("topicList -c", "unread g1"),
         ("statsAll", "orders g2 8"),
         (
@@ -133,8 +129,8 @@ async fn a_few_requests_give_what_an_older_broker_gives_group_by_group() {
             "orders g31 broker-a 1 5 0 5",
         ),
     ] {
-        let run = |is_old| {
-            switches.is_old.store(is_old, Relaxed);
+        let run = |is_rocketmq| {
+            switches.is_rocketmq.store(is_rocketmq, Relaxed);
             switches.requests.store(0, Relaxed);
             let ran = cluster.run(&format!("{args} -n {}", relay.local_addr()));
             assert_eq!(ran.err, "", "{args}");
@@ -150,9 +146,15 @@ async fn a_few_requests_give_what_an_older_broker_gives_group_by_group() {
             run(true)
         );
     }
+    let check = cluster.run("check -l 1").out;
+    let finding = "g0 has a lag of 10 messages, and 1 consumer is connected";
+    assert!(check.contains(finding), "{check}");
     switches.is_busy.store(true, Relaxed);
     let busy = cluster.run(&format!("consumerProgress -n {}", relay.local_addr()));
-    assert!(busy.err.contains("too busy"), "it is no older broker");
+    assert!(
+        busy.err.contains("too busy"),
+        "it is not taken for RocketMQ"
+    );
     cluster.stop().await;
 }
 

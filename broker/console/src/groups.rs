@@ -211,7 +211,7 @@ pub async fn one(asked: Asked) -> Result<Reply, Problem> {
     }
     let (subscriptions, differing) = subscriptions(&members);
     let mut base = row(&merged, group.unwrap_or(&empty), merged.whole(waits_since));
-    // The queues are more recent than the list of groups, in which 1.0.0 counts only popped messages.
+    // The queues are more recent than the list of groups.
     let in_queues: Big = queue_list.iter().map(|queue| queue.in_flight).sum();
     base.in_flight = base.in_flight.map(|popped| popped.max(in_queues));
     Reply::json(&GroupView {

@@ -24,7 +24,7 @@ use crate::listener::entrance::ConnectionOrigin;
 const HOP: &str = "x-raftmq-hop";
 /// The mark of a call that comes from a process without a replica of the set. The receiver may forward it to the leader.
 const FROM_ANOTHER_SET: &str = "set";
-/// As [`FROM_ANOTHER_SET`], and the receiver chooses the set. An older program serves the call in its own set.
+/// As [`FROM_ANOTHER_SET`], and the receiver chooses the set.
 const UNDECIDED: &str = "undecided";
 /// The user in the client's certificate, for the set that has to check it.
 const CERTIFICATE: &str = "x-raftmq-certificate-bin";

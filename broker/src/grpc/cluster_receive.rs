@@ -38,7 +38,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(500);
 const RECHECK: Duration = Duration::from_secs(5);
 /// The same for a set that may not be read, or has refused the consumer. A new permission causes no notification either.
 const RECHECK_PERMISSION: Duration = Duration::from_secs(1);
-/// The longest time for a receive in one set. A leader with an older binary holds it that long.
+/// The longest time for a receive in one set.
 const SET_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Responses = Vec<ReceiveMessageResponse>;

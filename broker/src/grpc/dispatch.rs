@@ -102,7 +102,7 @@ impl GrpcDoor {
     }
 
     /// Passes a message with a message group to the leader's process, which chooses its set. None: this process knows
-    /// enough to choose. That comes first, because a leader of an older version would store the message in its own set.
+    /// enough to choose.
     async fn let_leader_choose<Q: Unary>(
         &self,
         topic: &str,

@@ -41,7 +41,7 @@ pub const NO_WAIT: Length = Length {
 };
 /// The status message for such a receive, if every set has to reserve the consumer's messages.
 pub const FILTERS_DIFFER: &str = "no new message; the filters of the group differ";
-/// The polling time of a receive that only renews that reservation. It has no invisible time, so an older binary refuses it.
+/// The polling time of a receive that only renews that reservation.
 pub const RENEW_FILTER: Length = Length {
     seconds: -2,
     nanos: -1,

@@ -21,7 +21,7 @@ pub fn id(unique: &str, position: i64, queue_offset: i64, set: &str) -> String {
     format!("{position:X}-{queue_offset:X}-{unique}@{set}")
 }
 
-/// The set in a transaction's id. Ids of older programs have none.
+/// The set in a transaction's id.
 pub fn set_of(id: &str) -> Option<&str> {
     id.rsplit_once('@').map(|(_, set)| set)
 }

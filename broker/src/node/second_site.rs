@@ -59,7 +59,7 @@ pub async fn refuse_beside_promoted(
         return Ok(());
     };
     let response = tokio::time::timeout(RESPONSE, list_sets(standby, secret.as_ref(), false));
-    let Ok(Ok(Some(list))) = response.await else {
+    let Ok(Ok(list)) = response.await else {
         return Ok(());
     };
     let configs = || settings.sets.iter().map(|set| &set.config);

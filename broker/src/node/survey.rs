@@ -59,7 +59,7 @@ impl Survey {
             let ask = |addr| timeout(ANSWER, list_sets(addr, secret.as_ref(), false));
             let responses = join_all(next.iter().map(String::as_str).map(ask)).await;
             for (addr, response) in next.iter().zip(responses) {
-                let list = response.ok().and_then(Result::ok).flatten();
+                let list = response.ok().and_then(Result::ok);
                 survey.alive.extend(list.is_some().then(|| addr.clone()));
                 let list = list.filter(|list| !(stored.contains(addr) && is_foreign(list)));
                 let sets = list.map(|list| list.memberships);

@@ -75,7 +75,7 @@ async fn is_master_running(set: &BrokerSet, client: &RemotingClient, alone_for: 
     false
 }
 
-/// Older name servers and RocketMQ's do not say when they have heard the master.
+/// RocketMQ's name servers do not say when they have heard the master.
 fn has_heard_master(response: &RemotingCommand, alone_for: Duration) -> bool {
     let silent_ms = response.ext.get(extra::MASTER_SILENT_MS);
     let silence = silent_ms.and_then(|ms| ms.parse().ok().map(Duration::from_millis));

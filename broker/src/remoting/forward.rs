@@ -311,10 +311,7 @@ fn forwarded(door: &Door, call: &Call, term: u64, left: Duration) -> RemotingCom
         false if call.has_offset_commit() => commit_deadline_ms(door),
         false => None,
     };
-    // An older leader that verifies the signature itself would include this field in it.
-    if let Some(until) = until
-        && (call.requester.user.is_some() || !cmd.ext.contains(extra::SIGNATURE))
-    {
+    if let Some(until) = until {
         cmd.ext.set_display(hop::UNTIL_MS, until);
     }
     match &call.home {

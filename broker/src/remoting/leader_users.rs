@@ -66,7 +66,6 @@ async fn copy(door: &Arc<Door>) -> bool {
         true => forward::query_other_voters(door, query, INTERVAL).await,
         false => Vec::from_iter(forward::ask_leader(door, query, None, no_client).await),
     };
-    // An older binary rejects the request.
     let accepted = responses.iter().filter(|one| response::is_success(one));
     let copies = accepted.filter_map(|one| serde_json::from_slice(&one.body.to_bytes()).ok());
     if let Some(users) = copies.max_by_key(|users: &StoredUsers| users.position) {

@@ -2,7 +2,7 @@
 //!
 //! A replica connects to each other member, where it would forward requests, and sends updates, one JSON text a line.
 //! Requests for its clients come back over the same connection, marked with [`hop::CONNECTION`]. When the connection
-//! ends or is silent, the clients that came over it are lost. An older program does not know the code, and is left alone.
+//! ends or is silent, the clients that came over it are lost.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -38,7 +38,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(1);
 const MAX_SILENCE: Duration = Duration::from_secs(5);
 /// Pause before the next connection. A replica that has started needs its peers' clients soon.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(250);
-/// The same after a refusal, as by an older program. It may be upgraded and elected soon.
+/// The same after a refusal.
 const REFUSED_PAUSE: Duration = Duration::from_secs(3);
 /// A request is sent when it has so many bytes of updates.
 const BATCH_BYTES: usize = 256 << 10;
@@ -266,9 +266,7 @@ async fn send(channel: &Channel, body: Vec<u8>) -> Result<(), End> {
     if response::is_success(&answer) {
         return Ok(());
     }
-    if answer.code != i32::from(response::REQUEST_CODE_NOT_SUPPORTED)
-        && let Some(more) = LIMIT.allow()
-    {
+    if let Some(more) = LIMIT.allow() {
         let (peer, why) = (channel.remote(), answer.remark.as_deref());
         tracing::warn!(%peer, why, not_logged = more, "a replica does not take this replica's clients");
     }

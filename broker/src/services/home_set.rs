@@ -4,7 +4,7 @@
 //! of any send: that set checks the user, its permission and its quotas, and forwards the send or lets it wait for a leader.
 //!
 //! The choice is made once, and the send is marked. So sets that disagree cause no loop; they may cost a duplicate. A follower
-//! that cannot choose forwards the send without the mark, as an older program does, and its leader chooses.
+//! that cannot choose forwards the send without the mark, and its leader chooses.
 
 use std::ops::Deref;
 use std::sync::Arc;

@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use super::{Admin, body_of};
 use crate::error::ClientError;
 
-/// Large responses wait for each other. The first part gets the usual timeout, because an older broker may never respond.
+/// Large responses wait for each other. The first part gets the usual timeout, because RocketMQ 4 may never respond.
 const LATER_PART_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// The part of a set's view of a group that has the lag of its members.
@@ -60,6 +60,15 @@ impl Admin {
         self.report(addr, "groupProgress", progress).await
     }
 
+    /// As [`Self::group_progress_at`], for a broker that is known to be RaftMQ's. Any refusal is an error.
+    pub async fn raftmq_group_progress_at(
+        &self,
+        addr: &str,
+        progress: impl FnMut(Part),
+    ) -> Result<Vec<GroupProgress>, ClientError> {
+        self.rows(addr, "groupProgress", progress).await
+    }
+
     /// As [`Self::group_progress_at`], with a row for every topic and for each of its groups. Retry and dead letter topics are
     /// left out.
     pub async fn topic_usage_at(
@@ -96,24 +105,34 @@ impl Admin {
         Ok(all)
     }
 
+    async fn rows<T: DeserializeOwned>(
+        &self,
+        addr: &str,
+        question: &str,
+        progress: impl FnMut(Part),
+    ) -> Result<Vec<T>, ClientError> {
+        let cmd = RemotingCommand::request(request_code::ADMIN_QUESTION)
+            .with_ext("question", question)
+            .with_ext("at", "leader")
+            .with_body(b"{}".to_vec());
+        let timeouts = [self.instance.config.request_timeout, LATER_PART_TIMEOUT];
+        let parts = self.parts::<Vec<T>>(addr, cmd, timeouts, progress).await?;
+        Ok(parts.into_iter().flatten().collect())
+    }
+
     async fn report<T: DeserializeOwned>(
         &self,
         addr: &str,
         question: &str,
         mut progress: impl FnMut(Part),
     ) -> Result<Option<Vec<T>>, ClientError> {
-        let cmd = RemotingCommand::request(request_code::ADMIN_QUESTION)
-            .with_ext("question", question)
-            .with_ext("at", "leader")
-            .with_body(b"{}".to_vec());
         let mut has_begun = false;
-        let timeouts = [self.instance.config.request_timeout, LATER_PART_TIMEOUT];
-        let parts = self.parts::<Vec<T>>(addr, cmd, timeouts, |part| {
+        let rows = self.rows(addr, question, |part| {
             has_begun = true;
             progress(part);
         });
-        match parts.await {
-            Ok(parts) => Ok(Some(parts.into_iter().flatten().collect())),
+        match rows.await {
+            Ok(rows) => Ok(Some(rows)),
             // A request for each group would load this broker even more.
             Err(
                 error @ ClientError::Broker {

@@ -2,8 +2,7 @@
 # From the released compose file and programs to today's, one container after the other
 # needs: release
 use_compose_file "$SANDBOX/release/deploy/docker/compose.yml"
-# Its ulimits are refused where the hard limit is lower.
-sed -i '/ulimits:/d; /nofile:/d; s/raftmq:[0-9][0-9.]*/raftmq:released/' compose.yml
+sed -i 's/raftmq:[0-9][0-9.]*/raftmq:released/' compose.yml
 # A gRPC client asks only its configured endpoints for routes, so the new containers keep the addresses of the old ones.
 cat >addresses.yml <<END
 services:

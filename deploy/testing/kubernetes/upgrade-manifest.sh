@@ -4,9 +4,9 @@
 BROKERS=mqbroker NAMESRV=mqnamesrv
 use_name_servers
 
-# apply FILE IMAGE: with small segments. The released file has no seccompProfile, so its pods would be refused here.
+# apply FILE IMAGE: with small segments.
 apply() {
-  sed -e "s|image: raftmq:[0-9][0-9.]*|image: $2|; s/{ runAsNonRoot: true,/& seccompProfile: { type: RuntimeDefault },/" \
+  sed -e "s|image: raftmq:[0-9][0-9.]*|image: $2|" \
     -e '/name: RAFTMQ_peerSecretFile/{p; s/RAFTMQ_.*/RAFTMQ_mappedFileSizeCommitLog, value: "4194304" }/}' \
     "$1" | kubectl apply -f -
 }
@@ -19,4 +19,4 @@ healthy
 same "$IMAGE" "$(pod_field mqbroker-0 '.spec.containers[0].image')"
 finish_load
 CLIENT_ENV=("NAMESRV_ADDR=raftmq-clients.$NAMESPACE.svc:10911")
-recount orders 'read through the new Service'
+recount orders 'read through the Service'

@@ -23,9 +23,9 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::checker::verdict::Valid;
 use crate::nemesis::catalogue;
-use raftmq_verify::report::{self, Report};
 use crate::run::{self, JudgeOptions};
 use crate::sim::{SimulateArgs, simulate};
+use raftmq_verify::report::{self, Report};
 use raftmq_verify::workload::Workload;
 
 /// Exit status of an undecided run.

@@ -11,9 +11,9 @@ use tokio::time::timeout;
 
 use super::programs;
 use crate::checker::verdict::{Valid, Verdict};
-use raftmq_verify::report::Report;
 use crate::run_dir::RunDirLock;
 use crate::soak::{self, Options, PAGE, PROGRAMS};
+use raftmq_verify::report::Report;
 
 /// How often results and page are written.
 const JUDGE_INTERVAL: Duration = Duration::from_secs(10);

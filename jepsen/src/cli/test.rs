@@ -12,10 +12,10 @@ use raftmq_testbed::programs::key_value;
 use super::JudgeArgs;
 use super::programs::{self, SABOTAGED};
 use crate::checker::verdict::Valid;
-use raftmq_verify::report::{self, RunFacts};
 use crate::run::{self, Invocation, RunOptions};
-use raftmq_verify::settings::{AckLevel, ClientProtocol, FlushMode, ServerKind, Settings};
 use crate::settings_file::SettingsFile;
+use raftmq_verify::report::{self, RunFacts};
+use raftmq_verify::settings::{AckLevel, ClientProtocol, FlushMode, ServerKind, Settings};
 
 /// Faults after which the set deletes messages on purpose.
 const TRIMS: [&str; 2] = ["trim-past", "disk-taken"];

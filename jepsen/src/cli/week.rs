@@ -15,7 +15,6 @@ use serde_json::{Value, json};
 use super::programs;
 use crate::checker::verdict::Valid;
 use crate::run_dir::{self, RunDirLock};
-use raftmq_verify::settings::{AckLevel, FlushMode};
 use crate::settings_file::SettingsFile;
 use crate::week::plan::everyday::EverydayStep;
 use crate::week::plan::setup::{Feature, Layout, Setup};
@@ -24,6 +23,7 @@ use crate::week::plan::sickness::Sickness;
 use crate::week::plan::{ChosenStep, Plan};
 use crate::week::report::{self, FACTS, PAGE, SUMMARY};
 use crate::week::{self, PROGRAMS, RESULTS, SCRIPT};
+use raftmq_verify::settings::{AckLevel, FlushMode};
 
 /// The fields of the results in a result line.
 const COUNTS: [(&str, &str); 7] = [

@@ -22,9 +22,9 @@ use super::{grpc, peer_port, unauthorized};
 use crate::checker::replicas::AllowedDifferences;
 use crate::checker::verdict::Valid;
 use crate::checker::{panics, replicas};
-use raftmq_verify::settings::Settings;
 use raftmq_testbed::faults::{FaultyCluster, FaultyClusterOptions};
 use raftmq_testbed::system::blocking;
+use raftmq_verify::settings::Settings;
 
 /// Longest time until the set is whole, after the attack and after the last restart.
 const WHOLE_LIMIT: Duration = Duration::from_secs(120);

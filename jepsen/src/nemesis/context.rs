@@ -6,9 +6,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use raftmq_verify::history::{EventKind, HistoryRecorder};
 use raftmq_testbed::faults::FaultyCluster;
 use raftmq_testbed::random::Random;
+use raftmq_verify::history::{EventKind, HistoryRecorder};
 
 /// How often a leader is looked for. After that the fault affects any replica.
 const LEADER_TRIES: u32 = 20;

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use raftmq_testbed::TestbedError;
 
 use super::context::{FaultContext, FaultOutcome, FaultRun};
-use raftmq_verify::history::EventKind;
 use raftmq_testbed::faults::disk::ReplicaDisk;
+use raftmq_verify::history::EventKind;
 
 /// Longest hang.
 const HANG: Duration = Duration::from_secs(5);

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use raftmq_testbed::TestbedError;
 
 use super::context::{FaultContext, FaultOutcome, FaultRun};
-use raftmq_verify::history::EventKind;
 use raftmq_testbed::faults::file_damage::{DamagedByte, FileKind, flip_bits, truncate_file};
 use raftmq_testbed::faults::replica::copy;
 use raftmq_testbed::random::Random;
 use raftmq_testbed::system::blocking;
+use raftmq_verify::history::EventKind;
 
 /// Longest time until a replica is up to date and has repaired all damage.
 const REPAIR_LIMIT: Duration = Duration::from_secs(120);

@@ -22,7 +22,12 @@ pub async fn grow_shrink(
     if random.chance(0.5) {
         let old = random.below(cluster.replicas());
         let f = format!("then-{}", fault.name);
-        context.note(raftmq_verify::history::EventKind::Info, &f, &[old], "leaves");
+        context.note(
+            raftmq_verify::history::EventKind::Info,
+            &f,
+            &[old],
+            "leaves",
+        );
         cluster.shrink(old).await?;
         context.hold(fault.hold / 2).await;
     }

@@ -30,12 +30,12 @@ use raftmq_testbed::TestbedError;
 use serde::Serialize;
 use tokio::sync::watch;
 
-use raftmq_verify::history::{EventKind, HistoryRecorder};
 use catalogue::PlannedFault;
 pub use catalogue::{Fault, FaultClass, FaultNeeds, catalogue};
 use context::FaultContext;
 pub use context::{FaultOutcome, FaultRun};
 use raftmq_testbed::faults::FaultyCluster;
+use raftmq_verify::history::{EventKind, HistoryRecorder};
 use schedule::{Schedule, ScheduledFault};
 
 /// Longest time until the set is whole, before and after a fault that may not overlap.

@@ -6,8 +6,8 @@ use raftmq_testbed::TestbedError;
 
 use super::context::{FaultContext, FaultOutcome, FaultRun};
 use super::network;
-use raftmq_verify::history::EventKind;
 use raftmq_testbed::random::Random;
+use raftmq_verify::history::EventKind;
 
 /// Until requests in progress are done, flushes included.
 const SETTLED: Duration = Duration::from_millis(500);

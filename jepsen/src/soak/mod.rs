@@ -27,15 +27,15 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::checker::panics;
 use crate::checker::verdict::{Anomalies, Verdict};
-use raftmq_verify::report::{Report, RunFacts, mode_name};
 use crate::run_dir;
-use raftmq_verify::settings::{AckLevel, FlushMode};
 use clients::Clients;
 use cluster::Cluster;
 use journal::{Event, FaultRecord, Journal};
 use ledger::Ledger;
 pub(crate) use options::Options;
 use options::{MACHINES, SETS};
+use raftmq_verify::report::{Report, RunFacts, mode_name};
+use raftmq_verify::settings::{AckLevel, FlushMode};
 use sampler::Sampler;
 
 pub(crate) const PROGRAMS: [&str; 2] = ["mqbroker", "mqadmin"];

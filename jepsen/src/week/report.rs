@@ -13,10 +13,10 @@ use super::plan::setup::{Feature, Layout};
 use super::plan::{Plan, Step};
 use super::proof::{self, Operation};
 use crate::checker::verdict::Valid;
+use crate::settings_file::SettingsFile;
 use raftmq_verify::ops::{NEVER, OpOutcome, OpSpan};
 use raftmq_verify::report::{self, Anomaly, BAND_COLORS, Report, RunFacts, WriteRates};
 use raftmq_verify::settings::{AckLevel, FlushMode};
-use crate::settings_file::SettingsFile;
 
 pub(crate) const PAGE: &str = "report.html";
 /// The command writes what ran into this file, for the process of the seed.

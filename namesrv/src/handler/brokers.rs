@@ -129,7 +129,7 @@ impl NamesrvHandler {
                 "register broker failed: this name server has just started, and waits for the set that has replaced this one",
             ));
         }
-        // Older brokers and RocketMQ's do not say it. Their registered members are counted.
+        // RocketMQ's brokers do not say it. Their registered members are counted.
         let members = Some(claim.members).filter(|members| *members > 0);
         let (cluster, set_id) = (h.cluster_name.clone(), claim.set_id.clone());
         let is_partial = cmd.ext.contains(extra::PARTIAL_TOPICS);
@@ -291,7 +291,7 @@ impl NamesrvHandler {
         Ok(response.with_ext(extra::SET_MEMORY, memory))
     }
 
-    /// Refuses a broker of a set that an operator has replaced. An older broker understands it as "another set has the name".
+    /// Refuses a broker of a set that an operator has replaced.
     fn refuse_replaced(
         &self,
         h: &RegisterBrokerRequestHeader,

@@ -6,14 +6,14 @@
 //! - **A majority decides.** The agreed time is the highest time that the clocks of a majority of the voters have
 //!   reached. An unknown clock may show any time. As long as it could change the result, the agreed time continues
 //!   unchanged.
-//! - **Alone**, in a set of one voter or beside older programs that do not send their clocks, this machine's clock
-//!   decides. If it jumps by more than [`STEP`], the agreed time follows after [`BELIEVED_AFTER`]. At a start it
+//! - **Alone**, in a set of one voter, this machine's clock decides.
+//!   If it jumps by more than [`STEP`], the agreed time follows after [`BELIEVED_AFTER`]. At a start it
 //!   follows at once, because the machine may have been off for any time. But if the clock is far from the time of the
 //!   last message, it is doubted during [`BELIEVED_AFTER`]: no message expires, and a jump towards the last message
 //!   counts at once, because many machines set their clock after the start.
 //! - A difference of up to [`STEP`] is corrected gradually, so that the time neither stops nor goes back.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use raftmq_store::commitlog::CLOCK_WAS_AHEAD_MS;
 
@@ -72,8 +72,6 @@ pub struct Clocks {
     own: i64,
     /// The clocks of the other voters.
     others: BTreeMap<u64, i64>,
-    /// Voters whose program is too old to send its clock.
-    untold: BTreeSet<u64>,
     agreed: i64,
     basis: Basis,
     /// When the agreed time was corrected last.
@@ -98,7 +96,6 @@ impl Clocks {
             voters: Vec::new(),
             own,
             others: BTreeMap::new(),
-            untold: BTreeSet::new(),
             agreed: own,
             basis: Basis::Own,
             moved: 0,
@@ -178,20 +175,8 @@ impl Clocks {
     }
 
     /// A voter has sent its clock: this replica leads or campaigns.
-    pub fn heard(&mut self, voter: u64, reading: Option<Reading>, passed: i64) {
+    pub fn heard(&mut self, voter: u64, reading: Reading, passed: i64) {
         self.told = None;
-        let Some(reading) = reading else {
-            self.others.remove(&voter);
-            if self.untold.insert(voter) {
-                tracing::warn!(
-                    voter,
-                    "a replica with an older program does not tell its clock; where too few do, this machine's clock alone \
-                     sets the time of the set"
-                );
-            }
-            return self.settle(passed);
-        };
-        self.untold.remove(&voter);
         let (least, most) = reading.offset();
         // The known offset stays if it fits the reading: answers may be late.
         let known = self.others.get(&voter).copied();
@@ -221,8 +206,7 @@ impl Clocks {
         let mut known: Vec<i64> = self.voters.iter().filter_map(clock).collect();
         let majority = raftmq_remoting::layout::majority_of(self.voters.len());
         if known.len() < majority || self.voters.len() < 2 {
-            let old = self.voters.iter().any(|id| self.untold.contains(id));
-            if old || self.voters.len() < 2 {
+            if self.voters.len() < 2 {
                 self.alone(passed);
             }
             // Otherwise too few clocks are known for a decision, and the time continues.

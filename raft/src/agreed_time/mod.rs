@@ -112,19 +112,19 @@ impl AgreedTime {
         self.look();
     }
 
-    /// A voter has answered a request that was sent at `sent`. `clock_ms` is its clock. `None`: its program is too old
-    /// to send it.
+    /// A voter has answered a request that was sent at `sent`. `clock_ms` is its clock.
     pub fn heard(&self, voter: u64, clock_ms: Option<i64>, sent: Instant) {
+        let Some(ms) = clock_ms else { return };
         let passed = self.passed();
-        let reading = clock_ms.map(|ms| Reading {
+        let reading = Reading {
             ms,
             after: self.passed_at(sent, passed),
             before: passed,
-        });
+        };
         self.change(passed, |clocks| clocks.heard(voter, reading, passed));
     }
 
-    /// A leader has sent the agreed time. `None`: its program is too old to send it.
+    /// A leader has sent a request. Only heartbeats have the agreed time.
     pub fn told(&self, agreed_ms: Option<i64>) {
         let Some(ms) = agreed_ms else { return };
         let passed = self.passed();

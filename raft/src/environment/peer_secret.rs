@@ -44,10 +44,6 @@ pub const HANDSHAKE: Duration = Duration::from_secs(5);
 /// Secrets in the file at most.
 const MAX_SECRETS: usize = 8;
 
-/// [`Purpose::Clients`], and the caller first sends the name of the set: `length u8 | name`. A replica
-/// with an older program does not know this protocol, and holds one set.
-const CLIENTS_OF_SET: &[u8] = b"raftmq-clients-of-set";
-
 /// The secrets of a set, as keys for TLS. Clones share them.
 #[derive(Clone)]
 pub struct PeerSecret(Arc<Keys>);
@@ -124,11 +120,7 @@ impl PeerSecret {
                 .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(
                     shown.clone(),
                 )));
-            config.alpn_protocols = match purpose {
-                Purpose::Clients => vec![CLIENTS_OF_SET.to_vec()],
-                _ => Vec::new(),
-            };
-            config.alpn_protocols.push(purpose.name().to_vec());
+            config.alpn_protocols = vec![purpose.name().to_vec()];
             if !file.has_only_comments {
                 config.alpn_protocols.push(NO_COMMENT.to_vec());
             }
@@ -144,9 +136,7 @@ impl PeerSecret {
                 .with_client_cert_verifier(known)
                 .with_cert_resolver(shown);
             // The first one that the caller knows, too, is used.
-            let protocols = Purpose::ALL.map(Purpose::name).into_iter();
-            let protocols = [CLIENTS_OF_SET].into_iter().chain(protocols);
-            server.alpn_protocols = protocols.map(<[u8]>::to_vec).collect();
+            server.alpn_protocols = Vec::from(Purpose::ALL.map(|purpose| purpose.name().to_vec()));
             server.send_tls13_tickets = 0;
             Ok::<_, String>(Arc::new(server))
         };
@@ -170,20 +160,6 @@ impl PeerSecret {
             public,
             required,
         })))
-    }
-
-    /// As in a program that does not name the set of a connection with requests of clients.
-    #[cfg(test)]
-    pub(crate) fn of_older_program(&self) -> Self {
-        let (mut clients, mut server) = ((*self.0.clients).clone(), (*self.0.server).clone());
-        for protocols in [&mut clients.alpn_protocols, &mut server.alpn_protocols] {
-            protocols.retain(|protocol| protocol != CLIENTS_OF_SET);
-        }
-        Self(Arc::new(Keys {
-            clients: Arc::new(clients),
-            server: Arc::new(server),
-            ..(*self.0).clone()
-        }))
     }
 
     /// What the other members may know about the file.
@@ -256,7 +232,7 @@ impl PeerSecret {
             }
         }
         let mut tls = connected?;
-        if tls.get_ref().1.alpn_protocol() == Some(CLIENTS_OF_SET) {
+        if purpose == Purpose::Clients {
             send_name(&mut tls, set).await?;
         }
         Ok(Some(PeerStream::Encrypted(Box::new(tls.into()))))
@@ -279,13 +255,12 @@ impl PeerSecret {
         let server = self.0.comments.server().unwrap_or(&self.0.server);
         let mut tls = TlsAcceptor::from(server.clone()).accept(tcp).await?;
         let protocol = tls.get_ref().1.alpn_protocol();
-        let (purpose, set) = match protocol {
-            Some(CLIENTS_OF_SET) => (Purpose::Clients, Some(read_name(&mut tls).await?)),
-            _ => {
-                let mut all = Purpose::ALL.into_iter();
-                let purpose = all.find(|purpose| protocol == Some(purpose.name()));
-                (purpose.unwrap_or(Purpose::Calls), None)
-            }
+        let mut purposes = Purpose::ALL.into_iter();
+        let purpose = purposes.find(|purpose| protocol == Some(purpose.name()));
+        let purpose = purpose.unwrap_or(Purpose::Calls);
+        let set = match purpose {
+            Purpose::Clients => Some(read_name(&mut tls).await?),
+            _ => None,
         };
         Ok(Accepted {
             stream: PeerStream::Encrypted(Box::new(tls.into())),

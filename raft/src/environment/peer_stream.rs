@@ -28,7 +28,7 @@ pub enum Purpose {
     Calls,
     /// Entries of a leader (`wire/entries.rs`).
     Entries,
-    /// Requests of clients that another replica forwards.
+    /// Requests of clients that another replica forwards. The caller first sends the name of the set: `length u8 | name`.
     Clients,
 }
 
@@ -39,7 +39,7 @@ impl Purpose {
         match self {
             Self::Calls => b"h2",
             Self::Entries => b"raftmq-entries",
-            Self::Clients => b"raftmq-clients",
+            Self::Clients => b"raftmq-clients-of-set",
         }
     }
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use raftmq_proto::raft::{HealthReport, LinkReport, Symptom};
 
-/// The fresh reports of the voters, by node id. An older binary and a silent voter have none.
+/// The fresh reports of the voters, by node id. A silent voter has none.
 pub type Reports = BTreeMap<u64, HealthReport>;
 
 /// Every link of a suspect needs so many bad probes, and so many times those of the worst link between its peers.
@@ -58,13 +58,7 @@ fn symptom(reports: &Reports, suspect: u64, threshold: Threshold) -> Option<Symp
             peers().all(|peer| link(suspect, peer) >= limit)
         })
     };
-    // A report from an older binary has only one count.
-    let has_both = reports
-        .values()
-        .flat_map(|report| &report.links)
-        .all(|link| link.very_bad_probes.is_some());
-    let is_worst =
-        stands_out(|link| link.bad_probes) || has_both && stands_out(LinkReport::very_bad_probes);
+    let is_worst = stands_out(|link| link.bad_probes) || stands_out(LinkReport::very_bad_probes);
     let is_excused = own.is_catching_up && threshold.excuses_catch_up;
     (is_worst && !is_excused).then_some(Symptom::BadLinks)
 }
@@ -211,7 +205,6 @@ mod tests {
             ("2>1:11 3>1:11 3>2:3", None),
             ("2>1:15/9 3>1:15/8 3>2:9/1", Some(1)),
             ("2>1:15/9 3>1:15/8 3>2:9/3", None),
-            ("1>2:15/9 1>3:15/8 3>2:15", None),
             ("1>2:20 2>3:20 3>1:20", None),
             ("2>1:20 3>1:20 1:new", None),
             ("2>1:20 3>1:20 1:old", None),

@@ -23,8 +23,6 @@ use crate::environment::clock;
 const FRESH: Duration = Duration::from_secs(3);
 /// A verdict outlasts an election.
 const VERDICT_KEPT: Duration = Duration::from_secs(10);
-/// A leader with an older binary ends no verdict. A voter that was sick declines its leadership for so long.
-const UNJUDGED_FOR: Duration = Duration::from_secs(600);
 /// The lists in a peer's message are cut to this length, which exceeds the members of any set.
 const MAX_LISTED: usize = 32;
 
@@ -186,16 +184,6 @@ impl Health {
             .map(|(id, failures)| (*id, failures.probation_until));
         ends.filter(|(_, until)| self.acts() && clock::now() < *until)
             .collect()
-    }
-
-    /// Whether the last verdict has named this voter, even if no leader confirms it any more.
-    pub fn was_left_sick(&self, node_id: u64) -> bool {
-        let state = self.state.lock();
-        self.acts()
-            && state.sick.is_some_and(|(id, _)| id == node_id)
-            && state
-                .verdict_from
-                .is_some_and(|(_, at)| clock::since(at) < UNJUDGED_FOR)
     }
 
     pub fn for_heartbeat(&self) -> HealthVerdict {

@@ -78,9 +78,8 @@ impl Lease {
         }
     }
 
-    /// A follower has accepted a request that was sent at `sent`, and elects no other leader for the time `promise`. An older
-    /// program does not say for how long. Its setting is taken to equal this leader's, as that program itself assumes: a lower
-    /// guess could be shorter than the time between two heartbeats, and would stop the set during an upgrade.
+    /// A follower has accepted a request that was sent at `sent`, and elects no other leader for the time `promise`. `None`:
+    /// for as long as this leader would, like a witness.
     pub fn note_answer(&self, term: u64, follower: u64, sent: Instant, promise: Option<Duration>) {
         let length = promise.map_or(self.length, length_for);
         let shorter_by = self.length.saturating_sub(length);

@@ -270,8 +270,8 @@ pub async fn until_founded(
     }
 }
 
-/// The node id of the preferred replica among the founders, which stand in the order of their names. 0: there is none, or
-/// its program would wait for the lowest founder. Only the planning replica decides, so settings that differ do no harm.
+/// The node id of the preferred replica among the founders, which stand in the order of their names. 0: there is none.
+/// Only the planning replica decides, so settings that differ do no harm.
 fn first_leader(policy: &Policy, founders: &[pb::HelloResponse]) -> u64 {
     let preferred = match &policy.preferred_leader {
         Some(name) => founders.iter().position(|founder| founder.name == *name),
@@ -279,8 +279,7 @@ fn first_leader(policy: &Policy, founders: &[pb::HelloResponse]) -> u64 {
             .rank
             .and_then(|rank| rank.checked_rem(founders.len())),
     };
-    let able = preferred.filter(|&nth| founders[nth].can_lead_first);
-    able.map_or(0, |nth| nth as u64 + 1)
+    preferred.map_or(0, |nth| nth as u64 + 1)
 }
 
 /// Saves the new set in `identity`, before another replica gets it.
@@ -410,11 +409,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_leader_is_the_preferred_founder_unless_its_program_is_older() {
-        let founders = [("n0", true), ("n1", true), ("n2", false)];
-        let founders = founders.map(|(name, can_lead_first)| pb::HelloResponse {
+    fn the_first_leader_is_the_preferred_founder() {
+        let founders = ["n0", "n1", "n2"].map(|name| pb::HelloResponse {
             name: name.to_owned(),
-            can_lead_first,
             ..Default::default()
         });
         let chosen = |name: Option<&str>, rank| {
@@ -427,7 +424,7 @@ mod tests {
         };
         assert_eq!(
             [0, 1, 2, 4].map(|rank| chosen(None, Some(rank))),
-            [1, 2, 0, 2]
+            [1, 2, 3, 2]
         );
         assert_eq!(chosen(Some("n1"), Some(0)), 2);
         assert_eq!(chosen(Some("n9"), Some(1)), 0);

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use raftmq_proto::raft::{HealthReport, LinkReport, ProbeRequest, Symptom};
 use tokio::time::{sleep, sleep_until, timeout};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use crate::environment::links::{Link, WINDOW};
 use crate::environment::{Net, PeerClient, clock, load};
@@ -32,9 +32,8 @@ static PADDING: [u8; 1460] = [0; 1460];
 const HANGS_AFTER: Duration = Duration::from_secs(5);
 /// Clients should leave a member that has not responded to the leader for so long.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
-/// The leader fetches a report that is so late. It waits longer after a response from an older binary.
+/// The leader fetches a report that is so late.
 const REPORT_LATE: Duration = Duration::from_secs(1);
-const OLDER_BINARY_PAUSE: Duration = Duration::from_secs(30);
 /// So long a silence restarts a probation.
 const DOWN_AFTER: Duration = Duration::from_secs(1);
 /// An election within this time after a leader's silence was caused by it.
@@ -114,11 +113,8 @@ async fn probe(
         None => dial_patiently(&shared.environment.net, addr, PROBE_TIMEOUT).await?,
     };
     let (padding, sent) = (Bytes::from_static(&PADDING), clock::now());
-    let peer_tolerance = match client.probe(ProbeRequest { padding }).await {
-        Ok(response) => Duration::from_millis(response.get_ref().tolerance_ms).min(load::SATURATED),
-        Err(status) if status.code() == Code::Unimplemented => load::SATURATED,
-        Err(status) => return Err(status),
-    };
+    let response = client.probe(ProbeRequest { padding }).await?.into_inner();
+    let peer_tolerance = Duration::from_millis(response.tolerance_ms).min(load::SATURATED);
     let now = clock::now();
     let tolerance = peer_tolerance.max(shared.environment.process.load.tolerance());
     // TCP hides most losses within a large message, but it resends a single small packet only after a timeout.
@@ -126,7 +122,6 @@ async fn probe(
     let usual = (now - sent) * 2;
     let delay = match timeout(usual + tolerance.max(load::BUSY), small).await {
         Ok(Ok(_)) => clock::since(now).saturating_sub(usual),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => Duration::ZERO,
         _ => Duration::MAX,
     };
     link.probes.lock().note_delay(delay, tolerance);
@@ -157,10 +152,8 @@ async fn fetch_late_reports(shared: &Shared, call: &Call) {
                     REPORT_LATE,
                 )
                 .await;
-                match status.map(|status| status.health) {
-                    Ok(Some(report)) => health.note_report(voter.node_id, report),
-                    Ok(None) => sleep(OLDER_BINARY_PAUSE).await,
-                    Err(_) => {}
+                if let Some(report) = status.ok().and_then(|status| status.health) {
+                    health.note_report(voter.node_id, report);
                 }
             });
         }

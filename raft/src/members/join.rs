@@ -68,15 +68,6 @@ async fn ask(
 
 fn request(shared: &Shared, cluster_id: String, incarnation: String) -> pb::JoinRequest {
     let options = &shared.options;
-    let mut about = shared.compatibility.message();
-    if options.policy.slave_id.is_some() && cluster_id.is_empty() {
-        // An older leader would accept it as a learner for which no send waits.
-        about.lowest_version = version::SLAVES;
-    }
-    if options.policy.standby && cluster_id.is_empty() {
-        // An older leader would accept it as a learner that may get a vote.
-        about.lowest_version = version::STANDBY;
-    }
     pb::JoinRequest {
         set: options.set.clone(),
         // With `--bootstrap` the name may be a mere default, which renames no member.
@@ -88,7 +79,7 @@ fn request(shared: &Shared, cluster_id: String, incarnation: String) -> pb::Join
         peer_addr: shared.told_peer_addr.lock().clone(),
         client_addr: options.client_advertise.clone(),
         cluster_id,
-        about: Some(about),
+        about: Some(shared.compatibility.message()),
         slave_id: options.policy.slave_id,
         standby: options.policy.standby,
     }
@@ -124,16 +115,7 @@ pub async fn until_joined(
                     }
                 }
                 Ok((leader, answer)) => {
-                    let newest = Compatibility::told(answer.about).newest;
-                    let (set, now) = (&request.set, answer.set_version);
-                    let why = match request.slave_id.is_some() && newest < version::SLAVES {
-                        true => upgrade::too_old(set, now, "slave", version::SLAVES),
-                        false if request.standby && newest < version::STANDBY => {
-                            upgrade::too_old(set, now, "standby", version::STANDBY)
-                        }
-                        false => answer.refused,
-                    };
-                    refused = Some(format!("{leader} refuses: {why}"))
+                    refused = Some(format!("{leader} refuses: {}", answer.refused));
                 }
                 Err(status) if shared.options.peer_secret.is_none() && may_lack_secret(&status) => {
                     refused = Some(format!(

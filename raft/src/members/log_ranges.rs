@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use crate::environment::clock;
 use crate::log::Raft;
 use crate::log::lag::FollowerProgress;
-use crate::members::leader_policy::{LACKS_MESSAGES, Leader, SHORT_OF_SPACE};
+use crate::members::leader_policy::Leader;
 pub use crate::members::member_log::MemberLog;
 use crate::members::membership::has_caught_up;
 use crate::options::Member;
@@ -143,14 +143,6 @@ pub async fn progress_of_learners(
         }
     }
     progress
-}
-
-/// Why this replica would hand the leadership on at once, as the end of a sentence that begins with its name.
-pub fn why_it_would_hand_over(shared: &Shared) -> Option<&'static str> {
-    match shared.log_space.is_short.load(Ordering::Relaxed) {
-        true => Some(SHORT_OF_SPACE),
-        false => begins_late(shared).then_some(LACKS_MESSAGES),
-    }
 }
 
 /// Returns the state with which the policy compares the other voters.

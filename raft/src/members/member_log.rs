@@ -20,7 +20,7 @@ pub struct MemberLog {
     pub cannot_upload: bool,
     /// It is a healthy voter, and would keep the leadership.
     pub may_lead: bool,
-    /// Byte positions of its applied log. `None`: it does not answer, or its program is too old to tell.
+    /// Byte positions of its applied log. `None`: it does not answer.
     pub log: Option<Range<u64>>,
     /// It says that its disk is so full that it deletes messages before they expire.
     pub short_of_space: bool,
@@ -30,7 +30,7 @@ pub struct MemberLog {
     pub no_pending_before: u64,
     /// It lacks the oldest messages, and is fetching them.
     pub fetches: bool,
-    /// Its [`Policy::settings`](crate::Policy::settings). They are empty if it does not respond, or has an older binary.
+    /// Its [`Policy::settings`](crate::Policy::settings). They are empty if it does not respond.
     pub settings: BTreeMap<String, String>,
 }
 

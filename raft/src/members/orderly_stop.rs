@@ -12,7 +12,7 @@ use crate::shared::Shared;
 use crate::wire::dial::dial;
 use crate::wire::{self, Call};
 
-/// This header makes a status request an announcement. An older leader ignores it.
+/// This header makes a status request an announcement.
 const STOPPING: &str = "raftmq-stopping";
 /// The stop is delayed by at most this time, because the witness may be down.
 const MAX_WAIT: Duration = Duration::from_secs(2);

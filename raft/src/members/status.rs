@@ -76,7 +76,7 @@ pub struct ReplicaStatus {
     pub restriction: Option<String>,
     /// The set's version that it has applied.
     pub set_version: Option<u32>,
-    /// The newest set version that its program knows; 0 for a very old program.
+    /// The newest set version that its program knows.
     pub newest_version: Option<u32>,
     /// `rack`; empty: not set, or it does not answer.
     pub rack: String,
@@ -88,7 +88,7 @@ pub struct ReplicaStatus {
     pub lacks_messages: bool,
     /// The set has access control and its file does not, so it serves no client by itself.
     pub lacks_access_control: bool,
-    /// Its [`Policy::settings`](crate::Policy::settings); empty if it does not answer, or has an older program.
+    /// Its [`Policy::settings`](crate::Policy::settings); empty if it does not answer.
     pub settings: BTreeMap<String, String>,
 }
 
@@ -201,21 +201,6 @@ pub fn own_status(shared: &Shared, raft: &Raft, caller: u64) -> pb::StandingResp
         lacks_messages: log_ranges::lacks_unexpired_messages(shared),
         secret_files: super::secret_comments::own_files(shared),
         health: Some(eligibility.health.own_report()),
-    }
-}
-
-/// Keeps a leader with an older program from handing over to this replica while it would hand over again at once. Such a
-/// leader knows nothing of disks, and would return the leadership to its preferred replica again and again.
-pub fn decline_leadership(shared: &Shared, caller: u64, status: &mut pb::StandingResponse) {
-    let Some(why) = log_ranges::why_it_would_hand_over(shared) else {
-        return;
-    };
-    status.not_now = why.to_owned();
-    // It does not ask the replica of `preferredLeaderId` whether this is a good moment. Only a restriction stops it.
-    let own_name = shared.role.borrow().me.name.clone();
-    let is_named = shared.policy.read().preferred_leader == Some(own_name);
-    if is_named && caller != 0 && caller == status.leader && status.restriction.is_empty() {
-        status.restriction = format!("it {why}");
     }
 }
 

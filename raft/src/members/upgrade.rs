@@ -175,16 +175,11 @@ pub fn require(shared: &Shared, kind: &str, needed: u32) -> Result<(), ChangeErr
     }
     match wanted(shared) {
         Some(next) if next >= needed => Err(ChangeError::Busy),
-        _ => Err(ChangeError::Refused(too_old(set, now, kind, needed))),
+        _ => Err(ChangeError::Refused(format!(
+            "the set is at version {now}, and a {kind} needs version {needed}: upgrade all its members, and run `mqadmin \
+             finalizeUpgrade -b {set}`"
+        ))),
     }
-}
-
-/// Explains why such a member cannot join a set at the version `now`.
-pub fn too_old(set: &str, now: u32, kind: &str, needed: u32) -> String {
-    format!(
-        "the set is at version {now}, and a {kind} needs version {needed}: upgrade all its members, and run `mqadmin \
-         finalizeUpgrade -b {set}`"
-    )
 }
 
 /// The newest version that all founders knew.

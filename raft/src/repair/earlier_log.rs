@@ -1,8 +1,7 @@
 //! Fetches the part of the log before its start from a member that has it.
 //!
 //! One fetch is one step back: the member's last snapshot before this log, and the entries from there on. So the log gets
-//! its boundaries back, and a failure or a restart costs one step. A member with an older program only sends the snapshot at
-//! its own log's start, which makes one long step. The store checks everything, and puts it in front of the log
+//! its boundaries back, and a failure or a restart costs one step. The store checks everything, and puts it in front of the log
 //! ([`Housekeeper::begin_fetch`]).
 
 use std::sync::Arc;
@@ -156,10 +155,8 @@ impl Step {
         let request = self.call.sign(request).map_err(reason)?;
         let mut chunks = match self.client.read_base(request).await {
             Ok(answer) => answer.into_inner(),
-            // Its program is too old, or it has lost the snapshot.
-            Err(s) if matches!(s.code(), Code::Unimplemented | Code::FailedPrecondition) => {
-                return Ok(None);
-            }
+            // It has lost the snapshot.
+            Err(status) if status.code() == Code::FailedPrecondition => return Ok(None),
             Err(status) => return Err(reason(status)),
         };
         let head = next_chunk(&mut chunks).await?.and_then(|chunk| chunk.head);

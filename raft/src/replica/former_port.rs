@@ -1,8 +1,5 @@
 //! A replica whose peer port has changed listens at the former one, too, until every other member knows the new one. So
 //! a set that moves to the common port of a process is reached all the time, also by a member that was down.
-//!
-//! Several sets may use the new port, and members with an older program do not always name the set that they mean. So
-//! the other members are told the new port only when all of them have a program that does.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -54,7 +51,7 @@ impl FormerPort {
         let new = &shared.options.peer_advertise;
         loop {
             tokio::time::sleep(LOOK).await;
-            // `None`: a member is silent, or has an older program.
+            // `None`: a member is silent.
             let Some(known) = known_addresses(&shared).await else {
                 continue;
             };

@@ -334,6 +334,7 @@ async fn run(
         eligibility,
         lease,
         promise: Arc::default(),
+        unsupported_peers: Arc::default(),
         applied,
         lag: Arc::default(),
         log_space: LogSpace::default(),

@@ -45,7 +45,6 @@ use crate::replica::offset_jump;
 use crate::shared::Shared;
 use crate::wire::later_snapshot::LaterSnapshots;
 use crate::wire::member_client::Network;
-use crate::wire::own_run::OwnRun;
 use crate::wire::pace::Pacing;
 use crate::wire::vote_connections::VoteConnections;
 use crate::wire::{Call, MAX_REQUEST_ENTRIES};
@@ -181,7 +180,6 @@ async fn core(
     let (options, store) = (&shared.options, &shared.store);
     let config = Arc::new(config(options)?);
     let run = shared.lock.lock().as_ref().and_then(RunLock::run);
-    let own_run = Arc::new(OwnRun::new(run, shared.role.subscribe()));
     loop {
         let time = shared.time.clone();
         let log = LogStorage::new(
@@ -220,7 +218,8 @@ async fn core(
             name: me.name.clone(),
             lease: shared.lease.clone(),
             eligibility: shared.eligibility.clone(),
-            own_run: own_run.clone(),
+            own_run: run.clone().unwrap_or_default(),
+            unsupported_peers: shared.unsupported_peers.clone(),
             later_snapshots: parts.later_snapshots.clone(),
             time: shared.time.clone(),
             witness: shared.witness.clone(),

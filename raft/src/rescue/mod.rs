@@ -22,7 +22,7 @@ pub use generation::{
     Ancestor, Origin, REPLACED, REPLACED_BY, ancestors, replaced_ancestors, replaced_by,
 };
 /// The least offset at which a queue goes on after a jump.
-pub use source::{Source, list_sets, running_sets};
+pub use source::{Source, list_sets};
 pub use survey::{Registered, Surveyor, unqueried};
 pub use tally::Tally;
 

@@ -24,10 +24,6 @@ const PIECE: u32 = 4 * 1024 * 1024;
 /// Why a call has failed, for the operator.
 fn explain(addr: &str, peer_secret: Option<&PeerSecret>, status: &Status) -> String {
     match status.code() {
-        Code::Unimplemented => format!(
-            "the program of the replica at {addr} is too old to be copied while it runs: stop it and copy \
-            its directory"
-        ),
         Code::Unavailable => format!(
             "{}; is this the peer port (as in raftPeers, else listenPort + 1), and is --peer-secret-file its set's?",
             status.message()
@@ -39,7 +35,7 @@ fn explain(addr: &str, peer_secret: Option<&PeerSecret>, status: &Status) -> Str
     }
 }
 
-/// The sets of the process at a peer address. `None`: its program is too old to list them.
+/// The sets of the process at a peer address.
 ///
 /// # Errors
 /// A sentence for the operator.
@@ -47,43 +43,13 @@ pub async fn list_sets(
     addr: &str,
     peer_secret: Option<&PeerSecret>,
     ask_name_servers: bool,
-) -> Result<Option<pb::SetList>, String> {
+) -> Result<pb::SetList, String> {
     let failed = |status| explain(addr, peer_secret, &status);
     let client = dial(&Net::Tcp(peer_secret.cloned()), addr, ANSWER).await;
     let mut client = client.map_err(failed)?;
     let request = pb::ListSetsRequest { ask_name_servers };
-    match client.list_sets(request).await {
-        Ok(list) => Ok(Some(list.into_inner())),
-        Err(status) if status.code() == Code::Unimplemented => Ok(None),
-        Err(status) => Err(failed(status)),
-    }
-}
-
-/// Those of these sets that run at a peer address, for a program that cannot list its sets.
-///
-/// # Errors
-/// A sentence for the operator.
-pub async fn running_sets(
-    addr: &str,
-    peer_secret: Option<&PeerSecret>,
-    candidates: Vec<String>,
-) -> Result<Vec<String>, String> {
-    let failed = |status| explain(addr, peer_secret, &status);
-    let client = dial(&Net::Tcp(peer_secret.cloned()), addr, ANSWER).await;
-    let mut client = client.map_err(failed)?;
-    let mut running = Vec::new();
-    for set in candidates {
-        let hello = pb::HelloRequest {
-            set: set.clone(),
-            ..Default::default()
-        };
-        match client.hello(hello).await {
-            Ok(_) => running.push(set),
-            Err(status) if status.code() == Code::PermissionDenied => {}
-            Err(status) => return Err(failed(status)),
-        }
-    }
-    Ok(running)
+    let list = client.list_sets(request).await.map_err(failed)?;
+    Ok(list.into_inner())
 }
 
 /// A running replica that a tool copies.
@@ -100,7 +66,7 @@ pub struct Source {
     pub segment_size: u64,
     /// The start of its log, byte position.
     pub start: u64,
-    /// Other members may have the log from this position on. `None`: there are none, or its program does not say.
+    /// Other members may have the log from this position on. `None`: there are none.
     pub set_start: Option<u64>,
     /// The bucket to which the set is attached.
     pub tiered_store_url: Option<String>,
@@ -108,9 +74,8 @@ pub struct Source {
     pub applied: u64,
     /// Bytes of the snapshot at the log's start; 0 when the log begins at 0.
     pub snapshot_len: u64,
-    /// After [`Self::connect_caught_up`]: whether `applied` covers all that the set had committed, or else why not. `None`: its
-    /// program does not say.
-    pub caught_up: Option<Result<(), String>>,
+    /// After [`Self::connect_caught_up`]: whether `applied` covers all that the set had committed, or else why not.
+    pub caught_up: Result<(), String>,
     snapshot: Streaming<pb::BaseChunk>,
 }
 
@@ -162,10 +127,6 @@ impl Source {
         let head = snapshot.message().await.map_err(failed)?;
         let head = head.and_then(|chunk| chunk.head);
         let head = head.ok_or_else(|| format!("{addr}: an answer that makes no sense"))?;
-        // A program of the time before several sets shared a port ignores the name.
-        if let Some(set) = set.filter(|set| *set != head.set) {
-            return Err(format!("{} answers at {addr}, not {set}", head.set));
-        }
         let about = Compatibility::told(head.about);
         Ok(Self {
             client,
@@ -185,10 +146,10 @@ impl Source {
             tiered_store_url: head.tiered_store_url,
             applied: head.applied,
             snapshot_len: head.snapshot_len,
-            caught_up: head.not_caught_up.map(|why| match why.is_empty() {
-                true => Ok(()),
-                false => Err(why),
-            }),
+            caught_up: match head.not_caught_up {
+                Some(why) if why.is_empty() => Ok(()),
+                why => Err(why.unwrap_or_else(|| "it has not compared its log".to_owned())),
+            },
             snapshot,
         })
     }

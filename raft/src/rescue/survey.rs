@@ -1,7 +1,7 @@
 //! Queries the members of a set for a survey (`raftmq_remoting::survey`).
 //!
-//! It uses only calls that older programs answer, too. Newer ones add their members, times and directory to the head of
-//! `ReadBase`. The own membership may be stale, so every member that another one names is queried as well.
+//! Each reports its members, times and directory in the head of `ReadBase`.
+//! The own membership may be stale, so every member that another one names is queried as well.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -86,7 +86,7 @@ pub fn unqueried(member: &Member, voter: bool) -> LogCopy {
 #[derive(Default)]
 pub(crate) struct Response {
     pub copy: LogCopy,
-    /// The members that it knows. An older program names none.
+    /// The members that it knows. It is empty if `ReadBase` has failed.
     pub members: Vec<LogCopy>,
 }
 
@@ -332,7 +332,7 @@ impl Surveyor {
         }
         others.sort_by_key(|copy| copy.node_id);
 
-        // An older program names no members, so the addresses from the name servers may be all that is known of some.
+        // If a copy has not named its members, the addresses from the name servers may be all that is known of some.
         let may_lack_members = answering.clone().any(|r| r.members.is_empty());
         let strangers = responses.values().map(|response| &response.copy);
         let strangers = strangers.filter(|copy| match copy.state {
@@ -359,7 +359,6 @@ impl Surveyor {
     }
 }
 
-/// An older program goes on to send its snapshot, until the stream is dropped here.
 async fn read_head(client: &mut PeerClient, call: &Call) -> Option<pb::BaseHead> {
     let request = call.sign(pb::ReadBaseRequest {
         head_only: true,

@@ -25,7 +25,7 @@ pub fn accept(shared: &Shared, request: pb::FoundRequest) -> Result<Option<Strin
         let same = membership.cluster_id == request.cluster_id;
         return Ok((!same).then(|| format!("already a member of {}", membership.cluster_id)));
     }
-    // A founder with an older program does not heed the objection in this replica's introduction.
+    // The file may be newer than this replica's response to `Hello`.
     let marker = shared.options.store_dir.join(JOIN_ONLY);
     let fs = &shared.environment.storage.fs;
     if fs.has_marker(&marker) {

@@ -36,7 +36,7 @@ const RETRY: Duration = Duration::from_millis(100);
 const SEARCH_BYTES: usize = 64 << 10;
 /// The most responses of that search.
 const SEARCH_READS: usize = 16;
-/// This metadata limits the bytes of a `ReadTail` response, because the link may be slow. An older binary ignores it.
+/// This metadata limits the bytes of a `ReadTail` response, because the link may be slow.
 pub const MAX_BYTES: &str = "raftmq-max-bytes";
 
 enum Failure {

@@ -24,7 +24,7 @@ use crate::log::types::TypeConfig;
 use crate::members::admission;
 use crate::members::campaign;
 use crate::members::founding::introduction;
-use crate::members::status::{decline_leadership, own_status};
+use crate::members::status::own_status;
 use crate::service::replication::{end_term, replicate, voted_term};
 use crate::service::{base_snapshot, founding, install_snapshot, queue_part};
 use crate::shared::Shared;
@@ -175,9 +175,11 @@ impl PeerService {
         let role = shared.role.borrow().clone();
         let known = role.members.iter().find(|m| m.node_id == caller);
         let name = known.map_or_else(|| format!("replica {caller}"), |m| m.name.clone());
+        let about = Call::told(map);
+        shared.unsupported_peers.check(caller, &name, &about);
         let conflict = shared.compatibility.conflict(
             &role.me.name,
-            (&name, &Call::told(map)),
+            (&name, &about),
             shared.store.state.set_version(),
         );
         let mut conflicts = self.0.conflicts.lock();
@@ -218,13 +220,6 @@ fn may_take_over(shared: &Shared, after_restart: bool) -> Result<(), String> {
     if shared.eligibility.gives_up_leading() {
         return Err("is being emptied".to_owned());
     }
-    if shared
-        .eligibility
-        .health
-        .was_left_sick(shared.role.borrow().me.node_id)
-    {
-        return Err("was sick a short while ago".to_owned());
-    }
     if after_restart {
         return Ok(());
     }
@@ -252,7 +247,7 @@ impl Peer for PeerService {
         let requests = request.into_inner().map(|item| item.map(wire::apart));
         let mut stopped = shared.stopped.subscribe();
         let end = async move { drop(stopped.wait_for(Option::is_some).await) };
-        // Entries use another connection, unless the leader is too old to read the report.
+        // Entries use another connection, so these are heartbeats.
         let health = shared.eligibility.health.clone();
         let with_report = move |response| pb::AppendResponse {
             health: Some(health.own_report()),
@@ -455,10 +450,7 @@ impl Peer for PeerService {
         let caller = wire::caller(request.metadata());
         crate::members::orderly_stop::await_release(&shared, request.metadata()).await;
         let mut status = own_status(&shared, raft, caller);
-        if !request.get_ref().compares_logs {
-            decline_leadership(&shared, caller, &mut status);
-        }
-        if request.get_ref().wants_to_hand_over && status.not_now.is_empty() {
+        if request.get_ref().wants_to_hand_over {
             status.not_now = may_take_over(&shared, request.get_ref().after_restart)
                 .err()
                 .unwrap_or_default();

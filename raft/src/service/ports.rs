@@ -1,8 +1,8 @@
 //! The peer ports of a process, and the sets behind them. There is one listener for each address. It opens with the first
 //! set that has this address, and closes when the last one has left.
 //!
-//! Every listener serves every set with the same secret: a caller names the set that it means. A caller with an older
-//! program may name none. It means the first set that has this address.
+//! Every listener serves every set with the same secret: a caller names the set that it means. A tool may name none.
+//! It then means the first set that has this address.
 
 use std::io;
 use std::net::SocketAddr;

@@ -22,9 +22,9 @@ use crate::identity::Identity;
 use crate::log::snapshot::{Snapshot, SnapshotFile, meta_of};
 use crate::members::promises::SETTINGS_NAMESPACE;
 use crate::members::transfer::abandon;
-use raftmq_remoting::offset_jump::MIN_JUMP;
 use crate::wire::later_snapshot::LaterSnapshots;
 use crate::{Command, FlushMode, RaftError, Replica, ReplicaOptions};
+use raftmq_remoting::offset_jump::MIN_JUMP;
 
 const SEGMENT: u64 = 64 * 1024;
 

@@ -15,7 +15,6 @@ mod lease;
 mod membership;
 mod membership_entries;
 mod offset_jumps;
-mod older_leader;
 mod pair;
 mod peer_secret;
 mod pipelining;

@@ -10,8 +10,8 @@ use super::support::{
     until, with_short_elections,
 };
 use crate::rescue::go_alone;
-use raftmq_remoting::offset_jump::MIN_JUMP;
 use crate::{Peer, Replica, ReplicaOptions};
+use raftmq_remoting::offset_jump::MIN_JUMP;
 
 /// Makes a stopped directory look as if its machine had lost power.
 fn cut_power(dir: &Path, peer: &Peer) {

@@ -16,8 +16,8 @@ use super::support::{
 };
 use crate::environment::Environment;
 use crate::members::membership::{MembershipChange, NAMESPACE};
-use raftmq_remoting::offset_jump::MIN_JUMP;
 use crate::{AckLevel, FlushEvery, Policy, Proposal, RaftError, Replica, ReplicaOptions, Short};
+use raftmq_remoting::offset_jump::MIN_JUMP;
 
 /// The master's machine.
 struct Machine {

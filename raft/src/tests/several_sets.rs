@@ -256,7 +256,7 @@ async fn open_alone(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_reaches_the_set_that_it_names_and_an_older_program_the_first_one() {
+async fn a_caller_reaches_the_set_that_it_names_or_else_the_first_one() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peer_secret = PeerSecret::new(&[SECRET], true).expect("a good secret");
     let doors = [(); 2].map(|()| Arc::new(Door::default()));
@@ -314,27 +314,12 @@ async fn a_caller_reaches_the_set_that_it_names_and_an_older_program_the_first_o
     let got = || [0, 1].map(|door: usize| doors[door].0.lock().len());
     let _first = connect(&peer_secret, SETS[1]).await;
     until("the second set has it", || got() == [0, 1]).await;
-    let _older = connect(&peer_secret.of_older_program(), SETS[1]).await;
-    until("the first set has it", || got() == [1, 1]).await;
     let _nobody = connect(&peer_secret, "broker-z").await;
     let _second = connect(&peer_secret, SETS[0]).await;
-    until("the first set has it", || got() == [2, 1]).await;
+    until("the first set has it", || got() == [1, 1]).await;
     for replica in replicas {
         replica.shutdown().await.expect("closes");
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_new_program_reaches_the_clients_port_of_an_older_one() {
-    let dir = tempfile::tempdir().expect("temp dir");
-    let peer_secret = PeerSecret::new(&[SECRET], true).expect("a good secret");
-    let door = [Arc::new(Door::default())];
-    let older = peer_secret.of_older_program();
-    let (replicas, _process, addr) = open_alone(dir.path(), &older, &door).await;
-    let connected = peer_secret.connect(&addr, Purpose::Clients, SETS[0]).await;
-    let _stream = connected.expect("connects");
-    until("it has it", || door[0].0.lock().len() == 1).await;
-    replicas[0].shutdown().await.expect("closes");
 }
 
 #[tokio::test(flavor = "multi_thread")]

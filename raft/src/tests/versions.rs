@@ -50,6 +50,27 @@ fn version(replica: &Replica) -> u32 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_peer_older_than_the_previous_release_is_reported_and_stops_nobody() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let replicas = set_of(dir.path(), &peers(3), [NEWEST, NEWEST, 11]).await;
+    let [first, second, old] = [0, 1, 2].map(|nth| replicas[nth].as_ref().expect("runs"));
+    let reported = |replica: &Replica| replica.shared().unsupported_peers.node_ids();
+    for (next_leader, reporter) in [(first, first), (old, second)] {
+        let leader = replicas[serving(&replicas).await].as_ref().expect("runs");
+        until("it is a member", || next_leader.role().me.node_id != 0).await;
+        if !next_leader.role().leads() {
+            transfer(leader, Some(&next_leader.role().me.name)).await;
+        }
+        until("the old binary is reported", || reported(reporter) == [3]).await;
+    }
+    send_somewhere(&replicas, "beside an old binary").await;
+    assert_eq!(reported(old), [0u64; 0]);
+    for replica in replicas.iter().flatten() {
+        replica.shutdown().await.expect("closes");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_fresh_set_begins_with_the_newest_version() {
     let dir = tempfile::tempdir().expect("temp dir");
     let alone = peers(1);

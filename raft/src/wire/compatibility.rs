@@ -2,15 +2,17 @@
 //! know. A replica that does not fit is refused before anything is written, and the error names it.
 //!
 //! Replicas exchange this when a set is founded or joined, in the metadata of every call, and in the answer that opens
-//! a replication stream. Very old programs do not send it: they count as version 0.
+//! a replication stream. A peer that does not send it counts as version 0.
 //!
 //! The set's version is replicated state ([`raftmq_store::State::set_version`]). It decides which commands a leader may
 //! propose. After a committed command that its program does not know, a replica applies nothing more. It continues to
 //! store entries and to vote, and neither leads nor serves.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raftmq_proto::raft as pb;
 use raftmq_store::commitlog::format::FORMAT_VERSION;
 
@@ -18,11 +20,13 @@ use crate::error::RaftError;
 
 /// The lowest set version that this program can work with.
 const LOWEST: u32 = 0;
-/// Capabilities that are accepted from a peer, and bytes of each.
-const MAX_CAPABILITIES: usize = 64;
+/// The newest set version of the previous release. A rolling upgrade must start from a binary that knows it.
+const PREVIOUS_RELEASE: u32 = 12;
+/// Node ids that [`UnsupportedPeers`] holds. A set has fewer members.
+const MAX_UNSUPPORTED: usize = 64;
 
-/// The capability of a program that ends its promise to a leader whose run has ended.
-pub const RUN_ENDED: &str = "run-ended";
+/// A leader of 1.1.0 names its run in heartbeats only if every voter reports this capability.
+const RUN_ENDED: &str = "run-ended";
 
 /// See the module's text.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -35,9 +39,7 @@ pub struct Compatibility {
     pub lowest: u32,
     /// The newest set version that the program knows.
     pub newest: u32,
-    /// Names of further features.
-    pub capabilities: Vec<String>,
-    /// For so long after a leader's request the replica elects no other leader. `None`: its program does not say.
+    /// For so long after a leader's request the replica elects no other leader. `None`: the peer is a tool.
     pub promise: Option<Duration>,
 }
 
@@ -49,7 +51,6 @@ impl Compatibility {
             segment_size,
             lowest: LOWEST,
             newest,
-            capabilities: vec![RUN_ENDED.to_owned()],
             promise: None,
         }
     }
@@ -60,17 +61,14 @@ impl Compatibility {
         Self { promise, ..self }
     }
 
-    /// From a message; empty for a very old program, which sends none.
+    /// From a message; empty without one.
     pub fn told(message: Option<pb::About>) -> Self {
         let message = message.unwrap_or_default();
-        let short = |name: &String| name.len() <= MAX_CAPABILITIES;
-        let names = message.capabilities.into_iter().filter(short);
         Self {
             format: message.format,
             segment_size: message.segment_size,
             lowest: message.lowest_version,
             newest: message.newest_version,
-            capabilities: names.take(MAX_CAPABILITIES).collect(),
             promise: (message.promise_ms > 0).then(|| Duration::from_millis(message.promise_ms)),
         }
     }
@@ -82,7 +80,7 @@ impl Compatibility {
             segment_size: self.segment_size,
             lowest_version: self.lowest,
             newest_version: self.newest,
-            capabilities: self.capabilities.clone(),
+            capabilities: vec![RUN_ENDED.to_owned()],
             promise_ms: self.promise.map_or(0, |length| length.as_millis() as u64),
         }
     }
@@ -120,6 +118,32 @@ impl Compatibility {
             ));
         }
         None
+    }
+}
+
+/// The peers whose binary is older than the previous release. They are served as far as that works, so that a skipped release
+/// stops no set.
+#[derive(Default)]
+pub struct UnsupportedPeers(Mutex<BTreeSet<u64>>);
+
+impl UnsupportedPeers {
+    /// Logs a warning for such a peer, once until it is upgraded.
+    pub fn check(&self, node_id: u64, name: &str, peer: &Compatibility) {
+        let mut reported = self.0.lock();
+        if peer.newest >= PREVIOUS_RELEASE {
+            reported.remove(&node_id);
+        } else if reported.len() < MAX_UNSUPPORTED && reported.insert(node_id) {
+            tracing::warn!(
+                name,
+                knows_version = peer.newest,
+                "a peer runs a binary older than 1.1.0, which this release does not support"
+            );
+        }
+    }
+
+    #[cfg(test)]
+    pub fn node_ids(&self) -> Vec<u64> {
+        self.0.lock().iter().copied().collect()
     }
 }
 
@@ -165,19 +189,5 @@ mod tests {
         };
         assert!(refused(later, 0).contains("n1 needs an older program"));
         assert_eq!(Compatibility::told(Some(own.message())), own);
-    }
-
-    #[test]
-    fn what_a_peer_says_of_itself_is_bounded() {
-        let message = pb::About {
-            capabilities: vec!["x".repeat(1000), "auth".to_owned()],
-            ..Default::default()
-        };
-        assert_eq!(Compatibility::told(Some(message)).capabilities, ["auth"]);
-        let message = pb::About {
-            capabilities: vec!["a".to_owned(); 10_000],
-            ..Default::default()
-        };
-        assert_eq!(Compatibility::told(Some(message)).capabilities.len(), 64);
     }
 }

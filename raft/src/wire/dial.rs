@@ -14,7 +14,7 @@ use crate::wire::Call;
 
 /// A request may hold one entry of the largest size.
 pub const MAX_MESSAGE: usize = 32 * 1024 * 1024;
-/// HTTP/2 windows, for snapshots and for the entries to an older binary.
+/// HTTP/2 windows, for snapshots.
 const STREAM_WINDOW: u32 = 16 * 1024 * 1024;
 
 /// An endpoint for replica-to-replica calls.

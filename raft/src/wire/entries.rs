@@ -1,7 +1,6 @@
 //! The leader's connection for entries to one follower. It carries the messages of the gRPC call `Append` without
 //! HTTP/2. For few requests at a time, HTTP/2 costs as much as appending the entries: further frames, windows, and one
-//! more task on each side that every request has to wake. Replicas with an older program support only gRPC: they
-//! get the same messages by `Append`.
+//! more task on each side that every request has to wake.
 //!
 //! ```text
 //! leader:   Opening, AppendRequest ...
@@ -10,7 +9,6 @@
 //!
 //! The first byte is zero. HTTP/2 and TLS begin with other bytes, so all of them can use one port.
 
-use std::io::ErrorKind;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
@@ -35,19 +33,20 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Opens a connection. `None`: the follower has an older program, or does not listen.
+    /// Opens a connection.
     ///
     /// # Errors
-    /// The follower refuses, or is silent.
+    /// The follower does not listen, refuses, or is silent.
     pub async fn open(
         net: &Net,
         addr: &str,
         call: &Call,
         tcp_timeout: Duration,
-    ) -> Result<Option<Self>, Status> {
+    ) -> Result<Self, Status> {
+        let failed = |error: std::io::Error| Status::unavailable(format!("{addr}: {error}"));
         let connected = match net {
             Net::Tcp(secret) => {
-                match connect(
+                connect(
                     secret.as_ref(),
                     addr,
                     Purpose::Entries,
@@ -55,19 +54,10 @@ impl Connection {
                     tcp_timeout,
                 )
                 .await
-                {
-                    // No sign of an older program, and the stream would stay with the slower gRPC.
-                    Err(error) if error.kind() == ErrorKind::TimedOut => {
-                        return Err(Status::deadline_exceeded(format!("{addr}: {error}")));
-                    }
-                    connected => connected,
-                }
             }
             Net::Simulated(network) => network.connect(addr).await.map(PeerStream::Simulated),
         };
-        let Ok(stream) = connected.and_then(PeerStream::impatient) else {
-            return Ok(None);
-        };
+        let stream = connected.and_then(PeerStream::impatient).map_err(failed)?;
         let (answers, mut requests) = tokio::io::split(stream);
         let mut answers = Reader::new(answers, SHORT_MESSAGE);
         let opening = pb::Opening {
@@ -77,24 +67,19 @@ impl Connection {
             to: call.to,
             about: Some(call.compatibility.message()),
         };
-        if send(&mut requests, framed(&opening)).await.is_err() {
-            return Ok(None);
+        send(&mut requests, framed(&opening))
+            .await
+            .map_err(failed)?;
+        let opened = answers.next::<pb::Opened>().await?;
+        let opened = opened.ok_or_else(|| Status::unavailable("the connection ended"))?;
+        if opened.code != 0 {
+            return Err(Status::new(Code::from(opened.code), opened.refused));
         }
-        let Ok(Some(opened)) = answers.next::<pb::Opened>().await else {
-            return Ok(None);
-        };
-        match opened.about {
-            // The first answer of an older program is another message.
-            None => Ok(None),
-            Some(_) if opened.code != 0 => {
-                Err(Status::new(Code::from(opened.code), opened.refused))
-            }
-            about => Ok(Some(Self {
-                about: Compatibility::told(about),
-                answers,
-                requests,
-            })),
-        }
+        Ok(Self {
+            about: Compatibility::told(opened.about),
+            answers,
+            requests,
+        })
     }
 
     /// Sends requests. The answers come in the same order. Sending ends when the answers are dropped.

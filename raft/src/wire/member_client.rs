@@ -19,11 +19,10 @@ use crate::log::snapshot::{self, Snapshot};
 use crate::log::types::{LogId, TypeConfig, Vote, encode_stored};
 use crate::options::{Node, WitnessNode};
 use crate::wire::address_book::AddressBook;
-use crate::wire::compatibility::Compatibility;
+use crate::wire::compatibility::{Compatibility, UnsupportedPeers};
 use crate::wire::dial::{MAX_MESSAGE, ask_status, endpoint};
 use crate::wire::entries::Connection;
 use crate::wire::later_snapshot::{JustifiedSnapshot, LaterSnapshots};
-use crate::wire::own_run::OwnRun;
 use crate::wire::pace::Pacing;
 use crate::wire::vote_connections::VoteConnections;
 use crate::wire::witness::{WitnessClient, WitnessLink};
@@ -57,8 +56,10 @@ pub struct Network {
     pub lease: Arc<Lease>,
     /// Has the pending jump of queue offsets, which travels with votes and requests.
     pub eligibility: Arc<Eligibility>,
-    /// The run that heartbeats name.
-    pub own_run: Arc<OwnRun>,
+    /// Heartbeats name it, so that followers can learn of its end (`environment/locks.rs`). It is empty if the lock has no name.
+    pub own_run: pb::Run,
+    /// Shared with the peer port.
+    pub unsupported_peers: Arc<UnsupportedPeers>,
     /// For followers that cannot get the log from its start.
     pub later_snapshots: Arc<LaterSnapshots>,
     /// Notes the clocks of the other members.
@@ -164,11 +165,12 @@ impl MemberClient {
         answer: Result<&Compatibility, &tonic::Status>,
     ) -> Result<(), tonic::Status> {
         let why = match answer {
-            Ok(about) => self.call.compatibility.conflict(
-                &self.network.name,
-                (&self.target_name, about),
-                self.network.state.set_version(),
-            ),
+            Ok(about) => {
+                let (network, name) = (&self.network, self.target_name.as_str());
+                network.unsupported_peers.check(self.target, name, about);
+                let own = &self.call.compatibility;
+                own.conflict(&network.name, (name, about), network.state.set_version())
+            }
             Err(status) if status.code() == tonic::Code::FailedPrecondition => {
                 Some(status.message().to_owned())
             }
@@ -193,16 +195,13 @@ impl MemberClient {
         &mut self,
         requests: impl Stream<Item = pb::AppendRequest> + Send + 'static,
     ) -> Result<(Compatibility, AppendStream), tonic::Status> {
-        let mut client = self.connected()?;
-        let addr = self.client.as_ref().map_or("", |(addr, _)| addr);
-        let (net, tcp_timeout) = (&self.network.net, self.network.tcp_timeout);
-        if !self.heartbeats
-            && let Some(connection) = Connection::open(net, addr, &self.call, tcp_timeout).await?
-        {
+        if !self.heartbeats {
+            let (net, tcp_timeout) = (&self.network.net, self.network.tcp_timeout);
+            let connection = Connection::open(net, &self.addr()?, &self.call, tcp_timeout).await?;
             let about = connection.about.clone();
             return Ok((about, Box::pin(connection.exchange(requests))));
         }
-        let opened = client.append(self.call.sign(requests)?).await?;
+        let opened = self.connected()?.append(self.call.sign(requests)?).await?;
         let about = Call::told(opened.metadata());
         Ok((about, Box::pin(opened.into_inner())))
     }

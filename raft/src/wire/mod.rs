@@ -9,7 +9,6 @@ pub mod framing;
 pub mod later_snapshot;
 pub mod member_client;
 pub mod network;
-pub mod own_run;
 pub mod pace;
 pub mod replication;
 pub mod vote_connections;

@@ -89,8 +89,7 @@ impl MemberClient {
             .heartbeats
             .then(|| (self.network.time.clone(), self.target));
         let agreed_ms = beats.as_ref().and_then(|(time, _)| time.to_tell_ms());
-        let own_run = self.network.own_run.clone();
-        let run = self.heartbeats.then(|| own_run.for_heartbeat());
+        let run = self.heartbeats.then(|| self.network.own_run.clone());
         let jump = self.network.eligibility.jump.clone();
         let (health, target) = (self.network.eligibility.health.clone(), self.target);
         let verdict = self.heartbeats.then(|| health.for_heartbeat());
@@ -113,7 +112,6 @@ impl MemberClient {
         self.fits(opened.as_ref().map(|(about, _)| about))
             .map_err(|s| unreachable(&s))?;
         let (about, responses) = opened.map_err(|s| unreachable(&s))?;
-        own_run.note_member(self.target, &about);
         let responses: AppendStream = Box::pin(responses.inspect(move |response| {
             if let (Some((time, follower)), Ok(response)) = (&beats, response) {
                 time.heard(*follower, response.clock_ms, began);

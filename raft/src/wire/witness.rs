@@ -157,7 +157,7 @@ impl WitnessLink {
     /// Makes the witness at `addr` delete a record.
     ///
     /// # Errors
-    /// The witness does not respond, is another one, or is older than this call.
+    /// The witness does not respond, or is another one.
     pub async fn release(&self, addr: &str, target: pb::WitnessTarget) -> Result<(), Status> {
         let release = || async {
             let mut client = WitnessRecordsClient::new(self.channel(addr)?);

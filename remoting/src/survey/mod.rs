@@ -22,7 +22,7 @@ pub struct Survey {
     pub taken_ms: i64,
     /// The peer ports need a secret.
     pub has_secret: bool,
-    /// An older program has reported only the last indexes.
+    /// Always false.
     pub is_partial: bool,
     /// The copy that would go on.
     pub own: LogCopy,

@@ -13,12 +13,6 @@ impl Survey {
             };
             format!("the witness at {}: {facts}", witness.place)
         }));
-        if self.is_partial {
-            lines.push(format!(
-                "{} has an older program: the beginnings of the logs and the backup were not measured",
-                self.own.name
-            ));
-        }
         lines
     }
 

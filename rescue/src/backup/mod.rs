@@ -58,9 +58,7 @@ pub struct Args {
 
 /// Copies the sets, and names those of the cluster that were not copied.
 pub fn run(args: &Args) -> anyhow::Result<bool> {
-    let earlier = layout::copies(&args.target)?;
-    let earlier: Vec<String> = earlier.into_iter().map(|copy| copy.name).collect();
-    let sets = Sets::find(&args.source, &args.secret, &args.choice, &earlier)?;
+    let sets = Sets::find(&args.source, &args.secret, &args.choice)?;
     let chosen = sets.chosen(&args.choice)?;
     let failed = sets.for_each(&chosen, |set| copy_set(args, &sets, set))?;
 

@@ -227,9 +227,8 @@ impl RunningReplica {
             set_start: replica.set_start.unwrap_or(replica.start),
             bucket_url: replica.tiered_store_url.clone(),
             completeness: match replica.caught_up.clone() {
-                Some(Ok(())) => Completeness::Complete,
-                Some(Err(why)) => Completeness::Behind(why),
-                None => Completeness::Unknown("its broker has an older program"),
+                Ok(()) => Completeness::Complete,
+                Err(why) => Completeness::Behind(why),
             },
             replica: Some(replica),
             runtime,

@@ -46,7 +46,7 @@ pub fn run(args: &Args) -> anyhow::Result<bool> {
         "{} is a backup that has lost its manifest.json, so it cannot be restored: make a new one",
         args.dir.display()
     );
-    let sets = Sets::find(&args.dir, &args.secret, &args.choice, &[])?;
+    let sets = Sets::find(&args.dir, &args.secret, &args.choice)?;
     let chosen = sets.chosen(&args.choice)?;
     let mut reports = Vec::new();
     let unchecked = sets.for_each(&chosen, |set| {

@@ -81,18 +81,10 @@ pub struct Sets {
 }
 
 impl Sets {
-    /// The sets in a directory, or behind a peer port if `place` is `host:port`. A broker that cannot list its sets is
-    /// asked for the chosen and the `expected` ones by name.
-    pub fn find(
-        place: &Path,
-        secret: &Secret,
-        choice: &Choice,
-        expected: &[String],
-    ) -> anyhow::Result<Self> {
+    /// The sets in a directory, or behind a peer port if `place` is `host:port`.
+    pub fn find(place: &Path, secret: &Secret, choice: &Choice) -> anyhow::Result<Self> {
         match place.to_str() {
-            Some(addr) if addr.contains(':') && !place.exists() => {
-                peer_port::sets(addr, secret, &[&choice.names[..], expected].concat())
-            }
+            Some(addr) if addr.contains(':') && !place.exists() => peer_port::sets(addr, secret),
             _ => Self::in_directory(place, choice),
         }
     }

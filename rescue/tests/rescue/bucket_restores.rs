@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use raftmq_broker::replica::Shared;
-use raftmq_broker_core::set::Place;
 use raftmq_broker::{Config, Founding, LostLogEnd, Service};
+use raftmq_broker_core::set::Place;
 use raftmq_remoting::codes::request;
 use raftmq_store::kv::{Family, Kv, ReadOnlyKv};
 use raftmq_testbed::cluster::loopback::LoopbackMachines;

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use raftmq_broker::config::hours::Hours;
 use raftmq_broker::replica::Shared;
-use raftmq_broker_core::set::Place;
 use raftmq_broker::{Config, Founding, LostLogEnd, Service};
+use raftmq_broker_core::set::Place;
 use raftmq_bucket::{BucketUrl, S3Options};
 use raftmq_raft::environment::Environment;
 use raftmq_remoting::codes::{request, response};

@@ -40,13 +40,11 @@ pub async fn look(admin: &Admin, set: &str, stopped: &Stopped) -> Vec<Finding> {
     };
     let (mut findings, mut found) = (Vec::new(), None);
     for addr in addrs {
-        match admin.survey(addr, addrs).await {
-            Ok(survey) if !survey.is_partial => {
+        match admin.survey(addr, &[]).await {
+            Ok(survey) => {
                 found = Some(survey);
                 break;
             }
-            // Another replica may have the newer program.
-            Ok(survey) => found = found.or(Some(survey)),
             Err(e) => {
                 let why = format!("{addr} gives no survey: {}", sets::told(&e));
                 findings.push(finding("survey", why));

@@ -9,7 +9,6 @@ use raftmq_client::Admin;
 use raftmq_client::admin::health::duration;
 use raftmq_remoting::body::{RaftStatus, UnconsumedReport};
 use raftmq_remoting::layout::majority_of;
-use raftmq_remoting::response_code::REQUEST_CODE_NOT_SUPPORTED;
 
 use super::{Finding, Level};
 use crate::sets::told;
@@ -66,8 +65,6 @@ pub async fn look(admin: &Admin, statuses: &[RaftStatus]) -> Vec<Finding> {
         for replica in copies.clone().filter(|replica| replica.reachable) {
             match admin.unconsumed_at(&replica.client_addr).await {
                 Ok(report) => reports.push(report),
-                // An older program does not count losses.
-                Err(e) if e.code() == Some(REQUEST_CODE_NOT_SUPPORTED) => {}
                 Err(e) => error = Some(told(&e)),
             }
         }

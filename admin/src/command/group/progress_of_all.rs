@@ -54,7 +54,7 @@ pub async fn run(admin: &Admin, sets: &[BrokerSet]) -> anyhow::Result<()> {
     answers.complete()
 }
 
-/// RocketMQ and older brokers get two requests for each group.
+/// RocketMQ gets two requests for each group.
 async fn of_set(admin: &Admin, addr: &str) -> Result<Vec<GroupProgress>, ClientError> {
     let progress = status_line::reading_parts("lags", addr);
     if let Some(rows) = admin.group_progress_at(addr, progress).await? {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use raftmq_client::{Admin, ClientError};
-use raftmq_remoting::response_code::REQUEST_CODE_NOT_SUPPORTED;
 use serde::Serialize;
 
 use crate::sets::BrokerSet;
@@ -54,12 +53,7 @@ async fn lags_at(
 ) -> Result<BTreeMap<String, i64>, ClientError> {
     if let Some(topic) = topic {
         let parameters = BTreeMap::from([("group", group), ("topic", topic)]);
-        match admin.question_at(addr, "memberLags", &parameters).await {
-            Err(e) if e.code() == Some(REQUEST_CODE_NOT_SUPPORTED) => {
-                eprintln!("mqadmin: {addr} is too old for -t, so its lags are those of all topics");
-            }
-            lags => return lags,
-        }
+        return admin.question_at(addr, "memberLags", &parameters).await;
     }
     admin.member_lags_at(addr, group).await
 }

@@ -81,7 +81,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         let add = admin.add_broker_accepting_loss(addr, settings, args.accepts_loss);
         if process.sets.iter().any(|r| r.set == *name) {
             if args.accepts_loss {
-                // It may be waiting for this flag. An older broker refuses the request, and does not wait.
+                // It may be waiting for this flag. Otherwise it refuses the request.
                 let _ = add.await;
             }
             output::print(&format!(
@@ -113,7 +113,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
 /// The process behind a client port.
 ///
 /// # Errors
-/// It does not answer, or its program is older than such processes.
+/// It does not answer.
 pub async fn process_at(admin: &Admin, addr: &str) -> anyhow::Result<ProcessStatus> {
     let look = async || match admin.process_status(addr).await {
         Ok(process) => Ok(Found::Done(process)),

@@ -65,17 +65,10 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         .filter(is_same)
     {
         Some(record) => record,
-        None => {
-            refuse_older_binaries(
-                admin,
-                running.iter().flat_map(|set| &set.addrs).chain(&addrs),
-            )
-            .await?;
-            match addrs.is_empty() {
-                true => give_up(args)?,
-                false => drain(admin, args, &status?, &running).await?,
-            }
-        }
+        None => match addrs.is_empty() {
+            true => give_up(args)?,
+            false => drain(admin, args, &status?, &running).await?,
+        },
     };
     match args.dry_run {
         true => output::print(&format!("{name} can be removed. Nothing was changed\n")),
@@ -102,26 +95,6 @@ async fn cluster_of(admin: &Admin, name: &str) -> anyhow::Result<String> {
         [only] => Ok(only.clone()),
         _ => bail!("the cluster of {name} is unknown: start one of its brokers"),
     }
-}
-
-/// An older binary ignores the record, and would start its replica again.
-async fn refuse_older_binaries(
-    admin: &Admin,
-    addrs: impl Iterator<Item = &String>,
-) -> anyhow::Result<()> {
-    let mut older = Vec::new();
-    for addr in addrs {
-        let error = admin.removal_state_at(addr).await.err();
-        if error.and_then(|error| error.code()) == Some(response_code::REQUEST_CODE_NOT_SUPPORTED) {
-            older.push(addr.as_str());
-        }
-    }
-    ensure!(
-        older.is_empty(),
-        "nothing was changed: upgrade these brokers first, because their binary cannot remove a set: {}",
-        older.join(", ")
-    );
-    Ok(())
 }
 
 /// Returns the record of a set that is wholly down.

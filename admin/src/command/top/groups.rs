@@ -12,9 +12,6 @@ use crate::command::check::groups::Lags;
 
 pub const HEADINGS: [&str; 4] = ["#Group", "#Behind", "#Change/s", "#Consumed in"];
 
-/// Longest wait for the lag of all groups of a set.
-const PATIENCE: Duration = Duration::from_secs(10);
-
 /// The lag of each group at one moment.
 pub struct Seen {
     pub at: Instant,
@@ -38,7 +35,7 @@ pub async fn look(admin: &Admin, sets: &[OfSet]) -> Option<BTreeMap<String, i64>
     let (mut lags, mut is_known) = (Lags::default(), false);
     for addr in sets.iter().filter_map(|set| set.leader_addr.as_ref()) {
         // `check` says that it does not answer.
-        is_known |= lags.read(admin, addr, PATIENCE).await.is_ok();
+        is_known |= lags.read(admin, addr).await.is_ok();
     }
     is_known.then_some(lags.behind)
 }

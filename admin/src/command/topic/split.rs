@@ -24,7 +24,7 @@ pub fn is_spread(topic: &TopicConfig) -> bool {
     topic.has_home_sets() || topic_plan::has_message_groups(topic)
 }
 
-/// None: the set takes no such messages of the topic, or runs an older version.
+/// None: the set takes no such messages of the topic.
 async fn partners(
     admin: &Admin,
     set: &BrokerSet,

@@ -48,7 +48,7 @@ struct Sentence {
 
 impl Life {
     /// # Errors
-    /// The broker does not answer, or is older than this question.
+    /// The broker does not answer, or is RocketMQ's.
     pub async fn of(admin: &Admin, found: Found) -> Result<Self, ClientError> {
         let Found { addr, message } = found;
         let asked = json!({ "position": message.physical_offset });

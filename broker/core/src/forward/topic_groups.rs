@@ -1,8 +1,7 @@
 //! QUERY_TOPIC_GROUPS: a set learns from the other replicas of the cluster which groups consume a topic, when one has started,
 //! or which settings a topic and a group have in another set.
 //!
-//! A replica responds for all sets of its process, and needs no leader for that. Replicas that do not respond in time, or run an
-//! older binary, are left out.
+//! A replica responds for all sets of its process, and needs no leader for that. Replicas that do not respond in time are left out.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -66,7 +65,7 @@ impl SetSettings {
 #[derive(Clone, Copy, Debug)]
 pub struct SilentSet;
 
-/// None: the set has responded without them, as an older version does.
+/// None: the set has responded without them, as RocketMQ does.
 type ReportedSettings = Result<Option<SetSettings>, SilentSet>;
 
 /// By set, topic and group.
@@ -82,7 +81,7 @@ pub struct TopicGroups {
     age_ms: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     settings: Option<SetSettings>,
-    /// The process lacks the set or its topic. An older version responds with neither this nor the settings.
+    /// The process lacks the set or its topic. RocketMQ responds with neither this nor the settings.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     lacks_settings: bool,
 }
@@ -307,7 +306,7 @@ impl TopicGroupQueries {
             .collect()
     }
 
-    /// None: there is no response, or a refusal. That of an older version counts as an empty response.
+    /// None: there is no response, or a refusal. That of RocketMQ counts as an empty response.
     fn send(
         &self,
         (addr, set): Target,

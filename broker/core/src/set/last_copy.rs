@@ -19,10 +19,8 @@ impl BrokerSet {
         };
         let is_down = |one: &ReplicaStatus| one.role == ReplicaRole::Unreachable;
         let has_them = |one: &ReplicaStatus| {
-            // An older binary reports neither its settings nor that it lacks messages.
-            let lacks_messages = (!one.settings.is_empty()).then_some(one.lacks_messages);
             !is_down(one)
-                && has_oldest_messages(one.log_start, lacks_messages, self.state().trim_to())
+                && !one.lacks_messages
                 && one.log_start < own.log_start
                 && one.applied_position >= own.log_start
         };
@@ -37,25 +35,5 @@ impl BrokerSet {
             )));
         }
         Ok(())
-    }
-}
-
-/// Judges a replica by its own report, if there is one. Otherwise its log has to begin where the set has trimmed it, or before.
-fn has_oldest_messages(log_start: Option<u64>, lacks_messages: Option<bool>, trim_to: u64) -> bool {
-    log_start.is_some_and(|start| !lacks_messages.unwrap_or(start > trim_to))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::has_oldest_messages;
-
-    #[test]
-    fn a_shortened_log_of_an_older_binary_is_no_copy_of_the_oldest_messages() {
-        assert!(!has_oldest_messages(Some(500), None, 0));
-        assert!(has_oldest_messages(Some(500), None, 500));
-        // The messages before this log have expired, or are in the bucket.
-        assert!(has_oldest_messages(Some(500), Some(false), 0));
-        assert!(!has_oldest_messages(Some(500), Some(true), 0));
-        assert!(!has_oldest_messages(None, Some(false), 0));
     }
 }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use raftmq_broker_core::set::BrokerSet;
 use raftmq_broker::{Config, Founding, Service};
+use raftmq_broker_core::set::BrokerSet;
 use raftmq_raft::ChangeError;
 use raftmq_raft::environment::Environment;
 

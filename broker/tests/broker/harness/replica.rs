@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use raftmq_broker::replica::Shared;
-use raftmq_broker_core::set::Place;
 use raftmq_broker::{Config, Founding, LostLogEnd, Service};
+use raftmq_broker_core::set::Place;
 use raftmq_bucket::Bucket;
 use raftmq_raft::environment::Environment;
 use raftmq_tiered::TieredStore;

@@ -1,9 +1,9 @@
 //! Clients and tools see as little of a jump of queue offsets as the protocol allows.
 
 use raftmq_raft::Command;
-use raftmq_remoting::offset_jump::MIN_JUMP;
 use raftmq_remoting::body::{ConsumeStats, OffsetWrapper, TopicStatsTable};
 use raftmq_remoting::codes::{request, response};
+use raftmq_remoting::offset_jump::MIN_JUMP;
 use raftmq_remoting::{json, offset_jump};
 
 use crate::harness::{Client, Pull, ResponseExt, Send, TestBroker, got, pop};

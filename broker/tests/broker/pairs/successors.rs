@@ -2,10 +2,10 @@
 
 use raftmq_broker::{Config, Founding, Service};
 use raftmq_raft::RaftError;
-use raftmq_remoting::offset_jump::MIN_JUMP;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::command::RemotingCommand;
 use raftmq_remoting::header::{SetClaimHeader, extra, set_memory};
+use raftmq_remoting::offset_jump::MIN_JUMP;
 use serde_json::json;
 use tokio::time::timeout;
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raftmq_broker::replica::Shared;
-use raftmq_broker_core::set::BrokerSet;
 use raftmq_broker::{Config, Founding};
+use raftmq_broker_core::set::BrokerSet;
 use raftmq_proto::rocketmq::{Code, MessageQueue};
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::{PullMessageResponseHeader, extra};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use raftmq_broker_core::set::BrokerSet;
 use raftmq_broker::{Config, Service};
+use raftmq_broker_core::set::BrokerSet;
 use raftmq_bucket::SimulatedBucket;
 
 use crate::harness::{Client, Cluster, Send, deref_to_cluster, eventually, small};

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 use raftmq_bucket::Faults;
 use raftmq_proto::Timestamp;
 use raftmq_proto::rocketmq::{Code, MessageQueue, QueryOffsetPolicy, QueryOffsetRequest};
-use raftmq_remoting::offset_jump::MIN_JUMP;
 use raftmq_raft::{Command, StoreError};
 use raftmq_remoting::RemotingCommand;
 use raftmq_remoting::codes::{request, response};
 use raftmq_remoting::header::PullMessageResponseHeader;
 use raftmq_remoting::message::StoredRecord;
+use raftmq_remoting::offset_jump::MIN_JUMP;
 use raftmq_store::QueueEnd;
 
 use crate::grpc::grpc_client;

@@ -41,7 +41,7 @@ impl Machine {
 
     fn heard_late(&mut self, voter: u64, error: i64, took: i64) {
         let reading = self.reading(error, took);
-        self.clocks.heard(voter, Some(reading), self.passed);
+        self.clocks.heard(voter, reading, self.passed);
     }
 
     /// Lets a time pass in which these clocks are wrong by so much: its own, and those of the others.
@@ -134,23 +134,6 @@ fn a_follower_goes_by_its_leader_and_goes_on_alone() {
     assert_near(follower.error(), 0);
     follower.pass(SECOND, DAY, &[(2, 0)]);
     assert_near(follower.error(), 0);
-}
-
-#[test]
-fn beside_older_programs_the_own_clock_counts_until_enough_tell_theirs() {
-    let mut leader = Machine::start(&[1, 2, 3], HOUR, Some(HOUR));
-    for voter in [2, 3] {
-        leader.clocks.heard(voter, None, leader.passed);
-    }
-    leader.pass(MINUTE, HOUR, &[]);
-    assert_near(leader.error(), HOUR);
-    // As in a set of one.
-    leader.pass(9 * MINUTE, 2 * HOUR, &[]);
-    assert_near(leader.error(), HOUR);
-    leader.pass(2 * MINUTE, 2 * HOUR, &[]);
-    assert_near(leader.error(), 2 * HOUR);
-    leader.pass(SECOND, 2 * HOUR, &[(2, 0), (3, 0)]);
-    assert_near(leader.error(), 0);
 }
 
 #[test]

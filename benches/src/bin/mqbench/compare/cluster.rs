@@ -131,7 +131,7 @@ impl Set {
                 _ => Layout::Elected,
             },
             is_sync_flush: setting("flushDiskType") == "SYNC_FLUSH",
-            undo_value: match is_overridden(&runtime).unwrap_or(level.is_ok()) {
+            undo_value: match is_overridden(&runtime) {
                 true => setting(ACK_QUORUM).to_owned(),
                 false => String::new(),
             },
@@ -185,10 +185,12 @@ impl Set {
     }
 }
 
-/// Whether `ackQuorum` was set at run time. Older brokers do not report it.
-fn is_overridden(runtime: &BTreeMap<String, String>) -> Option<bool> {
-    let keys = runtime.get("overriddenSettings")?.trim_matches(['[', ']']);
-    Some(keys.split(',').any(|key| key == ACK_QUORUM))
+/// Whether `ackQuorum` was set at run time.
+fn is_overridden(runtime: &BTreeMap<String, String>) -> bool {
+    let keys = runtime
+        .get("overriddenSettings")
+        .map_or("", |keys| keys.trim_matches(['[', ']']));
+    keys.split(',').any(|key| key == ACK_QUORUM)
 }
 
 /// With a replica missing, `ackQuorum=all` would fail the sends of other clients, and that replica's disk cannot be watched.

@@ -31,7 +31,7 @@ const ROUND: Duration = Duration::from_secs(1);
 const ANSWER: Duration = Duration::from_secs(2);
 /// Brokers asked in a round at most.
 const MAX_BROKERS: usize = 32;
-/// A field of the answer that refuses a RAFT_STATUS, with the broker's peer port. Only RaftMQ brokers send it. Older ones send `true`.
+/// A field of the answer that refuses a RAFT_STATUS, with the broker's peer port. Only RaftMQ brokers send it.
 pub const OF_RAFTMQ: &str = "raftmq";
 /// Another field of that answer, with the host of the peer address. It is sent only with `brokerIP2`.
 pub const PEER_HOST: &str = "raftmqPeerHost";
@@ -114,11 +114,13 @@ impl BrokerClients {
                     replicas.into_iter().map(|r| r.peer_addr).collect()
                 }
                 response::NO_PERMISSION if answer.ext.contains(OF_RAFTMQ) && !needs_slaves => {
-                    let told = answer.ext.get(OF_RAFTMQ).and_then(|port| port.parse().ok());
-                    let on_host = answer.ext.get(PEER_HOST).zip(told);
-                    let on_host = on_host.map(|(host, port)| format!("{host}:{port}"));
-                    let addr = on_host.as_deref().unwrap_or(addr);
-                    peer_addr(addr, told).into_iter().collect()
+                    let own_host = host_and_port(addr).map(|(host, _)| host);
+                    let host = answer.ext.get(PEER_HOST).or(own_host);
+                    let port = answer
+                        .ext
+                        .get(OF_RAFTMQ)
+                        .and_then(|port| port.parse::<u16>().ok());
+                    Vec::from_iter(host.zip(port).map(|(host, port)| format!("{host}:{port}")))
                 }
                 _ => Vec::new(),
             };
@@ -138,16 +140,6 @@ pub fn own_peer_host(set: &BrokerSet) -> Option<String> {
     let addr = set.replica.peer_addr();
     let (host, _) = host_and_port(&addr).filter(|_| !set.config().ip2.is_empty())?;
     Some(host.to_owned())
-}
-
-/// The peer address of a broker, from its address for clients and the port that it told.
-fn peer_addr(client_addr: &str, told: Option<u16>) -> Option<String> {
-    let (host, port) = host_and_port(client_addr)?;
-    let port = match told {
-        Some(1..) => told,
-        _ => port.checked_add(1),
-    };
-    Some(format!("{host}:{}", port?))
 }
 
 /// Client addresses of the other brokers of a name, as this broker's name servers know them.
@@ -175,23 +167,4 @@ pub async fn brokers_at(
     let response = queries::member_group(client, name_server, (&cluster, name), ANSWER).await;
     let members = response.and_then(|response| queries::members(&response));
     members.unwrap_or_default().into_values().collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_peer_port_is_the_one_behind_the_clients() {
-        assert_eq!(
-            peer_addr("mq-1:10921", Some(10912)).as_deref(),
-            Some("mq-1:10912")
-        );
-        let peer = |addr| peer_addr(addr, None);
-        assert_eq!(peer("10.0.0.1:10911").as_deref(), Some("10.0.0.1:10912"));
-        assert_eq!(peer("[::1]:10911").as_deref(), Some("[::1]:10912"));
-        assert_eq!(peer("10.0.0.1:65535"), None);
-        assert_eq!(peer("mq-1:10911").as_deref(), Some("mq-1:10912"));
-        assert_eq!(peer("anything"), None);
-    }
 }
