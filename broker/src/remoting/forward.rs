@@ -25,7 +25,6 @@ use raftmq_remoting::channel::{Channel, RemotingError};
 use raftmq_remoting::client::{ClientOptions, RemotingClient};
 use raftmq_remoting::command::{RemotingCommand, SerializeType};
 use raftmq_remoting::handler::Handler;
-use raftmq_remoting::header::extra;
 use raftmq_remoting::stream::Connector;
 use tokio::sync::Semaphore;
 

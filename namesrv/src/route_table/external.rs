@@ -158,7 +158,7 @@ mod tests {
         assert_eq!(info.broker_addr_table["a"].broker_addrs[&0], "a:0");
         table.unregister("a", "a:0");
         assert_eq!(addresses(&table), ["0=mq:0", "1=a:1", "2=a:2"]);
-        // A master of an older version.
+        // A master without an external address.
         register(&table, "a", 0, None);
         assert_eq!(addresses(&table), ["0=a:0", "1=a:1", "2=a:2"]);
     }

@@ -19,7 +19,7 @@ use tonic::Status;
 use crate::environment::Net;
 use crate::identity::OwnMembership;
 use crate::log::Raft;
-use crate::members::{admission, master_gone, standby, upgrade};
+use crate::members::{admission, master_gone, standby};
 use crate::options::{Member, Node, ReplicaOptions};
 use crate::shared::Shared;
 use crate::wire::compatibility::Compatibility;

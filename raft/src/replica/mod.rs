@@ -24,7 +24,7 @@ mod writes;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
@@ -32,12 +32,12 @@ use tokio::sync::watch;
 
 use crate::eligibility::outdated;
 use crate::environment::tasks::Tasks;
-use crate::environment::{Environment, blocking, clock};
+use crate::environment::{Environment, blocking};
 use crate::error::RaftError;
 use crate::log::applied::Observer;
 use crate::log::role::Role;
 use crate::members::promises;
-use crate::options::{Member, Policy, ReplicaOptions};
+use crate::options::{Policy, ReplicaOptions};
 use crate::service::ports::Entered;
 use crate::shared::Shared;
 use crate::wire::later_snapshot::LaterSnapshots;

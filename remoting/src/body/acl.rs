@@ -31,7 +31,7 @@ shapes! {
         allowed: bool,
         /// A sentence that names the rule.
         why: String,
-        /// The rule. None: there is none, or an older broker explains it.
+        /// The rule. None: there is none.
         #[serde(skip_serializing_if = "Option::is_none")]
         rule: Option<PolicyEntryInfo>,
     }

@@ -42,12 +42,12 @@ shapes! {
         replicas: Vec<RaftReplica>,
         /// The set's version: what its members may write. Raised by RAFT_FINALIZE_UPGRADE.
         set_version: u32,
-        /// Voters that the set should have. 0: as many as it has, or an older broker reports this.
+        /// Voters that the set should have. 0: as many as it has.
         wanted_voters: u32,
         /// Name of the replica to which the leader hands over next, without an operator. Empty: to none, or this replica does
         /// not lead.
         next_leader: String,
-        /// Why; a sentence. Empty: an older broker reports this.
+        /// Why; a sentence.
         next_leader_why: String,
         /// The settings that hold for all replicas whatever their files say, such as `flushDiskType=SYNC_FLUSH`.
         promised: BTreeMap<String, String>,
@@ -104,7 +104,7 @@ shapes! {
         restriction: String,
         /// The set's version as it has applied it.
         set_version: i64,
-        /// The newest set version its program knows; 0: it is older than set versions.
+        /// The newest set version its program knows.
         newest_version: i64,
         /// `rack` of its process; empty: not set, or not known.
         rack: String,

@@ -24,7 +24,7 @@ pub struct StuckQueue {
     pub seconds: u64,
 }
 
-/// A part of the runtime figures. That of an older broker is empty.
+/// A part of the runtime figures.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Sickness {

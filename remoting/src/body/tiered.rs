@@ -144,7 +144,7 @@ impl TieredStatus {
         self.fields().into_iter().filter_map(figure).collect()
     }
 
-    /// Reads the status from runtime figures. It is `None` for a replica without a store, or with an older program.
+    /// Reads the status from runtime figures. It is `None` for a replica without a store.
     pub fn from_table(table: &BTreeMap<String, String>) -> Option<Self> {
         let field = |(name, default): (String, Value)| {
             let text = table.get(&format!("{PREFIX}{name}"))?;

@@ -117,7 +117,7 @@ pub mod extra {
     pub const CONFIRM_MOVE: &str = "__RAFTMQ_CONFIRM_MOVE";
     /// REGISTER_BROKER of a set that has moved: its old addresses, with commas. A master of the same set there keeps the name.
     pub const FORMER_ADDRS: &str = "__RAFTMQ_FORMER_ADDRS";
-    /// RAFT_STATUS responds with a [`crate::survey::Survey`]. An older broker ignores this field.
+    /// RAFT_STATUS responds with a [`crate::survey::Survey`].
     pub const SURVEY: &str = "__RAFTMQ_SURVEY";
     pub const ACCESS_KEY: &str = "AccessKey";
     pub const SIGNATURE: &str = "Signature";

@@ -24,7 +24,7 @@ headers! {
 
     /// Further fields of REGISTER_BROKER, by which a name server tells two sets with one name apart, and chooses one.
     pub struct SetClaimHeader {
-        /// Made when the set was founded. Empty: the broker is an older one, or RocketMQ's.
+        /// Made when the set was founded. Empty: the broker is RocketMQ's.
         set_id: String = "__RAFTMQ_SET_ID",
         /// The set has had a leader lately.
         has_leader: bool = "__RAFTMQ_HAS_LEADER",

@@ -1,17 +1,12 @@
 //! Stores and backups with several sets, each of one replica.
 
 use std::path::Path;
-use std::sync::Arc;
-use std::time::Duration;
 
-use raftmq_raft::environment::Environment;
-use raftmq_raft::{Arrived, FlushEvery, FlushMode, Observer, Policy, Replica, ReplicaOptions};
 use raftmq_testbed::cluster::loopback::{TestProcess, address, first_port};
 use serde_json::{Value, json};
 
-use crate::free_port::free_port;
 use crate::machines::{send, until_it_has};
-use crate::tool::{file, flip, mqstore, patiently, tree};
+use crate::tool::{file, flip, mqstore, tree};
 
 /// Starts a broker whose first set has this port.
 fn start(store: &Path, port: u16, settings: &[&str]) -> TestProcess {

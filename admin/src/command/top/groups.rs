@@ -1,7 +1,7 @@
 //! The consumer groups that are behind, how fast that changes, and when it is over.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use raftmq_client::Admin;
 use raftmq_client::admin::health::duration;
@@ -83,6 +83,8 @@ impl Behind {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]

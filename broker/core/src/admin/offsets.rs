@@ -41,7 +41,7 @@ pub struct QueueTarget {
     pub committed: Option<i64>,
     pub first: i64,
     pub to: i64,
-    /// The messages between the group's offset and `to`. An older program does not send it.
+    /// The messages between the group's offset and `to`.
     #[serde(default)]
     pub between: Option<i64>,
     /// The unacknowledged messages of the whole topic that are skipped, too. The first queue has their number.

@@ -106,7 +106,7 @@ pub struct StoreState {
     pub clean_percent: Option<f64>,
     pub is_full: bool,
     pub full_in_ms: Option<i64>,
-    /// It is `None` without a tiered store, and for an older program.
+    /// It is `None` without a tiered store.
     pub tiered: Option<TieredStatus>,
     /// The replica was asked to probe its bucket just now. The result of an earlier probe gives no finding.
     pub is_probed: bool,

@@ -105,7 +105,7 @@ pub(super) fn of_set(state: &SetState<'_>) -> Vec<Finding> {
     let Some(status) = &leader.tiered else {
         let has_url = state.stores.values().any(|store| store.tiered.is_some());
         let why = format!(
-            "the replica {} has no tieredStoreUrl, or an older program",
+            "the replica {} has no tieredStoreUrl",
             state.status.leader_name
         );
         return Vec::from_iter(has_url.then(|| unused(&why)));

@@ -237,7 +237,7 @@ fn impossible_times_are_bounded() {
             after: 0,
             before: 0,
         };
-        leader.clocks.heard(2, Some(reading), 0);
+        leader.clocks.heard(2, reading, 0);
         leader.clocks.told(ms, 0);
         leader.look(0);
         leader.clocks.expiry(0);

@@ -36,7 +36,7 @@ async fn runtime_info(admin: &Admin, addr: &str) -> Option<KVTable> {
     json::from_slice(&response.ok()?.body.to_bytes()).ok()
 }
 
-/// Times in milliseconds, by the address of a replica. An older broker has no entry. A broker reports a few dozen times for a load.
+/// Times in milliseconds, by the address of a replica. A broker reports a few dozen times for a load.
 #[derive(Default)]
 pub struct Timings {
     /// From its leader.

@@ -9,7 +9,6 @@ use raftmq_remoting::parts::Part;
 use super::question::question;
 use crate::clients::Clients;
 use crate::consume::lag;
-use crate::consume::offsets::Offsets;
 use crate::failure::Failure;
 use crate::names;
 use crate::set::BrokerSet;

@@ -103,7 +103,7 @@ answers! {
         /// All settings, as `TopicConfig`.
         config: Value,
         queues: Vec<TopicQueue>,
-        /// The messages in all queues, without their gaps. An older program does not send it.
+        /// The messages in all queues, without their gaps.
         messages: Option<i64>,
         groups: Vec<TopicGroup>,
         producers: Vec<ProducerSeen>,
