@@ -5,14 +5,9 @@ RAFTMQ_ROOT="$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)"
 # The previous release, 1.1.0. The checks of the libraries and of upgrades compare with it.
 BASELINE_COMMIT=d87243f3
 
-# In CI the build goes to a folder that outlives the checkout, so that the libraries are compiled once.
-if [ -z "${CARGO_TARGET_DIR:-}" ]; then
-  if [ "${CI:-}" = true ]; then
-    CARGO_TARGET_DIR="${XDG_CACHE_HOME:-${HOME:-/tmp}/.cache}/raftmq/target"
-  else
-    CARGO_TARGET_DIR="$RAFTMQ_ROOT/target"
-  fi
-fi
+SHIPPED_BINARIES=(mqadmin mqbench mqbroker mqnamesrv mqstore mqverify)
+
+: "${CARGO_TARGET_DIR:=$RAFTMQ_ROOT/target}"
 [[ $CARGO_TARGET_DIR = /* ]] || CARGO_TARGET_DIR="$PWD/$CARGO_TARGET_DIR"
 export CARGO_TARGET_DIR
 
@@ -105,4 +100,10 @@ beside_rocksdb() {
 }
 
 # build_workspace [--bin NAME…]: dependencies are always those of the whole workspace, so that each is built once with one set of features
-build_workspace() { cargo build --release --workspace "$@"; }
+build_workspace() { cargo build --release --workspace "$@" && use_chosen_binaries; }
+
+# use_chosen_binaries: after a build, copies the shipped binaries from the directory RAFTMQ_BINARIES over cargo's, so that every test and
+# script starts them. The next build without that variable puts cargo's back.
+use_chosen_binaries() {
+  [ -z "${RAFTMQ_BINARIES:-}" ] || cp --remove-destination "${SHIPPED_BINARIES[@]/#/$RAFTMQ_BINARIES/}" "$CARGO_TARGET_DIR/release"
+}

@@ -13,7 +13,7 @@ permissions:
 jobs:
   gate:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 90
     container:
       image: rust:1.100-bookworm
       # The fault tests create network namespaces and mounts, and keep their stores in /dev/shm.

@@ -88,61 +88,67 @@ fn one_test_needs_one_program_and_no_second_build_of_a_library() {
     assert_eq!(names(&chosen, differs), [""; 0]);
 }
 
-const FULL: &str = r#"set -euo pipefail
-CARGO_TARGET_DIR=$PWD/target
-. "$ROOT/.ci/parts.sh"
-usage() { exit 2; }
-prepare() { :; }
-inputs() { cat code; }
-needs_repair() { test -e repaired; echo "ran two"; }
-edit() { echo edited >code; }
-part_first() { step one echo "ran one"; step two needs_repair; }
-part_second() { step three echo "ran three"; }
-part_slow() { step four sleep 1000; }
-part_edits() { step five edit; }
-parts=(first second)
-run_parts "$@"
+const STEPS: &str = r#"set -euo pipefail
+. "$ROOT/.ci/steps.sh"
+fails_early() { false; echo "ran two"; }
+step first/one echo "ran one"
+step first/two fails_early
+step second echo "ran three"
+step slow sleep 1000
 "#;
 
-fn checkout() -> TempDir {
-    let dir = TempDir::new().unwrap();
-    std::fs::write(dir.path().join("full"), FULL).unwrap();
-    std::fs::write(dir.path().join("code"), "old").unwrap();
-    dir
-}
-
-/// The exit status, the steps that ran to their end, and the parts that passed, failed and are left.
-fn full(dir: &TempDir, line: &str) -> String {
-    let (status, output) = shell(dir, line);
-    let lists = ["ran ", "passed: ", "failed: ", "not yet run: "].map(|label| {
+/// The exit status, the steps that ran to their end, and those to repeat.
+fn run_steps(line: &str) -> String {
+    let (status, output) = shell(ROOT, &format!("{STEPS}repeat_command=again; {line}"));
+    let lists = ["ran ", "Repeat the failed steps: again "].map(|label| {
         Vec::from_iter(output.lines().filter_map(|l| l.strip_prefix(label))).join(" ")
     });
     format!("{status}|{}", lists.join("|"))
 }
 
 #[test]
-fn the_long_checks_go_on_after_a_failure_and_resume_on_the_same_code_only() {
-    let dir = checkout();
+fn the_checks_go_on_after_a_failure_and_name_the_steps_to_repeat() {
     for (line, expected) in [
-        ("bash full --status", "3||||first second"),
-        ("bash full", "1|one three|second|first|"),
-        ("bash full --status", "1||second|first|"),
-        ("touch repaired; bash full", "0|two|first second||"),
-        ("bash full --again second", "0|three|second||"),
-        ("echo new >code; bash full first", "0|one two|first||"),
-        ("bash full edits", "3||||edits"),
+        ("choose first second; run_steps", "1|one three|first/two"),
         (
-            "echo new >code; bash full --status first edits",
-            "3||first||edits",
+            "choose first second; run_steps --until-failure",
+            "1|one|first/two",
         ),
-        ("bash full --minutes soon", "2||||"),
+        ("choose second first/one; run_steps", "0|three one|"),
+        (
+            "prepare() { false; }; choose second; run_steps",
+            "1||second",
+        ),
+        ("choose fir; run_steps", "2||"),
+        ("deadline=2; choose slow second; run_steps", "0||"),
     ] {
-        assert_eq!(full(&dir, line), expected, "{line}");
+        assert_eq!(run_steps(line), expected, "{line}");
     }
 }
 
 #[test]
-fn the_time_limit_of_the_long_checks_stops_the_running_step() {
-    let line = "bash full --minutes 0.05 slow second";
-    assert_eq!(full(&checkout(), line), "3||||slow second");
+fn a_seed_decides_the_order_of_the_steps() {
+    let order = |seed| run_steps(&format!("choose; shuffle {seed}; echo ran ${{chosen[*]}}"));
+    assert_eq!(order(1), order(1));
+    let orders = BTreeSet::from_iter((1..=8).map(order));
+    assert!(orders.len() > 2, "{orders:?}");
+    assert!(orders.iter().all(|order| order.split(' ').count() == 4));
+}
+
+#[test]
+fn the_gate_gets_exactly_the_files_of_a_checkout_and_unchanged_ones_keep_their_times() {
+    let dir = TempDir::new().unwrap();
+    let line = r#"set -e
+        git init -q first && cd first
+        echo ignored >.gitignore
+        for name in same edited deleted ignored; do echo old >$name; done
+        git add . && "$ROOT/.ci/mirror" ../mirror
+        mkdir ../mirror/target && touch ../mirror/{target/built,left-over}
+        touch -d 2001-01-01 ../mirror/{same,edited} && git -C ../mirror update-index -q --refresh
+        cp -r ../first ../second && cd ../second
+        echo new | tee edited >untracked && rm deleted
+        "$ROOT/.ci/mirror" ../mirror && cd ../mirror
+        echo * target/* $(cat edited) $(find . -maxdepth 1 ! -newermt 2002-01-01)"#;
+    let expected = "edited same target untracked target/built new ./same\n";
+    assert_eq!(shell(&dir, line), (0, expected.to_owned()));
 }
