@@ -401,9 +401,6 @@ async fn a_group_has_at_most_a_thousand_members() {
             ("bornTime", "0"),
             ("initMode", "1"),
         ];
-        let born = raftmq_remoting::clock::machine_ms().to_string();
-        let fields =
-            fields.map(|(key, value)| (key, if key == "bornTime" { &born } else { value }));
         broker.ask(request::POP_MESSAGE, &fields).await
     };
     for hundred in 0..10 {
