@@ -81,6 +81,8 @@ raftmq_server::settings! {
     /// must begin with a PROXY header, or the broker closes them. On the other client ports the header stays optional,
     /// because brokers connect there without one. Default false.
     proxy_header_required: bool = "proxyProtocolRequired", false;
+    /// Whether a broker without users [refuses clients from the internet](security.md#protected-mode). Default true.
+    protected_mode: bool = "protectedMode", true;
     /// The address or host name at which clients reach this broker. The address is part of message ids. Default: this
     /// machine's outgoing IPv4 address.
     ip1: String = "brokerIP1", default_ip();
