@@ -368,19 +368,21 @@ async fn sets_on_one_disk_delete_the_oldest_messages_of_all_first() {
 async fn the_cleaner_keeps_up_with_growing_logs_and_deletes_no_more_than_they_grow() {
     let disk = Disk::new();
     let shared = Shared::new(disk.machine());
-    let mut services = Vec::new();
-    for name in ["old", "busy"] {
-        let hourly = |config: &mut Config| config.clean_interval_ms = 3_600_000;
-        services.push(serving_set(&shared, name, hourly).await);
-    }
-    let (old, busy) = (services[0].set(), services[1].set());
+    let hourly = |config: &mut Config| config.clean_interval_ms = 3_600_000;
+    let mut filled = serving_set(&shared, "old", hourly).await;
     for _ in 0..4 {
-        fill(&services[0].client()).await;
+        fill(&filled.client()).await;
     }
     eventually("it has its boundaries", async || {
-        old.replica.boundaries().len() >= 16
+        filled.set().replica.boundaries().len() >= 16
     })
     .await;
+    // The cleaner counts growth from the start of a set. Otherwise the last second of these sends might count.
+    filled.stop().await;
+    filled.start().await;
+    eventually("it serves again", async || filled.set().leads()).await;
+    let services = [filled, serving_set(&shared, "busy", hourly).await];
+    let (old, busy) = (services[0].set(), services[1].set());
     disk.set_used(SHORT);
     // Each set measures the disk at its own time.
     eventually("it is short", async || {
