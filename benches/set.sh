@@ -6,11 +6,13 @@ SET_PID='' SET_CGROUP=''
 say() { echo "$TOOL: $*" >&2; }
 
 # start_set REPLICAS SETTINGS...: sets NAMESRV, STORES (directories) and the process ids, see pids_of. SET_PORT: its first port.
+# The brokers have ASYNC_FLUSH, like RocketMQ in java-peer/, unless SETTINGS name another mode.
 start_set() {
   local replicas=$1 i port=${SET_PORT:-26876}; shift
   NAMESRV="127.0.0.1:$port" PORT_BASE=$((port + 35)) SET_OUT="$WORK/set.out" STORES=()
   : >"$SET_OUT"
-  "$bin/mqdemo" --serve --dir "$WORK/set" --namesrv-port "$port" --port-base "$PORT_BASE" --replicas "$replicas" -- "$@" >>"$SET_OUT" 2>&1 &
+  "$bin/mqdemo" --serve --dir "$WORK/set" --namesrv-port "$port" --port-base "$PORT_BASE" --replicas "$replicas" -- \
+    flushDiskType=ASYNC_FLUSH "$@" >>"$SET_OUT" 2>&1 &
   SET_PID=$!
   # Before much memory is used; the brokers inherit it.
   [ -z "$SET_CGROUP" ] || echo "$SET_PID" >"$SET_CGROUP/cgroup.procs"

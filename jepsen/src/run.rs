@@ -334,10 +334,12 @@ fn cluster_options(
     } else if settings.trims {
         broker.push(("cleanResourceInterval", "1000"));
     }
-    if !settings.trims && settings.faults.iter().any(|f| f.starts_with("disk-full")) {
-        // Otherwise a broker deletes its oldest messages on the full disk, as `disk-taken` expects. Here none may be missing.
-        broker.push(("cleanFileForciblyEnable", "false"));
-    }
+    // `disk-taken` expects a broker to make room on a disk that stays full. Otherwise no message may be missing.
+    let is_taken = settings.faults.iter().any(|f| f.starts_with("disk-taken"));
+    broker.push((
+        "cleanFileForciblyEnable",
+        if is_taken { "true" } else { "false" },
+    ));
     let majority = (settings.replicas / 2 + 1).to_string();
     if settings.servers == ServerKind::JavaMaster {
         // As many as a majority of RaftMQ's replicas: the master and one of two slaves.

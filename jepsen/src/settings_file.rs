@@ -59,9 +59,12 @@ impl SettingsFile {
             has_users: is("authenticationEnabled", "true") || is("authorizationEnabled", "true"),
             has_tls: is("tls.server.mode", "enforcing") || is(CLIENT_AUTH, "require"),
             ack,
-            flush: match is("flushDiskType", "SYNC_FLUSH") {
-                true => FlushMode::Sync,
-                false => FlushMode::Async,
+            flush: match () {
+                () if is("flushDiskType", "SYNC_FLUSH") => FlushMode::Sync,
+                () if is("flushDiskType", "ASYNC_FLUSH") || ack == AckLevel::Async => {
+                    FlushMode::Async
+                }
+                () => FlushMode::Sync,
             },
             pops_before_commit: is("popAnswerBeforeCommit", "true"),
             ..Self::default()
@@ -113,7 +116,12 @@ mod tests {
     #[test]
     fn the_file_decides_the_promise() {
         for (text, ack, flush) in [
-            ("", AckLevel::Sync, FlushMode::Async),
+            ("", AckLevel::Sync, FlushMode::Sync),
+            (
+                "flushDiskType=ASYNC_FLUSH",
+                AckLevel::Sync,
+                FlushMode::Async,
+            ),
             (
                 "brokerRole=ASYNC_MASTER\nflushDiskType = SYNC_FLUSH",
                 AckLevel::Async,
@@ -122,14 +130,14 @@ mod tests {
             (
                 "ackQuorum=majority\nbrokerRole=ASYNC_MASTER",
                 AckLevel::Sync,
-                FlushMode::Async,
+                FlushMode::Sync,
             ),
             (
                 "ackQuorum=all\nackQuorum=leader",
                 AckLevel::Async,
                 FlushMode::Async,
             ),
-            ("allAckInSyncStateSet=true", AckLevel::All, FlushMode::Async),
+            ("allAckInSyncStateSet=true", AckLevel::All, FlushMode::Sync),
         ] {
             let file = SettingsFile::parse(text.as_bytes()).unwrap();
             assert_eq!((file.ack, file.flush), (ack, flush), "{text}");

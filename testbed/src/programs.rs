@@ -145,7 +145,6 @@ impl Servers {
                 [_, _, ..] => ("brokerNames", names.clone()),
                 _ => ("brokerName", names.clone()),
             },
-            ("flushDiskType", "ASYNC_FLUSH".to_owned()),
             ("listenPort", place.port.to_string()),
             ("bindAddress", place.host.to_owned()),
             ("brokerIP1", place.host.to_owned()),

@@ -77,7 +77,8 @@ pub fn replica(
         store_dir: (&config.store_dir).into(),
         segment_size: config.segment_size,
         flush: match config.flush {
-            FlushDiskType::Async => FlushMode::Async,
+            // The master's `SYNC_FLUSH` reaches a slave through the log.
+            FlushDiskType::Async | FlushDiskType::OfMaster => FlushMode::Async,
             FlushDiskType::Sync => FlushMode::Sync,
         },
         flush_every: FlushEvery {

@@ -107,7 +107,7 @@ broker:
   # An upgrade is refused if a set would lose its majority while a pod is replaced, because another voter is down or lags.
   # true: accept that pause, for an upgrade that repairs the cluster. Set it back afterwards, because --reuse-values keeps it.
   upgradeWhileDegraded: false
-  # Keys of broker.conf for all sets, such as flushDiskType: SYNC_FLUSH
+  # Keys of broker.conf for all sets, such as fileReservedTime: 168
   settings: {}
   # Keys of broker.conf whose values are in Secrets: { KEY: { name: SECRET, key: KEY-IN-SECRET } }
   settingsFromSecrets: {}

@@ -211,6 +211,10 @@ fn plan(args: &WeekArgs, seed: u64) -> Result<Plan, TestbedError> {
     }
     if let Some(dir) = &args.old_bin_dir {
         plan.old_bin_dir = Some(programs::directory(Some(dir), &["mqbroker"])?);
+        // Version 1.1.0 has another default.
+        if plan.setup.flushes() && !plan.setup.has(Feature::MasterFlushes) {
+            plan.setup.features.insert(Feature::SyncFlush);
+        }
     }
     Ok(plan)
 }
@@ -221,6 +225,7 @@ fn features_of(file: &SettingsFile) -> impl Iterator<Item = Feature> + use<> {
         (file.has_users, Feature::Users),
         (file.has_tls, Feature::Tls),
         (file.ack == AckLevel::Async, Feature::AsyncMaster),
+        (file.flush == FlushMode::Async, Feature::AsyncFlush),
         (file.flush == FlushMode::Sync, Feature::SyncFlush),
         (file.pops_before_commit, Feature::EarlyPops),
     ];

@@ -46,7 +46,7 @@ const RESULTS: &str = "results.json";
 pub(crate) fn prepare(dir: &Path, options: Options, version: String) -> Result<(), TestbedError> {
     let layout = format!("{SETS} sets of {MACHINES} replicas with a bucket");
     // The brokers have the default mode.
-    let mode = mode_name(AckLevel::Sync, FlushMode::Async);
+    let mode = mode_name(AckLevel::Sync, FlushMode::Sync);
     let began = Event::Began(RunFacts::now(version, layout, mode, options.seed));
     run_dir::clear(dir, Journal::read(dir).is_ok())?;
     Journal::create(dir, options)

@@ -177,7 +177,9 @@ impl Settings {
             Feature::AsyncMaster if !is_slave => &["brokerRole=ASYNC_MASTER"],
             Feature::SyncFlush => &["flushDiskType=SYNC_FLUSH"],
             Feature::MasterFlushes if !is_slave => &["flushDiskType=SYNC_FLUSH"],
+            Feature::AsyncFlush | Feature::MasterFlushes => &["flushDiskType=ASYNC_FLUSH"],
             Feature::MixedTimeouts if machine == 0 => &["electionTimeoutMaxMs=5000"],
+            Feature::ForcedDeletion => &["cleanFileForciblyEnable=true"],
             Feature::EarlyPops => &["popAnswerBeforeCommit=true"],
             Feature::ShortIntervals => &[
                 "cleanResourceInterval=1000",

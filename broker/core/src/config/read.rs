@@ -10,7 +10,8 @@ use raftmq_server::settings::rocketmq::shown;
 use super::known::{instead, is_unused, meant, noted};
 use super::nearest::nearest;
 use super::{
-    AckQuorum, BrokerRole, Config, Notes, controller_mode, enabled_keys, ha_port, older, tiered,
+    AckQuorum, BrokerRole, Config, FlushDiskType, Notes, controller_mode, enabled_keys, ha_port,
+    older, tiered,
 };
 use crate::error::BrokerError;
 
@@ -54,6 +55,20 @@ fn keep_majority_of_dledger(config: &mut Config, pairs: &[Pair], notes: &mut Not
         let warning = "brokerRole=ASYNC_MASTER is ignored with enableDLegerCommitLog=true, as in RocketMQ: sends wait for a \
                        majority, unless you set ackQuorum=leader";
         notes.warnings.push(warning.to_owned());
+    }
+}
+
+/// Asynchronous replication can lose the last sends anyway, so it does not wait for the disk unless that is asked for. The choice is
+/// made once, so that a change of the acknowledgement level at run time does not change the flush mode.
+fn choose_default_flush(config: &mut Config, pairs: &[Pair]) {
+    let given = pairs.iter().rfind(|pair| pair.key == "flushDiskType");
+    if given.is_some_and(|pair| !pair.value.is_empty()) {
+        return;
+    }
+    if config.slave_id().is_some() {
+        config.flush = FlushDiskType::OfMaster;
+    } else if config.ack() == AckQuorum::Leader {
+        config.flush = FlushDiskType::Async;
     }
 }
 
@@ -180,6 +195,7 @@ impl Said {
         older::open_what_is_there(&mut config, &self.before, &mut notes);
         controller_mode::apply(&mut config, &self.pairs, &mut notes);
         keep_majority_of_dledger(&mut config, &self.pairs, &mut notes);
+        choose_default_flush(&mut config, &self.pairs);
         ha_port::apply(&mut config, &self.pairs, &mut notes);
         tiered::apply_plug_in(
             &mut config,

@@ -90,8 +90,8 @@ fn load(text: &str) -> Result<(Config, Notes), BrokerError> {
 
 #[test]
 fn a_mistyped_key_is_named_with_its_line_and_what_was_meant() {
-    let (config, notes) = load("# flush at once\n\nflushDiskTyp=SYNC_FLUSH\nmyOwn=1\n").unwrap();
-    assert_eq!(config.flush, FlushDiskType::Async);
+    let (config, notes) = load("# flush at once\n\nflushDiskTyp=ASYNC_FLUSH\nmyOwn=1\n").unwrap();
+    assert_eq!(config.flush, FlushDiskType::Sync);
     let text = notes.warnings.join("\n");
     assert!(
         text.contains(":3: unknown setting flushDiskTyp; ignored; did you mean flushDiskType?"),
@@ -523,5 +523,32 @@ fn a_required_proxy_header_without_trusted_addresses_gets_a_warning() {
         assert!(config.proxy_header_required);
         let is_it = |text: &String| text.starts_with("proxyProtocolRequired=");
         assert_eq!(notes.warnings.iter().any(is_it), warns, "{trusted:?}");
+    }
+}
+
+#[test]
+fn sends_wait_for_the_disk_unless_replication_is_asynchronous() {
+    use FlushDiskType::{Async, OfMaster, Sync};
+    for (text, flush) in [
+        ("", Sync),
+        ("flushDiskType=", Sync),
+        ("ackQuorum=all", Sync),
+        ("flushDiskType=ASYNC_FLUSH", Async),
+        ("brokerRole=ASYNC_MASTER", Async),
+        ("ackQuorum=leader", Async),
+        ("brokerRole=ASYNC_MASTER\nackQuorum=majority", Sync),
+        ("brokerRole=ASYNC_MASTER\nflushDiskType=SYNC_FLUSH", Sync),
+        ("brokerRole=ASYNC_MASTER\nenableDLegerCommitLog=true", Sync),
+        ("brokerRole=SLAVE\nbrokerId=1", OfMaster),
+        ("brokerRole=SLAVE\nbrokerId=1\nflushDiskType=", OfMaster),
+        (
+            "brokerRole=SLAVE\nbrokerId=1\nflushDiskType=SYNC_FLUSH",
+            Sync,
+        ),
+    ] {
+        let (mut config, _) = load(&format!("namesrvAddr=127.0.0.1:9876\n{text}\n")).unwrap();
+        assert_eq!(config.flush, flush, "{text}");
+        config.set("ackQuorum", "leader").unwrap();
+        assert_eq!(config.flush, flush, "{text}, changed at run time");
     }
 }

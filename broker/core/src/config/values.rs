@@ -30,6 +30,8 @@ pub enum FlushDiskType {
     Async,
     /// After fdatasync.
     Sync,
+    /// As in the master's settings: the default of a slave.
+    OfMaster,
 }
 
 /// Which replicas must hold a message before its send is answered (`ackQuorum`).

@@ -330,6 +330,8 @@ pub fn with_inherited(set: &BrokerSet) -> Config {
     let promised = set.replica.promised();
     if promised.contains_key("flushDiskType") {
         config.flush = FlushDiskType::Sync;
+    } else if config.flush == FlushDiskType::OfMaster {
+        config.flush = FlushDiskType::Async;
     }
     if promised.contains_key("inSyncReplicas") {
         config.in_sync = config.in_sync.max(2);
@@ -345,6 +347,8 @@ fn compared(config: &Config) -> BTreeMap<String, String> {
     let entries = entries.filter(|(key, _)| is_compared(*key));
     // A replica that reports no value neither makes nor withdraws the set's promise of a second copy.
     let entries = entries.filter(|(key, _)| *key != "inSyncReplicas" || config.in_sync > 0);
+    let follows_master = config.flush == FlushDiskType::OfMaster;
+    let entries = entries.filter(|(key, _)| *key != "flushDiskType" || !follows_master);
     (entries.map(|(key, value)| (key.to_owned(), value))).collect()
 }
 

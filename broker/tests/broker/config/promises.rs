@@ -39,8 +39,13 @@ fn strict(config: &mut Config) {
     (config.flush, config.in_sync) = (FlushDiskType::Sync, 2);
 }
 
+fn cached(config: &mut Config) {
+    config.flush = FlushDiskType::Async;
+}
+
 fn strict_master(config: &mut Config) {
     quick(config);
+    cached(config);
     if config.broker_id == 0 {
         strict(config);
     }
@@ -70,6 +75,26 @@ async fn a_promoted_slave_keeps_the_flush_mode_and_the_copies_of_its_master() {
     successor.until_code(Send::to("T"), response::SUCCESS).await;
     successor.configure("flushDiskType=ASYNC_FLUSH").await;
     runs_with(pair.service(SLAVE), "ASYNC_FLUSH").await;
+    pair.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slave_without_a_flush_mode_follows_its_master_and_causes_no_warning() {
+    let pair = Pair::start_with(|config: &mut Config| {
+        if config.broker_id != 0 {
+            config.flush = FlushDiskType::OfMaster;
+        }
+    })
+    .await;
+    runs_with(pair.service(SLAVE), "SYNC_FLUSH").await;
+    let shown = text(
+        &pair
+            .client(SLAVE)
+            .ask(request::GET_BROKER_CONFIG, &[])
+            .await,
+    );
+    assert!(shown.contains("flushDiskType=SYNC_FLUSH"), "{shown}");
+    is_healthy(&pair.client(MASTER)).await;
     pair.stop().await;
 }
 
@@ -117,7 +142,7 @@ async fn lead(cluster: &Cluster, n: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_flush_mode_changes_in_both_directions_with_rolling_restarts() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = Cluster::start_with(cached).await;
     lead(&cluster, 0).await;
     restart(&mut cluster, 1, strict).await;
     lead(&cluster, 1).await;
@@ -126,10 +151,10 @@ async fn the_flush_mode_changes_in_both_directions_with_rolling_restarts() {
     }
     lead(&cluster, 0).await;
     // Another leader does not take the mode back, and neither does a restart of a replica that has inherited it.
-    restart(&mut cluster, 2, |_| {}).await;
+    restart(&mut cluster, 2, cached).await;
     runs_with(cluster.service(2), "SYNC_FLUSH").await;
 
-    restart(&mut cluster, 1, |_| {}).await;
+    restart(&mut cluster, 1, cached).await;
     for n in 0..3 {
         runs_with(cluster.service(n), "ASYNC_FLUSH").await;
     }

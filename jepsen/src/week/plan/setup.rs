@@ -37,10 +37,14 @@ pub(crate) enum Feature {
     Users,
     /// brokerRole=ASYNC_MASTER.
     AsyncMaster,
-    /// flushDiskType=SYNC_FLUSH.
+    /// flushDiskType=ASYNC_FLUSH, unless one of the next two overrides it.
+    AsyncFlush,
+    /// flushDiskType=SYNC_FLUSH, also with ASYNC_MASTER.
     SyncFlush,
-    /// In a pair, only the master's file has SYNC_FLUSH.
+    /// In a pair, the master's file has SYNC_FLUSH, and the slave's ASYNC_FLUSH.
     MasterFlushes,
+    /// cleanFileForciblyEnable=true, with which a broker of a pair may lack the oldest messages, too.
+    ForcedDeletion,
     /// The first machine has a longer electionTimeoutMaxMs than the others.
     MixedTimeouts,
     /// popAnswerBeforeCommit.
@@ -73,7 +77,7 @@ impl Feature {
     fn probability(self) -> f64 {
         match self {
             Self::SmallSegments | Self::ShortIntervals => 0.8,
-            Self::Bucket | Self::ColdReads | Self::LargeTable => 0.5,
+            Self::Bucket | Self::ColdReads | Self::LargeTable | Self::AsyncFlush => 0.5,
             Self::MasterFlushes | Self::FastBucket | Self::DuplicateWindow => 0.3,
             Self::Idle | Self::FullLoad => 0.1,
             _ => 0.2,
@@ -102,6 +106,8 @@ impl Setup {
             // Numbers of its own, so that every seed keeps the steps that it has in released versions.
             let random = match feature {
                 Feature::LargeTable => &mut Random::new(!seed),
+                Feature::AsyncFlush => &mut Random::new(!seed.rotate_left(32)),
+                Feature::ForcedDeletion => &mut Random::new(!seed.rotate_left(16)),
                 Feature::Tls | Feature::RoundTrip => continue,
                 _ => &mut *random,
             };
@@ -135,6 +141,7 @@ impl Setup {
 
     /// Whether an acknowledged message is on the disks.
     pub fn flushes(&self) -> bool {
-        self.has(Feature::SyncFlush) || self.has(Feature::MasterFlushes)
+        let by_default = !self.has(Feature::AsyncFlush) && !self.has(Feature::AsyncMaster);
+        by_default || self.has(Feature::SyncFlush) || self.has(Feature::MasterFlushes)
     }
 }
