@@ -221,6 +221,22 @@ tests:
               runbook: docs/troubleshooting.md#the-disk
       - {eval_time: 9h, alertname: RaftMQDiskNearlyFull}
 
+  - interval: 1m
+    input_series:
+      - {series: 'raftmq_disk_full_in_seconds{cluster="C",node_id="a",replica="a:1"}', values: "7200x20"}
+      - {series: 'raftmq_disk_fitting_retention_hours{cluster="C",node_id="a",replica="a:1"}', values: "40x20"}
+      - {series: 'raftmq_disk_fitting_retention_loses{cluster="C",node_id="a",replica="a:1",consumer_group="G"}', values: "1x20"}
+      - {series: 'raftmq_disk_full_in_seconds{cluster="C",node_id="a",replica="b:1"}', values: "900000x20"}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: RaftMQSendsStopSoon
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: C, node_id: a, replica: "a:1"}
+            exp_annotations:
+              summary: "at this rate the disk of a:1 has no room for sends to a in 2h 0m 0s"
+              description: "This retention would fit: mqadmin updateBrokerConfig -b a -k fileReservedTime -v 40. Groups that it would cost messages: G."
+              runbook: docs/troubleshooting.md#the-disk
+
   # The bucket fails for the set a after ten minutes, and a gap follows. The set b has one failed upload, and an old gap.
   - interval: 1m
     input_series:
@@ -347,7 +363,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cluster: C, node_id: a, replica: n0}
             exp_annotations:
-              summary: "90% of the disk of n0 are used: soon more is deleted"
+              summary: "90% of the disk of n0 are used: by default, sends stop at 95%"
               runbook: docs/troubleshooting.md#the-disk
       - eval_time: 30m
         alertname: RaftMQLogDamaged

@@ -36,8 +36,10 @@ const MAX_JOINS: usize = 4;
 /// The facts that decide how much of the log this replica keeps, compared with the other members.
 #[derive(Default)]
 pub struct LogSpace {
-    /// The disk is so full that messages are deleted before they expire.
+    /// The disk is low on space.
     pub is_short: AtomicBool,
+    /// The disk is above its limit for the messages of producers.
+    pub is_above_limit: AtomicBool,
     /// This replica wants to delete its log before this position; 0: it does not.
     pub wanted_start: AtomicU64,
     /// As of a committed entry, no delayed or half message lies before this position.

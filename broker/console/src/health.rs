@@ -32,7 +32,8 @@ fn store(facts: &ReplicaFacts) -> StoreState {
         used_percent: disk.map(|disk| disk.used_percent),
         clean_percent: disk.and_then(|disk| disk.clean_percent).map(f64::from),
         is_full: disk.is_some_and(|disk| disk.full),
-        full_in_ms: disk.and_then(|disk| Some(disk.full_in.value()?.as_ref()?.0)),
+        // The findings about the forecast are for the whole set.
+        full_in_ms: None,
         tiered: TieredStatus::from_table(&facts.tiered_store),
         is_probed: false,
     }

@@ -18,6 +18,16 @@ pub fn observe(services: &Services) {
         gauge!("rocketmq_storage_size_bytes", &STORAGE_LABELS).set(used as f64);
     }
     gauge!("raftmq_disk_full").set(f64::from(u8::from(replica.is_full())));
+    let forecast = set.disk.forecast().unwrap_or_default();
+    if let Some(ms) = forecast.full_in_ms {
+        gauge!("raftmq_disk_full_in_seconds").set(ms as f64 / 1000.0);
+    }
+    if let Some(hours) = forecast.fitting_hours {
+        gauge!("raftmq_disk_fitting_retention_hours").set(hours);
+    }
+    for group in forecast.losing_groups {
+        gauge!("raftmq_disk_fitting_retention_loses", "consumer_group" => group).set(1);
+    }
     let recent = set.state().recent_sends();
     if let Some(held) = set.duplicate_window_held() {
         gauge!("raftmq_duplicate_window_held_seconds").set(held.as_secs_f64());

@@ -151,7 +151,7 @@ fn finish(
         None => answer(door, response::success(local)).with_header(&told("0".to_owned(), 0)),
         Some(why) => answer(door, response::SYSTEM_ERROR).with_remark(why),
     };
-    let message = match door.set.config().store_replies {
+    let message = match door.set.config().store_replies && !door.set.has_no_room_for_sends() {
         true => stored_reply(&door.set, outgoing(&call, header), queue_id),
         false => None,
     };

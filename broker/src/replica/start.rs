@@ -330,6 +330,7 @@ async fn serve(
         spawn(retention::run(
             door.retention.clone(),
             shared.cleaners.clone(),
+            door.clients.clone(),
         )),
         spawn(retention::unconsumed::run(
             door.retention.clone(),

@@ -1,15 +1,26 @@
 //! The end of the last segment on a full disk. The log cannot get another segment then. But a proposal that frees disk
 //! space still needs a place in the log, so other proposals are refused before the segment is full.
 
+use std::sync::atomic::Ordering;
+
 use raftmq_store::Command;
 use raftmq_store::commitlog::CommitLog;
 
 use crate::log::proposal::Proposal;
+use crate::shared::Shared;
+
+/// Whether the disk has no room for the messages of producers.
+pub fn is_full(shared: &Shared) -> bool {
+    shared.log_space.is_above_limit.load(Ordering::Relaxed)
+        || shared.store.log.progress().no_space()
+}
 
 /// What a proposal is for, from the least to the most important on a full disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DiskUse {
-    /// A request of a client.
+    /// New messages, such as retries and due timers.
+    Messages,
+    /// Another request of a client, such as an offset commit.
     Clients,
     /// Messages of the oldest part of the log, which are written again so that this part can be deleted.
     MovesMessages,
@@ -20,15 +31,19 @@ pub enum DiskUse {
 impl DiskUse {
     /// The purpose of a client's or an administrator's proposal.
     pub fn of(proposal: &Proposal) -> Self {
-        match proposal.commands.iter().any(Command::makes_room) {
-            true => Self::MakesRoom,
-            false => Self::Clients,
+        if !proposal.messages.is_empty() {
+            Self::Messages
+        } else if proposal.commands.iter().any(Command::makes_room) {
+            Self::MakesRoom
+        } else {
+            Self::Clients
         }
     }
 
     /// Bytes at the end of a segment that this purpose may not use.
     fn kept_free(self, segment_size: u64) -> u64 {
         match self {
+            Self::Messages => segment_size / 8 * 3,
             Self::Clients => segment_size / 4,
             Self::MovesMessages => segment_size / 8,
             Self::MakesRoom => 0,

@@ -68,6 +68,7 @@ pub async fn of_member(shared: &Shared, call: &Call, member: &Member, voter: boo
         tiered_store_report: answer.tiered_store_report,
         cannot_upload: answer.cannot_upload,
         short_of_space: answer.short_of_space,
+        is_full: answer.disk_full,
         wanted_start: answer.wanted_log_start,
         no_pending_before: answer.no_pending_before,
         fetches: answer.fetches,

@@ -22,8 +22,10 @@ pub struct MemberLog {
     pub may_lead: bool,
     /// Byte positions of its applied log. `None`: it does not answer.
     pub log: Option<Range<u64>>,
-    /// It says that its disk is so full that it deletes messages before they expire.
+    /// Its disk is low on space.
     pub short_of_space: bool,
+    /// Its disk has no room for the messages of producers.
+    pub is_full: bool,
     /// It wants to delete its log before this position; 0: it does not.
     pub wanted_start: u64,
     /// It knows that no delayed or half message lies before this position any more.

@@ -22,7 +22,7 @@ mod survey;
 mod uploads;
 mod writes;
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -68,8 +68,6 @@ struct Controls {
     later_snapshots: Arc<LaterSnapshots>,
     /// Peer addresses at which the set may be found, for a replica that belongs to none yet.
     hints: watch::Sender<Vec<String>>,
-    /// New messages are refused: the disk is too full.
-    disk_full: AtomicBool,
     closed: OnceLock<()>,
 }
 

@@ -382,7 +382,6 @@ async fn run(
         housekeeping,
         later_snapshots,
         hints,
-        disk_full: AtomicBool::new(false),
         closed: OnceLock::new(),
     };
     Ok(Replica {

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 use crate::environment::clock;
 use crate::error::ProposeError;
-use crate::log::full_disk::DiskUse;
+use crate::log::full_disk::{self, DiskUse};
 use crate::log::proposal::{Done, ForeignMessages, Proposal, Stored};
 use crate::log::proposer::Proposer;
 use crate::options::AckLevel;
@@ -70,17 +70,16 @@ impl Replica {
     }
 
     fn check_proposal(&self, proposal: &Proposal) -> Result<(), ProposeError> {
-        // Commands are small: their size does not matter.
-        if !DiskUse::of(proposal).finds_place(&self.shared.store.log, 0) {
-            return Err(ProposeError::DiskFull);
-        }
-        if !proposal.messages.is_empty() {
-            if self.is_full() {
+        let log = &self.shared.store.log;
+        if log.progress().no_space() {
+            // Commands are small: their size does not matter.
+            let size = proposal.messages.iter().map(|m| m.encoded_len()).sum();
+            if !DiskUse::of(proposal).finds_place(log, size) {
                 return Err(ProposeError::DiskFull);
             }
-            if self.has_too_few_in_sync_for(proposal) {
-                return Err(ProposeError::NotEnoughInSync);
-            }
+        }
+        if !proposal.messages.is_empty() && self.has_too_few_in_sync_for(proposal) {
+            return Err(ProposeError::NotEnoughInSync);
         }
         Ok(())
     }
@@ -101,8 +100,7 @@ impl Replica {
         proposal: Proposal,
         done: impl FnOnce(Result<Stored, ProposeError>) + Send + 'static,
     ) {
-        let size = foreign.messages.len();
-        if self.is_full() || !DiskUse::Clients.finds_place(&self.shared.store.log, size) {
+        if self.is_full() {
             return done(Err(ProposeError::DiskFull));
         }
         self.shared
@@ -187,15 +185,16 @@ impl Replica {
         }
     }
 
-    /// Whether new messages are refused because the disk is full.
+    /// Whether this replica's disk has no room for the messages of producers. The caller refuses those: [`Replica::propose`]
+    /// takes messages while the log has a place for them, so that consumers can go on.
     pub fn is_full(&self) -> bool {
-        self.controls.disk_full.load(Ordering::Relaxed)
-            || self.shared.store.log.progress().no_space()
+        full_disk::is_full(&self.shared)
     }
 
-    /// Refuses new messages, or accepts them again. Reads continue.
+    /// Notes whether the disk is above its limit, which the other members learn when they ask.
     pub fn set_full(&self, full: bool) {
-        if self.controls.disk_full.swap(full, Ordering::Relaxed) != full {
+        let is_above_limit = &self.shared.log_space.is_above_limit;
+        if is_above_limit.swap(full, Ordering::Relaxed) != full {
             match full {
                 true => tracing::error!("the disk is too full: new messages are refused"),
                 false => tracing::info!("the disk has room again: new messages are taken"),

@@ -397,28 +397,6 @@ async fn a_replica_that_was_away_past_the_trimmed_log_catches_up_through_a_snaps
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_refuses_messages_and_recovers_without_a_restart() {
-    let dir = tempfile::tempdir().expect("temp dir");
-    let peers = peers(1);
-    let replicas = vec![Some(open(dir.path(), &peers, 0).await)];
-    serving(&replicas).await;
-    let replica = replicas[0].as_ref().expect("runs");
-    send(replica, vec![message(0, "before")], None)
-        .await
-        .expect("acknowledged");
-    replica.set_full(true);
-    let refused = send(replica, vec![message(0, "full")], None).await;
-    assert_eq!(refused, Err(crate::ProposeError::DiskFull));
-    assert_eq!(bodies(replica, 0), ["before"], "reads go on");
-    replica.set_full(false);
-    send(replica, vec![message(0, "after")], None)
-        .await
-        .expect("acknowledged");
-    assert_eq!(bodies(replica, 0), ["before", "after"]);
-    replica.shutdown().await.expect("closes");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_log_without_its_vote_is_refused() {
     let dir = tempfile::tempdir().expect("temp dir");
     let peers = peers(1);

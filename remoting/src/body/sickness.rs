@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 const SICK: &str = "sickReplica_";
 const UNCOMMITTED: &str = "oldestUncommittedMs";
 const CUT_LINK: &str = "cutLink";
+const DISK_FORECAST: &str = "diskForecast";
 const CERTIFICATE: &str = "certificateSecondsLeft";
 const NAME_SERVER_CERTIFICATE: &str = "nameServerCertificateSecondsLeft_";
 const READ_ONLY: &str = "routeIsReadOnly";
@@ -24,6 +25,23 @@ pub struct StuckQueue {
     pub seconds: u64,
 }
 
+/// What becomes of a replica's disk if the sets on it go on writing at their present rates.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct DiskForecast {
+    /// It is low on space already.
+    pub is_low: bool,
+    /// The time until it has no room for sends. `None`: expiry keeps up, or the rates are not known yet.
+    pub full_in_ms: Option<i64>,
+    /// The longest `fileReservedTime` with which the logs would fit. `None`: a shorter one would not help this set.
+    pub fitting_hours: Option<u32>,
+    /// Some of the groups whose unconsumed messages that retention would delete at once, by name.
+    pub losing_groups: Vec<String>,
+    /// The number of further such groups.
+    pub more_groups: usize,
+}
+
 /// A part of the runtime figures.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -34,6 +52,8 @@ pub struct Sickness {
     pub uncommitted_ms: u64,
     /// The node ids of two voters that cannot reach each other. Only a leader knows them.
     pub cut_link: Option<[u64; 2]>,
+    /// It is `None` if the replica deletes unexpired messages to make room.
+    pub disk_forecast: Option<DiskForecast>,
     /// The remaining validity of its certificate file, by its own clock.
     pub certificate_seconds_left: Option<i64>,
     /// The same for the name servers outside the processes of the set, by address.
@@ -64,6 +84,8 @@ impl Sickness {
             is_read_only: table.contains_key(READ_ONLY),
             stuck_queues: stuck.unwrap_or_default(),
             reasons: table.iter().filter_map(reason).collect(),
+            disk_forecast: (table.get(DISK_FORECAST))
+                .and_then(|json| serde_json::from_str(json).ok()),
             uncommitted_ms: table
                 .get(UNCOMMITTED)
                 .and_then(|ms| ms.parse().ok())
@@ -99,6 +121,12 @@ impl Sickness {
                     .then(|| (READ_ONLY.to_owned(), true.to_string())),
             )
             .chain(stuck.map(|list| (STUCK.to_owned(), list)))
+            .chain(self.disk_forecast.iter().filter_map(|forecast| {
+                Some((
+                    DISK_FORECAST.to_owned(),
+                    serde_json::to_string(forecast).ok()?,
+                ))
+            }))
             .chain([(UNCOMMITTED.to_owned(), self.uncommitted_ms.to_string())])
             .chain(
                 self.cut_link

@@ -263,7 +263,11 @@ async fn with_stores<'a>(
                 let store = StoreState {
                     damaged_ranges: number(info.get("storeDamagedRanges")).map(|n| n as u32),
                     used_percent: number(info.get("commitLogDiskRatio")).map(|used| used * 100.0),
-                    clean_percent: number(config.get("diskSpaceCleanForciblyRatio")),
+                    clean_percent: number(config.get("diskSpaceCleanForciblyRatio")).filter(|_| {
+                        config
+                            .get("cleanFileForciblyEnable")
+                            .is_some_and(|on| on == "true")
+                    }),
                     is_full: info.get("diskFull").is_some_and(|full| full == "true"),
                     full_in_ms: None,
                     tiered: TieredStatus::from_table(&info),

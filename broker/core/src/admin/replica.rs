@@ -21,7 +21,6 @@ use crate::set::write::disk::used_percent;
 
 /// Growth that fills no disk within years, bytes a day.
 const NO_GROWTH: i64 = 1 << 20;
-const DAY_MS: f64 = 86_400_000.0;
 
 question! {
     /// The state of the replica that gets the question.
@@ -62,7 +61,7 @@ answers! {
         total: Big,
         free: Big,
         used_percent: f64,
-        /// From this use on, messages are deleted before they expire; null: an older replica does not report it.
+        /// From this use on, messages are deleted before they expire; null: never.
         clean_percent: Option<u32>,
         /// Messages are refused until there is room.
         full: bool,
@@ -202,18 +201,19 @@ fn disk(set: &BrokerSet) -> Known<DiskSpace> {
     let early = "this replica has measured for less than ten minutes";
     let growth = set.disk.growth();
     let grows = growth.filter(|bytes| *bytes >= NO_GROWTH);
-    let limit = f64::from(set.config().disk_warning) / 100.0;
-    let used = space.total.saturating_sub(space.available) as f64;
-    let room = (space.total as f64 * limit - used).max(0.0);
-    let time = |bytes: i64| Big((room / bytes as f64 * DAY_MS) as i64);
+    let config = set.config();
+    let full_in = set.disk.forecast().and_then(|forecast| forecast.full_in_ms);
     Known::Value(DiskSpace {
         total: space.total.into(),
         free: space.available.into(),
         used_percent: (used_percent(space) * 10.0).round() / 10.0,
-        clean_percent: Some(set.config().disk_clean_forcibly),
+        clean_percent: config.clean_forcibly.then_some(config.disk_clean_forcibly),
         full: set.replica.is_full(),
         bytes_per_day: Known::or(growth.map(|_| grows.map(Big)), early),
-        full_in: Known::or(growth.map(|_| grows.map(time)), early),
+        full_in: Known::or(
+            (full_in.is_some() || growth.is_some()).then(|| full_in.map(Big)),
+            early,
+        ),
     })
 }
 

@@ -77,6 +77,7 @@ pub fn sickness(set: &BrokerSet) -> raftmq_remoting::body::Sickness {
         .map(|(member, why)| (member.node_id, why.to_owned()))
         .collect();
     sickness.cut_link = set.replica.cut_link();
+    sickness.disk_forecast = set.disk.forecast();
     let expiry = set
         .tls
         .get()

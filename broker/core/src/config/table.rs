@@ -141,9 +141,10 @@ raftmq_server::settings! {
     /// The size of a commitlog segment, in bytes. It is fixed when the set is created. Default 1073741824, from 1 MiB
     /// to 2 GiB minus one byte.
     segment_size: u64 = "mappedFileSizeCommitLog", 1 << 30, (1 << 20)..=i64::from(i32::MAX);
-    /// Whether an entry counts as stored in the page cache (`ASYNC_FLUSH`) or only on disk (`SYNC_FLUSH`). A leader's
-    /// `SYNC_FLUSH` applies to all replicas of its set, and to their successors. Default `ASYNC_FLUSH`.
-    @live flush: FlushDiskType = "flushDiskType", FlushDiskType::Async;
+    /// Whether an entry counts as stored only on disk (`SYNC_FLUSH`) or in the page cache (`ASYNC_FLUSH`). A leader's
+    /// `SYNC_FLUSH` applies to all replicas of its set, and to their successors. Default `SYNC_FLUSH`, or `ASYNC_FLUSH`
+    /// if the broker starts with `ASYNC_MASTER` or `ackQuorum=leader`. A slave follows its master.
+    @live flush: FlushDiskType = "flushDiskType", FlushDiskType::Sync;
     /// The interval of background flushes with `ASYNC_FLUSH`, in ms. Default 500, from 1 to 60000.
     flush_interval_ms: u64 = "flushIntervalCommitLog", 500, 1..=60_000;
     /// The minimum number of 4 KiB pages for a background flush. Default 4, from 0 to 262144 (1 GiB).
@@ -205,14 +206,14 @@ raftmq_server::settings! {
     /// The disk usage, in percent, from which the broker deletes expired messages regardless of `deleteWhen`. Default
     /// 75, from 0 to 100. As in RocketMQ, the effective value is limited to between 10 and 95.
     @live disk_max_used: u32 = "diskMaxUsedSpaceRatio", 75, 0..=100;
-    /// The disk usage, in percent, from which the broker deletes its oldest messages even if they have not expired.
-    /// Default 85, from 1 to 100.
+    /// The disk usage, in percent, from which a disk is [low on space](full-disk.md). Default 85, from 1 to 100.
     @live disk_clean_forcibly: u32 = "diskSpaceCleanForciblyRatio", 85, 1..=100;
-    /// The disk usage, in percent, from which the broker refuses new messages. Default 95 (90 in RocketMQ), from 1
+    /// The disk usage, in percent, from which the broker refuses sends. Default 95 (90 in RocketMQ), from 1
     /// to 100.
     @live disk_warning: u32 = "diskSpaceWarningLevelRatio", 95, 1..=100;
-    /// Whether the broker may delete unexpired messages when it is low on disk space. Default true.
-    @live clean_forcibly: bool = "cleanFileForciblyEnable", true;
+    /// Whether a set deletes unexpired messages when a majority of its disks is low on space, even if they are not
+    /// consumed. Default false (true in RocketMQ).
+    @live clean_forcibly: bool = "cleanFileForciblyEnable", false;
 
     // ---- object storage ---------------------------------------------------------------------------------------
     /// The bucket for the continuous backup and for old messages: `s3://bucket/prefix`, or `file:///path` for an

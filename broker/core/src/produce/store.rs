@@ -174,6 +174,10 @@ impl Produce {
             .any(|prefix| send.topic.starts_with(prefix))
         {
             true => self.set.retries(messages, deadline),
+            false if self.set.has_no_room_for_sends() => {
+                self.set.stats.put_failed();
+                return done(Err(ProposeError::DiskFull.into()));
+            }
             false => self.set.messages(messages, send.wait, deadline),
         };
         let produce = self.clone();

@@ -6,14 +6,16 @@ use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use raftmq_raft::Space;
 use tokio::sync::watch;
 
-use super::policy::{LogOnDisk, make_room};
+use super::forecast::{self, Forecast, GrowingLog};
+use super::policy::{LogOnDisk, LogSituation, kept_by_majority, make_room};
 use super::{policy_in, situation};
 use crate::set::write::disk;
-use crate::set::{BrokerSet, blocking};
+use crate::set::{BrokerSet, blocking, settings};
 
 /// A set that has not made room for so long is stuck: younger messages of other sets are deleted before its own. It may have
 /// no leader, or pending messages that cannot be copied.
@@ -32,6 +34,7 @@ pub struct Round {
     pub used: f64,
     /// Where this replica's log should begin, to make room; `None`: it stays.
     pub wanted_start: Option<u64>,
+    pub forecast: Forecast,
 }
 
 /// The cleaners of a process.
@@ -116,10 +119,8 @@ impl Cleaners {
             let cleaned = cleaner.sets.lock().clone();
             let sets: Vec<&BrokerSet> = cleaned.iter().map(|one| one.set.as_ref()).collect();
             let space = disk::space_after_cleaning(&sets);
-            let is_short = |set: &&BrokerSet| {
-                disk::forcibly_percent(&set.config())
-                    .is_some_and(|from| disk::used_percent(space) >= from)
-            };
+            let is_short =
+                |set: &&BrokerSet| disk::used_percent(space) >= disk::low_percent(&set.config());
             let change = cleaned.iter().map(|one| {
                 let length = log_length(&one.set);
                 length as i64 - std::mem::replace(&mut *one.length.lock(), length) as i64
@@ -128,7 +129,9 @@ impl Cleaners {
             let is_early = growth.note(change.sum(), sets.iter().any(is_short), segments);
             if is_early || waited >= cleaner.interval() {
                 waited = Duration::ZERO;
-                round(&cleaned, space, growth.0, Instant::now());
+                let asked = sets.iter().map(|set| kept_elsewhere(set, is_short(set)));
+                let kept = join_all(asked).await;
+                round(&cleaned, &kept, space, growth.0, Instant::now());
             }
         }
     }
@@ -143,32 +146,73 @@ impl Cleaner {
     }
 }
 
-fn round(cleaned: &[Arc<CleanedSet>], space: Space, grown: u64, now: Instant) {
+/// The position before which the other members keep this replica's log, if that matters.
+async fn kept_elsewhere(set: &BrokerSet, is_short: bool) -> u64 {
+    if !is_short || set.config().clean_forcibly {
+        return 0;
+    }
+    disk::note_shortage(set, 0);
+    let (others, role) = (set.replica.member_logs().await, set.replica.role());
+    let counts = role.voters.contains(&role.me.node_id) || role.is_slave();
+    kept_by_majority(set.replica.local_start(), counts, &others)
+}
+
+/// The position from which a replica keeps its log on a full disk.
+fn keeps_from(set: &BrokerSet, now: &LogSituation<'_>, kept_elsewhere: u64) -> u64 {
+    if set.config().clean_forcibly {
+        return u64::MAX;
+    }
+    // Only the leader checks that the bucket still has the uploaded segments.
+    if now.uploaded.is_some() {
+        return kept_elsewhere;
+    }
+    // Followers whose disks take no entry would never learn that the leader has let these messages expire.
+    let mut policy = policy_in(set, now, &[]);
+    let agreed_hours = settings::stored_reserved_hours(set).unwrap_or(0);
+    policy.reserved_ms = policy.reserved_ms.max(i64::from(agreed_hours) * 3_600_000);
+    policy.expired_before(now).max(kept_elsewhere)
+}
+
+fn round(cleaned: &[Arc<CleanedSet>], kept: &[u64], space: Space, grown: u64, now: Instant) {
     let used = disk::used_percent(space);
     let boundaries: Vec<_> = cleaned
         .iter()
         .map(|one| one.set.replica.boundaries())
         .collect();
-    let logs = cleaned.iter().zip(&boundaries).map(|(one, boundaries)| {
-        let situation = situation(&one.set, boundaries, used);
-        let mut asked = one.asked.lock();
-        asked.take_if(|(_, start)| *start != situation.log_start);
-        LogOnDisk {
-            policy: policy_in(&one.set, &situation, &[]),
-            now: situation,
-            is_stuck: asked.is_some_and(|(since, _)| now.duration_since(since) >= STUCK),
-        }
-    });
+    let logs = cleaned
+        .iter()
+        .zip(&boundaries)
+        .zip(kept)
+        .map(|((one, boundaries), kept)| {
+            let situation = situation(&one.set, boundaries, used);
+            let mut asked = one.asked.lock();
+            asked.take_if(|(_, start)| *start != situation.log_start);
+            LogOnDisk {
+                policy: policy_in(&one.set, &situation, &[]),
+                keeps_from: keeps_from(&one.set, &situation, *kept),
+                now: situation,
+                is_stuck: asked.is_some_and(|(since, _)| now.duration_since(since) >= STUCK),
+            }
+        });
     let logs: Vec<_> = logs.collect();
     let room = make_room(&logs, space.total, grown);
+    let growing = cleaned
+        .iter()
+        .zip(&logs)
+        .map(|(one, log)| GrowingLog::of(&one.set, log));
+    let growing = Vec::from_iter(growing);
     for ((one, log), wanted_start) in cleaned.iter().zip(&logs).zip(room.starts) {
-        if log.policy.forces(used) {
+        if log.policy.is_low(used) {
             disk::note_shortage(&one.set, room.unexpired_bytes);
         }
         let mut asked = one.asked.lock();
         *asked = wanted_start.map(|_| asked.unwrap_or((now, log.now.log_start)));
         one.set.replica.set_wanted_start(wanted_start.unwrap_or(0));
-        one.rounds.send_replace(Round { used, wanted_start });
+        one.rounds.send_replace(Round {
+            used,
+            wanted_start,
+            forecast: forecast::of_disk(&growing, space, &one.set.config()),
+        });
     }
 }
 

@@ -12,7 +12,7 @@ use raftmq_raft::{FetchLimits, Fetched, MemberLog, Space};
 
 use super::{policy_in, situation};
 use crate::config::Config;
-use crate::set::write::disk::{forcibly_percent, used_percent};
+use crate::set::write::disk::{low_percent, used_percent};
 use crate::set::{BrokerSet, blocking};
 
 /// How often a replica that lacks messages asks the others, unless `cleanResourceInterval` is shorter.
@@ -162,21 +162,16 @@ async fn limits(set: &Arc<BrokerSet>) -> Option<FetchLimits> {
     })
 }
 
-/// Use of the disk, percent, at which the replica deletes or refuses messages.
-fn limit(config: &Config) -> f64 {
-    forcibly_percent(config).unwrap_or(f64::from(config.disk_warning))
-}
-
 /// Bytes of log that may be fetched to a disk. The log's next segment needs room, too, and so do consume queues and key
 /// index.
 fn room(config: &Config, space: Space) -> u64 {
-    let percent = (limit(config) - MARGIN - used_percent(space)).max(0.0);
+    let percent = (low_percent(config) - MARGIN - used_percent(space)).max(0.0);
     let free = (percent / 100.0 * space.total as f64) as u64;
     free.saturating_sub(config.segment_size) / 5 * 4
 }
 
 fn has_room(set: &BrokerSet) -> bool {
-    let is_below = |space| used_percent(space) < limit(&set.config()) - LAST_MARGIN;
+    let is_below = |space| used_percent(space) < low_percent(&set.config()) - LAST_MARGIN;
     let is_short = set.replica.is_short_of_space() || set.replica.is_full();
     !is_short && set.disk.space().is_some_and(is_below)
 }
@@ -189,10 +184,9 @@ mod tests {
 
     #[test]
     fn a_step_leaves_the_disk_well_below_the_limit() {
-        let room = |used: u64, clean_forcibly| {
+        let room = |used: u64| {
             let config = Config {
                 segment_size: 1_000,
-                clean_forcibly,
                 disk_clean_forcibly: 85,
                 disk_warning: 95,
                 ..Config::default()
@@ -200,11 +194,7 @@ mod tests {
             let (total, available) = (100_000, 100_000 - used * 1_000);
             room(&config, Space { total, available })
         };
-        assert_eq!(
-            [30, 79, 84, 99].map(|used| room(used, true)),
-            [39_200, 0, 0, 0]
-        );
-        assert_eq!([40, 90].map(|used| room(used, false)), [39_200, 0]);
+        assert_eq!([30, 79, 84, 99].map(room), [39_200, 0, 0, 0]);
     }
 
     #[test]

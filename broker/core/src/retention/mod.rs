@@ -3,7 +3,8 @@
 //! Every `cleanResourceInterval`, or sooner while the logs fill a disk, its [`cleaner`] starts a round of each set on it. The rules
 //! are in [`policy`], and nothing is deleted without a [`proof`]. [`unconsumed`] shows the groups that lose messages by it.
 //!
-//! **The set deletes** expired messages, and others only while a majority of its voters is short of space:
+//! **The set deletes** expired messages, and others only while a majority of its voters is short of space and has
+//! `cleanFileForciblyEnable`. Otherwise sends stop on full disks ([`full_followers`]), and [`forecast`] says when. The steps:
 //!
 //! 1. The leader writes the delayed and half messages below the new beginning again, at the end of the log. If some
 //!    must stay, less is deleted.
@@ -12,16 +13,18 @@
 //!    themselves. A reader that meets a deleted message meanwhile looks for the first that is still stored
 //!    ([`crate::set::read::expiring`]).
 //!
-//! With a tiered store the set deletes only what is uploaded, unless a majority is short of space ([`uploaded`]). While it
+//! With a tiered store the set deletes only what is uploaded, with that same exception ([`uploaded`]). While it
 //! has a `tieredStoreUrl` and is not attached, its log has the longest retention of the bucket ([`policy_in`]).
 //!
-//! **A replica deletes alone** when its disk is short of space and most others are not. A leader hands over first
+//! **A replica deletes alone** when its disk is short of space and a majority keeps that part. A leader hands over first
 //! ([`hand_over`]). The replica waits until the leader has copied the delayed and half messages of that part ([`pending`]). So
 //! replicas may differ in where their logs begin, and in nothing else. With room the replica gets that part back ([`fetch`]).
 
 mod cleaner;
 mod failing_bucket;
 mod fetch;
+mod forecast;
+mod full_followers;
 mod hand_over;
 mod lost;
 mod pending;
@@ -37,9 +40,11 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use raftmq_raft::{MemberLog, TrimPoint};
+use raftmq_remoting::layout::majority_of;
 use raftmq_tiered::attachment::Attachment;
 use tokio::sync::watch;
 
+use crate::clients::Clients;
 use crate::schedule::{self, Timers};
 use crate::set::BrokerSet;
 use crate::set::following::ImportFact;
@@ -90,11 +95,13 @@ pub struct Retention {
 }
 
 /// Deletes the oldest part of the log, and keeps pending messages on all replicas; for the life of the broker.
-pub async fn run(retention: Arc<Retention>, cleaners: Arc<Cleaners>) {
+pub async fn run(retention: Arc<Retention>, cleaners: Arc<Cleaners>, clients: Arc<Clients>) {
     let (sender, rounds) = watch::channel(Round::default());
     tokio::join!(
         cleaners.run(retention.set.clone(), sender),
+        forecast::publish(&retention, &clients, rounds.clone()),
         clean(&retention, rounds),
+        full_followers::run(&retention.set),
         pending::run(&retention),
         hand_over::run(&retention.set),
         failing_bucket::run(&retention.set),
@@ -218,6 +225,7 @@ impl Retention {
         let mut logs = voters.filter_map(|other| other.log.as_ref());
         let wanted = own.position();
         if wanted > by_majority.map_or(0, Dispensable::position)
+            && wanted > set.state().trim_to()
             && logs.all(|log| log.end >= wanted)
             && let Some(position) = self.not_needed(wanted, &replica.boundaries())
         {
@@ -295,7 +303,8 @@ impl Retention {
         let Some(wanted) = self.not_needed(proof.position(), &boundaries) else {
             return;
         };
-        let no_repair = set.replica.is_beyond_repair() || for_long && policy.forces(now.used);
+        let is_forced = set.config().clean_forcibly && policy.is_low(now.used);
+        let no_repair = set.replica.is_beyond_repair() || for_long && is_forced;
         let deletes_lost = members <= 1 || no_repair;
         let rewritten = set.disk.rewritten_bytes();
         let position = self.move_pending(term, wanted, &now, deletes_lost).await;
@@ -342,7 +351,11 @@ impl Retention {
         let set = &self.set;
         set.tiered.check_reported_objects(others);
         let end = set.replica.log_range().1 as u64;
-        let early = uploaded::early_start(&set.config(), now, end);
+        let voters = || others.iter().filter(|other| other.counts());
+        let with_room = voters().filter(|other| other.log.is_some() && !other.short_of_space);
+        let needs_room = voters().any(|other| other.short_of_space)
+            && with_room.count() + 1 < majority_of(voters().count() + 1);
+        let early = uploaded::early_start(&set.config(), now, end, needs_room);
         let wanted = policy.for_the_set(now).max(early);
         let limit = self.copies.lock().limit(wanted.unwrap_or(0), end);
         if let Some(forced) = at_least {

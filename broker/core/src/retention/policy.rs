@@ -6,7 +6,8 @@
 //!   `diskMaxUsedSpaceRatio`, or on demand. While all disks have room, only messages that every replica has are deleted, or a
 //!   replica that is behind would have to start over.
 //! - [`make_room`]: what the replicas on a nearly full disk give up.
-//! - [`start_by_majority`]: what the whole set gives up, because a majority of its voters cannot keep it.
+//! - [`start_by_majority`]: what the whole set gives up, because a majority of its voters cannot keep it and has
+//!   `cleanFileForciblyEnable`.
 //!
 //! With a tiered store, "expired" here means that a message has had its time on the local disk and is in the bucket.
 
@@ -14,7 +15,9 @@ use raftmq_raft::{MemberLog, TrimPoint};
 use raftmq_remoting::layout::majority_of;
 
 use crate::config::Config;
-use crate::set::write::disk::forcibly_percent;
+use crate::set::write::disk::low_percent;
+
+const FORCIBLY: &str = "cleanFileForciblyEnable";
 
 /// RocketMQ's bounds of diskMaxUsedSpaceRatio.
 const MAX_USED: std::ops::RangeInclusive<u32> = 10..=95;
@@ -26,8 +29,8 @@ pub struct RetentionPolicy {
     pub reserved_ms: i64,
     /// `diskMaxUsedSpaceRatio`, percent.
     pub max_used: f64,
-    /// Percent from which on messages are deleted before they expire; `None`: never.
-    pub forcibly: Option<f64>,
+    /// Percent from which on the disk is short of space.
+    pub low: f64,
 }
 
 /// The state of a replica's log and disk at one moment.
@@ -55,7 +58,7 @@ impl LogSituation<'_> {
     /// When the last message before a boundary was stored, at the latest; `None`: unknown. A clock may have been ahead or behind
     /// for a while. So a time in the future, or before that of an earlier boundary, is ignored, and the next valid one counts.
     /// A wrong clock keeps messages for longer, and never deletes them too early.
-    fn stored_ms(&self, point: &TrimPoint) -> Option<i64> {
+    pub(super) fn stored_ms(&self, point: &TrimPoint) -> Option<i64> {
         let mut last = i64::MIN;
         let mut valid = self.boundaries.iter().filter(|p| {
             let good = (last..=self.now_ms).contains(&p.store_timestamp);
@@ -86,13 +89,13 @@ impl RetentionPolicy {
         Self {
             reserved_ms: i64::from(config.file_reserved_hours) * 3_600_000,
             max_used: f64::from(config.disk_max_used.clamp(least, most)),
-            forcibly: forcibly_percent(config),
+            low: low_percent(config),
         }
     }
 
-    /// The disk is so full that messages are deleted before they expire.
-    pub fn forces(&self, used: f64) -> bool {
-        self.forcibly.is_some_and(|limit| used >= limit)
+    /// Whether the disk is short of space.
+    pub fn is_low(&self, used: f64) -> bool {
+        used >= self.low
     }
 
     fn has_expired(&self, point: &TrimPoint, now: &LogSituation<'_>) -> bool {
@@ -111,11 +114,16 @@ impl RetentionPolicy {
         now.candidates().take_while(|p| self.has_expired(p, now))
     }
 
+    /// The position before which all messages have expired.
+    pub fn expired_before(&self, now: &LogSituation<'_>) -> u64 {
+        self.expired(now).last().map_or(0, |point| point.position)
+    }
+
     /// The beginning of the set's log without its expired messages; `None`: it stays. For the leader.
     pub fn for_the_set(&self, now: &LogSituation<'_>) -> Option<u64> {
         // A short local retention would mean little if it waited for an hour of the day.
         let is_time = now.is_time || now.uploaded.is_some();
-        if !(self.forces(now.used) || is_time || now.manual || now.used >= self.max_used) {
+        if !(self.is_low(now.used) || is_time || now.manual || now.used >= self.max_used) {
             return None;
         }
         let everywhere = self.expired(now).take_while(|p| p.index <= now.everywhere);
@@ -129,6 +137,14 @@ pub struct LogOnDisk<'a> {
     pub now: LogSituation<'a>,
     /// It has not deleted what it should have. The others do not wait for it any longer.
     pub is_stuck: bool,
+    /// It keeps everything from this position on, however full the disk is.
+    pub keeps_from: u64,
+}
+
+impl LogOnDisk<'_> {
+    fn may_give_up(&self, point: &TrimPoint) -> bool {
+        point.position <= self.keeps_from
+    }
 }
 
 /// The parts of the logs on a disk that one round deletes.
@@ -147,13 +163,19 @@ pub struct Room {
 /// Another program may fill the disk for a moment only. So a round deletes one boundary for each log at most, unless the logs
 /// themselves have `grown` by more bytes since the disk had room.
 pub fn make_room(logs: &[LogOnDisk<'_>], total: u64, grown: u64) -> Room {
-    let forces = |log: &LogOnDisk<'_>| log.policy.forces(log.now.used);
-    let is_short = logs.iter().any(forces);
+    let is_low = |log: &LogOnDisk<'_>| log.policy.is_low(log.now.used);
+    let is_short = logs.iter().any(is_low);
     let expired = |log: &LogOnDisk<'_>| {
-        let last = log.policy.expired(&log.now).last().filter(|_| is_short);
+        let may_go = |point: &&TrimPoint| log.may_give_up(point);
+        let last = log
+            .policy
+            .expired(&log.now)
+            .take_while(may_go)
+            .last()
+            .filter(|_| is_short);
         // A log that is stuck goes on trying.
-        let next = || log.now.candidates().next();
-        let stuck = || next().filter(|_| log.is_stuck && forces(log));
+        let next = || log.now.candidates().next().filter(may_go);
+        let stuck = || next().filter(|_| log.is_stuck && is_low(log));
         last.or_else(stuck).map(|point| point.position)
     };
     let mut room = Room {
@@ -170,13 +192,19 @@ pub fn make_room(logs: &[LogOnDisk<'_>], total: u64, grown: u64) -> Room {
             break;
         }
         let next = logs.iter().enumerate().filter_map(|(nth, log)| {
-            let excess = (log.now.used - log.policy.forcibly?) / 100.0 * total as f64;
+            let excess = (log.now.used - log.policy.low) / 100.0 * total as f64;
             let is_needed = !log.is_stuck && excess >= freed as f64;
             let from = room.starts[nth].unwrap_or(log.now.log_start);
             let point = log.now.candidates().find(|point| point.position > from)?;
             let stored = log.now.stored_ms(point).unwrap_or(i64::MAX);
             let is_lost = !log.now.is_uploaded(point);
-            is_needed.then_some((is_lost, stored, nth, from, point.position))
+            (is_needed && log.may_give_up(point)).then_some((
+                is_lost,
+                stored,
+                nth,
+                from,
+                point.position,
+            ))
         });
         let Some((_, _, nth, from, to)) = next.min() else {
             break;
@@ -190,12 +218,27 @@ pub fn make_room(logs: &[LogOnDisk<'_>], total: u64, grown: u64) -> Room {
     room
 }
 
-/// The position before which a majority of the voters keeps nothing, or wants to keep nothing, for lack of space. `None`: no
-/// majority is short of space. `own` is that position of the leader, if it is short of space. The slave of a pair counts as a
-/// voter, so both disks have to be short.
+/// The position before which a majority of the voters has this replica's log and room to keep it. It is 0 without such a majority.
+///
+/// A replica calls itself short of space before it asks. So of two that ask at the same time, at least one does not count the other.
+pub fn kept_by_majority(own_start: u64, is_voter: bool, others: &[MemberLog]) -> u64 {
+    let voters = || others.iter().filter(|other| other.counts());
+    let with_room =
+        voters().filter(|other| !other.short_of_space && other.wanted_start <= own_start);
+    let logs = with_room.filter_map(|other| other.log.as_ref());
+    let mut ends = Vec::from_iter(logs.filter(|log| log.start <= own_start).map(|log| log.end));
+    ends.sort_unstable_by(|a, b| b.cmp(a));
+    let all = voters().count() + usize::from(is_voter);
+    ends.get(majority_of(all) - 1).copied().unwrap_or(0)
+}
+
+/// The position before which a majority of the voters keeps nothing, or wants to keep nothing, for lack of space. Only voters with
+/// `cleanFileForciblyEnable` count. `None`: no such majority is short of space. `own` is that position of the leader, if it is one
+/// of them. The slave of a pair counts as a voter, so both disks have to be short.
 pub fn start_by_majority(own: Option<u64>, others: &[MemberLog]) -> Option<u64> {
     let voters = || others.iter().filter(|other| other.counts());
-    let short = voters().filter(|other| other.short_of_space);
+    let deletes = |other: &MemberLog| other.settings.get(FORCIBLY).is_some_and(|on| on == "true");
+    let short = voters().filter(|other| other.short_of_space && deletes(other));
     let starts = short.map(|other| other.start().unwrap_or(0).max(other.wanted_start));
     let mut starts: Vec<u64> = starts.chain(own).collect();
     starts.sort_unstable_by(|a, b| b.cmp(a));
@@ -211,7 +254,7 @@ mod tests {
     const POLICY: RetentionPolicy = RetentionPolicy {
         reserved_ms: 72 * HOUR,
         max_used: 75.0,
-        forcibly: Some(85.0),
+        low: 85.0,
     };
 
     /// Boundaries at 100, 200, 300, 400, whose last messages are 90, 80, 70, 60 hours old; the log begins at 0.
@@ -244,27 +287,27 @@ mod tests {
             policy,
             now,
             is_stuck: false,
+            keeps_from: u64::MAX,
         };
         make_room(&[log], 10_000, 0).starts[0]
     }
 
     #[test]
     fn ratios_are_bounded_as_in_rocketmq() {
-        let with = |used, forcibly, warning, enabled| {
+        let with = |used, forcibly, warning| {
             let policy = RetentionPolicy::of(&Config {
                 disk_max_used: used,
                 disk_clean_forcibly: forcibly,
                 disk_warning: warning,
-                clean_forcibly: enabled,
                 ..Config::default()
             });
-            (policy.max_used, policy.forcibly)
+            (policy.max_used, policy.low)
         };
-        assert_eq!(with(75, 85, 95, true), (75.0, Some(85.0)));
-        assert_eq!(with(0, 85, 95, false), (10.0, None));
+        assert_eq!(with(75, 85, 95), (75.0, 85.0));
+        assert_eq!(with(0, 85, 95), (10.0, 85.0));
         assert_eq!(
-            with(100, 85, 80, true),
-            (95.0, Some(80.0)),
+            with(100, 85, 80),
+            (95.0, 80.0),
             "a disk that refuses messages also deletes some"
         );
     }
@@ -334,6 +377,7 @@ mod tests {
             policy: POLICY,
             now,
             is_stuck: false,
+            keeps_from: u64::MAX,
         });
         assert_eq!(make_room(&logs, 10_000, 0).starts, [None, Some(400)]);
     }
@@ -479,12 +523,15 @@ mod tests {
             let start = alone(POLICY, now(used, log_start));
             assert_eq!(start, expected, "{used} {log_start}");
         }
-        let kept = RetentionPolicy {
-            forcibly: None,
-            ..POLICY
-        };
-        let start = alone(kept, now(99.0, 200));
-        assert_eq!(start, None, "cleanFileForciblyEnable=false");
+        for is_stuck in [false, true] {
+            let log = LogOnDisk {
+                policy: POLICY,
+                now: now(99.0, 200),
+                is_stuck,
+                keeps_from: 299,
+            };
+            assert_eq!(make_room(&[log], 10_000, 1_000).starts, [None]);
+        }
     }
 
     #[test]
@@ -501,6 +548,7 @@ mod tests {
                     ..quiet(&all)
                 },
                 is_stuck: false,
+                keeps_from: u64::MAX,
             };
             // A boundary is one percent of the disk.
             make_room(&[log], 10_000, grown).starts[0]
@@ -527,6 +575,7 @@ mod tests {
                     ..quiet(boundaries)
                 },
                 is_stuck,
+                keeps_from: u64::MAX,
             };
             let logs = [log(&young, 0, false), log(&old, old_start, is_stuck)];
             // A boundary is one percent of the disk.
@@ -548,6 +597,7 @@ mod tests {
             log: Some(start..900),
             short_of_space,
             wanted_start,
+            settings: [(FORCIBLY.to_owned(), true.to_string())].into(),
             ..MemberLog::default()
         };
         let (room, short) = (|| voter(false, 500, 0), || voter(true, 100, 200));
@@ -575,6 +625,37 @@ mod tests {
         assert_eq!(start(None, &[room(), short()]), None);
         assert_eq!(start(Some(700), &[silent(), short()]), Some(200));
         assert_eq!(start(None, &[voter(true, 300, 0), short()]), Some(200));
+        let keeps = MemberLog {
+            settings: [(FORCIBLY.to_owned(), false.to_string())].into(),
+            ..short()
+        };
+        assert_eq!(start(Some(700), &[keeps.clone(), keeps]), None);
+    }
+
+    #[test]
+    fn a_replica_gives_up_only_what_a_majority_keeps() {
+        let voter = |log, short_of_space| MemberLog {
+            voter: true,
+            log,
+            short_of_space,
+            ..MemberLog::default()
+        };
+        let whole = || voter(Some(100..900), false);
+        let beside = |other| kept_by_majority(100, true, &[whole(), other]);
+        assert_eq!(beside(voter(Some(0..700), false)), 700);
+        assert_eq!(beside(voter(Some(0..700), true)), 0, "short, too");
+        assert_eq!(beside(voter(Some(200..700), false)), 0, "lacks that part");
+        assert_eq!(beside(voter(None, false)), 0, "silent");
+        assert_eq!(
+            beside(MemberLog {
+                wanted_start: 200,
+                ..whole()
+            }),
+            0
+        );
+        assert_eq!(kept_by_majority(100, true, &[]), 0, "a set of one");
+        assert_eq!(kept_by_majority(100, true, &[whole()]), 0, "a pair");
+        assert_eq!(kept_by_majority(100, false, &[whole()]), 900, "a standby");
     }
 
     #[test]

@@ -44,14 +44,15 @@ impl Dispensable {
         boundary_before(now.boundaries, verified.position().min(now.uploaded?)).map(Self)
     }
 
-    /// A majority of the voters is short of space, and has deleted this part or wants to.
+    /// A majority of the voters is short of space, has `cleanFileForciblyEnable`, and has deleted this part or wants to.
     pub(super) fn majority_is_short(
         set: &BrokerSet,
         own: Option<ShortDisk>,
         others: &[MemberLog],
     ) -> Option<Self> {
         let own_start = set.replica.local_start().max(own.map_or(0, |own| own.0));
-        let own_start = set.replica.is_short_of_space().then_some(own_start);
+        let deletes = set.replica.is_short_of_space() && set.config().clean_forcibly;
+        let own_start = deletes.then_some(own_start);
         start_by_majority(own_start, others).map(Self)
     }
 
@@ -123,7 +124,7 @@ mod tests {
         let policy = RetentionPolicy {
             reserved_ms: 10,
             max_used: 75.0,
-            forcibly: None,
+            low: 85.0,
         };
         let boundaries = [TrimPoint {
             position: 100,

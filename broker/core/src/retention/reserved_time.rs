@@ -6,6 +6,7 @@ use raftmq_store::Command;
 use super::policy::LogSituation;
 use crate::set::BrokerSet;
 use crate::set::settings::{self, AGREED_HOURS, RETENTION_NAMESPACE};
+use crate::set::write::disk;
 
 const RESERVED_TIME: &str = "fileReservedTime";
 
@@ -51,10 +52,8 @@ pub(super) fn agree_on_hours(
 /// Whether a new generation keeps its expired messages for now. They may be the reason for a restore, and the operator can
 /// change a restored run-time setting only while the set runs. A set with a `tieredStoreUrl` has the bucket's delay instead.
 pub(super) fn keeps_first_day(set: &BrokerSet, term: u64, now: &LogSituation<'_>) -> bool {
-    let config = set.config();
-    // Without `cleanFileForciblyEnable` no replica counts as short of space, and only expiry frees the disk.
-    let low_percent = f64::from(config.disk_clean_forcibly.min(config.disk_warning));
-    let must_delete = now.manual || now.used >= low_percent || set.replica.is_full();
+    let is_low = now.used >= disk::low_percent(&set.config());
+    let must_delete = now.manual || is_low || set.replica.is_full();
     if must_delete || set.replica.role().generation() == 0 || set.tiered.store.is_some() {
         return false;
     }

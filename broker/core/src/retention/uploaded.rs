@@ -1,8 +1,8 @@
 //! The rules for the local log of a set with a tiered store, beside those of [`super::policy`].
 //!
 //! Segments that are uploaded may leave the disk before their time. Others stay, however old they are. The one exception is a
-//! majority that is short of space while the uploads fail: the set then trims as it does without a store, and its manifest
-//! notes a hole. Without `cleanFileForciblyEnable` no replica counts as short of space, and a full disk refuses sends.
+//! majority with `cleanFileForciblyEnable` that is short of space while the uploads fail: the set then trims as it does without a
+//! store, and its manifest notes a hole. Without that setting a full disk refuses sends.
 //! The same holds while a set that has moved pauses its uploads, because one command ends that, and until the segments of that time
 //! are uploaded.
 
@@ -13,6 +13,7 @@ use raftmq_raft::{MemberLog, TrimPoint};
 use super::policy::LogSituation;
 use crate::config::Config;
 use crate::set::BrokerSet;
+use crate::set::write::disk::low_percent;
 
 /// Returns the last boundary at or before a position.
 pub fn boundary_before(boundaries: &[TrimPoint], position: u64) -> Option<u64> {
@@ -21,7 +22,13 @@ pub fn boundary_before(boundaries: &[TrimPoint], position: u64) -> Option<u64> {
 }
 
 /// Returns where the set's log begins without the uploaded segments for which there is no room. The log ends at `end`.
-pub fn early_start(config: &Config, now: &LogSituation<'_>, end: u64) -> Option<u64> {
+/// `needs_room`: a member is short of space, and may not delete alone.
+pub fn early_start(
+    config: &Config,
+    now: &LogSituation<'_>,
+    end: u64,
+    needs_room: bool,
+) -> Option<u64> {
     let uploaded = now.uploaded?;
     let is_free = |point: &&TrimPoint| point.position <= uploaded && point.index <= now.everywhere;
     let free: Vec<u64> = (now.candidates().take_while(is_free))
@@ -31,8 +38,7 @@ pub fn early_start(config: &Config, now: &LogSituation<'_>, end: u64) -> Option<
     let leaves_enough = |start: &&u64| limit.is_some_and(|l| end.saturating_sub(**start) >= l);
     let by_size = free.iter().take_while(leaves_enough).last();
     // With `cleanFileForciblyEnable` the cleaner makes room, and knows how much is needed.
-    let percent = config.disk_clean_forcibly.min(config.disk_warning);
-    let is_short = !config.clean_forcibly && now.used >= f64::from(percent);
+    let is_short = !config.clean_forcibly && (needs_room || now.used >= low_percent(config));
     let by_space = free
         .get(free.len().saturating_sub(1) / 2)
         .filter(|_| is_short);
@@ -151,7 +157,7 @@ mod tests {
                 everywhere: u64::MAX,
                 uploaded,
             };
-            early_start(&config, &now, 850)
+            early_start(&config, &now, 850, false)
         };
         assert_eq!(start(0, 50.0, Some(800)), None);
         assert_eq!(start(300, 50.0, Some(800)), Some(500));

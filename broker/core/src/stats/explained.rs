@@ -262,6 +262,18 @@ pub const METRICS: &[(&str, &str)] = &[
         "1 while messages are refused because the disk is too full",
     ),
     (
+        "raftmq_disk_full_in_seconds",
+        "Time until then at the present rate; absent while expiry keeps up",
+    ),
+    (
+        "raftmq_disk_fitting_retention_hours",
+        "The `fileReservedTime` that would fit, while the disk is low on space or full within three days",
+    ),
+    (
+        "raftmq_disk_fitting_retention_loses",
+        "1 for up to ten groups whose unconsumed messages that retention would delete; by consumer_group",
+    ),
+    (
         "raftmq_log_start_position",
         "Byte position of the start of the log",
     ),

@@ -19,15 +19,25 @@ pub const TIGHT: u64 = 82;
 pub const SHORT: u64 = 88;
 
 /// The real file system, of which other programs use as many percent as a test says.
-pub struct Disk(AtomicU64);
+pub struct Disk {
+    used_percent: AtomicU64,
+    bytes: AtomicU64,
+}
 
 impl Disk {
     pub fn new() -> Arc<Self> {
-        Arc::new(Self(AtomicU64::new(ROOM)))
+        Arc::new(Self {
+            used_percent: AtomicU64::new(ROOM),
+            bytes: AtomicU64::new(100 << 30),
+        })
     }
 
     pub fn set_used(&self, percent: u64) {
-        self.0.store(percent, Ordering::SeqCst);
+        self.used_percent.store(percent, Ordering::SeqCst);
+    }
+
+    pub fn set_size(&self, bytes: u64) {
+        self.bytes.store(bytes, Ordering::SeqCst);
     }
 
     pub fn machine(self: &Arc<Self>) -> Environment {
@@ -66,10 +76,10 @@ impl FileSystem for Disk {
         RealFs.sync_all(dir)
     }
     fn space(&self, _: &Path) -> io::Result<Space> {
-        let percent = 1 << 30;
+        let percent = self.bytes.load(Ordering::SeqCst) / 100;
         Ok(Space {
             total: 100 * percent,
-            available: (100 - self.0.load(Ordering::SeqCst)) * percent,
+            available: (100 - self.used_percent.load(Ordering::SeqCst)) * percent,
         })
     }
 }

@@ -75,7 +75,6 @@ pub fn small(config: &mut Config) {
     config.delete_when = far_hour();
     config.clean_interval_ms = 1_000;
     config.disk_max_used = 95;
-    config.clean_forcibly = false;
 }
 
 /// `deleteWhen` half a day from now: nothing is deleted because of the time of a test.

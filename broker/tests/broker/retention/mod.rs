@@ -2,6 +2,7 @@
 
 pub mod clocks;
 mod expiry;
+mod full_disks;
 pub mod one_short_disk;
 mod short_disk;
 mod short_disks_in_turn;

@@ -3,6 +3,7 @@
 mod applications;
 mod certificates;
 mod copies;
+mod disks;
 mod settings;
 mod sickness;
 mod standby;
@@ -128,6 +129,7 @@ pub fn judge_with_sickness(
         if let Some(views) = views.get(nth) {
             sickness::amend(&mut findings, set.status, views);
             findings.extend(certificates::findings(set.status, views));
+            findings.extend(disks::sends_stop(set, views));
             let stuck = views
                 .get(&set.status.leader_id)
                 .into_iter()

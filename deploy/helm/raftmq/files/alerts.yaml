@@ -128,7 +128,21 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the disk of {{ $labels.replica }} are used: soon more is deleted"
+          summary: "{{ $value | humanizePercentage }} of the disk of {{ $labels.replica }} are used: by default, sends stop at 95%"
+          runbook: docs/troubleshooting.md#the-disk
+      - alert: RaftMQSendsStopSoon
+        expr: raftmq_disk_full_in_seconds < 3 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "at this rate the disk of {{ $labels.replica }} has no room for sends to {{ $labels.node_id }} in {{ $value | humanizeDuration }}"
+          description: >-
+            {{ $of := printf "{node_id='%s',replica='%s'}" $labels.node_id $labels.replica -}}
+            {{ with printf "raftmq_disk_fitting_retention_hours%s" $of | query -}}
+            This retention would fit: mqadmin updateBrokerConfig -b {{ $labels.node_id }} -k fileReservedTime -v {{ . | first | value }}.
+            Groups that it would cost messages:
+            {{- range printf "raftmq_disk_fitting_retention_loses%s" $of | query }} {{ .Labels.consumer_group }}{{ else }} none{{ end }}.
+            {{- else }}Free space or enlarge the disk.{{ end }}
           runbook: docs/troubleshooting.md#the-disk
       - alert: RaftMQDiskFullTomorrow
         expr: predict_linear(raftmq_disk_used_ratio[6h], 86400) > 0.95 and raftmq_disk_used_ratio > 0.6

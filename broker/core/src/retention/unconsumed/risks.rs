@@ -1,6 +1,7 @@
 //! Finds the backlogs whose oldest messages will be deleted soon, because they expire or because the disk is short of space.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use ahash::{HashMap, HashSet};
 use raftmq_raft::TrimPoint;
@@ -11,15 +12,14 @@ use raftmq_tiered::retention::RetentionRules;
 
 use super::losses::DAY_MS;
 use super::{Activity, Groups};
-use crate::retention::{policy_in, situation};
+use crate::clients::Clients;
+use crate::retention::{Retention, policy_in, situation};
 use crate::set::BrokerSet;
 use crate::set::read::lookup::Lookup;
-use crate::set::write::disk::{forcibly_percent, used_percent};
+use crate::set::write::disk::{NEARLY_LOW, low_percent, used_percent};
 
 /// A message expires soon in this last part of its retention, and a day before its end at the earliest.
 const LAST_PART: i64 = 4;
-/// A disk is nearly short of space so many percent below the limit.
-const DISK_MARGIN: f64 = 5.0;
 /// This oldest part of the log counts as the first that a short disk deletes.
 const OLDEST_PART: u64 = 10;
 /// One request reads the oldest unconsumed message of so many queues. Those with the largest unconsumed share come first.
@@ -66,9 +66,9 @@ impl<'a> Outlook<'a> {
         // A log that does not grow would keep the warning about a nearly short disk up for ever.
         let grows =
             (boundaries.last()).is_some_and(|last| now.now_ms - last.store_timestamp < DAY_MS);
-        let is_near = |limit: f64| grows && now.used >= limit - DISK_MARGIN;
-        let is_short =
-            set.replica.is_short_of_space() || forcibly_percent(&set.config()).is_some_and(is_near);
+        let config = set.config();
+        let is_near = grows && now.used >= low_percent(&config) - NEARLY_LOW;
+        let is_short = config.clean_forcibly && (set.replica.is_short_of_space() || is_near);
         let end = set.replica.log_range().1 as u64;
         let oldest = now.log_start + end.saturating_sub(now.log_start) / OLDEST_PART;
         let next = now.candidates().find(|point| point.position >= oldest);
@@ -182,6 +182,28 @@ pub(super) fn find(groups: &Groups<'_>, lookup: &Lookup) -> Vec<BacklogAtRisk> {
     let mut seen = HashSet::default();
     risks.retain(|risk| seen.insert((risk.group.clone(), risk.topic.clone())));
     risks
+}
+
+impl Retention {
+    /// Returns the groups that have not consumed a message before this position of the log. It reads files.
+    pub(in crate::retention) fn groups_before(
+        &self,
+        clients: &Clients,
+        position: u64,
+    ) -> BTreeSet<String> {
+        let (set, groups) = (&self.set, Groups::of(self, clients));
+        let is_before = |at: &OffsetCommit| {
+            let offset = set.replica.skip_gap(&at.topic, at.queue_id, at.offset);
+            // A message that this replica lacks is older than its log.
+            (set.local_entry(&at.topic, at.queue_id, offset))
+                .is_none_or(|entry| (entry.physical_offset as u64) < position)
+        };
+        let backlogs = groups.queues().filter_map(|one| backlog(&groups, one));
+        let losing = backlogs.filter(|one| is_before(&one.queue));
+        losing
+            .map(|one| group_of(&one.queue.group).to_owned())
+            .collect()
+    }
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! How full the disk is. It is measured once a second.
 //!
-//! At `diskSpaceWarningLevelRatio`, or without room for the log's next segment, the replica refuses messages
-//! (`Replica::propose`). Remoting clients get code 14, gRPC clients INTERNAL_SERVER_ERROR. Reads and small commands go on,
-//! among them the one that makes room. When there is room, messages are accepted again, without a restart.
+//! At `diskSpaceWarningLevelRatio`, or without room for the log's next segment, the disk is *full*. Sends are refused while the
+//! leader's disk is full, or one that it needs for a majority. Remoting clients get code 14, gRPC clients INTERNAL_SERVER_ERROR.
+//! The rest of the disk is for what consumers and administrators write. When there is room, sends are accepted again.
 //!
 //! From `diskSpaceCleanForciblyRatio` on the replica is *short of space*, and says so to the other members. It stays short
 //! while the disk could not take back what was deleted last. Otherwise disks that are all at their limit would be short in
@@ -12,14 +12,16 @@
 //! - A follower cannot refuse entries of the leader. Its storage thread waits ([`raftmq_store::commitlog`]).
 //! - Applying goes on with changes that are kept in memory ([`raftmq_store::kv`]).
 //! - A reserve file is deleted, so that there is room for necessary writes.
-//! - Retention deletes the oldest messages (`retention/`).
+//! - Retention deletes expired messages (`retention/`).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use raftmq_raft::{Proposal, ProposeError, Space, Stored};
+use raftmq_remoting::body::DiskForecast;
 
 use crate::config::Config;
 use crate::set::{BrokerSet, blocking};
@@ -33,9 +35,16 @@ const NOTES: usize = 360;
 /// From a shorter time nobody can tell how fast the disk fills.
 const LEAST_TIME: Duration = Duration::from_secs(600);
 
+/// A disk is nearly low on space so many percent below that limit. One that deletes messages to make room stays in this range.
+pub const NEARLY_LOW: f64 = 5.0;
+
 /// See the module's text.
 #[derive(Default)]
-pub struct Disk(Mutex<DiskState>);
+pub struct Disk {
+    state: Mutex<DiskState>,
+    /// This replica leads, and needs a voter with a full disk for a majority.
+    followers_are_full: AtomicBool,
+}
 
 #[derive(Default)]
 struct DiskState {
@@ -46,14 +55,16 @@ struct DiskState {
     /// Used bytes at different times.
     notes: VecDeque<(Instant, u64)>,
     rewritten_bytes: u64,
+    forecast: Option<DiskForecast>,
+    has_warned: bool,
 }
 
 impl DiskState {
-    /// Whether the disk is short of space. `limit`: see [`forcibly_percent`].
-    fn is_short(&mut self, space: Space, limit: Option<f64>, is_full: bool) -> bool {
+    /// Whether the disk is short of space. `limit`: see [`low_percent`].
+    fn is_short(&mut self, space: Space, limit: f64, is_full: bool) -> bool {
         let available = space.available.saturating_sub(self.margin);
         let used = used_percent(Space { available, ..space });
-        let is_short = limit.is_some_and(|limit| is_full || used >= limit);
+        let is_short = is_full || used >= limit;
         if !is_short {
             self.margin = 0;
         }
@@ -83,38 +94,65 @@ impl DiskState {
 impl Disk {
     /// The space at the last measurement; `None`: it failed.
     pub fn space(&self) -> Option<Space> {
-        self.0.lock().space
+        self.state.lock().space
     }
 
     /// Bytes a day by which the used space has grown in the last hours; negative: it has shrunk. None: it is too early to
     /// tell.
     pub fn growth(&self) -> Option<i64> {
-        self.0.lock().growth()
+        self.state.lock().growth()
     }
 
     /// Returns the bytes of delayed and half messages that this replica has written again as the leader, because they must
     /// stay in the local log.
     pub fn rewritten_bytes(&self) -> u64 {
-        self.0.lock().rewritten_bytes
+        self.state.lock().rewritten_bytes
+    }
+
+    /// The forecast of the cleaner's last round.
+    pub fn forecast(&self) -> Option<DiskForecast> {
+        self.state.lock().forecast.clone()
+    }
+
+    pub(crate) fn set_forecast(&self, forecast: Option<DiskForecast>) {
+        self.state.lock().forecast = forecast;
+    }
+
+    pub(crate) fn set_followers_full(&self, are_full: bool) {
+        let changes = self.followers_are_full.swap(are_full, Ordering::Relaxed) != are_full;
+        if changes && are_full {
+            tracing::error!("the disks of other voters are too full: new messages are refused");
+        }
     }
 
     fn update(&self, set: &BrokerSet, space: Option<Space>) {
         let limit = f64::from(set.config().disk_warning);
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         state.space = space;
         // Without a measurement the replica keeps its state. A write that finds no room tells.
         if let Some(space) = space {
             state.note(Instant::now(), space);
             state.full = used_percent(space) >= limit;
             set.replica.set_full(state.full);
-            let limit = forcibly_percent(&set.config());
+            let limit = low_percent(&set.config());
             let is_short = state.is_short(space, limit, set.replica.is_full());
             set.replica.set_short_of_space(is_short);
+            if !state.has_warned
+                && let Some(warning) = space_warning(&set.config(), space)
+            {
+                state.has_warned = true;
+                tracing::warn!("{warning}");
+            }
         }
     }
 }
 
 impl BrokerSet {
+    /// Whether sends are refused for lack of disk space. Retries, dead letters and the broker's own messages are not.
+    pub fn has_no_room_for_sends(&self) -> bool {
+        self.replica.is_full() || self.disk.followers_are_full.load(Ordering::Relaxed)
+    }
+
     /// Proposes pending messages again, so that the oldest part of the log can be deleted, and waits. `None`: the replica has
     /// ended.
     pub async fn proposed_to_make_room(
@@ -127,21 +165,31 @@ impl BrokerSet {
             .propose_to_make_room(proposal, move |result| drop(tx.send(result)));
         let result = rx.await.ok()?;
         if result.is_ok() {
-            self.disk.0.lock().rewritten_bytes += bytes as u64;
+            self.disk.state.lock().rewritten_bytes += bytes as u64;
         }
         Some(result)
     }
 }
 
-/// Use of the disk, percent, from which on messages are deleted before they expire. `None`: never.
-pub fn forcibly_percent(config: &Config) -> Option<f64> {
-    let percent = config.disk_clean_forcibly.min(config.disk_warning);
-    config.clean_forcibly.then_some(f64::from(percent))
+/// Use of the disk, percent, from which on it is short of space.
+pub fn low_percent(config: &Config) -> f64 {
+    f64::from(config.disk_clean_forcibly.min(config.disk_warning))
+}
+
+/// The warning for a disk that may rely on the deletion of unexpired messages, which is the default of RocketMQ and of version 1.1.0.
+pub fn space_warning(config: &Config, space: Space) -> Option<String> {
+    let (used, full) = (used_percent(space), config.disk_warning);
+    (!config.clean_forcibly && used >= low_percent(config) - NEARLY_LOW).then(|| {
+        format!(
+            "the disk is {used:.0} % full, and sends stop at {full} %: free space, shorten fileReservedTime, or set \
+             cleanFileForciblyEnable=true to delete unexpired messages instead"
+        )
+    })
 }
 
 /// Notes that a set's disk is short of space, and that so many bytes of unexpired messages are deleted from it now.
 pub fn note_shortage(set: &BrokerSet, deleted: u64) {
-    let mut state = set.disk.0.lock();
+    let mut state = set.disk.state.lock();
     if deleted > 0 {
         // Consume queues and key index shrink with the log.
         state.margin = deleted.saturating_add(deleted / 2);
@@ -160,7 +208,7 @@ pub fn space_after_cleaning(sets: &[&BrokerSet]) -> Space {
     });
     // Without room for the log's next segment a small disk is full, however little of it is used. One set's warning level
     // says nothing about the others.
-    let has_no_room = |set: &&BrokerSet| set.replica.is_full() && !set.disk.0.lock().full;
+    let has_no_room = |set: &&BrokerSet| set.replica.is_full() && !set.disk.state.lock().full;
     let available = match leaving == 0 && sets.iter().any(has_no_room) {
         true => 0,
         false => available.saturating_add(leaving).min(total),
@@ -223,7 +271,7 @@ mod tests {
         let mut disk = DiskState::default();
         let is_short = |disk: &mut DiskState, used: u64| {
             let (total, available) = (100, 100 - used);
-            disk.is_short(Space { total, available }, Some(85.0), false)
+            disk.is_short(Space { total, available }, 85.0, false)
         };
         assert!(!is_short(&mut disk, 84) && is_short(&mut disk, 85));
         disk.margin = 3;
