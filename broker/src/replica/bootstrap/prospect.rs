@@ -5,9 +5,10 @@ use std::path::Path;
 use raftmq_broker_core::access;
 use raftmq_broker_core::config::Config;
 use raftmq_broker_core::error::BrokerError;
+use raftmq_broker_core::set::write::disk;
 use raftmq_raft::RaftError;
 use raftmq_raft::rescue::Identity;
-use raftmq_store::vfs::ReadOnlyFs;
+use raftmq_store::vfs::{FileSystem, ReadOnlyFs};
 use raftmq_store::{StoreError, refuse_foreign};
 
 use super::founding::{self, Founding};
@@ -35,7 +36,8 @@ pub fn prospect(
     let store = |error: StoreError| BrokerError::Raft(error.into());
     refuse_foreign(dir).map_err(store)?;
     let identity = Identity::read(&ReadOnlyFs, dir).map_err(store)?;
-    let doubts = doubt.into_iter().chain(tiered::prospect(&config)?);
+    let doubts =
+        (space_warning(&config).into_iter().chain(doubt)).chain(tiered::prospect(&config)?);
     let doubts = doubts.chain(config.comments_as_secrets());
     let doubt = doubts.reduce(|first, second| format!("{first}; {second}"));
     let (kind, of) = match identity.as_ref().and_then(|i| i.membership.as_ref()) {
@@ -78,9 +80,36 @@ pub fn prospect(
     Ok((would, doubt))
 }
 
+/// The warning about the disk of an existing store. The start logs it for a new one.
+fn space_warning(config: &Config) -> Option<String> {
+    let space = ReadOnlyFs.space(Path::new(&config.store_dir)).ok()?;
+    disk::space_warning(config, space)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_nearly_full_disk_names_the_setting_that_deletes_messages() {
+        let dir = tempfile::tempdir().unwrap();
+        let warning = |clean_forcibly| {
+            let config = Config {
+                ip1: "127.0.0.1".to_owned(),
+                store_dir: dir.path().to_string_lossy().into_owned(),
+                disk_clean_forcibly: 1,
+                clean_forcibly,
+                ..Config::default()
+            };
+            prospect(&config, Founding::Bootstrap).unwrap().1
+        };
+        assert!(
+            warning(false)
+                .unwrap()
+                .contains("cleanFileForciblyEnable=true")
+        );
+        assert_eq!(warning(true), None);
+    }
 
     #[test]
     fn the_first_command_of_a_newcomer_founds_a_set() {

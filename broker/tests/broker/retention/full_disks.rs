@@ -95,7 +95,6 @@ async fn the_forecast_names_a_retention_that_frees_the_disk_and_its_cost() {
     let (disk, machine) = (Disk::new(), Machine::default());
     let mut environment = machine.environment();
     environment.storage.fs = disk.clone();
-    machine.set_clock(-10 * HOUR_MS);
     let cluster = Cluster::start_on(vec![environment], small_segments).await;
     let (client, set) = (
         cluster.client(cluster.wait_for_leader().await),
@@ -109,7 +108,7 @@ async fn the_forecast_names_a_retention_that_frees_the_disk_and_its_cost() {
         set.replica.boundaries().len() >= 4
     })
     .await;
-    machine.set_clock(0);
+    machine.sleep(10 * HOUR_MS);
     // With four of the five segments gone, the disk is below 80 %.
     disk.set_size(100 * SMALL / 2);
     disk.set_used(86);
