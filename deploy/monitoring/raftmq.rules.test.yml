@@ -227,6 +227,12 @@ tests:
       - {series: 'raftmq_disk_fitting_retention_hours{cluster="C",node_id="a",replica="a:1"}', values: "40x20"}
       - {series: 'raftmq_disk_fitting_retention_loses{cluster="C",node_id="a",replica="a:1",consumer_group="G"}', values: "1x20"}
       - {series: 'raftmq_disk_full_in_seconds{cluster="C",node_id="a",replica="b:1"}', values: "900000x20"}
+      - {series: 'raftmq_disk_full{cluster="C",node_id="a",replica="a:1"}', values: "0x20"}
+      - {series: 'raftmq_disk_full{cluster="C",node_id="a",replica="b:1"}', values: "0x20"}
+      - {series: 'raftmq_disk_full_in_seconds{cluster="C",node_id="three",replica="a:1"}', values: "7200x20"}
+      - {series: 'raftmq_disk_full{cluster="C",node_id="three",replica="a:1"}', values: "0x20"}
+      - {series: 'raftmq_disk_full{cluster="C",node_id="three",replica="b:1"}', values: "0x20"}
+      - {series: 'raftmq_disk_full{cluster="C",node_id="three",replica="c:1"}', values: "0x20"}
     alert_rule_test:
       - eval_time: 15m
         alertname: RaftMQSendsStopSoon

@@ -152,8 +152,11 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the disk of {{ $labels.replica }} are used: by default, sends stop at 95%"
           runbook: docs/troubleshooting.md#the-disk
 
+      # One disk of three deletes its own copies instead.
       - alert: RaftMQSendsStopSoon
-        expr: raftmq_disk_full_in_seconds < 3 * 86400
+        expr: >-
+          raftmq_disk_full_in_seconds < 3 * 86400 and on (cluster, node_id)
+          2 * count by (cluster, node_id) (raftmq_disk_full_in_seconds < 3 * 86400) >= count by (cluster, node_id) (raftmq_disk_full)
         for: 10m
         labels: {severity: warning}
         annotations:

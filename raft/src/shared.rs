@@ -40,6 +40,8 @@ pub struct LogSpace {
     pub is_short: AtomicBool,
     /// The disk is above its limit for the messages of producers.
     pub is_above_limit: AtomicBool,
+    /// This replica leads, and needs a voter for a majority that has no room for the next segment.
+    pub followers_lack_segment: AtomicBool,
     /// This replica wants to delete its log before this position; 0: it does not.
     pub wanted_start: AtomicU64,
     /// As of a committed entry, no delayed or half message lies before this position.

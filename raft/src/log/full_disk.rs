@@ -4,7 +4,6 @@
 use std::sync::atomic::Ordering;
 
 use raftmq_store::Command;
-use raftmq_store::commitlog::CommitLog;
 
 use crate::log::proposal::Proposal;
 use crate::shared::Shared;
@@ -13,6 +12,21 @@ use crate::shared::Shared;
 pub fn is_full(shared: &Shared) -> bool {
     shared.log_space.is_above_limit.load(Ordering::Relaxed)
         || shared.store.log.progress().no_space()
+}
+
+/// The bytes that are left for entries. `None`: the log can get another segment, here and on a majority.
+pub fn place_left(shared: &Shared) -> Option<u64> {
+    let log = &shared.store.log;
+    if shared
+        .log_space
+        .followers_lack_segment
+        .load(Ordering::Relaxed)
+    {
+        // The segments are the same on all replicas, but this one may have the next already.
+        let rest = log.segment_size() - log.end() % log.segment_size();
+        return Some(rest.min(log.place_left()));
+    }
+    log.progress().no_space().then(|| log.place_left())
 }
 
 /// What a proposal is for, from the least to the most important on a full disk.
@@ -51,9 +65,9 @@ impl DiskUse {
     }
 
     /// Whether the log has a place for so many bytes.
-    pub fn finds_place(self, log: &CommitLog, bytes: usize) -> bool {
+    pub fn finds_place(self, shared: &Shared, bytes: impl FnOnce() -> usize) -> bool {
+        let kept_free = self.kept_free(shared.store.log.segment_size());
         // Twice the size: other proposals may be appended first.
-        !log.progress().no_space()
-            || log.place_left() >= self.kept_free(log.segment_size()) + 2 * bytes as u64
+        place_left(shared).is_none_or(|left| left >= kept_free + 2 * bytes() as u64)
     }
 }

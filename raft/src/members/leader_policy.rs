@@ -36,6 +36,7 @@ pub enum TransferMotive {
 pub struct Leader {
     pub log_start: u64,
     pub short_of_space: bool,
+    pub is_full: bool,
     pub cannot_upload: bool,
     /// It needs no log before this, because that is trimmed or in a bucket that it can read.
     pub needed_from: u64,
@@ -144,14 +145,16 @@ pub fn successors<'a>(
         TransferMotive::Drained => other.voter && !is_sick(other),
         _ if !other.may_lead || is_sick(other) => false,
         TransferMotive::LacksMessages => start(other) < own_start,
-        TransferMotive::LacksSpace => (start(other), other.short_of_space) < (own_start, true),
+        TransferMotive::LacksSpace => {
+            (start(other), other.short_of_space, other.is_full) < (own_start, true, leader.is_full)
+        }
         TransferMotive::LacksPending(position) => other
             .log
             .as_ref()
             .is_some_and(|log| log.contains(&position)),
         TransferMotive::LacksBucket => {
             start(other) <= own_start.max(leader.uploaded_to)
-                && (leader.short_of_space || !other.short_of_space)
+                && (leader.short_of_space, leader.is_full) >= (other.short_of_space, other.is_full)
         }
     };
     let mut voters = Vec::from_iter(others.iter().filter(qualifies));
@@ -161,6 +164,7 @@ pub fn successors<'a>(
             !other.may_lead,
             start(other),
             other.short_of_space,
+            other.is_full,
             other.cannot_upload,
             leader.on_probation.contains(&other.member.node_id),
         )
@@ -182,7 +186,9 @@ pub fn objection(leader: &Leader, preferred: &MemberLog) -> Option<&'static str>
     } else if preferred.cannot_upload && !leader.cannot_upload {
         Some("cannot use the tiered store")
     } else {
-        (preferred.short_of_space && !leader.short_of_space).then_some(SHORT_OF_SPACE)
+        let has_less_room =
+            (preferred.short_of_space, preferred.is_full) > (leader.short_of_space, leader.is_full);
+        has_less_room.then_some(SHORT_OF_SPACE)
     }
 }
 

@@ -69,6 +69,7 @@ pub async fn of_member(shared: &Shared, call: &Call, member: &Member, voter: boo
         cannot_upload: answer.cannot_upload,
         short_of_space: answer.short_of_space,
         is_full: answer.disk_full,
+        lacks_next_segment: answer.lacks_next_segment,
         wanted_start: answer.wanted_log_start,
         no_pending_before: answer.no_pending_before,
         fetches: answer.fetches,
@@ -151,6 +152,7 @@ pub fn as_leader(shared: &Shared) -> Leader {
     Leader {
         log_start: shared.store.log.start(),
         short_of_space: shared.log_space.is_short.load(Ordering::Relaxed),
+        is_full: crate::log::full_disk::is_full(shared),
         cannot_upload: shared.log_space.cannot_upload.load(Ordering::Relaxed),
         needed_from: needed_from(shared),
         trimmed_to: shared.store.state.trim_to(),

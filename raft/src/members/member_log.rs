@@ -26,6 +26,8 @@ pub struct MemberLog {
     pub short_of_space: bool,
     /// Its disk has no room for the messages of producers.
     pub is_full: bool,
+    /// Its disk has no room for the next segment of the log.
+    pub lacks_next_segment: bool,
     /// It wants to delete its log before this position; 0: it does not.
     pub wanted_start: u64,
     /// It knows that no delayed or half message lies before this position any more.

@@ -187,6 +187,7 @@ pub fn own_status(shared: &Shared, raft: &Raft, caller: u64) -> pb::StandingResp
         set_version: shared.store.state.set_version(),
         log_start: Some(log.start()),
         short_of_space: shared.log_space.is_short.load(Ordering::Relaxed),
+        lacks_next_segment: log.progress().no_space(),
         disk_full: crate::log::full_disk::is_full(shared),
         no_pending_before: shared.log_space.no_pending_before.load(Ordering::Relaxed),
         wanted_log_start: shared.log_space.wanted_start.load(Ordering::Relaxed),

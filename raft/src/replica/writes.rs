@@ -70,13 +70,10 @@ impl Replica {
     }
 
     fn check_proposal(&self, proposal: &Proposal) -> Result<(), ProposeError> {
-        let log = &self.shared.store.log;
-        if log.progress().no_space() {
-            // Commands are small: their size does not matter.
-            let size = proposal.messages.iter().map(|m| m.encoded_len()).sum();
-            if !DiskUse::of(proposal).finds_place(log, size) {
-                return Err(ProposeError::DiskFull);
-            }
+        // Commands are small: their size does not matter.
+        let size = || proposal.messages.iter().map(|m| m.encoded_len()).sum();
+        if !DiskUse::of(proposal).finds_place(&self.shared, size) {
+            return Err(ProposeError::DiskFull);
         }
         if !proposal.messages.is_empty() && self.has_too_few_in_sync_for(proposal) {
             return Err(ProposeError::NotEnoughInSync);
@@ -100,7 +97,7 @@ impl Replica {
         proposal: Proposal,
         done: impl FnOnce(Result<Stored, ProposeError>) + Send + 'static,
     ) {
-        if self.is_full() {
+        if self.is_full() || self.lacks_next_segment() {
             return done(Err(ProposeError::DiskFull));
         }
         self.shared
@@ -115,8 +112,8 @@ impl Replica {
         proposal: Proposal,
         done: impl FnOnce(Result<Stored, ProposeError>) + Send + 'static,
     ) {
-        let size: usize = proposal.messages.iter().map(|m| m.encoded_len()).sum();
-        if !DiskUse::MovesMessages.finds_place(&self.shared.store.log, size) {
+        let size = || proposal.messages.iter().map(|m| m.encoded_len()).sum();
+        if !DiskUse::MovesMessages.finds_place(&self.shared, size) {
             return done(Err(ProposeError::DiskFull));
         }
         self.shared.proposer.propose(proposal, Box::new(done));
@@ -189,6 +186,17 @@ impl Replica {
     /// takes messages while the log has a place for them, so that consumers can go on.
     pub fn is_full(&self) -> bool {
         full_disk::is_full(&self.shared)
+    }
+
+    /// Whether the log cannot get another segment, so that every message may be refused.
+    pub fn lacks_next_segment(&self) -> bool {
+        full_disk::place_left(&self.shared).is_some()
+    }
+
+    /// Notes whether this leader needs a voter that has no room for the next segment.
+    pub fn set_followers_lack_segment(&self, lack: bool) {
+        let followers_lack_segment = &self.shared.log_space.followers_lack_segment;
+        followers_lack_segment.store(lack, Ordering::Relaxed);
     }
 
     /// Notes whether the disk is above its limit, which the other members learn when they ask.

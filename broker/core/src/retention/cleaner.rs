@@ -146,7 +146,7 @@ impl Cleaner {
     }
 }
 
-/// The position before which the other members keep this replica's log, if that matters.
+/// The position before which the other members or the bucket keep this replica's log, if that matters.
 async fn kept_elsewhere(set: &BrokerSet, is_short: bool) -> u64 {
     if !is_short || set.config().clean_forcibly {
         return 0;
@@ -154,7 +154,11 @@ async fn kept_elsewhere(set: &BrokerSet, is_short: bool) -> u64 {
     disk::note_shortage(set, 0);
     let (others, role) = (set.replica.member_logs().await, set.replica.role());
     let counts = role.voters.contains(&role.me.node_id) || role.is_slave();
-    kept_by_majority(set.replica.local_start(), counts, &others)
+    // A disk that takes no entry never learns that the set has deleted uploaded segments.
+    let starts = others.iter().filter(|other| other.counts());
+    let deleted = starts.map(|other| other.start().unwrap_or(0)).min();
+    let in_bucket = deleted.min(set.tiered.readable_in_bucket()).unwrap_or(0);
+    kept_by_majority(set.replica.local_start(), counts, &others).max(in_bucket)
 }
 
 /// The position from which a replica keeps its log on a full disk.
@@ -201,7 +205,7 @@ fn round(cleaned: &[Arc<CleanedSet>], kept: &[u64], space: Space, grown: u64, no
         .zip(&logs)
         .map(|(one, log)| GrowingLog::of(&one.set, log));
     let growing = Vec::from_iter(growing);
-    for ((one, log), wanted_start) in cleaned.iter().zip(&logs).zip(room.starts) {
+    for (((one, log), kept), wanted_start) in cleaned.iter().zip(&logs).zip(kept).zip(room.starts) {
         if log.policy.is_low(used) {
             disk::note_shortage(&one.set, room.unexpired_bytes);
         }
@@ -211,7 +215,11 @@ fn round(cleaned: &[Arc<CleanedSet>], kept: &[u64], space: Space, grown: u64, no
         one.rounds.send_replace(Round {
             used,
             wanted_start,
-            forecast: forecast::of_disk(&growing, space, &one.set.config()),
+            // A disk that drops its own copies does not fill up.
+            forecast: match *kept > log.now.log_start && wanted_start.is_some() {
+                true => Forecast::default(),
+                false => forecast::of_disk(&growing, space, &one.set.config()),
+            },
         });
     }
 }

@@ -1,5 +1,6 @@
 //! A leader refuses sends while it needs a voter with a full disk for a majority. Otherwise the sends would fill that disk to the
-//! last byte, and no offset could be committed any more.
+//! last byte, and no offset could be committed any more. For the same reason it shares out the end of that voter's last segment like
+//! that of its own.
 
 use std::time::Duration;
 
@@ -20,27 +21,36 @@ pub async fn run(set: &BrokerSet) {
         tokio::time::sleep(PERIOD).await;
         if !set.leads() {
             periods_left = 0;
-            set.disk.set_followers_full(false);
+            note(set, &[]);
         } else if periods_left > 1 {
             periods_left -= 1;
         } else {
             let others = set.replica.member_logs().await;
-            let has_witness = set.replica.role().witness.is_some();
-            set.disk
-                .set_followers_full(needs_full_disk(&others, has_witness));
+            note(set, &others);
             let any_is_short = others.iter().any(|other| other.short_of_space);
             periods_left = if any_is_short { 0 } else { QUIET_PERIODS };
         }
     }
 }
 
+fn note(set: &BrokerSet, others: &[MemberLog]) {
+    let has_witness = set.replica.role().witness.is_some();
+    let needs = |is_full| needs_full_disk(others, has_witness, is_full);
+    set.disk.set_followers_full(needs(|other| other.is_full));
+    set.replica
+        .set_followers_lack_segment(needs(|other| other.lacks_next_segment));
+}
+
 /// A witness lets the leader go on alone, and a slave has no vote.
-fn needs_full_disk(others: &[MemberLog], has_witness: bool) -> bool {
+fn needs_full_disk(
+    others: &[MemberLog],
+    has_witness: bool,
+    is_full: fn(&MemberLog) -> bool,
+) -> bool {
     let voters = || others.iter().filter(|other| other.voter);
-    let with_room = voters().filter(|other| other.log.is_some() && !other.is_full);
+    let with_room = voters().filter(|other| other.log.is_some() && !is_full(other));
     let certain = 1 + usize::from(has_witness);
-    voters().any(|other| other.is_full)
-        && with_room.count() + certain < majority_of(voters().count() + certain)
+    voters().any(is_full) && with_room.count() + certain < majority_of(voters().count() + certain)
 }
 
 #[cfg(test)]
@@ -56,6 +66,9 @@ mod tests {
             ..MemberLog::default()
         };
         let (room, full) = (|| member(true, true, false), || member(true, true, true));
+        let needs_full_disk = |others: &[MemberLog], has_witness| {
+            needs_full_disk(others, has_witness, |other| other.is_full)
+        };
         let silent = || member(true, false, false);
         assert!(needs_full_disk(&[full(), full()], false));
         assert!(needs_full_disk(&[full(), silent()], false));

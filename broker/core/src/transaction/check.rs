@@ -50,8 +50,8 @@ pub async fn run(of: Arc<Transactions>) {
         let interval = Duration::from_millis(of.set.config().transaction_check_interval_ms);
         let wait = interval.saturating_sub(last.elapsed());
         tokio::time::sleep(wait.min(MAX_SLEEP)).await;
-        if of.set.replacement.is_replaced() {
-            // The producers' responses would be refused. Afterwards they need time to find this leader, as in a new term.
+        if of.set.replacement.is_replaced() || of.set.replica.lacks_next_segment() {
+            // The producers' responses may be refused. Afterwards they need time to find this leader, as in a new term.
             last = Instant::now();
             patience = Arc::new(Patience::new(0, last));
             continue;

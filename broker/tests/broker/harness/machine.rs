@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use raftmq_raft::environment::Environment;
@@ -22,6 +22,7 @@ pub const SHORT: u64 = 88;
 pub struct Disk {
     used_percent: AtomicU64,
     bytes: AtomicU64,
+    refuses_segments: AtomicBool,
 }
 
 impl Disk {
@@ -29,11 +30,17 @@ impl Disk {
         Arc::new(Self {
             used_percent: AtomicU64::new(ROOM),
             bytes: AtomicU64::new(100 << 30),
+            refuses_segments: AtomicBool::new(false),
         })
     }
 
     pub fn set_used(&self, percent: u64) {
         self.used_percent.store(percent, Ordering::SeqCst);
+    }
+
+    /// From now on it has no room for a new segment of a log.
+    pub fn refuse_segments(&self) {
+        self.refuses_segments.store(true, Ordering::SeqCst);
     }
 
     pub fn set_size(&self, bytes: u64) {
@@ -49,6 +56,10 @@ impl Disk {
 
 impl FileSystem for Disk {
     fn open(&self, path: &Path, create: bool) -> io::Result<Arc<dyn File>> {
+        let is_segment = path.parent().is_some_and(|dir| dir.ends_with("segments"));
+        if create && is_segment && !path.exists() && self.refuses_segments.load(Ordering::SeqCst) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         RealFs.open(path, create)
     }
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {

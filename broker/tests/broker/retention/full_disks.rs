@@ -10,6 +10,7 @@ use crate::harness::{
 use crate::retention::one_short_disk::{COUNT, fill, start, three};
 use crate::retention::unconsumed::group_at;
 use crate::retention::{range, settled};
+use crate::transactions::{announce, half, send_half};
 
 const FULL: u64 = 96;
 
@@ -66,6 +67,77 @@ async fn full_followers_stop_sends_but_no_consumer() {
 
     disks.iter().for_each(|disk| disk.set_used(ROOM));
     client.until_code(Send::to("T"), response::SUCCESS).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_segment_of_followers_keeps_a_place_for_offsets_and_settings() {
+    let (cluster, disks, leader) = three(|config| {
+        small_segments(config);
+        config.transaction_timeout_ms = 100;
+        (
+            config.transaction_check_interval_ms,
+            config.transaction_check_max,
+        ) = (1_000, 10_000);
+    })
+    .await;
+    let (client, set) = (cluster.client(leader), cluster.set(leader));
+    client.send("T", "first").await;
+    group_at(&client, "G", 0).await;
+    client.put_topic("%RETRY%G", &[]).await;
+    announce(&client).await;
+    send_half(&client, &half("Later", "half")).await;
+    let retry = Send::to("%RETRY%G").body("x".repeat(1_000));
+    let send_until = async |part: std::ops::Range<u64>| {
+        while !part.contains(&(set.replica.log_range().1 as u64 % SMALL)) {
+            client.invoke_ok(&retry).await;
+        }
+    };
+    send_until(SMALL / 8..SMALL / 4).await;
+    for n in [(leader + 1) % 3, (leader + 2) % 3] {
+        disks[n].refuse_segments();
+    }
+    // A replica creates the next segment when half of this one is written.
+    send_until(SMALL / 2..SMALL).await;
+    eventually("the leader knows", async || {
+        set.replica.lacks_next_segment()
+    })
+    .await;
+    client
+        .until_code(&retry, response::SERVICE_NOT_AVAILABLE)
+        .await;
+
+    // The producer's response to a check would be refused, too, and the transaction given up in the end.
+    let checks = || set.state().transactions(0, 1).unwrap()[0].checks;
+    settled(&[set]).await;
+    let before = checks();
+    client.commit("G", "T", 1).await;
+    client.configure("fileReservedTime=1").await;
+    settled(&[set]).await;
+    assert_eq!(checks(), before);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_leader_gives_way_to_voters_that_are_only_low_on_space() {
+    let (cluster, disks, first) = three(small_segments).await;
+    for n in [(first + 1) % 3, (first + 2) % 3] {
+        disks[n].set_used(SHORT);
+        eventually("it is short", async || {
+            cluster.set(n).replica.is_short_of_space()
+        })
+        .await;
+    }
+    disks[first].set_used(FULL);
+    let full = &cluster.set(first).replica;
+    eventually("it gives way", async || {
+        full.is_full() && !full.is_serving()
+    })
+    .await;
+    cluster
+        .client(first)
+        .until_code(Send::to("T"), response::SUCCESS)
+        .await;
     cluster.stop().await;
 }
 

@@ -7,11 +7,36 @@ use raftmq_remoting::layout::majority_of;
 
 use super::{FULL_SOON_MS, Finding, Level, SetState, duration};
 
-/// Sends stop when the voters with room are no majority any more. One disk of three deletes its own copies instead.
+/// Sends stop when the voters with room are no majority any more. One disk of three deletes its own copies instead. One of two
+/// cannot do that, so the set goes on with a single copy.
 pub(super) fn sends_stop(set: &SetState<'_>, views: &BTreeMap<u64, Sickness>) -> Option<Finding> {
-    let (name, voters) = (&set.status.set, &set.status.voters);
+    let (status, voters) = (set.status, &set.status.voters);
+    let witnesses = usize::from(status.witness.is_some());
+    let responding = voters.iter().filter(|id| views.contains_key(id)).count() + witnesses;
+    let spare = responding.saturating_sub(majority_of(voters.len() + witnesses));
+    about(set, views, (voters, spare), Effect::SendsStop).or_else(|| {
+        let ids = status.replicas.iter().map(|replica| replica.node_id);
+        let copies = Vec::from_iter(ids.filter(|id| status.layout().copies().contains(*id)));
+        about(set, views, (&copies, 0), Effect::OneCopy).filter(|_| copies.len() == 2)
+    })
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    SendsStop,
+    OneCopy,
+}
+
+/// The finding about the disk among `ids` that fills up after the `spare` ones.
+fn about(
+    set: &SetState<'_>,
+    views: &BTreeMap<u64, Sickness>,
+    (ids, spare): (&[u64], usize),
+    effect: Effect,
+) -> Option<Finding> {
+    let name = &set.status.set;
     let forecast = |id: &u64| Some((*id, views.get(id)?.disk_forecast.as_ref()?));
-    let mut disks = Vec::from_iter(voters.iter().filter_map(forecast));
+    let mut disks = Vec::from_iter(ids.iter().filter_map(forecast));
     let is_full = |id: u64| set.stores.get(&id).is_some_and(|store| store.is_full);
     let full_in = |(id, disk): &(u64, &DiskForecast)| {
         if is_full(*id) {
@@ -26,9 +51,6 @@ pub(super) fn sends_stop(set: &SetState<'_>, views: &BTreeMap<u64, Sickness>) ->
             !disk.1.is_low,
         )
     });
-    let witnesses = usize::from(set.status.witness.is_some());
-    let responding = voters.iter().filter(|id| views.contains_key(id)).count() + witnesses;
-    let spare = responding.saturating_sub(majority_of(voters.len() + witnesses));
     let deciding = disks.get(spare)?;
     let (ms, disk) = (
         full_in(deciding).filter(|ms| *ms < FULL_SOON_MS),
@@ -36,6 +58,23 @@ pub(super) fn sends_stop(set: &SetState<'_>, views: &BTreeMap<u64, Sickness>) ->
     );
 
     let (level, state) = match ms {
+        _ if effect == Effect::OneCopy && (ms.is_some() || disk.is_low) => {
+            let replica = set
+                .status
+                .replicas
+                .iter()
+                .find(|one| one.node_id == deciding.0)?;
+            let when = ms.map_or_else(String::new, |ms| {
+                format!(" in {}", duration(ms.unsigned_abs() / 1000))
+            });
+            (
+                Level::Warn,
+                format!(
+                    "the disk of {} runs out of space{when}, and new messages then have only one copy",
+                    replica.name
+                ),
+            )
+        }
         _ if is_full(deciding.0) => (
             Level::Fail,
             "sends are refused, because its disks are full".to_owned(),
@@ -69,6 +108,8 @@ pub(super) fn sends_stop(set: &SetState<'_>, views: &BTreeMap<u64, Sickness>) ->
         ),
     };
     let code = match (level, ms, disk.fitting_hours) {
+        (_, _, None) if effect == Effect::OneCopy => "secondDiskLow",
+        _ if effect == Effect::OneCopy => "secondDiskLowFitting",
         (Level::Fail, _, None) => "sendsStopped",
         (Level::Fail, _, Some(_)) => "sendsStoppedFitting",
         (_, Some(_), None) => "sendsStop",
@@ -90,7 +131,7 @@ pub(super) fn sends_stop(set: &SetState<'_>, views: &BTreeMap<u64, Sickness>) ->
 
 #[cfg(test)]
 mod tests {
-    use raftmq_remoting::body::RaftStatus;
+    use raftmq_remoting::body::{RaftReplica, RaftStatus};
 
     use super::*;
 
@@ -115,6 +156,38 @@ mod tests {
             stores: BTreeMap::new(),
         };
         sends_stop(&set, &views).map_or_else(String::new, |finding| finding.text)
+    }
+
+    #[test]
+    fn a_slave_that_runs_out_of_space_leaves_one_copy() {
+        let replica = |node_id| RaftReplica {
+            node_id,
+            name: format!("n{node_id}"),
+            voter: node_id == 1,
+            slave: node_id == 2,
+            ..Default::default()
+        };
+        let status = RaftStatus {
+            set: "s".into(),
+            voters: vec![1],
+            replicas: vec![replica(1), replica(2)],
+            ..Default::default()
+        };
+        let (mut view, mut disk) = (Sickness::default(), DiskForecast::default());
+        disk.is_low = true;
+        view.disk_forecast = Some(disk);
+        let set = SetState {
+            status: &status,
+            stores: BTreeMap::new(),
+        };
+        let finding = sends_stop(&set, &[(1, Sickness::default()), (2, view)].into()).unwrap();
+        assert!(
+            finding
+                .text
+                .starts_with("s: the disk of n2 runs out of space, and"),
+            "{}",
+            finding.text
+        );
     }
 
     #[test]
